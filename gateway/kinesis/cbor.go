@@ -185,13 +185,41 @@ func (r *cborReader) more(t *token) (more, ok bool) {
 	return true, true
 }
 
-func (r *cborReader) key() ([]byte, bool) {
+func (r *cborReader) begin(t *token, kind tokenKind) bool {
+	major, info, arg, ok := r.head()
+	t.indefinite, t.left = info == 31, arg
+	if kind == tokenList {
+		return ok && major == cborArray
+	}
+	return ok && major == cborMap
+}
+
+func (r *cborReader) key() ([]byte, bool) { return r.text() }
+
+func (r *cborReader) text() ([]byte, bool) {
+	text, ok := r.string(cborText)
+	return text, ok && utf8.Valid(text)
+}
+
+func (r *cborReader) blob() (Blob, bool) {
+	data, ok := r.string(cborBytes)
+	return Blob{raw: data, size: len(data)}, ok
+}
+
+// string reads an untagged string whose major type is want.
+func (r *cborReader) string(want byte) ([]byte, bool) {
+	// Most names and keys have fewer than 24 bytes, and so a head of one byte.
+	if r.i < len(r.b) {
+		if size := int(r.b[r.i] - want); size < 24 && size < len(r.b)-r.i {
+			r.i += 1 + size
+			return r.b[r.i-size : r.i : r.i], true
+		}
+	}
 	major, info, size, ok := r.head()
-	if !ok || major != cborText {
+	if !ok || major != want {
 		return nil, false
 	}
-	key, ok := r.stringBody(major, info, size)
-	return key, ok && utf8.Valid(key)
+	return r.stringBody(major, info, size)
 }
 
 func (r *cborReader) rest() bool { return r.i < len(r.b) }

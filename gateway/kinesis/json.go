@@ -1,6 +1,8 @@
 package kinesis
 
 import (
+	"bytes"
+	"slices"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -10,6 +12,10 @@ import (
 type jsonReader struct {
 	b []byte
 	i int
+
+	scratch []byte // holds the values of strings that had escapes
+	blobs   int    // number of blobs so far
+	escapes bool   // a blob had escapes
 }
 
 func (r *jsonReader) space() {
@@ -54,7 +60,7 @@ func (r *jsonReader) next(t *token) bool {
 		return true
 	case '"':
 		t.kind = tokenString
-		t.text, ok = r.string()
+		t.text, ok = r.text()
 		return ok
 	case 't':
 		t.kind, t.truth = tokenBool, true
@@ -92,10 +98,7 @@ func (r *jsonReader) more(t *token) (more, ok bool) {
 }
 
 func (r *jsonReader) key() ([]byte, bool) {
-	if r.peek() != '"' {
-		return nil, false
-	}
-	key, ok := r.string()
+	key, ok := r.text()
 	if !ok || r.peek() != ':' {
 		return nil, false
 	}
@@ -108,8 +111,19 @@ func (r *jsonReader) rest() bool {
 	return r.i < len(r.b)
 }
 
-// string reads the string that begins at r.i.
-func (r *jsonReader) string() ([]byte, bool) {
+func (r *jsonReader) begin(t *token, kind tokenKind) bool {
+	t.kind, t.started = kind, false
+	r.space()
+	if kind == tokenList {
+		return r.accept('[')
+	}
+	return r.accept('{')
+}
+
+func (r *jsonReader) text() ([]byte, bool) {
+	if r.peek() != '"' {
+		return nil, false
+	}
 	start := r.i + 1
 	ascii := true
 	for i := start; i < len(r.b); i++ {
@@ -131,9 +145,39 @@ func (r *jsonReader) string() ([]byte, bool) {
 
 // escaped reads a string that contains escapes. Its text begins at start.
 func (r *jsonReader) escaped(start int) ([]byte, bool) {
-	out, n, ok := appendUnescaped(nil, r.b[start:])
-	r.i = start + n
-	return out, ok
+	from := len(r.scratch)
+	out, n, ok := appendUnescaped(r.scratch, r.b[start:])
+	r.scratch, r.i = out, start+n
+	return slices.Clip(out[from:]), ok
+}
+
+// blob reads base64 text. It does not check the characters; Blob.AppendTo does.
+//
+// Some clients escape "/". To save time, blob searches for escapes only in the first
+// blob of a body and in short ones, and in all others after it has found one. If it
+// misses an escape, AppendTo fails because of the backslash. This also covers text that
+// blob cut off at an escaped quote.
+func (r *jsonReader) blob() (Blob, bool) {
+	if r.peek() != '"' {
+		return Blob{}, false
+	}
+	start := r.i + 1
+	n := bytes.IndexByte(r.b[start:], '"')
+	if n < 0 {
+		return Blob{}, false
+	}
+	text, ok := slices.Clip(r.b[start:start+n]), true
+	r.i = start + n + 1
+	const short = 256
+	if r.blobs++; (r.escapes || r.blobs == 1 || n < short) && bytes.IndexByte(text, '\\') >= 0 {
+		r.escapes = true
+		r.scratch = slices.Grow(r.scratch, n)
+		text, ok = r.escaped(start)
+	}
+	if !ok || len(text)%4 != 0 {
+		return Blob{}, false
+	}
+	return Blob{raw: text, size: decodedLen(text), text: true}, true
 }
 
 // appendUnescaped appends the value of the string whose text begins at b[0]. size is the

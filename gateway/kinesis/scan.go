@@ -1,7 +1,6 @@
 package kinesis
 
 import (
-	"bytes"
 	"errors"
 	"slices"
 	"unicode/utf8"
@@ -31,13 +30,26 @@ type PutScan struct {
 	SequenceNumberForOrdering string // PutRecord only; "" if absent
 	Entries                   []PutEntry
 
-	scratch []byte // unescaped strings
-	blobs   int    // number of blobs so far
-	escapes bool   // a blob had escapes
+	// r is the reader of the current body. The readers and the positions in the body are
+	// fields because local variables would escape to the heap.
+	r                     putReader
+	json                  jsonReader
+	cbor                  cborReader
+	request, list, record token
 
 	// The last valid name and ARN. They save checks and allocations, because most
 	// requests of a connection are for the same stream.
 	lastName, lastARN string
+}
+
+// putReader is a reader that can also read a value whose type the caller knows. If the value has
+// another type or an unusual encoding, these methods return false.
+type putReader interface {
+	reader
+	// begin reads the beginning of a list or map.
+	begin(t *token, kind tokenKind) bool
+	text() ([]byte, bool)
+	blob() (Blob, bool)
 }
 
 // PutEntry is one record to put.
@@ -81,37 +93,40 @@ func (b Blob) AppendTo(dst []byte) ([]byte, error) {
 // ScanPutRecords scans the body of a PutRecords. It returns false if the body is invalid
 // or unusual. The caller must then use Decode and Validate.
 func (s *PutScan) ScanPutRecords(f Format, body []byte) bool {
-	s.reset()
-	if f == CBOR {
-		return s.cborRequest(body, false)
-	}
-	return s.jsonRequest(body, false)
+	s.reset(f, body)
+	return s.object(&s.request, fieldRecords, fieldName|fieldARN, nil) && !s.r.rest()
 }
 
 // ScanPutRecord scans the body of a PutRecord, and puts the record into Entries[0]. It
 // returns false in the same cases as ScanPutRecords.
 func (s *PutScan) ScanPutRecord(f Format, body []byte) bool {
-	s.reset()
-	s.Entries = append(s.Entries, PutEntry{})
-	if f == CBOR {
-		return s.cborRequest(body, true)
-	}
-	return s.jsonRequest(body, true)
+	s.reset(f, body)
+	const optional = fieldName | fieldARN | fieldOrdering | fieldHash
+	return s.object(&s.request, fieldData|fieldKey, optional, s.addEntry()) && !s.r.rest()
 }
 
 // Forget drops what the last scan has found, so that s does not keep the body in memory.
 func (s *PutScan) Forget() {
 	clear(s.Entries)
-	s.reset()
-	if cap(s.scratch) > maxScratch {
-		s.scratch = nil
+	s.reset(JSON, nil)
+	if cap(s.json.scratch) > maxScratch {
+		s.json.scratch = nil
 	}
 }
 
-func (s *PutScan) reset() {
+func (s *PutScan) reset(f Format, body []byte) {
 	s.StreamName, s.StreamARN, s.SequenceNumberForOrdering = "", "", ""
-	s.Entries, s.scratch = s.Entries[:0], s.scratch[:0]
-	s.blobs, s.escapes = 0, false
+	s.Entries = s.Entries[:0]
+	s.json, s.cbor = jsonReader{b: body, scratch: s.json.scratch[:0]}, cborReader{b: body}
+	s.r = &s.json
+	if f == CBOR {
+		s.r = &s.cbor
+	}
+}
+
+func (s *PutScan) addEntry() *PutEntry {
+	s.Entries = append(s.Entries, PutEntry{})
+	return &s.Entries[len(s.Entries)-1]
 }
 
 // field is a set of members, one bit each.
@@ -127,32 +142,17 @@ const (
 	fieldHash
 )
 
-// requestField returns the field for a member of the request, 0 if the member is unknown.
-func requestField(name []byte, single bool) field {
+// fieldNamed returns the field for a member's name, or 0 if puts have no such member.
+func fieldNamed(name []byte) field {
 	switch string(name) {
 	case "StreamName":
 		return fieldName
 	case "StreamARN":
 		return fieldARN
-	case "Records":
-		if !single {
-			return fieldRecords
-		}
 	case "SequenceNumberForOrdering":
-		if single {
-			return fieldOrdering
-		}
-	default:
-		if single {
-			return entryField(name)
-		}
-	}
-	return 0
-}
-
-// entryField returns the field for a member of a record, 0 if the member is unknown.
-func entryField(name []byte) field {
-	switch string(name) {
+		return fieldOrdering
+	case "Records":
+		return fieldRecords
 	case "Data":
 		return fieldData
 	case "PartitionKey":
@@ -163,27 +163,61 @@ func entryField(name []byte) field {
 	return 0
 }
 
-// see adds a field to the set. It returns false if the field is 0 or already in the set.
-func (f *field) see(n field) bool {
-	if n == 0 || *f&n != 0 {
+// object reads a request or a record, and stores the members of a record in e. It returns
+// false if a member is missing, repeated, unexpected or invalid.
+func (s *PutScan) object(t *token, required, optional field, e *PutEntry) bool {
+	if !s.r.begin(t, tokenMap) {
 		return false
 	}
-	*f |= n
-	return true
-}
-
-func (f field) has(n field) bool { return f&n == n }
-
-func requestComplete(seen field, single bool) bool {
-	if single {
-		return seen.has(fieldData | fieldKey)
+	unseen := required | optional
+	for {
+		if more, ok := s.r.more(t); !more {
+			return ok && unseen&required == 0
+		}
+		name, ok := s.r.key()
+		f := fieldNamed(name)
+		if !ok || unseen&f == 0 || !s.member(f, e) {
+			return false
+		}
+		unseen &^= f
 	}
-	return seen.has(fieldRecords)
 }
 
-// setText sets a string member of the request, and reports whether the string is valid.
-func (s *PutScan) setText(f field, text []byte) bool {
+// records reads the list of records of a PutRecords.
+func (s *PutScan) records() bool {
+	if !s.r.begin(&s.list, tokenList) {
+		return false
+	}
+	for {
+		if more, ok := s.r.more(&s.list); !more {
+			return ok && len(s.Entries) > 0
+		}
+		if len(s.Entries) == maxEntries || !s.object(&s.record, fieldData|fieldKey, fieldHash, s.addEntry()) {
+			return false
+		}
+	}
+}
+
+// member reads the value of a member, and reports whether the value is valid.
+func (s *PutScan) member(f field, e *PutEntry) (ok bool) {
 	switch f {
+	case fieldRecords:
+		return s.records()
+	case fieldData:
+		e.Data, ok = s.r.blob()
+		return ok && e.Data.size <= maxData
+	}
+	text, ok := s.r.text()
+	if !ok {
+		return false
+	}
+	switch f {
+	case fieldKey:
+		e.PartitionKey = text
+		return len(text) > 0 && (len(text) <= maxKeyChars || utf8.RuneCount(text) <= maxKeyChars)
+	case fieldHash:
+		e.ExplicitHashKey = text
+		return validDecimal(text, 39)
 	case fieldName:
 		if s.lastName == "" || s.lastName != string(text) {
 			if !validName(text) {
@@ -206,23 +240,8 @@ func (s *PutScan) setText(f field, text []byte) bool {
 			return false
 		}
 		s.SequenceNumberForOrdering = string(text)
-	default:
-		return false
 	}
 	return true
-}
-
-// setText sets a string member of a record, and reports whether the string is valid.
-func (e *PutEntry) setText(f field, text []byte) bool {
-	switch f {
-	case fieldKey:
-		e.PartitionKey = text
-		return len(text) > 0 && (len(text) <= maxKeyChars || utf8.RuneCount(text) <= maxKeyChars)
-	case fieldHash:
-		e.ExplicitHashKey = text
-		return validDecimal(text, 39)
-	}
-	return false
 }
 
 func validName(name []byte) bool {
@@ -246,287 +265,4 @@ func validDecimal(text []byte, most int) bool {
 		}
 	}
 	return true
-}
-
-func (s *PutScan) jsonRequest(body []byte, single bool) bool {
-	r := jsonReader{b: body}
-	if r.peek() != '{' {
-		return false
-	}
-	r.i++
-	t := token{kind: tokenMap}
-	var seen field
-	for {
-		more, ok := r.more(&t)
-		if !ok {
-			return false
-		}
-		if !more {
-			return requestComplete(seen, single) && !r.rest()
-		}
-		name, ok := r.key()
-		if !ok {
-			return false
-		}
-		f := requestField(name, single)
-		if !seen.see(f) {
-			return false
-		}
-		switch f {
-		case fieldRecords:
-			if !s.jsonRecords(&r) {
-				return false
-			}
-		case fieldData, fieldKey, fieldHash:
-			if !s.jsonEntryField(&r, f, &s.Entries[0]) {
-				return false
-			}
-		default:
-			text, ok := s.jsonText(&r)
-			if !ok || !s.setText(f, text) {
-				return false
-			}
-		}
-	}
-}
-
-func (s *PutScan) jsonRecords(r *jsonReader) bool {
-	if r.peek() != '[' {
-		return false
-	}
-	r.i++
-	t := token{kind: tokenList}
-	for {
-		more, ok := r.more(&t)
-		if !ok || !more {
-			return ok && len(s.Entries) > 0
-		}
-		if len(s.Entries) == maxEntries {
-			return false
-		}
-		s.Entries = append(s.Entries, PutEntry{})
-		if !s.jsonEntry(r, &s.Entries[len(s.Entries)-1]) {
-			return false
-		}
-	}
-}
-
-func (s *PutScan) jsonEntry(r *jsonReader, e *PutEntry) bool {
-	if r.peek() != '{' {
-		return false
-	}
-	r.i++
-	t := token{kind: tokenMap}
-	var seen field
-	for {
-		more, ok := r.more(&t)
-		if !ok {
-			return false
-		}
-		if !more {
-			return seen.has(fieldData | fieldKey)
-		}
-		name, ok := r.key()
-		if !ok {
-			return false
-		}
-		f := entryField(name)
-		if !seen.see(f) || !s.jsonEntryField(r, f, e) {
-			return false
-		}
-	}
-}
-
-func (s *PutScan) jsonEntryField(r *jsonReader, f field, e *PutEntry) bool {
-	if f == fieldData {
-		return s.jsonBlob(r, &e.Data)
-	}
-	text, ok := s.jsonText(r)
-	return ok && e.setText(f, text)
-}
-
-// jsonText reads a string. If it has escapes, jsonText decodes it into s.scratch.
-func (s *PutScan) jsonText(r *jsonReader) ([]byte, bool) {
-	if r.peek() != '"' {
-		return nil, false
-	}
-	start := r.i + 1
-	ascii := true
-	for i := start; i < len(r.b); i++ {
-		switch c := r.b[i]; {
-		case c == '"':
-			r.i = i + 1
-			text := r.b[start:i:i]
-			return text, ascii || utf8.Valid(text)
-		case c == '\\':
-			return s.unescape(r, start)
-		case c < ' ':
-			return nil, false
-		case c >= utf8.RuneSelf:
-			ascii = false
-		}
-	}
-	return nil, false
-}
-
-func (s *PutScan) unescape(r *jsonReader, start int) ([]byte, bool) {
-	from := len(s.scratch)
-	scratch, size, ok := appendUnescaped(s.scratch, r.b[start:])
-	s.scratch = scratch
-	r.i = start + size
-	return scratch[from:len(scratch):len(scratch)], ok
-}
-
-// jsonBlob reads base64 text. It does not check the characters; Blob.AppendTo does.
-//
-// Some clients escape "/". To save time, jsonBlob searches for escapes only in the first
-// blob of a body and in short ones, and in all others after it has found one. If it
-// misses an escape, AppendTo fails because of the backslash. This also covers text that
-// jsonBlob cut off at an escaped quote.
-func (s *PutScan) jsonBlob(r *jsonReader, b *Blob) bool {
-	if r.peek() != '"' {
-		return false
-	}
-	start := r.i + 1
-	n := bytes.IndexByte(r.b[start:], '"')
-	if n < 0 {
-		return false
-	}
-	text := r.b[start : start+n : start+n]
-	r.i = start + n + 1
-	const short = 256
-	if s.blobs++; (s.escapes || s.blobs == 1 || n < short) && bytes.IndexByte(text, '\\') >= 0 {
-		s.escapes = true
-		s.scratch = slices.Grow(s.scratch, n)
-		var ok bool
-		if text, ok = s.unescape(r, start); !ok {
-			return false
-		}
-	}
-	if len(text)%4 != 0 {
-		return false
-	}
-	size := decodedLen(text)
-	*b = Blob{raw: text, size: size, text: true}
-	return size <= maxData
-}
-
-func (s *PutScan) cborRequest(body []byte, single bool) bool {
-	r := cborReader{b: body}
-	var t token
-	if !r.container(&t, cborMap) {
-		return false
-	}
-	var seen field
-	for {
-		more, ok := r.more(&t)
-		if !ok {
-			return false
-		}
-		if !more {
-			return requestComplete(seen, single) && !r.rest()
-		}
-		name, ok := r.plainString(cborText)
-		if !ok {
-			return false
-		}
-		f := requestField(name, single)
-		if !seen.see(f) {
-			return false
-		}
-		switch f {
-		case fieldRecords:
-			if !s.cborRecords(&r) {
-				return false
-			}
-		case fieldData, fieldKey, fieldHash:
-			if !r.entryField(f, &s.Entries[0]) {
-				return false
-			}
-		default:
-			text, ok := r.plainString(cborText)
-			if !ok || !utf8.Valid(text) || !s.setText(f, text) {
-				return false
-			}
-		}
-	}
-}
-
-func (s *PutScan) cborRecords(r *cborReader) bool {
-	var t token
-	if !r.container(&t, cborArray) {
-		return false
-	}
-	for {
-		more, ok := r.more(&t)
-		if !ok || !more {
-			return ok && len(s.Entries) > 0
-		}
-		if len(s.Entries) == maxEntries {
-			return false
-		}
-		s.Entries = append(s.Entries, PutEntry{})
-		if !r.entry(&s.Entries[len(s.Entries)-1]) {
-			return false
-		}
-	}
-}
-
-func (r *cborReader) entry(e *PutEntry) bool {
-	var t token
-	if !r.container(&t, cborMap) {
-		return false
-	}
-	var seen field
-	for {
-		more, ok := r.more(&t)
-		if !ok {
-			return false
-		}
-		if !more {
-			return seen.has(fieldData | fieldKey)
-		}
-		name, ok := r.plainString(cborText)
-		if !ok {
-			return false
-		}
-		f := entryField(name)
-		if !seen.see(f) || !r.entryField(f, e) {
-			return false
-		}
-	}
-}
-
-func (r *cborReader) entryField(f field, e *PutEntry) bool {
-	if f == fieldData {
-		data, ok := r.plainString(cborBytes)
-		e.Data = Blob{raw: data, size: len(data)}
-		return ok && len(data) <= maxData
-	}
-	text, ok := r.plainString(cborText)
-	return ok && utf8.Valid(text) && e.setText(f, text)
-}
-
-// container reads the head of an untagged map or array.
-func (r *cborReader) container(t *token, want byte) bool {
-	major, info, arg, ok := r.head()
-	t.indefinite, t.left = info == 31, arg
-	return ok && major == want
-}
-
-// plainString reads an untagged string of definite length.
-func (r *cborReader) plainString(want byte) ([]byte, bool) {
-	// Most names and keys have fewer than 24 bytes, and so a head of one byte.
-	if r.i < len(r.b) {
-		if size := int(r.b[r.i] - want); size < 24 && size < len(r.b)-r.i {
-			s := r.b[r.i+1 : r.i+1+size : r.i+1+size]
-			r.i += 1 + size
-			return s, true
-		}
-	}
-	major, info, size, ok := r.head()
-	if !ok || major != want || info == 31 {
-		return nil, false
-	}
-	return r.stringBody(major, info, size)
 }

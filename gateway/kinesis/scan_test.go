@@ -155,7 +155,7 @@ func TestScanRefuses(t *testing.T) {
 	}
 	for _, body := range []string{
 		"a1<Records>80", "a2<Data>40<PartitionKey>61ff", "a2<Data>40<PartitionKey>60", "a2<Data><a><PartitionKey><a>", "a3<Data>40<PartitionKey><a><StreamName>f6",
-		"a2<Data>5f4101ff<PartitionKey><a>", "a2<Data>40<PartitionKey><a>00", "a2<Data>5bffffffffffffffff<PartitionKey><a>", "",
+		"a2<Data>40<PartitionKey><a>00", "a2<Data>5bffffffffffffffff<PartitionKey><a>", "",
 	} {
 		if s.ScanPutRecord(CBOR, unhex(t, body)) {
 			t.Errorf("scanned: %s", body)
@@ -181,7 +181,7 @@ func TestForget(t *testing.T) {
 		t.Fatal("not scanned")
 	}
 	s.Forget()
-	if n := cap(s.scratch); n > 64<<10 {
+	if n := cap(s.json.scratch); n > 64<<10 {
 		t.Errorf("%d bytes are kept", n)
 	}
 }

@@ -27,7 +27,7 @@ row() {
   done
   echo
   kill $server
-  wait $server || true
+  wait $server 2>/dev/null || true
 }
 
 echo "| | PutRecord, 1 connection | PutRecord, 16 connections | PutRecords of 100 | PutRecords of 500 |"

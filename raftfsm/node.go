@@ -303,20 +303,11 @@ func joinUp(logs *store, snaps *snapStore) error {
 	if err != nil {
 		return err
 	}
-	var snap uint64
-	if len(list) > 0 {
-		snap = list[0].Index
-		logs.follows(snap, list[0].Term)
-	}
 	snaps.saved = logs.follows
-	first, last, _ := logs.bounds()
-	if first > snap+1 {
-		return damaged(logs.path, "it begins at entry %d, but the newest snapshot ends at %d", first, snap)
+	if len(list) == 0 {
+		return logs.startAfter(0, 0)
 	}
-	if last > 0 && last < snap {
-		return logs.DeleteRange(first, last)
-	}
-	return nil
+	return logs.startAfter(list[0].Index, list[0].Term)
 }
 
 // founding returns the members of a cluster that is to be formed.

@@ -347,6 +347,27 @@ func (s *store) follows(index, term uint64) {
 	}
 }
 
+// startAfter checks at a start that the log continues the snapshot whose last entry has this
+// index and term. Raft first saves a leader's snapshot and then removes the log. After a crash
+// between these steps, the log ends too early or contradicts the snapshot, and startAfter
+// removes it.
+func (s *store) startAfter(index, term uint64) error {
+	defer s.follows(index, term) // last, or DeleteRange would ask for another start
+	first, last, _ := s.bounds()
+	switch {
+	case first > index+1:
+		return damaged(s.path, "it begins at entry %d, but the newest snapshot ends at %d", first, index)
+	case last == 0 || first > index:
+		return nil
+	case last >= index:
+		var entry raft.Log
+		if err := s.GetLog(index, &entry); err != nil || entry.Term == term {
+			return err
+		}
+	}
+	return s.DeleteRange(first, last)
+}
+
 // DeleteRange removes the entries from lo to hi, both included.
 func (s *store) DeleteRange(lo, hi uint64) error {
 	s.writing.Lock()
@@ -375,7 +396,7 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 	case lo == first:
 		next.first = 0
 	}
-	replaced := false // by a snapshot that ends before the log did
+	replaced := false // by a snapshot that ends no later than the log did
 	err = s.write(func() error {
 		// What is about to go, the mark must not promise any longer.
 		m := s.mark.marks
@@ -392,7 +413,7 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 		s.first, s.last = next.first, next.last
 		s.mu.Unlock()
 		return s.step(func() error { return s.bolt.DeleteRange(lo, hi) })
-	}, func() { replaced = next.last == 0 && 0 < s.snapshot.Index && s.snapshot.Index < last })
+	}, func() { replaced = next.last == 0 && 0 < s.snapshot.Index && s.snapshot.Index <= last })
 	if replaced {
 		// Raft 1.7.3 would go on to believe that its log ends with entry last, and
 		// refuse what follows the snapshot. A new start finds out where it ends.

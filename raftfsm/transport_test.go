@@ -128,30 +128,32 @@ func (l fakeLeader) snapshot(term, index uint64) error {
 
 // A leader was cut off with entries that nobody else has. The next leader has removed
 // from its log what the two have in common, so it sends a snapshot, which may end
-// before the last of those entries. The node follows it after a new start.
+// at or before the last of those entries. The node follows it after a new start.
 func TestSnapshotAmongOwnEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 0)
-		ended := false
-		c.config[0].OnFatal = func(error) { ended = true }
-		c.open(0)
-		defer c.stopAll()
-		l := newFakeLeader(c)
-		defer l.Close()
-		l.add(1, 1, 20, 0)
-		if err := l.snapshot(2, 10); err != nil {
-			t.Fatal(err)
-		}
-		synctest.Wait() // the log goes after the answer
-		if !ended {
-			t.Error("the node goes on")
-		}
-		c.stop(0)
-		c.open(0)
-		l.CloseStreams()
-		l.add(2, 11, 12, 2)
-		l.add(2, 13, 30, 2)
-	})
+	for _, last := range []uint64{10, 20} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newTrio(t, 0)
+			ended := false
+			c.config[0].OnFatal = func(error) { ended = true }
+			c.open(0)
+			defer c.stopAll()
+			l := newFakeLeader(c)
+			defer l.Close()
+			l.add(1, 1, last, 0)
+			if err := l.snapshot(2, 10); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait() // the log goes after the answer
+			if !ended {
+				t.Errorf("the node goes on after it lost its entries up to %d", last)
+			}
+			c.stop(0)
+			c.open(0)
+			l.CloseStreams()
+			l.add(2, 11, 12, 2)
+			l.add(2, 13, 30, 2)
+		})
+	}
 }
 
 // A follower froze while it got a snapshot, and the leader sent it again. The first one

@@ -279,9 +279,9 @@ func (m *model) open(n *modelNode) {
 		m.fail("node %d does not start: %v", n.id, err)
 		return
 	}
-	s.follows(n.disk.snap.Index, n.disk.snap.Term)
-	if first, last, _ := s.bounds(); last > 0 && last < n.disk.snap.Index { // as joinUp does
-		must(s.DeleteRange(first, last))
+	must(s.startAfter(n.disk.snap.Index, n.disk.snap.Term))
+	if l, ok := n.disk.log[n.disk.snap.Index]; ok && l.Term != n.disk.snap.Term {
+		m.fail("node %d starts with entry %d of term %d, but its snapshot has term %d", n.id, l.Index, l.Term, n.disk.snap.Term)
 	}
 	term, err := s.GetUint64([]byte("CurrentTerm"))
 	must(err)

@@ -840,3 +840,35 @@ func TestLostFrameStaysLost(t *testing.T) {
 		left = left.Clone()
 	}
 }
+
+// TestPowerLossAfterAKill kills the process before each sync of a run. The next process must not
+// rely on what only the page cache has.
+func TestPowerLossAfterAKill(t *testing.T) {
+	t.Parallel()
+	for n := int64(1); ; n++ {
+		fs, s := vfs.NewMem(), newScript()
+		if err := errors.Join(fs.Mkdir("/data"), fs.SyncDir("/")); err != nil { // as the broker does
+			t.Fatal(err)
+		}
+		var syncs atomic.Int64
+		fs.OnSync(func() {
+			if syncs.Add(1) == n {
+				fs.Kill()
+			}
+		})
+		if err := s.run(fs); syncs.Load() < n {
+			if err != nil {
+				t.Fatal(err)
+			}
+			return
+		}
+		fs.Revive()
+		l := open(t, small(fs))
+		r := create(t, l, key(4))
+		s.epoch[r.key], s.acked[r.key] = 1, []stream.Batch{add(t, r, 1, 100)}
+		if err := s.check(fs.CrashClone(1, false)); err != nil {
+			t.Errorf("killed before sync %d: %v", n, err)
+		}
+		l.Close()
+	}
+}

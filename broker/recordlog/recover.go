@@ -468,6 +468,10 @@ func (l *Log) recover() error {
 	if err := l.fs.SyncDir(l.cfg.Dir); err != nil {
 		return err
 	}
+	// The same holds for the names of the last journal file and of the manifest.
+	if err := l.fs.SyncDir(l.journalDir()); err != nil {
+		return err
+	}
 	if err := l.countRemoved(); err != nil {
 		return err
 	}

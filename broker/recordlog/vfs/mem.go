@@ -183,6 +183,14 @@ func (m *Mem) Kill() {
 	m.dead = true
 }
 
+// Revive undoes Kill. As after the end of a process, what was not synced is still there, and
+// still not durable.
+func (m *Mem) Revive() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.dead = false
+}
+
 // Files returns the names of all files, with their sizes.
 func (m *Mem) Files() map[string]int64 {
 	m.mu.Lock()
@@ -625,7 +633,7 @@ func (f *memFile) Sync() error {
 	defer f.fs.mu.Unlock()
 	skip, err := f.fs.countSync()
 	n := f.node
-	if err != nil {
+	if err != nil && !f.fs.dead {
 		for b := range n.old {
 			if n.stuck == nil {
 				n.stuck = map[int64]bool{}

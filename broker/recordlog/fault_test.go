@@ -2,9 +2,11 @@ package recordlog
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"flag"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -870,5 +872,35 @@ func TestPowerLossAfterAKill(t *testing.T) {
 			t.Errorf("killed before sync %d: %v", n, err)
 		}
 		l.Close()
+	}
+}
+
+// TestRecordThatLooksLikeAFrame puts a frame's head after the last frame. A reused journal file
+// has old records there, and clients choose their bytes. Recovery must ignore them.
+func TestRecordThatLooksLikeAFrame(t *testing.T) {
+	for name, version := range map[string]uint32{"another journal": formatVersion, "a newer version": formatVersion + 1} {
+		t.Run(name, func(t *testing.T) {
+			cfg := small(vfs.NewMem())
+			l := open(t, cfg)
+			create(t, l, key(1))
+			waitIdle(t, l)
+			record := make([]byte, pageSize)
+			(&head{file: 1, length: pageSize, payloadPos: headSize}).put(record, headMagic)
+			binary.LittleEndian.PutUint32(record[4:], version)
+			binary.LittleEndian.PutUint32(record[76:], crc32.Checksum(record[:76], castagnoli))
+			for pos, opens := range map[int64]bool{l.journal.pos: true, 0: false} { // no record is ever at 0
+				cfg.FS = l.fs.(*vfs.Mem).Clone()
+				f, err := cfg.FS.Open(path.Join("/data/journal", journalName(1)), vfs.Write)
+				if err == nil {
+					_, err = f.WriteAt(record, pos)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				if _, err := Verify(cfg.Dir, cfg.FS, nil); (err == nil) != opens {
+					t.Errorf("at byte %d: %v", pos, err)
+				}
+			}
+		})
 	}
 }

@@ -178,10 +178,10 @@ func getHead(b []byte, magic uint32) (h head, ok, newer bool) {
 	if len(b) < headSize || le.Uint32(b) != magic || crc32.Checksum(b[:76], castagnoli) != le.Uint32(b[76:]) {
 		return h, false, false
 	}
+	copy(h.uuid[:], b[8:])
 	if le.Uint32(b[4:]) != formatVersion {
 		return h, false, true
 	}
-	copy(h.uuid[:], b[8:])
 	h.file, h.frame, h.synced = le.Uint64(b[24:]), le.Uint64(b[32:]), le.Uint64(b[40:])
 	h.prev, h.length, h.entries, h.dirCRC = le.Uint32(b[48:]), le.Uint32(b[52:]), le.Uint32(b[56:]), le.Uint32(b[60:])
 	h.payloadPos, h.payloadLen = le.Uint32(b[64:]), le.Uint32(b[68:])

@@ -89,6 +89,9 @@ func (s *journalScan) ours(h *head, f *scanFile) error {
 func (s *journalScan) head(i int, pos int64, frame uint64) (head, bool, error) {
 	f := &s.files[i]
 	h, ok, newer := getHead(f.at(pos, headSize), headMagic)
+	if pos > 0 && h.uuid != s.uuid {
+		return h, false, nil // a reused file has old records here, and a client may have made them look like a head
+	}
 	if newer {
 		return h, false, stream.Errorf(stream.Unavailable, "recordlog.Open", "%s was written by a newer shardstream: run that version", f.name)
 	}

@@ -409,7 +409,9 @@ func (j *journal) complete(b *frameBuf) {
 	defer j.mu.Unlock()
 	j.other = b
 	j.pendingBytes -= bytes
-	j.durable = j.frame
+	if !j.empty { // a disk that loses only an empty frame has lost nothing
+		j.durable = j.frame
+	}
 	j.gate.admitted = 0 // who was let in before has appended, or won't
 	j.admitLocked()
 }

@@ -7,6 +7,7 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"time"
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
@@ -418,5 +419,22 @@ func TestTwoLostFrames_I4(t *testing.T) {
 	cfg.FS = left
 	if end := open(t, cfg).Replica(r.key).End(); end < r.End() {
 		t.Errorf("the log ended at %d, and continues at %d", r.End(), end)
+	}
+}
+
+// TestPositionAfterABadLastSector loses the empty frame at the end of an idle journal. If the
+// position went back, the cluster would take the disk for a backup and discard all its replicas.
+func TestPositionAfterABadLastSector(t *testing.T) {
+	fs := vfs.NewMem()
+	cfg := small(fs)
+	l := open(t, cfg)
+	add(t, create(t, l, key(1)), 1, 500)
+	waitIdle(t, l)
+	_, before := l.Position()
+	fs.BreakBlock(path.Join("/data/journal", journalName(1)), l.journal.pos-1)
+	cfg.idleFrame = time.Hour
+	l = crashed(t, l, cfg)
+	if _, after := l.Position(); after < before || len(l.Damage()) > 0 {
+		t.Errorf("the position is %d and was %d, damage: %v", after, before, l.Damage())
 	}
 }

@@ -476,36 +476,45 @@ func TestDamagedJournalFileOnAFullDisk(t *testing.T) {
 	}
 }
 
-// fewFilesFS can't open segments for a while, because clients have too many connections.
+// fewFilesFS can't open files and directories with a suffix for a while, because clients have
+// too many connections.
 type fewFilesFS struct {
 	*vfs.Mem
-	busy *atomic.Bool
+	suffix  string
+	refuses *atomic.Int64 // how many more times
 }
 
 func (f fewFilesFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
-	if f.busy.Load() && strings.HasSuffix(name, ".seg") {
+	if strings.HasSuffix(name, f.suffix) && f.refuses.Add(-1) >= 0 {
 		return nil, unix.EMFILE
 	}
 	return f.Mem.Open(name, mode)
 }
 
-// TestTooManyOpenFiles: the log refuses appends until it can open files again. It must not
-// take that for a disk that failed.
-func TestTooManyOpenFiles(t *testing.T) {
-	fs := fewFilesFS{vfs.NewMem(), new(atomic.Bool)}
-	cfg := small(fs)
-	cfg.OnFatal = func(err error) { t.Error(err) }
-	l := open(t, cfg)
-	r := create(t, l, key(1))
-	fs.busy.Store(true)
-	for {
-		if err := appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 1, 3000)); errors.Is(err, stream.DiskFull) {
-			break
-		} else if err != nil {
-			t.Fatal(err)
-		}
+func (f fewFilesFS) SyncDir(name string) error {
+	if strings.HasSuffix(name, f.suffix) && f.refuses.Add(-1) >= 0 {
+		return unix.EMFILE
 	}
-	fs.busy.Store(false)
-	waitFor(t, func() bool { return !l.DiskFull() })
-	add(t, r, 1, 3000)
+	return f.Mem.SyncDir(name)
+}
+
+// TestTooManyOpenFiles checks that the log refuses appends until it can open files again. It must
+// not take that for a disk that failed.
+func TestTooManyOpenFiles(t *testing.T) {
+	for _, suffix := range []string{".seg", "journal", journalName(2)} {
+		t.Run(suffix, func(t *testing.T) {
+			fs := fewFilesFS{vfs.NewMem(), suffix, new(atomic.Int64)}
+			cfg := small(fs)
+			cfg.OnFatal = func(err error) { t.Error(err) }
+			r := create(t, open(t, cfg), key(1))
+			fs.refuses.Store(3)
+			waitFor(t, func() bool {
+				err := appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 1, 3000))
+				if err != nil && !errors.Is(err, stream.DiskFull) {
+					t.Fatal(err)
+				}
+				return err == nil && fs.refuses.Load() < 0
+			})
+		})
+	}
 }

@@ -63,33 +63,31 @@ func (j *journal) roll(need int64, wait bool) error {
 		if spare, ok = j.takeSpare(need, 0); ok {
 			break
 		}
-		// Nothing is lost: what waits goes on waiting until there is room.
-		j.setStarved(true)
-		j.setWriteBegan(time.Time{})
-		select {
-		case <-j.freed:
-		case <-j.log.stop:
-		case <-time.After(j.log.cfg.flushTick):
-		}
-		j.setWriteBegan(time.Now())
-		if err := j.stopped(); err != nil {
+		if err := j.waitForSpace(); err != nil {
 			return err
 		}
 		spare, ok = j.takeSpare(need, 0)
 	}
-	j.setStarved(false)
 	dir, seq := j.log.journalDir(), j.seq+1
 	name := path.Join(dir, journalName(seq))
-	if err := j.log.fs.Rename(path.Join(dir, spare.name), name); err != nil {
-		return err
+	var file vfs.File
+	// The new name may need disk space, and the other steps need a file descriptor.
+	for _, step := range []func() error{
+		func() error { return j.log.fs.Rename(path.Join(dir, spare.name), name) },
+		func() error { return j.log.fs.SyncDir(dir) },
+		func() (err error) { file, err = j.log.fs.Open(name, vfs.Write|vfs.Direct); return err },
+	} {
+		for err := step(); err != nil; err = step() {
+			if !vfs.IsNoSpace(err) || !wait {
+				return err
+			}
+			j.log.setFull(err)
+			if err := j.waitForSpace(); err != nil {
+				return err
+			}
+		}
 	}
-	if err := j.log.fs.SyncDir(dir); err != nil {
-		return err
-	}
-	file, err := j.log.fs.Open(name, vfs.Write|vfs.Direct)
-	if err != nil {
-		return err
-	}
+	j.setStarved(false)
 	if j.file != nil {
 		if err := j.file.Close(); err != nil {
 			return errors.Join(err, file.Close())
@@ -102,6 +100,19 @@ func (j *journal) roll(need int64, wait bool) error {
 	signal(j.prepare)
 	j.log.wakeFlusher()
 	return nil
+}
+
+// waitForSpace waits until the writer should try again. The queued ops stay queued.
+func (j *journal) waitForSpace() error {
+	j.setStarved(true)
+	j.setWriteBegan(time.Time{})
+	select {
+	case <-j.freed:
+	case <-j.log.stop:
+	case <-time.After(j.log.cfg.flushTick):
+	}
+	j.setWriteBegan(time.Now())
+	return j.stopped()
 }
 
 // stopped returns why the writer must not wait any longer. Close waits for the

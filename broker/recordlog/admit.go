@@ -8,33 +8,32 @@ import (
 	"shardstream/stream"
 )
 
-// gate is where appends wait for room, in the order in which they came: a
-// large one is not overtaken by small ones that would always fit. Guarded by
-// the journal's mu.
+// gate queues the callers of Admit in arrival order, so that small appends
+// cannot starve a large one. journal.mu guards it.
 type gate struct {
-	// granted is what was let in and not pushed yet, bytes, as far as one can
-	// tell: who was let in need not push. It is forgotten with each frame.
+	// admitted estimates the bytes that passed Admit and have not reached Append.
+	// Each frame resets it, because an admitted caller need not append.
 	admitted int64
 	queue    []*admission
 }
 
-// admission is a caller of Admit that waits.
+// admission is a waiting call of Admit.
 type admission struct {
 	bytes int64
-	in    chan struct{} // closed when it may go on
+	in    chan struct{} // closed when the caller may continue
 }
 
-// Admit waits until appends of that many bytes fit what may be under way, but
-// not for long: a disk that stalls must not collect callers. Callers who can
-// wait call it before they append; Append itself never waits, and refuses at
-// twice the bound.
+// Admit waits until the log has room for the given number of bytes. It waits at
+// most a second, so that callers do not pile up on a stalled disk. Callers that
+// can block should call Admit before Append, which never blocks and fails at
+// twice the limit.
 //
-// Kinds: DiskFull, Throttled (a second has passed, or the context has ended),
-// Unavailable (closed), Internal (the disk failed).
+// Kinds: DiskFull, Throttled (timeout, or the context ended), Unavailable
+// (closed), Internal (the disk failed).
 func (l *Log) Admit(ctx context.Context, bytes int) error {
 	const where = "recordlog.Admit"
 	if l.DiskFull() {
-		return stream.Errorf(stream.DiskFull, where, "less than the disk reserve is left")
+		return stream.Errorf(stream.DiskFull, where, "free space is below the disk reserve")
 	}
 	j := l.journal
 	j.mu.Lock()
@@ -50,7 +49,8 @@ func (l *Log) Admit(ctx context.Context, bytes int) error {
 	a := &admission{bytes: int64(bytes), in: make(chan struct{})}
 	j.gate.queue = append(j.gate.queue, a)
 	if j.pendingBytes == 0 {
-		// No frame is under way whose end would let us in.
+		// The writer admits waiters after each frame, and it may be idle. Wake it
+		// with a barrier.
 		j.addLocked(&op{done: func(error) {}})
 		signal(j.wake)
 	}
@@ -58,7 +58,7 @@ func (l *Log) Admit(ctx context.Context, bytes int) error {
 	l.wakeFlusher()
 	timer := time.NewTimer(l.cfg.admitWait)
 	defer timer.Stop()
-	cause := "a second has passed"
+	cause := "timed out"
 	select {
 	case <-a.in:
 		return j.admitted()
@@ -70,7 +70,7 @@ func (l *Log) Admit(ctx context.Context, bytes int) error {
 	defer j.mu.Unlock()
 	if i := slices.Index(j.gate.queue, a); i >= 0 {
 		j.gate.queue = slices.Delete(j.gate.queue, i, i+1)
-		j.admitLocked() // smaller ones behind it may fit
+		j.admitLocked() // smaller appends later in the queue may fit
 		l.counters.throttled.Add(1)
 		return stream.Errorf(stream.Throttled, where, "%d bytes wait for the disk: %s", j.pendingBytes, cause)
 	}
@@ -83,21 +83,21 @@ func (j *journal) admitted() error {
 	return j.refusalLocked()
 }
 
-// fitsLocked reports whether so many more bytes keep within the bound. One
-// that is larger than the bound goes alone.
+// fitsLocked reports whether the log has room for an append of the given size.
+// An append above the limit fits if no other append is pending.
 func (j *journal) fitsLocked(bytes int64) bool {
 	under := j.pendingBytes + j.gate.admitted
 	return (under == 0 || under+bytes <= j.log.cfg.inFlight) && j.log.tailHasRoom() && j.hasRoomLocked()
 }
 
-// hasRoomLocked reports whether the journal keeps to its budget; if not, a
-// checkpoint is on its way. A checkpoint can always bring it down to two files.
+// hasRoomLocked reports whether the journal is within its budget. Two files
+// always count as within it, because a checkpoint may be unable to free more.
 func (j *journal) hasRoomLocked() bool {
 	return len(j.files) <= 2 || j.liveBytesLocked() <= j.log.cfg.JournalBudget
 }
 
-// overloadedLocked refuses what is beyond all bounds, for those who did not
-// ask Admit: followers, whose leader has a window for each of them.
+// overloadedLocked returns a Throttled error if an append exceeds the hard
+// limits. These limits also apply to followers, which do not call Admit.
 func (j *journal) overloadedLocked(bytes int64) error {
 	l := j.log
 	if (j.pendingBytes == 0 || j.pendingBytes+bytes <= 2*l.cfg.inFlight) && l.unspilled.Load() <= l.tailBound()+l.cfg.inFlight {
@@ -108,7 +108,8 @@ func (j *journal) overloadedLocked(bytes int64) error {
 	return stream.Errorf(stream.Throttled, "recordlog.Append", "%d bytes wait for the disk", j.pendingBytes)
 }
 
-// admitLocked lets those in who fit now, all of them if the journal has ended.
+// admitLocked wakes the leading waiters that fit now. It wakes all waiters if
+// the journal has failed or is closing.
 func (j *journal) admitLocked() {
 	n := 0
 	for n < len(j.gate.queue) && (j.failed != nil || j.closing || j.fitsLocked(j.gate.queue[n].bytes)) {
@@ -119,7 +120,7 @@ func (j *journal) admitLocked() {
 	j.gate.queue = slices.Delete(j.gate.queue, 0, n)
 }
 
-// admitWaiting lets callers in when memory has become free.
+// admitWaiting wakes the waiters that fit after the flusher has freed memory.
 func (j *journal) admitWaiting() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -128,5 +129,6 @@ func (j *journal) admitWaiting() {
 
 func (l *Log) tailBound() int64 { return max(l.cfg.TailCache, 1<<20) }
 
-// tailHasRoom reports whether memory takes another batch.
+// tailHasRoom reports whether the unspilled batches are within their memory
+// limit.
 func (l *Log) tailHasRoom() bool { return l.unspilled.Load() <= l.tailBound() }

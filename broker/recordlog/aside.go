@@ -9,10 +9,11 @@ import (
 	"shardstream/stream"
 )
 
-// SetAside ends replicas as Drop does, but moves their segments to trash/, with
-// all durable batches in them: an operator may still want to look for something
-// in them. Those that are not here are passed over. It can be repeated after a
-// crash, and then does what is left. Kinds: Unavailable, DiskFull, Internal.
+// SetAside removes replicas as Drop does, but keeps all their durable batches in
+// trash/ for an operator to inspect. It skips unknown keys. After a crash, a
+// second call finishes the work.
+//
+// Kinds: Unavailable, DiskFull, Internal.
 func (l *Log) SetAside(keys []stream.ReplicaKey) error {
 	var found []stream.ReplicaKey
 	for _, key := range keys {
@@ -25,7 +26,7 @@ func (l *Log) SetAside(keys []stream.ReplicaKey) error {
 			return err
 		}
 	}
-	// Last, since recovery deletes what it finds of a dropped replica.
+	// Drop the replicas last, because recovery deletes a dropped replica's files.
 	return l.Drop(found)
 }
 
@@ -43,7 +44,7 @@ func (l *Log) moveAside(key stream.ReplicaKey) error {
 	if err != nil {
 		return setAsideError(err)
 	}
-	err = l.fs.SyncDir(dir) // new segments are not lost with their names
+	err = l.fs.SyncDir(dir) // makes the names of new segments durable
 	missing := errors.Is(err, fs.ErrNotExist)
 	if err != nil && !missing {
 		return setAsideError(l.mustNotFail(err))
@@ -57,7 +58,8 @@ func (l *Log) moveAside(key stream.ReplicaKey) error {
 		l.cache.forget(segID{key, s.base})
 	}
 	if missing {
-		// It never had a segment, or an earlier attempt moved it, perhaps not durably.
+		// The replica never had a segment, or an earlier attempt moved the
+		// directory. That move may not be durable yet.
 		err = l.syncTrash(dir)
 	} else {
 		err = l.toTrash(dir, "aside-"+strings.ReplaceAll(key.String(), "/", "-"))

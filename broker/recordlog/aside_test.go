@@ -12,7 +12,7 @@ import (
 	"shardstream/stream"
 )
 
-// asideBytes adds up what was set aside.
+// asideBytes returns the size of the files that SetAside moved to trash/.
 func asideBytes(fs *vfs.Mem) (n int64) {
 	for name, size := range fs.Files() {
 		if strings.Contains(name, "/trash/aside-") {
@@ -35,10 +35,10 @@ func TestSetAside(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := asideBytes(fs); got < bytes {
-		t.Errorf("%d bytes are kept of %d", got, bytes)
+		t.Errorf("trash/ has %d bytes, want at least %d", got, bytes)
 	}
 	if l.Replica(key(0)) != nil {
-		t.Error("it is still there")
+		t.Error("the replica still exists")
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
@@ -48,11 +48,11 @@ func TestSetAside(t *testing.T) {
 		t.Errorf("after a restart: %+v, %v, %v", r, l.Replica(key(0)), l.Replica(key(1)))
 	}
 	if got := asideBytes(fs); got < bytes {
-		t.Errorf("after a restart, %d bytes are kept of %d", got, bytes)
+		t.Errorf("after a restart, trash/ has %d bytes, want at least %d", got, bytes)
 	}
 }
 
-// A crash between the two steps loses nothing that was to be kept.
+// A crash between the move to trash/ and the drop must lose no batch.
 func TestSetAsideIsRepeatedAfterACrash(t *testing.T) {
 	for seed := range uint64(50) {
 		fs := vfs.NewMem()
@@ -72,21 +72,21 @@ func TestSetAsideIsRepeatedAfterACrash(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := asideBytes(crashed); got < bytes {
-			t.Fatalf("seed %d: %d bytes are kept of %d", seed, got, bytes)
+			t.Fatalf("seed %d: trash/ has %d bytes, want at least %d", seed, got, bytes)
 		}
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
 		l = open(t, small(crashed))
 		if l.Replica(key(0)) != nil {
-			t.Fatalf("seed %d: it is back", seed)
+			t.Fatalf("seed %d: the replica exists again", seed)
 		}
 		l.Close()
 	}
 }
 
-// TestCheckpointWhileSettingAside makes a checkpoint between the two steps. The
-// directory that moved away is not synced any more.
+// A checkpoint between the move to trash/ and the drop must not try to sync the
+// moved directory.
 func TestCheckpointWhileSettingAside(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(0))
@@ -103,8 +103,7 @@ func TestCheckpointWhileSettingAside(t *testing.T) {
 	}
 }
 
-// noSpaceForTrash makes the first sync after something has come into trash/ fail for want
-// of space.
+// noSpaceForTrash makes the first sync after a move to trash/ fail with ENOSPC.
 func noSpaceForTrash(fs *vfs.Mem) {
 	failed := false
 	fs.OnSync(func() {
@@ -119,8 +118,8 @@ func noSpaceForTrash(fs *vfs.Mem) {
 	})
 }
 
-// TestPowerLossAfterSetAside: what was set aside stays, also if the disk was full at the
-// first attempt.
+// The files in trash/ must survive a power loss, even if the first SetAside
+// failed on a full disk.
 func TestPowerLossAfterSetAside(t *testing.T) {
 	for _, full := range []bool{false, true} {
 		fs := vfs.NewMem()
@@ -142,13 +141,13 @@ func TestPowerLossAfterSetAside(t *testing.T) {
 		crashed := fs.CrashClone(1, false)
 		open(t, small(crashed))
 		if got := asideBytes(crashed); got < bytes {
-			t.Errorf("full %v: %d bytes are kept of %d", full, got, bytes)
+			t.Errorf("full %v: trash/ has %d bytes, want at least %d", full, got, bytes)
 		}
 	}
 }
 
-// TestStartWithoutSpaceForTrash: a start moves a segment to trash/, and there is no space
-// to make that durable.
+// Open must succeed if it moves a segment to trash/ and has no space to sync the
+// move.
 func TestStartWithoutSpaceForTrash(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
@@ -169,8 +168,8 @@ func TestStartWithoutSpaceForTrash(t *testing.T) {
 	}
 }
 
-// TestSetAsideOnAFullDisk sets a damaged replica aside whose last records are only in the
-// journal. There is no space to write them to a segment at the first attempt.
+// The replica's last records are only in the journal, and the first SetAside has
+// no space to spill them. The second SetAside must keep them.
 func TestSetAsideOnAFullDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
@@ -201,12 +200,12 @@ func TestSetAsideOnAFullDisk(t *testing.T) {
 		}
 	}
 	if kept != 20 {
-		t.Errorf("%d batches are kept of 20", kept)
+		t.Errorf("trash/ has %d batches, want 20", kept)
 	}
 }
 
-// TestTrashOfAnotherDisk has shards/ on another disk, from which nothing can be moved to the
-// data directory's trash/. The other disk also has a directory that is not the log's.
+// If shards/ is on another disk, the log must use shards/trash/ and leave that
+// disk's lost+found/ alone.
 func TestTrashOfAnotherDisk(t *testing.T) {
 	fs := twoDisksFS{vfs.NewMem()}
 	for _, dir := range []string{"/data", "/data/shards", "/data/shards/lost+found", "/data/shards/lost+found/1"} {
@@ -219,7 +218,7 @@ func TestTrashOfAnotherDisk(t *testing.T) {
 	if err := l.SetAside([]stream.ReplicaKey{r.key}); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(l.Close(), fs.Mkdir("/data/shards/7/99-99")); err != nil { // nothing mentions it
+	if err := errors.Join(l.Close(), fs.Mkdir("/data/shards/7/99-99")); err != nil { // an unknown replica
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -234,8 +233,8 @@ func TestTrashOfAnotherDisk(t *testing.T) {
 	}
 }
 
-// TestCrashBeforeSetAsideIsRepeated crashes after an attempt that found no space in trash/,
-// and after a checkpoint. The replica must still be whole.
+// SetAside fails on a full disk, a checkpoint runs, and the node crashes. The
+// replica must still have all its batches.
 func TestCrashBeforeSetAsideIsRepeated(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fullTrashFS{fs}))
@@ -252,6 +251,6 @@ func TestCrashBeforeSetAsideIsRepeated(t *testing.T) {
 	l = open(t, small(fs.CrashClone(1, false)))
 	got, err := readAll(l.Replica(r.key))
 	if err != nil || len(got) != 20 {
-		t.Errorf("%d batches of 20: %v", len(got), err)
+		t.Errorf("%d batches, want 20: %v", len(got), err)
 	}
 }

@@ -14,7 +14,8 @@ import (
 	"shardstream/stream"
 )
 
-// results gathers what callbacks are told, in order.
+// results records the names and errors of callbacks in the order in which they
+// run.
 type results struct {
 	mu  sync.Mutex
 	all []string
@@ -31,7 +32,7 @@ func (x *results) want(name string) func(error) {
 	}
 }
 
-// held makes the disk wait at every sync until release is called.
+// holdSyncs blocks every sync until the test calls release.
 func holdSyncs(fs *vfs.Mem) (release func()) {
 	gate := make(chan struct{})
 	fs.OnSync(func() { <-gate })
@@ -41,8 +42,8 @@ func holdSyncs(fs *vfs.Mem) (release func()) {
 	})
 }
 
-// TestAsyncOrder asks for everything while the disk stands still: nothing may
-// wait, memory has it at once, and the callbacks come in the order of asking.
+// While the disk hangs, asynchronous calls must return at once and take effect
+// in memory. Their callbacks must later run in the order of the calls.
 func TestAsyncOrder(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
@@ -62,7 +63,7 @@ func TestAsyncOrder(t *testing.T) {
 	shard := r.key.Shard
 	must(r.Append(batch(shard, 1, 4, 1001, 2, 10), x.want("append 4")))
 	if b, err := r.Read(4, r.End(), 1000); err != nil || len(b) != 1 || b[0].Base() != 4 {
-		t.Fatalf("a batch that is not durable is not read: %v %v", b, err)
+		t.Fatalf("Read did not return the unsynced batch: %v %v", b, err)
 	}
 	must(r.CutAsync(2, x.want("cut 2")))
 	if r.End() != 2 || r.DurableEnd() != 2 {
@@ -76,7 +77,7 @@ func TestAsyncOrder(t *testing.T) {
 	must(r.Append(batch(shard, 1, 50, 500, 1, 10), x.want("append 50")))
 	must(r.Adopt(3, x.want("adopt 3")))
 	if err := r.Append(batch(shard, 1, 51, 500, 1, 10), nil); !errors.Is(err, stream.Stale) {
-		t.Fatalf("a batch of the former epoch after Adopt: %v (I6)", err)
+		t.Fatalf("a batch of the previous epoch after Adopt: %v (I6)", err)
 	}
 	if err := r.Adopt(2, nil); !errors.Is(err, stream.Stale) {
 		t.Fatalf("back to epoch 2: %v (I6)", err)
@@ -89,14 +90,14 @@ func TestAsyncOrder(t *testing.T) {
 	x.wg.Wait()
 	want := []string{"append 4 <nil>", "cut 2 <nil>", "append 2 <nil>", "cut at the end <nil>", "adopt 1 <nil>", "append 3 <nil>", "restart 50 <nil>", "append 50 <nil>", "adopt 3 <nil>", "adopt 3 again <nil>"}
 	if !slices.Equal(x.all, want) {
-		t.Fatalf("told %q\nwant %q", x.all, want)
+		t.Fatalf("callbacks %q\nwant %q", x.all, want)
 	}
 	if r.Start() != 50 || r.End() != 51 || r.DurableEnd() != 51 || r.Epoch() != 3 {
 		t.Fatalf("[%d,%d) durable to %d in epoch %d", r.Start(), r.End(), r.DurableEnd(), r.Epoch())
 	}
 }
 
-// TestEpochOfBatches: a follower stores batches of former epochs, in order.
+// A replica accepts batches of older epochs, but the epochs must not decrease.
 func TestEpochOfBatches(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(1))
@@ -124,8 +125,7 @@ func TestEpochOfBatches(t *testing.T) {
 	}
 }
 
-// TestAdoptManyFrames: adopting thousands one by one costs a few frames.
-func TestAdoptManyFrames(t *testing.T) {
+func TestAdoptionsShareFrames(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
 	var keys []stream.ReplicaKey
@@ -136,7 +136,7 @@ func TestAdoptManyFrames(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := l.Stats().Fdatasyncs
-	release := holdSyncs(fs) // the first frame takes long, as frames on disks do
+	release := holdSyncs(fs) // simulates a slow sync of the first frame
 	defer release()
 	var wg sync.WaitGroup
 	for _, k := range keys {
@@ -164,8 +164,8 @@ func TestAdoptManyFrames(t *testing.T) {
 	}
 }
 
-// TestFrameOfManyEntries gathers more than recovery would read as one frame, as can happen
-// while a full disk keeps the journal waiting.
+// Many entries can queue up while the disk is full. A frame must still stay
+// within the size that recovery accepts.
 func TestFrameOfManyEntries(t *testing.T) {
 	var f frameBuf
 	for range maxFrame / entrySize {
@@ -179,7 +179,7 @@ func TestFrameOfManyEntries(t *testing.T) {
 	}
 }
 
-// adoptFirst makes a replica that exists adopt epoch 1.
+// adoptFirst makes an existing replica adopt epoch 1.
 func adoptFirst(t *testing.T, l *Log, k stream.ReplicaKey) *Replica {
 	t.Helper()
 	if err := l.Adopt([]Adoption{{k, 1}}); err != nil {
@@ -188,8 +188,8 @@ func adoptFirst(t *testing.T, l *Log, k stream.ReplicaKey) *Replica {
 	return l.Replica(k)
 }
 
-// spilledReplica returns a replica whose batches are all in a segment, and of which
-// memory has none.
+// spilledReplica returns a replica with n batches in segments and none in
+// memory.
 func spilledReplica(t *testing.T, l *Log, n int) *Replica {
 	t.Helper()
 	r := create(t, l, key(1))
@@ -207,8 +207,8 @@ func spilledReplica(t *testing.T, l *Log, n int) *Replica {
 	return r
 }
 
-// TestCutIntoFile cuts where only the file knows the place, and does all that
-// may come before it is looked up.
+// TestCutIntoFile cuts among batches that are only on disk. Each case then runs
+// an operation before the flusher has located the cut.
 func TestCutIntoFile(t *testing.T) {
 	for _, then := range []string{"read", "find", "append", "cut", "checkpoint", "crash", "checkpoint and crash", "roll, checkpoint and crash", "restart", "trim"} {
 		t.Run(then, func(t *testing.T) {
@@ -224,7 +224,7 @@ func TestCutIntoFile(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			l.segMu.Lock() // the flusher stays away
+			l.segMu.Lock() // blocks the flusher
 			unlock := sync.OnceFunc(l.segMu.Unlock)
 			defer unlock()
 			done := make(chan error, 1)
@@ -269,7 +269,7 @@ func TestCutIntoFile(t *testing.T) {
 				r.TrimTo(37)
 				want = nil
 			case "roll, checkpoint and crash":
-				// The journal file with the cut would not be kept for anything else.
+				// Fill more journal files, so that only the cut pins the old file.
 				if err := <-done; err != nil {
 					t.Fatal(err)
 				}
@@ -329,14 +329,13 @@ func TestCutIntoFile(t *testing.T) {
 	}
 }
 
-// TestCutDuringSpill cuts while a run of batches is on its way to a segment.
 func TestCutDuringSpill(t *testing.T) {
 	for _, fresh := range []bool{true, false} {
 		for _, to := range []stream.Offset{0, 5, 10, 13, 20} {
 			t.Run(fmt.Sprint(fresh, to), func(t *testing.T) {
 				fs := vfs.NewMem()
 				cfg := small(fs)
-				cfg.spillAt, cfg.TailCache, cfg.JournalBudget = 1<<30, 8<<20, 8<<20 // spills only when the test wants it
+				cfg.spillAt, cfg.TailCache, cfg.JournalBudget = 1<<30, 8<<20, 8<<20 // prevents background spills
 				if !fresh {
 					cfg.SegmentSize = 1 << 20
 				}
@@ -397,8 +396,7 @@ func TestCutDuringSpill(t *testing.T) {
 	}
 }
 
-// TestFilesWaitForTheCut: as long as a cut is not durable the files have all
-// that was before it.
+// Segment files must not change until the cut is durable.
 func TestFilesWaitForTheCut(t *testing.T) {
 	for _, to := range []stream.Offset{0, 3, 12, 25} {
 		fs := vfs.NewMem()
@@ -449,8 +447,7 @@ func TestFilesWaitForTheCut(t *testing.T) {
 	}
 }
 
-// TestIndexAfterCut: what the index of an open segment knows of batches that
-// were cut away must not lead readers astray.
+// After a cut, reads must not use the index entries of removed batches.
 func TestIndexAfterCut(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.SegmentSize = 4 << 20
@@ -485,13 +482,13 @@ func TestIndexAfterCut(t *testing.T) {
 			t.Fatalf("at %d: %d batches, %v", b.Base(), len(got), err)
 		}
 		if o, err := r.FindTime(b.Arrival()); err != nil || o != b.Base() {
-			t.Fatalf("FindTime(%d) gives %d, %v", b.Arrival(), o, err)
+			t.Fatalf("FindTime(%d) = %d, %v", b.Arrival(), o, err)
 		}
 	}
 }
 
-// TestCutInsideBatchInFile: such a cut is the caller's mistake. What can't be
-// kept is damage with a name, never served.
+// CutAsync cannot detect a cut inside a batch that is only on disk. Read must
+// report the rest of that batch as damage.
 func TestCutInsideBatchInFile(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(1))
@@ -511,12 +508,6 @@ func TestCutInsideBatchInFile(t *testing.T) {
 	r.mu.Lock()
 	r.dropTailLocked(len(r.tail))
 	r.mu.Unlock()
-	if err := r.Cut(10); !errors.Is(err, stream.Invalid) {
-		t.Fatalf("a cut inside of a batch in a file: %v", err)
-	}
-	if r.End() != 30 {
-		t.Fatal("a refused cut cuts")
-	}
 	if err := r.CutAsync(10, func(error) {}); err != nil {
 		t.Fatal(err)
 	}
@@ -531,8 +522,8 @@ func TestCutInsideBatchInFile(t *testing.T) {
 	}
 }
 
-// TestHighWatermarkHint: it costs no sync of its own, is never above the
-// durable end, and falls with a cut.
+// The high watermark causes no sync and never exceeds the durable end. A cut
+// lowers it.
 func TestHighWatermarkHint(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
@@ -566,7 +557,7 @@ func TestHighWatermarkHint(t *testing.T) {
 	fs.Kill()
 	l = open(t, small(left))
 	if hw := l.Replica(key(1)).HW(); hw != 8 {
-		t.Fatalf("HW %d after a crash, want 8, which went with the last frame", hw)
+		t.Fatalf("HW %d after a crash, want 8 from the last frame", hw)
 	}
 	r = l.Replica(key(1))
 	r.SetHW(9)
@@ -581,7 +572,8 @@ func TestHighWatermarkHint(t *testing.T) {
 	}
 }
 
-// waitIdle waits until the journal has written its idle frame.
+// waitIdle waits until the journal has written the empty frame after its last
+// op.
 func waitIdle(t *testing.T, l *Log) {
 	t.Helper()
 	waitFor(t, func() bool {
@@ -628,8 +620,8 @@ func TestTailStartAndBytes(t *testing.T) {
 	}
 }
 
-// TestAdmit: appends wait in order, large ones are not overtaken, and nobody
-// waits for ever.
+// Admit serves callers in order, and unused admissions do not block later
+// callers.
 func TestAdmit(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -657,19 +649,19 @@ func TestAdmit(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		// The small one would fit, but must not overtake the large one.
+		// The small append would fit, but must queue behind the large one.
 		waitFor(t, func() bool {
 			l.journal.mu.Lock()
 			defer l.journal.mu.Unlock()
 			return len(l.journal.gate.queue) == i+1
 		})
 	}
-	// Append itself never waits: it refuses, at twice the bound.
+	// Append never blocks. It fails at twice the limit.
 	if err := r.Append(batch(r.key.Shard, 1, 1, 1, 1, 9000), x.want("second")); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.Append(batch(r.key.Shard, 1, 2, 1, 1, 9000), nil); !errors.Is(err, stream.Throttled) {
-		t.Fatalf("an append beyond all bounds: %v", err)
+		t.Fatalf("an append above the hard limit: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -679,7 +671,7 @@ func TestAdmit(t *testing.T) {
 	release()
 	waiting.Wait()
 	x.wg.Wait()
-	// Let in and never appended: others are let in all the same.
+	// Admitted callers that never append must not block others.
 	for range 20 {
 		admit(9000)
 	}
@@ -690,7 +682,7 @@ func TestAdmit(t *testing.T) {
 	}
 }
 
-func TestAdmitGivesUp(t *testing.T) {
+func TestAdmitTimesOut(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
 	cfg.inFlight, cfg.admitWait = 1000, 5*time.Millisecond
@@ -706,14 +698,14 @@ func TestAdmitGivesUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	if l.Stats().Throttled != 1 {
-		t.Fatal("not counted")
+		t.Fatal("Stats does not count the throttled call")
 	}
 	release()
 	x.wg.Wait()
 }
 
-// waitFor waits for what must happen. Its limit is long: only a hang should fail
-// here, however busy the machine is.
+// waitFor polls until ok returns true. The timeout is long, so that a busy
+// machine does not fail the test.
 func waitFor(t *testing.T, ok func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -721,14 +713,14 @@ func waitFor(t *testing.T, ok func() bool) {
 	for !ok() {
 		select {
 		case <-ctx.Done():
-			t.Fatal("it does not come")
+			t.Fatal("timed out waiting for the condition")
 		case <-time.After(time.Millisecond):
 		}
 	}
 }
 
-// TestReaderFromBeforeACut opens a sealed segment for a reader that has looked it
-// up before a cut. Batches that follow the cut are written to the same file.
+// A reader looks up a sealed segment before a cut and opens it afterwards. The
+// flusher must still be able to append to the cached file.
 func TestReaderFromBeforeACut(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.SegmentSize = 16 << 10

@@ -9,7 +9,8 @@ import (
 	"shardstream/stream"
 )
 
-// BenchmarkAppend writes to a real disk: the temporary directory's.
+// BenchmarkAppend measures appends on the disk that holds the temporary
+// directory.
 func BenchmarkAppend(b *testing.B) {
 	for _, c := range []struct {
 		parallel, records, size int
@@ -22,8 +23,8 @@ func BenchmarkAppend(b *testing.B) {
 			var wg sync.WaitGroup
 			for i := range c.parallel {
 				r := create(b, l, key(i))
-				// The record log takes the bytes over; a few templates keep the
-				// producer's own work out of the measure.
+				// Append takes ownership of each batch. Copying a template keeps the
+				// cost of building batches out of the measurement.
 				template := batch(r.key.Shard, 1, 0, 0, c.records, c.size)
 				n := b.N / c.parallel
 				if i < b.N%c.parallel {

@@ -10,28 +10,30 @@ import (
 	"shardstream/stream"
 )
 
-// A cut removes everything from an offset on. It happens in memory and in the
-// journal at once, so that appends can follow it without waiting; the files
-// follow later, before anything else is written to them (cutFiles). If the
-// cut goes into a segment whose batches are not in memory, where it ends in the
-// file has to be looked up first (resolve); until then a checkpoint describes
-// the replica as it was before the cut, and keeps the journal file with the cut.
+// A cut removes all batches from an offset on. It updates memory and queues its
+// journal entry under one lock, so appends can follow at once. cutFiles adjusts
+// the segment files later, before the next write to them.
+//
+// If the cut falls among batches that are only on disk, locateCut must first
+// find its position in the file. Until then, a checkpoint records the replica's
+// state before the cut, and keeps the journal file that holds the cut.
 
-// doomed is a segment that a cut has removed.
+// cutSegment is a segment that a cut has removed but whose file still exists.
 type cutSegment struct {
 	base stream.Offset
-	gen  uint32 // of the cut: the file goes when that is durable
+	gen  uint32 // cutFiles deletes the file when this generation is durable
 }
 
-// CutAsync removes everything from an offset on. End is there at once, and
-// appends may follow; done, like that of Append, is called when the cut is
-// durable. It is for followers whose log differs from the leader's; whether a
-// cut is allowed is theirs to know (I7). The offset must be the end of a batch,
-// or the start; if it is neither, and that can be told only from the disk, the
-// part of the batch before it will be found to be damaged.
+// CutAsync removes all batches from an offset on. End moves at once, so appends
+// may follow. CutAsync calls done, as Append does, when the cut is durable. The
+// caller must check that the cut is allowed (I7).
 //
-// Kinds: Invalid (not between Start and End, or inside of a batch), NotFound
-// (dropped), Unavailable, Internal.
+// The offset must be the log start or the end of a batch. CutAsync does not read
+// the disk to check this. If it cuts inside a batch that is only on disk, the
+// rest of that batch becomes damage.
+//
+// Kinds: Invalid (outside [Start, End], or inside a batch), NotFound (dropped),
+// Unavailable, Internal.
 func (r *Replica) CutAsync(to stream.Offset, done func(error)) error {
 	const where = "recordlog.Cut"
 	r.mu.Lock()
@@ -55,8 +57,8 @@ func (r *Replica) CutAsync(to stream.Offset, done func(error)) error {
 		m := r.metaLocked()
 		before = &m
 	}
-	// Under the lock, so that appends stand before or behind the cut in the
-	// journal as they do in memory.
+	// Push under the lock, so that the journal and memory order the cut and
+	// concurrent appends in the same way.
 	file, err := r.log.journal.push(r.cutOpLocked(entryCut, to, done))
 	if err != nil {
 		return err
@@ -68,9 +70,10 @@ func (r *Replica) CutAsync(to stream.Offset, done func(error)) error {
 	return nil
 }
 
-// Restart drops everything, and the log begins empty at an offset: for a
-// follower that ends below the leader's log start. Start, End and DurableEnd
-// are there at once; done, like that of Append, is called when that is durable.
+// Restart empties the replica and makes it begin at the given offset. A follower
+// needs this if its log ends below the leader's log start. Start, End and
+// DurableEnd move at once. Restart calls done, as Append does, when the change
+// is durable.
 //
 // Kinds: NotFound (dropped), Unavailable, Internal.
 func (r *Replica) Restart(at stream.Offset, done func(error)) error {
@@ -92,7 +95,8 @@ func (r *Replica) Restart(at stream.Offset, done func(error)) error {
 	return nil
 }
 
-// cutOpLocked makes the journal's op of a cut or restart that is about to happen.
+// cutOpLocked returns the journal op for a cut or restart. Call it before
+// incrementing r.gen.
 func (r *Replica) cutOpLocked(typ entryType, to stream.Offset, done func(error)) op {
 	gen := r.gen + 1
 	return op{key: r.key, typ: typ, base: to, done: func(err error) {
@@ -103,8 +107,8 @@ func (r *Replica) cutOpLocked(typ entryType, to stream.Offset, done func(error))
 	}}
 }
 
-// cutDurable notes, in the journal's goroutine, that a cut is durable, and with
-// it all that was pushed before it.
+// cutDurable records that a cut is durable, and asks the flusher to adjust the
+// files. It runs in the writer's goroutine.
 func (r *Replica) cutDurable(gen uint32, to stream.Offset) {
 	r.mu.Lock()
 	r.durableGen, r.lastCut = gen, r.log.journal.frame
@@ -122,42 +126,16 @@ func (r *Replica) cutDurable(gen uint32, to stream.Offset) {
 	}
 }
 
-// Cut removes everything from an offset on, durably on return, and fails if
-// that is inside of a batch. Kinds: as of CutAsync, and Corrupt.
-func (r *Replica) Cut(to stream.Offset) error {
-	r.mu.Lock()
-	at, ok := cutPoint{}, true
-	if to > r.start && to < r.end {
-		at, ok = r.cutPointLocked(to)
-	}
-	r.mu.Unlock()
-	if ok && at.inFile {
-		end, err := r.log.endInFile(r.key, at.in, to)
-		if err != nil {
-			return stream.Errorf(stream.Corrupt, "recordlog.Cut", "%w", err)
-		}
-		ok = end.exact
-	}
-	if !ok {
-		return stream.Errorf(stream.Invalid, "recordlog.Cut", "%d is not the end of a batch", to)
-	}
-	result := make(chan error, 1)
-	if err := r.CutAsync(to, func(err error) { result <- err }); err != nil {
-		return err
-	}
-	return <-result
-}
-
-// cutPoint is where a log can be cut.
+// cutPoint describes the last batch that a cut keeps.
 type cutPoint struct {
-	arrival int64   // of the last batch that stays; 0 if none does
-	bytes   int64   // where it ends in its segment, if it is in one
-	unsure  bool    // arrival is not known
-	inFile  bool    // bytes is not known: the cut goes into this segment
-	in      segment // of which memory has no batch there
+	arrival int64 // arrival time of the batch; 0 if the cut keeps no batch
+	bytes   int64 // end position of the batch in its segment, if spilled
+	unsure  bool  // the arrival time is unknown
+	inFile  bool  // only the segment file can show the end position
 }
 
-// cutPointLocked finds the batch that ends at the offset, false if none does.
+// cutPointLocked looks up the batch that ends at the offset. It returns false if
+// memory shows that the offset is not a batch boundary.
 func (r *Replica) cutPointLocked(to stream.Offset) (at cutPoint, ok bool) {
 	n := sort.Search(len(r.tail), func(i int) bool { return r.tail[i].batch.End() >= to })
 	inTail := n < len(r.tail) && r.tail[n].batch.Base() < to
@@ -179,7 +157,7 @@ func (r *Replica) cutPointLocked(to stream.Offset) (at cutPoint, ok bool) {
 			return cutPoint{arrival: s.lastMs, bytes: s.bytes}, true
 		}
 		if at.bytes == 0 {
-			at.unsure, at.inFile, at.in = !inTail, true, s
+			at.unsure, at.inFile = !inTail, true
 		}
 		return at, true
 	case inTail:
@@ -189,7 +167,7 @@ func (r *Replica) cutPointLocked(to stream.Offset) (at cutPoint, ok bool) {
 	return at, to <= r.start || hole || i > 0 && r.segs[i-1].end == to
 }
 
-// cutLocked cuts what memory knows.
+// cutLocked applies a cut to the replica's state in memory.
 func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 	r.gen++
 	r.end, r.durable, r.hw = to, min(r.durable, to), min(r.hw, to)
@@ -219,7 +197,7 @@ func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 			r.synced = r.segs[last-1]
 		}
 		if !at.inFile {
-			r.beforeCut = nil // what was to be looked up is gone
+			r.beforeCut = nil // this cut removed the segment that locateCut had to search
 		}
 	}
 	if last == 0 || r.segs[last-1].end <= to {
@@ -235,7 +213,7 @@ func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 	}
 }
 
-// cutTailLocked forgets the batches in memory from the n-th on.
+// cutTailLocked shortens the tail to its first n batches.
 func (r *Replica) cutTailLocked(n int) {
 	var bytes int64
 	for i := n; i < len(r.tail); i++ {
@@ -273,14 +251,14 @@ func cutRanges(holes []stream.OffsetRange, damage []Damage, to stream.Offset) ([
 	return keptHoles, keptDamage
 }
 
-// fileEnd is where batches end in a segment's file.
+// fileEnd holds the end position and the arrival time of a batch in a segment.
 type fileEnd struct {
 	bytes   int64
 	arrival int64
-	exact   bool // the last one ends at the offset that was asked for
+	exact   bool // the batch, or a hole after it, ends at the requested offset
 }
 
-// endInFile finds the last batch that ends at or below an offset inside of a segment.
+// endInFile finds the segment's last batch that ends at or before an offset.
 func (l *Log) endInFile(key stream.ReplicaKey, s segment, to stream.Offset) (fileEnd, error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {
@@ -295,7 +273,7 @@ func (l *Log) endInFile(key stream.ReplicaKey, s segment, to stream.Offset) (fil
 		step := sc.step()
 		b := step.batch
 		if b == nil || b.End() > to {
-			// A hole that was given up may end here.
+			// The end of a hole is also a valid place to cut.
 			end.exact = end.exact || b != nil && b.Base() == to && step.lost.End == to
 			return end, nil
 		}
@@ -306,8 +284,8 @@ func (l *Log) endInFile(key stream.ReplicaKey, s segment, to stream.Offset) (fil
 	}
 }
 
-// resolve looks up where the last segment ends after a cut into it. What lies
-// before the cut and can't be read is damage.
+// locateCut finds the file position at which the last segment ends after a cut.
+// It reports unreadable records just before the cut as damage.
 func (r *Replica) locateCut() error {
 	for {
 		r.mu.Lock()
@@ -327,12 +305,12 @@ func (r *Replica) locateCut() error {
 		n := len(r.segs)
 		if r.gen != gen || r.beforeCut == nil || n == 0 || r.segs[n-1].base != s.base {
 			r.mu.Unlock()
-			continue // cut again, trimmed, or someone else was faster
+			continue // a concurrent cut, trim or locateCut changed the state
 		}
 		last := &r.segs[n-1]
 		if missing {
 			end = fileEnd{bytes: pageSize, arrival: s.firstMs}
-			last.sealed = true // nothing is written to it any more
+			last.sealed = true // new batches must go to another file
 		}
 		last.bytes, last.lastMs = end.bytes, end.arrival
 		if r.synced.base == s.base && r.synced.end == s.end {
@@ -351,8 +329,8 @@ func (r *Replica) locateCut() error {
 	}
 }
 
-// damagedCut names what is missing between the last batch that can be read and
-// the place of a cut.
+// damagedCut scans a segment in which no readable batch ends at the cut, and
+// reports the damage.
 func (r *Replica) damagedCut(s segment) error {
 	f, err := r.log.fs.Open(r.log.segmentPath(r.key, s.base), vfs.ReadOnly)
 	if err != nil {
@@ -373,9 +351,8 @@ func (r *Replica) cutPendingLocked() bool {
 		slices.ContainsFunc(r.cutAway, func(d cutSegment) bool { return d.gen <= r.durableGen })
 }
 
-// cutFiles does to the files what the journal says was cut; after a crash
-// recovery does it again. Nothing may be written to a replica's segments
-// before it. Needs segMu.
+// cutFiles deletes and truncates segment files to match the durable cuts. It
+// must run before any write to the replica's segments. The caller holds segMu.
 func (l *Log) cutFiles(r *Replica) error {
 	if err := r.locateCut(); err != nil {
 		return err
@@ -388,7 +365,7 @@ func (l *Log) cutFiles(r *Replica) error {
 	durable := r.durableGen
 	var bases []stream.Offset
 	r.cutAway = slices.DeleteFunc(r.cutAway, func(d cutSegment) bool {
-		// Not one that was cut away, made again and cut away again.
+		// Keep the file until its cut is durable.
 		if done := d.gen <= durable; done {
 			bases = append(bases, d.base)
 			return true
@@ -399,7 +376,7 @@ func (l *Log) cutFiles(r *Replica) error {
 		r.cutAway = nil
 	}
 	if len(r.segs) == 0 {
-		r.overlong = 0 // that segment was trimmed
+		r.overlong = 0 // a trim removed the segment
 	}
 	var last *segment
 	overlong := r.overlong
@@ -408,8 +385,8 @@ func (l *Log) cutFiles(r *Replica) error {
 		last = &s
 	}
 	r.mu.Unlock()
-	// The cache forgets after the file has changed: what it opens from then on
-	// is right.
+	// Change each file before evicting it from the cache. Otherwise a reader could
+	// cache the old contents again.
 	for _, base := range bases {
 		if err := l.discard(l.segmentPath(r.key, base)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -424,18 +401,19 @@ func (l *Log) cutFiles(r *Replica) error {
 		err = errors.Join(f.Truncate(last.bytes), f.Close())
 		l.cache.forget(segID{r.key, last.base})
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the next write names a missing file
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the next write reports a missing file
 		return err // the file is still too long, so nothing may be written to it
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.overlong == overlong { // else it was cut again
+	if r.overlong == overlong { // a newer cut needs its own truncation
 		r.overlong = 0
 	}
 	return nil
 }
 
-// cutAllFiles settles the files of all replicas that were cut. Needs segMu.
+// cutAllFiles runs cutFiles for each replica in cutQueue. The caller holds
+// segMu.
 func (l *Log) cutAllFiles() error {
 	l.queueMu.Lock()
 	queue := l.cutQueue

@@ -12,15 +12,16 @@ import (
 // Damage is a part of a replica's log that the disk has lost.
 type Damage struct {
 	Key    stream.ReplicaKey
-	Range  stream.OffsetRange // the records that are lost, or may be
-	File   string             // where it was seen
-	Pos    int64              // in the file, bytes
+	Range  stream.OffsetRange // records that are or may be lost
+	File   string             // path of the damaged file
+	Pos    int64              // byte position in the file
 	Reason string
-	// The lost records arrived between these times, Unix ms; 0 is not known.
+	// The lost records arrived between these times, in Unix milliseconds. Zero
+	// means unknown.
 	AfterMs, BeforeMs int64
 }
 
-// String returns one line for people.
+// String describes the damage in one line.
 func (d Damage) String() string {
 	return fmt.Sprintf("replica %s lost records %s: %s at byte %d: %s", d.Key, d.Range, d.File, d.Pos, d.Reason)
 }
@@ -36,7 +37,8 @@ func (l *Log) damageIn(key stream.ReplicaKey, s segment, lost stream.OffsetRange
 	}
 }
 
-// openDamage is that of a segment that can't be opened because it is missing.
+// openDamage returns the whole segment as damage if err means that its file is
+// missing. It returns nil for other errors.
 func (l *Log) openDamage(key stream.ReplicaKey, s segment, err error) []Damage {
 	if ignoreMissing(err) != nil {
 		return nil
@@ -53,8 +55,8 @@ func (r *Replica) damageAtLocked(o stream.Offset) *Damage {
 	return nil
 }
 
-// foundDamage records damage that was met outside of recovery, and tells who
-// asked to be told. What was given up or trimmed is no damage any more.
+// foundDamage records damage found after recovery and calls the OnDamage
+// functions. It ignores known damage, holes and trimmed records.
 func (l *Log) foundDamage(r *Replica, found []Damage) {
 	var fresh []Damage
 	r.mu.Lock()
@@ -84,7 +86,7 @@ func (r *Replica) addDamageLocked(d Damage) {
 	sort.SliceStable(r.damage, func(i, j int) bool { return r.damage[i].Range.Start < r.damage[j].Range.Start })
 }
 
-// Damage returns all damage that is known and was not given up, by replica and offset.
+// Damage returns all known damage, sorted by replica and offset. It omits holes.
 func (l *Log) Damage() (all []Damage) {
 	for _, r := range l.Replicas() {
 		r.mu.Lock()
@@ -94,22 +96,22 @@ func (l *Log) Damage() (all []Damage) {
 	return all
 }
 
-// OnDamage sets a function that is told of damage found from now on, by reads
-// and the scrub. It must be quick, and may be called concurrently.
+// OnDamage registers f to receive the damage that the log finds from now on. f
+// must not block and must be safe for concurrent use.
 func (l *Log) OnDamage(f func(Damage)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.onDamage = append(slices.Clip(l.onDamage), f)
 }
 
-// GiveUp accepts the loss: the ranges become holes, durably, that reads skip.
-// Damage that a cut or restart of the log has removed meanwhile is passed over:
-// other records may have taken its place. Kinds: NotFound, and as of Create.
+// GiveUp durably turns damaged ranges into holes, which reads skip. It ignores
+// damage that a cut or restart has removed, because new records may have the
+// same offsets. It returns NotFound or the error kinds of Create.
 func (l *Log) GiveUp(ds []Damage) error {
 	for _, d := range ds {
 		r := l.Replica(d.Key)
 		if r == nil {
-			return stream.Errorf(stream.NotFound, "recordlog.GiveUp", "replica %s is not here", d.Key)
+			return stream.Errorf(stream.NotFound, "recordlog.GiveUp", "replica %s is not on this node", d.Key)
 		}
 		if err := r.giveUp(d.Range); err != nil {
 			return err
@@ -118,8 +120,8 @@ func (l *Log) GiveUp(ds []Damage) error {
 	return l.journal.doUnless(l.journal.starving(), op{})
 }
 
-// giveUp makes damage a hole, in memory and in the journal at once, so that both
-// have it before or after a cut.
+// giveUp turns damage into a hole. It holds the lock while it queues the entry,
+// so that the journal and memory order the hole and a cut in the same way.
 func (r *Replica) giveUp(lost stream.OffsetRange) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -133,7 +135,7 @@ func (r *Replica) giveUp(lost stream.OffsetRange) error {
 	return nil
 }
 
-// giveUpLocked makes a range a hole, and what lies in it no damage any more.
+// giveUpLocked adds a hole and removes the damage that the hole covers.
 func (r *Replica) giveUpLocked(hole stream.OffsetRange) {
 	if !known(hole, nil, r.holes) {
 		r.holes = append(r.holes, hole)

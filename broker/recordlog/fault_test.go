@@ -27,17 +27,17 @@ import (
 	"shardstream/stream"
 )
 
-// long says that the long forms of tests are wanted.
+// long reports whether to run the long forms of the tests.
 func long() bool { return os.Getenv("SHARDSTREAM_LONG") != "" }
 
-// script is a run that touches every kind of write. It notes what was
-// acknowledged, and ends at the first error.
+// script runs every kind of write until the first error, and records the
+// acknowledged results.
 type script struct {
 	fatal atomic.Bool
 	acked map[stream.ReplicaKey][]stream.Batch
 	start map[stream.ReplicaKey]stream.Offset
 	epoch map[stream.ReplicaKey]stream.Epoch
-	// What a step under way may or may not have done.
+	// unsure marks replicas whose last step may or may not be durable.
 	unsure map[stream.ReplicaKey]bool
 }
 
@@ -123,7 +123,8 @@ func (s *script) run(fs *vfs.Mem) (err error) {
 	return checkpoint()
 }
 
-// check opens what is left and looks for what was acknowledged.
+// check recovers the log from fs and verifies that it has all acknowledged
+// changes.
 func (s *script) check(fs *vfs.Mem) error {
 	l, err := Open(small(fs))
 	if err != nil {
@@ -157,8 +158,8 @@ func (s *script) check(fs *vfs.Mem) error {
 	return nil
 }
 
-// TestFailEachIO lets each write and each sync of a run fail: the log stops,
-// says so, and a restart has all that was acknowledged (I15).
+// TestFailEachIO fails each write and each sync in turn. The log must return an
+// error, and a restart must find all acknowledged changes (I15).
 func TestFailEachIO(t *testing.T) {
 	for _, what := range []string{"write", "sync"} {
 		t.Run(what, func(t *testing.T) {
@@ -177,13 +178,13 @@ func TestFailEachIO(t *testing.T) {
 						t.Fatalf("without a fault: %v", err)
 					}
 					if !reached || n < 50 {
-						t.Fatalf("the run has only %d of them", n)
+						t.Fatalf("the run has only %d %ss", n, what)
 					}
 					return
 				}
 				reached = reached || s.fatal.Load()
 				if err == nil {
-					t.Fatalf("%s %d fails and nobody hears of it", what, n)
+					t.Fatalf("%s %d failed, but no call returned an error", what, n)
 				}
 				for seed, keep := range []bool{false, true} {
 					if err := s.check(fs.CrashClone(uint64(n)+uint64(seed), keep)); err != nil {
@@ -198,8 +199,8 @@ func TestFailEachIO(t *testing.T) {
 	}
 }
 
-// TestStickyError: after a failed sync nothing is written any more, and who
-// waits is told once, in order.
+// After a failed sync, the log writes nothing. Each waiting callback gets the
+// error once, in order.
 func TestStickyError(t *testing.T) {
 	fs := vfs.NewMem()
 	var fatal atomic.Int32
@@ -221,7 +222,7 @@ func TestStickyError(t *testing.T) {
 	x.wg.Wait()
 	for i, told := range x.all {
 		if !strings.HasPrefix(told, fmt.Sprint(i, " ")) || !strings.Contains(told, "the disk failed") {
-			t.Fatalf("number %d is told %q", i, told)
+			t.Fatalf("callback %d got %q", i, told)
 		}
 	}
 	if err := r.Append(batch(r.key.Shard, 1, r.End(), 1, 1, 100), nil); !errors.Is(err, stream.Internal) {
@@ -235,12 +236,12 @@ func TestStickyError(t *testing.T) {
 		t.Fatalf("%d writes after the failure, OnFatal called %d times", fs.Writes()-writes, fatal.Load())
 	}
 	if r.DurableEnd() != 0 {
-		t.Fatal("durable without a sync")
+		t.Fatal("the durable end advanced without a sync")
 	}
 }
 
-// TestLyingDiskIsNoticed: the tests must see a disk, or a program, that does
-// not sync. If this one fails, the others show nothing.
+// script.check must detect a disk that ignores syncs. Otherwise the crash tests
+// prove nothing.
 func TestLyingDiskIsNoticed(t *testing.T) {
 	fs, s := vfs.NewMem(), newScript()
 	fs.IgnoreSync(true)
@@ -248,7 +249,7 @@ func TestLyingDiskIsNoticed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.check(fs.CrashClone(1, false)); err == nil {
-		t.Fatal("a power cut on a disk that never synced loses nothing?")
+		t.Fatal("the check passed after a power loss on a disk that ignores syncs")
 	}
 }
 
@@ -274,7 +275,7 @@ func TestModelNoticesMissingSync(t *testing.T) {
 	}
 }
 
-// quietTB is a test that is meant to fail.
+// quietTB records a failure without failing the real test.
 type quietTB struct {
 	testing.TB
 	failed atomic.Bool
@@ -294,8 +295,8 @@ func (q *quietTB) FailNow() {
 	runtime.Goexit()
 }
 
-// TestDiskFull: puts get a clear error, reads go on, and when space returns
-// puts do too, without a restart.
+// On a full disk, appends fail and reads work. Appends resume without a restart
+// when space is free again.
 func TestDiskFull(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -335,7 +336,7 @@ func TestDiskFull(t *testing.T) {
 			t.Fatalf("an append that waited for space: %v", err)
 		}
 	}
-	waitFor(t, func() bool { return !l.DiskFull() }) // the flusher looks each second
+	waitFor(t, func() bool { return !l.DiskFull() })
 	want = append(want, add(t, r, int64(len(want)), 3000))
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
@@ -348,7 +349,7 @@ func TestDiskFull(t *testing.T) {
 	sameBatches(t, got, want)
 }
 
-// TestDiskReserve: below the reserve appends are refused before the disk is full.
+// Below the disk reserve, appends fail but adoptions still work.
 func TestDiskReserve(t *testing.T) {
 	fs := vfs.NewMem()
 	fs.SetCapacity(8 << 20)
@@ -363,14 +364,15 @@ func TestDiskReserve(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := l.Adopt([]Adoption{{r.key, 2}}); err != nil {
-		t.Fatalf("an epoch must be adopted even then: %v", err)
+		t.Fatalf("Adopt below the disk reserve: %v", err)
 	}
 	fs.SetCapacity(8 << 20)
 	waitFor(t, func() bool { return !l.DiskFull() })
 	add(t, r, 1, 100)
 }
 
-// TestManyReplicas: nothing runs and nothing is open for a replica by itself.
+// The number of goroutines and open files must not grow with the number of
+// replicas.
 func TestManyReplicas(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := Config{Dir: "/data", FS: fs, MaxOpenFiles: 50, DiskReserve: -1, JournalBudget: 64 << 20, TailCache: 8 << 20}
@@ -413,7 +415,7 @@ func TestManyReplicas(t *testing.T) {
 		}
 	}
 	wg.Wait()
-	t.Logf("created, adopted and put to in %v", time.Since(began))
+	t.Logf("created, adopted and appended in %v", time.Since(began))
 	l.segMu.Lock()
 	if err := l.checkpoint(0); err != nil {
 		t.Fatal(err)
@@ -442,14 +444,15 @@ func TestManyReplicas(t *testing.T) {
 	}
 }
 
-// rotten is a data directory with a bit of everything in it.
+// writtenDir returns a data directory with batches in segments and in the
+// journal, and the batches that it must hold.
 func writtenDir(t *testing.T) (fs *vfs.Mem, want map[stream.ReplicaKey][]stream.Batch) {
 	t.Helper()
 	fs, s := vfs.NewMem(), newScript()
 	if err := s.run(fs); err != nil {
 		t.Fatal(err)
 	}
-	// More that only the journal has.
+	// Add batches that are only in the journal.
 	l, err := Open(s.config(fs))
 	if err != nil {
 		t.Fatal(err)
@@ -464,7 +467,7 @@ func writtenDir(t *testing.T) (fs *vfs.Mem, want map[stream.ReplicaKey][]stream.
 			s.acked[k] = append(s.acked[k], b)
 		}
 	}
-	waitIdle(t, l) // all frames are covered by a later one
+	waitIdle(t, l) // the empty frame marks all earlier frames as durable
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -474,8 +477,8 @@ func writtenDir(t *testing.T) (fs *vfs.Mem, want map[stream.ReplicaKey][]stream.
 	return fs.Clone(), s.acked
 }
 
-// TestFlippedBits flips bits anywhere, or makes a sector unreadable: what can't be read any
-// more is named, and nothing wrong is ever served or cut silently (I13, I14).
+// TestFlippedBits flips random bits and breaks random sectors. The log must
+// return each batch unchanged or report it as damage (I13, I14).
 func TestFlippedBits(t *testing.T) {
 	t.Parallel()
 	fs, want := writtenDir(t)
@@ -501,7 +504,7 @@ func TestFlippedBits(t *testing.T) {
 		for i := range perFile {
 			bit := rng.Int64N(max(used, 1) * 8)
 			if i < perFile/3 {
-				bit = rng.Int64N(min(used, 200) * 8) // heads matter most
+				bit = rng.Int64N(min(used, 200) * 8) // a third of the faults hit the file's header
 			}
 			left := fs.Clone()
 			if i%3 == 2 {
@@ -522,8 +525,8 @@ func TestFlippedBits(t *testing.T) {
 	}
 }
 
-// TestWritingAfterDamage damages a directory, writes on, and restarts the log again and again.
-// No start may lose more than the first.
+// TestWritingAfterDamage damages a directory, then repeatedly appends and
+// crashes. Later recoveries must not lose more batches than the first.
 func TestWritingAfterDamage(t *testing.T) {
 	t.Parallel()
 	fs, want := writtenDir(t)
@@ -575,7 +578,7 @@ func writeOn(fs *vfs.Mem, written map[stream.ReplicaKey][]stream.Batch, rng *ran
 			lost += n
 		}
 		if start > 0 && lost > before {
-			return fmt.Errorf("start %d: %d batches are lost, and were %d", start, lost, before)
+			return fmt.Errorf("start %d: %d batches are lost, up from %d", start, lost, before)
 		}
 		for range rng.IntN(12) {
 			for k := range want {
@@ -603,8 +606,8 @@ func writeOn(fs *vfs.Mem, written map[stream.ReplicaKey][]stream.Batch, rng *ran
 	return nil
 }
 
-// countLost returns how many batches the replica reports as damaged. Each other one must be
-// there.
+// countLost returns how many batches the replica reports as damaged. It fails if
+// any other batch is missing or different.
 func countLost(r *Replica, want []stream.Batch) (lost int, err error) {
 	for _, b := range want {
 		got, err := r.Read(b.Base(), b.End(), 1)
@@ -626,14 +629,14 @@ func content(t *testing.T, fs *vfs.Mem, name string) []byte {
 	return b
 }
 
-// judge opens a damaged directory and says how it went: an error if anything
-// wrong was served, or is missing without being named.
+// judge opens a damaged directory and classifies the outcome. It returns an
+// error if the log serves wrong data or loses data without reporting it.
 func judge(fs *vfs.Mem, want map[stream.ReplicaKey][]stream.Batch) (outcome string, err error) {
 	v, verr := Verify("/data", fs.Clone(), nil)
 	l, err := Open(small(fs))
 	if err != nil {
 		if verr == nil {
-			return "", fmt.Errorf("Open says %w, and Verify nothing", err)
+			return "", fmt.Errorf("Verify succeeds where Open fails: %w", err)
 		}
 		return "refused", nil
 	}
@@ -645,7 +648,7 @@ func judge(fs *vfs.Mem, want map[stream.ReplicaKey][]stream.Batch) (outcome stri
 	for k, batches := range want {
 		r := l.Replica(k)
 		if r == nil {
-			return "", fmt.Errorf("replica %s is gone without a word", k)
+			return "", fmt.Errorf("replica %s is missing, and nothing reports it", k)
 		}
 		n, err := judgeReplica(l, r, batches)
 		if err != nil {
@@ -687,8 +690,8 @@ func judgeReplica(l *Log, r *Replica, want []stream.Batch) (lost int, err error)
 	return lost, nil
 }
 
-// unfinishedWrite returns the disk as it is during a write to the journal's first file, and the
-// position of a byte of the batch that is being written.
+// unfinishedWrite copies the disk during an append, before the sync. It also
+// returns the journal file and a position inside the new batch.
 func unfinishedWrite(t *testing.T, r *Replica) (left *vfs.Mem, name string, pos int64) {
 	t.Helper()
 	waitIdle(t, r.log)
@@ -708,7 +711,7 @@ func unfinishedWrite(t *testing.T, r *Replica) (left *vfs.Mem, name string, pos 
 	return left, name, int64(bytes.LastIndex(content(t, left, name), batchMagic)) + 4000
 }
 
-// TestTornLastFrame: the last frame with nothing behind it is cut and told.
+// Recovery removes and reports an incomplete last frame.
 func TestTornLastFrame(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	r := create(t, open(t, cfg), key(1))
@@ -728,8 +731,8 @@ func TestTornLastFrame(t *testing.T) {
 	}
 }
 
-// TestFrameAfterATornOne damages the disk after a start has removed a torn frame. The frame
-// that took its number was acknowledged, and must be found.
+// Recovery removes a torn frame, and an acknowledged frame reuses its number.
+// The next recovery must choose the acknowledged frame.
 func TestFrameAfterATornOne(t *testing.T) {
 	for name, damage := range map[string]func(left *vfs.Mem, torn string, page []byte, pos int64) error{
 		"the new frame's head is damaged": func(left *vfs.Mem, _ string, _ []byte, _ int64) error {
@@ -773,13 +776,13 @@ func TestFrameAfterATornOne(t *testing.T) {
 	}
 }
 
-// TestBadSectorOfZeros: the disk can't read a sector of the journal, but only zeros were in it.
-// Nothing is lost, and the log must open.
+// An unreadable journal sector that held only zeros loses no data, so the log
+// must open.
 func TestBadSectorOfZeros(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
 	r := create(t, l, key(1))
-	want := add(t, r, 1, 9000) // zeros, but for its first bytes
+	want := add(t, r, 1, 9000) // the record is almost all zeros
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -792,8 +795,8 @@ func TestBadSectorOfZeros(t *testing.T) {
 	sameBatches(t, got, []stream.Batch{want})
 }
 
-// TestLostFrameStaysLost destroys a durable frame, while the power goes during the
-// next write. Each start must name the loss, also after the journal went on.
+// TestLostFrameStaysLost destroys a durable frame and tears the next one. Every
+// recovery must report the loss, even after more writes.
 func TestLostFrameStaysLost(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)

@@ -13,9 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// runFlusher writes behind: it spills tails, forgets cached batches, deletes
-// trimmed segments and makes checkpoints. All of that is one goroutine's work,
-// for whatever number of replicas.
+// runFlusher does the background work of all replicas. It spills tails, evicts
+// cached batches, deletes trimmed segments and runs checkpoints.
 func (l *Log) runFlusher(stop <-chan struct{}) {
 	tick := time.NewTicker(l.cfg.flushTick)
 	defer tick.Stop()
@@ -31,7 +30,7 @@ func (l *Log) runFlusher(stop <-chan struct{}) {
 	}
 }
 
-// flush does what there is to do.
+// flush runs one round of the flusher's work.
 func (l *Log) flush() {
 	if l.journal.err() != nil {
 		return
@@ -43,7 +42,7 @@ func (l *Log) flush() {
 	if l.cutAllFiles() != nil {
 		return
 	}
-	for range l.spillsDue() { // those that come meanwhile have kicked the flusher again
+	for range l.spillsDue() { // replicas queued during this loop wake the flusher again
 		if r := l.nextSpill(); r == nil || l.spill(r) != nil {
 			break
 		}
@@ -53,7 +52,7 @@ func (l *Log) flush() {
 	if l.deleteTrimmed() != nil {
 		return
 	}
-	// The file that is written to can't be freed, however large it is.
+	// A checkpoint cannot free the active file, even if it exceeds the budget.
 	if l.journal.liveBytes() > l.cfg.JournalBudget/2 && len(l.journal.filesNow()) > 1 {
 		_ = l.checkpoint(l.cfg.JournalBudget / 4)
 	}
@@ -61,7 +60,7 @@ func (l *Log) flush() {
 
 func (l *Log) wakeFlusher() { signal(l.flushNow) }
 
-// queueSpill notes a replica whose tail is worth a write.
+// queueSpill asks the flusher to spill the replica's tail.
 func (l *Log) queueSpill(r *Replica) {
 	l.queueMu.Lock()
 	l.spillQueue = append(l.spillQueue, r)
@@ -78,7 +77,7 @@ func (l *Log) spillsDue() int {
 func (l *Log) nextSpill() *Replica {
 	r := l.popSpill()
 	if r != nil {
-		r.mu.Lock() // never under queueMu: trim takes them the other way round
+		r.mu.Lock() // not under queueMu, because trim locks r.mu first
 		r.queued = false
 		r.mu.Unlock()
 	}
@@ -105,7 +104,8 @@ func (l *Log) queueTrim(r *Replica) {
 	l.wakeFlusher()
 }
 
-// deleteDropped deletes the files of replicas whose drop is durable. Needs segMu.
+// deleteDropped deletes the files of replicas whose drop is durable. The caller
+// holds segMu.
 func (l *Log) deleteDropped() {
 	l.queueMu.Lock()
 	queue := l.dropQueue
@@ -128,9 +128,9 @@ func (l *Log) deleteDropped() {
 	}
 }
 
-// deleteTrimmed deletes segments that lie below the visible start, after the
-// journal knows that start: a segment that is missing must not look like
-// damage. Needs segMu.
+// deleteTrimmed deletes the segments below each replica's log start. It first
+// makes the log start durable, so that recovery does not report the missing
+// segments as damage. The caller holds segMu.
 func (l *Log) deleteTrimmed() error {
 	l.queueMu.Lock()
 	queue := l.trimQueue
@@ -144,8 +144,8 @@ func (l *Log) deleteTrimmed() error {
 			n++
 		}
 		if n > 0 && !r.dropped {
-			// Under the lock, so that the journal has the trim and a concurrent
-			// restart of the log in the same order as memory.
+			// Push under the lock, so that the journal and memory order the trim and a
+			// concurrent Restart in the same way.
 			if _, err := l.journal.push(op{key: r.key, typ: entryTrim, base: r.start}); err != nil {
 				r.mu.Unlock()
 				return err
@@ -177,22 +177,22 @@ func (l *Log) deleteTrimmed() error {
 	return nil
 }
 
-// carryBelow is the size of a tail that a checkpoint rather writes to the
-// journal again than to a segment: one sequential write for all of them,
-// where each segment would cost an fsync of its own.
+// carryBelow is the size below which a checkpoint copies a tail to the end of
+// the journal instead of spilling it. The copies share one sync, while each
+// segment would need its own.
 const carryBelow = 64 << 10
 
-// checkpoint makes journal files superfluous until the rest is no larger than
-// keep bytes, and retires them. Needs segMu.
+// checkpoint frees the oldest journal files, until at most keep bytes or only
+// the active file remain. The caller holds segMu.
 func (l *Log) checkpoint(keep int64) error {
 	j := l.journal
 	first := j.firstToKeep(keep)
-	// Everything pushed until now is durable after this, and everything pushed
-	// later stands in the files that are kept.
+	// After the barrier, all earlier ops are durable. Later ops go to files that
+	// this checkpoint keeps.
 	if err := j.barrier(); err != nil {
 		return err
 	}
-	l.deleteDropped() // the manifest forgets these drops
+	l.deleteDropped() // the new manifest no longer mentions the dropped replicas
 	type pinned struct {
 		r     *Replica
 		bytes int64
@@ -226,7 +226,7 @@ func (l *Log) checkpoint(keep int64) error {
 			if !p.r.pinnedBelow(first) {
 				break
 			}
-			// A cut has come between; the next turn has it durable.
+			// A cut interrupted the flush. Wait until the cut is durable and retry.
 			if err := j.barrier(); err != nil {
 				return err
 			}
@@ -239,7 +239,7 @@ func (l *Log) checkpoint(keep int64) error {
 		delete(l.dirtyDirs, dir)
 	}
 	m := l.snapshot(first)
-	// The manifest says nothing that is not durable.
+	// The manifest must describe only durable changes.
 	if err := j.barrier(); err != nil {
 		return err
 	}
@@ -281,8 +281,8 @@ func (l *Log) flushReplica(r *Replica) error {
 	return l.syncSegment(r, f, gen, false)
 }
 
-// carry writes the tail's batches that stand in files before first to the
-// journal again. The next barrier makes them durable.
+// carry appends unspilled batches to the journal again if their journal file is
+// older than first. The next barrier makes the copies durable.
 func (r *Replica) carry(first uint64) (bytes int64, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -309,8 +309,8 @@ func (r *Replica) carry(first uint64) (bytes int64, err error) {
 	return bytes, nil
 }
 
-// firstToKeep returns the first journal file to keep so that all kept ones
-// together are no larger than that, the active one always among them.
+// firstToKeep returns the oldest journal file that can stay if the journal must
+// fit in keep bytes. The active file always stays.
 func (j *journal) firstToKeep(keep int64) uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -322,7 +322,8 @@ func (j *journal) firstToKeep(keep int64) uint64 {
 	return j.files[i].seq
 }
 
-// snapshot describes the log as it is, for recovery from that journal file on.
+// snapshot returns a manifest of the current state. Recovery from that manifest
+// begins at journal file first.
 func (l *Log) snapshot(first uint64) *manifest {
 	m := &manifest{uuid: l.journal.uuid, firstFile: first}
 	for _, f := range l.journal.filesNow() {
@@ -344,14 +345,14 @@ func (l *Log) snapshot(first uint64) *manifest {
 
 func (r *Replica) metaLocked() replicaMeta {
 	if r.beforeCut != nil {
-		return *r.beforeCut // the journal has the rest
+		return *r.beforeCut // recovery replays the cut from the journal
 	}
 	m := replicaMeta{
 		key: r.key, hw: r.hwLocked(), epoch: r.epoch, start: r.start, end: r.end, startMs: r.startMs, lastMs: r.lastMs, lastCut: r.lastCut,
 		epochs: slices.Clone(r.epochs), holes: slices.Clone(r.holes), damage: slices.Clone(r.damage), segs: slices.Clone(r.segs),
 	}
-	// What is spilled but not synced is left to the journal: the last segment
-	// is described as far as it was at its last sync.
+	// Describe the last segment as of its latest sync. Recovery takes the unsynced
+	// batches from the journal.
 	if r.dirty {
 		last := &m.segs[len(m.segs)-1]
 		if r.synced.end <= last.base {
@@ -377,8 +378,8 @@ func (j *journal) filesNow() []journalFile {
 	return slices.Clone(j.files)
 }
 
-// toTrash moves something that is not ours to delete below trash/ (I16), or below
-// shards/trash/ if shards/ is another disk.
+// toTrash moves a file or directory that the log must not delete to trash/
+// (I16). It uses shards/trash/ if shards/ is on another disk.
 func (l *Log) toTrash(name, as string) error {
 	err := l.moveBelow(l.cfg.Dir, name, as)
 	if errors.Is(err, unix.EXDEV) {
@@ -387,13 +388,13 @@ func (l *Log) toTrash(name, as string) error {
 	return err
 }
 
-// moveBelow moves a file or directory to trash/ in a directory.
+// moveBelow moves a file or directory into dir/trash/, under an unused name.
 func (l *Log) moveBelow(dir, name, as string) error {
 	trash := path.Join(dir, "trash")
 	if err := l.fs.Mkdir(trash); err != nil {
 		return err
 	}
-	// Even if it was there: an earlier sync may have failed on a full disk.
+	// Sync even if trash/ existed: an earlier sync may have failed on a full disk.
 	if err := l.fs.SyncDir(dir); err != nil {
 		return err
 	}
@@ -407,7 +408,7 @@ func (l *Log) moveBelow(dir, name, as string) error {
 	if err := l.fs.Rename(name, to); err != nil {
 		return err
 	}
-	l.logger.Warn("moved to trash what nothing mentions", slog.String("from", name), slog.String("to", to))
+	l.logger.Warn("moved files that the record log no longer uses to trash", slog.String("from", name), slog.String("to", to))
 	return l.syncTrash(name)
 }
 

@@ -8,21 +8,21 @@ import (
 	"shardstream/stream"
 )
 
-// A journal file is a run of frames, and a frame is what one group commit
-// wrote: everything that was waiting, of all replicas, behind one fdatasync.
-// Frames begin at multiples of 4096 and are padded to them, so that a later
-// write never touches a sector that holds durable data. Little-endian:
+// A journal file is a sequence of frames. A frame holds one group commit: the
+// waiting entries of all replicas, made durable by one fdatasync. Frames are
+// padded to multiples of 4096 bytes, so that a later write never touches a
+// sector with durable data. All numbers are little-endian. The layout is:
 //
 //	head         80 bytes, see below
-//	directory    one entry of 56 bytes for each thing in the frame
+//	directory    one entry of 56 bytes for each op in the frame
 //	(zeros)
 //	payload      the batches, back to back, byte for byte as given to Append
 //	(zeros)
 //	directory    again
 //	tail         the head again, with another magic, at the frame's very end
 //
-// With the second copy at the far end, recovery can name what a damaged frame
-// held, and read past a damaged head. The head:
+// The copies at the end let recovery read a frame whose head or first directory
+// is damaged. The head is:
 //
 //	off size
 //	  0    4  magic: "SSJ1" in the head, "SSJE" in the tail
@@ -59,8 +59,7 @@ import (
 //	 48    4  position of the batch in the payload
 //	 52    4  length of the batch
 //
-// Batches carry their own CRC32C, so the payload has none of its own, and the
-// padding needs none.
+// The payload needs no checksum, because each batch has its own CRC32C.
 const (
 	pageSize      = 4096
 	headMagic     = 0x314a5353 // "SSJ1"
@@ -69,12 +68,12 @@ const (
 	headSize      = 80
 	entrySize     = 56
 
-	// frameCap is where a group commit stops to gather. One larger batch
-	// still makes a frame of its own.
+	// frameCap is the size at which a frame accepts no more ops. A larger batch
+	// gets a frame of its own.
 	frameCap = 4 << 20
 
-	// maxFrame bounds what recovery believes of a length: the largest batch,
-	// or a Create of 100,000 replicas, with room to spare.
+	// maxFrame is the largest frame length that recovery accepts. It is well above
+	// both frameCap and the largest batch.
 	maxFrame = 64 << 20
 )
 
@@ -85,14 +84,14 @@ type entryType uint8
 const (
 	entryAppend entryType = 1
 	entryCut    entryType = 2 // the log ends at base
-	entryAdopt  entryType = 3 // epoch is adopted
+	entryAdopt  entryType = 3 // the replica adopts the epoch
 	entryTrim   entryType = 4 // the log starts at base
 	entryCreate entryType = 5
 	entryDrop   entryType = 6
-	entryHole   entryType = 7 // [base, end) is given up
+	entryHole   entryType = 7 // [base, end) becomes a hole
 
-	entryRestart entryType = 8 // everything is dropped, the log begins empty at base
-	entryHW      entryType = 9 // all below base was known to be committed: a hint
+	entryRestart entryType = 8 // the log becomes empty and begins at base
+	entryHW      entryType = 9 // the high watermark is at least base
 )
 
 type entry struct {
@@ -146,10 +145,10 @@ type head struct {
 	dirCRC     uint32
 	payloadPos uint32
 	payloadLen uint32
-	crc        uint32 // of the head itself, whichever copy it was read from
+	crc        uint32 // checksum of the frame's head, even if decoded from the tail
 }
 
-// put writes the head with one of the two magics and gives its checksum.
+// put encodes the head into b with the given magic and returns its checksum.
 func (h *head) put(b []byte, magic uint32) uint32 {
 	_ = b[headSize-1]
 	le := binary.LittleEndian
@@ -171,8 +170,8 @@ func (h *head) put(b []byte, magic uint32) uint32 {
 	return crc
 }
 
-// getHead reads a head or tail. newer says that it is sound, but written by a
-// version that this code doesn't know.
+// getHead decodes a frame's head or tail. It sets newer if the checksum is valid
+// but the format version is unknown.
 func getHead(b []byte, magic uint32) (h head, ok, newer bool) {
 	le := binary.LittleEndian
 	if len(b) < headSize || le.Uint32(b) != magic || crc32.Checksum(b[:76], castagnoli) != le.Uint32(b[76:]) {
@@ -230,25 +229,25 @@ func checkEntry(bytes []byte, e *entry) (stream.Batch, error) {
 		return nil, err
 	}
 	if len(b) != int(e.len) || b.CRC() != e.crc || b.Base() != e.base || b.End() != e.end || b.Shard() != e.key.Shard {
-		return nil, stream.Errorf(stream.Corrupt, "recordlog", "a batch is not the one that the directory names")
+		return nil, stream.Errorf(stream.Corrupt, "recordlog", "a batch does not match its directory entry")
 	}
 	return b, nil
 }
 
-// frameBuf gathers a frame. The payload is copied in while the frame before is
-// on its way to the disk; finish adds what is known only then.
+// frameBuf collects the next frame's ops and payload while the writer writes the
+// previous frame. finish adds the head, the directories and the tail.
 type frameBuf struct {
 	buf     []byte // aligned to pages for direct writes
-	payload int    // bytes, from frameRoom on
+	payload int    // length of the payload, which begins at frameRoom
 	ops     []op
-	entries int // of ops; the others are barriers
+	entries int // number of ops that are not barriers
 }
 
-// frameRoom is where the payload gathers: the head and a directory of 71
-// entries fit before it, so that large payloads need not be moved again.
+// frameRoom is the payload's position in frameBuf.buf. The head and 71 directory
+// entries fit before it, so finish rarely has to move a large payload.
 const frameRoom = pageSize
 
-// hasRoom reports whether the frame takes another op with a batch of that size.
+// hasRoom reports whether an op with a batch of the given size fits the frame.
 func (f *frameBuf) hasRoom(size int) bool {
 	return len(f.ops) == 0 || 2*f.entries*entrySize+f.payload+size <= frameCap
 }
@@ -266,7 +265,7 @@ func (f *frameBuf) add(o op) {
 	f.ops = append(f.ops, o)
 }
 
-// take empties the buffer and gives what was in it.
+// take empties the buffer and returns its ops.
 func (f *frameBuf) take() []op {
 	ops := append([]op(nil), f.ops...)
 	f.reset()
@@ -290,18 +289,18 @@ func (f *frameBuf) reset() {
 	clear(f.ops)
 	f.ops, f.entries, f.payload = f.ops[:0], 0, 0
 	if len(f.buf) > 4*frameCap {
-		f.buf = nil // a rare giant; not worth its memory
+		f.buf = nil // do not keep the memory of an unusually large frame
 	}
 	if cap(f.ops) > 1<<16 {
 		f.ops = nil
 	}
 }
 
-// moveBelow is the payload size below which it is moved up to the directory:
-// a small frame then takes one page less.
+// moveBelow is the size below which finish moves the payload next to the
+// directory. This can save a page.
 const moveBelow = 64 << 10
 
-// finish lays the frame out and gives its bytes and the checksum of its head.
+// finish lays out the frame and returns its bytes and the checksum of its head.
 func (f *frameBuf) finish(h head) ([]byte, uint32) {
 	dir := f.entries * entrySize
 	at := headSize + dir
@@ -341,7 +340,7 @@ func (f *frameBuf) size() int64 {
 	return int64(frameRoom + f.payload + 2*(f.entries*entrySize+headSize) + pageSize)
 }
 
-// alignedBuffer returns memory that direct writes accept.
+// alignedBuffer returns a page-aligned buffer, as direct I/O requires.
 func alignedBuffer(size int) []byte {
 	b := make([]byte, size+pageSize)
 	skip := 0

@@ -23,8 +23,8 @@ func starved(l *Log) bool {
 	}
 }
 
-// fillUp takes the disk's last free byte, and appends until the log refuses. The
-// log must have its spare files before: without them an append waits for space.
+// fillUp fills the disk and appends until the log returns DiskFull. It first
+// waits for the spare files, because an append would block without them.
 func fillUp(t *testing.T, fs *vfs.Mem, r *Replica) {
 	t.Helper()
 	waitFor(t, func() bool {
@@ -45,8 +45,7 @@ func fillUp(t *testing.T, fs *vfs.Mem, r *Replica) {
 	}
 }
 
-// TestNoSpaceAtAll fills the disk to the last byte: puts are refused, and what
-// makes room again still works.
+// On a completely full disk, appends fail, but drops and trims still free space.
 func TestNoSpaceAtAll(t *testing.T) {
 	for _, frees := range []string{"drop", "trim", "operator"} {
 		t.Run(frees, func(t *testing.T) {
@@ -89,8 +88,8 @@ func TestNoSpaceAtAll(t *testing.T) {
 	}
 }
 
-// TestNoSpaceForTheJournal uses up what the journal keeps for a full disk. The
-// node waits then, which is no disk that hangs, and goes on when there is space.
+// When the last spare file is full, the writer waits for space and then
+// continues. Stalled must not count that wait.
 func TestNoSpaceForTheJournal(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -98,7 +97,7 @@ func TestNoSpaceForTheJournal(t *testing.T) {
 	l := open(t, cfg)
 	r := create(t, l, key(1))
 	fillUp(t, fs, r)
-	l.segMu.Lock() // as the flusher does while it waits for the journal
+	l.segMu.Lock() // the flusher holds segMu while it waits for the journal
 	early := make(chan error, 1)
 	go func() { early <- l.SetAside([]stream.ReplicaKey{r.key}) }()
 	var adopted sync.WaitGroup
@@ -115,11 +114,11 @@ func TestNoSpaceForTheJournal(t *testing.T) {
 	}
 	for range cap(early) {
 		if err := <-early; !errors.Is(err, stream.DiskFull) {
-			t.Errorf("a call from before the journal had to wait: %v", err)
+			t.Errorf("SetAside that began before the journal ran out of space: %v, want DiskFull", err)
 		}
 	}
 	l.segMu.Unlock()
-	waitFor(t, func() bool { return l.Stalled() == 0 }) // but for moments, in which it looks for space
+	waitFor(t, func() bool { return l.Stalled() == 0 }) // Stalled is briefly positive during each retry
 	if err := l.Create([]stream.ReplicaKey{key(2)}); !errors.Is(err, stream.DiskFull) {
 		t.Errorf("Create: %v", err)
 	}
@@ -149,15 +148,14 @@ func TestCloseOnFullDisk(t *testing.T) {
 		}
 	}
 	old.TrimTo(old.End())
-	waitFor(t, func() bool { return len(l.segMu) == 1 }) // the flusher is at it
+	waitFor(t, func() bool { return len(l.segMu) == 1 }) // the flusher holds segMu
 	if err := l.Close(); !errors.Is(err, stream.DiskFull) {
 		t.Error(err)
 	}
 }
 
-// TestNoSpaceToCut cuts a log on a disk that is too full to shorten its file. No
-// batch may be written to the file before that is done: readers would find the old
-// ones in its place.
+// If a full disk prevents the truncation after a cut, spills to that file must
+// wait. Otherwise readers would get the removed batches.
 func TestNoSpaceToCut(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -194,7 +192,7 @@ func TestNoSpaceToCut(t *testing.T) {
 	sameBatches(t, got, want)
 }
 
-// twoDisksFS has shards/ on a disk of its own.
+// twoDisksFS simulates a separate disk for shards/.
 type twoDisksFS struct{ *vfs.Mem }
 
 func (d twoDisksFS) Rename(from, to string) error {
@@ -220,32 +218,32 @@ func TestShardsOnAnotherDisk(t *testing.T) {
 	}
 	l.flush()
 	if fs.Used() > full-100_000 {
-		t.Errorf("%d bytes are used, before it were %d", fs.Used(), full)
+		t.Errorf("%d bytes are used after the drop, and %d before", fs.Used(), full)
 	}
 }
 
-// stuckFS does not return from unlinking a segment until it may.
+// stuckFS blocks the removal of segments until unblock closes.
 type stuckFS struct {
 	*vfs.Mem
-	may chan struct{}
+	unblock chan struct{}
 }
 
 func (s stuckFS) Remove(name string) error {
 	if e, err := s.Stat(name); err == nil && e.Size > 0 && !strings.Contains(name, "/journal/") {
-		<-s.may
+		<-s.unblock
 	}
 	return s.Mem.Remove(name)
 }
 
-// TestUnlinkHoldsUpNobody deletes segments on a file system that takes for ever
-// to do so. Other replicas must be written, spilled and checkpointed meanwhile.
-func TestUnlinkHoldsUpNobody(t *testing.T) {
+// Appends, spills and checkpoints must continue while the deletion of a segment
+// hangs.
+func TestSlowUnlinkDoesNotBlock(t *testing.T) {
 	for _, what := range []string{"drop", "trim", "restart"} {
 		t.Run(what, func(t *testing.T) {
 			fs := stuckFS{vfs.NewMem(), make(chan struct{})}
 			cfg := small(fs)
 			l := open(t, cfg)
-			release := sync.OnceFunc(func() { close(fs.may) })
+			release := sync.OnceFunc(func() { close(fs.unblock) })
 			defer release()
 			old, other := create(t, l, key(1)), create(t, l, key(2))
 			for i := range 100 {
@@ -281,9 +279,9 @@ func TestUnlinkHoldsUpNobody(t *testing.T) {
 	}
 }
 
-// TestCreateAndDropWaitForNoCheckpoint: a checkpoint can take seconds, and the broker
-// follows no change of the metadata while it creates or drops replicas.
-func TestCreateAndDropWaitForNoCheckpoint(t *testing.T) {
+// A checkpoint can take seconds. Create and Drop must not wait for it, because
+// the broker applies no metadata changes during those calls.
+func TestCreateAndDropDoNotWaitForACheckpoint(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	l.segMu.Lock()
 	defer l.segMu.Unlock()
@@ -298,8 +296,8 @@ func TestCreateAndDropWaitForNoCheckpoint(t *testing.T) {
 	}
 }
 
-// TestSameNameAfterADrop: after a restore of the cluster, a new replica may have the name of
-// a dropped one, whose files are not deleted yet. The new one keeps its own.
+// After a cluster restore, a new replica can have the key of a dropped one.
+// Deleting the dropped replica's files must not delete the new files.
 func TestSameNameAfterADrop(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
@@ -323,8 +321,7 @@ func TestSameNameAfterADrop(t *testing.T) {
 	}
 }
 
-// TestLostSegmentIsNotWrittenTo loses the segment that a replica writes to, and
-// an operator gives its records up: the log goes on behind them.
+// If the last segment's file is missing, new batches must go to a new segment.
 func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 	for _, while := range []string{"running", "stopped"} {
 		t.Run(while, func(t *testing.T) {
@@ -389,8 +386,7 @@ func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 	}
 }
 
-// TestOpenOnFullDisk starts again and again on a disk that has no room at all.
-// Records can be read there, and the space can be freed.
+// The log must open repeatedly and serve reads on a completely full disk.
 func TestOpenOnFullDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -398,7 +394,7 @@ func TestOpenOnFullDisk(t *testing.T) {
 	cfg.OnFatal = func(err error) { t.Error(err) }
 	l := open(t, cfg)
 	r := create(t, l, key(1))
-	for range 2 { // the manifest does not know the second half of the segment
+	for range 2 { // the manifest covers only the first half of the segment
 		for i := range 20 {
 			add(t, r, int64(i/20), 3000)
 		}
@@ -413,7 +409,7 @@ func TestOpenOnFullDisk(t *testing.T) {
 		}
 		l.segMu.Unlock()
 	}
-	if err := fs.Mkdir("/data/shards/7/99-99"); err != nil { // nothing mentions it
+	if err := fs.Mkdir("/data/shards/7/99-99"); err != nil { // an unknown replica
 		t.Fatal(err)
 	}
 	fillUp(t, fs, r)
@@ -450,8 +446,8 @@ func (f fullTrashFS) Rename(from, to string) error {
 	return f.Mem.Rename(from, to)
 }
 
-// TestDamagedJournalFileOnAFullDisk: a damaged journal file can't be moved to trash/. A
-// checkpoint frees the other files.
+// If a checkpoint cannot move a damaged journal file to trash/, it must still
+// free the other files.
 func TestDamagedJournalFileOnAFullDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fullTrashFS{fs}))
@@ -476,12 +472,11 @@ func TestDamagedJournalFileOnAFullDisk(t *testing.T) {
 	}
 }
 
-// fewFilesFS can't open files and directories with a suffix for a while, because clients have
-// too many connections.
+// fewFilesFS fails with EMFILE for names that have the suffix.
 type fewFilesFS struct {
 	*vfs.Mem
 	suffix  string
-	refuses *atomic.Int64 // how many more times
+	refuses *atomic.Int64 // number of calls that will still fail
 }
 
 func (f fewFilesFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
@@ -498,8 +493,8 @@ func (f fewFilesFS) SyncDir(name string) error {
 	return f.Mem.SyncDir(name)
 }
 
-// TestTooManyOpenFiles checks that the log refuses appends until it can open files again. It must
-// not take that for a disk that failed.
+// EMFILE is not a disk failure. The log refuses appends only until it can open
+// files again.
 func TestTooManyOpenFiles(t *testing.T) {
 	for _, suffix := range []string{".seg", "journal", journalName(2)} {
 		t.Run(suffix, func(t *testing.T) {

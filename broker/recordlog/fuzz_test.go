@@ -9,8 +9,8 @@ import (
 	"shardstream/stream"
 )
 
-// FuzzFrame returns the decoder of journal frames any bytes: it must neither
-// fail in any other way than by saying so, nor give a batch that is not sound.
+// FuzzFrame checks that the frame decoder never panics or returns an invalid
+// batch.
 func FuzzFrame(f *testing.F) {
 	var fb frameBuf
 	k := key(3)
@@ -42,15 +42,15 @@ func FuzzFrame(f *testing.F) {
 					continue
 				}
 				if _, err := stream.CheckBatch(got); err != nil || got.Base() != entries[i].base || got.Shard() != entries[i].key.Shard {
-					t.Fatalf("an unsound batch is given: %v", err)
+					t.Fatalf("the decoder returned an invalid batch: %v", err)
 				}
 			}
 		}
 	})
 }
 
-// FuzzSegment walks through any bytes as a segment: what it gives is sound, in
-// order and within bounds, and the walk accounts for every offset.
+// FuzzSegment checks that the scanner returns only valid batches, in order, and
+// reports all other offsets as lost.
 func FuzzSegment(f *testing.F) {
 	k := key(3)
 	page := make([]byte, pageSize)
@@ -84,7 +84,7 @@ func FuzzSegment(f *testing.F) {
 			}
 			got, err := stream.CheckBatch(step.batch)
 			if err != nil || got.Base() != at || got.End() > s.end || got.Shard() != k.Shard {
-				t.Fatalf("[%d,%d) is given at %d: %v", got.Base(), got.End(), at, err)
+				t.Fatalf("the scanner returned [%d,%d) at %d: %v", got.Base(), got.End(), at, err)
 			}
 			at = got.End()
 		}
@@ -106,7 +106,7 @@ func (readerFile) Truncate(int64) error               { return io.ErrClosedPipe 
 func (f readerFile) Size() (int64, error)             { return f.Reader.Size(), nil }
 func (readerFile) DropCache()                         {}
 
-// FuzzManifest decodes any bytes; what it accepts encodes to the same.
+// FuzzManifest checks that any accepted manifest survives a round trip.
 func FuzzManifest(f *testing.F) {
 	m := &manifest{firstFile: 3, firstFrame: 9, replicas: []replicaMeta{{
 		key: key(1), epoch: 4, start: 1, flushed: 5, end: 9, hw: 7, startMs: 1, lastMs: 2, lastCut: 3,
@@ -134,6 +134,6 @@ func decodeBoth(t *testing.T, b []byte) {
 	}
 	again, err := decodeManifest(m.encode())
 	if err != nil || !reflect.DeepEqual(m, again) {
-		t.Fatalf("decoded, encoded and decoded again differs: %v", err)
+		t.Fatalf("the manifest changed in a round trip: %v", err)
 	}
 }

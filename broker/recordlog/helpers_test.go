@@ -14,8 +14,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// small is a configuration in which little data makes files roll, tails spill
-// and checkpoints happen.
+// small returns a configuration in which little data causes rolls, spills and
+// checkpoints.
 func small(fs vfs.FS) Config {
 	return Config{
 		Dir: "/data", FS: fs, JournalBudget: 512 << 10, JournalFileSize: 64 << 10, SegmentSize: 64 << 10,
@@ -37,7 +37,7 @@ func key(shard int) stream.ReplicaKey {
 	return stream.ReplicaKey{Shard: stream.ShardID{Stream: 7, Number: uint32(shard)}, Replica: stream.ReplicaID(100 + shard)}
 }
 
-// create makes a replica that has adopted epoch 1.
+// create returns a new replica that has adopted epoch 1.
 func create(t testing.TB, l *Log, k stream.ReplicaKey) *Replica {
 	t.Helper()
 	if err := l.Create([]stream.ReplicaKey{k}); err != nil {
@@ -64,7 +64,7 @@ func batch(shard stream.ShardID, epoch stream.Epoch, base stream.Offset, arrival
 	return b
 }
 
-// add appends a batch of one record and waits for it.
+// add appends a batch of one record and waits until it is durable.
 func add(t testing.TB, r *Replica, arrival int64, size int) stream.Batch {
 	t.Helper()
 	b := batch(r.key.Shard, r.Epoch(), r.End(), arrival, 1, size)
@@ -80,6 +80,15 @@ func add(t testing.TB, r *Replica, arrival int64, size int) stream.Batch {
 func appendWait(r *Replica, b stream.Batch) error {
 	done := make(chan error, 1)
 	if err := r.Append(b, func(err error) { done <- err }); err != nil {
+		return err
+	}
+	return <-done
+}
+
+// Cut calls CutAsync and waits until the cut is durable.
+func (r *Replica) Cut(to stream.Offset) error {
+	done := make(chan error, 1)
+	if err := r.CutAsync(to, func(err error) { done <- err }); err != nil {
 		return err
 	}
 	return <-done

@@ -2,15 +2,14 @@ package recordlog
 
 import "shardstream/stream"
 
-// The high watermark that a replica keeps is a hint: it lowers what a new
-// leader has to wait for, and lets a replica refuse a cut that must be wrong
-// (I7). It decides nothing, so it costs no write: it goes with the next frame
-// that is written anyway, and with checkpoints.
+// The stored high watermark is only a hint. It shortens a new leader's wait, and
+// lets a replica refuse to cut committed records (I7). It causes no write of its
+// own: the next frame or checkpoint includes it.
 
-// maxHints bounds the hints in one frame.
+// maxHints limits the number of high watermarks in one frame.
 const maxHints = 512
 
-// SetHW notes the high watermark. It goes up only, but for cuts.
+// SetHW raises the high watermark to o. Only a cut or Restart lowers it.
 func (r *Replica) SetHW(o stream.Offset) {
 	r.mu.Lock()
 	if o <= r.hw || r.dropped {
@@ -28,8 +27,8 @@ func (r *Replica) SetHW(o stream.Offset) {
 	}
 }
 
-// HW returns the high watermark as far as it is known, never above DurableEnd:
-// after a restart what reached the disk of it.
+// HW returns the known high watermark, at most DurableEnd. After Open, it
+// returns the last value that reached the disk.
 func (r *Replica) HW() stream.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -52,8 +51,8 @@ func (j *journal) addHints() {
 		r.mu.Lock()
 		r.hinted = false
 		if hw := min(r.hw, r.durable); hw > r.start && !r.dropped {
-			// Under the lock, so that the journal has the high watermark and a
-			// concurrent cut in the same order as memory.
+			// Push under the lock, so that the journal and memory order the high
+			// watermark and a concurrent cut in the same way.
 			j.pushQuietly(op{key: r.key, typ: entryHW, base: hw})
 		}
 		r.mu.Unlock()
@@ -62,7 +61,7 @@ func (j *journal) addHints() {
 	j.hints = rs[:0]
 }
 
-// hintsOnly reports whether nothing in the frame has to be durable.
+// hintsOnly reports whether the frame holds only high watermarks and barriers.
 func (f *frameBuf) hintsOnly() bool {
 	for i := range f.ops {
 		if t := f.ops[i].typ; t != entryHW && t != 0 {

@@ -9,20 +9,19 @@ import (
 	"shardstream/stream"
 )
 
-// op is one thing that waits to become durable: a directory entry, for Append
-// with its batch. An op without a type writes nothing and is done when all
-// before it are (a barrier).
+// op is a journal entry that waits to become durable. An op without a type is a
+// barrier: it writes nothing, and completes after all earlier ops.
 type op struct {
 	key   stream.ReplicaKey
-	r     *Replica // Append
+	r     *Replica // set only for appends
 	typ   entryType
 	epoch stream.Epoch
 	base  stream.Offset
 	end   stream.Offset
-	gen   uint32 // of the replica, for Append: an op from before a cut moves no durable end
+	gen   uint32 // Replica.gen at the append; after a cut, the op must not move the durable end
 	batch stream.Batch
 	pos   int
-	carry bool // a copy of a batch that is durable already
+	carry bool // a checkpoint copies this batch, which is already durable
 	done  func(error)
 }
 
@@ -34,51 +33,51 @@ func (o *op) entry() entry {
 	return e
 }
 
-// journal makes ops durable in the order in which they were pushed. One
-// goroutine writes: while frame A is in pwrite and fdatasync, what arrives
-// gathers in frame B; when A is done its waiters are woken and B goes out.
-// There is no timer in that: a group grows while a sync is under way.
+// journal makes ops durable in the order of their pushes. One goroutine, the
+// writer, writes and syncs a frame while new ops collect in a second frame. No
+// timer delays a write: frames grow because syncs take time.
 type journal struct {
-	log *Log // set once
+	log *Log
 
 	mu           sync.Mutex
-	fill         *frameBuf // gathers
-	other        *frameBuf // the second buffer, nil while it is being written
-	waiting      []op      // what found no room in fill
-	pendingBytes int64     // bytes of batches pushed and not done
+	fill         *frameBuf // collects the next frame
+	other        *frameBuf // the second buffer; nil while the writer uses it
+	waiting      []op      // ops that did not fit in fill
+	pendingBytes int64     // bytes of queued batches that are not yet durable
 	durable      uint64    // number of the last durable frame
 	gate         gate
 	closing      bool
-	idle         bool          // all is written, and covered by an empty frame
-	writeBegan   time.Time     // of the write under way; zero if there is none
+	idle         bool          // for tests: the writer has written its empty frame and waits
+	writeBegan   time.Time     // start of the current write; zero if there is none
 	starved      chan struct{} // closed while the writer waits for disk space
-	failed       error         // sticky: the first error goes to every later waiter (I15)
+	failed       error         // the first error; all later ops fail with it (I15)
 	files        []journalFile
 	spares       []spareFile
 	keep         map[uint64]bool // damaged files, which go to trash/ instead of being reused
 
-	wake    chan struct{} // the writer has something to do
+	wake    chan struct{} // wakes the writer
 	freed   chan struct{} // a spare file or disk space has appeared
-	prepare chan struct{} // a spare file is wanted
+	prepare chan struct{} // wakes prepareSpares
 
-	// The writer's own.
+	// After Open, only the writer changes these fields.
 	uuid   [16]byte
 	file   vfs.File
 	seq    uint64
-	empty  bool // the last frame is an empty one, or there is none yet
+	empty  bool // the last frame holds at most hints, or there is no frame yet
 	size   int64
 	pos    int64
 	frame  uint64 // number of the last frame
-	prev   uint32 // checksum of its head
+	prev   uint32 // checksum of the last frame's head
 	synced uint64 // highest frame known to be durable
 	hints  []*Replica
 }
 
-// journalFile is a file that recovery would read. files[len-1] is written to.
+// journalFile is a file that recovery would read. The writer appends to the last
+// one in journal.files.
 type journalFile struct {
 	seq   uint64
 	size  int64
-	first uint64 // number of its first frame
+	first uint64 // number of the file's first frame
 }
 
 type spareFile struct {
@@ -86,8 +85,8 @@ type spareFile struct {
 	size int64
 }
 
-// push queues ops, and returns a lower bound of the number of the journal file that
-// they will be in. It never blocks, and fails only if the journal has failed or is closed.
+// push queues ops and returns the oldest journal file that may receive them. It
+// never blocks, and fails only if the journal has failed or is closed.
 func (j *journal) push(ops ...op) (file uint64, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -101,7 +100,7 @@ func (j *journal) push(ops ...op) (file uint64, err error) {
 	return j.files[len(j.files)-1].seq, nil
 }
 
-// pushAppend hands an append over if the bound of what may be under way lets it.
+// pushAppend is like push, but fails if too many bytes wait for the disk.
 func (j *journal) pushAppend(o op) (file uint64, err error) {
 	n := int64(len(o.batch))
 	j.mu.Lock()
@@ -118,7 +117,7 @@ func (j *journal) pushAppend(o op) (file uint64, err error) {
 	return j.files[len(j.files)-1].seq, nil
 }
 
-// pushQuietly hands an op over that goes with the next frame, but makes none.
+// pushQuietly queues an op for the next frame without waking the writer.
 func (j *journal) pushQuietly(o op) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -149,12 +148,12 @@ func (j *journal) addLocked(o *op) {
 // do pushes ops and waits until they are durable.
 func (j *journal) do(ops ...op) error { return j.doUnless(nil, ops...) }
 
-// doUnless is do for callers who rather try again than wait for disk space. If
-// the channel closes first it returns errStarved, and the ops are written later.
+// doUnless is like do, but returns errStarved when starved closes. The writer
+// still writes any ops that were queued by then.
 func (j *journal) doUnless(starved <-chan struct{}, ops ...op) error {
 	select {
 	case <-starved:
-		return errStarved // before the queue grows with each attempt
+		return errStarved // retries must not grow the queue
 	default:
 	}
 	result := make(chan error, 1)
@@ -180,8 +179,8 @@ func (j *journal) doUnless(starved <-chan struct{}, ops ...op) error {
 // barrier waits until everything pushed so far is durable.
 func (j *journal) barrier() error { return j.do(op{}) }
 
-// active returns the number of the file that is written to: a lower bound of
-// the file in which what is pushed from now on will lie.
+// active returns the number of the current journal file. Ops pushed from now on
+// go to this file or a later one.
 func (j *journal) active() uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -202,8 +201,8 @@ func (j *journal) liveBytesLocked() (total int64) {
 	return total
 }
 
-// take swaps the buffers and gives the one to write, nil if there is nothing
-// in it, unless an empty one is wanted.
+// take swaps the buffers and returns the frame to write. It returns nil if the
+// frame is empty, unless wantEmpty is set.
 func (j *journal) take(wantEmpty bool) (b *frameBuf, closed bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -225,7 +224,8 @@ func (j *journal) take(wantEmpty bool) (b *frameBuf, closed bool) {
 	return b, false
 }
 
-// run is the writer. It ends when the journal is closed and empty, or has failed.
+// run is the writer's loop. It returns when the journal has failed, or is closed
+// and has no ops left.
 func (j *journal) run() {
 	idle := time.NewTimer(time.Hour)
 	defer idle.Stop()
@@ -243,9 +243,8 @@ func (j *journal) run() {
 			return
 		}
 		if b == nil {
-			// The last frame's durability is known to memory only. One empty
-			// frame says it to the disk, so that damage to the last frame
-			// isn't taken for a torn tail.
+			// Only a later frame proves that the last frame was durable. Write an
+			// empty one, so that recovery does not mistake damage for a torn tail.
 			if j.empty {
 				j.waitForWork()
 				continue
@@ -268,14 +267,14 @@ func (j *journal) run() {
 			continue
 		}
 		j.complete(b)
-		// Whoever was woken appends again in a moment; with its batch in the
-		// next frame, there are half as many frames (DESIGN.md).
+		// Let the woken callers append before the next frame begins. This halves the
+		// number of frames under load (see DESIGN.md).
 		runtime.Gosched()
 	}
 }
 
-// writeLastCover writes the empty frame that says that the last one is durable, if the
-// journal closes before it was time for that, and the file has room.
+// writeLastCover writes an empty frame at Close, to record that the previous
+// frame was durable. It does nothing if the file has no room.
 func (j *journal) writeLastCover() {
 	b, _ := j.take(true)
 	if j.empty || j.pos+b.size() > j.size {
@@ -286,7 +285,6 @@ func (j *journal) writeLastCover() {
 	}
 }
 
-// rest waits until there is something to do.
 func (j *journal) waitForWork() {
 	j.setIdle(true)
 	<-j.wake
@@ -305,10 +303,9 @@ func (j *journal) setWriteBegan(at time.Time) {
 	j.writeBegan = at
 }
 
-// Stalled returns for how long the write to the journal that is under way has
-// been so, 0 if there is none: a disk that hangs is like a node that is dead,
-// but only the node itself can tell. Waiting for space on a full disk does not
-// count: the disk answers, and the node serves reads.
+// Stalled returns how long the current journal write has run, or 0 if there is
+// none. The node uses it to detect a hung disk. A wait for disk space does not
+// count, because a full disk still serves reads.
 func (l *Log) Stalled() time.Duration {
 	l.journal.mu.Lock()
 	defer l.journal.mu.Unlock()
@@ -318,10 +315,10 @@ func (l *Log) Stalled() time.Duration {
 	return time.Since(l.journal.writeBegan)
 }
 
-// errStarved has Kind DiskFull.
-var errStarved = stream.Errorf(stream.DiskFull, "recordlog", "the disk is full, and the journal has used up what it keeps for that: free some space")
+// errStarved means that the journal's writer is waiting for disk space.
+var errStarved = stream.Errorf(stream.DiskFull, "recordlog", "the disk is full, and the journal has used its last spare file: free some space")
 
-// setStarved notes whether the writer has to wait for disk space.
+// setStarved records whether the writer is waiting for disk space.
 func (j *journal) setStarved(on bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -344,9 +341,9 @@ func (j *journal) starving() <-chan struct{} {
 	return j.starved
 }
 
-// Position names the journal and its last durable frame. A disk whose frame is
-// below one that it has reported before was put back to an older state, and has
-// lost what it acknowledged since.
+// Position returns the journal's id and the number of its last durable frame. If
+// the number ever decreases, the disk was rolled back and may have lost
+// acknowledged records.
 func (l *Log) Position() (journal [16]byte, frame uint64) {
 	l.journal.mu.Lock()
 	defer l.journal.mu.Unlock()
@@ -363,7 +360,7 @@ func (j *journal) pending() bool {
 // write writes one frame and makes it durable.
 func (j *journal) write(b *frameBuf) error {
 	if b.entries == 0 && len(b.ops) > 0 {
-		return nil // barriers only
+		return nil // the frame holds only barriers
 	}
 	if need := b.size(); j.file == nil || j.pos+need > j.size {
 		if err := j.roll(need, true); err != nil {
@@ -412,7 +409,7 @@ func (j *journal) complete(b *frameBuf) {
 	if !j.empty { // a disk that loses only an empty frame has lost nothing
 		j.durable = j.frame
 	}
-	j.gate.admitted = 0 // who was let in before has appended, or won't
+	j.gate.admitted = 0 // admitted callers have appended by now, or may never append
 	j.admitLocked()
 }
 
@@ -422,10 +419,10 @@ func (j *journal) err() error {
 	return j.failed
 }
 
-// fail makes an error sticky (I15). The writer hands it to all that waits, so
-// that even then what is told is told in order, and by one goroutine.
+// fail stops the journal with a permanent error (I15). It leaves the waiting
+// callbacks to the writer, so that they still run in order.
 func (j *journal) fail(cause error) {
-	err := stream.Errorf(stream.Internal, "recordlog", "the disk failed, nothing is written any more: %w", cause)
+	err := stream.Errorf(stream.Internal, "recordlog", "the disk failed, so the log has stopped writing: %w", cause)
 	j.mu.Lock()
 	if j.failed != nil {
 		j.mu.Unlock()
@@ -439,7 +436,7 @@ func (j *journal) fail(cause error) {
 	j.log.fatal(err)
 }
 
-// drain tells all that waits why it is lost.
+// failWaiting completes all queued ops with the journal's error.
 func (j *journal) failWaiting() {
 	j.mu.Lock()
 	lost := append(j.fill.take(), j.waiting...)
@@ -471,7 +468,7 @@ func (j *journal) close() {
 	signal(j.wake)
 }
 
-// signal wakes the reader of a channel of capacity one, or leaves it woken.
+// signal sends on a channel of capacity one, unless a signal is already pending.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -14,13 +14,13 @@ import (
 	"shardstream/stream"
 )
 
-// Journal files are written once with zeros and then used again and again:
-// fdatasync of blocks that were written before costs half of an append's,
-// since the file system has no metadata to write.
+// The journal fills each file with zeros once and then reuses it. Syncing an
+// overwrite takes half as long as syncing an append, because the file system has
+// no metadata to write.
 
 const (
-	// firstFileSize is that of the first file of a new directory, small enough
-	// to be zeroed before Open returns.
+	// firstFileSize limits the size of a file that roll creates when no spare is
+	// ready. It is small because Open or the writer waits for the zeros.
 	firstFileSize = 4 << 20
 	minSpareSize  = 64 << 10
 	zeroChunk     = 1 << 20
@@ -42,8 +42,8 @@ func isSpareName(name string) bool {
 	return strings.HasPrefix(name, "spare-") && strings.HasSuffix(name, ".log")
 }
 
-// roll goes on to the next file, a prepared one if there is any. With wait it
-// outlasts a full disk.
+// roll switches to the next journal file, and uses a spare file if possible. If
+// wait is set, roll waits for space on a full disk.
 func (j *journal) roll(need int64, wait bool) error {
 	spare, ok := j.takeSpare(need, 1)
 	for !ok {
@@ -55,9 +55,9 @@ func (j *journal) roll(need int64, wait bool) error {
 		if !vfs.IsNoSpace(err) || !wait {
 			return err
 		}
-		// The disk is full. From now on appends are refused. The last spare
-		// file takes those that wait, and then what frees space: a checkpoint,
-		// retention, a stream's deletion. All of them write to the journal.
+		// The disk is full, so refuse new appends. Use the last spare file for the
+		// queued appends and for the ops that free space: checkpoints, trims and
+		// drops.
 		j.log.setFull(err)
 		j.log.wakeFlusher()
 		if spare, ok = j.takeSpare(need, 0); ok {
@@ -115,19 +115,19 @@ func (j *journal) waitForSpace() error {
 	return j.stopped()
 }
 
-// stopped returns why the writer must not wait any longer. Close waits for the
-// flusher, which may wait for the writer, so the log's stop ends the wait.
+// stopped returns an error if the writer must stop waiting for space. Close must
+// end that wait: it waits for the flusher, which may wait for the writer.
 func (j *journal) stopped() error {
 	select {
 	case <-j.log.stop:
-		return cmp.Or[error](j.err(), stream.Errorf(stream.DiskFull, "recordlog.Close", "the disk is full, what waited was not written"))
+		return cmp.Or[error](j.err(), stream.Errorf(stream.DiskFull, "recordlog.Close", "the disk is full, so the queued entries were not written"))
 	default:
 		return j.err()
 	}
 }
 
-// takeSpare returns the first prepared file that is large enough, if that many
-// files are left after it.
+// takeSpare removes and returns a spare file of at least need bytes. It returns
+// false if there is none, or if fewer than leave spares would remain.
 func (j *journal) takeSpare(need int64, leave int) (spareFile, bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -143,8 +143,8 @@ func (j *journal) takeSpare(need int64, leave int) (spareFile, bool) {
 	return spareFile{}, false
 }
 
-// zeroFile makes a spare file, synced but for its name. On an error it is
-// removed again.
+// zeroFile creates a spare file and syncs its contents, but not its directory.
+// It removes the file after an error.
 func (j *journal) zeroFile(size int64) (s spareFile, err error) {
 	size = roundUp(size)
 	s = spareFile{fmt.Sprintf("spare-%d.log", j.log.spareNumber.Add(1)), size}
@@ -168,11 +168,11 @@ func (j *journal) zeroFile(size int64) (s spareFile, err error) {
 	return s, err
 }
 
-// sparesWanted is how many files are kept ready: one, so that the writer need
-// not wait for it, and one for a full disk.
+// sparesWanted is the number of spare files to keep: one for the next roll, and
+// one for a full disk.
 const sparesWanted = 2
 
-// prepareSpares keeps files ready.
+// prepareSpares creates spare files in the background, up to sparesWanted.
 func (j *journal) prepareSpares(stop <-chan struct{}) {
 	for {
 		select {
@@ -207,12 +207,12 @@ func (j *journal) prepareSpares(stop <-chan struct{}) {
 		j.spares = append(j.spares, s)
 		j.mu.Unlock()
 		signal(j.freed)
-		signal(j.prepare) // perhaps another one
+		signal(j.prepare) // another spare may be missing
 	}
 }
 
-// retire gives up the files before first, which a checkpoint has made
-// superfluous: they become spares, or are removed if there are enough.
+// retire frees the journal files before first, after a checkpoint. It keeps some
+// as spares and deletes the rest.
 func (j *journal) retire(first uint64) error {
 	j.mu.Lock()
 	n := 0
@@ -226,8 +226,8 @@ func (j *journal) retire(first uint64) error {
 	for _, f := range old {
 		name := path.Join(dir, journalName(f.seq))
 		if j.keep[f.seq] {
-			// The evidence of damage is not overwritten. If the disk is full, the other
-			// files must make room all the same.
+			// Keep a damaged file as evidence. If the disk is too full to move it,
+			// still free the other files.
 			if err := j.log.toTrash(name, "journal-"+journalName(f.seq)); err != nil && !vfs.IsNoSpace(err) {
 				return err
 			}

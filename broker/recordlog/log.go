@@ -1,3 +1,16 @@
+// Package recordlog stores the record batches of all replicas on one node. One
+// journal makes all waiting batches durable with a single fdatasync. Each
+// replica has segment files that serve reads. Checkpoints free old journal
+// files, and recovery replays the rest after a crash.
+//
+// The package knows nothing about networks, leaders or metadata. It deletes
+// records only on request, and moves unknown files to trash/.
+//
+// Once Append's callback reports success, Read returns the batch unchanged until
+// a trim, cut or drop removes it, even after a crash. If the disk has damaged
+// the batch, Read returns an error (I2, I13, I14, I15).
+//
+// DESIGN.md describes the design and the rules of recovery.
 package recordlog
 
 import (
@@ -16,59 +29,62 @@ import (
 	"shardstream/stream"
 )
 
-// Config says where a log lives and what it may use.
+// Config sets the location and the limits of a log.
 type Config struct {
-	// Dir is the node's data directory; the log uses journal/, shards/ and
-	// trash/ in it.
+	// Dir is the node's data directory. The log uses journal/, shards/, removed/
+	// and trash/ in it.
 	Dir string
-	// FS is the file system; nil is the real one.
+	// FS is the file system. The default is vfs.Disk.
 	FS vfs.FS
 
-	// JournalBudget bounds the journal, bytes; a checkpoint begins at half of
-	// it. 0 is 256 MiB.
+	// JournalBudget limits the journal's size in bytes. A checkpoint begins at
+	// half the budget. The default is 256 MiB.
 	JournalBudget int64
-	// JournalFileSize is that of one journal file, bytes. 0 is an eighth of
-	// the budget, at most 128 MiB.
+	// JournalFileSize is the size of one journal file in bytes. The default is an
+	// eighth of the budget, at most 128 MiB.
 	JournalFileSize int64
-	// SegmentSize is where a segment is sealed, bytes. 0 is 64 MiB.
+	// SegmentSize is the size in bytes at which the log seals a segment. The
+	// default is 64 MiB.
 	SegmentSize int64
-	// SegmentAge is when a segment is sealed though it is small, so that
-	// retention can delete it. 0 is 3 h.
+	// SegmentAge is the age after which a segment takes no more batches, so that
+	// retention can delete it. The default is 3 hours.
 	SegmentAge time.Duration
-	// TailCache bounds the batches kept in memory, bytes. 0 is 64 MiB.
+	// TailCache limits the bytes of batches in memory. The default is 64 MiB.
 	TailCache int64
-	// MaxOpenFiles bounds the open segments. 0 is 1024.
+	// MaxOpenFiles limits the number of open segments. The default is 1024.
 	MaxOpenFiles int
-	// DiskReserve is the free space below which appends are refused, bytes.
-	// 0 is 256 MiB, less than 0 is none.
+	// DiskReserve is the free space in bytes below which appends fail. The default
+	// is 256 MiB. A negative value disables the reserve.
 	DiskReserve int64
-	// ScrubInterval is how often all segments are read and verified; the first
-	// round begins at Open. 0 is never.
+	// ScrubInterval is the pause between two scrubs of all segments. The first
+	// scrub begins at Open. Zero disables the scrub.
 	ScrubInterval time.Duration
-	// ScrubRate bounds the scrub's reads, bytes per second. 0 is 32 MiB.
+	// ScrubRate limits the scrub's reads, in bytes per second. The default is 32
+	// MiB.
 	ScrubRate int64
 
-	// Logger is told of damage, recovery and a full disk. nil is none.
+	// Logger receives messages about damage, recovery and a full disk. It may be
+	// nil.
 	Logger *slog.Logger
-	// OnFatal is called once, at the first failed write or sync. The process
-	// must end then: nothing is written any more (I15).
+	// OnFatal runs once, after the first failed write or sync. The log writes
+	// nothing after that failure, so the process must exit (I15).
 	OnFatal func(error)
-	// Now returns the time. nil is time.Now.
+	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 
-	inFlight     int64         // bytes of appends that are not durable yet
-	admitWait    time.Duration // that an append waits for them to become fewer
-	idleFrame    time.Duration // after which an empty frame covers the last one
-	flushTick    time.Duration // between two looks at the disk's free space
-	spillAt      int64         // bytes of a replica's tail that are worth a write
-	mutantNoSync bool          // tests only: show that the tests notice a missing fdatasync
+	inFlight     int64         // limit on the bytes that wait for the journal
+	admitWait    time.Duration // longest wait in Admit
+	idleFrame    time.Duration // idle time before the writer adds an empty frame
+	flushTick    time.Duration // interval between checks of the free space
+	spillAt      int64         // unspilled bytes at which a replica joins the spill queue
+	mutantNoSync bool          // skips fdatasync, to check that the tests notice
 }
 
 // Validate reports every mistake in the configuration.
 func (c Config) Validate() error {
 	var errs []error
 	if c.Dir == "" {
-		errs = append(errs, errors.New("no Dir is given"))
+		errs = append(errs, errors.New("the configuration has no Dir"))
 	}
 	for name, v := range map[string]int64{
 		"JournalBudget": c.JournalBudget, "JournalFileSize": c.JournalFileSize, "SegmentSize": c.SegmentSize,
@@ -111,7 +127,6 @@ func (c Config) withDefaults() Config {
 
 // Log is the record log of one node.
 type Log struct {
-	// Set once.
 	cfg        Config
 	fs         vfs.FS
 	logger     *slog.Logger
@@ -120,51 +135,51 @@ type Log struct {
 	recovery   RecoveryReport
 	stop       chan struct{}
 	flushNow   chan struct{}
-	unlinkNow  chan struct{}  // something is in removed/
-	background sync.WaitGroup // flusher, scrub, spare files
+	unlinkNow  chan struct{}  // wakes runUnlink
+	background sync.WaitGroup // all goroutines except the journal's writer
 	writer     sync.WaitGroup
 
 	counters      counters
-	tailBytes     atomic.Int64 // of batches in memory
-	unspilled     atomic.Int64 // of those that are in no segment
-	free          atomic.Int64 // bytes on the disk, as of the last look
-	full          atomic.Bool  // a write met a full disk since the last look
-	spaceChecked  bool         // at the free space; the flusher's own after Open
+	tailBytes     atomic.Int64 // size of all batches in memory
+	unspilled     atomic.Int64 // part of tailBytes that is not yet in a segment
+	free          atomic.Int64 // free bytes on the disk at the last check
+	full          atomic.Bool  // a write found the disk full; checkSpace clears the flag
+	spaceChecked  bool         // checkSpace has run; after Open, only the flusher uses this field
 	spareNumber   atomic.Int64
-	removedNumber atomic.Int64 // the last name in removed/
+	removedNumber atomic.Int64 // number of the newest entry in removed/
 	closed        sync.Once
 	fatalOnce     sync.Once
 
-	// mu guards which replicas there are, and who is told of damage.
+	// mu guards replicas, sorted and onDamage.
 	mu       sync.RWMutex
 	replicas map[stream.ReplicaKey]*Replica
-	sorted   []*Replica // by key; nil when it has to be made again
+	sorted   []*Replica // cached result of Replicas; nil after a change
 	onDamage []func(Damage)
 
-	// segMu guards changes of segments and of the manifest: the flusher and
-	// SetAside. It is taken before a replica's mu, and that before the journal's.
+	// segMu serializes changes to segment files and to the manifest. The lock
+	// order is segMu, Replica.mu, journal.mu.
 	segMu     semaphore
 	spillBuf  []byte
 	cached    []cachedRun
 	dirtyDirs map[string]bool
 
-	// queueMu may be taken under a replica's mu.
+	// queueMu guards the queues below. Lock it after Replica.mu, never before.
 	queueMu    sync.Mutex
 	spillQueue []*Replica
 	trimQueue  []*Replica
-	dropQueue  []*Replica // whose files are to be deleted
-	cutQueue   []*Replica // whose files are not yet as the journal says
-	hintQueue  []*Replica // whose high watermark the journal does not know
+	dropQueue  []*Replica // dropped replicas that still have files
+	cutQueue   []*Replica // replicas whose files do not yet reflect a cut
+	hintQueue  []*Replica // replicas whose high watermark is not yet in the journal
 }
 
-// semaphore is a mutex whose wait can be given up.
+// semaphore is a mutex that a select statement can lock.
 type semaphore chan struct{}
 
 func (s semaphore) Lock()   { s <- struct{}{} }
 func (s semaphore) Unlock() { <-s }
 
-// lockSegments takes segMu, or returns errStarved: on a full disk the flusher may
-// hold it for as long as the journal's writer waits for space.
+// lockSegments locks segMu. It returns errStarved if the journal waits for disk
+// space, because the flusher may hold segMu during that whole wait.
 func (l *Log) lockSegments() error {
 	starved := l.journal.starving()
 	select {
@@ -182,8 +197,7 @@ func (l *Log) lockSegments() error {
 
 func (l *Log) journalDir() string { return path.Join(l.cfg.Dir, "journal") }
 
-// Open replays the log in a directory, or begins a new one in an empty
-// directory. Errors have one line that says what to do.
+// Open recovers the log in cfg.Dir, or creates a log if the directory has none.
 func Open(cfg Config) (_ *Log, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, stream.Errorf(stream.Invalid, "recordlog.Open", "%w", err)
@@ -223,7 +237,7 @@ func Open(cfg Config) (_ *Log, err error) {
 	return l, nil
 }
 
-// Close makes durable what was appended, and waits for the log's goroutines.
+// Close makes all appended batches durable and waits for the log's goroutines.
 // Later appends fail with Kind Unavailable.
 func (l *Log) Close() error {
 	l.closed.Do(func() {
@@ -242,8 +256,9 @@ func (l *Log) Close() error {
 	return l.journal.err()
 }
 
-// logOffsets writes the visible starts and high watermarks that moved, so that a
-// clean stop keeps them. Why it can't, Close reports.
+// logOffsets queues the log starts and high watermarks that have moved, so that
+// they survive a clean stop. It ignores the journal's error, which Close
+// returns.
 func (l *Log) logOffsets() {
 	for _, r := range l.Replicas() {
 		r.mu.Lock()
@@ -261,7 +276,7 @@ func (l *Log) logOffsets() {
 	}
 }
 
-// fatal tells the owner that the process must end.
+// fatal logs the first fatal error and passes it to OnFatal.
 func (l *Log) fatal(err error) {
 	l.fatalOnce.Do(func() {
 		l.logger.Error("the record log has stopped", slog.Any("error", err))
@@ -269,7 +284,7 @@ func (l *Log) fatal(err error) {
 	})
 }
 
-// Replica returns a replica, nil if it is not here.
+// Replica returns the replica with the given key, or nil.
 func (l *Log) Replica(key stream.ReplicaKey) *Replica {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -280,7 +295,8 @@ func compareKeys(a, b stream.ReplicaKey) int {
 	return cmp.Or(cmp.Compare(a.Shard.Stream, b.Shard.Stream), cmp.Compare(a.Shard.Number, b.Shard.Number), cmp.Compare(a.Replica, b.Replica))
 }
 
-// Replicas returns all replicas by key. The slice must not be changed.
+// Replicas returns all replicas, sorted by key. The caller must not modify the
+// slice.
 func (l *Log) Replicas() []*Replica {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -294,17 +310,18 @@ func (l *Log) Replicas() []*Replica {
 	return l.sorted
 }
 
-// Create makes empty replicas, durable on return. Those that
-// exist are left as they are. It may use the disk reserve, which is there so that
-// a node can follow the metadata while puts are refused. Kinds: DiskFull (not
-// even the journal has room), Unavailable, Internal.
+// Create creates empty replicas and waits until they are durable. It skips
+// replicas that exist. It may use the disk reserve, so that a node can follow
+// the metadata while it refuses puts.
+//
+// Kinds: DiskFull (the journal has no space), Unavailable, Internal.
 func (l *Log) Create(keys []stream.ReplicaKey) error {
 	var ops []op
 	for _, key := range keys {
 		if l.Replica(key) == nil {
 			ops = append(ops, op{key: key, typ: entryCreate, done: func(err error) {
-				// In the journal's goroutine, so that a checkpoint which drops the
-				// journal's word has the replica.
+				// Add the replica in the writer's goroutine, so that any checkpoint that
+				// frees this journal entry sees the replica.
 				if err == nil {
 					l.add(key)
 				}
@@ -317,7 +334,7 @@ func (l *Log) Create(keys []stream.ReplicaKey) error {
 	return l.journal.doUnless(l.journal.starving(), ops...)
 }
 
-// add makes an empty replica, unless there is one.
+// add registers an empty replica unless the key exists.
 func (l *Log) add(key stream.ReplicaKey) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -326,15 +343,15 @@ func (l *Log) add(key stream.ReplicaKey) {
 	}
 }
 
-// Drop deletes replicas for good, durably on return. Their space is free soon
-// after. It is for explicit deletions only (I16). Those that are not here are
-// passed over. After an error it can be repeated. Like Create, it does not wait for a
-// checkpoint. Kinds: as of Create.
+// Drop deletes replicas and waits until the deletion is durable. The flusher
+// frees their space later. Call Drop only for an explicit deletion (I16). It
+// skips unknown keys, so a retry is safe. It does not wait for a running
+// checkpoint. It returns the same error kinds as Create.
 func (l *Log) Drop(keys []stream.ReplicaKey) error {
 	starved := l.journal.starving()
 	select {
 	case <-starved:
-		return errStarved // before the queue grows with each attempt
+		return errStarved // retries must not grow the journal's queue
 	default:
 	}
 	for _, key := range keys {
@@ -347,8 +364,9 @@ func (l *Log) Drop(keys []stream.ReplicaKey) error {
 	return l.journal.doUnless(starved, op{})
 }
 
-// drop ends the replica in memory and in the journal at once, so that no append follows
-// the drop in the journal, and no manifest leaves out a replica that is not dropped there.
+// drop marks the replica as dropped and queues the journal entry under one lock.
+// Thus no append follows the drop in the journal, and a manifest omits only
+// replicas that the journal drops.
 func (r *Replica) drop() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -368,7 +386,7 @@ func (l *Log) remove(r *Replica) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.replicas[r.key] != r {
-		return // dropped twice
+		return // an earlier Drop removed the replica
 	}
 	delete(l.replicas, r.key)
 	l.sorted = nil
@@ -378,7 +396,8 @@ func (l *Log) remove(r *Replica) {
 	l.wakeFlusher()
 }
 
-// removeDir removes a directory of files; it is no error if it is missing.
+// removeDir removes a directory and its files. A missing directory is not an
+// error.
 func removeDir(fsys vfs.FS, dir string) error {
 	entries, err := fsys.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -395,21 +414,22 @@ func removeDir(fsys vfs.FS, dir string) error {
 	return fsys.Remove(dir)
 }
 
-// Adoption is an epoch that a replica is to adopt.
+// Adoption names a replica and the epoch that it must adopt.
 type Adoption struct {
 	Key   stream.ReplicaKey
 	Epoch stream.Epoch
 }
 
-// Adopt makes replicas adopt epochs, durably on return. It
-// refuses to go back (I6), then nothing is adopted. Kinds: Stale, NotFound,
-// Unavailable, Internal.
+// Adopt makes replicas adopt epochs and waits until the epochs are durable. If
+// any replica's epoch would decrease (I6), Adopt changes nothing.
+//
+// Kinds: Stale, NotFound, Unavailable, Internal.
 func (l *Log) Adopt(as []Adoption) error {
 	rs := make([]*Replica, len(as))
 	for i, a := range as {
 		r := l.Replica(a.Key)
 		if r == nil {
-			return stream.Errorf(stream.NotFound, whereAdopt, "replica %s is not here", a.Key)
+			return stream.Errorf(stream.NotFound, whereAdopt, "replica %s is not on this node", a.Key)
 		}
 		r.mu.Lock()
 		err := r.adoptableLocked(a.Epoch)
@@ -419,7 +439,7 @@ func (l *Log) Adopt(as []Adoption) error {
 		}
 		rs[i] = r
 	}
-	// What is pushed back to back goes into a frame or two.
+	// Queue all adoptions before waiting, so that they share frames.
 	results := make(chan error, len(as))
 	pushed := 0
 	var failed error
@@ -437,16 +457,16 @@ func (l *Log) Adopt(as []Adoption) error {
 	return failed
 }
 
-// DiskFull reports whether appends are refused for want of space.
+// DiskFull reports whether the log refuses appends because space is short.
 func (l *Log) DiskFull() bool {
 	return l.full.Load() || l.free.Load() < l.cfg.DiskReserve
 }
 
-// checkSpace looks how much the disk has left.
+// checkSpace measures the free space and updates the result of DiskFull.
 func (l *Log) checkSpace() {
 	free, err := l.fs.Free(l.cfg.Dir)
 	if err != nil {
-		l.logger.Error("can't tell the free space", slog.Any("error", err))
+		l.logger.Error("can't measure the free disk space", slog.Any("error", err))
 		return
 	}
 	was := l.DiskFull()
@@ -454,7 +474,7 @@ func (l *Log) checkSpace() {
 		l.spaceChecked, was = true, false
 	}
 	l.free.Store(free)
-	// A write that met the end is tried again once there is clearly more.
+	// Retry writes only when there is space for a whole journal file.
 	if free > max(l.cfg.DiskReserve, l.cfg.JournalFileSize) {
 		l.full.Store(false)
 	}
@@ -469,17 +489,17 @@ func (l *Log) checkSpace() {
 	}
 }
 
-// setFull turns the log to refusing appends until checkSpace finds room.
+// setFull makes the log refuse appends until checkSpace finds space.
 func (l *Log) setFull(err error) {
 	if !l.full.Swap(true) {
 		l.logger.Warn("the disk is full, appends are refused", slog.Any("error", err))
 	}
 }
 
-// spaceLeft returns the bytes above the reserve.
+// spaceLeft returns the number of free bytes above the reserve.
 func (l *Log) spaceLeft() int64 { return l.free.Load() - l.cfg.DiskReserve }
 
-// mkdirDurably makes a directory and syncs its parent.
+// mkdirDurably creates a directory if it is missing, and then syncs its parent.
 func (l *Log) mkdirDurably(dir string) error {
 	if _, err := l.fs.Stat(dir); err == nil {
 		return nil

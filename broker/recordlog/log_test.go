@@ -84,8 +84,8 @@ func TestClockWasAhead(t *testing.T) {
 	}
 }
 
-// TestSmallerJournalBudget restarts a node with a smaller budget than the size of its
-// journal files. An idle log must not make one checkpoint after the other.
+// TestSmallerJournalBudget reopens a log with a budget below the size of one
+// journal file. The idle log must not run checkpoints continuously.
 func TestSmallerJournalBudget(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.JournalBudget, cfg.JournalFileSize = 32<<20, 4<<20

@@ -14,10 +14,10 @@ import (
 	"shardstream/stream"
 )
 
-// The manifest is the one truth about which replicas exist, what they have
-// adopted and lost, which segments are theirs and how far those are synced,
-// and from which journal file on recovery has to read. A checkpoint replaces
-// it as a whole. It is kept twice, for one flipped bit must not stop a node:
+// The manifest lists the replicas with their epochs, damage and synced segments.
+// It also names the journal file at which recovery begins. Each checkpoint
+// replaces the whole manifest. There are two copies, so that one flipped bit
+// cannot stop a node. The layout, with sizes in bytes, is:
 //
 //	magic "SSM1", version, length of the file 8, CRC32C of all but itself, then
 //	journal uuid 16, first file 8, number of its first frame 8, replicas 4,
@@ -36,17 +36,17 @@ type manifest struct {
 	replicas   []replicaMeta
 }
 
-// replicaMeta is what the manifest says of a replica.
+// replicaMeta is a replica's entry in the manifest.
 type replicaMeta struct {
 	key     stream.ReplicaKey
 	epoch   stream.Epoch
 	start   stream.Offset
-	flushed stream.Offset // the journal has what lies from here on
+	flushed stream.Offset // recovery reads the batches from this offset on from the journal
 	end     stream.Offset
 	startMs int64
 	lastMs  int64
-	hw      stream.Offset // a hint
-	lastCut uint64        // journal frame of the last cut or restart that all this reflects
+	hw      stream.Offset
+	lastCut uint64 // journal frame of the last cut or restart that this entry includes
 	epochs  []EpochStart
 	holes   []stream.OffsetRange
 	damage  []Damage
@@ -160,8 +160,8 @@ func (d *decoder) offset() stream.Offset {
 	return stream.Offset(d.u64())
 }
 
-// count reads a number of things of at least that size each, so that a wrong
-// one can't make us allocate.
+// count reads the length of a list whose elements take at least size bytes. It
+// rejects a length that exceeds the input, to prevent a huge allocation.
 func (d *decoder) count(size int) int {
 	n := int(d.u32())
 	if n > len(d.b)/size {
@@ -214,7 +214,7 @@ func (d *decoder) replica() (m replicaMeta) {
 	return m
 }
 
-// minReplica is the least that a replica takes in the manifest, bytes.
+// minReplica is the smallest size of a replica's manifest entry, in bytes.
 const minReplica = 96
 
 // decodeManifest reads a manifest. Errors have Kind Corrupt, or Unavailable
@@ -242,13 +242,13 @@ func decodeManifest(b []byte) (*manifest, error) {
 		m.replicas = append(m.replicas, d.replica())
 	}
 	if d.bad || len(d.b) != 0 {
-		return nil, stream.Errorf(stream.Corrupt, op, "the manifest does not add up")
+		return nil, stream.Errorf(stream.Corrupt, op, "the manifest is malformed")
 	}
 	return m, nil
 }
 
-// readManifest returns the manifest, and the damaged copies with their errors.
-// It gives nil if there is none at all.
+// readManifest returns the manifest and the paths of its damaged copies. It
+// returns nil without an error if neither copy exists.
 func readManifest(fsys vfs.FS, dir string) (m *manifest, damaged []string, err error) {
 	var first error
 	for _, name := range manifestNames {
@@ -271,8 +271,8 @@ func readManifest(fsys vfs.FS, dir string) (m *manifest, damaged []string, err e
 			}
 			continue
 		}
-		// The first copy is written first, so it is never the older one; if
-		// only the second is left, retire keeps what it points to.
+		// Prefer the first copy, which is never the older one. The second is safe
+		// too: a checkpoint writes both before it frees journal files.
 		if m == nil {
 			m = got
 		}
@@ -283,8 +283,8 @@ func readManifest(fsys vfs.FS, dir string) (m *manifest, damaged []string, err e
 	return m, damaged, nil
 }
 
-// mendManifest replaces a copy that is damaged, or older after a crash between the
-// two: recovery goes on to reuse journal files that the older one needs.
+// mendManifest rewrites a copy of the manifest that is damaged or outdated.
+// Recovery is about to reuse journal files that an outdated copy would need.
 func mendManifest(fsys vfs.FS, dir string) error {
 	var good []byte
 	for _, name := range manifestNames {
@@ -325,7 +325,7 @@ func readFile(fsys vfs.FS, name string) (_ []byte, err error) {
 	return b, nil
 }
 
-// writeManifest replaces both copies. It returns when they are durable.
+// writeManifest durably replaces both copies of the manifest.
 func writeManifest(fsys vfs.FS, dir string, m *manifest) error {
 	b := m.encode()
 	for _, name := range manifestNames {
@@ -336,8 +336,7 @@ func writeManifest(fsys vfs.FS, dir string, m *manifest) error {
 	return nil
 }
 
-// replaceFile puts a file in place as a whole: temporary name, sync, rename,
-// sync of the directory.
+// replaceFile replaces a file atomically and durably.
 func replaceFile(fsys vfs.FS, dir, name string, content []byte) error {
 	tmp := path.Join(dir, name+".tmp")
 	f, err := fsys.Open(tmp, vfs.Create|vfs.Write)

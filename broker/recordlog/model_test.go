@@ -15,24 +15,24 @@ import (
 	"shardstream/stream"
 )
 
-// model is the second implementation that the log is compared with: slices.
+// model is a simple reference implementation of the log.
 type model struct {
 	mu       sync.Mutex
 	replicas map[stream.ReplicaKey]*modelReplica
 }
 
-// modelReplica is a replica as a list of what was asked of it. A crash may undo
-// the last of that, back to what was acknowledged.
+// modelReplica holds the operations on a replica. A crash may undo any suffix of
+// the unacknowledged operations.
 type modelReplica struct {
 	base  modelState
 	steps []modelStep
-	acked int // of steps
+	acked int // number of acknowledged steps
 	now   modelState
-	trim  stream.Offset // the start that was last asked for
+	trim  stream.Offset // log start that the last trim requested
 	time  int64
 }
 
-// modelStep is one thing that was asked of a replica.
+// modelStep is one operation on a replica.
 type modelStep struct {
 	what  entryType
 	batch stream.Batch
@@ -40,10 +40,10 @@ type modelStep struct {
 	epoch stream.Epoch
 }
 
-// modelState is what a replica should be.
+// modelState is the expected state of a replica.
 type modelState struct {
-	batches []stream.Batch // trimmed ones too
-	floor   stream.Offset  // where the log begins, but for trims
+	batches []stream.Batch // includes trimmed batches
+	floor   stream.Offset  // log start, ignoring trims
 	epoch   stream.Epoch
 	hw      stream.Offset
 }
@@ -55,7 +55,7 @@ func (s *modelState) end() stream.Offset {
 	return s.batches[len(s.batches)-1].End()
 }
 
-// lastEpoch is the least that the next batch may have.
+// lastEpoch returns the lowest epoch that the next batch may have.
 func (s *modelState) lastEpoch() stream.Epoch {
 	if len(s.batches) == 0 {
 		return 0
@@ -97,7 +97,7 @@ func (d *modelReplica) do(step modelStep) int {
 
 func (d *modelReplica) end() stream.Offset { return d.now.end() }
 
-// start is the first visible offset.
+// start returns the first visible offset.
 func (d *modelReplica) start() stream.Offset { return max(d.now.floor, d.trim) }
 
 func (s *modelState) from(o stream.Offset) []stream.Batch {
@@ -134,7 +134,7 @@ func (m *model) compare(l *Log) error {
 			return fmt.Errorf("replica %s has [%d,%d), want [%d,%d)", k, r.Start(), r.End(), d.start(), d.end())
 		}
 		if hw, durable := r.HW(), r.DurableEnd(); hw > durable || hw > max(d.now.hw, r.Start()) {
-			return fmt.Errorf("replica %s has high watermark %d, was told %d, is durable to %d", k, hw, d.now.hw, durable)
+			return fmt.Errorf("replica %s has high watermark %d, want at most %d (SetHW) and %d (durable end)", k, hw, d.now.hw, durable)
 		}
 		got, err := readAll(r)
 		if err != nil {
@@ -180,8 +180,8 @@ func equal(got, want []stream.Batch) error {
 	return nil
 }
 
-// adopt takes over what a crash has left, after checking that it may be so: it
-// is what all that was acknowledged has made, and a first part of the rest.
+// adopt resets the model to a recovered log. It fails unless each replica
+// reflects all acknowledged steps and a prefix of the other steps.
 func (m *model) adopt(l *Log) error {
 	for k, d := range m.replicas {
 		r := l.Replica(k)
@@ -206,7 +206,7 @@ func (d *modelReplica) adopt(r *Replica) error {
 			told = max(told, step.at)
 		}
 	}
-	why := errors.New("nothing explains it")
+	why := errors.New("no prefix of the steps produces this state")
 	for n := 0; n <= len(d.steps); n++ {
 		if n > 0 {
 			s.apply(d.steps[n-1])
@@ -216,17 +216,17 @@ func (d *modelReplica) adopt(r *Replica) error {
 		}
 		switch {
 		case r.Epoch() != s.epoch:
-			why = fmt.Errorf("adopted is %d (I6)", s.epoch)
+			why = fmt.Errorf("want epoch %d (I6)", s.epoch)
 		case r.End() != s.end() || r.Start() < s.floor:
 			why = fmt.Errorf("with %d of %d steps acknowledged it should end at %d (I2)", d.acked, len(d.steps), s.end())
 		case r.HW() > max(s.hw, told, r.Start()):
-			why = fmt.Errorf("high watermark %d, was told %d and %d (I7)", r.HW(), s.hw, told)
+			why = fmt.Errorf("high watermark %d, want at most max(%d, %d) (I7)", r.HW(), s.hw, told)
 		case equal(got, s.from(r.Start())) != nil:
 			why = equal(got, s.from(r.Start()))
 		default:
 			s.hw = max(s.hw, told)
 			if d.trim < r.Start() || !s.boundary(d.trim) {
-				d.trim = r.Start() // a restart or a cut was undone, or done
+				d.trim = r.Start() // the crash may have undone a cut or restart
 			}
 			d.settle(s)
 			r.TrimTo(d.trim)
@@ -236,13 +236,13 @@ func (d *modelReplica) adopt(r *Replica) error {
 	return why
 }
 
-// settle forgets how the replica came to be what it is.
+// settle makes s the base state and clears the steps.
 func (d *modelReplica) settle(s modelState) {
 	s.batches = slices.Clip(s.batches)
 	d.base, d.now, d.steps, d.acked = s, s, nil, 0
 }
 
-// TestModel runs random operations, crashes among them, against the model.
+// TestModel compares the log with the model under random operations and crashes.
 func TestModel(t *testing.T) { rapid.Check(t, modelRun(false)) }
 
 func modelRun(mutant bool) func(t *rapid.T) {
@@ -277,7 +277,7 @@ func modelRun(mutant bool) func(t *rapid.T) {
 		}
 		var pending sync.WaitGroup
 		next := 0
-		// ask gives the callback of a step.
+		// ask records a step in the model and returns the step's callback.
 		ask := func(t *rapid.T, d *modelReplica, step modelStep) func(error) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -288,7 +288,7 @@ func modelRun(mutant bool) func(t *rapid.T) {
 				m.mu.Lock()
 				defer m.mu.Unlock()
 				if err == nil && d.acked >= n {
-					panic("told out of order")
+					panic("callbacks ran out of order")
 				}
 				if err == nil {
 					d.acked = n
@@ -303,11 +303,11 @@ func modelRun(mutant bool) func(t *rapid.T) {
 		}
 		push := func(t *rapid.T, r *Replica, d *modelReplica) {
 			d.time += int64(rapid.IntRange(0, 3).Draw(t, "time"))
-			epoch := r.Epoch() // of what is being adopted nothing is taken yet
+			epoch := r.Epoch()
 			if last := d.now.lastEpoch(); last > epoch || epoch != d.now.epoch {
 				return
 			} else if rapid.IntRange(0, 9).Draw(t, "old") == 0 {
-				epoch = last // as a follower does that catches up
+				epoch = last // a follower that catches up appends batches of old epochs
 			}
 			b := batch(r.key.Shard, epoch, d.end(), d.time, rapid.IntRange(1, 4).Draw(t, "records"), rapid.IntRange(0, 5000).Draw(t, "size"))
 			must(r.Append(b, ask(t, d, modelStep{what: entryAppend, batch: b})))
@@ -320,7 +320,7 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			}
 			return to
 		}
-		// burst asks for many things without waiting for any.
+		// burst starts several operations without waiting for them.
 		burst := func(t *rapid.T, r *Replica, d *modelReplica) {
 			for range rapid.IntRange(1, 8).Draw(t, "n") {
 				switch rapid.IntRange(0, 11).Draw(t, "what") {
@@ -348,8 +348,8 @@ func modelRun(mutant bool) func(t *rapid.T) {
 				}
 			}
 		}
-		// reopen opens what is left of the file system, sometimes crashing again
-		// in the midst of recovery.
+		// reopen recovers the log from left, and sometimes crashes again during
+		// recovery.
 		reopen := func(t *rapid.T, left *vfs.Mem, acked func()) {
 			fs.Kill()
 			l.Close()
@@ -422,14 +422,14 @@ func modelRun(mutant bool) func(t *rapid.T) {
 				ms := int64(rapid.IntRange(1000, int(d.time)+1).Draw(t, "ms"))
 				d.trim = max(d.start(), d.before(ms))
 				if got := r.TrimBefore(ms, ^stream.Offset(0)); got != d.trim {
-					t.Fatalf("TrimBefore gives %d, want %d", got, d.trim)
+					t.Fatalf("TrimBefore = %d, want %d", got, d.trim)
 				}
 			},
 			"find": func(t *rapid.T) {
 				r, d := pick(t)
 				ms := int64(rapid.IntRange(1000, int(d.time)+1).Draw(t, "ms"))
 				if got, err := r.FindTime(ms); err != nil || got != max(d.start(), d.before(ms)) {
-					t.Fatalf("FindTime gives %d, %v, want %d", got, err, max(d.start(), d.before(ms)))
+					t.Fatalf("FindTime = %d, %v, want %d", got, err, max(d.start(), d.before(ms)))
 				}
 			},
 			"cut": func(t *rapid.T) {
@@ -471,13 +471,13 @@ func modelRun(mutant bool) func(t *rapid.T) {
 				}
 				reopen(t, left, func() {
 					for d, n := range acked {
-						d.acked = n // what was acknowledged before the power went
+						d.acked = n // ignore acknowledgements after the power loss
 					}
 				})
 				if full {
 					fs.SetCapacity(0)
 					for l.DiskFull() {
-						time.Sleep(time.Millisecond) // until the flusher has looked again
+						time.Sleep(time.Millisecond) // wait for the flusher's next space check
 					}
 				}
 			},

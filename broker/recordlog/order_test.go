@@ -13,7 +13,7 @@ import (
 	"shardstream/stream"
 )
 
-// crashed opens what a power cut leaves of what is not synced: nothing.
+// crashed reopens the log after a power loss that discards all unsynced writes.
 func crashed(t *testing.T, l *Log, cfg Config) *Log {
 	t.Helper()
 	fs := cfg.FS.(*vfs.Mem)
@@ -24,8 +24,8 @@ func crashed(t *testing.T, l *Log, cfg Config) *Log {
 	return open(t, cfg)
 }
 
-// TestTrimBeforeARestartOfTheLog begins a log anew, at a lower offset, while the
-// flusher deletes what was trimmed of the old one: the new one keeps its start.
+// A replica restarts at a lower offset while the flusher deletes its trimmed
+// segments. Recovery must not apply the old trim to the new records.
 func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
@@ -42,7 +42,7 @@ func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 		}
 		r.TrimTo(r.End())
 	}
-	second.mu.Lock() // holds the flusher up between the two
+	second.mu.Lock() // blocks deleteTrimmed after the first replica
 	done := make(chan error, 1)
 	go func() { done <- l.deleteTrimmed() }()
 	waitFor(t, func() bool {
@@ -71,9 +71,9 @@ func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 	sameBatches(t, got, want)
 }
 
-// TestGiveUpOfWhatWasCutAway gives up damage that a cut has removed meanwhile. The
-// records that took its place must not go with it.
-func TestGiveUpOfWhatWasCutAway(t *testing.T) {
+// GiveUp must ignore damage that a cut has removed, because new records have the
+// same offsets.
+func TestGiveUpAfterACut(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.SegmentSize = 1 << 20
 	l := open(t, cfg)
@@ -108,8 +108,8 @@ func TestGiveUpOfWhatWasCutAway(t *testing.T) {
 	}
 }
 
-// TestLostSegmentDoesNotExpire_I17: retention meets a segment that is lost. Not all of it
-// has expired, and followers trim their log as their leader does.
+// Retention must not trim a lost segment that has unexpired records. Followers
+// copy their leader's log start and would lose those records too.
 func TestLostSegmentDoesNotExpire_I17(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.SegmentSize = 1 << 20
@@ -123,7 +123,7 @@ func TestLostSegmentDoesNotExpire_I17(t *testing.T) {
 		t.Errorf("the log begins at %d, and the record at 10 has not expired", start)
 	}
 	if o, err := r.FindTime(1010); !errors.Is(err, stream.Corrupt) {
-		t.Errorf("the first record of a time is at %d, %v", o, err)
+		t.Errorf("FindTime = %d, %v, want Corrupt", o, err)
 	}
 	if len(l.Damage()) != 1 {
 		t.Errorf("damage %v", l.Damage())
@@ -150,8 +150,8 @@ func TestRetentionPassesALostSegment(t *testing.T) {
 	}
 }
 
-// TestDropStaysDropped loses the power after a checkpoint that has forgotten a
-// dropped replica. Its directory must not come back, to be kept in trash/ for ever.
+// A dropped replica's directory must not reappear after a checkpoint and a power
+// loss. Recovery would keep it in trash/ forever.
 func TestDropStaysDropped(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		t.Run(fmt.Sprintf("restarted %v", restarted), func(t *testing.T) {
@@ -173,7 +173,7 @@ func TestDropStaysDropped(t *testing.T) {
 			if err := l.Drop([]stream.ReplicaKey{gone.key}); err != nil {
 				t.Fatal(err)
 			}
-			if restarted { // before the next checkpoint
+			if restarted {
 				if err := l.Close(); err != nil {
 					t.Fatal(err)
 				}
@@ -193,22 +193,21 @@ func TestDropStaysDropped(t *testing.T) {
 	}
 }
 
-// A checkpoint that runs beside a drop may forget the replica before its files are
-// deleted. Recovery then knows only the drop.
+// A checkpoint during a drop may omit the replica before its files are deleted.
+// Recovery then sees only the drop entry, and must delete the files.
 func TestDropOfAForgottenReplica(t *testing.T) {
 	s := state{
 		scan: &journalScan{}, fileHas: map[uint64]uint64{},
 		replicas: map[stream.ReplicaKey]*rebuilt{}, dropped: map[stream.ReplicaKey]bool{},
 	}
 	if err := s.applyFrame(&scannedFrame{file: &scanFile{}, entries: []entry{{key: key(1), typ: entryDrop}}}); err != nil || !s.dropped[key(1)] {
-		t.Errorf("its files would go to trash/: %v", err)
+		t.Errorf("the dropped replica's files would go to trash/: %v", err)
 	}
 }
 
-// TestGivenUpRecordsStayAway gives records up that a segment has lost. A restart
-// finds them in the journal again, where nobody may read them: others have read
-// past them.
-func TestGivenUpRecordsStayAway(t *testing.T) {
+// Recovery may find the records of a hole in the journal. Reads must still skip
+// them, because other readers have skipped them already.
+func TestHoleSurvivesRecovery(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
@@ -233,8 +232,8 @@ func TestGivenUpRecordsStayAway(t *testing.T) {
 	sameBatches(t, got, want)
 }
 
-// TestManifestCopyAfterACrash crashes between the two copies of the manifest, and
-// loses the newer one after the next start.
+// TestManifestCopyAfterACrash simulates a crash between the writes of the two
+// manifest copies. It damages the newer copy after the next start.
 func TestManifestCopyAfterACrash(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -269,9 +268,8 @@ func TestManifestCopyAfterACrash(t *testing.T) {
 	}
 }
 
-// TestLastFrameBeforeAStop damages the last record that was stored before a stop or
-// a crash. It was acknowledged, so recovery must name it, and must not take it for a
-// write that never ended (I13).
+// Recovery must report a damaged, acknowledged last record as damage, not as a
+// torn tail (I13).
 func TestLastFrameBeforeAStop_I13(t *testing.T) {
 	for name, restart := range map[string]func(t *testing.T, l *Log, cfg Config) *vfs.Mem{
 		"stopped": func(t *testing.T, l *Log, _ Config) *vfs.Mem {
@@ -307,9 +305,9 @@ func TestLastFrameBeforeAStop_I13(t *testing.T) {
 	}
 }
 
-// TestLostCut destroys the part of the journal in which a follower's log was cut and
-// written anew. The next record follows on what stood there before the cut, but that
-// is not what the leader has (I5).
+// TestLostCut_I5 destroys the frames that cut and rewrote a follower's log. The
+// next record follows the old records without a gap, but those differ from the
+// leader's. Recovery must report damage.
 func TestLostCut_I5(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
@@ -336,7 +334,7 @@ func TestLostCut_I5(t *testing.T) {
 	l = open(t, cfg)
 	r = l.Replica(r.key)
 	if r.Epoch() < 2 {
-		t.Errorf("adopted is %d (I6)", r.Epoch())
+		t.Errorf("the adopted epoch is %d, want 2 (I6)", r.Epoch())
 	}
 	if !r.Damaged() {
 		got, err := readAll(r)
@@ -395,8 +393,8 @@ func TestGiveUpOfADroppedReplica(t *testing.T) {
 	}
 }
 
-// TestTwoLostFrames destroys two frames, each with records of the same replica. The replica
-// must not use the offsets of either again (I4).
+// TestTwoLostFrames_I4 destroys two frames with records of the same replica. The
+// replica must not reuse the offsets of either frame.
 func TestTwoLostFrames_I4(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.JournalBudget, cfg.JournalFileSize = 16<<20, 1<<20

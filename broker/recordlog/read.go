@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"sort"
@@ -8,16 +9,17 @@ import (
 	"shardstream/stream"
 )
 
-// Read returns whole batches that end at or below limit. The first holds from,
-// or begins behind it if what lies there was trimmed or given up. At least one
-// batch is given if there is any; more only as far as they fit maxBytes.
-// Batches must not be changed. Each is verified on its way from the disk (I14).
+// Read returns whole batches that end at or before limit. The first batch
+// contains from, or follows it if from is trimmed or in a hole. The batches fit
+// in maxBytes, except that Read returns the first one at any size. Read verifies
+// each batch that comes from the disk (I14). The caller must not modify the
+// batches.
 //
-// Kinds: Corrupt when the batch that holds from is damaged (the damage is then
-// recorded), NotFound when the replica is dropped, Internal.
+// Kinds: Corrupt (the batch at from is damaged; Read records the damage),
+// NotFound (dropped), Internal.
 func (r *Replica) Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
 	for {
-		hole := r.holeBehind(from)
+		hole := r.holeAfter(from)
 		batches, err := r.readWhole(from, min(limit, hole.Start), maxBytes)
 		if err != nil || len(batches) > 0 || hole.Start >= limit {
 			return batches, err
@@ -26,10 +28,10 @@ func (r *Replica) Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch,
 	}
 }
 
-// holeBehind returns the first hole that begins behind an offset. What lies in a
-// hole may still be readable, in memory or by a restart from the journal. Nobody
-// gets it: others may have read past it.
-func (r *Replica) holeBehind(o stream.Offset) stream.OffsetRange {
+// holeAfter returns the first hole that begins after o. Reads must skip a hole
+// even if its records are still in memory, because other readers may have
+// skipped them already.
+func (r *Replica) holeAfter(o stream.Offset) stream.OffsetRange {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, h := range r.holes {
@@ -85,7 +87,7 @@ func (r *Replica) readWhole(from, limit stream.Offset, maxBytes int) ([]stream.B
 			return batches, nil
 		}
 		if !r.unchanged(gen, s) {
-			continue // it was cut or trimmed under our eyes
+			continue // a cut or trim ran during the read
 		}
 		if err != nil {
 			return nil, err
@@ -94,30 +96,20 @@ func (r *Replica) readWhole(from, limit stream.Offset, maxBytes int) ([]stream.B
 		if at := (stream.OffsetRange{Start: from, End: from + 1}); len(batches) > 0 || !known(at, damage, nil) {
 			return batches, nil
 		}
-		// The next turn says what there is to say of the damage, or skips it
-		// if it was given up before.
+		// The next iteration returns the damage as an error, or skips it if it is a
+		// hole.
 	}
 }
 
-// unchanged reports whether the segment is still a part of the replica.
+// unchanged reports whether the replica still has segment s and generation gen.
 func (r *Replica) unchanged(gen uint32, s segment) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.dropped || r.gen != gen {
 		return false
 	}
-	_, found := sort.Find(len(r.segs), func(i int) int { return compare(s.base, r.segs[i].base) })
+	_, found := sort.Find(len(r.segs), func(i int) int { return cmp.Compare(s.base, r.segs[i].base) })
 	return found
-}
-
-func compare(a, b stream.Offset) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
 }
 
 func (r *Replica) readTailLocked(from, limit stream.Offset, maxBytes int) (batches []stream.Batch) {
@@ -140,7 +132,7 @@ func (r *Replica) readTailLocked(from, limit stream.Offset, maxBytes int) (batch
 	return batches
 }
 
-// segmentAtLocked returns the segment that holds the offset or the next one behind it.
+// segmentAtLocked returns the first segment that ends after o.
 func (r *Replica) segmentAtLocked(o stream.Offset) (segment, bool) {
 	i := sort.Search(len(r.segs), func(i int) bool { return r.segs[i].end > o })
 	if i == len(r.segs) {
@@ -158,8 +150,9 @@ func (r *Replica) skipHolesLocked(o stream.Offset) stream.Offset {
 	return o
 }
 
-// readSegment reads from one segment. Damage is what was met on the way to
-// from and at it; what lies behind good batches is left to the next read.
+// readSegment reads batches from one segment. It also returns the damage that it
+// finds before the first returned batch. It stops at later damage, which the
+// next read reports.
 func (l *Log) readSegment(key stream.ReplicaKey, s segment, from, limit stream.Offset, maxBytes int) (batches []stream.Batch, damage []Damage, err error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {
@@ -208,15 +201,15 @@ func ignoreMissing(err error) error {
 }
 
 // FindTime returns the first visible offset that arrived at or after ms (Unix
-// ms), or End if there is none. Errors as of Read.
+// milliseconds), or End if there is none. It returns the same errors as Read.
 func (r *Replica) FindTime(ms int64) (stream.Offset, error) {
 	o, _, err := r.findTime(ms)
 	return o, err
 }
 
-// findTime also gives the arrival of the batch found, 0 if there is none. Records lost
-// just before that batch may be of the time too. Retention would take them for expired,
-// on all replicas.
+// findTime is like FindTime, but also returns the batch's arrival time, or 0. It
+// fails if damaged records just before the batch may have arrived at or after
+// ms. Otherwise retention would trim those records on all replicas.
 func (r *Replica) findTime(ms int64) (stream.Offset, int64, error) {
 	o, at, err := r.searchTime(ms)
 	if err != nil {
@@ -232,8 +225,8 @@ func (r *Replica) findTime(ms int64) (stream.Offset, int64, error) {
 	return o, at, nil
 }
 
-// searchTime is findTime for a log without damage. Arrival times never decrease in a
-// shard (I20), so that one can search by them.
+// searchTime is like findTime, but skips damage. Binary search works because
+// arrival times never decrease in a shard (I20).
 func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 	for {
 		r.mu.Lock()
@@ -293,8 +286,8 @@ func known(lost stream.OffsetRange, damage []Damage, holes []stream.OffsetRange)
 	return false
 }
 
-// findInSegment looks for the first batch at or after the time. Damage before
-// it stays damage, and the search goes on behind it.
+// findInSegment finds the segment's first visible batch that arrived at or after
+// ms. It also returns the damage that it skipped.
 func (l *Log) findInSegment(key stream.ReplicaKey, s segment, ms int64, start stream.Offset) (o stream.Offset, at int64, lost []Damage, err error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {

@@ -18,24 +18,24 @@ import (
 	"shardstream/stream"
 )
 
-// RecoveryReport says what Open found in the journal.
+// RecoveryReport describes what Open found in the journal.
 type RecoveryReport struct {
-	Frames   int // replayed
-	Batches  int // taken into memory or segments
+	Frames   int // frames replayed
+	Batches  int // batches restored from the journal
 	Duration time.Duration
 
-	// The last frame, if it was not whole: with nothing behind it nobody can
-	// tell a write that was under way from damage, so it is cut and told.
+	// These fields describe an incomplete last frame. Recovery cannot distinguish
+	// an unfinished write from damage there, so it removes and reports the frame.
 	TornFrames int
 	TornBytes  int64
 	TornFile   string
 	TornPos    int64
-	Torn       []string // what it held, as far as it can be read
+	Torn       []string // replica and offsets of each unreadable batch in the frame
 
-	DamagedFrames  int // were durable and can't be read in whole; never cut
-	RepairedFrames int // were damaged and could be read by their second copy
+	DamagedFrames  int // durable frames that are partly or wholly unreadable
+	RepairedFrames int // frames with a damaged head that recovery read through their tail
 	Damage         []Damage
-	ManifestCopies []string // damaged copies of the manifest; the other was used
+	ManifestCopies []string // paths of damaged copies of the manifest
 
 	damagedFiles []uint64
 }
@@ -43,32 +43,33 @@ type RecoveryReport struct {
 // Recovery returns what Open found.
 func (l *Log) Recovery() RecoveryReport { return l.recovery }
 
-// rebuilt is a replica as recovery puts it together: what the manifest says,
-// and what the journal says since.
+// rebuilt is a replica during recovery: its manifest entry plus the journal
+// entries replayed so far.
 type rebuilt struct {
 	meta    replicaMeta
 	pending []pendingBatch
-	end     stream.Offset // of the log as far as the walk has come
-	cut     bool          // the journal cuts into what the manifest has
-	known   uint64        // the last frame whose cuts the manifest reflects
+	end     stream.Offset // log end after the entries replayed so far
+	cut     bool          // replay has applied a cut or restart to meta
+	known   uint64        // frame of the last cut or restart that the manifest includes
 
-	// A frame that nobody can read may have held batches of this replica.
+	// suspect is set if an unreadable frame may have held batches of this replica.
 	suspect      bool
 	suspectEnd   stream.Offset
-	suspectEpoch stream.Epoch // of the record before suspectEnd; 0 if there is none
+	suspectEpoch stream.Epoch // epoch of the record before suspectEnd; 0 if there is none
 	suspectAt    Damage
 }
 
-// pendingBatch is a batch that stands in the journal.
+// pendingBatch locates a batch that recovery found in the journal.
 type pendingBatch struct {
 	entry   entry
-	file    int   // in the scan
-	pos     int64 // in the file
+	file    int   // index in journalScan.files
+	pos     int64 // byte position in the file
 	arrival int64
 	lost    bool
 }
 
-// state is what a data directory says, before anything is changed in it.
+// state holds what recovery reads from a data directory before it changes any
+// file.
 type state struct {
 	fs       vfs.FS
 	dir      string
@@ -77,14 +78,14 @@ type state struct {
 	report   RecoveryReport
 	replicas map[stream.ReplicaKey]*rebuilt
 	dropped  map[stream.ReplicaKey]bool
-	fileHas  map[uint64]uint64 // first frame of each journal file that has any
-	frame    uint64            // last frame
+	fileHas  map[uint64]uint64 // number of the first frame in each non-empty journal file
+	frame    uint64            // number of the last frame
 	crc      uint32
-	endPos   int64 // behind it, in the last file that has any
+	endPos   int64 // file position after the last frame
 }
 
-// loadState reads the manifest and the journal. It gives nil for a directory
-// in which nothing was ever written.
+// loadState reads the manifest and the journal. It returns nil for a new
+// directory.
 func loadState(fsys vfs.FS, dir string, sync bool) (_ *state, err error) {
 	journal := path.Join(dir, "journal")
 	m, copies, err := readManifest(fsys, journal)
@@ -112,8 +113,8 @@ func loadState(fsys vfs.FS, dir string, sync bool) (_ *state, err error) {
 	return s, nil
 }
 
-// checkFresh refuses a directory that has data but no manifest: a lost file
-// must not turn a full disk into an empty one (I16).
+// checkFresh returns an error if a directory without a manifest has data. The
+// node must not start empty only because it lost the manifest (I16).
 func checkFresh(fsys vfs.FS, dir string) error {
 	refuse := func(what string) error {
 		return stream.Errorf(stream.Corrupt, "recordlog.Open", "%s holds %s but no manifest: restore journal/MANIFEST, or use an empty directory", dir, what)
@@ -159,11 +160,11 @@ func (s *state) applyFrame(f *scannedFrame) error {
 		e := &f.entries[i]
 		r := s.replicas[e.key]
 		if r == nil {
-			if e.typ == entryDrop { // after a checkpoint that has no replica of the name any more
+			if e.typ == entryDrop { // the manifest already omits the replica
 				s.dropped[e.key] = true
 				continue
 			}
-			// Made here, or by a frame that is lost.
+			// This entry creates the replica, or a lost frame created it.
 			r = &rebuilt{meta: replicaMeta{key: e.key}}
 			s.replicas[e.key] = r
 			delete(s.dropped, e.key)
@@ -176,12 +177,13 @@ func (s *state) applyFrame(f *scannedFrame) error {
 			}
 			r.pending = append(r.pending, p)
 			if r.suspect && e.base >= r.suspectEnd {
-				// If the next batch follows without a gap, nothing is missing between. But
-				// if its epoch is another one, the log may have been cut and written anew.
+				// The replica lost nothing if its next batch follows without a gap and
+				// in the same epoch. With another epoch, the lost frame may have held a
+				// cut.
 				r.suspect = e.base > r.suspectEnd || r.suspectEpoch != 0 && e.epoch != r.suspectEpoch
 			}
 			r.end = max(r.end, e.end)
-			r.meta.epoch = max(r.meta.epoch, e.epoch) // its adoption may be lost
+			r.meta.epoch = max(r.meta.epoch, e.epoch) // the adoption may be in a lost frame
 		case entryCut:
 			r.applyCut(e.base, f.h.frame)
 		case entryRestart:
@@ -190,7 +192,7 @@ func (s *state) applyFrame(f *scannedFrame) error {
 			r.meta.epoch = max(r.meta.epoch, e.epoch)
 		case entryTrim, entryHW, entryHole:
 			if f.h.frame <= r.known {
-				break // the manifest has that, and perhaps a cut or restart after it
+				break // the manifest includes this entry, and a later cut may have undone it
 			}
 			r.applyOffset(e)
 		case entryDrop:
@@ -213,8 +215,8 @@ func (r *rebuilt) applyOffset(e *entry) {
 	}
 }
 
-// applyRestart empties the replica. What the manifest says is younger or not,
-// as for a cut.
+// applyRestart replays a restart. It discards the batches replayed so far, and
+// resets meta unless the manifest already includes the restart.
 func (r *rebuilt) applyRestart(at stream.Offset, frame uint64) {
 	r.pending = nil
 	if frame <= r.known {
@@ -233,9 +235,8 @@ func (m *replicaMeta) giveUp(hole stream.OffsetRange) {
 	m.end = max(m.end, hole.End)
 }
 
-// applyCut takes away what a cut took away. What stands before it in the
-// journal is void from there on; of what the manifest says only if the cut is
-// younger.
+// applyCut replays a cut. It discards the replayed batches after the offset, and
+// cuts meta unless the manifest already includes the cut.
 func (r *rebuilt) applyCut(to stream.Offset, frame uint64) {
 	r.pending = slices.DeleteFunc(r.pending, func(p pendingBatch) bool { return p.entry.end > to })
 	m := &r.meta
@@ -253,14 +254,14 @@ func (r *rebuilt) applyCut(to stream.Offset, frame uint64) {
 	}
 }
 
-// applyLost is told of a durable frame of which nothing can be read: every
-// replica may have lost batches there.
+// applyLost handles a durable frame that is wholly unreadable. It marks all
+// replicas as suspect, because any of them may have had batches in the frame.
 func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 	if seq, ok := parseJournalName(path.Base(file)); ok {
 		s.addFrame(seq, frame)
 	}
-	// No frame holds more records than that. Offsets that may be taken are never given
-	// out again (I4).
+	// Reserve as many offsets as the frame could hold records, so that the replica
+	// never reuses an offset (I4).
 	most := stream.Offset(bytes/stream.RecordHeaderSize + 1)
 	for _, r := range s.replicas {
 		if r.suspect {
@@ -270,13 +271,13 @@ func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 		r.suspect, r.suspectEnd, r.suspectEpoch = true, r.end, r.lastEpoch()
 		r.suspectAt = Damage{
 			Key: r.meta.key, File: file, Pos: pos, Range: stream.OffsetRange{Start: r.end, End: r.end + most},
-			Reason: fmt.Sprintf("journal frame %d is destroyed with both its directories, and may have held records of this replica", frame),
+			Reason: fmt.Sprintf("journal frame %d is unreadable and may have held records of this replica", frame),
 		}
 	}
 	return nil
 }
 
-// lastEpoch returns the epoch of the log's last record as far as the walk has come.
+// lastEpoch returns the epoch of the last record replayed so far.
 func (r *rebuilt) lastEpoch() stream.Epoch {
 	for _, p := range slices.Backward(r.pending) {
 		if p.entry.end == r.end {
@@ -289,8 +290,8 @@ func (r *rebuilt) lastEpoch() stream.Epoch {
 	return 0
 }
 
-// settle compares what the journal holds with what it must hold, names what
-// is missing, and gives the batches to take over in offset order.
+// reconcile returns the replica's batches to restore from the journal, in offset
+// order. It records missing and unreadable batches as damage.
 func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 	m := &r.meta
 	m.flushed = max(m.flushed, m.start)
@@ -329,10 +330,10 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 			continue
 		}
 		if e.base > end {
-			where.Reason = "the journal does not hold them any more"
+			where.Reason = "the records are missing from the journal"
 			missing(e.base, where)
 		}
-		// The visible start may lie inside of the first batch.
+		// A batch may begin before end only if the log start lies inside it.
 		if p.lost || e.base < end && end > m.start {
 			where.Reason = "a batch in the journal fails its checksum"
 			missing(e.end, where)
@@ -342,7 +343,7 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 		live = append(live, p)
 	}
 	if end < m.end {
-		missing(m.end, Damage{File: "journal", AfterMs: after, Reason: "the journal does not hold them any more"})
+		missing(m.end, Damage{File: "journal", AfterMs: after, Reason: "the records are missing from the journal"})
 	}
 	if r.suspect {
 		d := r.suspectAt
@@ -355,8 +356,8 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 	return live
 }
 
-// noteTrimmed notes a batch of which only its epoch and its arrival time still
-// count: the next batch must not be older.
+// noteTrimmed keeps the epoch and the arrival time of a batch that recovery
+// skips. Append checks the next batch against both.
 func (m *replicaMeta) noteTrimmed(e *entry, arrival int64) {
 	if n := len(m.epochs); n == 0 || m.epochs[n-1].Epoch < e.epoch {
 		m.epochs = append(m.epochs, EpochStart{e.epoch, e.base})
@@ -383,8 +384,9 @@ func subtract(r stream.OffsetRange, holes []stream.OffsetRange, damage []Damage)
 	return rest
 }
 
-// checkSegments compares the manifest's segments with the files, cuts the last
-// one where the journal does, and names what is missing.
+// checkSegments compares the manifest's segments with their files and records
+// missing data as damage. It also applies a replayed cut to the last segment's
+// entry.
 func (s *state) checkSegments(r *rebuilt) error {
 	m := &r.meta
 	trimmed := func() {
@@ -393,7 +395,7 @@ func (s *state) checkSegments(r *rebuilt) error {
 		}
 	}
 	trimmed()
-	defer trimmed() // the last one may end earlier than the manifest says
+	defer trimmed() // a cut can move the last segment's end down to the log start
 	for i := range m.segs {
 		seg := &m.segs[i]
 		name := path.Join(s.dir, "shards", m.key.String(), segmentName(seg.base))
@@ -429,8 +431,9 @@ func (s *state) checkSegments(r *rebuilt) error {
 	return nil
 }
 
-// readableUntil walks through a segment up to an offset, shortens it to there if
-// the log was cut, and gives how far it is readable.
+// readableUntil returns the end offset and the end position of the last readable
+// batch before cutAt. If cutAt is inside the segment, it updates seg to end at
+// that position.
 func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, cutAt stream.Offset) (_ stream.Offset, _ int64, err error) {
 	f, err := s.fs.Open(name, vfs.ReadOnly)
 	if err != nil {
@@ -453,7 +456,7 @@ func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, 
 	return end, last, nil
 }
 
-// recover puts the log together from its directory.
+// recover rebuilds the log from its directory.
 func (l *Log) recover() error {
 	began := time.Now()
 	if err := l.mkdirDurably(l.cfg.Dir); err != nil {
@@ -464,7 +467,8 @@ func (l *Log) recover() error {
 			return err
 		}
 	}
-	// A directory that is there need not be durable: its maker may have been killed.
+	// Sync even if the directories existed: the previous process may have died
+	// before it synced them.
 	if err := l.fs.SyncDir(l.cfg.Dir); err != nil {
 		return err
 	}
@@ -482,7 +486,7 @@ func (l *Log) recover() error {
 	if s == nil {
 		return l.begin()
 	}
-	defer func() { _ = s.scan.close() }() // read only, and synced before
+	defer func() { _ = s.scan.close() }() // the scan writes nothing
 	if err := mendManifest(l.fs, l.journalDir()); err != nil {
 		return err
 	}
@@ -507,7 +511,7 @@ func (l *Log) recover() error {
 		r.pending = s.reconcile(r)
 		s.report.Batches += len(r.pending)
 	}
-	// Before anything is written behind what segments hold.
+	// Remove stale segment files before takeReplica spills to new ones.
 	if err := l.sweep(s); err != nil {
 		return err
 	}
@@ -531,14 +535,14 @@ func (l *Log) recover() error {
 func (l *Log) logRecovery() {
 	r := &l.recovery
 	if r.TornFrames > 0 {
-		l.logger.Warn("the journal's last frame was not whole and is cut; it was never acknowledged unless the disk lost it",
+		l.logger.Warn("removed the journal's incomplete last frame; it was never acknowledged, unless the disk damaged it",
 			slog.String("file", r.TornFile), slog.Int64("pos", r.TornPos), slog.Int64("bytes", r.TornBytes), slog.Any("records", r.Torn))
 	}
 	for _, name := range r.ManifestCopies {
-		l.logger.Error("a copy of the manifest is damaged, the other one is used", slog.String("file", name))
+		l.logger.Error("a copy of the manifest is damaged; using the other copy", slog.String("file", name))
 	}
 	if r.RepairedFrames > 0 {
-		l.logger.Error("damaged journal frames were read by their second copy", slog.Int("frames", r.RepairedFrames))
+		l.logger.Error("journal frames have a damaged head; using the head's second copy", slog.Int("frames", r.RepairedFrames))
 	}
 	for _, d := range r.Damage {
 		l.logger.Error("stored records are damaged", slog.String("replica", d.Key.String()), slog.String("records", d.Range.String()),
@@ -546,8 +550,8 @@ func (l *Log) logRecovery() {
 	}
 }
 
-// begin makes an empty log. The journal's first file comes before the
-// manifest that demands it.
+// begin creates an empty log. It creates the first journal file before the
+// manifest, because recovery fails if the manifest names a missing file.
 func (l *Log) begin() error {
 	entries, err := l.fs.List(l.journalDir())
 	if err != nil {
@@ -566,8 +570,8 @@ func (l *Log) begin() error {
 	return writeManifest(l.fs, l.journalDir(), &manifest{uuid: j.uuid, firstFile: j.seq, firstFrame: 1})
 }
 
-// takeSpares finds the spare files of the last run, and removes what is left
-// of unfinished ones.
+// takeSpares reuses the previous process's spare files and removes its
+// unfinished files.
 func (l *Log) takeSpares() error {
 	entries, err := l.fs.List(l.journalDir())
 	if err != nil {
@@ -591,12 +595,13 @@ func (l *Log) takeSpares() error {
 	return nil
 }
 
-// continueJournal goes on in a new file, so that a frame that was cut stays to
-// be looked at; on a full disk in the last one.
+// continueJournal prepares the journal for writing. It starts a new file, so
+// that an operator can still inspect a torn frame. On a full disk, it continues
+// in the last file.
 func (l *Log) continueJournal(s *state) error {
 	j := l.journal
 	j.uuid, j.frame, j.prev, j.synced, j.durable = s.manifest.uuid, s.frame, s.crc, s.frame, s.frame
-	j.empty = false // the last frame may be one that no later one covers
+	j.empty = false // the last frame may still need an empty frame after it
 	for _, seq := range s.report.damagedFiles {
 		j.keep[seq] = true
 	}
@@ -605,8 +610,8 @@ func (l *Log) continueJournal(s *state) error {
 	for used > 0 && s.fileHas[files[used-1].seq] == 0 {
 		used--
 	}
-	// Files behind the last frame are spares again, and files before the
-	// manifest's first one were retired by a checkpoint that did not get to it.
+	// Turn unneeded files into spares: surplus files after the last frame, and old
+	// files that an interrupted checkpoint did not retire.
 	if err := l.spareLeftovers(s, used); err != nil {
 		return err
 	}
@@ -619,8 +624,8 @@ func (l *Log) continueJournal(s *state) error {
 	}
 	slices.Reverse(j.files)
 	if used < len(files) {
-		// Nothing was ever durable in it. It stays in its place, for the
-		// manifest may demand it.
+		// The next file has no durable frame. Use it under its current name, because
+		// the manifest may refer to it.
 		return l.continueIn(s, files[used], 0)
 	}
 	j.seq = files[used-1].seq
@@ -633,7 +638,7 @@ func (l *Log) continueJournal(s *state) error {
 	return l.continueIn(s, files[used-1], s.endPos)
 }
 
-// continueIn goes on in a file that is there, from a position on.
+// continueIn makes the journal continue at pos in an existing file.
 func (l *Log) continueIn(s *state, f scanFile, pos int64) error {
 	file, err := l.fs.Open(f.name, vfs.Write|vfs.Direct)
 	if err != nil {
@@ -649,8 +654,8 @@ func (l *Log) continueIn(s *state, f scanFile, pos int64) error {
 	if s.report.TornFile != f.name {
 		return nil
 	}
-	// No part of the frame that was cut may be found behind the one that
-	// takes its number.
+	// Erase the torn frame. The next frame reuses its number, and a later recovery
+	// must not confuse the two.
 	zeros := alignedBuffer(int(s.report.TornBytes))
 	if _, err := file.WriteAt(zeros, s.report.TornPos); err != nil {
 		return err
@@ -677,7 +682,8 @@ func (l *Log) spareLeftovers(s *state, used int) error {
 	return nil
 }
 
-// takeReplica makes the replica and takes over its batches from the journal.
+// takeReplica adds a recovered replica to the log and loads its batches from the
+// journal.
 func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 	m := &from.meta
 	r := &Replica{
@@ -698,8 +704,8 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 	if n := len(m.segs); n > 0 {
 		r.synced = m.segs[n-1]
 		if !r.synced.sealed {
-			// What stands behind the synced end goes before the next write: the
-			// journal has it.
+			// Make cutFiles truncate the segment to its synced end before the next
+			// write. The journal has the batches after that end.
 			r.gen, r.durableGen, r.overlong = 1, 1, 1
 		}
 	}
@@ -733,9 +739,8 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 	return nil
 }
 
-// sweep looks at what lies below shards/ and is not in the log: leftovers of
-// drops and of segments that the journal has anyway are removed, replicas that
-// nothing mentions go to trash/ (I16).
+// sweep cleans up shards/ during recovery. It removes dropped replicas and stale
+// segments, and moves unknown replicas to trash/ (I16).
 func (l *Log) sweep(s *state) error {
 	streams, err := listStreams(l.fs, l.cfg.Dir)
 	if err != nil {
@@ -762,7 +767,7 @@ func (l *Log) sweep(s *state) error {
 					return err
 				}
 			case !ok || s.replicas[key] == nil:
-				// On a full disk it stays until the next start.
+				// On a full disk, the directory stays until the next start.
 				if err := l.toTrash(dir, "shards-"+path.Base(streamDir)+"-"+rep.Name); err != nil && !vfs.IsNoSpace(err) {
 					return err
 				}
@@ -776,8 +781,8 @@ func (l *Log) sweep(s *state) error {
 	return nil
 }
 
-// listStreams returns the directories of streams below shards/. What else is there is not
-// the log's, such as the lost+found/ of a disk.
+// listStreams returns the stream directories in shards/. It ignores other
+// entries, such as lost+found/.
 func listStreams(fsys vfs.FS, dir string) (dirs []string, err error) {
 	shards := path.Join(dir, "shards")
 	entries, err := fsys.List(shards)
@@ -792,8 +797,8 @@ func listStreams(fsys vfs.FS, dir string) (dirs []string, err error) {
 	return dirs, err
 }
 
-// sweepReplica removes segment files that are not the replica's: trimmed ones,
-// and ones that were not synced, of which the journal has everything.
+// sweepReplica removes the files that m does not list. These are normally
+// trimmed segments, or unsynced segments whose batches are in the journal.
 func (l *Log) sweepReplica(m *replicaMeta, dir string) error {
 	entries, err := l.fs.List(dir)
 	if err != nil {
@@ -807,12 +812,12 @@ func (l *Log) sweepReplica(m *replicaMeta, dir string) error {
 		case ok && i < 0 && (len(m.damage) == 0 || base < m.start):
 			err = l.fs.Remove(name)
 		case i < 0:
-			// Perhaps the only copy of what the journal has lost.
+			// The file may hold the only copy of records that the journal has lost.
 			err = l.toTrash(name, strings.ReplaceAll(m.key.String(), "/", "-")+"-"+e.Name)
 			if ok && vfs.IsNoSpace(err) {
-				err = l.fs.Rename(name, name+".lost") // else a new segment of the same name overwrites it
+				err = l.fs.Rename(name, name+".lost") // otherwise a new segment could overwrite the file
 				if errors.Is(err, fs.ErrNotExist) {
-					err = nil // it is in trash/, and only the sync found no space
+					err = nil // the move to trash/ succeeded, and only its sync failed
 				}
 			}
 		}
@@ -823,7 +828,7 @@ func (l *Log) sweepReplica(m *replicaMeta, dir string) error {
 	return nil
 }
 
-// parseReplicaDir returns the replica whose directory has that name.
+// parseReplicaDir returns the replica key that a directory's path encodes.
 func parseReplicaDir(dir string) (key stream.ReplicaKey, ok bool) {
 	name := path.Base(path.Dir(dir)) + "/" + path.Base(dir)
 	if _, err := fmt.Sscanf(name, "%d/%d-%d", &key.Shard.Stream, &key.Shard.Number, &key.Replica); err != nil {

@@ -8,26 +8,26 @@ import (
 	"strconv"
 )
 
-// Unlinking a large file can take a file system many milliseconds, and a
-// replica has up to thousands of them. Nobody who holds segMu can wait for
-// that: spills would stop, and puts to all shards with them. So files that go
-// are only renamed there, into removed/, and one goroutine unlinks them.
+// Unlinking a large file can take many milliseconds, and a replica can have
+// thousands of files. Holding segMu that long would stall spills, and then puts
+// to all shards. So discard only renames files into removed/, and runUnlink
+// deletes them in the background.
 
 func (l *Log) removedDir() string { return path.Join(l.cfg.Dir, "removed") }
 
-// discard removes a segment, or a directory of segments, from the log. The
-// space is free soon after. It matches fs.ErrNotExist if there is nothing. Needs segMu.
+// discard schedules a segment or a replica's directory for deletion. The error
+// matches fs.ErrNotExist if name is missing. The caller holds segMu.
 func (l *Log) discard(name string) error {
 	err := l.fs.Mkdir(l.removedDir())
 	if err == nil {
 		err = l.fs.Rename(name, path.Join(l.removedDir(), strconv.FormatInt(l.removedNumber.Add(1), 10)))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		// No space for another name, or shards/ is a disk of its own.
+		// The rename fails if the disk is full or shards/ is on another disk.
 		err = l.unlink(name)
 	}
 	if err == nil {
-		l.dirtyDirs[path.Dir(name)] = true // it must not come back when the journal has forgotten it
+		l.dirtyDirs[path.Dir(name)] = true // the next checkpoint must make the removal durable
 	}
 	signal(l.unlinkNow)
 	return err
@@ -45,8 +45,8 @@ func (l *Log) unlink(name string) error {
 	return l.fs.Remove(name)
 }
 
-// countRemoved finds the next free name in removed/, where a former process may
-// have left something.
+// countRemoved advances removedNumber past the names that a previous process
+// left in removed/.
 func (l *Log) countRemoved() error {
 	entries, err := l.fs.List(l.removedDir())
 	if err != nil {
@@ -60,21 +60,21 @@ func (l *Log) countRemoved() error {
 	return nil
 }
 
-// runUnlink empties removed/ whenever something comes into it.
+// runUnlink empties removed/ at the start and after each discard.
 func (l *Log) runUnlink(stop <-chan struct{}) {
 	for {
 		entries, err := l.fs.List(l.removedDir())
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			l.logger.Error("can't list what is to be deleted", slog.Any("error", err))
+			l.logger.Error("can't list the files in removed/", slog.Any("error", err))
 		}
 		for _, e := range entries {
 			select {
 			case <-stop:
-				return // the next process goes on
+				return // the next process deletes the rest
 			default:
 			}
 			if err := l.unlink(path.Join(l.removedDir(), e.Name)); err != nil {
-				l.logger.Error("can't delete what was removed", slog.String("name", e.Name), slog.Any("error", err))
+				l.logger.Error("can't delete a file in removed/", slog.String("name", e.Name), slog.Any("error", err))
 			}
 		}
 		select {

@@ -8,68 +8,67 @@ import (
 	"shardstream/stream"
 )
 
-// EpochStart says at which offset the batches of an epoch begin.
+// EpochStart holds the offset of an epoch's first batch.
 type EpochStart struct {
 	Epoch stream.Epoch
 	First stream.Offset
 }
 
-// Replica is one copy of one shard. Its methods may be called concurrently,
-// but offsets are only meaningful if one caller appends at a time.
+// Replica is one copy of one shard. It is safe for concurrent use, but only one
+// caller should append at a time.
 //
-// An idle replica is this struct and nothing else: no goroutine, no timer, no
-// open file, no buffer.
+// An idle replica needs no goroutine, timer, open file or buffer.
 type Replica struct {
-	log *Log // set once
+	log *Log
 	key stream.ReplicaKey
 
 	mu sync.Mutex
-	// What the replica is. start <= durable <= end.
-	dropped      bool         // it accepts no calls any more
-	removed      bool         // the journal has the drop
+	// These fields hold the logical state. Invariant: start <= durable <= end.
+	dropped      bool         // calls fail with NotFound
+	removed      bool         // the drop is queued in the journal, so manifests omit the replica
 	gen          uint32       // counts cuts and restarts
-	durableGen   uint32       // gen of the last one that is durable
-	epoch        stream.Epoch // adopted, durably
-	adopting     stream.Epoch // adopted, perhaps not durably yet
+	durableGen   uint32       // gen of the last durable cut or restart
+	epoch        stream.Epoch // highest epoch whose adoption is durable
+	adopting     stream.Epoch // highest epoch passed to Adopt
 	epochs       []EpochStart
 	start        stream.Offset
-	logged       stream.Offset // a start that the journal or the manifest knows
+	logged       stream.Offset // last log start recorded in the journal or the manifest
 	durable      stream.Offset
 	end          stream.Offset
-	hw           stream.Offset // the high watermark as far as we were told; a hint
-	hinted       bool          // in the queue for the journal to know it
-	startMs      int64         // arrival of the batch at start; 0 if not known
-	lastMs       int64         // arrival of the newest batch ever; 0 if there was none
-	lastMsUnsure bool          // lastMs may be too late
+	hw           stream.Offset // high watermark from SetHW; only a hint
+	hinted       bool          // the replica is in hintQueue
+	startMs      int64         // arrival time of the batch at start; 0 if unknown
+	lastMs       int64         // arrival time of the newest batch, even if trimmed; 0 if none
+	lastMsUnsure bool          // after a cut, lastMs is only an upper bound
 	holes        []stream.OffsetRange
 	damage       []Damage
 
-	// Where it is. Batches below spilled are in segs; tail holds the batches
-	// from some offset <= spilled up to end, in memory.
+	// The segments hold the batches below spilled. The tail holds the newest
+	// batches in memory, including all batches from spilled to end.
 	segs      []segment
 	spilled   stream.Offset
 	tail      []tailBatch
-	unspilled int64   // bytes of the batches in tail from spilled on
-	dirty     bool    // the last segment has bytes that are not synced
-	dirtyFile uint64  // the journal file from which on they stand
-	synced    segment // the last segment as it was at the last sync of it
-	queued    bool    // in the flusher's queue
+	unspilled int64   // bytes in the tail that are not yet in a segment
+	dirty     bool    // the last segment has unsynced bytes
+	dirtyFile uint64  // oldest journal file that may hold the unsynced bytes
+	synced    segment // state of the last segment at its latest sync
+	queued    bool    // the replica is in spillQueue
 	lastCut   uint64  // journal frame of the last cut or restart
 
-	// What a cut has left to do to the files, see cut.go.
+	// These fields track the file changes that a cut still needs. See cut.go.
 	cutAway   []cutSegment // segments to delete
-	overlong  uint32       // gen from which on the last segment's file is longer than segs says; 0 if it isn't
-	beforeCut *replicaMeta // the replica before a cut whose place in the file isn't known yet
-	cutFile   uint64       // the journal file from which on that cut stands
+	overlong  uint32       // gen of the cut that must truncate the last segment; 0 if none
+	beforeCut *replicaMeta // state before a cut; set until locateCut finds the cut's position
+	cutFile   uint64       // oldest journal file that may hold the cut, while beforeCut is set
 }
 
 type tailBatch struct {
 	batch stream.Batch
-	file  uint64 // the batch stands in this journal file or a later one
-	pos   int64  // where it stands in its segment; 0 if that is not known
+	file  uint64 // oldest journal file that may hold the batch
+	pos   int64  // position in the segment file; 0 if unknown
 }
 
-// Key returns the replica's name.
+// Key returns the key that identifies the replica.
 func (r *Replica) Key() stream.ReplicaKey { return r.key }
 
 // End returns the offset after the last batch, durable or not.
@@ -79,7 +78,7 @@ func (r *Replica) End() stream.Offset {
 	return r.end
 }
 
-// DurableEnd returns the offset after the last batch that fdatasync has returned for.
+// DurableEnd returns the offset after the last durable batch.
 func (r *Replica) DurableEnd() stream.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,16 +92,16 @@ func (r *Replica) Start() stream.Offset {
 	return r.start
 }
 
-// Epoch returns the adopted epoch; it never goes back (I6).
+// Epoch returns the adopted epoch, which never decreases (I6).
 func (r *Replica) Epoch() stream.Epoch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.epoch
 }
 
-// LastArrival returns the arrival time of the newest batch, trimmed or not, in
-// Unix ms; 0 if there was none. Until the files are looked at after a cut into
-// them it may be later than that, never earlier.
+// LastArrival returns the arrival time of the newest batch in Unix milliseconds,
+// even if that batch was trimmed. It returns 0 if there was no batch. Shortly
+// after a cut, the result may be only an upper bound.
 func (r *Replica) LastArrival() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -117,26 +116,26 @@ func (r *Replica) EpochTable() []EpochStart {
 	return slices.Clone(r.epochs)
 }
 
-// Damaged reports whether a part of the log is known to be lost and was not
-// given up.
+// Damaged reports whether the replica has known damage. Holes do not count.
 func (r *Replica) Damaged() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.damage) > 0
 }
 
-// Append takes a stamped batch over, which must begin at End. Its epoch may be
-// that of the log's last batch or a later one, up to the adopted: a follower
-// that catches up stores old batches byte for byte. done is called once, after
-// fdatasync or with the error that stopped the log, from the journal's
-// goroutine, in the order in which things were asked of the replica; it must
-// be quick. If Append fails, done is not called. Append never waits (see Admit).
+// Append takes ownership of a stamped batch and adds it at End. It never blocks;
+// see Admit. The batch's epoch must be between the last batch's epoch and the
+// adopted epoch, inclusive: a follower that catches up stores old batches
+// unchanged.
 //
-// Kinds: Invalid (not this shard's, or it arrived before the last one, I20),
-// Corrupt (fails its checksum), Gap (does not begin at End), Stale (of another
-// epoch, or while a later one is being adopted), DiskFull, Throttled (beyond
-// all bounds of what may be under way), Unavailable (closed), NotFound
-// (dropped), Internal (the disk failed).
+// If Append returns nil, the journal's writer calls done once, after fdatasync
+// or with the error that stopped the log. Callbacks run in the order of the
+// calls and must not block.
+//
+// Kinds: Invalid (wrong shard, or the arrival time decreases, I20), Corrupt (bad
+// checksum), Gap (the batch does not begin at End), Stale (wrong epoch, or an
+// adoption is pending), DiskFull, Throttled (too many bytes wait for the disk),
+// Unavailable (closed), NotFound (dropped), Internal (the disk failed).
 func (r *Replica) Append(b stream.Batch, done func(error)) error {
 	const op = "recordlog.Append"
 	l := r.log
@@ -145,10 +144,10 @@ func (r *Replica) Append(b stream.Batch, done func(error)) error {
 		return err
 	}
 	if len(checked) != len(b) || b.Shard() != r.key.Shard {
-		return stream.Errorf(stream.Invalid, op, "a batch of shard %s with %d of %d bytes for replica %s", b.Shard(), len(checked), len(b), r.key)
+		return stream.Errorf(stream.Invalid, op, "a batch of shard %s (length %d, buffer %d) is invalid for replica %s", b.Shard(), len(checked), len(b), r.key)
 	}
 	if l.DiskFull() {
-		return stream.Errorf(stream.DiskFull, op, "less than the disk reserve is left")
+		return stream.Errorf(stream.DiskFull, op, "free space is below the disk reserve")
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -156,13 +155,13 @@ func (r *Replica) Append(b stream.Batch, done func(error)) error {
 	case r.dropped:
 		return stream.Errorf(stream.NotFound, op, "replica %s is dropped", r.key)
 	case r.adopting != r.epoch:
-		return stream.Errorf(stream.Stale, op, "a batch of epoch %d, while %d is being adopted", b.Epoch(), r.adopting)
+		return stream.Errorf(stream.Stale, op, "the batch has epoch %d, but the replica is adopting epoch %d", b.Epoch(), r.adopting)
 	case b.Epoch() > r.epoch || b.Epoch() < last:
-		return stream.Errorf(stream.Stale, op, "a batch of epoch %d, the last one has %d, adopted is %d", b.Epoch(), last, r.epoch)
+		return stream.Errorf(stream.Stale, op, "the batch has epoch %d, want %d (last batch) to %d (adopted)", b.Epoch(), last, r.epoch)
 	case b.Base() != r.end:
-		return stream.Errorf(stream.Gap, op, "a batch begins at %d, the log ends at %d", b.Base(), r.end)
+		return stream.Errorf(stream.Gap, op, "the batch begins at %d, but the log ends at %d", b.Base(), r.end)
 	case b.Arrival() < r.lastMs && !r.lastMsUnsure:
-		return stream.Errorf(stream.Invalid, op, "a batch arrived at %d, the one before at %d", b.Arrival(), r.lastMs)
+		return stream.Errorf(stream.Invalid, op, "the batch arrived at %d, before the previous batch at %d", b.Arrival(), r.lastMs)
 	}
 	file, err := l.journal.pushAppend(appendOp(r, b, done))
 	if err != nil {
@@ -174,7 +173,7 @@ func (r *Replica) Append(b stream.Batch, done func(error)) error {
 	return nil
 }
 
-// lastEpochLocked returns the epoch of the log's last batch, 0 if it has none.
+// lastEpochLocked returns the epoch of the last batch, or 0 if there is none.
 func (r *Replica) lastEpochLocked() stream.Epoch {
 	if n := len(r.epochs); n > 0 {
 		return r.epochs[n-1].Epoch
@@ -184,12 +183,13 @@ func (r *Replica) lastEpochLocked() stream.Epoch {
 
 const whereAdopt = "recordlog.Adopt"
 
-// Adopt makes the replica adopt an epoch and calls done, like that of Append,
-// when it is durable. From the call on until then no batch is taken, so that in
-// done DurableEnd is End, and no batch of a former leader can follow (I6).
-// Adopting the adopted epoch writes nothing; done comes all the same.
+// Adopt makes the replica adopt an epoch. It calls done, as Append does, when
+// the epoch is durable. Until then the replica refuses appends, so DurableEnd
+// equals End when done runs (I6). If the epoch is already adopted, Adopt writes
+// nothing but still calls done.
 //
-// Kinds: Stale (it would go back), NotFound (dropped), Unavailable, Internal.
+// Kinds: Stale (the epoch would decrease), NotFound (dropped), Unavailable,
+// Internal.
 func (r *Replica) Adopt(epoch stream.Epoch, done func(error)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -199,8 +199,8 @@ func (r *Replica) Adopt(epoch stream.Epoch, done func(error)) error {
 	o := op{done: done}
 	if epoch > r.adopting {
 		o = op{key: r.key, typ: entryAdopt, epoch: epoch, done: func(err error) {
-			// In the journal's goroutine, so that a checkpoint which drops the
-			// journal's word has the replica's.
+			// Set the epoch in the writer's goroutine, so that any checkpoint that
+			// frees this journal entry sees the epoch.
 			if err == nil {
 				r.mu.Lock()
 				r.epoch = max(r.epoch, epoch)
@@ -221,19 +221,18 @@ func (r *Replica) adoptableLocked(epoch stream.Epoch) error {
 		return stream.Errorf(stream.NotFound, whereAdopt, "replica %s is dropped", r.key)
 	}
 	if epoch < r.adopting {
-		return stream.Errorf(stream.Stale, whereAdopt, "replica %s has adopted epoch %d, asked is %d", r.key, r.adopting, epoch)
+		return stream.Errorf(stream.Stale, whereAdopt, "replica %s has adopted epoch %d and can't go back to %d", r.key, r.adopting, epoch)
 	}
 	return nil
 }
 
-// appendOp makes the journal's op of an append.
 func appendOp(r *Replica, b stream.Batch, done func(error)) op {
 	return op{
 		key: r.key, r: r, typ: entryAppend, epoch: b.Epoch(), base: b.Base(), end: b.End(), gen: r.gen, batch: b, done: done,
 	}
 }
 
-// addLocked puts a batch at the log's end.
+// addLocked adds a batch to the tail and advances the log end.
 func (r *Replica) addLocked(b stream.Batch, file uint64) {
 	if n := len(r.epochs); n == 0 || r.epochs[n-1].Epoch != b.Epoch() {
 		r.epochs = append(r.epochs, EpochStart{b.Epoch(), b.Base()})
@@ -248,7 +247,8 @@ func (r *Replica) addLocked(b stream.Batch, file uint64) {
 	r.log.unspilled.Add(int64(len(b)))
 }
 
-// landed publishes that an append is durable.
+// appendDurable advances the durable end, and queues a spill if the tail is
+// large enough.
 func (r *Replica) appendDurable(o *op) {
 	r.mu.Lock()
 	if o.gen == r.gen && !o.carry {
@@ -264,12 +264,12 @@ func (r *Replica) appendDurable(o *op) {
 	}
 }
 
-// tailAt returns the place in tail of the first batch that ends behind the offset.
+// tailAt returns the index of the first batch in the tail that ends after o.
 func (r *Replica) tailAt(o stream.Offset) int {
 	return sort.Search(len(r.tail), func(i int) bool { return r.tail[i].batch.End() > o })
 }
 
-// dropTailLocked forgets the first n batches in memory.
+// dropTailLocked removes the first n batches from the tail.
 func (r *Replica) dropTailLocked(n int) {
 	var bytes int64
 	for i := range n {
@@ -287,9 +287,9 @@ func (r *Replica) dropTailLocked(n int) {
 	}
 }
 
-// pinLocked returns the first journal file that the replica needs for recovery,
-// or 0 if it needs none. Carried batches stand in later files than batches
-// behind them, so all have to be looked at. A dropped one needs nothing.
+// pinLocked returns the oldest journal file that the replica needs for recovery,
+// or 0 if it needs none. It checks every unspilled batch, because a carried
+// batch can be in a later file than the batches after it.
 func (r *Replica) pinLocked() uint64 {
 	pin := uint64(0)
 	if r.dropped {
@@ -319,7 +319,7 @@ func (r *Replica) TailStart() stream.Offset {
 	return max(r.start, r.tail[0].batch.Base())
 }
 
-// Bytes returns about how many bytes the batches of [Start, End) take.
+// Bytes returns an estimate of the size of the batches in [Start, End).
 func (r *Replica) Bytes() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -328,7 +328,7 @@ func (r *Replica) Bytes() int64 {
 		s := &r.segs[i]
 		bytes := s.bytes - pageSize
 		if s.base < r.start && s.end > s.base {
-			// By the share of its records: which bytes those are is in no index.
+			// Estimate the visible bytes from the share of visible records.
 			bytes = int64(float64(bytes) * float64(s.end-min(r.start, s.end)) / float64(s.end-s.base))
 		}
 		total += bytes
@@ -336,8 +336,8 @@ func (r *Replica) Bytes() int64 {
 	return total
 }
 
-// EpochOf returns the epoch of the record before the offset; 0 if there is none,
-// or it was trimmed and is not known any more.
+// EpochOf returns the epoch of the record before offset o. It returns 0 if there
+// is no such record, or if a trim has removed the epoch.
 func (r *Replica) EpochOf(o stream.Offset) stream.Epoch {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,24 +11,23 @@ import (
 	"shardstream/stream"
 )
 
-// journalScan walks through the frames of all journal files, from the
-// manifest's position to the end, and tells a torn tail from damage (I13).
+// journalScan reads all frames from the manifest's first journal file on. It
+// distinguishes a torn tail from damage (I13).
 type journalScan struct {
-	fs    vfs.FS
-	dir   string
 	uuid  [16]byte
 	files []scanFile
 
-	// onFrame gets each frame in order; what it is given is valid for the call.
+	// onFrame receives each frame in order. The frame is valid only during the
+	// call.
 	onFrame func(f *scannedFrame) error
-	// onLost is told of a frame that was durable and can't be read at all.
-	// bytes bounds what it may have held.
+	// onLost receives each run of durable frames that are wholly unreadable. bytes
+	// estimates the size of the run.
 	onLost func(frame uint64, file string, pos, bytes int64) error
 
 	report   *RecoveryReport
-	cands    map[uint64]candidate // later frames seen by search, by number
+	cands    map[uint64]candidate // frames that search found, by number
 	searched bool
-	synced   uint64 // highest number that a later frame says was durable
+	synced   uint64 // highest frame that a later frame records as durable
 }
 
 type scanFile struct {
@@ -48,18 +47,18 @@ type candidate struct {
 	tailOnly bool // the head is damaged
 }
 
-// scannedFrame is a frame that is whole, or damaged but named.
+// scannedFrame is a frame with a readable directory. Its batches may be damaged.
 type scannedFrame struct {
 	h       head
 	file    *scanFile
 	pos     int64
-	bytes   []byte
 	entries []entry
-	batches []stream.Batch // of Append entries that are sound, else nil
+	batches []stream.Batch // one per entry; nil if the entry has no valid batch
 	damaged bool
 }
 
-// at returns n bytes of a file, or fewer at its end.
+// at returns n bytes at pos, or fewer at the end of the file. Unreadable blocks
+// appear as zeros.
 func (f *scanFile) at(pos int64, n int) []byte {
 	n = int(min(int64(n), f.size-pos))
 	if n <= 0 {
@@ -77,15 +76,17 @@ func (f *scanFile) at(pos int64, n int) []byte {
 	return f.buf[at : at+int64(n)]
 }
 
-// ours reports whether a head is of this journal and this file.
-func (s *journalScan) ours(h *head, f *scanFile) error {
+// checkJournalID returns an error if the head shows that the file belongs to
+// another journal.
+func (s *journalScan) checkJournalID(h *head, f *scanFile) error {
 	if h.uuid != s.uuid && h.file == f.seq {
-		return stream.Errorf(stream.Invalid, "recordlog.Open", "%s belongs to another journal: put the files of one data directory back together", f.name)
+		return stream.Errorf(stream.Invalid, "recordlog.Open", "%s belongs to another journal: do not mix files from different data directories", f.name)
 	}
 	return nil
 }
 
-// head reads the head at a position, of the frame with that number.
+// head reads the head at pos in file i, and reports whether it is a valid head
+// of the given frame.
 func (s *journalScan) head(i int, pos int64, frame uint64) (head, bool, error) {
 	f := &s.files[i]
 	h, ok, newer := getHead(f.at(pos, headSize), headMagic)
@@ -98,17 +99,18 @@ func (s *journalScan) head(i int, pos int64, frame uint64) (head, bool, error) {
 	if !ok {
 		return h, false, nil
 	}
-	if err := s.ours(&h, f); err != nil {
+	if err := s.checkJournalID(&h, f); err != nil {
 		return h, false, err
 	}
 	return h, h.uuid == s.uuid && h.file == f.seq && h.frame == frame && pos+int64(h.length) <= f.size, nil
 }
 
-// read reads the frame that a head describes. It gives nil if the directory is lost.
+// read returns the frame that h describes, or nil if both directories are
+// damaged.
 func (s *journalScan) read(i int, pos int64, h head) *scannedFrame {
 	f := &s.files[i]
 	bytes := f.at(pos, int(h.length))
-	fr := &scannedFrame{h: h, file: f, pos: pos, bytes: bytes}
+	fr := &scannedFrame{h: h, file: f, pos: pos}
 	var ok bool
 	if fr.entries, ok = h.directory(bytes); !ok {
 		return nil
@@ -129,11 +131,12 @@ func (s *journalScan) read(i int, pos int64, h head) *scannedFrame {
 	return fr
 }
 
-// walk walks from the start of the first file, whose first frame has that number.
+// walk visits all frames in order, beginning with frame number first. It returns
+// the number and the checksum of the last frame.
 func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error) {
 	i, pos, next := 0, int64(0), first
 	var prev uint32
-	chained := false // prev is that of frame next-1
+	chained := false // whether prev is the checksum of frame next-1
 	for i < len(s.files) {
 		h, ok, err := s.head(i, pos, next)
 		if err != nil {
@@ -148,8 +151,8 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 		if ok {
 			fr = s.read(i, pos, h)
 		}
-		// If the next file begins with this frame, a recovery has removed the one here,
-		// even if the disk can read it again.
+		// If the next file begins with the same frame number, an earlier recovery
+		// replaced this frame. Use the replacement, even if this frame is readable.
 		if i+1 < len(s.files) {
 			h2, ok2, err := s.head(i+1, 0, next)
 			if err != nil {
@@ -164,20 +167,20 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 		if fr == nil || fr.damaged {
 			if !s.searched {
 				s.search(i, pos, next)
-				// The head may be lost and the tail not, or a later file may
-				// have the frame that counts: look once more.
+				// Retry if the search found this frame's tail, or its replacement in a
+				// later file.
 				if _, seen := s.cands[next]; seen {
 					continue
 				}
 			}
 			if next > s.synced {
-				s.cut(i, pos, next, ok, h, fr)
+				s.reportTorn(i, pos, ok, h, fr)
 				break
 			}
 		}
 		switch {
 		case fr == nil:
-			// Durable, and not even named.
+			// The frame was durable, but even its directory is lost.
 			to := s.nextCandidate(next)
 			size := s.files[i].size - pos
 			if c, found := s.cands[to]; found && c.file == i {
@@ -190,8 +193,8 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 				return 0, 0, err
 			}
 			s.report.damagedFiles = append(s.report.damagedFiles, s.files[i].seq)
-			// The lost frames keep their numbers. If the next one took the number
-			// of a lost one, the next recovery would find it and miss nothing.
+			// Never reuse the number of a lost frame. The next recovery would find the
+			// new frame and overlook the loss.
 			last, next, chained = to-1, to, false
 			continue
 		case fr.damaged:
@@ -213,11 +216,10 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 	return max(last, first-1), lastCRC, nil
 }
 
-// cut ends the walk before a frame that was never acknowledged, or about
-// which nothing more can be known: it is the last one.
-func (s *journalScan) cut(i int, pos int64, next uint64, ok bool, h head, fr *scannedFrame) {
+// reportTorn adds the incomplete last frame to the recovery report.
+func (s *journalScan) reportTorn(i int, pos int64, ok bool, h head, fr *scannedFrame) {
 	if !ok {
-		return // nothing is there
+		return // no frame begins here, so the journal ends cleanly
 	}
 	s.report.TornFrames++
 	s.report.TornBytes += int64(h.length)
@@ -241,8 +243,8 @@ func (s *journalScan) nextCandidate(after uint64) uint64 {
 	return best
 }
 
-// search looks behind the first bad frame for later ones, through all files,
-// page by page: heads where a page begins, tails where one ends.
+// search collects the frames from the first bad frame on. It checks every
+// remaining page for a head at its start and a tail at its end.
 func (s *journalScan) search(i int, pos int64, next uint64) {
 	s.searched = true
 	s.cands = map[uint64]candidate{}
@@ -269,8 +271,8 @@ func (s *journalScan) search(i int, pos int64, next uint64) {
 				if h.synced > s.synced {
 					s.synced = h.synced
 				}
-				// A frame that a recovery wrote in place of a torn one stands
-				// in a later file, and is the one that counts.
+				// If two frames have the same number, prefer the one in the later file.
+				// It replaced a torn frame.
 				if c, seen := s.cands[h.frame]; !seen || c.file < i || !tail {
 					s.cands[h.frame] = candidate{i, start, h, tail}
 				}
@@ -280,11 +282,11 @@ func (s *journalScan) search(i int, pos int64, next uint64) {
 	}
 }
 
-// openScan opens and syncs the journal files from first on: what a killed
-// process left in the page cache looks fine and is not durable. Then the
-// cache is dropped, so that the disk is read and not what was meant for it.
+// openScan opens the journal files from first on. If sync is set, it syncs each
+// file and drops it from the page cache. The cache may hold writes of a killed
+// process that never reached the disk.
 func openScan(fsys vfs.FS, dir string, uuid [16]byte, first uint64, sync bool) (s *journalScan, err error) {
-	s = &journalScan{fs: fsys, dir: dir, uuid: uuid, report: &RecoveryReport{}}
+	s = &journalScan{uuid: uuid, report: &RecoveryReport{}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.close())
@@ -301,7 +303,7 @@ func openScan(fsys vfs.FS, dir string, uuid [16]byte, first uint64, sync bool) (
 	}
 	slices.SortFunc(s.files, func(a, b scanFile) int { return cmp.Compare(a.seq, b.seq) })
 	if len(s.files) == 0 {
-		s.files = append(s.files, scanFile{}) // the first one is missing too
+		s.files = append(s.files, scanFile{}) // makes the loop report the first file as missing
 	}
 	for i := range s.files {
 		f := &s.files[i]

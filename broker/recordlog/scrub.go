@@ -7,11 +7,11 @@ import (
 	"shardstream/stream"
 )
 
-// scrubStep is read between two looks at the clock, bytes.
+// scrubStep is the number of bytes that the scrub reads between two pauses.
 const scrubStep = 1 << 20
 
-// runScrub reads all segments again and again, slowly, so that a bit that
-// flips in data nobody reads is found while other copies are still good.
+// runScrub periodically verifies all segments at a limited rate. It finds damage
+// in unread data while other replicas still have good copies.
 func (l *Log) runScrub(stop <-chan struct{}) {
 	for {
 		if !l.scrub(stop) {
@@ -26,7 +26,7 @@ func (l *Log) runScrub(stop <-chan struct{}) {
 	}
 }
 
-// scrub makes one round; it gives false when it was stopped.
+// scrub verifies all segments once. It returns false if stop closes first.
 func (l *Log) scrub(stop <-chan struct{}) bool {
 	pace := time.NewTimer(0)
 	defer pace.Stop()
@@ -68,12 +68,12 @@ func (l *Log) scrubSegment(key stream.ReplicaKey, s segment, wait func(int64) bo
 	for i := range damage {
 		damage[i].File = l.segmentPath(key, s.base)
 	}
-	_ = f.Close() // only read
+	_ = f.Close() // the file is read-only
 	return damage, ok
 }
 
-// scrubFile verifies every batch of a segment and gives what is lost. pace is
-// called after each scrubStep and stops the walk by false.
+// scrubFile verifies every batch of a segment and returns the damage. It calls
+// pace after each scrubStep bytes, and stops if pace returns false.
 func scrubFile(f vfs.File, key stream.ReplicaKey, s segment, pace func(bytes int64) bool) (damage []Damage, ok bool) {
 	sc := newScanner(f, key, s)
 	sc.reuse = true

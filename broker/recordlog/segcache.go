@@ -8,15 +8,15 @@ import (
 	"shardstream/stream"
 )
 
-// segCache holds the open segments of all replicas, of which there may be many
-// more than a process can have files: the ones not used for longest are closed.
+// segCache limits the number of open segment files. It closes the least recently
+// used file first.
 type segCache struct {
-	log *Log // set once
+	log *Log
 	max int
 
 	mu   sync.Mutex
 	open map[segID]*segFile
-	lru  list.List // of *segFile, the most recently used in front
+	lru  list.List // holds *segFile, most recently used first
 }
 
 type segID struct {
@@ -34,9 +34,9 @@ type segFile struct {
 	mu  sync.Mutex
 	idx index
 
-	// Guarded by the cache.
+	// segCache.mu guards these fields.
 	refs int
-	gone bool // to be closed with the last reference
+	gone bool // the last release closes the file
 	elem *list.Element
 }
 
@@ -44,8 +44,8 @@ func newSegCache(l *Log, limit int) *segCache {
 	return &segCache{log: l, max: limit, open: map[segID]*segFile{}}
 }
 
-// get returns the segment opened and with its index, which a segment that is
-// not sealed, or whose index is damaged, has to be read for. release must follow.
+// get returns the open segment with its index. If the file has no valid index,
+// get builds one by reading the segment. The caller must call release.
 func (c *segCache) get(key stream.ReplicaKey, s segment) (*segFile, error) {
 	id := segID{key, s.base}
 	c.mu.Lock()
@@ -133,7 +133,8 @@ func (c *segCache) closeAll() {
 	}
 }
 
-// close ignores the error: whatever had to be durable was synced before.
+// close closes the file. It ignores the error, because durability depends only
+// on Sync.
 func (f *segFile) close() {
 	if f.file != nil {
 		_ = f.file.Close()
@@ -141,8 +142,8 @@ func (f *segFile) close() {
 }
 
 func (f *segFile) load(l *Log, s segment) error {
-	// To write, even if s is sealed: a reader may know it from before a cut, after
-	// which batches are added to it again.
+	// Open for writing even if s is sealed. A cut may have unsealed the segment
+	// since the caller looked it up, and spills share this file.
 	file, err := l.fs.Open(l.segmentPath(f.id.key, s.base), vfs.Write)
 	if err != nil {
 		return err

@@ -27,9 +27,9 @@ import (
 //	         entries 4, zero 4, then for each 64 KiB the offset 8, position 8
 //	         and arrival time 8 of a batch, and the CRC32C of all that
 //
-// Where a segment ends is told by the manifest and not by the file's size:
-// what lies behind is not synced, and the journal has it. The index is a hint:
-// it is rebuilt from the batches when it is missing or wrong.
+// The manifest, not the file size, defines where a segment ends. Later bytes may
+// be unsynced, and the journal has their batches. If the index is missing or
+// damaged, the log rebuilds it from the batches.
 const (
 	segmentMagic      = 0x31535353 // "SSS1"
 	indexMagic        = 0x31585353 // "SSX1"
@@ -42,11 +42,11 @@ const (
 // segment describes one segment of a replica.
 type segment struct {
 	base, end stream.Offset
-	bytes     int64 // where the batches end in the file
-	firstMs   int64 // arrival of the first batch
-	lastMs    int64 // arrival of the last
-	created   int64 // ms
-	sealed    bool  // nothing is added any more
+	bytes     int64 // file position after the last batch
+	firstMs   int64 // arrival time of the first batch
+	lastMs    int64 // arrival time of the last batch
+	created   int64 // Unix milliseconds
+	sealed    bool  // the segment takes no more batches
 }
 
 func segmentName(base stream.Offset) string { return fmt.Sprintf("%020d.seg", base) }
@@ -95,7 +95,7 @@ func checkSegmentHeader(page []byte, key stream.ReplicaKey, base stream.Offset) 
 	return nil
 }
 
-// indexEntry says where a batch begins.
+// indexEntry holds a batch's first offset, file position and arrival time.
 type indexEntry struct {
 	offset stream.Offset
 	pos    int64
@@ -104,7 +104,8 @@ type indexEntry struct {
 
 type index []indexEntry
 
-// note adds the batch if it lies far enough behind the last entry.
+// add indexes the batch if it begins at least indexEvery bytes after the last
+// entry.
 func (x *index) add(b stream.Batch, pos int64) {
 	if n := len(*x); n == 0 || pos >= (*x)[n-1].pos+indexEvery {
 		*x = append(*x, indexEntry{b.Base(), pos, b.Arrival()})
@@ -143,8 +144,8 @@ func (x index) encode() []byte {
 	return le.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// decodeIndex returns false for one that is missing, damaged or can't be of a
-// segment with that many bytes.
+// decodeIndex decodes a segment's index. It returns false if the index is
+// missing, is damaged, or points outside the segment.
 func decodeIndex(b []byte, bytes int64) (index, bool) {
 	le := binary.LittleEndian
 	if len(b) < indexHeaderSize+4 || le.Uint32(b) != indexMagic || le.Uint32(b[4:]) != formatVersion {
@@ -166,24 +167,24 @@ func decodeIndex(b []byte, bytes int64) (index, bool) {
 	return x, true
 }
 
-// scanner walks through a segment's batches and verifies each (I14).
+// scanner reads a segment's batches in order and verifies each one (I14).
 type scanner struct {
 	file  vfs.File
 	shard stream.ShardID
-	pos   int64         // of the next batch
-	bytes int64         // where the segment ends
-	next  stream.Offset // that the next batch must begin with
-	end   stream.Offset // of the segment
-	chunk int           // bytes to read at least
-	reuse bool          // batches given out are valid until the next step only
+	pos   int64         // file position of the next batch
+	bytes int64         // file position after the last batch
+	next  stream.Offset // expected first offset of the next batch
+	end   stream.Offset // end offset of the segment
+	chunk int           // minimum size of a read, in bytes
+	reuse bool          // the next step may overwrite a returned batch
 
 	buf    []byte
 	bufPos int64
-	bad    error // why the disk can't read a part of buf
+	bad    error // read error from the last fill of buf
 }
 
-// found is what a step of a scanner has met: a batch, at its position, and
-// before it offsets that are lost. At the end the batch is nil.
+// found is the result of scanner.step: a batch, its position, and the offsets
+// that are missing before it. The batch is nil at the end of the segment.
 type found struct {
 	batch  stream.Batch
 	pos    int64
@@ -201,7 +202,7 @@ func (s *scanner) load(pos int64, n int) []byte {
 		size := min(int64(max(n, s.chunk)), s.bytes-pos)
 		buf := s.buf[:0]
 		if !s.reuse || int64(cap(buf)) < size {
-			buf = make([]byte, size) // batches given out lie in the old one
+			buf = make([]byte, size) // returned batches may still point into the old buffer
 		}
 		s.buf, s.bufPos = buf[:size], pos
 		s.bad = vfs.ReadBlocks(s.file, s.buf, pos)
@@ -210,7 +211,7 @@ func (s *scanner) load(pos int64, n int) []byte {
 	return s.buf[at : at+int64(n) : at+int64(n)]
 }
 
-// at verifies the batch at a position. The error says why there is none.
+// at returns the verified batch at pos.
 func (s *scanner) at(pos int64) (stream.Batch, error) {
 	n, err := stream.PeekBatch(s.load(pos, stream.BatchHeaderSize))
 	if err != nil {
@@ -234,7 +235,7 @@ func (s *scanner) step() found {
 	at := s.pos
 	b, err := s.at(at)
 	if err != nil && at%pageSize != 0 && s.zeroTo(roundUp(at)) {
-		// The end of a run.
+		// Skip the padding after a run.
 		s.pos = roundUp(at)
 		return s.step()
 	}
@@ -275,7 +276,8 @@ func (s *scanner) zeroTo(to int64) bool {
 
 var batchMagic = binary.LittleEndian.AppendUint32(nil, stream.BatchMagic)
 
-// resync looks for the next sound batch from a position on.
+// resync returns the first valid batch at or after a position, and where it
+// begins.
 func (s *scanner) resync(from int64) (stream.Batch, int64) {
 	const look = 64 << 10
 	for from < s.bytes {

@@ -11,19 +11,20 @@ import (
 	"shardstream/stream"
 )
 
-// errFull stops what the flusher is at until the disk has room again. The
-// data stays in memory and in the journal.
+// errFull aborts the flusher's current work on a full disk. The batches stay in
+// memory and in the journal.
 var errFull = errors.New("the disk is full")
 
-// errCut says that the replica was cut while a run was on its way to the disk.
+// errCut means that a cut changed the replica during a spill or sync.
 var errCut = errors.New("the log was cut")
 
-// spillChunk bounds what one write to a segment holds, unless one batch is larger.
+// spillChunk limits the size of one write to a segment, unless a single batch is
+// larger.
 const spillChunk = 4 << 20
 
-// spill writes what of the replica's durable tail is not yet in segments,
-// without syncing it. Batches that become durable meanwhile may be left for the
-// next time: a busy replica must not hold up the others. Needs segMu.
+// spill writes the replica's durable, unspilled batches to segments, without a
+// sync. It may leave batches that become durable during the call, so that a busy
+// replica cannot starve the others. The caller holds segMu.
 func (l *Log) spill(r *Replica) error {
 	until := r.DurableEnd()
 	for {
@@ -32,7 +33,7 @@ func (l *Log) spill(r *Replica) error {
 		}
 		run, settled := r.unspilledDurable()
 		if !settled {
-			continue // cut since
+			continue // a cut arrived after cutFiles
 		}
 		if len(run.batches) == 0 || run.batches[0].Base() >= until {
 			return nil
@@ -43,8 +44,8 @@ func (l *Log) spill(r *Replica) error {
 	}
 }
 
-// mustNotFail lets a full disk pass, and takes any other error for the disk's
-// end (I15).
+// mustNotFail handles the error of a file operation. It returns errFull for a
+// full disk. Any other error stops the log (I15).
 func (l *Log) mustNotFail(err error) error {
 	if err == nil || errors.Is(err, errFull) {
 		return err
@@ -57,16 +58,16 @@ func (l *Log) mustNotFail(err error) error {
 	return err
 }
 
-// spillRun is what one write to a segment holds.
+// spillRun holds consecutive batches for one write to a segment.
 type spillRun struct {
 	batches []stream.Batch
 	size    int64
-	file    uint64 // they stand in this journal file or later ones
-	gen     uint32 // of the replica; a cut meanwhile makes the run void
+	file    uint64 // oldest journal file that may hold one of the batches
+	gen     uint32 // Replica.gen when the run began; a later cut invalidates the run
 }
 
-// unspilledDurable returns the next batches to spill. If a cut has landed since
-// cutFiles, it returns false: the files must follow that cut first.
+// unspilledDurable returns the next batches to spill. It returns false if
+// cutFiles must run again first.
 func (r *Replica) unspilledDurable() (run spillRun, settled bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -84,7 +85,7 @@ func (r *Replica) unspilledDurable() (run spillRun, settled bool) {
 			break
 		}
 		if n > 0 && t.batch.Base() != run.batches[n-1].End() {
-			break // behind a hole, which begins a segment of its own
+			break // batches after a gap go to a new segment
 		}
 		if n == 0 || t.file < run.file {
 			run.file = t.file
@@ -95,8 +96,7 @@ func (r *Replica) unspilledDurable() (run spillRun, settled bool) {
 	return run, true
 }
 
-// writeRun writes batches behind each other to the replica's last segment, or
-// to a new one.
+// writeRun appends a run to the replica's last segment or to a new segment.
 func (l *Log) writeRun(r *Replica, run spillRun) error {
 	s, fresh, err := l.segmentFor(r, run)
 	if err != nil {
@@ -143,8 +143,8 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 	return nil
 }
 
-// directSpill is the size from which on a run is written past the page cache:
-// to fill fresh pages of the cache is slower than the disk (DESIGN.md).
+// directSpill is the smallest write that bypasses the page cache. Filling new
+// cache pages is slower than writing to the disk (see DESIGN.md).
 const directSpill = 256 << 10
 
 func (l *Log) writeSegment(f *segFile, buf []byte, at int64) (err error) {
@@ -159,8 +159,8 @@ func (l *Log) writeSegment(f *segFile, buf []byte, at int64) (err error) {
 	return err
 }
 
-// wroteRun takes a run over that was written, unless the replica was cut
-// meanwhile: then the file is longer than it should be.
+// wroteRun records a written run in the replica. If a cut happened during the
+// write, it returns false and leaves the written bytes for cutFiles to remove.
 func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, positions []int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -184,7 +184,7 @@ func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, positions []int6
 	i := 0
 	for j := r.tailAt(r.spilled); j < len(r.tail) && i < len(run.batches); j++ {
 		for i < len(run.batches) && run.batches[i].Base() < r.tail[j].batch.Base() {
-			i++ // trimmed meanwhile
+			i++ // a trim removed this batch during the write
 		}
 		if i < len(run.batches) {
 			r.tail[j].pos = positions[i]
@@ -195,7 +195,7 @@ func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, positions []int6
 	return true
 }
 
-// spilledToLocked moves the border between what is in segments and what is not.
+// spilledToLocked advances r.spilled and updates the counts of unspilled bytes.
 func (r *Replica) spilledToLocked(to stream.Offset) {
 	for i := r.tailAt(r.spilled); i < len(r.tail) && r.tail[i].batch.End() <= to; i++ {
 		n := int64(len(r.tail[i].batch))
@@ -208,7 +208,7 @@ func (r *Replica) spilledToLocked(to stream.Offset) {
 // segmentFor returns the segment that a run goes to, sealing the last one if it
 // is full, old, or does not end where the run begins.
 func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err error) {
-	l.deleteDropped() // another replica of the same name must not lose its new files to that
+	l.deleteDropped() // a dropped replica with the same key may still own the directory
 	base, arrival := run.batches[0].Base(), run.batches[0].Arrival()
 	r.mu.Lock()
 	var last segment
@@ -237,14 +237,15 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 		if err := l.fs.Mkdir(d); err != nil {
 			return s, false, err
 		}
-		// Even if it was there: its maker may have been killed before the sync.
+		// Sync even if the directory existed: the previous process may have died
+		// before it synced the directory.
 		l.dirtyDirs[path.Dir(d)] = true
 	}
 	f, err := l.fs.Open(l.segmentPath(r.key, base), vfs.Create|vfs.Write)
 	if err != nil {
 		return s, false, err
 	}
-	// What a failed attempt left behind must not stand behind the new batches.
+	// A failed attempt may have left bytes in the file.
 	if err = errors.Join(f.Truncate(0), f.Close()); err != nil {
 		return s, false, err
 	}
@@ -253,7 +254,7 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 	return s, true, nil
 }
 
-// seal completes a segment: its index is added, and all of it is synced.
+// seal appends the index to a segment and syncs the file.
 func (l *Log) seal(r *Replica, s segment, gen uint32) error {
 	f, err := l.cache.get(r.key, s)
 	if err != nil {
@@ -273,9 +274,10 @@ func (l *Log) seal(r *Replica, s segment, gen uint32) error {
 	return l.syncSegment(r, f, gen, true)
 }
 
-// lostSegment seals the last segment if its file is missing, so that new batches
-// go to another one, and returns errCut to begin again. What was never synced is
-// still in the journal; then it returns the error, and the next start recovers.
+// lostSegment handles a failure to open the last segment. If the file is missing
+// and was fully synced, it seals the segment, reports the damage, and returns
+// errCut so that the spill retries with a new file. Otherwise it returns err,
+// and the next start recovers unsynced batches from the journal.
 func (l *Log) lostSegment(r *Replica, s segment, err error) error {
 	r.mu.Lock()
 	n := len(r.segs)
@@ -290,8 +292,8 @@ func (l *Log) lostSegment(r *Replica, s segment, err error) error {
 	return errCut
 }
 
-// syncSegment syncs the replica's last segment, which becomes sealed by it or
-// not. If the replica is cut meanwhile it counts as dirty still.
+// syncSegment syncs the replica's last segment, and marks it as sealed on
+// request. It returns errCut and leaves the state alone if a cut intervened.
 func (l *Log) syncSegment(r *Replica, f *segFile, gen uint32, sealed bool) error {
 	if err := f.file.Sync(); err != nil {
 		l.journal.fail(err)
@@ -310,10 +312,10 @@ func (l *Log) syncSegment(r *Replica, f *segFile, gen uint32, sealed bool) error
 	return nil
 }
 
-// spillBuffer returns a buffer of that size, used again and again.
+// spillBuffer returns an aligned buffer that is valid until the next call.
 func (l *Log) spillBuffer(size int) []byte {
 	if size > 2*spillChunk {
-		return alignedBuffer(size) // a rare giant
+		return alignedBuffer(size) // too large to keep
 	}
 	if size > len(l.spillBuf) {
 		l.spillBuf = alignedBuffer(max(size, 64<<10, min(2*len(l.spillBuf), 2*spillChunk)))
@@ -321,8 +323,7 @@ func (l *Log) spillBuffer(size int) []byte {
 	return l.spillBuf[:size]
 }
 
-// cachedRun is a run that segments hold and memory still has: the oldest is
-// forgotten first.
+// cachedRun refers to spilled batches that are still in memory.
 type cachedRun struct {
 	r    *Replica
 	upto stream.Offset
@@ -332,7 +333,8 @@ func (l *Log) addCached(r *Replica, upto stream.Offset) {
 	l.cached = append(l.cached, cachedRun{r, upto})
 }
 
-// evict forgets cached batches until the tails fit their budget. Needs segMu.
+// evict drops spilled batches from memory, oldest first, until the tails fit in
+// TailCache. The caller holds segMu.
 func (l *Log) evict() {
 	n := 0
 	for n < len(l.cached) && l.tailBytes.Load() > l.cfg.TailCache {
@@ -352,8 +354,8 @@ func (l *Log) evict() {
 	}
 }
 
-// spillLargest spills until at most that many bytes stand in memory only, the
-// replicas with the most of them first. Needs segMu.
+// spillLargest spills the largest tails until at most limit bytes are unspilled.
+// The caller holds segMu.
 func (l *Log) spillLargest(limit int64) error {
 	if l.unspilled.Load() <= limit {
 		return nil

@@ -2,16 +2,16 @@ package recordlog
 
 import "sync/atomic"
 
-// Stats are counters since Open, and gauges.
+// Stats holds the log's gauges, and its counters since Open.
 type Stats struct {
 	Appends          int64
 	AppendBytes      int64
-	Throttled        int64 // appends refused because too many bytes were under way
+	Throttled        int64 // appends refused because too many bytes waited for the disk
 	Frames           int64
-	Fdatasyncs       int64 // of the journal
-	JournalBytes     int64 // written, with heads and padding
+	Fdatasyncs       int64 // syncs of the journal
+	JournalBytes     int64 // bytes written, including heads and padding
 	Checkpoints      int64
-	CarriedBytes     int64 // small tails that checkpoints wrote to the journal again
+	CarriedBytes     int64 // bytes that checkpoints wrote to the journal again
 	Spills           int64 // writes to segments
 	SpillBytes       int64
 	SegmentSyncs     int64
@@ -19,13 +19,13 @@ type Stats struct {
 	SegmentReadBytes int64
 	ScrubbedBytes    int64
 	ScrubRounds      int64
-	Damage           int64 // found since Open
+	Damage           int64 // damaged ranges found since Open
 
 	Replicas      int64
 	OpenSegments  int64
-	TailBytes     int64 // batches in memory
-	UnspilledTail int64 // of those, bytes that are in no segment yet
-	JournalSize   int64 // files that recovery would read, bytes
+	TailBytes     int64 // size of all batches in memory
+	UnspilledTail int64 // part of TailBytes that is not yet in a segment
+	JournalSize   int64 // bytes in the files that recovery would read
 	DiskFree      int64
 	DiskFull      bool
 }
@@ -36,7 +36,7 @@ type counters struct {
 	segmentsDeleted, segmentReadBytes, scrubbedBytes, scrubRounds, damage atomic.Int64
 }
 
-// Stats returns the counters.
+// Stats returns the current counters and gauges.
 func (l *Log) Stats() Stats {
 	c := &l.counters
 	l.mu.RLock()

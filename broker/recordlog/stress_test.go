@@ -15,8 +15,8 @@ import (
 	"shardstream/stream"
 )
 
-// busyFS calls meanwhile before each change of a segment, so that replicas
-// move on in the midst of whatever the flusher does.
+// busyFS calls meanwhile before each change to a segment, so that a test can
+// modify replicas in the middle of the flusher's work.
 type busyFS struct {
 	*vfs.Mem
 	meanwhile func()
@@ -62,16 +62,16 @@ type stressed struct {
 	r   *Replica
 	rng *rand.Rand
 
-	writing sync.Mutex // held by who changes the replica
+	writing sync.Mutex // serializes changes to the replica
 	pending sync.WaitGroup
 
 	mu        sync.Mutex // guards the model
 	want      modelReplica
-	committed stream.Offset // nothing below is ever cut (I7)
+	committed stream.Offset // the test never cuts below this offset (I7)
 	restarts  int
 }
 
-// ask notes a step in the model and returns the step's callback.
+// ask records a step in the model and returns the step's callback.
 func (s *stressed) ask(step modelStep) func(error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,7 +150,7 @@ func (s *stressed) step() error {
 	return nil
 }
 
-// compare reads everything while nobody writes: it must be what the model has.
+// compare pauses writes and checks the whole replica against the model.
 func (s *stressed) compare() error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -164,7 +164,8 @@ func (s *stressed) compare() error {
 	return nil
 }
 
-// read reads committed records while others are written and cut.
+// read checks committed records against the model during concurrent appends and
+// cuts.
 func (s *stressed) read(rng *rand.Rand) error {
 	s.mu.Lock()
 	committed, all, floor, restarts := s.committed, s.want.now.batches, s.want.now.floor, s.restarts
@@ -188,9 +189,9 @@ func (s *stressed) read(rng *rand.Rand) error {
 	return equal(got, all[at:min(at+len(got), len(all))])
 }
 
-// TestStress lets replicas be written, cut, trimmed, read, spilled, scrubbed
-// and checkpointed at the same time, on a disk that is full now and then, and
-// compares them with the model, then with what a crash leaves.
+// TestStress runs appends, cuts, trims, reads, spills, scrubs and checkpoints
+// concurrently, on a disk that is sometimes full. It compares the log with the
+// model before and after a crash.
 func TestStress(t *testing.T) {
 	rounds := 4
 	if long() {
@@ -224,7 +225,7 @@ func stress(t *testing.T, seed uint64) error {
 		}
 	}})
 	cfg.SegmentSize = 16 << 10 << (seed % 5)
-	cfg.TailCache = 1 // what is in a segment is read from there
+	cfg.TailCache = 1 // forces reads of spilled batches to use the segments
 	l := open(t, cfg)
 	defer l.Close()
 	for i := range 3 {
@@ -250,7 +251,7 @@ func stress(t *testing.T, seed uint64) error {
 	}
 	background(func() error { l.scrub(stop); return nil })
 	if seed%2 == 1 {
-		background(func() error { // other programs fill the disk and make room again
+		background(func() error { // simulates other programs that fill and free the disk
 			fs.SetCapacity(fs.Used() + rand.Int64N(200_000))
 			for range 1000 {
 				runtime.Gosched()
@@ -287,7 +288,7 @@ func stress(t *testing.T, seed uint64) error {
 	m := &model{replicas: map[stream.ReplicaKey]*modelReplica{}}
 	for _, s := range replicas {
 		m.replicas[s.r.key] = &s.want
-		s.writing.Lock() // nobody writes any more
+		s.writing.Lock() // stops all further writes
 		s.pending.Wait()
 		l.segMu.Lock()
 		fail(l.flushReplica(s.r))
@@ -312,8 +313,8 @@ func stress(t *testing.T, seed uint64) error {
 	return errors.Join(m.adopt(again), again.Close())
 }
 
-// TestBusyReplicas writes to replicas whenever the flusher writes to a segment. It
-// must come to its other work all the same: memory is freed there.
+// TestBusyReplicas appends whenever the flusher writes to a segment. The flusher
+// must still get to evict batches from memory.
 func TestBusyReplicas(t *testing.T) {
 	for _, n := range []int64{1, 2} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -340,7 +341,7 @@ func TestBusyReplicas(t *testing.T) {
 			add(t, l.Replica(key(0)), 1, 10_000)
 			waitFor(t, func() bool { return writes.Load() == enough })
 			if most.Load() > 4*cfg.TailCache {
-				t.Errorf("%d bytes are in memory, allowed are %d", most.Load(), cfg.TailCache)
+				t.Errorf("%d bytes are in memory, with a tail cache of %d", most.Load(), cfg.TailCache)
 			}
 		})
 	}

@@ -6,10 +6,10 @@ import (
 	"shardstream/stream"
 )
 
-// TrimBefore moves the visible start to the first batch that arrived at or
-// after ms (Unix ms), at most to limit, and gives it. Only durable batches are
-// trimmed. The new start becomes durable with the next checkpoint or deletion; until then a
-// crash may bring trimmed batches back, which the next call trims again.
+// TrimBefore advances the log start to the first batch that arrived at or after
+// ms (Unix milliseconds), but not past limit or the durable end. It returns the
+// new log start. The start becomes durable with the next checkpoint or segment
+// deletion. A crash before then may bring trimmed batches back.
 func (r *Replica) TrimBefore(ms int64, limit stream.Offset) stream.Offset {
 	r.mu.Lock()
 	start := r.start
@@ -20,7 +20,7 @@ func (r *Replica) TrimBefore(ms int64, limit stream.Offset) stream.Offset {
 	r.mu.Unlock()
 	o, arrival, err := r.findTime(ms)
 	if err != nil {
-		return r.Start() // the log has failed or is damaged there, or the replica is dropped
+		return r.Start() // trim nothing if the search fails, for example on damage
 	}
 	if o > limit {
 		o, arrival = limit, 0
@@ -29,12 +29,12 @@ func (r *Replica) TrimBefore(ms int64, limit stream.Offset) stream.Offset {
 	return r.Start()
 }
 
-// TrimTo moves the visible start up to an offset, at most to the durable end.
-// What TrimBefore says of durability holds here too.
+// TrimTo advances the log start to o, but not past the durable end. As with
+// TrimBefore, the new start is not durable at once.
 func (r *Replica) TrimTo(o stream.Offset) { r.trim(o, 0) }
 
-// trim moves the start to an offset whose batch has that arrival time, 0 if it
-// is not known.
+// trim advances the log start to o. arrival is the arrival time of the batch at
+// o, or 0 if unknown.
 func (r *Replica) trim(o stream.Offset, arrival int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

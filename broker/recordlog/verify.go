@@ -10,24 +10,24 @@ import (
 	"shardstream/stream"
 )
 
-// VerifyReport says what Verify has read, and what of it is wrong.
+// VerifyReport describes what Verify checked and the faults that it found.
 type VerifyReport struct {
-	Recovery RecoveryReport // of the journal, as Open would see it
+	Recovery RecoveryReport // what Open would find in the journal
 	Replicas int
 	Segments int
 	Batches  int64
-	Bytes    int64    // verified
+	Bytes    int64    // segment bytes verified
 	Damage   []Damage // records that are lost
-	Problems []string // wrong, but without loss: headers, indexes, copies, things that nothing mentions
+	Problems []string // faults that lose no records, such as a bad index or an unknown file
 }
 
-// OK reports whether nothing is wrong. A torn last frame is nothing wrong.
+// OK reports whether Verify found no faults. A torn last frame is not a fault.
 func (r *VerifyReport) OK() bool { return len(r.Damage) == 0 && len(r.Problems) == 0 }
 
-// Verify reads everything in the data directory of a stopped node: every
-// checksum, every gap. It changes nothing. progress, if not nil, is told how
-// many bytes of segments are read, and how many there are. The error is one of
-// reading at all; what is wrong with the data stands in the report.
+// Verify checks the data directory of a stopped node for bad checksums and
+// missing records. It changes nothing. If progress is not nil, it receives the
+// number of segment bytes read and their total. Verify lists bad data in the
+// report, and returns an error only if it cannot finish the check.
 func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyReport, error) {
 	if fsys == nil {
 		fsys = vfs.Disk{}
@@ -40,7 +40,7 @@ func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyRe
 	if err != nil || s == nil {
 		return report, err
 	}
-	defer func() { _ = s.scan.close() }() // only read
+	defer func() { _ = s.scan.close() }() // the files are read-only
 	v := verifier{fs: fsys, dir: dir, report: &report, progress: progress}
 	var replicas []*rebuilt
 	for _, r := range s.replicas {
@@ -68,7 +68,7 @@ func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyRe
 		v.problem("%s: this copy of the manifest is damaged", name)
 	}
 	if n := s.report.RepairedFrames; n > 0 {
-		v.problem("%d journal frames are damaged, and readable by their second copy", n)
+		v.problem("%d journal frames have a damaged head, but its second copy is readable", n)
 	}
 	report.Recovery = s.report
 	return report, v.unmentioned(s)
@@ -92,7 +92,7 @@ func (v *verifier) segment(m *replicaMeta, seg segment) (err error) {
 	f, err := v.fs.Open(name, vfs.ReadOnly)
 	if err != nil {
 		if ignoreMissing(err) == nil {
-			return nil // checkSegments has named it
+			return nil // checkSegments has reported the missing file
 		}
 		return err
 	}
@@ -119,13 +119,14 @@ func (v *verifier) segment(m *replicaMeta, seg segment) (err error) {
 	}
 	if seg.sealed {
 		if _, ok := readIndex(f, seg); !ok {
-			v.problem("%s: the index is damaged; it is rebuilt when it is needed", name)
+			v.problem("%s: the index is damaged; the node rebuilds it on demand", name)
 		}
 	}
 	return nil
 }
 
-// unmentioned lists what lies below shards/ and is no replica.
+// unmentioned reports the directories in shards/ that belong to no known
+// replica.
 func (v *verifier) unmentioned(s *state) error {
 	streams, err := listStreams(v.fs, v.dir)
 	if err != nil {
@@ -139,7 +140,7 @@ func (v *verifier) unmentioned(s *state) error {
 		for _, rep := range replicas {
 			dir := path.Join(streamDir, rep.Name)
 			if key, ok := parseReplicaDir(dir); !ok || s.replicas[key] == nil && !s.dropped[key] {
-				v.problem("%s: nothing mentions it; Open moves it to trash", dir)
+				v.problem("%s: unknown replica; the next start moves it to trash/", dir)
 			}
 		}
 	}

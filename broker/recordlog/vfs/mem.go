@@ -18,12 +18,12 @@ import (
 type Mem struct {
 	mu       sync.Mutex
 	root     *memNode
-	capacity int64 // bytes of file content; 0 is no bound
+	capacity int64 // limit on the size of all files; 0 means no limit
 	used     int64
 
 	writes, syncs   int64 // calls so far
-	failWrite       int64 // the number of the write that fails; 0 is none
-	failSync        int64 // the same for syncs
+	failWrite       int64 // number of the write that fails; 0 if none
+	failSync        int64 // number of the sync that fails; 0 if none
 	failErr         error
 	dead            bool // Kill was called
 	ignoreSync      bool
@@ -33,9 +33,9 @@ type Mem struct {
 // memNode is a file or a directory.
 type memNode struct {
 	children map[string]*memNode // nil for a file
-	ops      []memOp             // changes of children that are not durable
+	ops      []memOp             // unsynced changes to children
 
-	// Of a file. The maps are by the number of the block.
+	// Only files use these fields. The maps' keys are block numbers.
 	data       []byte
 	syncedSize int64
 	old        map[int64][]byte // durable content of the blocks written since the last sync
@@ -43,12 +43,14 @@ type memNode struct {
 	unreadable map[int64]bool   // blocks whose reads fail until they are written again
 }
 
-// memOp is one change in a directory. A rename is two: the new name, and then the old one.
+// memOp is one change in a directory. A rename consists of two changes: it adds
+// the new name and then removes the old name.
 type memOp struct {
 	name     string
-	from, to *memNode // the file before and after the change; nil is none
+	from, to *memNode // the entry before and after the change; nil if absent
 	joined   bool     // a crash keeps this change if it keeps the previous one
-	// For a rename to another directory: that directory, and the name there.
+	// For a rename between directories, twin is the other directory and twinName
+	// is the name in it.
 	twin     *memNode
 	twinName string
 }
@@ -58,37 +60,37 @@ func NewMem() *Mem {
 	return &Mem{root: &memNode{children: map[string]*memNode{}}}
 }
 
-// SetCapacity bounds the bytes of all files together; 0 is no bound.
+// SetCapacity limits the total size of all files. Zero means no limit.
 func (m *Mem) SetCapacity(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.capacity = bytes
 }
 
-// Used returns the bytes of all files together.
+// Used returns the total size of all files in bytes.
 func (m *Mem) Used() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.used
 }
 
-// Syncs counts the calls of Sync and SyncDir so far.
+// Syncs returns the number of calls to Sync and SyncDir.
 func (m *Mem) Syncs() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.syncs
 }
 
-// Writes counts the calls of WriteAt so far.
+// Writes returns the number of calls to WriteAt.
 func (m *Mem) Writes() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.writes
 }
 
-// FailSync makes the n-th Sync or SyncDir from now fail once with an error. No later Sync
-// makes durable what this one should have: after a failed write, the kernel marks the pages as
-// clean.
+// FailSync makes the n-th Sync or SyncDir from now fail with err. Later syncs do
+// not make the affected blocks durable, because Linux marks pages as clean after
+// a failed write.
 func (m *Mem) FailSync(n int64, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -110,7 +112,7 @@ func (m *Mem) OnSync(f func()) {
 	m.onSync = f
 }
 
-// OnWrite does the same as OnSync for WriteAt.
+// OnWrite sets a function that each WriteAt calls first.
 func (m *Mem) OnWrite(f func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -151,9 +153,10 @@ func (m *Mem) BreakBlock(name string, pos int64) {
 	n.unreadable[pos/blockSize] = true
 }
 
-// CrashClone returns a copy as the file system could be after a power loss now. If keep is
-// false, everything that was not synced is lost. Otherwise, the seed decides: each 4 KiB block
-// of a file is kept, lost, or torn at a sector, and each directory keeps the first few changes.
+// CrashClone returns a copy of the file system after a simulated power loss. If
+// keep is false, the copy lacks all unsynced changes. Otherwise the seed
+// decides: each unsynced 4 KiB block is kept, lost or torn at a sector, and each
+// directory keeps a prefix of its changes.
 func (m *Mem) CrashClone(seed uint64, keep bool) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -165,8 +168,8 @@ func (m *Mem) CrashClone(seed uint64, keep bool) *Mem {
 	return clone
 }
 
-// Clone returns a copy in which everything is durable: what a process finds after it was
-// killed and started again.
+// Clone returns a copy in which all changes are durable. It simulates a process
+// restart without a power loss.
 func (m *Mem) Clone() *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -464,7 +467,8 @@ func (m *Mem) Remove(name string) error {
 
 func (m *Mem) fullLocked() bool { return m.capacity > 0 && m.used >= m.capacity }
 
-// countSync counts a Sync or SyncDir, and returns whether it must do nothing, and its error.
+// countSync counts a Sync or SyncDir. It returns whether to skip the sync, and
+// any injected error.
 func (m *Mem) countSync() (skip bool, err error) {
 	if m.dead {
 		return true, unix.EIO
@@ -497,7 +501,7 @@ func (m *Mem) SyncDir(name string) error {
 	if dir == nil || dir.children == nil {
 		return notExist("sync", name)
 	}
-	// A rename to another directory is durable in both, or in none.
+	// A rename between directories becomes durable in both at once.
 	for _, op := range dir.ops {
 		if op.twin == nil {
 			continue
@@ -609,7 +613,7 @@ func (f *memFile) Truncate(size int64) error {
 	}
 	old := int64(len(n.data))
 	if size > 0 && m.fullLocked() {
-		return unix.ENOSPC // file systems that copy on write need a free block for this
+		return unix.ENOSPC // copy-on-write file systems need a free block to truncate
 	}
 	n.remember(min(old, size), max(old, size))
 	if size < old {

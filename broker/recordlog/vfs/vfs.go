@@ -1,5 +1,5 @@
-// Package vfs has the file systems of the record log: Disk is the real one, and Mem is one for
-// tests, which fails as real ones do.
+// Package vfs provides the record log's file systems. Disk uses the operating
+// system. Mem runs in memory and simulates disk faults for tests.
 package vfs
 
 import (
@@ -30,7 +30,7 @@ type FS interface {
 	Free(dir string) (int64, error)
 }
 
-// Mode says how to open a file. Modes can be combined with |.
+// Mode is a set of flags for opening a file.
 type Mode uint8
 
 const (
@@ -44,7 +44,7 @@ const (
 
 // Entry describes a file or directory.
 type Entry struct {
-	Name string // without its directory
+	Name string // base name, without the directory
 	Dir  bool
 	Size int64
 }
@@ -83,7 +83,7 @@ func (Disk) Open(name string, mode Mode) (File, error) {
 		} else if !errors.Is(err, unix.EINVAL) {
 			return nil, err
 		}
-		// The file system has no direct access. tmpfs is one of these.
+		// Some file systems, such as tmpfs, reject O_DIRECT. Use the page cache.
 	}
 	f, err := os.OpenFile(name, flags, 0o644)
 	if err != nil {
@@ -94,7 +94,7 @@ func (Disk) Open(name string, mode Mode) (File, error) {
 
 func (f diskFile) Sync() error {
 	for {
-		// After EINTR, nothing has happened yet. Any other error is final.
+		// Only EINTR is safe to retry. Any other error is final.
 		if err := unix.Fdatasync(int(f.Fd())); err != unix.EINTR {
 			return err
 		}
@@ -157,11 +157,12 @@ func (Disk) Free(dir string) (int64, error) {
 	return int64(s.Bavail) * int64(s.Bsize), nil
 }
 
-// blockSize is the unit in which bad sectors are skipped, bytes.
+// blockSize is the number of bytes that one bad sector makes unreadable.
 const blockSize = 4096
 
-// ReadBlocks fills b from a position of a file. Bytes after the end of the file and in blocks
-// that the disk can't read become zeros. The error is the first one of the disk.
+// ReadBlocks fills b from a position in a file. Unreadable blocks and bytes
+// after the end of the file become zeros. It returns the first read error other
+// than io.EOF.
 func ReadBlocks(f File, b []byte, pos int64) error {
 	n, err := f.ReadAt(b, pos)
 	if err == nil || errors.Is(err, io.EOF) {
@@ -178,8 +179,8 @@ func ReadBlocks(f File, b []byte, pos int64) error {
 	return err
 }
 
-// IsNoSpace reports whether an operation can succeed later, after something else is freed:
-// disk space, or one of the files that the process or the machine may have open.
+// IsNoSpace reports whether err means a shortage of disk space or of file
+// descriptors. A retry can succeed later.
 func IsNoSpace(err error) bool {
 	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) || errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
 }

@@ -7,13 +7,12 @@ import (
 	"os"
 )
 
-// checkBolt walks all pages of a bbolt file that its newest meta page reaches,
-// on the bytes alone, and fails with Kind Corrupt at the first that bbolt could
-// not have written. bbolt itself trusts its pages: it panics over a bad one, on
-// a goroutine of its own where nobody can catch that, or follows a pointer out
-// of the file.
+// checkBolt checks the structure of all reachable pages in a bbolt file, without
+// using bbolt. It fails with Kind Corrupt at the first invalid page. bbolt
+// trusts its pages: a bad one can make it read outside the file, or panic in a
+// goroutine where we cannot recover.
 //
-// It checks the shape. What the pages say is checked by the sums of store.
+// The store's checksums verify the contents of the pages.
 func checkBolt(path string) error {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -30,7 +29,7 @@ func checkBolt(path string) error {
 const (
 	boltMagic     = 0xED0CDAED
 	boltVersion   = 2
-	boltHeader    = 16 // of a page: id u64 | flags u16 | count u16 | overflow u32
+	boltHeader    = 16 // size of a page header: id u64 | flags u16 | count u16 | overflow u32
 	boltElem      = 16
 	boltBranch    = 1
 	boltLeaf      = 2
@@ -42,13 +41,12 @@ type boltWalk struct {
 	path     string
 	data     []byte
 	pageSize uint64
-	pages    uint64 // high water mark: no page in use has this id or a higher one
+	pages    uint64 // all pages in use have a lower id
 	reached  map[uint64]bool
 }
 
-// meta returns the root page of the newest meta page that matches its checksum,
-// as bbolt does. Whether going back to the older one loses anything is for the
-// mark to tell.
+// meta returns the root page from the newest valid meta page, as bbolt does. If
+// falling back to the older meta page loses entries, the mark reveals that.
 func (w *boltWalk) meta() (root uint64, err error) {
 	le := binary.LittleEndian
 	found, newest := false, uint64(0)
@@ -85,15 +83,15 @@ func (w *boltWalk) meta() (root uint64, err error) {
 	return root, nil
 }
 
-// page checks a page and all below it. first is the key that its parent has
-// for it, and limit the next key there; nil for none.
+// page checks a page and its descendants. The page must begin with the key
+// first, and all its keys must be below limit. A nil bound is not checked.
 func (w *boltWalk) page(id uint64, first, limit []byte, depth int) error {
 	if id < 2 || id >= w.pages || depth > boltMaxDepth {
-		return damaged(w.path, "page %d is none", id)
+		return damaged(w.path, "invalid reference to page %d", id)
 	}
 	body := w.data[id*w.pageSize:]
 	if got := binary.LittleEndian.Uint64(body); got != id {
-		return damaged(w.path, "page %d says that it is page %d", id, got)
+		return damaged(w.path, "page %d has id %d", id, got)
 	}
 	overflow := uint64(binary.LittleEndian.Uint32(body[12:]))
 	if overflow >= w.pages || id+overflow >= w.pages {
@@ -116,9 +114,9 @@ func (w *boltWalk) page(id uint64, first, limit []byte, depth int) error {
 	return nil
 }
 
-// elements checks that the keys and values of a page lie as bbolt lays them,
-// behind each other in order without a gap, which ties the count and all the
-// lengths together. It gives the bytes in use.
+// elements checks that a page's keys and values are sorted and packed without
+// gaps. This also detects a wrong count or length. It returns the number of
+// bytes in use.
 func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (used uint64, err error) {
 	le := binary.LittleEndian
 	flags, count := le.Uint16(body[8:]), uint64(le.Uint16(body[10:]))
@@ -130,7 +128,7 @@ func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (us
 		return 0, damaged(w.path, "page %d has %d elements", id, count)
 	}
 	var before, childKey []byte
-	var child uint64 // of the branch element before
+	var child uint64 // page that the previous branch element points to
 	for i := range count {
 		at := boltHeader + i*boltElem
 		elem := body[at : at+boltElem]
@@ -173,8 +171,8 @@ func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (us
 	return used, err
 }
 
-// bucket checks the tree below a bucket: root u64 | sequence u64, and if the
-// root is 0, the bucket's only page right behind.
+// bucket checks a bucket's tree. The value is root u64 | sequence u64. If root
+// is 0, the bucket's only page follows inline.
 func (w *boltWalk) bucket(id uint64, value []byte, depth int) error {
 	if len(value) < 16 {
 		return damaged(w.path, "page %d: a bucket of %d bytes", id, len(value))

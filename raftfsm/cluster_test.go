@@ -18,15 +18,15 @@ import (
 	"shardstream/stream"
 )
 
-// memNet is a network in one process, for bubbles of fake time.
+// memNet is an in-memory network that works with synctest.
 type memNet struct {
 	mu        sync.Mutex
 	listeners map[string]*memListener
-	moved     map[string]string // where servers are, by id
-	silent    map[string]bool   // what such an address sends gets lost, as does what is sent to it
-	noVotes   bool              // requests for votes get lost
-	freeze    bool              // an address that begins to send a snapshot becomes silent
-	noAnswer  bool              // the answer to the next snapshot gets lost
+	moved     map[string]string // current address of each server id
+	silent    map[string]bool   // addresses whose traffic is dropped in both directions
+	noVotes   bool              // drops all vote requests
+	freeze    bool              // silences the next address that begins to send a snapshot
+	noAnswer  bool              // drops the reply to the next snapshot
 }
 
 func newMemNet() *memNet {
@@ -53,7 +53,7 @@ func (n *memNet) loseVotes(on bool) {
 	n.noVotes = on
 }
 
-// dialer returns what a node at an address dials with.
+// dialer returns the dial function for the node at an address.
 func (n *memNet) dialer(from string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, to string) (net.Conn, error) {
 		n.mu.Lock()
@@ -114,7 +114,7 @@ type memConn struct {
 	net      *memNet
 	from, to string
 	closed   bool // guarded by net.mu
-	deaf     bool // what arrives gets lost; used by the goroutine that makes the call
+	deaf     bool // makes reads fail; only the calling goroutine uses this field
 }
 
 func (c *memConn) Read(p []byte) (int, error) {
@@ -127,7 +127,7 @@ func (c *memConn) Read(p []byte) (int, error) {
 
 func (c *memConn) Write(p []byte) (int, error) {
 	c.net.mu.Lock()
-	const requestVote, installSnapshot = 1, 2 // as raft's transport begins such messages
+	const requestVote, installSnapshot = 1, 2 // message types in the first byte of raft's requests
 	lost := c.net.silent[c.from] || c.net.silent[c.to] || c.net.noVotes && p[0] == requestVote
 	if c.net.freeze && p[0] == installSnapshot {
 		c.net.freeze, c.net.silent[c.from] = false, true
@@ -142,7 +142,8 @@ func (c *memConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// Close reaches the other side only if the network does.
+// Close closes the connection. If either side is silent, the peer does not
+// notice.
 func (c *memConn) Close() error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
@@ -162,7 +163,7 @@ func (c *memConn) SetReadDeadline(at time.Time) error {
 	return c.Conn.SetReadDeadline(at)
 }
 
-// trio is three nodes in one process, in a bubble of fake time.
+// trio is a cluster of three nodes in one process.
 type trio struct {
 	t      *testing.T
 	dir    string
@@ -172,8 +173,8 @@ type trio struct {
 	config [3]Config
 }
 
-// newTrio has three nodes that are yet to be opened; the founders are the
-// first so many.
+// newTrio configures three nodes without opening them. The given number of
+// nodes, starting with node 0, are the founders.
 func newTrio(t *testing.T, founders int) *trio {
 	c := &trio{t: t, dir: t.TempDir(), net: newMemNet()}
 	for i := range c.nodes {
@@ -196,7 +197,8 @@ func (c *trio) server(i int) Server {
 	return Server{ID: id, NodeID: c.config[i].NodeID, Addr: c.addrs[i], Voter: true}
 }
 
-// startTrio has three voters, two of which the first one added.
+// startTrio starts three voters. Node 0 founds the cluster and adds the other
+// two.
 func startTrio(t *testing.T) *trio {
 	c := newTrio(t, 1)
 	for i := range c.nodes {
@@ -252,9 +254,9 @@ func (c *trio) leader() *Node {
 				return n
 			}
 		}
-		time.Sleep(20 * time.Millisecond) // of the bubble's time
+		time.Sleep(20 * time.Millisecond) // simulated time
 	}
-	c.t.Fatal("nobody leads")
+	c.t.Fatal("no node became leader")
 	return nil
 }
 
@@ -282,7 +284,7 @@ func (c *trio) index(lead *Node) int {
 	return -1
 }
 
-// reach waits until a node's state has an index.
+// reach waits until a node's state reaches the index.
 func (c *trio) reach(n *Node, index uint64) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -322,7 +324,7 @@ func TestClusterFailover(t *testing.T) {
 			if _, err := n.ReadIndex(t.Context()); stream.KindOf(err) != stream.NotLeader {
 				t.Errorf("asked a follower: %v", err)
 			}
-			// The leader's checksums came along (I14).
+			// The follower's entries must have valid checksums (I14).
 			var l raft.Log
 			if err := n.store.GetLog(at, &l); err != nil || !sealed(&l) {
 				t.Errorf("entry %d: %v", at, err)
@@ -338,7 +340,7 @@ func TestClusterFailover(t *testing.T) {
 		c.open(gone)
 		c.reach(c.nodes[gone], at)
 
-		// Alone, a leader answers no reads and steps down.
+		// Without a majority, the leader refuses reads and steps down.
 		for i := range c.nodes {
 			if c.nodes[i] != second {
 				c.stop(i)
@@ -347,7 +349,7 @@ func TestClusterFailover(t *testing.T) {
 		if _, err := second.ReadIndex(t.Context()); stream.KindOf(err) != stream.NotLeader {
 			t.Errorf("read without a majority: %v", err)
 		}
-		time.Sleep(5 * time.Second) // of the bubble's time
+		time.Sleep(5 * time.Second) // simulated time
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if err := second.WaitLeader(ctx); stream.KindOf(err) != stream.Unavailable {
@@ -357,8 +359,8 @@ func TestClusterFailover(t *testing.T) {
 	})
 }
 
-// A node that was away too long gets a snapshot; its watchers are told, and
-// its log has no gap afterwards.
+// A node that missed compacted entries gets a snapshot. It must wake its
+// watchers and be able to restart.
 func TestClusterInstallsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
@@ -377,7 +379,7 @@ func TestClusterInstallsSnapshot(t *testing.T) {
 		if !bytes.Equal(encode(t, n.State()), encode(t, lead.State())) {
 			t.Error("the copies differ")
 		}
-		synctest.Wait() // the log goes after the state has changed
+		synctest.Wait() // raft deletes the log after it restores the state
 		if first, _, _ := n.store.bounds(); first > 0 && first <= 20 {
 			t.Errorf("the log begins at %d: no snapshot was needed", first)
 		}
@@ -388,7 +390,7 @@ func TestClusterInstallsSnapshot(t *testing.T) {
 		c.open(away)
 		c.reach(c.nodes[away], at)
 		if !bytes.Equal(encode(t, c.nodes[away].State()), want) {
-			t.Error("another state after a restart")
+			t.Error("the state differs after a restart")
 		}
 		for i := range c.nodes {
 			c.stop(i)
@@ -396,8 +398,8 @@ func TestClusterInstallsSnapshot(t *testing.T) {
 	})
 }
 
-// The leader's process stops while a follower reads a snapshot from it. Meanwhile raft
-// does nothing else at the follower, whose vote is needed for the next leader.
+// The leader freezes while a follower reads its snapshot. The follower must
+// abort the read, because the next leader needs its vote.
 func TestLeaderFreezesWhileItSendsASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
@@ -418,8 +420,8 @@ func TestLeaderFreezesWhileItSendsASnapshot(t *testing.T) {
 	})
 }
 
-// The answer of a follower that has installed a snapshot gets lost. The leader sends the
-// snapshot again, and the follower still gets what comes after it.
+// If the reply to a snapshot is lost, the leader sends the snapshot again. The
+// follower must still get the later entries.
 func TestAnswerToASnapshotIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
@@ -440,7 +442,7 @@ func TestAnswerToASnapshotIsLost(t *testing.T) {
 	})
 }
 
-// cutAtNoop ends a node's connections when it stores its first entry as a leader.
+// cutAtNoop calls cut when the node stores the no-op entry that begins a term.
 type cutAtNoop struct {
 	boltStore
 	cut func()
@@ -453,9 +455,9 @@ func (s cutAtNoop) StoreLogs(logs []*raft.Log) error {
 	return s.boltStore.StoreLogs(logs)
 }
 
-// A node that got a snapshot leads at once, and is cut off with an entry that
-// nobody else has. The entry follows the snapshot directly, so the log has none
-// before it to compare with the next leader's.
+// A node installs a snapshot, becomes leader, and is partitioned with one
+// unreplicated entry. The next leader must replace that entry, although it
+// directly follows the snapshot.
 func TestClusterReplacesTheEntryAfterASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
@@ -464,7 +466,7 @@ func TestClusterReplacesTheEntryAfterASnapshot(t *testing.T) {
 		away := (c.index(lead) + 1) % 3
 		c.stop(away)
 		c.fillLog(lead)
-		result, err := lead.Propose(t.Context(), activate(99)) // nothing follows it, as it is not urgent
+		result, err := lead.Propose(t.Context(), activate(99)) // not urgent, so no empty entry follows
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -479,9 +481,9 @@ func TestClusterReplacesTheEntryAfterASnapshot(t *testing.T) {
 		c.open(away)
 		n := c.nodes[away]
 		c.reach(n, at)
-		synctest.Wait()                                                                 // the log goes after the state has changed
-		_ = lead.raft.LeadershipTransferToServer(n.id, peerAddress(n.id, addr)).Error() // it may be cut off too early to say
-		time.Sleep(5 * time.Second)                                                     // the former leader may take itself for one until then
+		synctest.Wait()                                                                 // raft deletes the log after it restores the state
+		_ = lead.raft.LeadershipTransferToServer(n.id, peerAddress(n.id, addr)).Error() // the partition may drop the reply
+		time.Sleep(5 * time.Second)                                                     // lets the previous leader step down
 		next := c.otherThan(n)
 		at = mustPropose(t, next, register("c", "d")).GetIndex()
 		c.net.silence(addr, false)

@@ -8,7 +8,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// The commands that these tests apply. What each does is tested in package metadata.
+// These functions build commands for the tests. Package metadata tests their
+// effects.
 
 func initCmd(limits *pb.Limits) *pb.Command {
 	return &pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{
@@ -41,7 +42,7 @@ func activate(id uint64) *pb.Command {
 	return &pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: id}}}
 }
 
-// encode returns the state's snapshot, by which tests compare states.
+// encode serializes a state, so that tests can compare states.
 func encode(t testing.TB, s *metadata.State) []byte {
 	t.Helper()
 	var buf bytes.Buffer

@@ -3,17 +3,17 @@ package raftfsm
 import "github.com/hashicorp/raft"
 
 const (
-	// defaultLogBytes is how many bytes of commands are applied until a snapshot is
-	// due, however few commands they are. Raft counts entries only, and a command that
-	// creates 100,000 shards has megabytes.
+	// defaultLogBytes is the number of command bytes that triggers a snapshot.
+	// Raft counts only entries, but a command that creates 100,000 shards takes
+	// megabytes.
 	defaultLogBytes = 64 << 20
-	// trailingLarge is how many entries such a snapshot leaves in the log. It is more
-	// than can be under way: a leader that is cut off must still have the last entry
-	// that the others have too, to compare it with the next leader's.
+	// trailingLarge is the number of entries that compactLoop leaves in the log.
+	// It exceeds the number of proposals in flight, so that a partitioned leader
+	// keeps an entry in common with its successor.
 	trailingLarge = 2 * maxProposals
 )
 
-// compactLoop takes the snapshots that are due because of the log's size.
+// compactLoop takes a snapshot after every Config.logBytes bytes of commands.
 func (n *Node) compactLoop() {
 	for {
 		select {
@@ -22,7 +22,7 @@ func (n *Node) compactLoop() {
 			return
 		}
 		n.reload(func(r *raft.ReloadableConfig) { r.TrailingLogs = trailingLarge })
-		_ = n.await(n.raft.Snapshot()) // raft logs a failure; the next one is due after as many bytes
+		_ = n.await(n.raft.Snapshot()) // raft logs a failure
 		n.reload(func(r *raft.ReloadableConfig) { r.TrailingLogs = trailingLogs })
 	}
 }

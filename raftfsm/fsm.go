@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/hashicorp/raft"
 
@@ -11,17 +12,17 @@ import (
 	"shardstream/stream"
 )
 
-// fsm lends the state to raft. Its methods run on raft's FSM goroutine.
+// fsm applies raft's log to the metadata. Raft calls it from one goroutine.
 type fsm struct {
 	state *latest[*metadata.State]
-	// seen is the last index of which all effects are in state. It runs ahead
-	// of the state's index by the entries that are no commands.
+	// seen is the last log index that state reflects. Unlike the state's own
+	// index, it also advances for entries that are not commands.
 	seen   *latest[uint64]
-	broken error // a command that cannot be applied; nothing is applied behind it
+	broken error // set by an undecodable command; stops all later entries
 	fatal  func(error)
-	limit  int           // of bytes
-	bytes  int           // of the entries since the last token in large
-	large  chan struct{} // capacity 1: a snapshot is due, since limit was reached
+	limit  int           // bytes of entries between two snapshots
+	bytes  int           // bytes applied since the last signal on large
+	large  chan struct{} // wakes compactLoop when bytes reaches limit
 }
 
 var (
@@ -33,13 +34,12 @@ func newFSM(fatal func(error), limit int) *fsm {
 	return &fsm{state: newLatest(metadata.NewState()), seen: newLatest(uint64(0)), fatal: fatal, limit: limit, large: make(chan struct{}, 1)}
 }
 
-// Apply is part of raft.FSM.
+// Apply implements raft.FSM.
 func (f *fsm) Apply(log *raft.Log) any { return f.ApplyBatch([]*raft.Log{log})[0] }
 
-// ApplyBatch applies committed entries. The answer to a command is a
-// *pb.CommandResult, or an error if the node cannot go on. The state is
-// published before raft answers the proposer, so that whoever has the answer
-// finds its effect.
+// ApplyBatch applies committed entries. Each command's result is a
+// *pb.CommandResult, or an error if the node must stop. ApplyBatch publishes the
+// state before it returns, so a proposer always sees its own change.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	before, _ := f.state.load()
 	state, seen := before, uint64(0)
@@ -59,7 +59,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		f.bytes = 0
 		select {
 		case f.large <- struct{}{}:
-		default: // a snapshot is about to begin
+		default: // a signal is already pending
 		}
 	}
 	if state != before {
@@ -79,15 +79,16 @@ func (f *fsm) applyOne(s *metadata.State, log *raft.Log) (*metadata.State, *pb.C
 	return s.Apply(log.Index, c)
 }
 
-// StoreConfiguration notes an entry that changes raft's own configuration.
+// StoreConfiguration advances seen past an entry that changes raft's membership.
 func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) { f.reached(index) }
 
-// reached raises seen.
+// reached advances seen to index, unless seen is already higher.
 func (f *fsm) reached(index uint64) {
 	f.seen.update(func(seen uint64) uint64 { return max(seen, index) })
 }
 
-// Snapshot only takes the pointer: the state never changes.
+// Snapshot returns the current state. It needs no copy, because states are
+// immutable.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.broken != nil {
 		return nil, f.broken
@@ -96,7 +97,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return snapshot{s}, nil
 }
 
-// Restore replaces the state by that of a snapshot and tells the watchers.
+// Restore replaces the state with a snapshot and wakes the watchers.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	s, err := metadata.ReadSnapshot(r)
@@ -109,10 +110,10 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// snapshot is a state on its way to disk or to another node.
+// snapshot adapts a state to raft.FSMSnapshot.
 type snapshot struct{ *metadata.State }
 
-// Persist is part of raft.FSMSnapshot.
+// Persist implements raft.FSMSnapshot.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s.WriteSnapshot(sink); err != nil {
 		_ = sink.Cancel()
@@ -121,5 +122,34 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-// Release is part of raft.FSMSnapshot.
+// Release implements raft.FSMSnapshot.
 func (s snapshot) Release() {}
+
+// latest holds the newest version of a value. Publishers never wait for readers,
+// so a slow reader skips versions.
+type latest[T any] struct {
+	mu      sync.Mutex
+	value   T
+	changed chan struct{} // closed by the next update
+}
+
+func newLatest[T any](v T) *latest[T] { return &latest[T]{value: v, changed: make(chan struct{})} }
+
+// load returns the value and a channel that the next update closes.
+func (l *latest[T]) load() (T, <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.value, l.changed
+}
+
+func (l *latest[T]) publish(v T) { l.update(func(T) T { return v }) }
+
+// update replaces the value with f's result. f runs under the lock and must not
+// block.
+func (l *latest[T]) update(f func(T) T) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.value = f(l.value)
+	close(l.changed)
+	l.changed = make(chan struct{})
+}

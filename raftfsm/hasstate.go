@@ -13,11 +13,11 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// Verify reads all that a node's raft directory holds, and fails with Kind
-// Corrupt if any of it is damaged. No node may be using it. It returns the newest
-// incarnation of the node that the directory can have.
+// Verify reads a whole raft directory and fails with Kind Corrupt if it finds
+// damage. It returns an upper bound of the node's incarnation according to that
+// directory. The directory must not be in use.
 func Verify(dir, node string) (incarnation uint64, err error) {
-	ignore := func(error) {} // it is returned as well
+	ignore := func(error) {} // the stores also return each error
 	snaps, err := openSnapStore(filepath.Join(dir, "snapshots"), ignore)
 	if err != nil {
 		return 0, err
@@ -32,8 +32,8 @@ func Verify(dir, node string) (incarnation uint64, err error) {
 	return incarnation, errors.Join(err, logs.Close())
 }
 
-// registered returns the node's incarnation once all entries of the log are applied. If
-// some of them will be refused, it may be too high.
+// registered returns the node's incarnation after all entries in the log. The
+// result may be too high, because the metadata may refuse some registrations.
 func registered(logs *store, snaps *snapStore, node string) (incarnation uint64, err error) {
 	first, last, err := logs.bounds()
 	if err != nil {
@@ -51,7 +51,7 @@ func registered(logs *store, snaps *snapStore, node string) (incarnation uint64,
 		state, err := metadata.ReadSnapshot(content)
 		_ = content.Close()
 		if err != nil {
-			return math.MaxUint64, nil // of a newer release: Open says so
+			return math.MaxUint64, nil // a newer release wrote the snapshot; Open reports that
 		}
 		incarnation, first = state.Broker(node).GetIncarnation(), max(first, list[0].Index+1)
 	}
@@ -66,7 +66,7 @@ func registered(logs *store, snaps *snapStore, node string) (incarnation uint64,
 		}
 		switch r := c.GetRegisterBroker(); {
 		case r.GetBroker().GetNodeId() != node:
-		case r.ExpectedIncarnation == nil: // of an older release
+		case r.ExpectedIncarnation == nil: // older releases do not set this field
 			incarnation++
 		default:
 			incarnation = max(incarnation, r.GetExpectedIncarnation()+1)
@@ -75,9 +75,9 @@ func registered(logs *store, snaps *snapStore, node string) (incarnation uint64,
 	return incarnation, nil
 }
 
-// HasState reports whether a node's raft directory holds anything of a cluster:
-// then the node must never form another. What can't be read counts as state.
-// Not for a directory whose node is open.
+// HasState reports whether a raft directory holds any state of a cluster. If so,
+// the node must never form another cluster. Unreadable files count as state. The
+// directory must not be in use.
 func HasState(dir string) bool {
 	held, err := hasState(dir)
 	return held || err != nil
@@ -93,7 +93,7 @@ func hasState(dir string) (held bool, err error) {
 	if errors.Is(boltErr, os.ErrNotExist) && errors.Is(markErr, os.ErrNotExist) {
 		return false, nil
 	}
-	// Raft writes a term of 0 before it has one, so the files alone say nothing.
+	// A node creates the files before it joins a cluster, so check their contents.
 	logs, err := openStore(dir, func(error) {})
 	if err != nil {
 		return true, err

@@ -12,11 +12,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// newHclog returns raft a logger that ends in slog. Raft is talkative about what
-// is ordinary, above all where elections are part of each start (quiet).
+// newHclog returns a logger that passes raft's messages to slog at a lower
+// level, because raft warns about routine events. If quiet is set, raft's
+// warnings become debug messages.
 func newHclog(to *slog.Logger, quiet bool) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Output: io.Discard, Level: hclog.Off})
-	l.RegisterSink(&sink{to: to, quiet: quiet, told: make(map[string]time.Time), now: time.Now})
+	l.RegisterSink(&sink{to: to, quiet: quiet, logged: make(map[string]time.Time), now: time.Now})
 	return l
 }
 
@@ -25,20 +26,20 @@ type sink struct {
 	quiet bool
 	now   func() time.Time
 
-	mu   sync.Mutex
-	told map[string]time.Time // when a warning was let through last
+	mu     sync.Mutex
+	logged map[string]time.Time // when each warning was last logged
 }
 
-// tellAgain is after how long a warning is let through again: raft repeats those
-// of a peer that is down several times a second. maxTold bounds what is kept.
+// Raft warns about a dead peer several times a second. The sink logs each
+// warning once per repeatAfter, and remembers at most maxWarnings of them.
 const (
-	tellAgain = time.Minute
-	maxTold   = 256
+	repeatAfter = time.Minute
+	maxWarnings = 256
 )
 
-// news reports whether a warning was not let through lately. What names the peer
-// tells warnings apart, the error's details do not.
-func (s *sink) news(msg string, args []any) bool {
+// allow reports whether to log a warning, and records the time if so. Warnings
+// are equal if they have the same message and peer.
+func (s *sink) allow(msg string, args []any) bool {
 	key := msg
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i] == "peer" || args[i] == "server-id" {
@@ -48,28 +49,29 @@ func (s *sink) news(msg string, args []any) bool {
 	now := s.now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at, ok := s.told[key]; ok && now.Sub(at) < tellAgain {
+	if at, ok := s.logged[key]; ok && now.Sub(at) < repeatAfter {
 		return false
 	}
-	if len(s.told) >= maxTold {
-		clear(s.told)
+	if len(s.logged) >= maxWarnings {
+		clear(s.logged)
 	}
-	s.told[key] = now
+	s.logged[key] = now
 	return true
 }
 
-// Accept is part of hclog.SinkAdapter.
+// Accept implements hclog.SinkAdapter.
 func (s *sink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	at := slog.LevelDebug
 	switch {
 	case level >= hclog.Error:
-		if s.news(msg, args) {
+		if s.allow(msg, args) {
 			at = slog.LevelWarn
 		}
 	case level == hclog.Warn && strings.Contains(msg, "using fallback address"):
-		// Asked at each dial; the address from the raft log is good enough.
+		// Raft logs this at each dial. The address in its log is a harmless
+		// fallback.
 	case level == hclog.Warn && !s.quiet:
-		if s.news(msg, args) {
+		if s.allow(msg, args) {
 			at = slog.LevelInfo
 		}
 	}

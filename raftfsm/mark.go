@@ -12,41 +12,41 @@ import (
 	"shardstream/stream"
 )
 
-// marks is what the log and the stable store are known to have made durable.
+// marks records how much of the log and the stable store is durable.
 type marks struct {
 	first  uint64                  // the log begins with this index or a lower one
 	last   uint64                  // index of the last entry, 0 for none
-	term   uint64                  // its term
-	stable [len(stableKeys)]uint64 // how often each stable value was set
+	term   uint64                  // term of the last entry
+	stable [len(stableKeys)]uint64 // number of changes to each stable value
 }
 
-// values are those of the stable store, in the order of stableKeys.
+// values holds the stable store's values, in the order of stableKeys.
 type values [len(stableKeys)][]byte
 
-// mark keeps marks and stable values in a file, so that a vote costs one sync.
-// Two pages are written in turn, so that a torn write leaves the previous one,
-// and each page has a copy behind the two, so that damage to one is no loss:
+// mark stores the marks and the stable values in one file, so that a vote costs
+// one sync. Writes alternate between pages 0 and 1, so a torn write leaves the
+// previous page intact. Pages 2 and 3 are copies that protect against damage.
+// The layout is:
 //
 //	page:   slot | values
 //	slot:   magic u32 | generation u64 | first u64 | last u64 | term u64 | 3 × stable u64 | CRC32C u32
 //	values: generation u64 | 3 × (length u16 | value) | CRC32C u32
 //
-// All numbers are big-endian. Previous releases know the slots of the first two
-// pages only, and leave the rest as it is; values of another generation than the
-// slot's are therefore void, and those in the log's file count.
+// All numbers are big-endian. Previous releases write only the slots of pages 0
+// and 1. If the generations of slot and values differ, the values are therefore
+// stale, and the store uses the values in bbolt.
 //
-// The file is written after each change of the log and before raft hears of it,
-// so that the log never holds less than the mark says; where entries are to be
-// cut, it is written before.
+// The store writes the mark after it appends entries and before it deletes
+// entries. An intact log thus holds at least the entries that the mark records.
 type mark struct {
 	marks
 	values values
 	file   markDisk
 	gen    uint64
-	sync   time.Duration // that the last sync took
+	sync   time.Duration // duration of the last sync
 }
 
-// markDisk is what mark needs of an *os.File; tests put slow ones in its place.
+// markDisk is the part of *os.File that mark uses. Tests replace it.
 type markDisk interface {
 	io.ReaderAt
 	io.WriterAt
@@ -56,11 +56,12 @@ type markDisk interface {
 
 const (
 	markMagic = 0x53484d31 // "SHM1"
-	slotStep  = 4096       // bytes from page to page: never in one sector
+	slotStep  = 4096       // distance between pages, so that no two share a sector
 	slotSize  = 4 + 8 + 3*8 + 8*len(stableKeys) + 4
 )
 
-// openMark opens the file. It is created if there is none and the store is new.
+// openMark opens the mark file. It creates a missing file only if the store is
+// new.
 func openMark(path string, isNew bool) (*mark, error) {
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) && isNew {
 		if err := createMark(path); err != nil {
@@ -92,7 +93,7 @@ func readMark(path string, f markDisk) (*mark, error) {
 			return nil, err
 		}
 		got, vals, gen, ok := decodePage(page)
-		// A page that seems to have no values may be damaged; its copy has them.
+		// Damage can make a page appear to have no values. Prefer its copy then.
 		if ok && gen%2 == uint64(i%2) && (gen > m.gen || gen == m.gen && m.values[0] == nil) {
 			m.marks, m.values, m.gen = got, vals, gen
 		}
@@ -100,12 +101,12 @@ func readMark(path string, f markDisk) (*mark, error) {
 	if m.gen == 0 {
 		return nil, damaged(path, "both slots fail their checksum")
 	}
-	// A process that was killed, or stopped after a failed sync, may leave a page
-	// that is not on the disk. It is written again before anything depends on it.
+	// After a kill or a failed sync, the page may be only in the page cache. Write
+	// it again before anything depends on it.
 	return m, m.write(m.marks, m.values, m.gen)
 }
 
-// createMark creates the file.
+// createMark durably creates the mark file of an empty store.
 func createMark(path string) error {
 	buf := make([]byte, 4*slotStep)
 	page, err := encodePage(marks{}, values{}, 1)
@@ -138,7 +139,6 @@ func (m *mark) write(to marks, vals values, gen uint64) error {
 	return nil
 }
 
-// Close closes the file.
 func (m *mark) Close() error { return m.file.Close() }
 
 func encodeSlot(m marks, gen uint64) []byte {
@@ -175,7 +175,8 @@ func encodePage(m marks, vals values, gen uint64) ([]byte, error) {
 	return be.AppendUint32(page, crc32.Checksum(page, castagnoli)), nil
 }
 
-// decodePage reads a page. The values are nil if a previous release wrote it.
+// decodePage decodes a page. The values are nil if a previous release wrote the
+// page.
 func decodePage(page []byte) (m marks, vals values, gen uint64, ok bool) {
 	be := binary.BigEndian
 	if m, gen, ok = decodeSlot(page[:slotSize]); !ok || be.Uint64(page[slotSize:]) != gen {

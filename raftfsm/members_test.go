@@ -20,7 +20,7 @@ import (
 	"shardstream/stream"
 )
 
-// roster names the servers, nonvoters in brackets.
+// roster returns a list of the servers, with nonvoters in brackets.
 func roster(n *Node) string {
 	var parts []string
 	for _, s := range n.Servers() {
@@ -33,7 +33,7 @@ func roster(n *Node) string {
 	return strings.Join(parts, " ")
 }
 
-// followers returns the positions of the nodes that run and don't lead.
+// followers returns the indexes of all running nodes except lead.
 func (c *trio) followers(lead *Node) []int {
 	var rest []int
 	for i, n := range c.nodes {
@@ -44,7 +44,7 @@ func (c *trio) followers(lead *Node) []int {
 	return rest
 }
 
-// otherThan waits for another leader.
+// otherThan waits until a node other than old leads, and returns that node.
 func (c *trio) otherThan(old *Node) *Node {
 	c.t.Helper()
 	for range 1000 {
@@ -53,13 +53,14 @@ func (c *trio) otherThan(old *Node) *Node {
 				return n
 			}
 		}
-		time.Sleep(10 * time.Millisecond) // of the bubble's time
+		time.Sleep(10 * time.Millisecond) // simulated time
 	}
 	c.t.Fatal("no other leader")
 	return nil
 }
 
-// One founds; the others wait without state, and take part when it calls.
+// One node founds the cluster. The other nodes have no state until it contacts
+// them.
 func TestClusterIsFoundedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -71,13 +72,13 @@ func TestClusterIsFoundedOnce(t *testing.T) {
 		}
 		c.open(1)
 		c.open(2)
-		time.Sleep(time.Minute) // of the bubble's time
+		time.Sleep(time.Minute) // simulated time
 		if len(c.nodes[1].Servers()) != 0 {
 			t.Errorf("a waiting node has %v", c.nodes[1].Servers())
 		}
 		c.stop(1)
 		if HasState(c.config[1].Dir) {
-			t.Error("a waiting node made itself state")
+			t.Error("a waiting node has raft state")
 		}
 		c.open(1)
 		c.open(0)
@@ -89,13 +90,13 @@ func TestClusterIsFoundedOnce(t *testing.T) {
 				t.Errorf("node %d knows of %s", i, got)
 			}
 			if node, addr := n.Leader(); node != NodeOf(lead.ID()) || addr != c.addrs[c.index(lead)] {
-				t.Errorf("node %d takes %s at %s for the leader", i, node, addr)
+				t.Errorf("node %d reports %s at %s as the leader", i, node, addr)
 			}
 			if st := n.Status(); st.Term == 0 || st.Applied < at || st.Last < at || st.Commit < at || st.Leading != (n == lead) || st.LeaderID != lead.ID() {
 				t.Errorf("node %d: %+v", i, st)
 			}
 		}
-		// A founder that comes back with its list founds nothing.
+		// A restart with the same Founders must not found a new cluster.
 		c.stopAll()
 		for i := range c.nodes {
 			if !HasState(c.config[i].Dir) {
@@ -111,7 +112,7 @@ func TestClusterIsFoundedOnce(t *testing.T) {
 	})
 }
 
-// A node that needs nobody's vote does not wait for anybody's silence.
+// A sole voter does not wait for the heartbeat timeout.
 func TestSoleVoterLeadsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 1)
@@ -154,31 +155,31 @@ func TestMembersComeAndGo(t *testing.T) {
 		steps(lead.AddServer(t.Context(), one.ID, one.Addr, true), "n0@addr0 n1@addr1")
 		steps(lead.AddServer(t.Context(), one.ID, one.Addr, false), "n0@addr0 n1@addr1")
 		if lead.Status().Last != index {
-			t.Error("a repeat made an entry")
+			t.Error("a repeated AddServer appended an entry")
 		}
 		steps(lead.AddServer(t.Context(), two.ID, two.Addr, true), "n0@addr0 n1@addr1 n2@addr2")
 		steps(lead.DemoteServer(t.Context(), one.ID), "n0@addr0 [n1@addr1] n2@addr2")
 		steps(lead.RemoveServer(t.Context(), two.ID), "n0@addr0 [n1@addr1]")
 
-		// Neither the removed one nor the nonvoter disturbs, not even after a
-		// restart.
+		// Neither the removed server nor the nonvoter may depose the leader, even
+		// after a restart.
 		term := lead.Status().Term
 		c.stop(2)
 		c.open(2)
-		time.Sleep(time.Minute) // of the bubble's time
+		time.Sleep(time.Minute) // simulated time
 		if got := lead.Status(); got.Term != term || !got.Leading {
 			t.Errorf("term %d after %d, leading %v", got.Term, term, got.Leading)
 		}
-		// Added again, it catches up.
+		// The removed server catches up when the leader adds it again.
 		steps(lead.AddServer(t.Context(), two.ID, two.Addr, false), "n0@addr0 [n1@addr1] [n2@addr2]")
 		c.reach(c.nodes[2], mustPropose(t, lead, register("x", "d")).GetIndex())
 		c.stopAll()
 	})
 }
 
-// An emptied disk is another server; its former self is still listed at the
-// same address (I18).
-func TestWipedNodeComesBackAsAnother(t *testing.T) {
+// A node with an emptied disk joins as a new server, while its previous server
+// is still a member at the same address (I18).
+func TestWipedNodeJoinsAsANewServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
 		for i := range c.nodes {
@@ -195,9 +196,9 @@ func TestWipedNodeComesBackAsAnother(t *testing.T) {
 		c.config[gone].DiskID, c.config[gone].Founders = "fedcba9876543210", nil
 		c.open(gone)
 		at := mustPropose(t, lead, register("x", "d")).GetIndex()
-		time.Sleep(10 * time.Second) // of the bubble's time
+		time.Sleep(10 * time.Second) // simulated time
 		if c.nodes[gone].State().Index() != 0 {
-			t.Error("the emptied node was taken for its former self")
+			t.Error("the emptied node accepted entries for its previous server id")
 		}
 		if err := lead.AddServer(t.Context(), c.server(gone).ID, c.addrs[gone], true); err != nil {
 			t.Fatal(err)
@@ -210,7 +211,7 @@ func TestWipedNodeComesBackAsAnother(t *testing.T) {
 	})
 }
 
-// Addresses change, even all at once, and the members stay the same.
+// The cluster must recover if all addresses change at once.
 func TestAddressesChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -223,7 +224,7 @@ func TestAddressesChange(t *testing.T) {
 		for i := range c.addrs {
 			c.addrs[i] = fmt.Sprint("moved", i)
 		}
-		// Another's former address, too.
+		// Two nodes swap their addresses.
 		c.addrs[1], c.addrs[2] = "addr2", "addr1"
 		for i := range c.nodes {
 			c.open(i)
@@ -232,7 +233,7 @@ func TestAddressesChange(t *testing.T) {
 		for _, n := range c.nodes {
 			c.reach(n, at)
 		}
-		// The leader puts its own into the log.
+		// The leader records its new address in the log.
 		for _, s := range lead.Servers() {
 			if s.ID == lead.ID() && s.Addr != c.addrs[c.index(lead)] {
 				t.Errorf("the log has the leader at %s", s.Addr)
@@ -242,7 +243,7 @@ func TestAddressesChange(t *testing.T) {
 	})
 }
 
-// A node that was alone, without a network, becomes the first of a cluster.
+// A node that ran alone without a network can later add peers.
 func TestLoneNodeGetsPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)
@@ -279,7 +280,7 @@ func TestLoneNodeGetsPeers(t *testing.T) {
 	})
 }
 
-// Followers hear at once of what is urgent, not with the next heartbeat.
+// Followers apply an urgent command without waiting for raft's CommitTimeout.
 func TestFollowersAreNudged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -290,26 +291,26 @@ func TestFollowersAreNudged(t *testing.T) {
 		mustPropose(t, lead, initCmd(nil))
 		mustPropose(t, lead, rejoin("a", "disk-a", 0))
 		for range 20 {
-			time.Sleep(300 * time.Millisecond) // of the bubble's time: let it get quiet
+			time.Sleep(300 * time.Millisecond) // lets the cluster become idle
 			began := time.Now()
 			at := mustPropose(t, lead, fence("a", 1)).GetIndex()
 			for _, i := range c.followers(lead) {
 				c.reach(c.nodes[i], at)
 			}
-			// In the bubble, time passes only while everybody waits.
+			// Simulated time advances only while all goroutines are blocked.
 			if took := time.Since(began); took > 5*time.Millisecond {
-				t.Fatalf("followers heard of it after %v", took)
+				t.Fatalf("the followers applied the command after %v", took)
 			}
 		}
 		c.stopAll()
 	})
 }
 
-// hung is a store that can be made to answer no write until it is released.
+// hung is a store whose StoreLogs blocks until release closes.
 type hung struct {
 	boltStore
 	mu      sync.Mutex
-	release chan struct{} // nil: it answers
+	release chan struct{} // if nil, StoreLogs does not block
 }
 
 func (h *hung) StoreLogs(logs []*raft.Log) error {
@@ -322,8 +323,8 @@ func (h *hung) StoreLogs(logs []*raft.Log) error {
 	return h.boltStore.StoreLogs(logs)
 }
 
-// A leader whose disk hangs falls silent, and others elect. Raft's heartbeats
-// alone would keep it leading.
+// A leader whose disk hangs must stop its heartbeats, so that the other voters
+// replace it.
 func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -358,14 +359,14 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 		at := mustPropose(t, next, register("z", "d")).GetIndex()
 		c.reach(lead, at)
 		if lead.IsLeader() || lead.StoreStalled() != 0 || !next.IsLeader() {
-			t.Errorf("it still leads: %v; stalled: %v; the next one leads: %v", lead.IsLeader(), lead.StoreStalled(), next.IsLeader())
+			t.Errorf("the previous leader still leads: %v; stalled: %v; the next one leads: %v", lead.IsLeader(), lead.StoreStalled(), next.IsLeader())
 		}
 		c.stopAll()
 	})
 }
 
-// A leader whose disk has answered slowly, and then hangs, is replaced long before
-// the broker's watchdog ends it.
+// If a leader's disk is slow and then hangs, the voters must replace the leader
+// well before the broker's watchdog stops it.
 func TestLeaderWithSlowDiskThatHangsIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -395,8 +396,8 @@ func TestLeaderWithSlowDiskThatHangsIsReplaced(t *testing.T) {
 	})
 }
 
-// Evidence of the leader's death makes an election quick, and is harmless if
-// it is wrong.
+// LeaderSuspect speeds up the election if the leader is dead, and is harmless
+// otherwise.
 func TestSuspectedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -411,9 +412,9 @@ func TestSuspectedLeader(t *testing.T) {
 				n.LeaderSuspect()
 			}
 			term := lead.Status().Term
-			time.Sleep(10 * time.Second) // of the bubble's time
+			time.Sleep(10 * time.Second) // simulated time
 			if lead.Status().Term != term || !lead.IsLeader() {
-				t.Fatal("a leader that is heard was replaced")
+				t.Fatal("a healthy leader was replaced")
 			}
 			for _, n := range c.nodes {
 				if r := n.raft.ReloadableConfig(); r.HeartbeatTimeout != raftTimeout || r.ElectionTimeout != raftTimeout {
@@ -432,15 +433,15 @@ func TestSuspectedLeader(t *testing.T) {
 			c.open(gone)
 			c.reach(c.nodes[gone], mustPropose(t, lead, register("x", "d")).GetIndex())
 		}
-		// Without evidence it takes 1 s to 2 s.
+		// Without LeaderSuspect, an election takes 1 to 2 s.
 		if worst > 700*time.Millisecond {
-			t.Errorf("it took %v", worst)
+			t.Errorf("the slowest election took %v", worst)
 		}
 		c.stopAll()
 	})
 }
 
-// A leader that falls silent is replaced, and is a follower when it is heard again.
+// The voters replace a partitioned leader, which rejoins as a follower.
 func TestSilentLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -459,9 +460,9 @@ func TestSilentLeader(t *testing.T) {
 	})
 }
 
-// A leader can stop though a follower does not answer it any more. Raft waits for its
-// calls, and one that carries a large snapshot may take minutes.
-func TestCloseWaitsForNoPeer(t *testing.T) {
+// Close must not wait for an unresponsive follower. Raft's shutdown waits for
+// all calls, and a large snapshot can take minutes to time out.
+func TestCloseDoesNotWaitForPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
 		for i := range c.nodes {
@@ -474,7 +475,7 @@ func TestCloseWaitsForNoPeer(t *testing.T) {
 		began := time.Now()
 		c.stop(c.index(lead))
 		if took := time.Since(began); took > time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("Close took %v", took)
 		}
 	})
 }
@@ -493,18 +494,18 @@ func TestTransferLeadership(t *testing.T) {
 			t.Fatal(err)
 		}
 		next := c.otherThan(lead)
-		if err := lead.TransferLeadership(ctx); err != nil { // it leads no longer
+		if err := lead.TransferLeadership(ctx); err != nil { // does nothing on a follower
 			t.Error(err)
 		}
 		mustPropose(t, next, register("x", "d"))
-		// Nobody there to take it.
+		// Stop all possible successors.
 		for _, i := range c.followers(next) {
 			c.stop(i)
 		}
 		if err := next.TransferLeadership(ctx); err == nil {
-			synctest.Wait() // it left without a majority, and is about to say so
+			synctest.Wait() // the node lost its majority; wait until roleLoop sees that
 			if next.IsLeader() {
-				t.Error("transferred to nobody")
+				t.Error("the transfer succeeded, but the node still leads")
 			}
 		}
 		if err := next.Close(); err != nil {
@@ -516,7 +517,6 @@ func TestTransferLeadership(t *testing.T) {
 	})
 }
 
-// Three nodes over real sockets.
 func TestClusterOverTCP(t *testing.T) {
 	c := newTrio(t, 0)
 	for i := range c.nodes {
@@ -548,7 +548,7 @@ func TestClusterOverTCP(t *testing.T) {
 	for _, n := range c.nodes {
 		c.reach(n, at)
 	}
-	// Strangers and the misled hear nothing.
+	// The node must close connections that do not begin with its server id.
 	for name, say := range map[string]string{
 		"http": "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "another server": helloMagic + "\x00\x03n/x", "too long": helloMagic + "\xff\xff",
 	} {
@@ -583,7 +583,7 @@ func TestConfigOfClusters(t *testing.T) {
 		}
 	}
 	if HasState(cfg.Dir) {
-		t.Error("state out of nothing")
+		t.Error("HasState is true for a missing directory")
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -592,12 +592,12 @@ func TestConfigOfClusters(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !HasState(cfg.Dir) {
-		t.Error("what can't be read is no state")
+		t.Error("HasState is false for a damaged directory")
 	}
 }
 
-// A voter was away when the third server got its vote, and the leader is gone when it
-// comes back. It votes for a server that is no voter by its own log.
+// A voter misses the promotion of a third server, and then the leader stops. The
+// voter must vote for that server, although its own log lists it as a nonvoter.
 func TestVoterThatMissedAPromotion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 1)
@@ -620,5 +620,27 @@ func TestVoterThatMissedAPromotion(t *testing.T) {
 		c.stop(0)
 		c.open(1)
 		mustPropose(t, c.otherThan(nil), register("y", "d"))
+	})
+}
+
+// A nudge's entry does not change the state, so ReadIndex must not wait for the
+// state to reach it.
+func TestReadsDoNotWaitBehindANudge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3)
+		for i := range c.nodes {
+			c.open(i)
+		}
+		lead := c.leader()
+		mustPropose(t, lead, initCmd(nil))
+		mustPropose(t, lead, rejoin("a", "disk-a", 0))
+		at := mustPropose(t, lead, fence("a", 1)).GetIndex()
+		time.Sleep(300 * time.Millisecond) // lets the nudge commit
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if index, err := lead.ReadIndex(ctx); err != nil || index != at {
+			t.Errorf("index %d, %v; the last command is %d", index, err, at)
+		}
+		c.stopAll()
 	})
 }

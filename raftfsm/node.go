@@ -1,8 +1,8 @@
-// Package raftfsm replicates the commands that change the cluster's metadata. It runs
-// hashicorp/raft with a store, snapshots and a transport that detect damage and name it
+// Package raftfsm replicates the commands that change the cluster's metadata. It
+// runs hashicorp/raft with a log and snapshots that detect and report damage
 // (I13, I14).
 //
-// The metadata itself, and what each command does, is in package metadata.
+// Package metadata defines the state and the effect of each command.
 package raftfsm
 
 import (
@@ -26,40 +26,40 @@ import (
 	"shardstream/stream"
 )
 
-// Config says where a node keeps its raft state and how it runs.
+// Config sets a raft node's identity, directory and network.
 type Config struct {
-	Dir    string // raft's own directory; created if absent
+	Dir    string // raft's directory; Open creates it if necessary
 	NodeID string
 	DiskID string // UUID of the disk; its first 8 characters are part of the raft server's id (I18)
 
-	// Bootstrap forms a cluster of this node alone, and Founders one of these
-	// voters, this node among them, if there is no raft state yet. With neither,
-	// a node without state waits until a leader adds it.
+	// Bootstrap and Founders apply only if the node has no raft state. Bootstrap
+	// forms a cluster of this node alone. Founders forms a cluster of the listed
+	// voters, which must include this node. If neither is set, the node waits
+	// until a leader adds it.
 	Bootstrap bool
 	Founders  []Server
-	// LoneVoter says that elections are part of each start, and no news.
+	// LoneVoter silences raft's warnings, because a single node holds an election
+	// at every start.
 	LoneVoter bool
 
-	// Listener is where raft's peers call; closed by Close, and by Open if that
-	// fails. With nil the node has no peers.
+	// Listener accepts connections from raft peers. Close and a failed Open close
+	// it. If it is nil, the node has no peers.
 	Listener  net.Listener
-	Advertise string // host:port at which peers reach Listener; empty: its own address
-	// Dial connects to a peer; nil: TCP.
+	Advertise string // host:port that peers dial; defaults to Listener's address
+	// Dial connects to a peer. The default uses TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// AddressOf tells where a server is now. It beats the address that it was
-	// added with, so that an address may change without a change of the
-	// members. It must answer at once. nil: nobody knows.
+	// AddressOf returns a server's current address, which overrides the address in
+	// raft's log. It must not block. It may be nil.
 	AddressOf func(serverID string) (addr string, ok bool)
 
-	Logger *slog.Logger // nil: none
-	// OnFatal is told, once, why the node cannot go on: a store that failed, or
-	// something that does not match its checksum, or a command that this program
-	// does not know. The process must end. It is called on one of raft's own
-	// goroutines and must not wait for the node.
+	Logger *slog.Logger // may be nil
+	// OnFatal runs once if the node cannot continue, for example after a failed
+	// write, a bad checksum or an unknown command. The process must then exit.
+	// OnFatal runs on a raft goroutine and must not wait for the node.
 	OnFatal func(error)
 
-	onStore  func(*store) // for tests of bad disks; nil: none
-	logBytes int          // of commands until a snapshot; default: see compact.go
+	onStore  func(*store) // lets tests inject disk faults
+	logBytes int          // command bytes between snapshots; defaults to defaultLogBytes
 }
 
 func (c Config) withDefaults() Config {
@@ -72,7 +72,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports every mistake.
+// Validate reports every mistake in the configuration.
 func (c Config) Validate() error {
 	var errs []error
 	if c.Dir == "" {
@@ -102,7 +102,7 @@ func (c Config) Validate() error {
 const (
 	trailingLogs      = 1024
 	snapshotThreshold = 4096 // entries
-	maxProposals      = 256  // at once; more wait for their turn
+	maxProposals      = 256  // concurrent proposals; further callers wait
 	notReady          = "raft leader is not ready yet"
 )
 
@@ -134,28 +134,28 @@ type Node struct {
 	reloading sync.Mutex // held while raft's settings change
 	failure   *failure
 	role      *latest[role]
-	reads     chan chan readResult // to readLoop
-	proposals chan struct{}        // one token per proposal under way
-	nudges    chan struct{}        // capacity 1, to nudgeLoop
-	suspects  chan struct{}        // capacity 1, to suspectLoop
-	closing   sync.Mutex           // orders start and the closing of done
+	reads     chan chan readResult // requests for readLoop
+	proposals chan struct{}        // holds one token per proposal in flight
+	nudges    chan struct{}        // wakes nudgeLoop
+	suspects  chan struct{}        // wakes suspectLoop
+	closing   sync.Mutex           // prevents start from racing with the closing of done
 	done      chan struct{}        // closed when Close begins
-	stopped   chan struct{}        // closed when raft has ended
-	close     func() error         // once
-	calls     sync.WaitGroup       // goroutines that wait for an answer of raft's
-	wg        sync.WaitGroup       // all others
+	stopped   chan struct{}        // closed when raft has stopped
+	close     func() error         // runs shutdown once
+	calls     sync.WaitGroup       // goroutines that Close waits for before it stops raft
+	wg        sync.WaitGroup       // goroutines that Close waits for after it stops raft
 }
 
-// role is what the node knows of the raft leadership.
+// role is the node's view of the raft leadership.
 type role struct {
 	leading    bool   // this node leads
-	generation uint64 // counts its leaderships
-	ready      bool   // and its state holds all that was committed before it led
+	generation uint64 // number of times that this node has become leader
+	ready      bool   // this leader has applied all entries of earlier terms
 	known      bool   // another node leads
 }
 
-// Open starts the node. It fails with Kind Corrupt if anything in the
-// directory does not match its checksum; nothing is changed then.
+// Open starts the node. It fails with Kind Corrupt if a file in the directory is
+// damaged, and does not repair that file.
 func Open(cfg Config) (_ *Node, err error) {
 	defer func() {
 		if err != nil && cfg.Listener != nil {
@@ -244,16 +244,16 @@ func Open(cfg Config) (_ *Node, err error) {
 	return n, nil
 }
 
-// failure stops raft at the first error after which it must not go on, so that
-// other voters elect and nothing more is tried on this disk (I15).
+// failure stops raft at the first fatal error. The node then stops using its
+// disk, and the other voters can elect a leader (I15).
 type failure struct {
 	cfg    Config
 	failed chan struct{} // closed by the first error
 
 	mu   sync.Mutex
 	err  error
-	raft *raft.Raft  // nil until it runs
-	stop raft.Future // of raft's shutdown, once begun: only the first one waits
+	raft *raft.Raft  // nil until raft starts
+	stop raft.Future // result of the first Shutdown; later calls return futures that do not wait
 }
 
 func (f *failure) tell(err error) {
@@ -266,7 +266,7 @@ func (f *failure) tell(err error) {
 	}
 	f.mu.Unlock()
 	if first {
-		f.cfg.Logger.Error("raft cannot go on", "error", err)
+		f.cfg.Logger.Error("raft has stopped after a fatal error", "error", err)
 		f.cfg.OnFatal(err)
 	}
 }
@@ -278,7 +278,8 @@ func (f *failure) watch(r *raft.Raft) {
 	f.stopLocked()
 }
 
-// stopLocked only begins raft's shutdown: it is called on raft's goroutines.
+// stopLocked begins raft's shutdown after an error. It must not wait, because it
+// may run on a raft goroutine.
 func (f *failure) stopLocked() {
 	if f.err != nil && f.raft != nil && f.stop == nil {
 		f.stop = f.raft.Shutdown()
@@ -296,8 +297,8 @@ func (f *failure) shutdown() error {
 	return stop.Error()
 }
 
-// joinUp checks that the log begins where the newest snapshot ends, and drops
-// a log that the snapshot has overtaken.
+// joinUp checks that there is no gap between the newest snapshot and the log. It
+// empties a log that ends before the snapshot.
 func joinUp(logs *store, snaps *snapStore) error {
 	list, err := snaps.List()
 	if err != nil {
@@ -310,7 +311,8 @@ func joinUp(logs *store, snaps *snapStore) error {
 	return logs.startAfter(list[0].Index, list[0].Term)
 }
 
-// founding returns the members of a cluster that is to be formed.
+// founding returns the servers of the cluster that this node should form, if
+// any.
 func (c Config) founding(self raft.ServerAddress) []raft.Server {
 	if c.Bootstrap {
 		return []raft.Server{{ID: c.serverID(), Address: self}}
@@ -323,8 +325,8 @@ func (c Config) founding(self raft.ServerAddress) []raft.Server {
 	return members
 }
 
-// bootstrap forms the cluster if the node has no raft state, and finishes a
-// bootstrap that a crash cut short behind its first write, that of the term.
+// bootstrap forms the cluster if the node has no raft state. It also repeats a
+// bootstrap that crashed after writing only the term.
 func bootstrap(conf *raft.Config, logs *store, snaps *snapStore, trans raft.Transport, members []raft.Server) error {
 	list, err := snaps.List()
 	if err != nil {
@@ -355,19 +357,18 @@ func (n *Node) State() *metadata.State {
 	return s
 }
 
-// Watch returns the state and a channel that closes when a newer one is there.
+// Watch returns the state and a channel that closes when the state changes.
 func (n *Node) Watch() (*metadata.State, <-chan struct{}) { return n.fsm.state.load() }
 
-// IsLeader reports whether this node leads raft and its state holds all that was
-// committed before.
+// IsLeader reports whether this node is the raft leader and has applied all
+// entries of earlier terms.
 func (n *Node) IsLeader() bool {
 	r, _ := n.role.load()
 	return r.leading && r.ready
 }
 
-// WaitLeader waits until a raft leader is known; if that is this node, until
-// its state holds all that was committed before. It fails with Kind Unavailable
-// if the context or the node ends first.
+// WaitLeader waits until another node leads or IsLeader is true. It fails with
+// Kind Unavailable if the context ends or the node closes first.
 func (n *Node) WaitLeader(ctx context.Context) error {
 	for {
 		r, changed := n.role.load()
@@ -384,8 +385,8 @@ func (n *Node) WaitLeader(ctx context.Context) error {
 	}
 }
 
-// roleLoop follows the leadership until raft has ended. It never waits for
-// raft, since raft waits for it.
+// roleLoop updates n.role until raft stops. It must never wait for raft, because
+// raft blocks while it sends on notify.
 func (n *Node) roleLoop(notify <-chan bool) {
 	observed := make(chan raft.Observation, 1)
 	observer := raft.NewObserver(observed, false, func(o *raft.Observation) bool {
@@ -398,7 +399,7 @@ func (n *Node) roleLoop(notify <-chan bool) {
 		_, id := n.raft.LeaderWithID()
 		return id != "" && id != n.id
 	}
-	// A leader that has spoken before the observer was there is not observed.
+	// The observer misses a leader that raft found before RegisterObserver.
 	n.role.update(func(r role) role {
 		r.known = known()
 		return r
@@ -429,11 +430,11 @@ func (n *Node) roleLoop(notify <-chan bool) {
 	}
 }
 
-// becomeReady waits until the state holds all that was committed before this
-// leadership.
+// becomeReady waits until a new leader has applied all entries of earlier terms,
+// and then marks it as ready.
 func (n *Node) becomeReady(generation uint64) {
 	if n.barrier() != nil {
-		return // the leadership is over, or the node
+		return // the node has lost the leadership or is closing
 	}
 	n.role.update(func(r role) role {
 		r.ready = r.ready || r.leading && r.generation == generation
@@ -442,10 +443,10 @@ func (n *Node) becomeReady(generation uint64) {
 	n.noteOwnAddress()
 }
 
-// Propose has a command applied by the cluster and gives its result; a refusal
-// by the rules is a result, not an error. It fails with Kind NotLeader or
-// Unavailable if the command was not applied and will not be, and with Kind
-// Timeout if that is unknown.
+// Propose commits a command and returns its result. If the metadata refuses the
+// command, the result holds the refusal and the error is nil. Kinds NotLeader
+// and Unavailable mean that the command will never be applied. Kind Timeout
+// means that the outcome is unknown.
 func (n *Node) Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, error) {
 	const op = "raftfsm.Propose"
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
@@ -468,7 +469,7 @@ func (n *Node) Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, e
 		err    error
 	}
 	answered := make(chan answer, 1)
-	// Raft's futures cannot be given up, so a goroutine stays with this one.
+	// A raft future cannot be cancelled, so wait for it in a goroutine.
 	if !n.start(func() {
 		defer func() { <-n.proposals }()
 		future := n.raft.Apply(data, wait)
@@ -480,7 +481,7 @@ func (n *Node) Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, e
 		case *pb.CommandResult:
 			answered <- answer{result: r}
 			if urgent(c) {
-				n.Nudge()
+				n.nudge()
 			}
 		case error:
 			answered <- answer{err: stream.Errorf(stream.Internal, op, "%w", r)}
@@ -499,7 +500,8 @@ func (n *Node) Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, e
 	}
 }
 
-// start runs f on a goroutine that Close waits for; false if the node is closed.
+// start runs f in a goroutine that Close waits for. It returns false if the node
+// is closed.
 func (n *Node) start(f func()) bool {
 	n.closing.Lock()
 	defer n.closing.Unlock()
@@ -512,9 +514,9 @@ func (n *Node) start(f func()) bool {
 	}
 }
 
-// await returns the outcome of a future. Raft forgets futures that are queued in
-// it when it ends, so that waiting for them would never end: the goroutine of
-// such a one is lost, which happens only to a node that failed.
+// await waits for a future, or until raft stops. Raft never completes the
+// futures that are queued when it stops, so await leaks a goroutine for each of
+// them. That happens only after the node has failed.
 func (n *Node) await(f raft.Future) error {
 	answered := make(chan error, 1)
 	go func() { answered <- f.Error() }()
@@ -531,8 +533,8 @@ func (n *Node) await(f raft.Future) error {
 	}
 }
 
-// applyError returns raft's errors their kinds. Those of an entry that may have
-// reached another node's log leave the outcome open.
+// applyError adds a Kind to a raft error. The Kind is Timeout if the entry may
+// have reached another node's log.
 func applyError(op string, err error) error {
 	kind := stream.Timeout
 	switch {
@@ -548,15 +550,15 @@ func errClosed(op string) error {
 	return stream.Errorf(stream.Unavailable, op, "the raft node is closed")
 }
 
-// Close stops the node and waits for all of its goroutines. Proposals under
-// way are waited for.
+// Close waits for the proposals in flight, stops the node, and waits for its
+// goroutines.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) shutdown() error {
 	n.closing.Lock()
 	close(n.done)
 	n.closing.Unlock()
-	// Raft must live until it has answered what it was asked.
+	// Keep raft running until it has answered all pending calls.
 	drained := make(chan struct{})
 	n.wg.Go(func() {
 		n.calls.Wait()
@@ -567,7 +569,7 @@ func (n *Node) shutdown() error {
 	case <-n.failure.failed:
 	}
 	if n.layer != nil {
-		n.layer.mute(true) // else raft waits for the answers of peers that may be silent
+		n.layer.mute(true) // otherwise raft's shutdown waits for unresponsive peers
 	}
 	err := n.failure.shutdown()
 	close(n.stopped)

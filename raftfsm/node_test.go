@@ -5,21 +5,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"go.uber.org/goleak"
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	_ "shardstream/test/bubble"
 )
 
-// openNode starts a lone voter on dir and waits until it leads. An OnFatal
-// fails the test unless fatal is given.
+// openNode starts a sole voter in dir and waits until it leads. If fatal is nil,
+// a fatal error fails the test.
 func openNode(tb testing.TB, dir string, fatal func(error)) *Node {
 	tb.Helper()
 	if fatal == nil {
@@ -72,7 +76,7 @@ func TestLogOfLargeCommandsIsCompacted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for first := uint64(1); first == 1; time.Sleep(time.Millisecond) { // the snapshot is taken beside
+	for first := uint64(1); first == 1; time.Sleep(time.Millisecond) { // the snapshot runs in the background
 		if first, _, err = n.store.bounds(); err != nil {
 			t.Fatal(err)
 		}
@@ -106,8 +110,8 @@ func TestNodeRestartKeepsState(t *testing.T) {
 	}
 }
 
-// A broker finds out by its last incarnation whether its raft directory is a copy from an
-// earlier time. The registration may be in a snapshot or in the log.
+// A broker uses its last incarnation to detect an outdated copy of its raft
+// directory. Verify must find the registration in a snapshot or in the log.
 func TestVerifyFindsTheLastRegistration(t *testing.T) {
 	dir := t.TempDir()
 	check := func(want uint64) {
@@ -160,7 +164,7 @@ func TestNodeRestartFromSnapshot(t *testing.T) {
 	}
 	n = openNode(t, dir, nil)
 	if !bytes.Equal(encode(t, n.State()), want) {
-		t.Fatal("another state after restart")
+		t.Fatal("the state differs after a restart")
 	}
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
@@ -179,7 +183,7 @@ func TestNodeRestartFromSnapshot(t *testing.T) {
 	}
 }
 
-// The log behind a snapshot is nothing without it.
+// Open must fail if the log is compacted and its snapshot is missing.
 func TestNodeSnapshotGone(t *testing.T) {
 	dir := t.TempDir()
 	logs := openTestStore(t, dir)
@@ -192,8 +196,8 @@ func TestNodeSnapshotGone(t *testing.T) {
 	}
 }
 
-// A crash between a snapshot from the leader and the removal of the log that
-// it overtakes.
+// A node can crash after it installs a snapshot and before it deletes its
+// outdated log.
 func TestNodeDropsOvertakenLog(t *testing.T) {
 	dir := t.TempDir()
 	logs := openTestStore(t, dir)
@@ -211,7 +215,8 @@ func TestNodeDropsOvertakenLog(t *testing.T) {
 	}
 }
 
-// BootstrapCluster writes the term and then the first entry.
+// BootstrapCluster writes the term before the first entry, and can crash between
+// the two.
 func TestNodeFinishesBootstrap(t *testing.T) {
 	dir := t.TempDir()
 	logs := openTestStore(t, dir)
@@ -241,59 +246,59 @@ func TestConfigReportsEveryMistake(t *testing.T) {
 	}
 }
 
-// An entry that this program cannot apply stops the node; nothing behind it is
-// applied, and it stops it again after a restart.
+// An unknown command stops the node, and stops it again after a restart. The
+// node must not apply later entries.
 func TestNodeStopsAtUnknownCommand(t *testing.T) {
 	dir := t.TempDir()
-	told := make(chan error, 1)
-	n := openNode(t, dir, func(err error) { told <- err })
+	fatalErr := make(chan error, 1)
+	n := openNode(t, dir, func(err error) { fatalErr <- err })
 	mustPropose(t, n, initCmd(nil))
 	at := n.State().Index()
 	future := n.raft.Apply([]byte{0x98, 0x06, 1}, 0)
 	if err := future.Error(); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-told; stream.KindOf(err) != stream.Corrupt || !strings.Contains(err.Error(), fmt.Sprint("entry ", future.Index())) {
+	if err := <-fatalErr; stream.KindOf(err) != stream.Corrupt || !strings.Contains(err.Error(), fmt.Sprint("entry ", future.Index())) {
 		t.Error(err)
 	}
 	if _, err := n.Propose(t.Context(), register("a", "d")); err == nil {
-		t.Errorf("proposed behind it: %v", err)
+		t.Error("Propose succeeded after the unknown command")
 	}
 	if err := n.raft.Snapshot().Error(); err == nil {
-		t.Error("a snapshot skipped it")
+		t.Error("a snapshot skipped the unknown command")
 	}
 	if n.State().Index() != at {
-		t.Errorf("state went on to %d", n.State().Index())
+		t.Errorf("the state advanced to %d", n.State().Index())
 	}
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	again, err := Open(testConfig(dir, func(err error) { told <- err }))
+	again, err := Open(testConfig(dir, func(err error) { fatalErr <- err }))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer again.Close()
-	if err := <-told; stream.KindOf(err) != stream.Corrupt {
+	if err := <-fatalErr; stream.KindOf(err) != stream.Corrupt {
 		t.Error(err)
 	}
 }
 
 func TestNodeStoreErrorIsFatal(t *testing.T) {
-	told := make(chan error, 1)
-	n := openNode(t, t.TempDir(), func(err error) { told <- err })
+	fatalErr := make(chan error, 1)
+	n := openNode(t, t.TempDir(), func(err error) { fatalErr <- err })
 	mustPropose(t, n, initCmd(nil))
 	n.store.writing.Lock()
 	good := n.store.bolt
 	n.store.bolt = &faulty{boltStore: good, from: 1}
 	n.store.writing.Unlock()
 	if _, err := n.Propose(t.Context(), register("a", "d")); err == nil {
-		t.Error("proposed to a broken disk")
+		t.Error("Propose succeeded on a broken disk")
 	}
-	if err := <-told; !errors.Is(err, errDisk) {
+	if err := <-fatalErr; !errors.Is(err, errDisk) {
 		t.Error(err)
 	}
 	if n.State().Broker("a") != nil {
-		t.Error("applied what is not on disk")
+		t.Error("the node applied an entry that it could not store")
 	}
 }
 
@@ -331,7 +336,7 @@ func TestWatchSeesTheNewest(t *testing.T) {
 	n := openNode(t, t.TempDir(), nil)
 	_, changed := n.Watch()
 	mustPropose(t, n, initCmd(nil))
-	for i := range 20 { // nobody reads meanwhile
+	for i := range 20 { // the watcher misses these states
 		mustPropose(t, n, register(fmt.Sprint(i), "d"))
 	}
 	<-changed
@@ -341,7 +346,7 @@ func TestWatchSeesTheNewest(t *testing.T) {
 	}
 	select {
 	case <-changed:
-		t.Error("told of a change that was none")
+		t.Error("the channel closed without a change")
 	default:
 	}
 }
@@ -385,4 +390,29 @@ func BenchmarkReadIndex(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+// Raft never completes the futures that are queued when it stops, so their
+// goroutines leak (see Node.await).
+func TestMain(m *testing.M) {
+	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
+}
+
+func TestRepeatedWarningsAreLoggedOnceAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		l := newHclog(slog.New(slog.NewTextHandler(&out, nil)), false)
+		for i := range 100 {
+			l.Error("failed to heartbeat to", "peer", "n2", "error", i)
+			l.Error("failed to heartbeat to", "peer", "n3", "error", i)
+		}
+		if n := strings.Count(out.String(), "heartbeat"); n != 2 {
+			t.Errorf("%d lines:\n%s", n, out.String())
+		}
+		time.Sleep(repeatAfter)
+		l.Error("failed to heartbeat to", "peer", "n2")
+		if n := strings.Count(out.String(), "n2"); n != 2 {
+			t.Errorf("%d lines after a minute:\n%s", n, out.String())
+		}
+	})
 }

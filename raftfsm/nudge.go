@@ -6,9 +6,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// urgent reports whether followers must hear at once that a command is committed.
-// They learn that from the leader's next message only, which in quiet times
-// comes up to two CommitTimeouts later.
+// urgent reports whether followers must learn at once that a command is
+// committed. An idle leader may otherwise wait two CommitTimeouts before it
+// sends them the commit index.
 func urgent(c *pb.Command) bool {
 	switch c.GetOp().(type) {
 	case *pb.Command_FenceBroker, *pb.Command_UnfenceBroker, *pb.Command_StopBroker, *pb.Command_RegisterBroker,
@@ -18,17 +18,16 @@ func urgent(c *pb.Command) bool {
 	return false
 }
 
-// Nudge makes the followers hear soon of all that is committed now. Propose
-// does it by itself after what is urgent.
-func (n *Node) Nudge() {
+// nudge asks nudgeLoop to send the commit index to the followers.
+func (n *Node) nudge() {
 	select {
 	case n.nudges <- struct{}{}:
-	default: // one is waiting to begin, which will do for this one too
+	default: // the pending nudge covers this one
 	}
 }
 
-// nudgeLoop appends an entry without content for each nudge, one at a time: the
-// message that carries it has the commit index.
+// nudgeLoop appends an empty entry for each nudge. The message that replicates
+// the entry also carries the commit index.
 func (n *Node) nudgeLoop() {
 	for {
 		select {
@@ -37,14 +36,14 @@ func (n *Node) nudgeLoop() {
 			return
 		}
 		if r, _ := n.role.load(); r.leading && !n.alone() {
-			_ = n.barrier() // who lost the leadership has nothing to tell
+			_ = n.barrier() // a deposed leader need not nudge
 		}
 	}
 }
 
-// barrier waits until everything before it is in the state. Raft does not tell
-// the FSM of its entry, which changes no metadata; without noting it, readers
-// would wait for an index that the state never gets.
+// barrier appends an empty entry and waits until all earlier entries are
+// applied. Raft does not pass this entry to the FSM, so barrier advances seen
+// itself. Otherwise ReadIndex would wait for the next command.
 func (n *Node) barrier() error {
 	b := n.raft.Barrier(0)
 	if err := n.await(b); err != nil {

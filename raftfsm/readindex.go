@@ -14,10 +14,10 @@ type readResult struct {
 	err   error
 }
 
-// ReadIndex returns an index with this promise: a copy of the state that has
-// reached it shows everything that was committed when ReadIndex was called. The
-// raft leader asks a majority for each answer; callers that wait at the same
-// time share one question. It fails with Kind NotLeader or Unavailable.
+// ReadIndex returns an index for a consistent read. A state that has reached the
+// index includes every command committed before the call. The leader first
+// confirms its leadership with a majority; concurrent callers share one
+// confirmation. ReadIndex fails with Kind NotLeader or Unavailable.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	const op = "raftfsm.ReadIndex"
 	reply := make(chan readResult, 1)
@@ -38,8 +38,8 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	}
 }
 
-// readLoop answers all the callers that wait with one verification, begun
-// after the last of them came.
+// readLoop serves all waiting callers of ReadIndex with one confirmation, which
+// begins after the last of them has arrived.
 func (n *Node) readLoop() {
 	var waiting []chan readResult
 	for {
@@ -69,15 +69,16 @@ func (n *Node) verifiedIndex() (uint64, error) {
 	if r, _ := n.role.load(); !r.leading {
 		return 0, stream.Errorf(stream.NotLeader, op, "this node does not lead raft")
 	} else if !r.ready {
-		// A leader does not know what is committed before its first own entry is.
+		// A leader knows the commit index only after it commits an entry of its own
+		// term.
 		return 0, stream.Errorf(stream.Unavailable, op, notReady)
 	}
 	term, committed, asked := n.raft.CurrentTerm(), n.raft.CommitIndex(), uint64(0)
 	if n.trans != nil {
 		asked = n.trans.begun.Load()
 	}
-	// Raft also counts the answer to a call that began before the question. It may
-	// have waited here, and the follower may have another leader since.
+	// VerifyLeader also counts replies to earlier calls, and those followers may
+	// have a new leader by now. Repeat until a majority has answered a new call.
 	for confirmed := false; !confirmed; confirmed = n.followedSince(term, asked) {
 		err := n.await(n.raft.VerifyLeader())
 		if err == nil && n.raft.CurrentTerm() != term {
@@ -91,8 +92,8 @@ func (n *Node) verifiedIndex() (uint64, error) {
 			return 0, stream.Errorf(kind, op, "%w", err)
 		}
 	}
-	// The commit index may be that of an entry that changes no metadata, so it
-	// is not what is answered: no other copy would ever reach it.
+	// Return the state's index, not the commit index. The last committed entry may
+	// not be a command, and then no state would reach its index.
 	for {
 		seen, changed := n.fsm.seen.load()
 		if seen >= committed {

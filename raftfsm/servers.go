@@ -13,17 +13,17 @@ import (
 
 // Server is a member of raft's cluster: a node with one disk.
 type Server struct {
-	ID     string // ServerID of node and disk
+	ID     string // see ServerID
 	NodeID string
-	Addr   string // as the raft log has it; empty for a node without a network
+	Addr   string // address in raft's log; empty for a node without a network
 	Voter  bool
 }
 
-// ServerID names a node and its disk: a node whose disk was emptied is another
-// server, and cannot vote twice in one term (I18).
+// ServerID returns the raft id of a node with a given disk. A node with an
+// emptied disk gets a new id, so no server can vote twice in one term (I18).
 func ServerID(node, disk string) string { return node + "/" + disk[:min(8, len(disk))] }
 
-// NodeOf returns the node of a server.
+// NodeOf returns the node id that a server id contains.
 func NodeOf(serverID string) string {
 	if i := strings.LastIndexByte(serverID, '/'); i >= 0 {
 		return serverID[:i]
@@ -31,8 +31,8 @@ func NodeOf(serverID string) string {
 	return serverID
 }
 
-// Servers returns the members by this node's copy of the raft log; the last
-// change may not be committed yet.
+// Servers returns raft's members according to this node's log. The latest change
+// may not be committed yet.
 func (n *Node) Servers() []Server {
 	var all []Server
 	for _, s := range n.configuration().Servers {
@@ -43,7 +43,7 @@ func (n *Node) Servers() []Server {
 }
 
 func (n *Node) configuration() raft.Configuration {
-	// Not a question to raft's main loop: the future is answered already.
+	// This does not block: raft returns a completed future.
 	f := n.raft.GetConfiguration()
 	if f.Error() != nil {
 		return raft.Configuration{}
@@ -51,10 +51,10 @@ func (n *Node) configuration() raft.Configuration {
 	return f.Configuration()
 }
 
-// alone tells that no other server takes part.
+// alone reports whether raft has at most one server.
 func (n *Node) alone() bool { return len(n.configuration().Servers) <= 1 }
 
-// soleVoter tells that this node needs nobody's vote.
+// soleVoter reports whether this node is the only voter.
 func (n *Node) soleVoter() bool {
 	voters, mine := 0, false
 	for _, s := range n.configuration().Servers {
@@ -66,9 +66,9 @@ func (n *Node) soleVoter() bool {
 	return voters == 1 && mine
 }
 
-// AddServer adds a server, makes a nonvoter a voter, or notes a server's new
-// address. To make a voter a nonvoter takes DemoteServer. Only the raft leader
-// can; one change at a time.
+// AddServer adds a server, promotes a nonvoter, or updates a server's address.
+// It never demotes a voter; use DemoteServer for that. It works only on the raft
+// leader.
 func (n *Node) AddServer(ctx context.Context, id, addr string, voter bool) error {
 	const op = "raftfsm.AddServer"
 	server, address := raft.ServerID(id), peerAddress(raft.ServerID(id), addr)
@@ -92,8 +92,8 @@ func (n *Node) DemoteServer(ctx context.Context, id string) error {
 	})
 }
 
-// RemoveServer removes a server. It is not told; since it is no member any
-// longer, nobody votes for it.
+// RemoveServer removes a server from raft's members. The server may not learn of
+// its removal.
 func (n *Node) RemoveServer(ctx context.Context, id string) error {
 	return n.change(ctx, "raftfsm.RemoveServer", func(wait time.Duration) raft.Future {
 		return n.raft.RemoveServer(raft.ServerID(id), 0, wait)
@@ -107,7 +107,7 @@ func (n *Node) mustLead(op string) error {
 	return nil
 }
 
-// change carries out a change of the members. It fails as Propose does.
+// change runs a membership change. It returns the same error kinds as Propose.
 func (n *Node) change(ctx context.Context, op string, begin func(wait time.Duration) raft.Future) error {
 	if err := n.mustLead(op); err != nil {
 		return err
@@ -128,8 +128,8 @@ func (n *Node) change(ctx context.Context, op string, begin func(wait time.Durat
 	}
 }
 
-// timeLeft returns the time until the context's deadline, 0 if it has none: raft
-// takes that for no limit.
+// timeLeft returns the time until the context's deadline. Without a deadline it
+// returns 0, which raft treats as no limit.
 func timeLeft(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return max(time.Until(deadline), time.Nanosecond)
@@ -137,16 +137,16 @@ func timeLeft(ctx context.Context) time.Duration {
 	return 0
 }
 
-// noteOwnAddress puts this node's address into the raft log if another one is
-// there: it had no network before, or has moved.
+// noteOwnAddress updates the leader's address in raft's log if the node has
+// moved or previously had no network.
 func (n *Node) noteOwnAddress() {
 	if n.layer == nil {
 		return
 	}
 	for _, s := range n.configuration().Servers {
 		if want := peerAddress(n.id, n.layer.advertise); s.ID == n.id && s.Suffrage == raft.Voter && s.Address != want {
-			// If it fails, the next leadership tries again; nothing depends on it
-			// while the address book has the node.
+			// Peers can still find this node through AddressOf if the update fails.
+			// The node retries when it next becomes leader.
 			_ = n.await(n.raft.AddVoter(n.id, want, 0, 0))
 			return
 		}
@@ -164,17 +164,18 @@ func (n *Node) Leader() (node, addr string) {
 // ID returns this node's server id.
 func (n *Node) ID() string { return string(n.id) }
 
-// Status is what raft knows of itself.
+// Status describes raft's progress on this node.
 type Status struct {
 	Term     uint64
 	Last     uint64 // index of the last entry in the log
 	Commit   uint64 // highest index known to be committed
-	Applied  uint64 // highest index that the state has
+	Applied  uint64 // highest index that the state reflects
 	Leading  bool
-	LeaderID string // server id; empty: none is known
+	LeaderID string // server id of the raft leader; empty if unknown
 }
 
-// Status returns figures for people.
+// Status returns raft's current progress. It does not read the fields
+// atomically.
 func (n *Node) Status() Status {
 	_, leader := n.raft.LeaderWithID()
 	r, _ := n.role.load()
@@ -185,14 +186,13 @@ func (n *Node) Status() Status {
 	}
 }
 
-// transferSlack is how much longer than raft itself allows a leadership transfer may
-// take, before it counts as stuck.
+// transferSlack is how long a leadership transfer may exceed raft's own timeouts
+// before it counts as stuck.
 const transferSlack = 3 * time.Second
 
-// TransferLeadership returns the raft leadership to the voter that has most of
-// the log. For a controlled stop only: it has no effect on another than the
-// leader. A transfer that gets stuck stops the node, since raft would refuse
-// all commands for ever while it leads.
+// TransferLeadership hands the raft leadership to the most up-to-date voter. It
+// does nothing on a follower. A stuck transfer stops the node, because raft
+// would refuse all commands for as long as the node leads.
 func (n *Node) TransferLeadership(ctx context.Context) error {
 	const op = "raftfsm.TransferLeadership"
 	if r, _ := n.role.load(); !r.leading {
@@ -206,8 +206,8 @@ func (n *Node) TransferLeadership(ctx context.Context) error {
 		return errClosed(op)
 	default:
 	}
-	// Not one of the calls that Close waits for before it stops raft: that is
-	// what ends a stuck one.
+	// Do not use n.start. Close must stop raft first, because that ends a stuck
+	// transfer.
 	n.wg.Go(func() { answered <- n.transfer() })
 	n.closing.Unlock()
 	select {
@@ -225,16 +225,17 @@ var errStuck = errors.New("raft's leadership transfer is stuck")
 
 func (n *Node) transfer() error {
 	answered := make(chan error, 1)
-	// Raft waits for the successor to catch up, and then to be elected.
+	// Raft allows one election timeout for the successor to catch up, and one for
+	// its election.
 	longest := 2*n.raft.ReloadableConfig().ElectionTimeout + transferSlack
 	future := n.raft.LeadershipTransfer()
-	go func() { answered <- future.Error() }() // lost if raft is stuck: see await
+	go func() { answered <- future.Error() }() // leaks if raft is stuck; see await
 	limit := time.NewTimer(longest)
 	defer limit.Stop()
 	select {
 	case err := <-answered:
 		if errors.Is(err, raft.ErrNotLeader) {
-			return nil // lost already
+			return nil // the node has already lost the leadership
 		}
 		return err
 	case <-n.stopped:

@@ -13,8 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// slowBolt and slowMark take so long for each sync. A transaction of bbolt has
-// two.
+// slowBolt delays each transaction by two syncs, because bbolt syncs twice.
 type slowBolt struct {
 	boltStore
 	sync time.Duration
@@ -45,7 +44,7 @@ func (s slowMark) Sync() error {
 	return s.markDisk.Sync()
 }
 
-// pacedMark is a slowMark whose pace can change while it is used.
+// pacedMark is like slowMark, but a test can change the delay at any time.
 type pacedMark struct {
 	markDisk
 	pace *atomic.Int64
@@ -53,8 +52,8 @@ type pacedMark struct {
 
 func (p pacedMark) Sync() error { return slowMark{p.markDisk, time.Duration(p.pace.Load())}.Sync() }
 
-// On disks whose syncs take long, as cloud disks do for minutes, a cluster
-// elects a leader after a death, and keeps it while commands are applied.
+// Cloud disks can be slow for minutes. The cluster must still replace a dead
+// leader, and keep the new leader under load.
 func TestSlowDisksElectALeader(t *testing.T) {
 	for _, sync := range []time.Duration{1, 50, 100, 150, 300, 500} {
 		sync *= time.Millisecond
@@ -88,7 +87,7 @@ func TestSlowDisksElectALeader(t *testing.T) {
 				term := lead.Status().Term
 				for range 60 {
 					mustPropose(t, lead, register("x", "d"))
-					time.Sleep(time.Second) // of the bubble's time
+					time.Sleep(time.Second) // simulated time
 				}
 				if got := lead.Status().Term; got != term || !lead.IsLeader() {
 					t.Errorf("term %d after %d: the leader did not stay", got, term)
@@ -103,8 +102,8 @@ func TestSlowDisksElectALeader(t *testing.T) {
 	}
 }
 
-// On slow disks raft gives a leadership transfer more time. A leader that takes it
-// for stuck before that stops, for nothing.
+// On slow disks, raft allows more time for a leadership transfer. The leader
+// must not report the transfer as stuck within that time.
 func TestTransferMayTakeLongOnSlowDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const pace = 700 * time.Millisecond
@@ -120,8 +119,8 @@ func TestTransferMayTakeLongOnSlowDisks(t *testing.T) {
 		time.Sleep(2 * followDiskEvery)
 		c.net.loseVotes(true)
 		var others sync.WaitGroup
-		others.Go(func() { _, _ = lead.Propose(t.Context(), register("x", "d")) }) // the successor has to store it first
-		others.Go(func() {                                                         // and dies before it is elected
+		others.Go(func() { _, _ = lead.Propose(t.Context(), register("x", "d")) }) // delays the successor, which must store this entry
+		others.Go(func() {                                                         // partitions the successor when it becomes a candidate
 			for _, i := range c.followers(lead) {
 				others.Go(func() {
 					for c.nodes[i].raft.State() == raft.Follower {
@@ -141,8 +140,7 @@ func TestTransferMayTakeLongOnSlowDisks(t *testing.T) {
 	})
 }
 
-// The timers follow the disk as it is now: one slow sync is no slow disk, and a
-// disk that was slow for a while is fast after a few syncs.
+// syncTime must ignore a single slow sync, and recover after a few fast ones.
 func TestSyncTimeFollowsTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openTestStore(t, t.TempDir())

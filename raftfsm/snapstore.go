@@ -23,17 +23,17 @@ import (
 
 // snapStore keeps raft's snapshots, one file each in a directory:
 //
-//	magic "SHSNAP01" | n u32 | n bytes of JSON: raft's own facts (meta) | CRC32C u32 over these
+//	magic "SHSNAP01" | n u32 | n bytes of JSON: snapMeta | CRC32C u32 over these
 //	the snapshot, as raft sends it to other nodes
 //	CRC32C u32 over everything before
 //
-// Numbers are big-endian. It stands in for raft.FileSnapshotStore, whose index,
-// term and configuration have no checksum, and which passes over a damaged
-// snapshot to an older one. Here a file with damage is an error that names it.
+// Numbers are big-endian. snapStore replaces raft.FileSnapshotStore, which has
+// no checksum on its metadata and lets raft fall back to an older snapshot.
+// snapStore reports any damaged file as an error.
 type snapStore struct {
 	dir   string
-	fatal func(error)              // told of damage, and of each failed write that is not temporary (I15)
-	saved func(index, term uint64) // told of each new snapshot; nil: nobody
+	fatal func(error)              // receives damage and permanent write errors (I15)
+	saved func(index, term uint64) // called after each new snapshot; may be nil
 }
 
 var _ raft.SnapshotStore = (*snapStore)(nil)
@@ -43,10 +43,10 @@ const (
 	snapSuffix = ".snap"
 	tmpSuffix  = ".tmp"
 	snapRetain = 2
-	maxMeta    = 1 << 20 // bytes
+	maxMeta    = 1 << 20 // limit on the header's JSON, in bytes
 )
 
-// snapMeta is the JSON of the header.
+// snapMeta is the JSON part of a snapshot's header.
 type snapMeta struct {
 	Version            raft.SnapshotVersion
 	Index, Term        uint64
@@ -54,8 +54,8 @@ type snapMeta struct {
 	ConfigurationIndex uint64
 }
 
-// openSnapStore opens the directory, creating it if there is none, removes
-// what a crash left half written, and verifies every snapshot whole.
+// openSnapStore opens or creates the directory. It removes unfinished snapshots
+// and verifies all others.
 func openSnapStore(dir string, fatal func(error)) (*snapStore, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
@@ -101,7 +101,8 @@ func (s *snapStore) names(suffix string) ([]string, error) {
 	return names, nil
 }
 
-// snapName sorts by term and then index.
+// snapName returns a snapshot's file name. The names sort by term and then by
+// index.
 func snapName(term, index uint64) string {
 	return fmt.Sprintf("%016x-%016x%s", term, index, snapSuffix)
 }
@@ -127,7 +128,7 @@ func (s *snapStore) List() ([]*raft.SnapshotMeta, error) {
 	return metas, nil
 }
 
-// Open verifies a snapshot from end to end and gives its contents.
+// Open verifies a whole snapshot and returns its contents.
 func (s *snapStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	f, err := s.open(id)
 	if err != nil {
@@ -181,7 +182,8 @@ func (s *snapStore) open(id string) (_ *snapFile, err error) {
 	return &snapFile{Reader: bufio.NewReader(body), File: file, meta: meta}, nil
 }
 
-// readSnapHead returns raft's facts and the header's size in bytes.
+// readSnapHead returns a snapshot's metadata and the size of its header in
+// bytes.
 func readSnapHead(f *os.File, id string) (*raft.SnapshotMeta, int64, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -218,7 +220,7 @@ func readSnapHead(f *os.File, id string) (*raft.SnapshotMeta, int64, error) {
 	}, head, nil
 }
 
-// Create begins a snapshot. Nothing is seen of it until its sink is closed.
+// Create begins a snapshot, which becomes visible when its sink closes.
 func (s *snapStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
@@ -242,7 +244,7 @@ func (s *snapStore) Create(version raft.SnapshotVersion, index, term uint64, con
 	return k, nil
 }
 
-// fail ends the node, unless the error is temporary.
+// fail wraps a write error and stops the node, unless the error is temporary.
 func (s *snapStore) fail(err error) error {
 	err = stream.Errorf(stream.Internal, "raftfsm", "snapshot: %w", err)
 	if !temporary(err) {
@@ -251,8 +253,8 @@ func (s *snapStore) fail(err error) error {
 	return err
 }
 
-// temporary reports whether the disk is full or the process has no file descriptor left.
-// Raft then does without the snapshot and tries again later.
+// temporary reports whether err means a shortage of disk space or of file
+// descriptors. Raft then skips the snapshot and tries again later.
 func temporary(err error) bool {
 	return slices.ContainsFunc([]error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE}, func(e error) bool { return errors.Is(err, e) })
 }
@@ -269,10 +271,10 @@ type snapSink struct {
 	done  bool
 }
 
-// ID names the snapshot for Open.
+// ID returns the id that snapStore.Open accepts.
 func (k *snapSink) ID() string { return k.id }
 
-// Write appends to the contents.
+// Write appends to the snapshot.
 func (k *snapSink) Write(p []byte) (int, error) {
 	n, err := k.out.Write(p)
 	if err != nil {
@@ -281,7 +283,8 @@ func (k *snapSink) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// Close makes the snapshot durable and visible, and removes older ones.
+// Close makes the snapshot durable and visible. It keeps only the newest
+// snapRetain snapshots.
 func (k *snapSink) Close() error {
 	if k.done {
 		return nil
@@ -317,7 +320,7 @@ func (k *snapSink) Close() error {
 	return nil
 }
 
-// Cancel drops the snapshot.
+// Cancel deletes the unfinished snapshot.
 func (k *snapSink) Cancel() error {
 	if k.done {
 		return nil

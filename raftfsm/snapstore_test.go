@@ -76,7 +76,7 @@ func TestSnapStoreKeepsTheNewest(t *testing.T) {
 	if err := sink.Cancel(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Create(1, 99, 9, raft.Configuration{}, 1, nil); err != nil { // and the process dies
+	if _, err := s.Create(1, 99, 9, raft.Configuration{}, 1, nil); err != nil { // leaves an unfinished file, as a crash does
 		t.Fatal(err)
 	}
 	want, err := snapContents(s)
@@ -92,8 +92,8 @@ func TestSnapStoreKeepsTheNewest(t *testing.T) {
 	}
 }
 
-// Every bit of a snapshot file counts, its header's too, and damage to the
-// newest is never answered with an older one.
+// The store must detect any flipped bit in a snapshot, and must not fall back to
+// an older snapshot.
 func TestSnapStoreBitFlips(t *testing.T) {
 	dir := t.TempDir()
 	s := openTestSnaps(t, dir)
@@ -112,11 +112,11 @@ func TestSnapStoreBitFlips(t *testing.T) {
 		if stream.KindOf(err) != stream.Corrupt || !strings.Contains(err.Error(), name) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: %v", what, err)
 		}
-		// And at run time, when it is opened.
-		var told error
-		late := &snapStore{dir: dir, fatal: func(err error) { told = err }}
-		if _, _, err := late.Open(name); stream.KindOf(err) != stream.Corrupt || told == nil {
-			t.Errorf("%s, opened later: %v, told %v", what, err, told)
+		// Open must also detect damage that happens after the start.
+		var fatalErr error
+		late := &snapStore{dir: dir, fatal: func(err error) { fatalErr = err }}
+		if _, _, err := late.Open(name); stream.KindOf(err) != stream.Corrupt || fatalErr == nil {
+			t.Errorf("%s, opened later: %v, fatal got %v", what, err, fatalErr)
 		}
 	}
 	for i := range good {
@@ -127,7 +127,7 @@ func TestSnapStoreBitFlips(t *testing.T) {
 		}
 		try(good[:i], fmt.Sprintf("cut to %d", i))
 	}
-	// A snapshot under another one's name.
+	// A valid snapshot with the wrong file name is damage too.
 	if err := os.WriteFile(filepath.Join(dir, name), good, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -139,10 +139,10 @@ func TestSnapStoreBitFlips(t *testing.T) {
 	}
 }
 
-// A node whose disk is full goes on without a snapshot. It makes the next one as soon
-// as there is room.
+// On a full disk, a snapshot fails but the node continues. The next snapshot
+// succeeds when there is space.
 func TestSnapshotOnAFullDisk(t *testing.T) {
-	for name, size := range map[string]int{"found at the end": 1, "found on the way": 1 << 17} {
+	for name, size := range map[string]int{"fails in Close": 1, "fails in Write": 1 << 17} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			n := openNode(t, dir, nil)
@@ -157,7 +157,7 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 				t.Fatalf("on a full disk: %v", err)
 			}
 			if _, err := os.Lstat(file); !errors.Is(err, os.ErrNotExist) {
-				t.Errorf("the beginning of the snapshot is left: %v", err)
+				t.Errorf("the unfinished snapshot still exists: %v", err)
 			}
 			if err := n.raft.Snapshot().Error(); err != nil {
 				t.Fatalf("with room: %v", err)
@@ -168,13 +168,13 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := encode(t, openNode(t, dir, nil).State()); !bytes.Equal(got, want) {
-				t.Error("another state after the restart")
+				t.Error("the state differs after a restart")
 			}
 		})
 	}
 }
 
-// A node without free file descriptors goes on, too.
+// Without free file descriptors, a snapshot fails but the node continues.
 func TestSnapshotWithoutFileDescriptors(t *testing.T) {
 	n := openNode(t, t.TempDir(), nil) // a fatal error fails the test
 	mustPropose(t, n, initCmd(nil))
@@ -214,8 +214,8 @@ func TestSnapStoreWriteErrorIsFatal(t *testing.T) {
 		"write": func(k raft.SnapshotSink) error { _, err := k.Write(make([]byte, 1<<20)); return err },
 		"close": func(k raft.SnapshotSink) error { return k.Close() },
 	} {
-		var told error
-		s, err := openSnapStore(t.TempDir(), func(err error) { told = err })
+		var fatalErr error
+		s, err := openSnapStore(t.TempDir(), func(err error) { fatalErr = err })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -226,8 +226,8 @@ func TestSnapStoreWriteErrorIsFatal(t *testing.T) {
 		if err := sink.(*snapSink).file.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if err := act(sink); err == nil || told == nil {
-			t.Errorf("%s: %v, told %v", name, err, told)
+		if err := act(sink); err == nil || fatalErr == nil {
+			t.Errorf("%s: %v, fatal got %v", name, err, fatalErr)
 		}
 		if metas, err := s.List(); err != nil || len(metas) != 0 {
 			t.Errorf("%s: %v, %d snapshots", name, err, len(metas))

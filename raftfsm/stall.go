@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-// stallLimit is how long a call of the raft store may take before a leader
-// falls silent, so that others elect. On a slow disk it is stallSyncs syncs, since
-// an entry takes two in one call, but never more than longestElection.
+// A leader mutes itself if a store call takes longer than stallLimit, so that
+// the other voters elect a new leader. On a slow disk, the limit grows to the
+// time of stallSyncs syncs, up to longestElection.
 const (
 	stallLimit = time.Second
 	stallSyncs = 6
 	stallTick  = 50 * time.Millisecond
 )
 
-// underway knows since when calls have been under way.
+// underway tracks the start times of running calls.
 type underway struct {
 	mu    sync.Mutex
 	began map[*time.Time]struct{}
 }
 
-// begin notes a call; the answer ends it.
+// begin records the start of a call. The returned function records its end.
 func (u *underway) begin() (end func()) {
 	at := time.Now()
 	u.mu.Lock()
@@ -36,7 +36,7 @@ func (u *underway) begin() (end func()) {
 	}
 }
 
-// longest returns the time that the oldest call has been under way, 0 for none.
+// longest returns the age of the oldest running call, or 0 if there is none.
 func (u *underway) longest() time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -47,12 +47,12 @@ func (u *underway) longest() time.Duration {
 	return longest
 }
 
-// StoreStalled tells how long a call of the raft store has been under way, 0
-// if there is none.
+// StoreStalled returns how long the oldest call to the raft store has been
+// running, or 0 if there is none.
 func (n *Node) StoreStalled() time.Duration { return n.store.calls.longest() }
 
-// stallLoop mutes a leader whose disk hangs. Raft's heartbeats run on goroutines
-// of their own, so that such a leader would be followed for ever.
+// stallLoop mutes a leader whose disk hangs. Raft's heartbeats do not use the
+// disk, so the followers would otherwise never replace that leader.
 func (n *Node) stallLoop() {
 	ticker := time.NewTicker(stallTick)
 	defer ticker.Stop()
@@ -69,7 +69,11 @@ func (n *Node) stallLoop() {
 		if want := stalled > limit && (r.leading || muted); want != muted {
 			muted = want
 			n.layer.mute(muted)
-			n.failure.cfg.Logger.Warn("the disk of the raft log", "stalled", stalled, "muted", muted)
+			msg := "the raft log's disk responds again; reconnecting to the other nodes"
+			if muted {
+				msg = "the raft log's disk hangs; disconnecting so that the other voters elect a new leader"
+			}
+			n.failure.cfg.Logger.Warn(msg, "stalled", stalled, "muted", muted)
 		}
 	}
 }

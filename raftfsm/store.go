@@ -27,32 +27,31 @@ const (
 	markFile = "raft.mark"
 )
 
-// boltStore is what store needs of raftboltdb.BoltStore; tests put failing
-// ones in its place.
+// boltStore is the part of raftboltdb.BoltStore that store uses. Tests replace
+// it.
 type boltStore interface {
 	raft.LogStore
 	raft.StableStore
 	Close() error
 }
 
-// store is raft's log and stable store: raft-boltdb, with a checksum on all
-// that it holds and a mark beside it.
+// store is raft's log store and stable store. It wraps raft-boltdb and adds
+// checksums and a mark file.
 //
-// bbolt checks its meta pages only. So each log entry carries a CRC32C in its
-// Extensions, also on its way to other nodes, each stable value carries one
-// behind it, and the mark says how far the log and the stable values had come:
-// bbolt going back by a transaction, or losing the end of a page, is found out.
-// What fails a check is refused by name of file and index; it is never served,
-// skipped or cut (I13, I14).
+// bbolt has checksums only on its meta pages. So each log entry carries a CRC32C
+// in its Extensions, also on the network, and each stable value ends with a
+// CRC32C. The mark records how far the log and the stable values have advanced,
+// which reveals a lost transaction. The store reports damage with file and
+// index, and never serves or skips it (I13, I14).
 //
-// A vote is one sync, that of the mark: raft sets the term, the term of the vote
-// and the candidate one after the other, and only the last call waits for the
-// disk. A term without a vote or an entry needs no disk: two leaders of one term,
-// or a commit in a term that is over, take a vote that some voter has forgotten.
-// bbolt gets the stable values later, for a previous release that may open it.
+// A vote costs one sync of the mark. Raft sets the term, the vote's term and the
+// candidate in turn, and only the last call waits for the disk. A term alone
+// need not be durable: raft stays safe as long as no voter forgets a vote or an
+// entry. The store copies the stable values to bbolt later, for previous
+// releases.
 //
-// The first error of any call is the last: it goes to fatal, and each later
-// call gets it again (I15).
+// The first error is permanent. The store passes it to fatal and returns it from
+// all later calls (I15).
 type store struct {
 	bolt  boltStore
 	mark  *mark
@@ -60,33 +59,33 @@ type store struct {
 	fatal func(error)
 	calls underway
 
-	// writing is held over each write, so that the fields below don't move
-	// under it: raft compacts on another goroutine than it stores.
+	// writing serializes writes, because raft appends and compacts in different
+	// goroutines.
 	writing sync.Mutex
 
-	bolted [len(stableKeys)]uint64 // how often each stable value in bolt was set
+	bolted [len(stableKeys)]uint64 // change count of each stable value as stored in bbolt
 
 	mu          sync.Mutex
-	err         error    // sticky
-	first, last uint64   // of the log, 0 if it is empty
+	err         error    // the first error; all later calls return it
+	first, last uint64   // bounds of the log; 0 if it is empty
 	snapshot    raft.Log // index and term of the newest snapshot's last entry
-	// The stable values as raft has set them, and how often. The mark may be
-	// behind in what no vote and no entry depends on.
+	// values and counts hold the current stable values and their change counts.
+	// The mark catches up with the next vote or entry.
 	values values
 	counts [len(stableKeys)]uint64
-	// voteTerm is the term of a vote that has no candidate yet. It must not become
-	// durable without one, beside the candidate of an earlier term: raft grants a
-	// vote that it remembers again without a look at the candidate's log.
+	// voteTerm holds a vote's term until raft sets the candidate. The term must
+	// not become durable with an earlier vote's candidate: raft would repeat that
+	// vote without checking the candidate's log.
 	voteTerm []byte
-	syncs    [recentSyncs]time.Duration // what the last ones took, in a ring
-	synced   int                        // how many there were
+	syncs    [recentSyncs]time.Duration // ring buffer of recent sync durations
+	synced   int                        // total number of syncs
 }
 
-// slowSync is how long a sync may take before bolt stops getting the stable
-// values at once: it takes two for each.
+// slowSync is the sync duration above which StoreLogs postpones copying the
+// stable values to bbolt. Each copy costs two syncs.
 const slowSync = 20 * time.Millisecond
 
-// recentSyncs is how many syncs the store remembers the times of.
+// recentSyncs is the number of syncs that syncTime considers.
 const recentSyncs = 8
 
 var (
@@ -95,13 +94,12 @@ var (
 	_ raft.MonotonicLogStore = (*store)(nil)
 )
 
-// openStore opens the log in dir, creating it if there is none, and checks all
-// that it holds.
+// openStore opens or creates the store in dir and verifies all its contents.
 func openStore(dir string, fatal func(error)) (_ *store, err error) {
 	s := &store{path: filepath.Join(dir, boltFile), fatal: fatal}
 	defer func() {
 		if err != nil {
-			s.err = err // closing must change nothing
+			s.err = err // keeps Close from writing
 			_ = s.Close()
 		}
 	}()
@@ -110,7 +108,8 @@ func openStore(dir string, fatal func(error)) (_ *store, err error) {
 	if statErr != nil && !isNew {
 		return nil, statErr
 	}
-	// The mark comes first, so that a log without one is never a log half made.
+	// Create the mark before the log, so that a log without a mark always means
+	// damage.
 	if s.mark, err = openMark(filepath.Join(dir, markFile), isNew); err != nil {
 		return nil, err
 	}
@@ -120,7 +119,8 @@ func openStore(dir string, fatal func(error)) (_ *store, err error) {
 	if !isNew {
 		err := checkBolt(s.path)
 		if err != nil && s.mark.marks == (marks{}) {
-			// The first start ended while bbolt created the file: nothing was stored.
+			// The first start crashed while bbolt created the file, which holds no
+			// data yet.
 			isNew, err = true, os.Remove(s.path)
 		}
 		if err != nil {
@@ -173,7 +173,7 @@ func (s *store) scan() error {
 				return err
 			}
 			if i == s.mark.last && log.Term != s.mark.term {
-				return damaged(s.path, "entry %d is of term %d, but was of term %d", i, log.Term, s.mark.term)
+				return damaged(s.path, "entry %d has term %d, but had term %d", i, log.Term, s.mark.term)
 			}
 		}
 		for i, key := range stableKeys {
@@ -184,12 +184,13 @@ func (s *store) scan() error {
 			s.bolted[i] = count
 			if count < s.mark.stable[i] {
 				if val, count = s.mark.values[i], s.mark.stable[i]; val == nil {
-					return damaged(s.path, "the value of %s has gone back", key)
+					return damaged(s.path, "the value of %s is older than the mark records", key)
 				}
 			}
 			s.values[i], s.counts[i] = val, count
 		}
-		// An entry can be durable without the mark that was to follow.
+		// After a crash, an entry may be durable while its term is not yet in the
+		// mark.
 		if term := s.values[0]; s.last > 0 && (len(term) != 8 || binary.BigEndian.Uint64(term) < log.Term) {
 			s.values[0] = binary.BigEndian.AppendUint64(nil, log.Term)
 			s.counts[0]++
@@ -198,7 +199,7 @@ func (s *store) scan() error {
 	})
 }
 
-// Close closes the files.
+// Close copies the stable values to bbolt and closes the files.
 func (s *store) Close() error {
 	var err error
 	if s.bolt != nil && s.mark != nil {
@@ -217,8 +218,8 @@ func (s *store) Close() error {
 	return err
 }
 
-// IsMonotonic tells raft that the log has no gaps, not even after a snapshot
-// from another node was installed.
+// IsMonotonic reports that the log allows no gaps. Raft therefore empties the
+// log when it installs a snapshot.
 func (s *store) IsMonotonic() bool { return true }
 
 // FirstIndex returns the first index of the log, 0 if it is empty.
@@ -235,7 +236,8 @@ func (s *store) LastIndex() (uint64, error) {
 	return s.last, s.err
 }
 
-// GetLog reads and verifies an entry; raft.ErrLogNotFound outside the log.
+// GetLog reads and verifies an entry. It returns raft.ErrLogNotFound for an
+// index outside the log.
 func (s *store) GetLog(index uint64, log *raft.Log) error {
 	defer s.calls.begin()()
 	s.mu.Lock()
@@ -251,7 +253,7 @@ func (s *store) GetLog(index uint64, log *raft.Log) error {
 	if err == nil {
 		return nil
 	}
-	// The entry may have been cut or compacted away since.
+	// DeleteRange may have removed the entry during the read.
 	s.mu.Lock()
 	gone := index < s.first || index > s.last
 	s.mu.Unlock()
@@ -269,18 +271,18 @@ func (s *store) read(index uint64, log *raft.Log) error {
 	case err != nil:
 		return damaged(s.path, "entry %d: %w", index, err)
 	case log.Index != index:
-		return damaged(s.path, "entry %d says that it is entry %d", index, log.Index)
+		return damaged(s.path, "entry %d has index %d", index, log.Index)
 	case !sealed(log):
 		return damaged(s.path, "entry %d fails its checksum", index)
 	}
 	return nil
 }
 
-// StoreLog is part of raft.LogStore.
+// StoreLog implements raft.LogStore.
 func (s *store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs makes entries durable. Those from another node come sealed and are
-// verified; the node's own get their seal here.
+// StoreLogs makes entries durable. It verifies the checksums of entries from
+// other nodes, and adds checksums to this node's own entries.
 func (s *store) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -296,7 +298,7 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 			log.Extensions = seal(log)
 		} else if !sealed(log) {
 			return s.fail(stream.Errorf(stream.Corrupt, "raftfsm.StoreLogs",
-				"raft entry %d came with a checksum that it fails", log.Index))
+				"raft entry %d arrived with a bad checksum", log.Index))
 		}
 		if want := last + 1 + uint64(i); last > 0 && log.Index != want {
 			return s.fail(damaged(s.path, "entry %d would follow entry %d", log.Index, want-1))
@@ -322,11 +324,11 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 	})
 }
 
-// withAnchor puts the snapshot's last entry before the first ones that follow the
-// snapshot, without its contents. A follower compares this entry with the leader's
-// if it has to replace the next one. In raft 1.7.3 it looks for it in the log only,
-// and would otherwise get the same snapshot for ever. No node sends the entry on: for
-// that it needs the term of the one before.
+// withAnchor prepends an empty copy of the snapshot's last entry if logs begins
+// right after the snapshot. A follower needs that entry's term to replace the
+// next entry. Raft 1.7.3 looks for the term only in the log, so the leader would
+// otherwise resend the snapshot forever. Raft never replicates the empty copy,
+// because it lacks the previous entry's term.
 func (s *store) withAnchor(logs []*raft.Log) []*raft.Log {
 	s.mu.Lock()
 	anchor := s.snapshot
@@ -338,7 +340,7 @@ func (s *store) withAnchor(logs []*raft.Log) []*raft.Log {
 	return append([]*raft.Log{&anchor}, logs...)
 }
 
-// follows notes a snapshot that ends with an entry of this index and term.
+// follows records the index and term of the newest snapshot, for withAnchor.
 func (s *store) follows(index, term uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -380,9 +382,9 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 		return nil
 	}
 	lo = max(lo, first)
-	var before raft.Log // the entry that ends the log afterwards
+	var before raft.Log // the new last entry, if the range is a suffix
 	switch {
-	case hi < last && lo > first: // raft cuts at either end
+	case hi < last && lo > first: // raft deletes only a prefix or a suffix
 		return s.fail(stream.Errorf(stream.Internal, "raftfsm.DeleteRange", "[%d,%d] would leave a gap in [%d,%d]", lo, hi, first, last))
 	case hi >= last && lo > first:
 		if err := s.GetLog(lo-1, &before); err != nil {
@@ -396,28 +398,28 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 	case lo == first:
 		next.first = 0
 	}
-	replaced := false // by a snapshot that ends no later than the log did
+	replaced := false // whether a snapshot replaced a log that had reached its index
 	err = s.write(func() error {
-		// What is about to go, the mark must not promise any longer.
+		// Update the mark first, so that it never promises deleted entries.
 		m := s.mark.marks
 		m.first = next.first
-		if hi >= last { // else the mark's end stays: it may be before that of the log
+		if hi >= last { // deleting a prefix keeps the mark's end, which may lag the log's end
 			m.last, m.term = next.last, next.term
 		}
 		if err := s.setMark(m); err != nil {
 			return err
 		}
-		// bbolt's readers see the removal before its sync has returned. GetLog must
-		// know by then that the entries are not missing.
+		// bbolt's readers see the deletion before its sync returns. Update the
+		// bounds first, so that GetLog does not report the entries as damage.
 		s.mu.Lock()
 		s.first, s.last = next.first, next.last
 		s.mu.Unlock()
 		return s.step(func() error { return s.bolt.DeleteRange(lo, hi) })
 	}, func() { replaced = next.last == 0 && 0 < s.snapshot.Index && s.snapshot.Index <= last })
 	if replaced {
-		// Raft 1.7.3 would go on to believe that its log ends with entry last, and
-		// refuse what follows the snapshot. A new start finds out where it ends.
-		return s.fail(stream.Errorf(stream.Unavailable, "raftfsm", "a snapshot has replaced entries up to %d, which no other node has: start again", last))
+		// Raft 1.7.3 still caches the old last entry, and would refuse the entries
+		// after the snapshot. Only a restart clears that cache.
+		return s.fail(stream.Errorf(stream.Unavailable, "raftfsm", "a snapshot has replaced entries up to %d, which no other node has: restart this node", last))
 	}
 	return err
 }
@@ -426,8 +428,8 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 // sets them when it votes.
 var stableKeys = [...]string{"CurrentTerm", "LastVoteTerm", "LastVoteCand"}
 
-// Set changes a stable value. It is durable when a vote is complete or an entry
-// is stored.
+// Set changes a stable value. The value becomes durable with the next complete
+// vote or the next entry.
 func (s *store) Set(key, val []byte) error {
 	slot := slices.Index(stableKeys[:], string(key))
 	if slot < 0 {
@@ -463,7 +465,7 @@ func (s *store) change(slot int, val []byte) {
 	}
 }
 
-// setMark makes marks and the present stable values durable.
+// setMark makes m and the current stable values durable.
 func (s *store) setMark(m marks) error {
 	s.mu.Lock()
 	vals := s.values
@@ -477,8 +479,8 @@ func (s *store) setMark(m marks) error {
 	return err
 }
 
-// syncTime returns about how long a sync takes at present: the second longest of
-// the recent ones, since a single one tells nothing of the next.
+// syncTime estimates the duration of a sync. It returns the second longest
+// recent sync, so that it ignores a single outlier.
 func (s *store) syncTime() time.Duration {
 	s.mu.Lock()
 	recent := s.syncs
@@ -487,7 +489,7 @@ func (s *store) syncTime() time.Duration {
 	return recent[recentSyncs-2]
 }
 
-// catchUp returns bolt the stable values that it does not have.
+// catchUp copies the changed stable values to bbolt.
 func (s *store) catchUp() error {
 	s.mu.Lock()
 	vals, counts := s.values, s.counts
@@ -506,7 +508,7 @@ func (s *store) catchUp() error {
 	return nil
 }
 
-// step runs one call to the disk, whose time counts by itself.
+// step runs one disk operation and tracks its duration for StoreStalled.
 func (s *store) step(f func() error) error {
 	defer s.calls.begin()()
 	return f()
@@ -522,7 +524,7 @@ func (s *store) Get(key []byte) ([]byte, error) {
 	return nil, s.err
 }
 
-// SetUint64 is part of raft.StableStore.
+// SetUint64 implements raft.StableStore.
 func (s *store) SetUint64(key []byte, val uint64) error {
 	return s.Set(key, binary.BigEndian.AppendUint64(nil, val))
 }
@@ -539,7 +541,7 @@ func (s *store) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(val), nil
 }
 
-// stable reads a value and the number of times that it was set.
+// stable reads a stable value and its change count from bbolt.
 func (s *store) stable(key string) (val []byte, seq uint64, err error) {
 	buf, err := s.bolt.Get([]byte(key))
 	switch {
@@ -559,7 +561,8 @@ func (s *store) bounds() (first, last uint64, err error) {
 	return s.first, s.last, s.err
 }
 
-// write runs a change of the files and then, if it went well, of the fields.
+// write calls files to change the disk. If that succeeds, it calls fields under
+// mu to update the store's memory.
 func (s *store) write(files func() error, fields func()) error {
 	if _, _, err := s.bounds(); err != nil {
 		return err
@@ -573,7 +576,8 @@ func (s *store) write(files func() error, fields func()) error {
 	return nil
 }
 
-// fail makes the first error stick and tells the node's owner.
+// fail records the first error and passes it to fatal. It always returns that
+// first error.
 func (s *store) fail(err error) error {
 	s.mu.Lock()
 	already := s.err != nil
@@ -588,8 +592,9 @@ func (s *store) fail(err error) error {
 	return err
 }
 
-// trap turns a panic of bbolt, which it uses for damaged pages, and a fault
-// in its memory map, which is an unreadable sector, into an error.
+// trap runs f and gives its error a Kind. It also turns panics into errors:
+// bbolt panics on a damaged page, and its memory map faults on an unreadable
+// sector.
 func trap(path string, f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -606,13 +611,13 @@ func trap(path string, f func() error) (err error) {
 	}
 	switch {
 	case errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrChecksum), errors.Is(err, bolterrors.ErrVersionMismatch),
-		errors.Is(err, bolterrors.ErrIncompatibleValue): // a bucket that is a value, or the reverse
+		errors.Is(err, bolterrors.ErrIncompatibleValue): // damage turned a bucket into a value, or the reverse
 		return damaged(path, "%w", err)
 	}
 	return stream.Errorf(stream.Internal, "raftfsm", "%s: %w", path, err)
 }
 
-// damaged says in one line which file is bad and why.
+// damaged returns an error of Kind Corrupt that names the file and the reason.
 func damaged(path, format string, args ...any) *stream.Error {
 	return stream.Errorf(stream.Corrupt, "raftfsm", "%s is damaged: %w", path, fmt.Errorf(format, args...))
 }

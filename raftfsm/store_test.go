@@ -18,7 +18,7 @@ import (
 	"shardstream/stream"
 )
 
-// contents is all that a store holds, as far as raft can tell.
+// contents returns the store's entries and stable values as text.
 func contents(s *store) (string, error) {
 	var b strings.Builder
 	first, last, err := s.bounds()
@@ -98,11 +98,11 @@ func TestStoreReopens(t *testing.T) {
 		t.Errorf("a compacted entry: %v", err)
 	}
 	if err := s.GetLog(101, &l); !errors.Is(err, raft.ErrLogNotFound) {
-		t.Errorf("an entry behind the end: %v", err)
+		t.Errorf("an entry after the end: %v", err)
 	}
 }
 
-// A follower's log is cut where the leader's differs, and grows again.
+// The store must survive a restart after raft replaces the end of its log.
 func TestStoreCutsTheEnd(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 100)
@@ -126,9 +126,9 @@ func TestStoreCutsTheEnd(t *testing.T) {
 	}
 	s = openTestStore(t, dir)
 	if got, err := contents(s); err != nil || got != want {
-		t.Errorf("%v: got another log", err)
+		t.Errorf("%v: the log differs after a restart", err)
 	}
-	if err := s.DeleteRange(21, 90); err != nil { // as after a snapshot from the leader
+	if err := s.DeleteRange(21, 90); err != nil { // raft does this after it installs a snapshot
 		t.Fatal(err)
 	}
 	if err := s.StoreLog(&raft.Log{Index: 500, Term: 51}); err != nil {
@@ -144,11 +144,9 @@ func TestStoreCutsTheEnd(t *testing.T) {
 	}
 }
 
-// A store with a flipped bit is refused by name, or it shows what it showed
-// before: each byte of what is small and near what matters, a sample of the
-// rest (I13).
-//
-// Each flip costs an open; the long form tries them all.
+// After a bit flip, the store must either report the damaged file or return the
+// same contents (I13). The test samples the bytes, because each flip needs a new
+// open.
 func TestStoreBitFlips(t *testing.T) {
 	long := os.Getenv("SHARDSTREAM_LONG") != ""
 	refused := 0
@@ -156,7 +154,7 @@ func TestStoreBitFlips(t *testing.T) {
 		t.Run(fmt.Sprint(entries), func(t *testing.T) {
 			dir := t.TempDir()
 			fillStore(t, dir, max(entries, 1))
-			if entries == 0 { // an empty log
+			if entries == 0 {
 				s := openTestStore(t, dir)
 				if err := s.DeleteRange(1, 1); err != nil {
 					t.Fatal(err)
@@ -174,8 +172,8 @@ func TestStoreBitFlips(t *testing.T) {
 					t.Fatal(err)
 				}
 				for i := range good {
-					// Page headers and the elements behind them are where a flip
-					// changes what the rest means.
+					// Favor the start of each page, where a flip changes the meaning of
+					// the rest.
 					if i%4096 > 64 && rnd.IntN(80) > 0 || !long && rnd.IntN(30) > 0 {
 						continue
 					}
@@ -191,7 +189,7 @@ func TestStoreBitFlips(t *testing.T) {
 		})
 	}
 	if refused == 0 {
-		t.Error("no flip was found")
+		t.Error("the store detected no flip")
 	}
 }
 
@@ -206,7 +204,8 @@ func flipWant(t *testing.T, dir string) string {
 	return want
 }
 
-// flipTried opens a copy of the store with one file replaced.
+// flipTried opens a copy of the store with one file replaced, and reports
+// whether the store refused it. Changed contents fail the test.
 func flipTried(t *testing.T, dir, file string, bad []byte, what, want string) (refused bool) {
 	t.Helper()
 	copied := t.TempDir()
@@ -240,9 +239,9 @@ func flipTried(t *testing.T, dir, file string, bad []byte, what, want string) (r
 	return true
 }
 
-// bbolt falls back to its other meta page when one is bad, which takes the
-// last transaction back: an acknowledged entry is missing then. A vote is in the
-// mark as well.
+// If bbolt's newest meta page is damaged, bbolt silently loses the last
+// transaction. The store must detect a lost entry, and restore a lost vote from
+// the mark.
 func TestStoreFindsLostTransaction(t *testing.T) {
 	for name, want := range map[string]struct {
 		last    func(*store) error
@@ -274,7 +273,7 @@ func TestStoreFindsLostTransaction(t *testing.T) {
 			}
 		}
 		if refused != wantRefused {
-			t.Errorf("%s: %d of two meta pages are needed, want %d", name, refused, wantRefused)
+			t.Errorf("%s: the store refused %d of 2 damaged meta pages, want %d", name, refused, wantRefused)
 		}
 	}
 }
@@ -293,8 +292,8 @@ func TestStoreMissingFiles(t *testing.T) {
 	}
 }
 
-// The first start can end while bbolt creates its file: the process is killed, the
-// power fails or the disk is full. Nothing has been stored then.
+// The first start can crash while bbolt creates its file. The next start must
+// treat the store as empty.
 func TestStoreWhoseCreationWasCutShort(t *testing.T) {
 	whole := filepath.Join(t.TempDir(), boltFile)
 	db, err := bbolt.Open(whole, 0o600, nil)
@@ -312,7 +311,7 @@ func TestStoreWhoseCreationWasCutShort(t *testing.T) {
 				t.Fatal(err)
 			}
 			if HasState(dir) {
-				t.Error("it counts as raft state")
+				t.Error("the unfinished file counts as raft state")
 			}
 			fillStore(t, dir, 10)
 		})
@@ -334,7 +333,7 @@ func TestStoreTruncated(t *testing.T) {
 	}
 }
 
-// A crash before the mark was written leaves a store that holds more.
+// After a crash, the log may be ahead of the mark. That is not damage.
 func TestStoreAheadOfMark(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 10)
@@ -353,7 +352,7 @@ func TestStoreAheadOfMark(t *testing.T) {
 	if _, last, _ := s.bounds(); last != 11 {
 		t.Errorf("last entry %d", last)
 	}
-	// The next write must count on from what is there, not from the mark.
+	// The next write must continue from bbolt's change count, not from the mark's.
 	if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), 10), s.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -366,8 +365,8 @@ func TestStoreAheadOfMark(t *testing.T) {
 	}
 }
 
-// A crash came before the mark of the first entry of a term, and the log is
-// compacted before the next entry.
+// A crash leaves a term's first entry out of the mark. Compacting the log before
+// the next entry must keep the mark valid.
 func TestStoreCompactsAheadOfMark(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 10)
@@ -390,8 +389,8 @@ func TestStoreCompactsAheadOfMark(t *testing.T) {
 	}
 }
 
-// A node that dies in a vote does not remember it as one for the candidate of an
-// earlier term: raft would grant that candidate the vote without a look at its log.
+// An interrupted vote must not pair the new term with the previous candidate.
+// Raft would vote for that candidate without checking its log.
 func TestStoreKeepsNoHalfVote(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 10) // votes in term 7
@@ -407,9 +406,9 @@ func TestStoreKeepsNoHalfVote(t *testing.T) {
 	}
 }
 
-func TestStoreRefusesForeignDamage(t *testing.T) {
-	var told error
-	s, err := openStore(t.TempDir(), func(err error) { told = err })
+func TestStoreRefusesAnEntryWithABadChecksum(t *testing.T) {
+	var fatalErr error
+	s, err := openStore(t.TempDir(), func(err error) { fatalErr = err })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -417,14 +416,14 @@ func TestStoreRefusesForeignDamage(t *testing.T) {
 	l := &raft.Log{Index: 1, Term: 1, Data: []byte("x")}
 	l.Extensions = seal(l)
 	l.Data = []byte("y")
-	if err := s.StoreLog(l); stream.KindOf(err) != stream.Corrupt || !errors.Is(told, stream.Corrupt) {
-		t.Errorf("%v, told %v", err, told)
+	if err := s.StoreLog(l); stream.KindOf(err) != stream.Corrupt || !errors.Is(fatalErr, stream.Corrupt) {
+		t.Errorf("%v, fatal got %v", err, fatalErr)
 	}
 }
 
 func TestStoreRefusesGap(t *testing.T) {
-	var told error
-	s, err := openStore(t.TempDir(), func(err error) { told = err })
+	var fatalErr error
+	s, err := openStore(t.TempDir(), func(err error) { fatalErr = err })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -432,7 +431,7 @@ func TestStoreRefusesGap(t *testing.T) {
 	if err := s.StoreLog(&raft.Log{Index: 1, Term: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.StoreLog(&raft.Log{Index: 3, Term: 1}); err == nil || told == nil {
+	if err := s.StoreLog(&raft.Log{Index: 3, Term: 1}); err == nil || fatalErr == nil {
 		t.Error("a gap was stored")
 	}
 }
@@ -476,8 +475,8 @@ func (f *faulty) Get(k []byte) ([]byte, error) {
 	return v, errors.Join(f.next(), err)
 }
 
-// Each call that meets an error says so, once, and from then on the store
-// gives nothing but that error (I15).
+// The store passes its first error to fatal once, and returns it from all later
+// calls (I15).
 func TestStoreErrorIsFatalAndSticky(t *testing.T) {
 	ops := map[string]func(*store) error{
 		"GetLog":      func(s *store) error { return s.GetLog(30, new(raft.Log)) },
@@ -489,8 +488,8 @@ func TestStoreErrorIsFatalAndSticky(t *testing.T) {
 			t.Run(fmt.Sprint(name, panics), func(t *testing.T) {
 				dir := t.TempDir()
 				fillStore(t, dir, 100)
-				var told []error
-				s, err := openStore(dir, func(err error) { told = append(told, err) })
+				var fatalErr []error
+				s, err := openStore(dir, func(err error) { fatalErr = append(fatalErr, err) })
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -498,8 +497,8 @@ func TestStoreErrorIsFatalAndSticky(t *testing.T) {
 				good := s.bolt
 				s.bolt = &faulty{boltStore: good, from: 1, panics: panics}
 				first := op(s)
-				if first == nil || len(told) != 1 || !errors.Is(told[0], first) {
-					t.Fatalf("%v, told %v", first, told)
+				if first == nil || len(fatalErr) != 1 || !errors.Is(fatalErr[0], first) {
+					t.Fatalf("%v, fatal got %v", first, fatalErr)
 				}
 				s.bolt = good
 				ops := maps.Clone(ops)
@@ -510,33 +509,32 @@ func TestStoreErrorIsFatalAndSticky(t *testing.T) {
 						t.Errorf("%s afterwards: %v", other, err)
 					}
 				}
-				if len(told) != 1 {
-					t.Errorf("told %d times", len(told))
+				if len(fatalErr) != 1 {
+					t.Errorf("fatal ran %d times", len(fatalErr))
 				}
 			})
 		}
 	}
 }
 
-// The mark is part of each write: its error is the store's.
 func TestStoreMarkErrorIsFatal(t *testing.T) {
-	var told error
-	s, err := openStore(t.TempDir(), func(err error) { told = err })
+	var fatalErr error
+	s, err := openStore(t.TempDir(), func(err error) { fatalErr = err })
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := s.mark.file.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.StoreLog(&raft.Log{Index: 1, Term: 1}); err == nil || told == nil {
-		t.Errorf("%v, told %v", err, told)
+	if err := s.StoreLog(&raft.Log{Index: 1, Term: 1}); err == nil || fatalErr == nil {
+		t.Errorf("%v, fatal got %v", err, fatalErr)
 	}
 	_ = s.Close()
 }
 
-// What bbolt says of a flipped bit is damage too where it does not say so: one
-// in the kind of an entry makes a bucket a value.
-func TestTrapKnowsDamage(t *testing.T) {
+// trap must classify these bbolt errors as damage. For example, a flipped flag
+// turns a bucket into a value and causes ErrIncompatibleValue.
+func TestTrapClassifiesDamage(t *testing.T) {
 	for _, err := range []error{bolterrors.ErrInvalid, bolterrors.ErrChecksum, bolterrors.ErrVersionMismatch, bolterrors.ErrIncompatibleValue} {
 		if got := trap("f", func() error { return err }); stream.KindOf(got) != stream.Corrupt {
 			t.Errorf("%v: %v", err, got)
@@ -544,7 +542,7 @@ func TestTrapKnowsDamage(t *testing.T) {
 	}
 }
 
-// counting counts syncs.
+// counting is a markDisk that counts its syncs.
 type counting struct {
 	markDisk
 	syncs int
@@ -552,7 +550,7 @@ type counting struct {
 
 func (c *counting) Sync() error { c.syncs++; return c.markDisk.Sync() }
 
-// A vote is one sync, whatever raft sets for it, and survives a crash.
+// The three writes of a vote cost one sync, and the vote survives a crash.
 func TestVoteIsOneSync(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 10)
@@ -560,7 +558,7 @@ func TestVoteIsOneSync(t *testing.T) {
 	disk := &counting{markDisk: s.mark.file}
 	s.mark.file = disk
 	good := s.bolt
-	s.bolt = &faulty{boltStore: good, from: 1} // nothing may depend on it
+	s.bolt = &faulty{boltStore: good, from: 1} // a vote must not use bbolt
 	for term := uint64(20); term < 25; term++ {
 		if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), term), s.SetUint64([]byte("LastVoteTerm"), term), s.Set([]byte("LastVoteCand"), []byte("n2"))); err != nil {
 			t.Fatal(err)
@@ -574,10 +572,10 @@ func TestVoteIsOneSync(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(good.Close(), disk.Close()); err != nil { // as a killed process does
+	if err := errors.Join(good.Close(), disk.Close()); err != nil { // bypasses store.Close to simulate a kill
 		t.Fatal(err)
 	}
-	for _, slot := range []int64{-1, 0, 1, 2, 3} { // none damaged, or any one
+	for _, slot := range []int64{-1, 0, 1, 2, 3} { // the page to damage; -1 for none
 		copied := t.TempDir()
 		if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
 			t.Fatal(err)
@@ -604,8 +602,9 @@ func TestVoteIsOneSync(t *testing.T) {
 	}
 }
 
-// previousRelease opens the store as the previous release does, which knows the
-// slots of two pages and the values in bbolt.
+// previousRelease reports whether the previous release would find a stable value
+// missing. That release reads only the mark's first two slots and the values in
+// bbolt.
 func previousRelease(t *testing.T, dir string) (goneBack bool) {
 	t.Helper()
 	f, err := os.ReadFile(filepath.Join(dir, markFile))
@@ -631,8 +630,8 @@ func previousRelease(t *testing.T, dir string) (goneBack bool) {
 	return goneBack
 }
 
-// After a vote and an entry, or a stop, bbolt has the vote for the previous
-// release. Before, that release finds that it is missing.
+// The previous release finds a vote in bbolt after the next entry or a clean
+// stop. Until then, it must detect that the vote is missing.
 func TestStoreOfPreviousRelease(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 10)
@@ -669,7 +668,7 @@ func TestStoreOfPreviousRelease(t *testing.T) {
 	}
 }
 
-// stepBolt and stepMark call after when a change is durable.
+// stepBolt and stepMark call a hook after each durable write.
 type stepBolt struct {
 	boltStore
 	after func()
@@ -690,9 +689,9 @@ type stepMark struct {
 
 func (s stepMark) Sync() error { defer s.after(); return s.markDisk.Sync() }
 
-// A leader reads entries for a follower that is behind, while a snapshot removes them
-// from the log. bbolt's readers see a removal before its sync has returned.
-func TestStoreReadsWhatIsBeingRemoved(t *testing.T) {
+// A leader reads entries for a slow follower while compaction deletes them.
+// GetLog must not report them as damage.
+func TestStoreReadDuringDeleteRange(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 100)
 	s := openTestStore(t, dir)
@@ -707,8 +706,8 @@ func TestStoreReadsWhatIsBeingRemoved(t *testing.T) {
 	}
 }
 
-// A process can be killed after each durable step of each change. The next one
-// finds the store as it was before the change, or as it is after.
+// Each change must be atomic: a crash after any of its writes leaves either the
+// old or the new contents.
 func TestStoreAfterACrashAtEachStep(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 20)

@@ -6,32 +6,32 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft's timers. They are long, since shorter ones never settle when cores are
-// starved; elections become quick by evidence.
+// Raft's timeouts are long, because short ones cause endless elections on
+// overloaded machines. LeaderSuspect shortens them if there is evidence that the
+// leader has died.
 const (
 	raftTimeout = time.Second
 	leaderLease = 500 * time.Millisecond
 
-	// While the leader is suspected, a follower's patience goes from
-	// suspectFrom down to the lease, below which raft does not let it go. Each
-	// step makes the follower look again.
+	// While a follower suspects the leader, it lowers its heartbeat timeout in
+	// steps from suspectFrom to the lease, which is raft's minimum. Each step
+	// makes raft check the timeout again.
 	suspectFrom  = leaderLease + 40*time.Millisecond
 	suspectStep  = 2 * time.Millisecond
 	suspectEvery = 25 * time.Millisecond
-	suspectFor   = 4 * time.Second // at most, without an election
+	suspectFor   = 4 * time.Second // the suspicion ends after this time, even without an election
 
-	// A candidate waits for its own vote, then for those of others, whose disks
-	// may have an entry to write first. So it waits for so many syncs, within a
-	// limit: heartbeats do not depend on disks, and keep the patience of followers.
+	// A candidate syncs its own vote and then waits for voters that may have to
+	// sync an entry first. So the election timeout covers electionSyncs syncs, up
+	// to longestElection. The heartbeat timeout does not depend on the disk.
 	electionSyncs   = 6
 	longestElection = 4 * time.Second
 	followDiskEvery = time.Second
 )
 
-// LeaderSuspect tells the node that the raft leader's process is dead by some
-// evidence, such as a refused dial: it then waits for no longer than the
-// leader's lease. It does no harm if that is wrong: a leader that is heard is
-// followed.
+// LeaderSuspect lowers the heartbeat timeout to about the leader's lease. Call
+// it on evidence that the raft leader has died, such as a refused connection. A
+// false alarm is harmless while the leader's heartbeats arrive.
 func (n *Node) LeaderSuspect() {
 	select {
 	case n.suspects <- struct{}{}:
@@ -55,13 +55,13 @@ func (n *Node) suspectLoop() {
 	}
 }
 
-// hurry lowers the timers until another term has a leader.
+// hurry lowers raft's timeouts until a new term has a leader or suspectFor has
+// passed.
 func (n *Node) hurry() {
 	term := n.raft.CurrentTerm()
 	defer n.setTimers(raftTimeout, raftTimeout)
 	began := time.Now()
-	// Two that ask for votes at the same moment get only their own; so each has
-	// its own part of a step.
+	// Stagger the voters, because simultaneous candidates split the vote.
 	select {
 	case <-time.After(n.turn()):
 	case <-n.done:
@@ -74,7 +74,8 @@ func (n *Node) hurry() {
 		if r, _ := n.role.load(); r.leading || r.known && n.raft.CurrentTerm() > term {
 			return
 		}
-		// A vote that was lost is repeated sooner, too.
+		// Lower the election timeout too, so that raft retries a failed election
+		// sooner.
 		n.setTimers(patience, suspectFrom)
 		patience = max(patience-suspectStep, leaderLease)
 		select {
@@ -85,7 +86,8 @@ func (n *Node) hurry() {
 	}
 }
 
-// turn returns the node's own part of suspectEvery, by its place among the voters.
+// turn returns this voter's delay within suspectEvery, based on the order of the
+// voters' ids.
 func (n *Node) turn() time.Duration {
 	before, voters := 0, 1
 	for _, s := range n.configuration().Servers {
@@ -99,14 +101,15 @@ func (n *Node) turn() time.Duration {
 	return suspectEvery * time.Duration(before) / time.Duration(voters)
 }
 
-// setTimers changes raft's timers; a shorter patience counts at once. On a slow
-// disk elections get more time than asked for.
+// setTimers sets raft's timeouts. A shorter heartbeat timeout takes effect at
+// once. On a slow disk, setTimers extends the election timeout.
 func (n *Node) setTimers(heartbeat, election time.Duration) {
 	election = max(election, min(electionSyncs*n.store.syncTime(), longestElection))
 	n.reload(func(r *raft.ReloadableConfig) { r.HeartbeatTimeout, r.ElectionTimeout = heartbeat, election })
 }
 
-// electNow makes a node that needs nobody's vote lead at once.
+// electNow starts an election at once if this node is the only voter. Lowering
+// the heartbeat timeout makes raft check it immediately.
 func (n *Node) electNow() {
 	if n.raft.State() == raft.Follower && n.soleVoter() {
 		n.setTimers(raftTimeout-time.Millisecond, raftTimeout)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -20,32 +19,32 @@ import (
 const (
 	dialTimeout  = time.Second
 	helloTimeout = 5 * time.Second
-	// rpcTimeout bounds one message and its answer; a snapshot gets more by its size.
+	// rpcTimeout limits one call and its reply. Raft extends it for large
+	// snapshots.
 	rpcTimeout = 5 * time.Second
 	connPool   = 3 // idle connections per peer
-	// gapTimeout bounds the time between two parts of one message. Raft does nothing else
-	// while it reads a snapshot, so a leader that freezes meanwhile would hold it up.
+	// gapTimeout limits the pause between two parts of one message. Raft does
+	// nothing else while it reads a snapshot, so a frozen leader would otherwise
+	// block the follower.
 	gapTimeout = 3 * time.Second
 
 	helloMagic = "SHR1"
-	maxHello   = 512 // bytes of a server id
+	maxHello   = 512 // longest server id, in bytes
 )
 
 var errMuted = errors.New("muted: this node's own raft store does not answer")
 
-// layer is raft's network: connections that begin with the id of the server
-// that the caller means. Raft's messages don't say that, and addresses change
-// hands: an acknowledgement by another server than the one that was asked would
-// count for a copy that does not exist.
+// layer provides raft's connections. Each connection begins with the id of the
+// intended server, because raft's messages lack it and addresses get reused.
+// Otherwise raft could count one server's acknowledgement for another server.
 //
-// On the wire: magic "SHR1" | length u16 big-endian | server id, then raft's own
-// messages in both directions.
+// The dialer sends: magic "SHR1" | length u16 big-endian | server id. Raft's own
+// messages follow in both directions.
 type layer struct {
 	id        raft.ServerID
 	listener  net.Listener
 	advertise string
 	dial      func(ctx context.Context, addr string) (net.Conn, error)
-	logger    *slog.Logger
 
 	mu     sync.Mutex
 	muted  bool
@@ -58,7 +57,7 @@ var _ raft.StreamLayer = (*layer)(nil)
 func newLayer(cfg Config) *layer {
 	l := &layer{
 		id: cfg.serverID(), listener: cfg.Listener, advertise: cfg.Advertise, dial: cfg.Dial,
-		logger: cfg.Logger, conns: make(map[*peerConn]struct{}),
+		conns: make(map[*peerConn]struct{}),
 	}
 	if l.advertise == "" {
 		l.advertise = l.listener.Addr().String()
@@ -71,15 +70,15 @@ func newLayer(cfg Config) *layer {
 	return l
 }
 
-// peerAddress puts a server's id and address into what raft takes for an
-// address. Raft wants no address twice; so a node whose disk was replaced can
-// be added while its former self is still listed.
+// peerAddress returns the raft address "id@addr". Raft rejects duplicate
+// addresses, and the id lets a node with a new disk join while its previous
+// server is still a member.
 func peerAddress(id raft.ServerID, addr string) raft.ServerAddress {
 	return raft.ServerAddress(string(id) + "@" + addr)
 }
 
-// splitPeer is the reverse; an address without an id is from a node that had no
-// network, and can't be dialled.
+// splitPeer splits a result of peerAddress. It returns empty strings for the
+// address of a node that had no network.
 func splitPeer(a raft.ServerAddress) (id raft.ServerID, addr string) {
 	if i := strings.LastIndexByte(string(a), '@'); i >= 0 {
 		return raft.ServerID(a[:i]), string(a[i+1:])
@@ -87,7 +86,7 @@ func splitPeer(a raft.ServerAddress) (id raft.ServerID, addr string) {
 	return "", ""
 }
 
-// Dial is part of raft.StreamLayer.
+// Dial implements raft.StreamLayer.
 func (l *layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	id, addr := splitPeer(address)
 	if addr == "" {
@@ -113,8 +112,8 @@ func (l *layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 	return c, l.track(c)
 }
 
-// Accept is part of raft.StreamLayer. What a caller says first is read with the
-// first message, on that connection's own goroutine.
+// Accept implements raft.StreamLayer. It leaves the server id to the first Read,
+// so that a slow peer cannot block other connections.
 func (l *layer) Accept() (net.Conn, error) {
 	for {
 		raw, err := l.listener.Accept()
@@ -128,7 +127,7 @@ func (l *layer) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends the listener and all connections, so that raft's handlers end too.
+// Close closes the listener and all connections, which stops raft's handlers.
 func (l *layer) Close() error {
 	l.mu.Lock()
 	l.closed = true
@@ -138,7 +137,7 @@ func (l *layer) Close() error {
 	return err
 }
 
-// Addr is part of raft.StreamLayer: the address that others know.
+// Addr returns this node's advertised raft address.
 func (l *layer) Addr() net.Addr { return netAddr(peerAddress(l.id, l.advertise)) }
 
 type netAddr string
@@ -147,7 +146,8 @@ func (a netAddr) Network() string { return "tcp" }
 
 func (a netAddr) String() string { return string(a) }
 
-// mute makes this node silent on raft's network, or ends that.
+// mute sets whether the layer refuses connections. Muting also closes the open
+// ones.
 func (l *layer) mute(on bool) {
 	l.mu.Lock()
 	l.muted = on
@@ -192,7 +192,7 @@ type peerConn struct {
 	layer *layer
 }
 
-// Close also forgets the connection.
+// Close closes the connection and removes it from the layer.
 func (c *peerConn) Close() error {
 	c.layer.mu.Lock()
 	delete(c.layer.conns, c)
@@ -203,13 +203,14 @@ func (c *peerConn) Close() error {
 // inbound is a connection that a peer has opened. One goroutine at a time uses it.
 type inbound struct {
 	*peerConn
-	greeted bool // the caller has named this server
-	partial bool // a part of a message was read, and nothing was answered since
+	greeted bool // Read has checked the server id
+	partial bool // a request has begun to arrive and has no reply yet
 }
 
-// Read first checks which server the caller means.
+// Read checks the server id on its first call, and enforces gapTimeout within a
+// message.
 func (c *inbound) Read(p []byte) (n int, err error) {
-	var limit time.Time // none: the next message may come at any time
+	var limit time.Time // no deadline between messages
 	switch {
 	case !c.greeted:
 		err = c.hello()
@@ -230,7 +231,7 @@ func (c *inbound) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// Write sends a part of an answer.
+// Write sends reply bytes and marks the request as complete.
 func (c *inbound) Write(p []byte) (int, error) {
 	c.partial = false
 	return c.Conn.Write(p)
@@ -244,27 +245,27 @@ func (c *inbound) hello() error {
 	}
 	size := binary.BigEndian.Uint16(head[len(helloMagic):])
 	if string(head[:len(helloMagic)]) != helloMagic || size > maxHello {
-		return fmt.Errorf("%v speaks something else than raft to the raft port", c.RemoteAddr())
+		return fmt.Errorf("%v connected to the raft port with another protocol", c.RemoteAddr())
 	}
 	meant := make([]byte, size)
 	if _, err := io.ReadFull(c.Conn, meant); err != nil {
 		return err
 	}
 	if raft.ServerID(meant) != c.layer.id {
-		return fmt.Errorf("%v looks for raft server %s, but this is %s: it has an address that is out of date",
+		return fmt.Errorf("%v dialed raft server %s, but reached %s: the caller has an outdated address",
 			c.RemoteAddr(), meant, c.layer.id)
 	}
 	return nil
 }
 
-// addressBook finds servers by what is known of them now, and not by what the
-// raft log said when they were added.
+// addressBook gives raft the current addresses of servers, which may differ from
+// the addresses in its log.
 type addressBook struct {
 	layer  *layer
 	lookup func(id string) (string, bool)
 }
 
-// ServerAddr is part of raft.ServerAddressProvider.
+// ServerAddr implements raft.ServerAddressProvider.
 func (b addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	if id == b.layer.id {
 		return peerAddress(id, b.layer.advertise), nil
@@ -272,43 +273,47 @@ func (b addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	if addr, ok := b.lookup(string(id)); ok {
 		return peerAddress(id, addr), nil
 	}
-	return "", fmt.Errorf("nobody knows where %s is now", id)
+	return "", fmt.Errorf("the current address of %s is unknown", id)
 }
 
-// transport is raft's own, but it keeps raft 1.7.3 from wrong answers to some messages.
+// transport wraps raft's network transport to work around defects of raft 1.7.3.
 //
-// Raft handles heartbeats beside its main loop, so that they never wait for the
-// disk. In raft 1.7.3 a heartbeat of a newer term changes the term there, while
-// the main loop runs: a leader that is deposed in this way appends its next entry
-// under the term of the new leader, and the two logs differ from then on without
-// any node noticing. So raft gets only heartbeats that change neither term nor
-// role. A node learns of a new leader by its first entry, which the main loop
-// handles. For all other messages, see receive.
+// Raft handles heartbeats outside its main loop, so that they never wait for the
+// disk. A heartbeat of a newer term can therefore change the term while the main
+// loop still acts as leader. The deposed leader then appends an entry in its
+// successor's term, and the logs diverge unnoticed. So transport passes on only
+// heartbeats that change neither term nor role. A node learns of a new leader
+// from its first entry, which the main loop handles.
+//
+// See receive and AppendEntries for the other defects.
 type transport struct {
 	*raft.NetworkTransport
-	raft     atomic.Pointer[raft.Raft] // nil until it runs
+	raft     atomic.Pointer[raft.Raft] // nil until raft starts
 	received chan raft.RPC
 	closed   chan struct{}
-	close    func() error // once
+	close    func() error // runs at most once
 
-	begun    atomic.Uint64 // count of AppendEntries calls
+	begun    atomic.Uint64 // number of AppendEntries calls started
 	mu       sync.Mutex
-	answered map[raft.ServerID]answeredCall // the newest, by follower
+	answered map[raft.ServerID]answeredCall // newest call that each follower has accepted
 }
 
-// Consumer is part of raft.Transport.
+// Consumer implements raft.Transport.
 func (t *transport) Consumer() <-chan raft.RPC { return t.received }
 
-// Close is part of raft.WithClose.
+// Close implements raft.WithClose.
 func (t *transport) Close() error { return t.close() }
 
-// receive passes messages on to raft until the transport is closed.
+// receive passes messages to raft until the transport closes. It works around
+// two defects.
 //
-//   - Raft refuses its vote to a candidate that its own log does not call a voter. But the
-//     candidate may have become a voter by an entry that is missing here, and nobody else
-//     may be able to lead. Its log is compared in any case, which is enough.
-//   - Raft replaces its log by any snapshot. A late one would remove entries that this
-//     node has acknowledged.
+// Raft refuses to vote for a candidate that is a nonvoter in the local log. But
+// that log may lack the promotion, and the candidate may be the only possible
+// leader. So receive puts a voter's id in the request. This is safe because raft
+// still compares the logs.
+//
+// Raft replaces its log with any snapshot that arrives. A late snapshot would
+// remove acknowledged entries, so receive skips it.
 func (t *transport) receive() {
 	for {
 		var rpc raft.RPC
@@ -338,14 +343,16 @@ func (t *transport) receive() {
 	}
 }
 
-// skipSnapshot reads a snapshot whose entries this node has applied already. The leader must
-// learn that: otherwise it sends the same snapshot again, and no entry after it.
+// skipSnapshot discards a snapshot whose entries this node has already applied.
+// It reports success, because the leader would otherwise resend the snapshot
+// forever.
 func skipSnapshot(rpc raft.RPC, term uint64) {
 	_, err := io.Copy(io.Discard, rpc.Reader)
 	rpc.Respond(&raft.InstallSnapshotResponse{Term: term, Success: true}, err)
 }
 
-// anyVoter returns the id of a server that votes by this node's log, or else the given id.
+// anyVoter returns the id of a voter in this node's configuration, or id if
+// there is none.
 func anyVoter(r *raft.Raft, id []byte) []byte {
 	for _, s := range r.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
@@ -358,12 +365,13 @@ func anyVoter(r *raft.Raft, id []byte) []byte {
 // answeredCall is an AppendEntries that a follower has accepted.
 type answeredCall struct{ number, term uint64 }
 
-// callAgain is the pause between two calls of a follower that does not answer.
+// callAgain is the pause before AppendEntries retries an unreachable follower.
 const callAgain = 100 * time.Millisecond
 
-// AppendEntries is part of raft.Transport. After some failures in a row, raft waits for up
-// to 10 s before it calls the follower again, even if the follower is back by then. So this
-// calls again itself, and returns a failure only if raft no longer needs the call.
+// AppendEntries implements raft.Transport. After repeated failures, raft backs
+// off for up to 10 s, even if the follower has returned. To avoid that delay,
+// AppendEntries retries for as long as raft needs the call. It does not retry
+// heartbeats.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for {
 		err := t.appendEntries(id, target, args, resp)
@@ -374,12 +382,14 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	}
 }
 
-// isHeartbeat reports whether a call is one of those that raft makes beside the others.
+// isHeartbeat reports whether a request is a heartbeat, which has no entries and
+// no log position.
 func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 	return args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0
 }
 
-// leads reports whether this node still leads the term, and the follower belongs to it.
+// leads reports whether this node still leads the term and the follower is still
+// a member.
 func (t *transport) leads(id raft.ServerID, term uint64) bool {
 	r := t.raft.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&
@@ -392,7 +402,7 @@ func (t *transport) appendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if err == nil && resp.Success {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if call.number > t.answered[id].number { // heartbeats run beside the others
+		if call.number > t.answered[id].number { // heartbeats and other calls can finish out of order
 			t.answered[id] = call
 		}
 	}
@@ -408,9 +418,9 @@ func (t *transport) follows(id raft.ServerID, term, number uint64) bool {
 	return call.term == term && call.number > number
 }
 
-var errNewLeader = errors.New("this node has yet to hear of its new leader by an entry")
+var errNewLeader = errors.New("this node ignores a new leader's heartbeats until it gets an entry")
 
-// SetHeartbeatHandler is part of raft.Transport.
+// SetHeartbeatHandler implements raft.Transport.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		beat, ok := rpc.Command.(*raft.AppendEntriesRequest)
@@ -432,10 +442,9 @@ func newTransport(cfg Config, l *layer) *transport {
 		received: make(chan raft.RPC), closed: make(chan struct{}), answered: make(map[raft.ServerID]answeredCall),
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: l, MaxPool: connPool, Timeout: rpcTimeout,
-			// No pipelining: in raft 1.7.3 a pipeline whose follower refuses an entry
-			// while the next is being sent never ends. A leader then sends this
-			// follower heartbeats and nothing else, and can't shut down. Metadata is
-			// in no such hurry.
+			// Disable pipelining. In raft 1.7.3, a pipeline hangs if the follower
+			// refuses an entry while the leader sends the next one. The leader then
+			// sends that follower only heartbeats, and cannot shut down.
 			MaxRPCsInFlight:       1,
 			ServerAddressProvider: addressBook{l, lookup},
 			Logger:                newHclog(cfg.Logger, false),

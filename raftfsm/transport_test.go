@@ -13,7 +13,8 @@ import (
 	"shardstream/metadata"
 )
 
-// Raft's pipelines can hang for ever; broker's tests of partitions show it.
+// Raft's pipelines can hang forever after a partition, so the transport must
+// disable them.
 func TestNoPipelines(t *testing.T) {
 	n := newMemNet()
 	cfg := Config{NodeID: "n", DiskID: "0123456789abcdef", Listener: n.listen("a"), Dial: n.dialer("a")}.withDefaults()
@@ -24,9 +25,9 @@ func TestNoPipelines(t *testing.T) {
 	}
 }
 
-// A leader that hears of the next term by a heartbeat writes nothing under that
-// term: the next leader has other entries with the same index and term, and raft
-// would take the two for equal for ever.
+// A leader that gets a heartbeat of the next term must not append an entry in
+// that term. Raft would confuse it with the next leader's entry at the same
+// index.
 func TestHeartbeatOfNextTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -49,7 +50,7 @@ func TestHeartbeatOfNextTerm(t *testing.T) {
 		_ = trans.AppendEntries(lead.id, peerAddress(lead.id, at.Addr), beat, new(raft.AppendEntriesResponse))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, _ = lead.Propose(ctx, register("x", "d")) // it may fail
+		_, _ = lead.Propose(ctx, register("x", "d")) // only the log matters, not the result
 
 		first, last, err := lead.store.bounds()
 		if err != nil {
@@ -68,12 +69,12 @@ func TestHeartbeatOfNextTerm(t *testing.T) {
 	})
 }
 
-// fakeLeader sends the first node of a trio what a leader could send.
+// fakeLeader sends hand-made raft messages to node 0 of a trio.
 type fakeLeader struct {
 	*transport
 	t       *testing.T
 	header  raft.RPCHeader
-	id      raft.ServerID // of the node
+	id      raft.ServerID // id of node 0
 	at      raft.ServerAddress
 	servers []byte
 }
@@ -126,9 +127,9 @@ func (l fakeLeader) snapshot(term, index uint64) error {
 	return err
 }
 
-// A leader was cut off with entries that nobody else has. The next leader has removed
-// from its log what the two have in common, so it sends a snapshot, which may end
-// at or before the last of those entries. The node follows it after a new start.
+// A deposed leader has unreplicated entries and gets a snapshot that ends at or
+// before its last entry. The node must stop, and follow the new leader after a
+// restart.
 func TestSnapshotAmongOwnEntries(t *testing.T) {
 	for _, last := range []uint64{10, 20} {
 		synctest.Test(t, func(t *testing.T) {
@@ -143,9 +144,9 @@ func TestSnapshotAmongOwnEntries(t *testing.T) {
 			if err := l.snapshot(2, 10); err != nil {
 				t.Fatal(err)
 			}
-			synctest.Wait() // the log goes after the answer
+			synctest.Wait() // raft deletes the log after it replies
 			if !ended {
-				t.Errorf("the node goes on after it lost its entries up to %d", last)
+				t.Errorf("the node did not stop after it lost its entries up to %d", last)
 			}
 			c.stop(0)
 			c.open(0)
@@ -156,8 +157,8 @@ func TestSnapshotAmongOwnEntries(t *testing.T) {
 	}
 }
 
-// A follower froze while it got a snapshot, and the leader sent it again. The first one
-// is read late, and must not replace newer entries that the follower has acknowledged.
+// A duplicate of a snapshot arrives late. It must not replace newer entries that
+// the follower has acknowledged.
 func TestSnapshotThatComesTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)

@@ -16,24 +16,23 @@ import (
 	"shardstream/stream"
 )
 
-// The model runs the store of several nodes below a small copy of raft: the same
-// calls in the same order as hashicorp/raft makes them, with messages that come
-// late or never, and crashes before, in and after each write to a disk. It checks
-// what raft promises: one leader in a term, one vote of a node in a term, and
-// committed entries that stay.
+// The model runs real stores under a small raft implementation that calls them
+// in the same order as hashicorp/raft. It delays and drops messages, and crashes
+// nodes around each disk write. It checks that each term has at most one leader,
+// that each node votes once per term, and that committed entries survive.
 
 var errPower = errors.New("the power is off")
 
 // modelDisk holds a node's files.
 type modelDisk struct {
 	rnd *rand.Rand
-	// The mark as the node reads it, and as it is after a power cut.
+	// seen is the mark file as reads see it, and safe is its synced contents.
 	seen, safe []byte
 	log        map[uint64]raft.Log
 	stable     map[string][]byte
 	snap       raft.Log // index and term of the newest snapshot
-	fuse       int      // writes until the node dies in one; negative: never
-	lazyVote   bool     // mutant: the mark is not synced
+	fuse       int      // number of writes before a crash; negative disables the crash
+	lazyVote   bool     // skips the mark's syncs, to check that the model notices
 }
 
 func newModelDisk(rnd *rand.Rand) *modelDisk {
@@ -74,7 +73,7 @@ func (d *modelDisk) write(effect func()) error {
 	return nil
 }
 
-// powerCut keeps any part of what was not synced.
+// powerCut keeps a random subset of the mark's unsynced sectors.
 func (d *modelDisk) powerCut() {
 	const sector = 512
 	for at := 0; at < len(d.seen); at += sector {
@@ -85,8 +84,8 @@ func (d *modelDisk) powerCut() {
 	d.seen = bytes.Clone(d.safe)
 }
 
-// modelMark is the mark's file, and modelBolt is bbolt, whose calls are
-// transactions.
+// modelMark simulates the mark file. modelBolt simulates bbolt, with atomic
+// writes.
 type (
 	modelMark struct{ *modelDisk }
 	modelBolt struct{ *modelDisk }
@@ -173,45 +172,45 @@ func (d modelBolt) SetUint64([]byte, uint64) error   { panic("unused") }
 func (d modelBolt) GetUint64([]byte) (uint64, error) { panic("unused") }
 func (d modelBolt) Close() error                     { return nil }
 
-// modelNode is what raft keeps in memory of a node.
+// modelNode is one node's in-memory raft state.
 type modelNode struct {
 	id    int
 	disk  *modelDisk
-	store *store // nil: down
+	store *store // nil while the node is down
 	life  int    // counts the starts
 
 	term      uint64
-	leader    int // -1: none is known
+	leader    int // -1 if unknown
 	role      raft.RaftState
 	commit    uint64
 	votes     map[int]bool
-	start     uint64 // of a leader: the first index of its term
+	start     uint64 // first index of this leader's term
 	next      []uint64
 	match     []uint64
-	reads     int // of a leader: counts the questions whether it still leads
+	reads     int // number of reads that this leader has begun
 	readers   map[int]bool
-	readFrom  uint64 // its commit index when it asked
-	readWants uint64 // what was committed then
+	readFrom  uint64 // the leader's commit index when the read began
+	readWants uint64 // the cluster's true commit index when the read began
 }
 
 type modelMessage struct {
 	from, to         int
-	fromLife, toLife int  // a connection ends with either process
-	log              bool // it brings entries or a snapshot
+	fromLife, toLife int  // a restart of either node drops the message
+	log              bool // the message carries entries or a snapshot
 	handle           func()
 }
 
 type model struct {
 	rnd       *rand.Rand
 	nodes     []*modelNode
-	voters    int // the rest are nonvoters
+	voters    int // number of voters; the remaining nodes are nonvoters
 	messages  []modelMessage
 	leaders   map[uint64]int
-	ballots   map[[2]uint64]int   // by term and voter
-	meant     map[[2]uint64][]int // votes that were begun: some were never given
-	committed []uint64            // terms by index
-	by        []uint64            // the term whose leader committed the index
-	unrest    int                 // per mille of the steps that are an election; crashes go with it
+	ballots   map[[2]uint64]int   // chosen candidate, by term and voter
+	meant     map[[2]uint64][]int // like ballots, but includes interrupted votes
+	committed []uint64            // term of each committed entry, by index
+	by        []uint64            // term in which each entry was committed
+	unrest    int                 // elections per 1,000 steps; also scales the crashes
 	elections int
 	trace     []string
 	broken    string
@@ -242,20 +241,20 @@ func (m *model) fail(format string, args ...any) {
 	}
 }
 
-// must ends the present handler of a node that died in a write.
+// must aborts the current handler on an error. model.run recovers the panic.
 func must(err error) {
 	if err != nil {
 		panic(err)
 	}
 }
 
-// run runs a handler of a node. A node that dies in it is down.
+// run runs a node's handler, and crashes the node if the handler fails.
 func (m *model) run(n *modelNode, f func()) {
 	defer func() {
 		switch err := recover().(type) {
 		case nil:
 		case error:
-			startAgain := errors.Is(err, stream.Unavailable) // a snapshot has replaced its own entries
+			startAgain := errors.Is(err, stream.Unavailable) // a snapshot replaced a longer log; see DeleteRange
 			if !startAgain && (n.disk.fuse != 0 || !errors.Is(err, errPower)) {
 				m.fail("node %d: %v", n.id, err)
 			}
@@ -290,7 +289,7 @@ func (m *model) open(n *modelNode) {
 }
 
 func (m *model) crash(n *modelNode) {
-	kept := "with what was not synced"
+	kept := "and keeps its unsynced writes"
 	if m.rnd.IntN(2) == 0 {
 		kept = "by a power cut"
 		n.disk.powerCut()
@@ -304,7 +303,7 @@ func (n *modelNode) ends() [2]uint64 {
 	return [2]uint64{first, last}
 }
 
-// last is raft's getLastEntry.
+// last returns the index and term of the last entry, like raft's getLastEntry.
 func (n *modelNode) last() (index, term uint64) {
 	_, index, _ = n.store.bounds()
 	if index <= n.disk.snap.Index {
@@ -352,7 +351,7 @@ func (m *model) persistVote(n *modelNode, term uint64, candidate int) {
 	m.ballots[ballot] = candidate
 }
 
-// meanwhile compacts the log, as raft does on another goroutine.
+// meanwhile sometimes compacts the log, as raft does on another goroutine.
 func (m *model) meanwhile(n *modelNode) {
 	if m.rnd.IntN(4) == 0 {
 		m.compact(n)
@@ -373,7 +372,7 @@ func (m *model) compact(n *modelNode) {
 	}
 }
 
-// send queues a message and then its answer.
+// send queues a request. Its delivery queues the reply.
 func (m *model) send(from, to *modelNode, log bool, ask func() (answer func())) {
 	fromLife, toLife := from.life, to.life
 	m.messages = append(m.messages, modelMessage{from.id, to.id, fromLife, toLife, log, func() {
@@ -500,7 +499,7 @@ func (m *model) matched(n *modelNode, who int, index uint64) {
 	n.commit = quorum
 }
 
-// replicate sends a follower what it lacks, or a heartbeat if that is nothing.
+// replicate sends a follower its missing entries, a snapshot, or a heartbeat.
 func (m *model) replicate(n, to *modelNode) {
 	if n.role != raft.Leader || to == n {
 		return
@@ -516,8 +515,8 @@ func (m *model) replicate(n, to *modelNode) {
 		}
 	}
 	snap := n.disk.snap
-	// Raft sends a follower one message of this kind at a time. What it has given up
-	// on does not come later.
+	// Raft has one replication call per follower in flight, so drop the previous
+	// call.
 	m.messages = slices.DeleteFunc(m.messages, func(msg modelMessage) bool { return msg.log && msg.from == n.id && msg.to == to.id })
 	m.send(n, to, true, func() func() {
 		var success bool
@@ -610,7 +609,8 @@ func (m *model) installSnapshot(n *modelNode, leader int, term uint64, snap raft
 	return true, n.term, snap.Index
 }
 
-// read asks whether the leader still leads, for an answer of what is committed.
+// read begins a consistent read, which stillLeads checks once a majority has
+// replied.
 func (m *model) read(n *modelNode) {
 	if n.role != raft.Leader || n.commit < n.start {
 		return
@@ -644,7 +644,7 @@ func (m *model) step() {
 		if len(m.messages) == 0 {
 			return
 		}
-		i := m.rnd.IntN(min(len(m.messages), 8)) // most come in order, some much later
+		i := m.rnd.IntN(min(len(m.messages), 8)) // most messages arrive roughly in order
 		if m.rnd.IntN(20) == 0 {
 			i = m.rnd.IntN(len(m.messages))
 		}
@@ -673,7 +673,7 @@ func (m *model) step() {
 	}
 }
 
-// runModel returns what is wrong at the end of a run, "" if nothing is.
+// runModel runs the model and returns the first violation, or "".
 func runModel(m *model, steps int) string {
 	for i := 0; i < steps && m.broken == ""; i++ {
 		m.step()
@@ -720,15 +720,15 @@ func TestModelNoticesForgottenVotes(t *testing.T) {
 	t.Error("no run failed")
 }
 
-// A process may die between the write of a page and its sync. The next one reads
-// the page, acts on it, and must find it after a power cut.
+// A process may die between writing a page and syncing it. If the next process
+// reads that page, the page must survive a power loss.
 func TestMarkIsDurableOnceRead(t *testing.T) {
 	d := newModelDisk(rand.New(rand.NewPCG(1, 1)))
 	m, err := readMark("mark", modelMark{d})
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.fuse = 2 // both pages are written
+	d.fuse = 2 // crash in the sync, after both writes
 	if err := m.set(marks{}, values{[]byte("term")}); !errors.Is(err, errPower) {
 		t.Fatal(err)
 	}

@@ -247,7 +247,7 @@ func TestNothingExpiresWithoutTheRaftLeader_I17(t *testing.T) {
 }
 
 func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")) // raftfsm/main_test.go explains why
+	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")) // Node.await in raftfsm explains why
 }
 
 func TestReplicasOfMissingStreamsAreKeptForADay_I16(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"shardstream/stream"
 )
 
-// report makes a violation the test's failure.
+// report turns a violation into a test failure. Tests must defer it.
 func report(t *testing.T) {
 	if p := recover(); p != nil {
 		v, ok := p.(violation)
@@ -22,8 +22,8 @@ func report(t *testing.T) {
 	}
 }
 
-// TestSlowLinks: if a message takes longer than the leader's patience, it must
-// not be sent again and again for ever.
+// Replication must make progress even if messages take longer than the leader's
+// resend timeout.
 func TestSlowLinks(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -49,7 +49,7 @@ func (w *world) appoint(n *node) {
 	}}}}})
 }
 
-// fence takes a node for dead.
+// fence returns the command that fences a node.
 func fence(n *node) *pb.Command {
 	return &pb.Command{Op: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{NodeId: string(n.id), Incarnation: n.incarnation}}}
 }
@@ -57,9 +57,9 @@ func fence(n *node) *pb.Command {
 // only returns the node's only replica.
 func (n *node) only() *replica.Replica { return n.replicas[sortedKeys(n.replicas)[0]] }
 
-// TestAckWaitsForCut_I2: a follower has a record on its disk that the next leader
-// lacks, and that leader greets it again and again while its disk hangs. checkAck
-// fails if the follower acknowledges before the record is gone.
+// A follower has a durable record that the next leader lacks. That leader
+// repeats the handshake while the follower's disk hangs. checkAck fails if the
+// follower acknowledges before its cut is durable.
 func TestAckWaitsForCut_I2(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -69,7 +69,7 @@ func TestAckWaitsForCut_I2(t *testing.T) {
 	w.putAt(old, old.only(), func() {})
 	w.wait(2 * healStep)
 	w.appoint(next)
-	w.wait(2 * healStep) // both have adopted the epoch
+	w.wait(2 * healStep) // lets the new leader and the follower adopt the epoch
 	follower.disk.hangs = w.step + 50
 	for range 25 {
 		w.cut(next, follower)
@@ -77,9 +77,9 @@ func TestAckWaitsForCut_I2(t *testing.T) {
 	}
 }
 
-// TestJoinWaitsForEpochStart_I9: a leader was elected with a committed record and
-// has not heard that it is committed. A replica that lacks the record must not
-// join, though it has all that the leader knows to be committed.
+// A new leader has a committed record above its high watermark. A replica
+// without that record must not join the in-sync set, although it has reached the
+// high watermark.
 func TestJoinWaitsForEpochStart_I9(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -101,9 +101,8 @@ func TestJoinWaitsForEpochStart_I9(t *testing.T) {
 	}
 }
 
-// TestNewcomerCountsFromItsProposal_I3: the metadata has taken a replica into the
-// in-sync set, and the leader does not hear of it. Without the newcomer it must
-// commit nothing more, however long that lasts.
+// The metadata adds a replica to the in-sync set, but the leader never learns
+// that. The leader must still wait for that replica before it commits.
 func TestNewcomerCountsFromItsProposal_I3(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -117,7 +116,7 @@ func TestNewcomerCountsFromItsProposal_I3(t *testing.T) {
 		t.Fatal("the replica was not evicted")
 	}
 	leader.deaf = true
-	// A restart of its node lifts the bar.
+	// An evicted replica may rejoin at once after its node restarts.
 	newcomer.crash()
 	newcomer.start()
 	newcomer.register()
@@ -141,23 +140,22 @@ func TestNewcomerCountsFromItsProposal_I3(t *testing.T) {
 	}
 }
 
-// TestReadsOfACutOffLeader_I12: a leader does not hear that a replica has joined as it
-// proposed, nor that this replica was elected, which then goes on with a new replica.
-// The former leader must not take the word of its old in-sync set for enough to answer
-// reads. checkReads fails if it does.
+// A leader proposes a new in-sync replica and then stops receiving metadata. The
+// new replica is elected and commits records. checkReads fails if the previous
+// leader confirms reads with only its old in-sync set.
 func TestReadsOfACutOffLeader_I12(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 4, Shards: 1})
 	w.wait(time.Second)
-	former, follower, next, spare := w.nodes[0], w.nodes[1], w.nodes[2], w.nodes[3]
-	w.breakLink(former, next)
-	w.putAt(former, former.only(), func() {})
+	previous, follower, next, spare := w.nodes[0], w.nodes[1], w.nodes[2], w.nodes[3]
+	w.breakLink(previous, next)
+	w.putAt(previous, previous.only(), func() {})
 	w.wait(time.Second)
-	former.deaf, follower.deaf = true, true
-	next.crash() // a restart lifts the bar
+	previous.deaf, follower.deaf = true, true
+	next.crash() // after a restart, the evicted replica may rejoin at once
 	next.start()
 	next.register()
-	former.learn(len(w.states) - 1)
+	previous.learn(len(w.states) - 1)
 	for _, wire := range w.wires {
 		wire.broken = false
 	}
@@ -168,15 +166,15 @@ func TestReadsOfACutOffLeader_I12(t *testing.T) {
 		}
 	}
 	w.check()
-	for _, n := range []*node{former, follower} {
+	for _, n := range []*node{previous, follower} {
 		w.breakLink(n, next)
 		w.breakLink(n, spare)
 	}
-	for _, n := range []*node{former, follower} {
+	for _, n := range []*node{previous, follower} {
 		w.commit(fence(n))
 	}
 	w.commit(&pb.Command{Op: &pb.Command_DropReplicas{DropReplicas: &pb.DropReplicas{Replicas: []*pb.ReplicaChange{{
-		StreamId: w.streamID, Version: shard().Version, ReplicaId: uint64(former.only().Key().Replica),
+		StreamId: w.streamID, Version: shard().Version, ReplicaId: uint64(previous.only().Key().Replica),
 	}}}}})
 	acked := false
 	for range 100 {
@@ -184,21 +182,22 @@ func TestReadsOfACutOffLeader_I12(t *testing.T) {
 		w.wait(4 * healStep)
 		w.check()
 	}
-	if !acked || !former.only().Leading() {
-		t.Errorf("the next leader has committed: %v, the former one leads: %v", acked, former.only().Leading())
+	if !acked || !previous.only().Leading() {
+		t.Errorf("the next leader has committed: %v, the previous one leads: %v", acked, previous.only().Leading())
 	}
 }
 
-// TestReadsAfterASilentElection_I12: two replicas are in sync when their leader is cut
-// off from raft. The other one is elected and goes on with new ones. It can't reach its
-// former leader, which can still reach it: at once, or when the replica has moved away.
+// A leader stops receiving metadata, and its only in-sync follower is elected.
+// Only the previous leader can open a connection between the two. It must not
+// serve stale reads, even if it connects only after the follower's replica has
+// moved away.
 func TestReadsAfterASilentElection_I12(t *testing.T) {
 	for _, moved := range []bool{false, true} {
 		t.Run(fmt.Sprint("moved ", moved), func(t *testing.T) {
 			defer report(t)
 			w := newWorld(1, Options{Nodes: 4, Shards: 1})
 			w.wait(time.Second)
-			former, next, third := w.nodes[0], w.nodes[1], w.nodes[2]
+			previous, next, third := w.nodes[0], w.nodes[1], w.nodes[2]
 			change := func(n *node) []*pb.ReplicaChange {
 				return []*pb.ReplicaChange{{StreamId: w.streamID, Version: w.state().Shard(w.streamID, 0).Version, ReplicaId: uint64(n.only().Key().Replica)}}
 			}
@@ -214,22 +213,22 @@ func TestReadsAfterASilentElection_I12(t *testing.T) {
 					t.Fatalf("%s takes no writes: %v", n.id, w.state().Shard(w.streamID, 0))
 				}
 			}
-			w.breakLink(former, third)
-			w.breakLink(former, w.nodes[3])
-			w.putAt(former, former.only(), func() {})
+			w.breakLink(previous, third)
+			w.breakLink(previous, w.nodes[3])
+			w.putAt(previous, previous.only(), func() {})
 			w.wait(time.Second)
-			former.deaf = true
-			there, back := w.wires[[2]int{former.index, next.index}], w.wires[[2]int{next.index, former.index}]
-			back.up, back.broken = false, true // nothing of the other stream's answers is lost
+			previous.deaf = true
+			there, back := w.wires[[2]int{previous.index, next.index}], w.wires[[2]int{next.index, previous.index}]
+			back.up, back.broken = false, true // unlike cut, this keeps the replies in flight
 			if moved {
-				w.cut(former, next)
+				w.cut(previous, next)
 				there.broken = true
 			}
 			w.wait(healStep)
-			w.commit(fence(former))
+			w.commit(fence(previous))
 			writes(next)
 			if moved {
-				w.commit(&pb.Command{Op: &pb.Command_DropReplicas{DropReplicas: &pb.DropReplicas{Replicas: change(former)}}})
+				w.commit(&pb.Command{Op: &pb.Command_DropReplicas{DropReplicas: &pb.DropReplicas{Replicas: change(previous)}}})
 				w.wait(time.Second)
 				w.commit(&pb.Command{Op: &pb.Command_MoveLeaders{MoveLeaders: &pb.MoveLeaders{Moves: change(third)}}})
 				w.commit(&pb.Command{Op: &pb.Command_DropReplicas{DropReplicas: &pb.DropReplicas{Replicas: change(next)}}})
@@ -240,24 +239,24 @@ func TestReadsAfterASilentElection_I12(t *testing.T) {
 	}
 }
 
-// TestReadsAfterAReopenedFollowerLeads_I12: a leader is cut off from raft. Its follower is
-// closed, opened again and elected, and can't reach the former leader, which can still
-// reach it.
+// A leader stops receiving metadata. Its follower is reopened and elected, and
+// only the previous leader can open a connection between the two. The previous
+// leader must not serve stale reads.
 func TestReadsAfterAReopenedFollowerLeads_I12(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 4, Shards: 1})
 	w.wait(time.Second)
-	former, next := w.nodes[0], w.nodes[1]
-	w.breakLink(former, w.nodes[2])
-	w.breakLink(former, w.nodes[3])
-	w.putAt(former, former.only(), func() {})
+	previous, next := w.nodes[0], w.nodes[1]
+	w.breakLink(previous, w.nodes[2])
+	w.breakLink(previous, w.nodes[3])
+	w.putAt(previous, previous.only(), func() {})
 	w.wait(time.Second)
-	former.deaf = true
-	back := w.wires[[2]int{next.index, former.index}]
+	previous.deaf = true
+	back := w.wires[[2]int{next.index, previous.index}]
 	back.up, back.broken = false, true
 	w.wait(healStep)
 	next.reopen(sortedKeys(next.replicas)[0])
-	w.commit(fence(former))
+	w.commit(fence(previous))
 	acked := false
 	for range 20 {
 		w.putAt(next, next.only(), func() { acked = true })
@@ -269,8 +268,8 @@ func TestReadsAfterAReopenedFollowerLeads_I12(t *testing.T) {
 	}
 }
 
-// TestBarredBesideADrainingMember: a member on a broker that is being drained still
-// counts. A replica that was evicted for stalling must not join in its place.
+// An in-sync replica on a draining broker still counts towards min-in-sync. A
+// replica that was evicted for stalling must therefore not rejoin early.
 func TestBarredBesideADrainingMember(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 4, Shards: 1})
@@ -289,9 +288,9 @@ func TestBarredBesideADrainingMember(t *testing.T) {
 	}
 }
 
-// TestSealingTakesNothing_I21: clients write to a shard while it is being closed.
-// None of their records may end up behind its end.
-func TestSealingTakesNothing_I21(t *testing.T) {
+// Clients write to a shard while a reshard closes it. No record may land after
+// the shard's final offset.
+func TestSealingShardRefusesPuts_I21(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1, Reshards: 1})
 	w.wait(time.Second)
@@ -307,8 +306,8 @@ func TestSealingTakesNothing_I21(t *testing.T) {
 	}
 }
 
-// TestClosedFollower: a broker closes its replica of a shard, since that was moved,
-// while batches for it are still under way. The leader must go on.
+// A broker closes a moved replica while the leader still sends it batches. The
+// leader must continue to commit.
 func TestClosedFollower(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -324,8 +323,8 @@ func TestClosedFollower(t *testing.T) {
 	}
 }
 
-// TestReopenedFollower: a leader has greeted a follower many times when its broker
-// closes the replica and opens it again. The leader must take its answers.
+// A broker reopens a follower after many handshakes. The leader must accept the
+// replies of the reopened follower.
 func TestReopenedFollower(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -337,14 +336,14 @@ func TestReopenedFollower(t *testing.T) {
 	}
 	follower.reopen(sortedKeys(follower.replicas)[0])
 	w.putAt(leader, leader.only(), func() {})
-	w.wait(20 * time.Second) // it stalled, so it is barred for 10 s
+	w.wait(20 * time.Second) // a stalled follower must wait 10 s to rejoin
 	if wrong := w.healed(); wrong != "" {
 		t.Error(wrong)
 	}
 }
 
-// TestPausedLeaderEvictsNobody: a leader's process stands still for a while, and its
-// followers' answers wait to be read. It must not take them for stalled.
+// A leader's process pauses while its followers' replies are in flight. The
+// leader must not evict those followers as stalled.
 func TestPausedLeaderEvictsNobody(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -361,9 +360,9 @@ func TestPausedLeaderEvictsNobody(t *testing.T) {
 	}
 }
 
-// TestFullDiskAtTheFloor: writes need a follower whose disk is full. They must go on
-// soon after it has room, however long that took.
-func TestFullDiskAtTheFloor(t *testing.T) {
+// A follower that min-in-sync requires has a full disk. Writes must resume soon
+// after the disk has space, however long it was full.
+func TestFullDiskAtMinInSync(t *testing.T) {
 	defer report(t)
 	for lasted := 20 * time.Second; lasted < 30*time.Second; lasted += time.Second {
 		w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -380,9 +379,9 @@ func TestFullDiskAtTheFloor(t *testing.T) {
 	}
 }
 
-// TestStrandedShard: an operator recovers a shard with a copy that has a hole, which
-// followers can't copy. The shard takes no puts, but a reshard closes it, and its
-// children take them.
+// An operator recovers a shard from a replica with a hole, which followers
+// cannot copy. The shard refuses puts, but a reshard closes it and its children
+// accept puts.
 func TestStrandedShard_I1(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1, Reshards: 1})
@@ -393,7 +392,7 @@ func TestStrandedShard_I1(t *testing.T) {
 		w.putAt(n, n.replicas[key], func() {})
 		w.wait(200 * time.Millisecond)
 	}
-	// request is sent before the damage, and again after the recovery.
+	// The test sends this request before the damage and again after the recovery.
 	request := func() error {
 		b := stream.NewBatch(nil, key.Shard, [16]byte{1}, [16]byte{2}, 1)
 		b = b.AppendRecord(stream.Record{PartitionKey: []byte("k"), Data: []byte("again")})
@@ -415,7 +414,7 @@ func TestStrandedShard_I1(t *testing.T) {
 	for _, c := range []*content{n.logs[key].mem, n.disk.durable[key]} {
 		c.batches = slices.DeleteFunc(slices.Clone(c.batches), func(b stream.Batch) bool { return b.Base() == lost.Base() })
 	}
-	clear(w.committed) // what is lost is so by the operator's word
+	clear(w.committed) // the operator accepts the loss
 	end := uint64(n.logs[key].mem.end())
 	if r := w.commit(&pb.Command{Op: &pb.Command_RecoverShard{RecoverShard: &pb.RecoverShard{
 		StreamId: w.streamID, Version: w.state().Shard(w.streamID, 0).Version, ReplicaId: uint64(key.Replica), NodeId: string(n.id), Incarnation: n.incarnation,
@@ -426,14 +425,14 @@ func TestStrandedShard_I1(t *testing.T) {
 	w.wait(time.Second)
 	w.putAt(n, n.replicas[key], func() { t.Error("a put is acknowledged that only one disk has") })
 	if err := request(); stream.KindOf(err) != stream.Unavailable {
-		t.Errorf("a retry is taken: %v", err)
+		t.Errorf("a retry returned %v, want Unavailable", err)
 	}
 	before := n.logs[key].reads
 	w.wait(10 * time.Second)
 	if reads := n.logs[key].reads - before; reads > 10 {
-		t.Errorf("the leader has read %d times what it can't send", reads)
+		t.Errorf("the leader made %d reads of records that it can't send", reads)
 	}
-	for w.Counts.Reshards == 0 { // what is drawn may be a merge, which one shard can't do
+	for w.Counts.Reshards == 0 { // retry, because reshard may pick a merge, which needs two shards
 		w.reshard(1)
 	}
 	resumed := make(map[uint32]bool)
@@ -444,8 +443,7 @@ func TestStrandedShard_I1(t *testing.T) {
 	}
 }
 
-// TestIdleShardExpiresEverywhere: nobody writes to a shard any more, and its records
-// expire. The followers must delete them too.
+// Followers must delete expired records even if the shard gets no more writes.
 func TestIdleShardExpiresEverywhere_I17(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})

@@ -21,7 +21,8 @@ func records(b stream.Batch, f func(stream.Offset, string)) {
 	}
 }
 
-// sawBatch checks I4: an epoch and an offset name one record, ever.
+// sawBatch checks that an epoch and an offset always identify the same record
+// (I4).
 func (w *world) sawBatch(key stream.ReplicaKey, b stream.Batch) {
 	records(b, func(o stream.Offset, v string) {
 		k := at{key.Shard, b.Epoch(), o}
@@ -32,7 +33,8 @@ func (w *world) sawBatch(key stream.ReplicaKey, b stream.Batch) {
 	})
 }
 
-// commitAt notes that a batch was shown to be committed.
+// commitAt records a batch as committed. It checks that committed records never
+// change (I12) and are stored once (I22).
 func (w *world) commitAt(shard stream.ShardID, b stream.Batch) {
 	m := w.committed[shard]
 	if m == nil {
@@ -41,8 +43,8 @@ func (w *world) commitAt(shard stream.ShardID, b stream.Batch) {
 		w.placed[shard] = make(map[string]stream.Offset)
 	}
 	records(b, func(o stream.Offset, v string) {
-		// Of a record that has expired, a restarted node knows nothing. In a broker, records
-		// are kept for longer than clients repeat them.
+		// Allow a duplicate of an expired record, which a restarted node cannot
+		// recognize. Real retention is longer than any client's retries.
 		if at, ok := w.placed[shard][v]; ok && at != o && at >= w.low[shard] {
 			w.fail("I22: one record of %s is stored at offsets %d and %d", shard, at, o)
 		}
@@ -56,7 +58,7 @@ func (w *world) commitAt(shard stream.ShardID, b stream.Batch) {
 	})
 }
 
-// check holds the invariants against what is there now.
+// check verifies the invariants on the current state.
 func (w *world) check() {
 	w.checkMatching()
 	w.checkInSync()
@@ -66,8 +68,9 @@ func (w *world) check() {
 	w.checkReads()
 }
 
-// checkReads holds I12 for leaders that were replaced and don't know it: if one is
-// confirmed by the other nodes, it shows all that was committed before it asked them.
+// checkReads checks leaders that do not know that they were replaced (I12). If
+// other nodes confirm such a leader, it must serve every record that was
+// committed before it asked them.
 func (w *world) checkReads() {
 	for _, n := range w.nodes {
 		for _, key := range sortedKeys(n.replicas) {
@@ -86,15 +89,15 @@ func (w *world) checkReads() {
 			}
 			for o, at := range w.shownAt[key.Shard] {
 				if o >= tip.HighWatermark && at < asked {
-					w.fail("I12: a former leader, %s in epoch %d, shows %d as the end, and offset %d was committed before it was confirmed", key, s.Epoch, tip.HighWatermark, o)
+					w.fail("I12: a deposed leader, %s in epoch %d, shows %d as the end, and offset %d was committed before it was confirmed", key, s.Epoch, tip.HighWatermark, o)
 				}
 			}
 		}
 	}
 }
 
-// checkTips holds the other half of I12: a leader that says of itself that it has
-// settled shows all that was ever shown as committed.
+// checkTips checks that a settled leader's high watermark covers all committed
+// records (I12).
 func (w *world) checkTips() {
 	for _, sh := range w.state().Shards(w.streamID) {
 		shard := shardID(sh.StreamId, sh.Number)
@@ -116,8 +119,8 @@ func (w *world) checkTips() {
 	}
 }
 
-// checkMatching holds I5: the same epoch at the same offset in two logs means
-// the same records before.
+// checkMatching checks that two logs with the same epoch at an offset are equal
+// up to that offset (I5).
 func (w *world) checkMatching() {
 	type one struct {
 		key stream.ReplicaKey
@@ -160,8 +163,8 @@ func flatten(c *content) map[stream.Offset]record {
 	return m
 }
 
-// checkInSync holds I2: whoever could be elected next has everything that was
-// shown as committed, on its disk.
+// checkInSync checks that every in-sync replica has all committed records on its
+// disk (I2).
 func (w *world) checkInSync() {
 	for _, sh := range w.state().Shards(w.streamID) {
 		shard := shardID(sh.StreamId, sh.Number)
@@ -174,7 +177,7 @@ func (w *world) checkInSync() {
 			c := n.disk.durable[key]
 			if c == nil {
 				if !n.registered || n.disk.incarnation != w.state().Broker(string(n.id)).GetIncarnation() {
-					continue // lost, and not yet known to be
+					continue // the metadata does not know yet that the disk is lost
 				}
 				w.fail("I8: in-sync replica %s is on no disk", key)
 			}
@@ -188,9 +191,8 @@ func (w *world) checkInSync() {
 	}
 }
 
-// checkSeal holds I21 when a batch is acknowledged: it does not stand behind the
-// end of a closed shard, and no child takes records before its parents have
-// their ends.
+// checkSeal checks an acknowledged batch against I21. The batch must not extend
+// past its shard's final offset, and the shard's parents must be closed.
 func (w *world) checkSeal(shard stream.ShardID, b stream.Batch) {
 	sh := w.state().Shard(uint64(shard.Stream), shard.Number)
 	if sh.State == pb.ShardState_SHARD_STATE_CLOSED && uint64(b.End()) > sh.FinalOffset {
@@ -209,7 +211,8 @@ func (w *world) checkSeal(shard stream.ShardID, b stream.Batch) {
 	}
 }
 
-// checkClosed holds that what is committed of a closed shard ends at its end.
+// checkClosed checks that no closed shard has committed records after its final
+// offset (I21).
 func (w *world) checkClosed() {
 	for _, sh := range w.state().Shards(w.streamID) {
 		if sh.State != pb.ShardState_SHARD_STATE_CLOSED {
@@ -224,8 +227,8 @@ func (w *world) checkClosed() {
 	}
 }
 
-// checkEnds holds that whoever could lead a sealed shard ends where it was sealed:
-// with less, readers never come to its end; with more, they go beyond it (I21).
+// checkEnds checks that every in-sync replica of a sealed shard ends exactly at
+// the final offset (I21). Any of them may lead next and serve readers.
 func (w *world) checkEnds() {
 	for _, sh := range w.state().Shards(w.streamID) {
 		for _, rep := range sh.Replicas {
@@ -238,7 +241,8 @@ func (w *world) checkEnds() {
 	}
 }
 
-// checkMetadata holds what must be true of every step of the metadata.
+// checkMetadata checks one change of the metadata, and counts elections and
+// in-sync changes.
 func (w *world) checkMetadata(before, after *metadata.State) {
 	for _, sh := range after.Shards(w.streamID) {
 		old := before.Shard(sh.StreamId, sh.Number)
@@ -250,7 +254,7 @@ func (w *world) checkMetadata(before, after *metadata.State) {
 		case sh.Leader != old.Leader && sh.Epoch == old.Epoch:
 			w.fail("the leader of shard %d changes in epoch %d", sh.Number, sh.Epoch)
 		case sh.State == pb.ShardState_SHARD_STATE_OPEN && len(sh.InSync) < int(sh.MinInSync) && !metadata.Stranded(sh):
-			w.fail("I1: the in-sync set of shard %d is %v, the floor is %d", sh.Number, sh.InSync, sh.MinInSync)
+			w.fail("I1: the in-sync set of shard %d is %v, min-in-sync is %d", sh.Number, sh.InSync, sh.MinInSync)
 		case sh.Leader != 0 && !slices.Contains(sh.InSync, sh.Leader):
 			w.fail("the leader of shard %d is not in sync", sh.Number)
 		}
@@ -263,9 +267,9 @@ func (w *world) checkMetadata(before, after *metadata.State) {
 	}
 }
 
-// checkAck holds I2 when a follower acknowledges up to an offset: its disk has
-// everything up to there, and nothing that was cut off, which a crash would
-// bring back.
+// checkAck checks a follower's acknowledgement (I2). The follower's disk must
+// have all records before end. It must have no cut records, because a crash
+// would bring them back.
 func (n *node) checkAck(key stream.ReplicaKey, end stream.Offset) {
 	disk, mem := n.disk.durable[key], n.logs[key].mem
 	if disk.end() < end {
@@ -274,24 +278,25 @@ func (n *node) checkAck(key stream.ReplicaKey, end stream.Offset) {
 	want := flatten(mem)
 	for o, r := range flatten(disk) {
 		if o >= mem.start && want[o] != r {
-			n.w.fail("I2: %s acknowledges %d, and its disk still has what was cut off at %d", key, end, o)
+			n.w.fail("I2: %s acknowledges %d, and its disk still has a cut record at %d", key, end, o)
 		}
 	}
 }
 
-// Bounds of the time after which shards that have enough healthy replicas take
-// writes again, and of the commands that are needed from then on, for each shard.
+// Shards with enough healthy replicas must accept writes within resumeWithin.
+// During the next restFor, each shard may cause restChanges commands on average.
 const (
 	resumeWithin = 5 * time.Second
 	restFor      = 5 * time.Second
 	restChanges  = 5
 )
 
-// resume cuts one link between two nodes that all shards can do without, and holds
-// that all shards take writes within a bound of time, a reshard included. If it
-// may start a node again, it also holds that the metadata then comes to rest.
+// resume checks that all shards accept writes within resumeWithin. It first
+// breaks one link if the shards can tolerate that, and sometimes starts a
+// reshard. If restart is set, it also restarts a node on that link and checks
+// that the metadata stops changing.
 func (w *world) resume(restart bool) {
-	if w.spares() {
+	if w.toleratesBrokenLink() {
 		i := w.rng.IntN(len(w.nodes))
 		j := (i + 1 + w.rng.IntN(len(w.nodes)-1)) % len(w.nodes)
 		w.logf("the link between %s and %s stays down", nodeID(i), nodeID(j))
@@ -319,7 +324,7 @@ func (w *world) resume(restart bool) {
 		before := w.changes
 		w.wait(restFor)
 		if n, shards := w.changes-before, len(w.state().Shards(w.streamID)); n > restChanges*shards {
-			w.fail("%d changes of %d shards in %v in which nothing happened", n, shards, restFor)
+			w.fail("%d changes of %d shards in %v without a fault", n, shards, restFor)
 		}
 	}
 	w.check()
@@ -328,15 +333,16 @@ func (w *world) resume(restart bool) {
 	}
 }
 
-// breakLink cuts two nodes off from each other for as long as nothing mends that.
+// breakLink disconnects two nodes until the caller clears wire.broken.
 func (w *world) breakLink(a, b *node) {
 	w.cut(a, b)
 	w.cut(b, a)
 	w.wires[[2]int{a.index, b.index}].broken, w.wires[[2]int{b.index, a.index}].broken = true, true
 }
 
-// spares reports whether every shard can do without any one link.
-func (w *world) spares() bool {
+// toleratesBrokenLink reports whether every shard can commit with any one link
+// down.
+func (w *world) toleratesBrokenLink() bool {
 	for _, sh := range w.state().Shards(w.streamID) {
 		if len(sh.Replicas) < 3 {
 			return false
@@ -345,8 +351,8 @@ func (w *world) spares() bool {
 	return w.whole()
 }
 
-// missing puts a record to each open shard that has not acknowledged one yet, and
-// says what is still missing.
+// missing puts a record to each open shard that is not yet in resumed. It
+// returns why writes have not resumed, or "" if they have.
 func (w *world) missing(resumed map[uint32]bool) (what string) {
 	if w.state().Stream(w.streamID).GetReshard() != nil {
 		return "a reshard has not ended"
@@ -366,10 +372,10 @@ func (w *world) missing(resumed map[uint32]bool) (what string) {
 	return what
 }
 
-// healStep is the time for one message or sync while healing.
+// healStep is the simulated time per call of settle in wait.
 const healStep = 50 * time.Millisecond
 
-// wait lets time pass without any new fault.
+// wait advances the simulation by d without new faults.
 func (w *world) wait(d time.Duration) {
 	for until := w.clock + d; w.clock < until; {
 		w.clock += healStep
@@ -377,8 +383,9 @@ func (w *world) wait(d time.Duration) {
 	}
 }
 
-// heal lets everything return and holds that the shards come back: they take
-// a put each, everything committed is there, and all replicas are equal.
+// heal ends all faults and checks that the cluster recovers. Every open shard
+// must accept a put, no committed record may be lost, and all replicas must
+// catch up.
 func (w *world) heal() {
 	for _, n := range w.nodes {
 		n.disk.hangs, n.disk.full = 0, false
@@ -395,17 +402,17 @@ func (w *world) heal() {
 	}
 	for _, a := range w.nodes {
 		for _, b := range w.nodes {
-			w.cut(a, b) // what was lost on the way is found by greeting anew
+			w.cut(a, b) // a new handshake detects lost messages
 		}
 	}
 	for _, restart := range []bool{false, false, true} {
 		w.resume(restart)
-		w.wait(time.Second) // less than a replica is barred
+		w.wait(time.Second) // shorter than an evicted replica's wait to rejoin
 	}
 	wrong := ""
 	for round := range 400 {
 		w.clock += 200 * time.Millisecond
-		if round > 100 { // what was evicted again and again waits for minutes
+		if round > 100 { // a replica that was evicted repeatedly waits minutes to rejoin
 			w.clock += 2 * time.Second
 		}
 		for range 4 {
@@ -416,10 +423,10 @@ func (w *world) heal() {
 			return
 		}
 	}
-	w.fail("does not heal: %s", wrong)
+	w.fail("the cluster does not recover: %s", wrong)
 }
 
-// settle does all that can be done now, without any fault.
+// settle runs one fault-free round of proposals, syncs, messages and ticks.
 func (w *world) settle() {
 	for i, a := range w.nodes {
 		for j := range w.nodes {
@@ -477,7 +484,7 @@ func (w *world) settle() {
 	w.tickAll()
 }
 
-// healed says what is not well yet, "" if everything is.
+// healed returns why the cluster has not recovered yet, or "" if it has.
 func (w *world) healed() string {
 	if w.state().Stream(w.streamID).GetReshard() != nil {
 		return "a reshard has not ended"
@@ -485,7 +492,7 @@ func (w *world) healed() string {
 	for _, sh := range w.state().Shards(w.streamID) {
 		shard := shardID(sh.StreamId, sh.Number)
 		if len(sh.InSync) < len(sh.Replicas) {
-			return "the in-sync set is not whole"
+			return "some replicas are not in sync"
 		}
 		var leader *content
 		for _, rep := range sh.Replicas {
@@ -509,12 +516,12 @@ func (w *world) healed() string {
 			}
 		}
 		if leader.start > w.low[shard] {
-			w.fail("I17: %s begins at %d, expired was %d", shard, leader.start, w.low[shard])
+			w.fail("I17: %s begins at %d, but records expired only below %d", shard, leader.start, w.low[shard])
 		}
 		for _, rep := range sh.Replicas {
 			n := w.nodeOf(stream.NodeID(rep.NodeId))
 			l := n.logs[stream.ReplicaKey{Shard: shard, Replica: stream.ReplicaID(rep.Id)}]
-			if l == nil || l.mem.end() != leader.end() { // a lost one has left the list
+			if l == nil || l.mem.end() != leader.end() {
 				return "a replica is behind"
 			}
 		}

@@ -7,16 +7,16 @@ import (
 	"shardstream/stream"
 )
 
-// disk is what a node keeps over a crash. All logs of a node share one journal:
-// what was written becomes durable in order, and a crash keeps some first part
-// of what was not.
+// disk holds the state that survives a node's crash. All logs of the node share
+// one journal. Writes become durable in order, and a crash keeps a prefix of the
+// unsynced writes.
 type disk struct {
-	id          int // another one after a loss
+	id          int // changes when the node loses its disk
 	incarnation uint64
 	durable     map[stream.ReplicaKey]*content
-	journal     []op // written, not synced
-	hangs       int  // no sync ends before this step
-	full        bool // takes no batches
+	journal     []op // unsynced writes
+	hangs       int  // no sync completes before this step
+	full        bool // makes appends fail
 }
 
 // content is one replica's log.
@@ -40,7 +40,7 @@ func (c *content) end() stream.Offset {
 	return c.start
 }
 
-// op is one write: what it does to a content, and whom to tell.
+// op is one write to a replica's log, with its callback.
 type op struct {
 	key   stream.ReplicaKey
 	apply func(*content)
@@ -52,7 +52,7 @@ func newDisk(id int) *disk {
 	return &disk{id: id, durable: make(map[stream.ReplicaKey]*content)}
 }
 
-// write applies an op to what is on the disk for good.
+// write applies an op to the durable state.
 func (d *disk) write(o op) {
 	if o.made && d.durable[o.key] == nil {
 		d.durable[o.key] = &content{}
@@ -62,7 +62,7 @@ func (d *disk) write(o op) {
 	}
 }
 
-// sync makes the first n ops durable and calls back.
+// sync makes the first n ops durable and runs their callbacks.
 func (d *disk) sync(n int) {
 	ops := slices.Clone(d.journal[:n])
 	d.journal = slices.Clone(d.journal[n:])
@@ -76,7 +76,8 @@ func (d *disk) sync(n int) {
 	}
 }
 
-// crash keeps the first n unsynced ops, and tells nobody.
+// crash keeps the first n unsynced ops and discards the rest. It runs no
+// callbacks.
 func (d *disk) crash(n int) {
 	for _, o := range d.journal[:n] {
 		d.write(o)
@@ -110,11 +111,11 @@ func (l *log) Append(b stream.Batch, done func(error)) error {
 	case err != nil:
 		return err
 	case l.disk.full:
-		return stream.Errorf(stream.DiskFull, "sim.Append", "it is full")
+		return stream.Errorf(stream.DiskFull, "sim.Append", "the disk is full")
 	case b.Base() != l.mem.end():
 		return stream.Errorf(stream.Gap, "sim.Append", "begins at %d, the log ends at %d", b.Base(), l.mem.end())
 	case b.Arrival() < l.LastArrival():
-		return stream.Errorf(stream.Invalid, "sim.Append", "time goes back")
+		return stream.Errorf(stream.Invalid, "sim.Append", "the arrival time decreases")
 	}
 	b = slices.Clone(checked)
 	l.mem.batches = append(l.mem.batches, b)
@@ -131,7 +132,7 @@ func (l *log) Append(b stream.Batch, done func(error)) error {
 
 func (l *log) Adopt(epoch stream.Epoch, done func(error)) error {
 	if epoch < l.mem.epoch {
-		return stream.Errorf(stream.Stale, "sim.Adopt", "goes back")
+		return stream.Errorf(stream.Stale, "sim.Adopt", "the epoch decreases")
 	}
 	l.mem.epoch = epoch
 	l.push(func(c *content) { c.epoch = epoch }, done)
@@ -223,12 +224,13 @@ func (l *log) SetHW(o stream.Offset) {
 			l.w.commitAt(l.key.Shard, b)
 		}
 	}
-	if l.w.chance(10) { // lazily
+	if l.w.chance(10) { // as in the record log, the high watermark reaches the disk late
 		l.push(func(c *content) { c.hw = min(o, c.end()) }, nil)
 	}
 }
 
-// TailStart makes small logs have a part that is not in memory.
+// TailStart pretends that memory holds only the last four batches, so that small
+// logs use the catch-up lane too.
 func (l *log) TailStart() stream.Offset {
 	if n := len(l.mem.batches); n > 4 {
 		return l.mem.batches[n-4].Base()

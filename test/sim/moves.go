@@ -10,7 +10,7 @@ import (
 	"shardstream/stream"
 )
 
-// move is one kind of thing that can happen next.
+// move is a possible next step of the simulation, with its relative probability.
 type move struct {
 	weight int
 	do     func()
@@ -69,10 +69,10 @@ func (w *world) deliver() {
 	wire.frames = slices.Delete(wire.frames, 0, 1)
 	if w.chance(3) {
 		wire.lostAt = w.event()
-		return // lost
+		return // drop the message
 	}
 	if w.chance(3) {
-		wire.late = append(wire.late, d) // and once more, later
+		wire.late = append(wire.late, d) // deliver a duplicate later
 	}
 	d()
 }
@@ -103,7 +103,7 @@ func sortedPushes(m map[push]bool) []push {
 	for k := range m {
 		keys = append(keys, k)
 	}
-	slices.SortFunc(keys, push.less)
+	slices.SortFunc(keys, push.compare)
 	return keys
 }
 
@@ -132,15 +132,15 @@ func (w *world) syncDisk() {
 // an earlier cut is durable.
 func (w *world) hangDisk() { w.anyNode().disk.hangs = w.step + w.rng.IntN(100) }
 
-// fillDisk has a node refuse batches, or take them again.
+// fillDisk makes a random node's disk full, or frees it.
 func (w *world) fillDisk() { w.anyNode().disk.full = w.chance(30) }
 
-// request is a put of a client. Its attempts have the same records, and one of the
-// two ids stays the same.
+// request is a client's put. All its attempts have the same records and the same
+// invocation id.
 type request struct {
 	shard       stream.ShardID
-	id          [16]byte // the gateway's: another one when the SDK sends the request again
-	invocation  [16]byte // the SDK's
+	id          [16]byte // the gateway's request id; changes when the SDK retries
+	invocation  [16]byte // the SDK's invocation id
 	attempt     uint16
 	value       []byte
 	count       int
@@ -148,7 +148,7 @@ type request struct {
 	acked       bool
 }
 
-// put sends a new request, or one from before again, to whoever believes that it leads.
+// put sends a new or repeated request to a random replica.
 func (w *world) put() {
 	n := w.anyNode()
 	if !n.up || len(n.replicas) == 0 {
@@ -161,7 +161,7 @@ func (w *world) put() {
 		return
 	}
 	q := w.requests[len(w.requests)-1-w.rng.IntN(min(len(w.requests), 20))]
-	if q.acked && w.chance(90) { // else the answer was lost
+	if q.acked && w.chance(90) { // the other 10% simulate a lost reply
 		return
 	}
 	if q.shard != r.Key().Shard || w.clock-q.firstSentAt > stream.RepeatWindow/2 {
@@ -192,8 +192,8 @@ func (w *world) putAt(n *node, r *replica.Replica, acked func()) {
 	w.sendPut(n, r, q, false, acked)
 }
 
-// sendPut sends an attempt of a request to a replica. again says that the gateway
-// repeats it.
+// sendPut sends one attempt of a request to a replica. again marks a retry by
+// the gateway.
 func (w *world) sendPut(n *node, r *replica.Replica, q *request, again bool, acked func()) {
 	b := stream.NewBatch(nil, q.shard, q.id, q.invocation, q.attempt)
 	for i := range q.count {
@@ -206,18 +206,17 @@ func (w *world) sendPut(n *node, r *replica.Replica, q *request, again bool, ack
 	acknowledge := func() {
 		stored := log.at(base)
 		if stored == nil {
-			if base < log.mem.start { // has expired
+			if base < log.mem.start { // the record has expired
 				return
 			}
-			w.fail("I22: %s acknowledges value %d at offset %d, where it has nothing", n.id, w.values, base)
+			w.fail("I22: %s acknowledges value %x at offset %d, but has no batch there", n.id, q.value, base)
 		}
 		if !slices.Equal(valuesOf(stored), valuesOf(b)) {
-			w.fail("I22: %s acknowledges a request at offset %d, where it has another one", n.id, base)
+			w.fail("I22: %s acknowledges a request at offset %d, but has another request there", n.id, base)
 		}
 		w.checkSeal(q.shard, stored)
 		w.logf("%s acknowledges %d of %s", n.id, base, r.Key())
 		w.Counts.Acked++
-		w.acked[q.shard]++
 		q.acked = true
 		w.commitAt(q.shard, stored)
 		acked()
@@ -240,7 +239,7 @@ func (w *world) sendPut(n *node, r *replica.Replica, q *request, again bool, ack
 	}
 }
 
-// repeatPuts sends the requests again that were not acknowledged.
+// repeatPuts resends the recent unacknowledged requests to their leaders.
 func (w *world) repeatPuts() {
 	for _, q := range w.requests {
 		if q.acked || w.clock-q.firstSentAt > stream.RepeatWindow/2 {
@@ -255,7 +254,7 @@ func (w *world) repeatPuts() {
 	}
 }
 
-// restore lets a replica read back which requests it has seen.
+// restore makes a random replica reload the request ids from its log.
 func (w *world) restore() {
 	n := w.anyNode()
 	if !n.up || len(n.replicas) == 0 {
@@ -296,7 +295,7 @@ func (w *world) learn() {
 	}
 }
 
-// decide lets raft take a proposal, in any order.
+// decide commits or drops a random pending proposal.
 func (w *world) decide() {
 	if len(w.proposals) == 0 {
 		return
@@ -324,7 +323,8 @@ func (w *world) connect() {
 	w.open(a, b)
 }
 
-// open connects a node to another, which greets the followers there.
+// open connects a to b. The leaders on a then start handshakes with their
+// followers on b.
 func (w *world) open(a, b *node) {
 	wire := w.wires[[2]int{a.index, b.index}]
 	wire.up, wire.openedAt = true, w.event()
@@ -334,8 +334,8 @@ func (w *world) open(a, b *node) {
 	}
 }
 
-// reconnect breaks a connection and opens it again at once: all followers are
-// greeted anew in the same epoch, while their disks are still busy.
+// reconnect breaks a connection and reopens it at once. This causes new
+// handshakes in the same epoch, while the followers' disks may still be busy.
 func (w *world) reconnect() {
 	a, b := w.anyNode(), w.anyNode()
 	if w.wires[[2]int{a.index, b.index}].up {
@@ -373,7 +373,8 @@ func (w *world) restart() {
 	}
 }
 
-// fence takes a node out, rightly or not: the controller may be wrong.
+// fence may fence a random node. It sometimes fences a running node, as a real
+// controller can.
 func (w *world) fence() {
 	n := w.anyNode()
 	b := w.state().Broker(string(n.id))
@@ -395,7 +396,7 @@ func (w *world) unfence() {
 	}
 }
 
-// drainOrNot begins to take a node out of use, or ends that.
+// drainOrNot starts or cancels the drain of a random node.
 func (w *world) drainOrNot() {
 	if id := string(w.anyNode().id); w.state().Broker(id).GetDraining() {
 		w.undrain(id)
@@ -427,7 +428,8 @@ func (w *world) moveLeader() {
 	}}}}})
 }
 
-// moveReplica takes a replica off its node, or gives a shard one that it lacks.
+// moveReplica adds a missing replica to a random shard, or else drops one of its
+// replicas.
 func (w *world) moveReplica() {
 	sh := w.anyShard()
 	if len(sh.InSync) < 2 || w.addReplica(sh) {
@@ -438,7 +440,7 @@ func (w *world) moveReplica() {
 	}}}}})
 }
 
-// reopen lets a node open one of its followers anew.
+// reopen closes and reopens a random follower.
 func (w *world) reopen() {
 	n := w.anyNode()
 	if !n.up || !n.registered || len(n.replicas) == 0 {
@@ -451,7 +453,8 @@ func (w *world) reopen() {
 	}
 }
 
-// addReplica returns a shard a replica if it lacks one, on any node that has none.
+// addReplica adds a replica on a random free node if the shard has too few. It
+// reports whether it sent the command.
 func (w *world) addReplica(sh *pb.Shard) bool {
 	free, have := make([]string, 0, len(w.nodes)), 0
 	for _, n := range w.nodes {
@@ -472,8 +475,8 @@ func (w *world) addReplica(sh *pb.Shard) bool {
 	return true
 }
 
-// reshard begins a split or a merge. With a shift of 1 each child gets three
-// replicas, with more some get fewer.
+// reshard begins a random split or merge. If shift is 1, each child gets three
+// replicas. With a larger shift, a child may get fewer.
 func (w *world) reshard(shift int) {
 	if w.Counts.Reshards >= w.Reshards {
 		return
@@ -502,14 +505,15 @@ func (w *world) reshard(shift int) {
 	}
 }
 
-// sealParents is the controller's: the FSM refuses it when it is too early.
+// sealParents sends SealParents, as the controller does. The metadata refuses
+// the command if it comes too early.
 func (w *world) sealParents() {
 	if w.state().Stream(w.streamID).GetReshard() != nil {
 		w.commit(&pb.Command{Op: &pb.Command_SealParents{SealParents: &pb.SealParents{StreamId: w.streamID}}})
 	}
 }
 
-// expire trims at a leader.
+// expire applies a random retention to the leaders on a random node.
 func (w *world) expire() {
 	n := w.anyNode()
 	for _, key := range sortedKeys(n.replicas) {
@@ -524,8 +528,8 @@ func (w *world) expire() {
 	}
 }
 
-// loseDisk empties the disk of a node that is down. Any one disk may be lost at
-// any time, and the next when all in-sync sets are whole again (I1).
+// loseDisk empties the disk of a stopped node. I1 covers only one loss at a
+// time, so all in-sync replicas must be intact first.
 func (w *world) loseDisk() {
 	n := w.anyNode()
 	if n.up || w.losses >= w.Losses || !w.whole() {
@@ -536,8 +540,7 @@ func (w *world) loseDisk() {
 	n.loseDisk()
 }
 
-// whole reports whether every in-sync replica is on its disk, so that one of
-// the disks may be lost.
+// whole reports whether every in-sync replica exists on its disk.
 func (w *world) whole() bool {
 	for _, sh := range w.state().Shards(w.streamID) {
 		for _, rep := range sh.Replicas {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -17,25 +18,9 @@ type push struct {
 	key  stream.ReplicaKey
 }
 
-func (p push) less(q push) int {
-	for _, c := range []int{compare(p.to, q.to), compare(p.lane, q.lane), compare(p.key.Shard.Number, q.key.Shard.Number), compare(p.key.Replica, q.key.Replica)} {
-		if c != 0 {
-			return c
-		}
-	}
-	return 0
-}
-
-func compare[T interface {
-	~string | ~uint8 | ~uint32 | ~uint64
-}](a, b T) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
+func (p push) compare(q push) int {
+	return cmp.Or(cmp.Compare(p.to, q.to), cmp.Compare(p.lane, q.lane),
+		cmp.Compare(p.key.Shard.Number, q.key.Shard.Number), cmp.Compare(p.key.Replica, q.key.Replica))
 }
 
 // node is a process with its disk.
@@ -44,23 +29,22 @@ type node struct {
 	index int
 	id    stream.NodeID
 	disk  *disk
-	skew  int64 // of its clock, ms
-	deaf  bool  // hears nothing new of the metadata while healing
+	deaf  bool // settle delivers no metadata to this node
 
 	up          bool
-	life        int // counts processes
+	life        int // number of starts
 	registered  bool
 	incarnation uint64
-	seen        int // index into the world's states
+	seen        int // index in world.states of the node's copy of the metadata
 	logs        map[stream.ReplicaKey]*log
 	replicas    map[stream.ReplicaKey]*replica.Replica
 	pushes      map[push]bool
 	answers     map[push]bool
 	ticking     map[stream.ReplicaKey]bool
-	confirmed   map[stream.NodeID]int // when the ping was sent that a node has answered last, by the world's events
+	confirmed   map[stream.NodeID]int // for each peer, the event at which its last answered ping was sent
 }
 
-// start begins a process on what the disk holds.
+// start starts a new process from the disk's durable state.
 func (n *node) start() {
 	n.up = true
 	n.life++
@@ -82,11 +66,11 @@ func sortedKeys[V any](m map[stream.ReplicaKey]V) []stream.ReplicaKey {
 	for k := range m {
 		keys = append(keys, k)
 	}
-	slices.SortFunc(keys, func(a, b stream.ReplicaKey) int { return push{key: a}.less(push{key: b}) })
+	slices.SortFunc(keys, func(a, b stream.ReplicaKey) int { return push{key: a}.compare(push{key: b}) })
 	return keys
 }
 
-// register tells the metadata of this process; it does nothing before.
+// register registers the process in the metadata and then opens its replicas.
 func (n *node) register() {
 	r := n.w.commit(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
 		Broker: &pb.Broker{
@@ -111,8 +95,8 @@ func (n *node) open(key stream.ReplicaKey) *replica.Replica {
 	return r
 }
 
-// reopen closes a follower and opens it again in the same process, as a broker does
-// when damage was found in it and given up.
+// reopen closes a follower and opens it again in the same process, as a broker
+// does after an operator gives up damaged records.
 func (n *node) reopen(key stream.ReplicaKey) {
 	n.w.logf("%s closes and opens %s", n.id, key)
 	n.replicas[key].Close()
@@ -131,7 +115,8 @@ func (n *node) learn(index int) {
 	n.look()
 }
 
-// look makes the node's replicas what its copy of the metadata says.
+// look creates, updates and closes replicas to match the node's copy of the
+// metadata.
 func (n *node) look() {
 	st := n.w.states[n.seen]
 	for _, sh := range st.Shards(n.w.streamID) {
@@ -142,7 +127,7 @@ func (n *node) look() {
 			key := stream.ReplicaKey{Shard: stream.ShardID{Stream: stream.StreamID(sh.StreamId), Number: sh.Number}, Replica: stream.ReplicaID(rep.Id)}
 			if n.logs[key] == nil {
 				if rep.State != pb.ReplicaState_REPLICA_STATE_NEW {
-					continue // named in a state that is not this disk's any more
+					continue // the replica was on a disk that the node has lost
 				}
 				n.disk.write(op{key: key, made: true})
 				n.logs[key] = openLog(n.w, n.disk, key)
@@ -151,7 +136,7 @@ func (n *node) look() {
 			n.replicas[key].SetView(viewOf(st, sh))
 		}
 	}
-	// A closed replica stays in the map: messages may have found it just before.
+	// Keep closed replicas in the map: in a broker, a message can race with Close.
 	for _, key := range sortedKeys(n.replicas) {
 		sh := st.Shard(uint64(key.Shard.Stream), key.Shard.Number)
 		if !slices.ContainsFunc(sh.GetReplicas(), func(r *pb.Replica) bool { return r.Id == uint64(key.Replica) }) {
@@ -161,7 +146,7 @@ func (n *node) look() {
 	n.report()
 }
 
-// report tells of replicas that are on the disk.
+// report proposes ReplicasCreated for the node's new replicas.
 func (n *node) report() {
 	st := n.w.states[n.seen]
 	var refs []*pb.ReplicaRef
@@ -202,7 +187,7 @@ func viewOf(st *metadata.State, sh *pb.Shard) replica.View {
 	return v
 }
 
-// crash ends the process. Of what was not synced, a first part may survive.
+// crash kills the process. A random prefix of the unsynced writes survives.
 func (n *node) crash() {
 	n.w.Counts.Crashes++
 	n.disk.crash(n.w.rng.IntN(len(n.disk.journal) + 1))
@@ -219,8 +204,8 @@ func (n *node) loseDisk() {
 	n.disk = newDisk(n.disk.id + len(n.w.nodes))
 }
 
-// cut breaks the connection from one node to another. What was under way is
-// lost, or comes late, beside what a new connection brings.
+// cut breaks the connection from one node to another. Messages in flight are
+// lost, or arrive late among the messages of a new connection.
 func (w *world) cut(from, to *node) {
 	wire := w.wires[[2]int{from.index, to.index}]
 	if w.chance(50) {
@@ -244,13 +229,13 @@ func shardID(streamID uint64, number uint32) stream.ShardID {
 	return stream.ShardID{Stream: stream.StreamID(streamID), Number: number}
 }
 
-// sendPush puts a frame on the wire if the replica has anything to say.
+// sendPush puts a leader's pending messages on the wire.
 func (n *node) sendPush(p push) {
 	delete(n.pushes, p)
 	to := n.w.nodeOf(p.to)
 	wire := n.w.wires[[2]int{n.index, to.index}]
 	if !wire.up {
-		return // greeted again when it is
+		return // the next connection starts a new handshake
 	}
 	f := &pb.PushFrame{}
 	_, more := n.replicas[p.key].Fill(p.to, p.lane, f, 1+n.w.rng.IntN(600))
@@ -306,8 +291,8 @@ func brief(m proto.Message) any {
 	return m
 }
 
-// ping asks a node for a sign of life. The answer comes after all that the followers
-// there had to say before, as on a stream of the broker's.
+// ping sends a ping to a node. As on a real stream, the reply comes after the
+// pending answers of that node's followers.
 func (n *node) ping(to *node) {
 	there, back := n.w.wires[[2]int{n.index, to.index}], n.w.wires[[2]int{to.index, n.index}]
 	if !there.up || !n.up || !n.registered {
@@ -329,7 +314,8 @@ func (n *node) ping(to *node) {
 			}
 		}
 		back.frames = append(back.frames, func() {
-			// A stream loses nothing without breaking.
+			// A real stream breaks if it loses a message, so ignore a reply after a
+			// loss.
 			if n.life == life && there.openedAt == opened && max(there.lostAt, back.lostAt) < opened {
 				n.confirmed[to.id] = max(n.confirmed[to.id], sent)
 			}
@@ -350,7 +336,7 @@ func (n *node) sendAnswer(p push) {
 	wire := n.w.wires[[2]int{n.index, to.index}]
 	add := func(m proto.Message, what func(r *replica.Replica)) {
 		n.w.logf("%s -> %s: %T %v", n.id, p.to, m, m)
-		if !n.w.wires[[2]int{to.index, n.index}].up { // answers come back on the other's stream
+		if !n.w.wires[[2]int{to.index, n.index}].up { // answers travel on the connection that the leader opened
 			return
 		}
 		wire.frames = append(wire.frames, func() {

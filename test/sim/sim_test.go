@@ -50,7 +50,7 @@ func TestSchedules(t *testing.T) {
 	for seed := uint64(1); seed <= runs; seed++ {
 		counts, wrong, _ := Run(seed, options(seed))
 		if wrong != "" {
-			t.Fatalf("seed %d: %s\nagain, with its trace: go test ./test/sim -run TestSchedules -seed %d -v", seed, wrong, seed)
+			t.Fatalf("seed %d: %s\nto repeat it with a trace: go test ./test/sim -run TestSchedules -seed %d -v", seed, wrong, seed)
 		}
 		sum.add(counts)
 	}

@@ -1,3 +1,10 @@
+// Package sim runs the real leader, follower and election code of a small
+// cluster in one goroutine. A seed controls the simulated network, disks and
+// clock. After every step, the simulation checks the invariants of
+// ARCHITECTURE.md. The real metadata state machine runs on an ideal raft log,
+// and each node sees its changes late.
+//
+// The simulation does not test raft, gRPC or the record log's files.
 package sim
 
 import (
@@ -15,28 +22,28 @@ import (
 	"shardstream/stream"
 )
 
-// Options size a run.
+// Options sets the size of a run.
 type Options struct {
 	Nodes, Shards, Steps int
-	Crashes, Losses      int // at most
-	Reshards             int // at most
+	Crashes, Losses      int // limits on crashes and lost disks
+	Reshards             int // limit on splits and merges
 	Trace                bool
 }
 
-// violation ends a run.
+// violation is the panic value for a broken invariant.
 type violation struct{ text string }
 
-// world is a cluster.
+// world is a simulated cluster.
 type world struct {
 	Options
 	rng   *rand.Rand
 	step  int
 	trace []string
 	clock time.Duration
-	lag   time.Duration // of all messages while healing
+	lag   time.Duration // delay of all messages in settle
 
-	states    []*metadata.State // after each command, oldest first
-	proposals []*pb.Command     // on their way to raft
+	states    []*metadata.State // the metadata after each command, oldest first
+	proposals []*pb.Command     // commands that raft has not committed yet
 	nodes     []*node
 	wires     map[[2]int]*wire
 	streamID  uint64
@@ -45,21 +52,21 @@ type world struct {
 	values    uint64
 	ids       uint64
 	requests  []*request
-	changes   int // commands about in-sync sets and the ends of shards
+	changes   int // number of AlterInSync and SealShards commands
 
-	// What the checks remember.
-	committed map[stream.ShardID]map[stream.Offset]string // everything that anybody was shown
-	shownAt   map[stream.ShardID]map[stream.Offset]int    // when that was first, by events
+	// These fields hold the history that the checks need.
+	committed map[stream.ShardID]map[stream.Offset]string // all records ever seen as committed
+	shownAt   map[stream.ShardID]map[stream.Offset]int    // event at which each record was first seen as committed
 	events    int
-	low       map[stream.ShardID]stream.Offset            // trimmed by a leader below this
-	payloads  map[at]string                               // I4
-	placed    map[stream.ShardID]map[string]stream.Offset // where each value was committed, I22
-	acked     map[stream.ShardID]int
+	low       map[stream.ShardID]stream.Offset            // retention has trimmed the records below this offset
+	payloads  map[at]string                               // the record at each epoch and offset (I4)
+	placed    map[stream.ShardID]map[string]stream.Offset // offset of each committed record (I22)
 
 	Counts Counts
 }
 
-// Counts say what happened, so that a run that did nothing shows.
+// Counts holds the numbers of events in a run. Tests use it to detect runs that
+// exercise nothing.
 type Counts struct {
 	Acked, Repeats, Elections, InSyncChanges, Crashes, Losses, Breaks, Reshards int
 }
@@ -70,15 +77,15 @@ type at struct {
 	offset stream.Offset
 }
 
-// wire is what is under way from one node to another: the streams of one
-// connection and what late remains of the ones before it.
+// wire holds the messages in flight from one node to another, including late
+// messages of earlier connections.
 type wire struct {
 	up     bool
-	broken bool // can't be connected while healing
+	broken bool // settle does not reconnect this wire
 	frames []delivery
 	late   []delivery
-	// openedAt and lostAt are when it was connected last, and when something was lost
-	// on it last, by the world's events.
+	// openedAt and lostAt are the event numbers of the last connect and the last
+	// lost message.
 	openedAt, lostAt int
 }
 
@@ -94,7 +101,7 @@ func (w *world) fail(format string, args ...any) {
 	panic(violation{fmt.Sprintf("step %d: ", w.step) + fmt.Sprintf(format, args...)})
 }
 
-// event numbers what happens, to tell what came first.
+// event returns the next value of a logical clock.
 func (w *world) event() int {
 	w.events++
 	return w.events
@@ -118,7 +125,7 @@ func (w *world) nodeOf(id stream.NodeID) *node {
 // commit applies a command to the metadata.
 func (w *world) commit(c *pb.Command) *pb.CommandResult {
 	c.TimeMs = w.nowMs()
-	data, err := proto.Marshal(c) // as raft would carry it: nothing is shared
+	data, err := proto.Marshal(c) // copy the command, as raft does
 	if err != nil {
 		w.fail("%v", err)
 	}
@@ -148,7 +155,6 @@ func newWorld(seed uint64, o Options) *world {
 		low:       make(map[stream.ShardID]stream.Offset),
 		payloads:  make(map[at]string),
 		placed:    make(map[stream.ShardID]map[string]stream.Offset),
-		acked:     make(map[stream.ShardID]int),
 		states:    []*metadata.State{metadata.NewState()},
 	}
 	w.commit(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{
@@ -188,15 +194,15 @@ func newWorld(seed uint64, o Options) *world {
 	return w
 }
 
-// propose takes a proposal off the way and applies it.
+// propose removes the i-th pending proposal and commits it.
 func (w *world) propose(i int) {
 	c := w.proposals[i]
 	w.proposals = slices.Delete(w.proposals, i, i+1)
 	w.commit(c)
 }
 
-// Run plays one schedule. It gives what went wrong, "" if nothing did, with the
-// trace.
+// Run runs the schedule of one seed. wrong describes the first violation, and is
+// empty if there is none.
 func Run(seed uint64, o Options) (counts Counts, wrong string, trace string) {
 	var w *world
 	defer func() {
@@ -215,7 +221,7 @@ func Run(seed uint64, o Options) (counts Counts, wrong string, trace string) {
 	moves := w.moves()
 	total := 0
 	for i := range moves {
-		// Each run has its own temper: some things often, some hardly ever.
+		// Vary the weights, so that each run stresses different moves.
 		moves[i].weight = 1 + moves[i].weight*[]int{1, 4, 10, 30}[w.rng.IntN(4)]
 		total += moves[i].weight
 	}
@@ -233,8 +239,8 @@ func Run(seed uint64, o Options) (counts Counts, wrong string, trace string) {
 	return
 }
 
-// env is a node as its replicas see it. It belongs to one process: a crashed
-// one's effects go nowhere.
+// env implements replica.Env for one process of a node. It drops the messages
+// and proposals of a process that has crashed.
 type env struct {
 	n    *node
 	life int
@@ -242,7 +248,7 @@ type env struct {
 
 func (e env) alive() bool { return e.n.up && e.n.life == e.life }
 
-func (e env) Now() int64             { return e.n.w.nowMs() + e.n.skew }
+func (e env) Now() int64             { return e.n.w.nowMs() }
 func (e env) Recent() int64          { return e.Now() - stream.RepeatWindow.Milliseconds() }
 func (e env) Elapsed() time.Duration { return e.n.w.clock }
 

@@ -297,8 +297,8 @@ func (f *failure) shutdown() error {
 	return stop.Error()
 }
 
-// joinUp checks that there is no gap between the newest snapshot and the log. It
-// empties a log that ends before the snapshot.
+// joinUp reconciles the log with the newest snapshot, and subscribes the log to
+// later snapshots.
 func joinUp(logs *store, snaps *snapStore) error {
 	list, err := snaps.List()
 	if err != nil {

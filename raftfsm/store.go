@@ -354,7 +354,7 @@ func (s *store) follows(index, term uint64) {
 // between these steps, the log ends too early or contradicts the snapshot, and startAfter
 // removes it.
 func (s *store) startAfter(index, term uint64) error {
-	defer s.follows(index, term) // last, or DeleteRange would ask for another start
+	defer s.follows(index, term) // deferred, because DeleteRange would otherwise demand a restart
 	first, last, _ := s.bounds()
 	switch {
 	case first > index+1:

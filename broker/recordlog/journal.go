@@ -44,7 +44,7 @@ type journal struct {
 	other        *frameBuf // the second buffer; nil while the writer uses it
 	waiting      []op      // ops that did not fit in fill
 	pendingBytes int64     // bytes of queued batches that are not yet durable
-	durable      uint64    // number of the last durable frame
+	durable      uint64    // frame number that Position returns
 	gate         gate
 	closing      bool
 	idle         bool          // for tests: the writer has written its empty frame and waits
@@ -341,9 +341,9 @@ func (j *journal) starving() <-chan struct{} {
 	return j.starved
 }
 
-// Position returns the journal's id and the number of its last durable frame. If
-// the number ever decreases, the disk was rolled back and may have lost
-// acknowledged records.
+// Position returns the journal's id and the number of its last durable frame.
+// Writing an empty frame does not advance the number. If the number ever
+// decreases, the disk was rolled back and may have lost acknowledged records.
 func (l *Log) Position() (journal [16]byte, frame uint64) {
 	l.journal.mu.Lock()
 	defer l.journal.mu.Unlock()

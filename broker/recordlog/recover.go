@@ -472,7 +472,7 @@ func (l *Log) recover() error {
 	if err := l.fs.SyncDir(l.cfg.Dir); err != nil {
 		return err
 	}
-	// The same holds for the names of the last journal file and of the manifest.
+	// The names of the last journal file and of the manifest may be unsynced too.
 	if err := l.fs.SyncDir(l.journalDir()); err != nil {
 		return err
 	}

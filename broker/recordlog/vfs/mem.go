@@ -186,8 +186,8 @@ func (m *Mem) Kill() {
 	m.dead = true
 }
 
-// Revive undoes Kill. As after the end of a process, what was not synced is still there, and
-// still not durable.
+// Revive undoes Kill. Unsynced writes stay visible but not durable, as after a
+// process restart.
 func (m *Mem) Revive() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

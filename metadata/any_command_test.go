@@ -10,8 +10,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// fillAny returns a message random fields: small numbers and names, which often mean
-// something that exists.
+// fillAny sets random fields of m. It prefers small numbers and short names,
+// because these often refer to existing objects.
 func fillAny(r *rand.Rand, m protoreflect.Message, depth int) {
 	scalar := func(fd protoreflect.FieldDescriptor) protoreflect.Value {
 		n := r.IntN(6)
@@ -69,7 +69,7 @@ func fillAny(r *rand.Rand, m protoreflect.Message, depth int) {
 	}
 }
 
-// A command that panics would end every broker, at each start anew.
+// A command that panics would crash every broker, and again at each restart.
 func TestNoCommandPanics(t *testing.T) {
 	op := (&pb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("op")
 	for seed := range uint64(3000) {

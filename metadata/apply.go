@@ -10,12 +10,12 @@ import (
 	"shardstream/stream"
 )
 
-// Apply returns the state after a command and the command's result. It depends
-// on nothing but its arguments. A refused command changes nothing but the
-// index, the cluster's time included.
+// Apply returns the state after a command, and the command's result. It depends
+// only on its arguments. A refused command changes only the index, not even the
+// cluster's time.
 //
-// The command must be one that DecodeCommand accepts; Apply panics on one
-// without a known op, since skipping it would let two nodes' states part.
+// The command must have passed DecodeCommand. Apply panics on an unknown op,
+// because skipping the command would let the nodes' states diverge.
 func (s *State) Apply(index uint64, c *pb.Command) (*State, *pb.CommandResult) {
 	d := newDraft(s, index, c)
 	res := d.apply(c)
@@ -111,14 +111,15 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 	case *pb.Command_NoteDemand:
 		return d.noteDemand(op.NoteDemand)
 	}
-	panic(fmt.Sprintf("raftfsm: command at index %d has no known op", d.index))
+	panic(fmt.Sprintf("metadata: command at index %d has no known op", d.index))
 }
 
-// DecodeCommand reads a raft entry. It fails with Kind Corrupt for bytes that
-// are no command, and for a command with an op or a field that this program
-// does not know: applying a part of it would let states part between versions.
+// DecodeCommand decodes a raft entry. It fails with Kind Corrupt if the data is
+// not a command, or if the command has an op or a field that this release does
+// not know. Applying only part of a command would let the nodes' states
+// diverge.
 func DecodeCommand(data []byte) (*pb.Command, error) {
-	const op = "raftfsm.DecodeCommand"
+	const op = "metadata.DecodeCommand"
 	c := new(pb.Command)
 	if err := proto.Unmarshal(data, c); err != nil {
 		return nil, stream.Errorf(stream.Corrupt, op, "%w", err)
@@ -153,7 +154,7 @@ func hasUnknown(m protoreflect.Message) bool {
 	return found
 }
 
-// refuse makes the result of a command that the rules do not allow.
+// refuse returns the result of a command that the rules do not allow.
 func refuse(kind stream.Kind, format string, args ...any) *pb.CommandResult {
 	return &pb.CommandResult{Error: pb.ErrorKind(kind), Detail: fmt.Sprintf(format, args...)}
 }

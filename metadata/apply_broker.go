@@ -20,7 +20,7 @@ const tokenKeySize = 32
 func (d *draft) initCluster(c *pb.InitCluster) *pb.CommandResult {
 	switch {
 	case d.cluster != nil:
-		return refuse(stream.AlreadyExists, "the cluster is %s already", d.cluster.GetId())
+		return refuse(stream.AlreadyExists, "the cluster already has the id %s", d.cluster.GetId())
 	case c.GetClusterId() == "":
 		return refuse(stream.Invalid, "no cluster id")
 	case len(c.GetTokenKey()) != tokenKeySize:
@@ -33,34 +33,35 @@ func (d *draft) initCluster(c *pb.InitCluster) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// FeatureIncarnation is the first feature level of brokers that persist the
-// incarnation of each registration and give it with the next one. A broker
-// that registered below it had nothing to persist, so its disk id alone says
-// whether its copies are still there.
+// FeatureIncarnation is the feature level from which brokers persist their
+// incarnation and send it with their next registration. For older brokers, the
+// disk id alone decides whether their replicas still exist.
 const FeatureIncarnation = 2
 
 // FeatureExpected is the first feature level of brokers that know
 // RegisterBroker.expected_incarnation.
 const FeatureExpected = 4
 
-// FeatureSwapDamaged is the first feature level of brokers by whose rules a damaged
-// copy at the floor is swapped for a new one (dropReplica), and no part of it is given
-// up while there are other copies (acceptLoss). Copies of the metadata differ if only
-// some brokers have these rules.
+// FeatureSwapDamaged is the feature level that adds two rules: dropReplica
+// replaces a damaged replica even at min-in-sync, and acceptLoss refuses shards
+// with several replicas. The rules apply only once all brokers have this level,
+// because the nodes' states would otherwise diverge.
 const FeatureSwapDamaged = FeatureExpected
 
-// allHave reports whether all brokers have a feature level.
+// allHave reports whether all brokers, except removed ones, have at least the
+// given feature level.
 func (s *State) allHave(level uint32) bool {
 	return !slices.ContainsFunc(s.brokers, func(b *pb.Broker) bool {
 		return b.GetFeatureLevel() < level && b.GetState() != pb.BrokerState_BROKER_STATE_GONE
 	})
 }
 
-// TooOld returns why a broker with this feature level must not join, or "" if it
-// may. Once all brokers have a level, there are commands that need it, and a broker
-// without it stops at the first one.
+// TooOld returns why a broker with this feature level must not join, or "" if
+// it may. Once all brokers have a level, the log can contain commands that need
+// the level, and an older broker would stop at the first of them.
 //
-// Only brokers from FeatureGaps on know this rule, so it holds once all have that.
+// Brokers below FeatureGaps do not know this rule, so it applies only once all
+// brokers have FeatureGaps.
 func (s *State) TooOld(node string, level uint32) string {
 	floor := uint32(math.MaxUint32)
 	for _, b := range s.brokers {
@@ -74,13 +75,12 @@ func (s *State) TooOld(node string, level uint32) string {
 	return fmt.Sprintf("broker %q runs an older release than this cluster needs since its update: start it with the release of the other brokers", node)
 }
 
-// registerBroker makes a broker live under a new incarnation. Whether the
-// process before was fenced or not, none of its leaderships goes on in its
-// epoch (I4), and if the disk is not the one that was registered last, none of
-// its replica ids names anything any longer (I8, I11).
+// registerBroker makes a broker live in a new incarnation. Every shard that the
+// previous process led gets a new epoch (I4). If the disk has changed since the
+// last registration, all the broker's replica ids become invalid (I8, I11).
 //
-// Two running brokers under one name can't be told from a restart here; that is
-// for those who hear them beat.
+// The metadata cannot distinguish a restart from a second running broker with
+// the same node id. The controller, which receives their beats, must do that.
 func (d *draft) registerBroker(c *pb.RegisterBroker) *pb.CommandResult {
 	b := c.GetBroker()
 	if b.GetNodeId() == "" || b.GetDiskId() == "" {
@@ -115,7 +115,7 @@ func (d *draft) registerBroker(c *pb.RegisterBroker) *pb.CommandResult {
 			d.void(d.at(at), b.GetNodeId())
 		}
 	}
-	// The message is not part of any state yet.
+	// Changing renewed in place is safe, because only this draft refers to it.
 	renewed.State, renewed.Reason = upState(renewed)
 	for _, at := range hosted {
 		d.electOffline(d.at(at))
@@ -123,8 +123,8 @@ func (d *draft) registerBroker(c *pb.RegisterBroker) *pb.CommandResult {
 	return &pb.CommandResult{Incarnation: renewed.GetIncarnation()}
 }
 
-// sameDisk reports whether a registration comes from the disk of the last one,
-// in the state in which that one left it or later.
+// sameDisk reports whether a registration comes from the previously registered
+// disk, and that disk was not rolled back.
 func sameDisk(old *pb.Broker, c *pb.RegisterBroker) bool {
 	if old.GetDiskId() != c.GetBroker().GetDiskId() {
 		return false
@@ -135,8 +135,8 @@ func sameDisk(old *pb.Broker, c *pb.RegisterBroker) bool {
 	return c.GetLastIncarnation() == old.GetIncarnation() && c.GetJournalFrame() >= old.GetNotedFrame()
 }
 
-// noteFrames records how far journals are durable, so that a disk which knows
-// less when it returns is known to be a copy from an earlier time.
+// noteFrames records the last durable frame of each broker's journal. sameDisk
+// uses the frame to detect a disk that was restored from a backup.
 func (d *draft) noteFrames(c *pb.NoteFrames) *pb.CommandResult {
 	for _, note := range c.GetNotes() {
 		old := d.Broker(note.GetNodeId())
@@ -150,11 +150,10 @@ func (d *draft) noteFrames(c *pb.NoteFrames) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// void takes the copies of a disk that is gone, or that are damaged, out of a
-// shard. One that the in-sync set can't do without stays as LOST, to be swapped
-// out; so what remains are all the copies that may be elected, and the floor holds
-// (I1). In either case the node gets a new replica under a new id (I8), in the same
-// place of the list, since that place says whose shard it is by preference.
+// void removes a node's lost or damaged replicas from a shard. A replica that
+// the in-sync set needs for min-in-sync (I1) stays as LOST until another
+// replica replaces it. The node gets a replica with a new id (I8) at the same
+// position in the list, because the order decides elections.
 func (d *draft) void(sh *pb.Shard, node string) {
 	if finished(sh) {
 		return
@@ -168,7 +167,7 @@ func (d *draft) void(sh *pb.Shard, node string) {
 			kept = append(kept, r)
 			continue
 		case !slices.Contains(sh.GetInSync(), r.GetId()):
-		case aboveFloor(sh):
+		case aboveMinInSync(sh):
 			sh.InSync = without(sh.GetInSync(), r.GetId())
 		default:
 			lost = append(lost, &pb.Replica{Id: r.GetId(), NodeId: node, State: pb.ReplicaState_REPLICA_STATE_LOST})
@@ -183,7 +182,7 @@ func (d *draft) void(sh *pb.Shard, node string) {
 	sh.Replicas = append(kept, lost...)
 }
 
-// newReplica makes a replica under an id that was never used before (I8).
+// newReplica returns a replica with an id that was never used before (I8).
 func (d *draft) newReplica(node string) *pb.Replica {
 	cluster := d.editCluster()
 	id := cluster.GetNextReplicaId()
@@ -191,7 +190,7 @@ func (d *draft) newReplica(node string) *pb.Replica {
 	return &pb.Replica{Id: id, NodeId: node, State: pb.ReplicaState_REPLICA_STATE_NEW}
 }
 
-// putBroker stores a broker that this draft made.
+// putBroker adds or replaces a broker. No earlier state may refer to b.
 func (d *draft) putBroker(b *pb.Broker) {
 	i, known := d.findBroker(b.GetNodeId())
 	d.brokers = slices.Clone(d.brokers)
@@ -202,7 +201,7 @@ func (d *draft) putBroker(b *pb.Broker) {
 	}
 }
 
-// setBrokerState returns a known broker another state.
+// setBrokerState sets the state of a broker, which must exist.
 func (d *draft) setBrokerState(node string, to pb.BrokerState, reason string) {
 	b := proto.CloneOf(d.Broker(node))
 	b.State, b.ChangedMs, b.Reason = to, d.now, reason
@@ -217,8 +216,8 @@ type place struct {
 
 func (d *draft) at(p place) *pb.Shard { return d.Shard(p.stream, p.shard) }
 
-// shardsOn returns the shards with a replica on the node, in an order that only
-// depends on their ids.
+// shardsOn returns the shards that have a replica on the node, in a
+// deterministic order.
 func (d *draft) shardsOn(node string) []place {
 	var found []place
 	d.each(func(e *entry) {

@@ -25,9 +25,9 @@ func TestFenceMovesEverythingInOneEntry(t *testing.T) {
 	}
 	w.looks(followed, "b* [a] c")
 	if sh := w.s.Shard(followed, 0); sh.GetEpoch() != before.GetEpoch() || sh.GetVersion() != before.GetVersion()+1 {
-		t.Errorf("a followed shard's epoch moved: %v", sh)
+		t.Errorf("fencing a follower must keep the epoch and raise the version: %v", sh)
 	}
-	w.looks(alone, "a") // offline, and still the member
+	w.looks(alone, "a") // the shard is offline, and a stays in sync
 	if b := w.s.Broker("a"); w.broker("a") != "FENCED 1" || b.GetChangedMs() != 7000 || b.GetReason() != "silent" {
 		t.Errorf("broker %v", b)
 	}
@@ -37,11 +37,11 @@ func TestFenceMovesEverythingInOneEntry(t *testing.T) {
 		t.Error("a repeat changed something")
 	}
 
-	// The next one to die stays a member at the floor (I1).
+	// At min-in-sync, a fenced broker stays in the in-sync set (I1).
 	w.must(fence("b", 1))
 	w.looks(led, "[a] b c*")
 	w.looks(followed, "b [a] c*")
-	// And if the last dies too, whichever member returns first leads.
+	// If all members are fenced, the first member to return leads.
 	w.must(fence("c", 1))
 	w.looks(led, "[a] b c")
 	if sh := w.s.Shard(led, 0); sh.GetLeader() != 0 || sh.GetEpoch() != 5 {
@@ -57,12 +57,12 @@ func TestFenceMovesEverythingInOneEntry(t *testing.T) {
 	w.must(unfence("c", 1))
 	w.must(unfence("c", 1))
 	if w.looks(led, "[a] b* c"); w.s.Shard(led, 0).GetEpoch() != epoch || w.broker("c") != "LIVE 1" {
-		t.Errorf("unfencing another moved the leader: %v", w.s.Shard(led, 0))
+		t.Errorf("unfencing a follower moved the leader: %v", w.s.Shard(led, 0))
 	}
 }
 
-// The set of a shard that goes offline keeps its members: no write waits for
-// them, and each of them can lead it when it returns.
+// An offline shard keeps its in-sync set, so that any member can lead when it
+// returns.
 func TestOfflineKeepsItsMembers(t *testing.T) {
 	w := newCluster(t, "a", "b", "c")
 	id := w.active("s", 1, "a", "b", "c")
@@ -77,7 +77,7 @@ func TestOfflineKeepsItsMembers(t *testing.T) {
 	w.looks(id, "a* b~ c~")
 }
 
-func TestRegisterOfTheSameDisk(t *testing.T) {
+func TestRegisterWithTheSameDisk(t *testing.T) {
 	w := newCluster(t, "a", "b", "c")
 	id := w.active("s", 1, "a", "b", "c")
 	alone := w.active("alone", 1, "a")
@@ -93,7 +93,7 @@ func TestRegisterOfTheSameDisk(t *testing.T) {
 		got.GetZone() != "z2" || got.GetFeatureLevel() != 5 || w.broker("a") != "LIVE 2" {
 		t.Errorf("broker %v", got)
 	}
-	// Restarted before anyone noticed.
+	// Broker b restarts before the controller fences it.
 	w.must(rejoin("b", "disk-b", 1))
 	w.looks(id, "[a] b c*")
 	if w.broker("b") != "LIVE 2" {
@@ -101,9 +101,9 @@ func TestRegisterOfTheSameDisk(t *testing.T) {
 	}
 }
 
-// A disk that is not the registered one, or that was taken back to an earlier
-// time, has none of the copies that its replica ids name (I8, I11).
-func TestRegisterOfAnotherDisk(t *testing.T) {
+// If a broker registers with a different or rolled-back disk, its replica ids
+// become invalid (I8, I11).
+func TestRegisterWithAnotherDisk(t *testing.T) {
 	for name, c := range map[string]*pb.Command{
 		"another disk": rejoin("a", "empty", 0), "emptied": rejoin("a", "disk-a", 0),
 		"rolled back": rejoin("a", "disk-a", 1), "from the future": rejoin("a", "disk-a", 3),
@@ -130,11 +130,11 @@ func TestRegisterOfAnotherDisk(t *testing.T) {
 					t.Errorf("replica id %d is not new", r.GetId())
 				}
 			}
-			// A second time: the copy that was new is void as well.
+			// A second disk change also invalidates the NEW replica.
 			w.must(rejoin("a", "another one", 0))
 			w.looks(two, "[a?] b* a!")
 
-			// The way out at the floor: the lost member is swapped for a caught-up one.
+			// At min-in-sync, a replica that has caught up replaces the LOST member.
 			w.must(created("a", 4, w.refs(two, "a")...))
 			sh := w.s.Shard(two, 0)
 			if got := w.items(alter("b", 1, adding(inSync(sh, "b", "a"), sh, "a", 4))); got != "NONE" {
@@ -145,7 +145,7 @@ func TestRegisterOfAnotherDisk(t *testing.T) {
 	}
 }
 
-// A broker of a version that did not persist incarnations is known by its disk.
+// For a broker below FeatureIncarnation, the disk id alone identifies the disk.
 func TestRegisterAfterUpgrade(t *testing.T) {
 	w := newWorld(t, "a")
 	id := w.active("s", 1, "a")
@@ -153,7 +153,7 @@ func TestRegisterAfterUpgrade(t *testing.T) {
 	w.looks(id, "a*")
 	w.must(rejoin("a", "disk-a", 0))
 	w.looks(id, "a*")
-	w.must(rejoin("a", "disk-a", 0)) // now it should have known better
+	w.must(rejoin("a", "disk-a", 0)) // an upgraded broker must send its last incarnation
 	w.looks(id, "[a?] a!")
 }
 
@@ -166,7 +166,7 @@ func TestStopBroker(t *testing.T) {
 	w.must(stop("a", 1))
 	w.looks(three, "[a] b* c")
 	w.looks(two, "a b*")
-	w.looks(one, "a*") // nobody else can
+	w.looks(one, "a*") // no other broker can lead
 	if w.broker("a") != "STOPPING 1" {
 		t.Error(w.broker("a"))
 	}
@@ -175,20 +175,21 @@ func TestStopBroker(t *testing.T) {
 	if got := w.items(alter("b", 1, adding(inSync(sh, "a", "b", "c"), sh, "a", 1))); got != "STALE" {
 		t.Errorf("joined again while stopping: %s", got)
 	}
-	// It is better than nobody while it runs, and gives way when it can.
+	// A stopping broker leads if no other broker can, and hands over at the next
+	// StopBroker.
 	w.must(fence("b", 1))
 	w.looks(two, "a* b")
 	w.must(unfence("b", 1))
 	w.looks(two, "a* b")
 	w.must(stop("a", 1))
 	w.looks(two, "a b*")
-	// Two that stop don't hand a leadership to and fro.
+	// Two stopping brokers do not pass a leadership back and forth.
 	w.must(stop("b", 1))
 	same := w.s.Shard(two, 0)
 	w.must(stop("a", 1))
 	w.must(stop("b", 1))
 	if w.s.Shard(two, 0) != same {
-		t.Errorf("moved between two that stop: %v", w.s.Shard(two, 0))
+		t.Errorf("the leadership moved between two stopping brokers: %v", w.s.Shard(two, 0))
 	}
 	w.must(fence("a", 1))
 	w.refuses(stream.WrongState, stop("a", 1))
@@ -216,7 +217,7 @@ func TestAlterInSync(t *testing.T) {
 		"unknown shard":     {&pb.InSyncChange{StreamId: id, Shard: 7}, "NOT_FOUND"},
 		"old epoch":         {&pb.InSyncChange{StreamId: id, Epoch: sh.GetEpoch() - 1, Version: sh.GetVersion(), InSync: sh.GetInSync()[:2]}, "STALE"},
 		"old version":       {&pb.InSyncChange{StreamId: id, Epoch: sh.GetEpoch(), Version: sh.GetVersion() - 1, InSync: sh.GetInSync()[:2]}, "STALE"},
-		"below the floor":   {inSync(sh, "a"), "INVALID"},
+		"below min-in-sync": {inSync(sh, "a"), "INVALID"},
 		"without leader":    {inSync(sh, "b", "c"), "INVALID"},
 		"unnamed addition":  {inSync(sh, "a", "b", "d"), "INVALID"},
 		"twice":             {inSync(sh, "a", "b", "b"), "INVALID"},
@@ -229,7 +230,7 @@ func TestAlterInSync(t *testing.T) {
 		}
 	}
 	if got := w.items(alter("b", 1, inSync(sh, "a", "b"))); got != "STALE" {
-		t.Errorf("by another than the leader: %s", got)
+		t.Errorf("change proposed by a follower: %s", got)
 	}
 	if w.s.Shard(id, 0) != sh {
 		t.Fatal("a refused change changed the shard")
@@ -241,8 +242,8 @@ func TestAlterInSync(t *testing.T) {
 	}
 	w.looks(id, "a* b [c] [d]")
 
-	// Only the candidate is at fault: the version rises, so that the leader may
-	// count without it again (I3).
+	// If the new member may not join, the version still rises, so that the leader
+	// stops waiting for that member (I3).
 	for name, spoil := range map[string]func(w *world) uint64{
 		"another incarnation": func(*world) uint64 { return 9 },
 		"fenced":              func(w *world) uint64 { w.must(fence("c", 1)); return 1 },
@@ -260,7 +261,7 @@ func TestAlterInSync(t *testing.T) {
 			t.Errorf("%s: %v after %v", name, now, sh)
 		}
 	}
-	// A swap at the floor: b for d.
+	// At min-in-sync, d replaces b in one change.
 	sh = w.s.Shard(id, 0)
 	if got := w.items(alter("a", 1, adding(inSync(sh, "a", "d"), sh, "d", 1))); got != "NONE" {
 		t.Error(got)
@@ -268,8 +269,9 @@ func TestAlterInSync(t *testing.T) {
 	w.looks(id, "a* [b] [c] d")
 }
 
-// A stream made on one broker: its floor rises as soon as there are two copies.
-func TestFloorRises(t *testing.T) {
+// For a stream created on one broker, min-in-sync rises as soon as a second
+// replica is in sync.
+func TestMinInSyncRises(t *testing.T) {
 	w := newCluster(t, "a", "b", "c")
 	id := w.active("s", 1, "a")
 	sh := w.s.Shard(id, 0)
@@ -309,10 +311,10 @@ func TestFloorRises(t *testing.T) {
 		t.Errorf("shard %v", sh)
 	}
 	if got := w.items(alter("a", 1, inSync(sh, "a"))); got != "INVALID" {
-		t.Errorf("shrunk below: %s", got)
+		t.Errorf("shrinking below min-in-sync: %s", got)
 	}
 	if got := w.items(factors(change(3, 1))); got != "INVALID" {
-		t.Errorf("lowered: %s", got)
+		t.Errorf("lowering min-in-sync: %s", got)
 	}
 	if got := w.items(factors(change(1, 1))); got != "NONE" || w.s.Shard(id, 0).GetMinInSync() != 1 {
 		t.Errorf("a factor of one: %s", got)
@@ -329,7 +331,7 @@ func TestMoveLeaders(t *testing.T) {
 		t.Error(got)
 	}
 	if w.s.Shard(id, 0) != sh {
-		t.Error("changed by nothing")
+		t.Error("the shard changed although no leader moved")
 	}
 	if got := w.items(move(changeOf(sh, "b"))); got != "NONE" {
 		t.Error(got)
@@ -367,7 +369,7 @@ func TestAddAndDropReplicas(t *testing.T) {
 	if got := w.items(drop(changeOf(sh, "d"))); got != "STALE" {
 		t.Error(got)
 	}
-	// Of a shard that is offline only empty copies go.
+	// An offline shard can drop only empty replicas.
 	w.must(created("d", 1, w.refs(id, "d")...))
 	w.items(add(placeOn(w.s.Shard(id, 0), "b")))
 	w.must(fence("a", 1))
@@ -384,8 +386,8 @@ func TestAddAndDropReplicas(t *testing.T) {
 	}
 }
 
-// A broker that dies while a stream is being made doesn't hold it up for ever.
-func TestCreateGoesOnWithoutABroker(t *testing.T) {
+// A broker that dies during CreateStream does not block the stream for ever.
+func TestCreateContinuesWithoutADeadBroker(t *testing.T) {
 	w := newCluster(t, "a", "b", "c", "d")
 	id := w.must(create("s", 1, "c", "a", "b")).GetStreamId()
 	w.must(created("a", 1, w.refs(id, "a")...))
@@ -395,7 +397,7 @@ func TestCreateGoesOnWithoutABroker(t *testing.T) {
 	w.refuses(stream.WrongState, activate(id))
 	fork := &world{tb: t, s: w.s, index: w.index, now: w.now}
 	sh := w.s.Shard(id, 0)
-	// Another place for it.
+	// The dead broker's replica moves to d.
 	if got := w.items(add(placeOn(sh, "d"))) + " " + w.items(drop(changeOf(w.s.Shard(id, 0), "c"))); got != "NONE NONE" {
 		t.Error(got)
 	}
@@ -404,7 +406,7 @@ func TestCreateGoesOnWithoutABroker(t *testing.T) {
 	w.looks(id, "a* b d")
 	w.must(activate(id))
 
-	// Or without it, for now.
+	// Alternatively, the shard forms with only two replicas.
 	if got := fork.items(drop(changeOf(sh, "c"))); got != "NONE" {
 		t.Error(got)
 	}
@@ -414,7 +416,7 @@ func TestCreateGoesOnWithoutABroker(t *testing.T) {
 	}
 	fork.must(activate(id))
 
-	// It died with its copy made: it does not hold writes up.
+	// A broker that dies after creating its replica stays out of the in-sync set.
 	w.must(rejoin("c", "disk-c", 1))
 	late := w.must(create("late", 1, "c", "a", "b")).GetStreamId()
 	w.must(created("c", 2, w.refs(late, "c")...))
@@ -428,7 +430,7 @@ func TestCreateGoesOnWithoutABroker(t *testing.T) {
 	}
 }
 
-// Fencing in a large cluster: the cost of the one entry.
+// BenchmarkFence measures one FenceBroker command in a large cluster.
 func BenchmarkFence(b *testing.B) {
 	w := newCluster(b, "a", "b", "c", "d", "e", "f")
 	nodes := []string{"a", "b", "c", "d", "e", "f"}
@@ -444,8 +446,8 @@ func BenchmarkFence(b *testing.B) {
 	})
 }
 
-// TestADiskFromAnEarlierTimeIsAnotherDisk_I8: a copy of a data directory that is
-// put back knows the incarnation, but its journal ends too early.
+// A data directory restored from a backup has the right incarnation, but its
+// journal ends too early.
 func TestADiskFromAnEarlierTimeIsAnotherDisk_I8(t *testing.T) {
 	for _, c := range []struct {
 		frame uint64
@@ -478,14 +480,14 @@ func TestADiskFromAnEarlierTimeIsAnotherDisk_I8(t *testing.T) {
 		register(1, c.frame)
 		leads := s.Shard(id, 0).Leader == first
 		if leads != c.same {
-			t.Errorf("a disk at frame %d of 100 leads with what it had: %v", c.frame, leads)
+			t.Errorf("disk at frame %d of 100: old replica leads = %v", c.frame, leads)
 		}
 	}
 }
 
-// A damaged copy at the floor takes no records. It is swapped for a new one, once
-// all brokers have that rule.
-func TestDropDamagedMemberAtTheFloor(t *testing.T) {
+// Dropping a damaged member at min-in-sync replaces it with a new replica, but
+// only once all brokers have FeatureSwapDamaged.
+func TestDropDamagedMemberAtMinInSync(t *testing.T) {
 	w := newCluster(t, "a", "b")
 	id := w.active("s", 1, "a", "b")
 	w.must(suspect("b", 1, w.refs(id, "b")...))
@@ -511,7 +513,7 @@ func TestDropDamagedMemberAtTheFloor(t *testing.T) {
 	w.looks(id, "a* b")
 }
 
-// newUpdatedCluster makes a cluster of brokers that have all rules.
+// newUpdatedCluster returns a cluster whose brokers have FeatureSwapDamaged.
 func newUpdatedCluster(t *testing.T, nodes ...string) *world {
 	w := newCluster(t)
 	for _, node := range nodes {
@@ -523,15 +525,15 @@ func newUpdatedCluster(t *testing.T, nodes ...string) *world {
 }
 
 // A damaged follower must not become electable while the leader has all records.
-func TestLossIsNotAcceptedBesideOtherCopies_I2(t *testing.T) {
+func TestAcceptLossRefusesReplicatedShards_I2(t *testing.T) {
 	w := newUpdatedCluster(t, "a", "b")
 	id := w.active("s", 1, "a", "b")
 	w.must(suspect("b", 1, w.refs(id, "b")...))
 	w.refuses(stream.WrongState, acceptLoss(&pb.LostRange{Replica: w.refs(id, "b")[0], Start: 0, End: 1}))
 }
 
-// If the leader is lost as well before the new copy is whole, the damaged one is
-// the best that is left.
+// If the leader is lost before a damaged replica's replacement has caught up,
+// an operator can still recover from the damaged replica.
 func TestRecoverShardFromASwappedCopy(t *testing.T) {
 	w := newUpdatedCluster(t, "a", "b")
 	id := w.active("s", 1, "a", "b")
@@ -542,12 +544,13 @@ func TestRecoverShardFromASwappedCopy(t *testing.T) {
 	w.must(recovery(w.s.Shard(id, 0), "b", damaged, 1))
 	w.looks(id, "b*")
 	if got := w.s.Shard(id, 0).GetLeader(); got != damaged {
-		t.Errorf("%d leads, not %d", got, damaged)
+		t.Errorf("leader is %d, want %d", got, damaged)
 	}
 }
 
-// Once all brokers have a feature level, one of an older release is refused: it
-// would stop at the next command. Before that, both releases may register.
+// Once all brokers have a feature level, an older broker cannot register,
+// because it would stop at the next command. Until then, both releases can
+// register.
 func TestOlderReleaseIsRefusedAfterTheUpdate(t *testing.T) {
 	w := newCluster(t)
 	register := func(node string, level uint32) *pb.Command {
@@ -559,7 +562,7 @@ func TestOlderReleaseIsRefusedAfterTheUpdate(t *testing.T) {
 	w.must(register("a", older))
 	w.must(register("b", older))
 	w.must(register("a", newer))
-	w.must(register("a", older)) // the update of a is taken back
+	w.must(register("a", older)) // roll back the update of a
 	w.must(register("a", newer))
 	w.must(register("b", newer))
 	for _, node := range []string{"a", "new"} {

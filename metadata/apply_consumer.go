@@ -74,7 +74,8 @@ func (d *draft) advanceConsumers(c *pb.AdvanceConsumers) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
-// advance ends the transitions of a stream's consumers that are due.
+// advance activates the stream's CREATING consumers and removes its DELETING
+// consumers, if their transitions are due.
 func (d *draft) advance(s *pb.Stream) {
 	changed, next := false, s.GetNextConsumerMs()
 	kept := make([]*pb.Consumer, 0, len(s.GetConsumers()))
@@ -127,7 +128,8 @@ func (d *draft) setPolicy(c *pb.SetPolicy) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
-// isConsumer reports whether a reference means that consumer.
+// isConsumer reports whether ref names c. A ref without a creation time matches
+// by name alone.
 func isConsumer(c *pb.Consumer, ref *pb.ConsumerRef) bool {
 	return c.GetName() == ref.GetName() && (ref.GetCreatedS() == 0 || c.GetCreatedMs()/1000 == ref.GetCreatedS())
 }
@@ -138,10 +140,10 @@ func findConsumer(s *pb.Stream, ref *pb.ConsumerRef) (*pb.Consumer, *pb.CommandR
 			return c, nil
 		}
 	}
-	return nil, because(pb.Refusal_REFUSAL_CONSUMER_UNKNOWN, refuse(stream.NotFound, "stream %q has no consumer %q of %d", s.GetName(), ref.GetName(), ref.GetCreatedS()))
+	return nil, because(pb.Refusal_REFUSAL_CONSUMER_UNKNOWN, refuse(stream.NotFound, "stream %q has no consumer %q created at %d", s.GetName(), ref.GetName(), ref.GetCreatedS()))
 }
 
-// editConsumer puts a changed copy in the place of a consumer that is there.
+// editConsumer replaces a consumer with a copy, and calls change on the copy.
 func (d *draft) editConsumer(id uint64, ref *pb.ConsumerRef, change func(*pb.Consumer)) {
 	s := d.editStream(id)
 	s.Consumers = slices.Clone(s.GetConsumers())
@@ -153,7 +155,7 @@ func (d *draft) editConsumer(id uint64, ref *pb.ConsumerRef, change func(*pb.Con
 	}
 }
 
-// copyConsumer copies the message, not its tags.
+// copyConsumer returns a shallow copy, which shares its tags with c.
 func copyConsumer(c *pb.Consumer) *pb.Consumer {
 	return &pb.Consumer{
 		Name: c.GetName(), CreatedMs: c.GetCreatedMs(), Status: c.GetStatus(), TransitionAfterMs: c.GetTransitionAfterMs(),

@@ -11,7 +11,8 @@ import (
 
 const drainReason = "asked to drain"
 
-// upState is the state of a broker that is up and does not stop.
+// upState returns the state for a running broker: DRAINING if an operator asked
+// for a drain, otherwise LIVE.
 func upState(b *pb.Broker) (state pb.BrokerState, reason string) {
 	if b.GetDraining() {
 		return pb.BrokerState_BROKER_STATE_DRAINING, drainReason
@@ -19,8 +20,8 @@ func upState(b *pb.Broker) (state pb.BrokerState, reason string) {
 	return pb.BrokerState_BROKER_STATE_LIVE, ""
 }
 
-// drainBroker begins to take a broker out of use, unless the shards then had too
-// few brokers for their replicas, and it could never end.
+// drainBroker starts to drain a broker. It refuses if too few brokers would
+// remain for some shard's replicas, because the drain could never finish.
 func (d *draft) drainBroker(c *pb.DrainBroker) *pb.CommandResult {
 	b, res := d.member(c.GetNodeId())
 	if res != nil {
@@ -65,8 +66,8 @@ func (d *draft) setDraining(old *pb.Broker, draining bool) {
 	d.putBroker(b)
 }
 
-// removeBroker takes a broker out of the cluster for good, if nothing is lost by
-// that.
+// removeBroker sets a draining or fenced broker to GONE, unless it still holds
+// replicas. With Forget, it deletes a GONE broker from the list.
 func (d *draft) removeBroker(c *pb.RemoveBroker) *pb.CommandResult {
 	node := c.GetNodeId()
 	b := d.Broker(node)
@@ -91,7 +92,7 @@ func (d *draft) removeBroker(c *pb.RemoveBroker) *pb.CommandResult {
 	return &pb.CommandResult{Incarnation: b.GetIncarnation()}
 }
 
-// member returns a broker that has not been removed.
+// member returns a broker, or a refusal if the broker is unknown or removed.
 func (d *draft) member(node string) (*pb.Broker, *pb.CommandResult) {
 	b := d.Broker(node)
 	switch {
@@ -103,7 +104,8 @@ func (d *draft) member(node string) (*pb.Broker, *pb.CommandResult) {
 	return b, nil
 }
 
-// largestFactor returns how many brokers the shard with most replicas needs.
+// largestFactor returns the largest replication factor among the shards that
+// still need replicas.
 func (d *draft) largestFactor() int {
 	most := uint32(0)
 	d.each(func(e *entry) {

@@ -27,16 +27,16 @@ func TestDrain(t *testing.T) {
 	if w.s.Broker("a") != drained {
 		t.Error("a repeat changes something")
 	}
-	w.refuses(stream.WrongState, drain("b")) // two at a time would leave too few
+	w.refuses(stream.WrongState, drain("b")) // a second drain would leave too few brokers
 	w.refuses(stream.NotFound, drain("x"))
-	w.looks(id, "a* b c") // it serves until others have taken over
+	w.looks(id, "a* b c") // a keeps leading until the controller moves the shard
 	if got := w.items(add(placeOn(w.s.Shard(id, 0), "d"))); got != "NONE" {
 		t.Error(got)
 	}
 	w.must(created("d", 1, w.refs(id, "d")...))
 	w.refuses(stream.Stale, w.placed(split(id, 0, stream.HashKey{Hi: 9}), "a", "b", "c"))
 
-	// Through death and return, through stop and restart.
+	// The drain survives fencing, readmission, a stop and a restart.
 	w.must(fence("a", 1))
 	if w.broker("a") != "FENCED 1" || !w.s.Broker("a").GetDraining() {
 		t.Error(w.s.Broker("a"))
@@ -53,7 +53,7 @@ func TestDrain(t *testing.T) {
 	if w.broker("a") != "DRAINING 2" || w.s.Broker("a").GetReason() == "" {
 		t.Error(w.s.Broker("a"))
 	}
-	// What it has counts as long as it is needed.
+	// A draining broker's replica can rejoin the in-sync set.
 	w.looks(id, "[a] b* c [d]")
 	sh := w.s.Shard(id, 0)
 	if got := w.items(alter("b", 1, adding(inSync(sh, "a", "b", "c"), sh, "a", 2))); got != "NONE" {
@@ -71,7 +71,7 @@ func TestDrain(t *testing.T) {
 		t.Error("a repeat changes something")
 	}
 	w.refuses(stream.NotFound, undrain("x"))
-	// The wish can be changed while the broker is down.
+	// An operator can start and cancel a drain while the broker is down.
 	w.must(fence("a", 2))
 	w.must(drain("a"))
 	if w.broker("a") != "FENCED 2" {
@@ -84,7 +84,7 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// A dead broker is none that shards could go to.
+// A fenced broker cannot take over replicas from a draining broker.
 func TestDrainCountsLivingBrokers(t *testing.T) {
 	w := newCluster(t, "a", "b", "c")
 	w.active("s", 1, "a", "b")
@@ -130,7 +130,8 @@ func TestRemoveBroker(t *testing.T) {
 	if w.broker("a") != "GONE 1" {
 		t.Error(w.broker("a"))
 	}
-	// Its name may go to a new one, which nobody wants drained.
+	// A broker with a new disk can reuse the node id, and does not inherit the
+	// drain.
 	renewed := w.s
 	w.must(rejoin("a", "disk-a2", 0))
 	if w.broker("a") != "LIVE 2" || w.s.Broker("a").GetDraining() {
@@ -143,7 +144,7 @@ func TestRemoveBroker(t *testing.T) {
 	}
 	w.refuses(stream.NotFound, removeBroker("a", true))
 
-	// A dead one that has been replaced needs no drain.
+	// A fenced broker without replicas needs no drain before its removal.
 	w.must(rejoin("d", "disk-d", 0))
 	w.must(fence("d", 1))
 	w.must(removeBroker("d", false))

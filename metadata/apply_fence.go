@@ -5,8 +5,9 @@ import (
 	"shardstream/stream"
 )
 
-// fenceBroker takes a broker that is taken for dead out of everything, in this
-// one entry. Repeats are welcome: one takes out what the floor kept before.
+// fenceBroker moves all leaderships away from a dead broker and removes it from
+// the in-sync sets, in one raft entry. Repeating the command removes replicas
+// that min-in-sync required the first time.
 func (d *draft) fenceBroker(c *pb.FenceBroker) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
@@ -27,12 +28,13 @@ func (d *draft) fenceBroker(c *pb.FenceBroker) *pb.CommandResult {
 	return &pb.CommandResult{Incarnation: c.GetIncarnation()}
 }
 
-// vacate moves a shard's leadership away from a node that can't be elected and
-// takes its copies out of the in-sync set, above the floor, so that writes
-// don't wait for them. A shard that it only follows keeps its epoch.
+// vacate moves a shard's leadership away from a fenced node. It also removes
+// the node's replicas from the in-sync set, as far as min-in-sync allows, so
+// that writes do not wait for them. If the node is only a follower, the epoch
+// stays.
 //
-// The set of a shard that goes offline, or is so, does not shrink: no write
-// waits, and whichever member returns first can lead it.
+// An offline shard keeps its whole in-sync set, so that the first member to
+// return can lead.
 func (d *draft) vacate(sh *pb.Shard, node string) {
 	led := replica(sh, sh.GetLeader()).GetNodeId() == node
 	switch {
@@ -42,13 +44,13 @@ func (d *draft) vacate(sh *pb.Shard, node string) {
 			shrink(sh, node)
 		}
 		d.elect(sh)
-	case sh.GetLeader() != 0 && aboveFloor(sh) && inSyncOn(sh, node):
+	case sh.GetLeader() != 0 && aboveMinInSync(sh) && inSyncOn(sh, node):
 		shrink(d.editShard(sh.GetStreamId(), sh.GetNumber()), node)
 	}
 }
 
-// unfenceBroker lets a broker that is heard again take part: it may be elected
-// and added to in-sync sets. What only it can lead, it leads at once.
+// unfenceBroker readmits a fenced broker to elections and in-sync sets. The
+// broker at once becomes the leader of offline shards for which it is in sync.
 func (d *draft) unfenceBroker(c *pb.UnfenceBroker) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
@@ -63,10 +65,9 @@ func (d *draft) unfenceBroker(c *pb.UnfenceBroker) *pb.CommandResult {
 	return &pb.CommandResult{Incarnation: c.GetIncarnation()}
 }
 
-// stopBroker prepares for a broker's end while it still runs: leaderships and
-// memberships go where others can take them. It keeps a leadership that nobody
-// else can take, and at the floor its membership; a repeat moves what has become
-// movable since.
+// stopBroker prepares a running broker for shutdown. The broker gives up each
+// leadership that another broker can take, and leaves each in-sync set that is
+// above min-in-sync. Repeating the command retries the remaining shards.
 func (d *draft) stopBroker(c *pb.StopBroker) *pb.CommandResult {
 	node := c.GetNodeId()
 	if res := d.checkIncarnation(node, c.GetIncarnation()); res != nil {
@@ -89,13 +90,13 @@ func (d *draft) release(sh *pb.Shard, node string) {
 	moves := false
 	if replica(sh, sh.GetLeader()).GetNodeId() == node {
 		next := replica(sh, d.candidate(sh))
-		// From one that stops to another that stops would lead back and forth.
+		// Two stopping brokers would pass the leadership back and forth.
 		if d.Broker(next.GetNodeId()).GetState() == pb.BrokerState_BROKER_STATE_STOPPING || next == nil {
 			return
 		}
 		moves = true
 	}
-	leaves := sh.GetLeader() != 0 && aboveFloor(sh) && inSyncOn(sh, node)
+	leaves := sh.GetLeader() != 0 && aboveMinInSync(sh) && inSyncOn(sh, node)
 	if !moves && !leaves {
 		return
 	}

@@ -7,8 +7,8 @@ import (
 	"shardstream/stream"
 )
 
-// alterInSync changes in-sync sets as their leaders ask, each by
-// compare-and-set (I10). A refused item is no error of the command.
+// alterInSync applies a leader's changes to in-sync sets, each by
+// compare-and-set (I10). A refused item does not fail the command.
 func (d *draft) alterInSync(c *pb.AlterInSync) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
@@ -32,8 +32,8 @@ func (d *draft) changeInSync(node string, c *pb.InSyncChange) stream.Kind {
 		return stream.Invalid
 	}
 	if c.GetAdded() != 0 && !d.joins(replica(sh, c.GetAdded()), c.GetAddedIncarnation()) {
-		// The leader counts the newcomer until it reads a set newer than its
-		// proposal (I3); a new version is what tells it that this was refused.
+		// Raise the version, so that the leader notices the refusal. The leader
+		// waits for the proposed member until it reads a newer version (I3).
 		d.editShard(sh.GetStreamId(), sh.GetNumber())
 		return stream.Stale
 	}
@@ -41,9 +41,9 @@ func (d *draft) changeInSync(node string, c *pb.InSyncChange) stream.Kind {
 	return 0
 }
 
-// validChange checks the shape of the new set: members that the shard has, each
-// once, the leader among them, not fewer than the floor (I1), and nobody new
-// but the one that is named as added.
+// validChange reports whether the proposed in-sync set is well formed. The set
+// must consist of distinct replicas of the shard, include the leader, and reach
+// min-in-sync (I1). Only c.Added may be a new member.
 func validChange(sh *pb.Shard, c *pb.InSyncChange) bool {
 	ids := c.GetInSync()
 	if len(ids) < max(1, int(sh.GetMinInSync())) || !slices.Contains(ids, sh.GetLeader()) {
@@ -61,16 +61,16 @@ func validChange(sh *pb.Shard, c *pb.InSyncChange) bool {
 	return true
 }
 
-// joins reports whether a replica that has caught up in an incarnation of its node
-// may join: that process still runs (I11).
+// joins reports whether a replica that caught up in the given incarnation may
+// join the in-sync set. Its node must not have restarted since (I11).
 func (d *draft) joins(r *pb.Replica, incarnation uint64) bool {
 	return d.MayJoin(r) && d.Broker(r.GetNodeId()).GetIncarnation() == incarnation
 }
 
-// MayJoin reports whether a replica may join its shard's in-sync set once it has
-// caught up: it is on the disk and undamaged, and its broker is neither dead nor
-// about to stop. A replica on a broker that is being drained counts until another one
-// has taken its place.
+// MayJoin reports whether a replica may join its shard's in-sync set once it
+// has caught up. The replica must be on disk and undamaged, and its broker LIVE
+// or DRAINING. A shard needs a draining broker's replica until another replaces
+// it.
 func (s *State) MayJoin(r *pb.Replica) bool {
 	switch s.Broker(r.GetNodeId()).GetState() {
 	case pb.BrokerState_BROKER_STATE_LIVE, pb.BrokerState_BROKER_STATE_DRAINING:

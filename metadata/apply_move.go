@@ -7,8 +7,7 @@ import (
 	"shardstream/stream"
 )
 
-// setFactors changes how many replicas shards should have and how many must
-// agree.
+// setFactors changes the replication factor and min-in-sync of shards.
 func (d *draft) setFactors(c *pb.SetFactors) *pb.CommandResult {
 	items := make([]pb.ErrorKind, len(c.GetChanges()))
 	for i, change := range c.GetChanges() {
@@ -22,28 +21,29 @@ func (d *draft) setFactor(c *pb.FactorChange) stream.Kind {
 	if sh == nil {
 		return kind
 	}
-	factor, floor := c.GetReplicationFactor(), c.GetMinInSync()
-	if floor == 0 {
-		floor = sh.GetMinInSync()
+	factor, minInSync := c.GetReplicationFactor(), c.GetMinInSync()
+	if minInSync == 0 {
+		minInSync = sh.GetMinInSync()
 	}
 	switch {
-	case factor == 0 || floor > factor:
+	case factor == 0 || minInSync > factor:
 		return stream.Invalid
-	case IsFormed(sh) && int(floor) > len(sh.GetInSync()):
-		return stream.WrongState // the floor would not hold
-	case floor < 2 && factor >= 2 && len(sh.GetInSync()) >= 2 && c.GetMinInSync() != 0:
-		return stream.Invalid // one disk would be enough to lose records (I1)
-	case factor == sh.GetReplicationFactor() && floor == sh.GetMinInSync():
+	case IsFormed(sh) && int(minInSync) > len(sh.GetInSync()):
+		return stream.WrongState // the in-sync set would be below min-in-sync
+	case minInSync < 2 && factor >= 2 && len(sh.GetInSync()) >= 2 && c.GetMinInSync() != 0:
+		return stream.Invalid // losing one disk could lose records (I1)
+	case factor == sh.GetReplicationFactor() && minInSync == sh.GetMinInSync():
 		return 0
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
-	sh.ReplicationFactor, sh.MinInSync = factor, floor
-	raiseFloor(sh)
+	sh.ReplicationFactor, sh.MinInSync = factor, minInSync
+	raiseMinInSync(sh)
 	return 0
 }
 
-// shardAt returns a shard if it still has the version that the state had before
-// this command: several items may change one shard. With nil, the kind says why.
+// shardAt returns a shard that may be changed, or nil and the reason. It
+// compares version with the state before this command, so that several items
+// can change one shard.
 func (d *draft) shardAt(id uint64, number uint32, version uint64) (*pb.Shard, stream.Kind) {
 	sh := d.Shard(id, number)
 	switch {
@@ -57,7 +57,7 @@ func (d *draft) shardAt(id uint64, number uint32, version uint64) (*pb.Shard, st
 	return sh, 0
 }
 
-// moveLeaders returns leaderships to members that can take them.
+// moveLeaders moves leaderships to in-sync replicas on LIVE brokers.
 func (d *draft) moveLeaders(c *pb.MoveLeaders) *pb.CommandResult {
 	items := make([]pb.ErrorKind, len(c.GetMoves()))
 	for i, move := range c.GetMoves() {
@@ -87,8 +87,8 @@ func (d *draft) moveLeader(c *pb.ReplicaChange) stream.Kind {
 	return 0
 }
 
-// addReplicas places replicas, which are no members until their node has made
-// them and the shard's leader says that they have caught up (I9).
+// addReplicas adds NEW replicas to shards. A replica joins the in-sync set
+// later, when the shard's leader reports that it has caught up (I9).
 func (d *draft) addReplicas(c *pb.AddReplicas) *pb.CommandResult {
 	items := make([]pb.ErrorKind, len(c.GetPlaces()))
 	for i, place := range c.GetPlaces() {
@@ -111,7 +111,7 @@ func (d *draft) addReplica(c *pb.ReplicaPlace) stream.Kind {
 		return stream.AlreadyExists
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
-	// Before the lost ones, so that these stay at the end.
+	// Keep LOST replicas at the end of the list.
 	at := slices.IndexFunc(sh.GetReplicas(), func(r *pb.Replica) bool { return r.GetState() == pb.ReplicaState_REPLICA_STATE_LOST })
 	if at < 0 {
 		at = len(sh.GetReplicas())
@@ -120,7 +120,7 @@ func (d *draft) addReplica(c *pb.ReplicaPlace) stream.Kind {
 	return 0
 }
 
-// dropReplicas takes replicas off the list for good.
+// dropReplicas removes replicas from their shards permanently.
 func (d *draft) dropReplicas(c *pb.DropReplicas) *pb.CommandResult {
 	items := make([]pb.ErrorKind, len(c.GetReplicas()))
 	for i, r := range c.GetReplicas() {
@@ -129,12 +129,13 @@ func (d *draft) dropReplicas(c *pb.DropReplicas) *pb.CommandResult {
 	return &pb.CommandResult{Items: items}
 }
 
-// dropReplica refuses what could cost records: a leader, a member at the floor
-// (I1), the only copy, and of a shard that is offline any copy that may hold
-// something, since an operator may have to fall back on it.
+// dropReplica removes a replica unless that could lose records. It refuses to
+// drop the leader, the only replica, or a member that min-in-sync requires
+// (I1). From an offline shard it drops only empty replicas, because an operator
+// may need the others for a recovery.
 //
-// A damaged member at the floor takes no records, so writes wait for it. It stands
-// in the set as LOST until the new copy that its node gets takes its place.
+// A damaged member at min-in-sync blocks writes, so dropReplica replaces it:
+// the member becomes LOST, and its node gets a new replica.
 func (d *draft) dropReplica(c *pb.ReplicaChange) stream.Kind {
 	sh, kind := d.shardAt(c.GetStreamId(), c.GetShard(), c.GetVersion())
 	if sh == nil {
@@ -146,12 +147,12 @@ func (d *draft) dropReplica(c *pb.ReplicaChange) stream.Kind {
 	}
 	r := sh.GetReplicas()[i]
 	member := slices.Contains(sh.GetInSync(), r.GetId())
-	if r.GetState() == pb.ReplicaState_REPLICA_STATE_SUSPECT && member && !aboveFloor(sh) && sh.GetLeader() != 0 && d.allHave(FeatureSwapDamaged) {
+	if r.GetState() == pb.ReplicaState_REPLICA_STATE_SUSPECT && member && !aboveMinInSync(sh) && sh.GetLeader() != 0 && d.allHave(FeatureSwapDamaged) {
 		d.void(sh, r.GetNodeId())
 		return 0
 	}
 	empty := r.GetState() == pb.ReplicaState_REPLICA_STATE_NEW || !IsFormed(sh)
-	if r.GetId() == sh.GetLeader() || member && !aboveFloor(sh) || len(sh.GetReplicas()) == 1 || sh.GetLeader() == 0 && !empty {
+	if r.GetId() == sh.GetLeader() || member && !aboveMinInSync(sh) || len(sh.GetReplicas()) == 1 || sh.GetLeader() == 0 && !empty {
 		return stream.WrongState
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
@@ -159,6 +160,6 @@ func (d *draft) dropReplica(c *pb.ReplicaChange) stream.Kind {
 	if member {
 		setInSync(sh, without(sh.GetInSync(), r.GetId()))
 	}
-	d.form(sh) // if it was this one that a new shard waited for
+	d.form(sh) // a new shard may have been waiting only for this replica
 	return 0
 }

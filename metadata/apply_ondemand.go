@@ -8,16 +8,17 @@ import (
 	"shardstream/stream"
 )
 
-// FeatureOnDemand is the first feature level of brokers that know the commands
-// by which on-demand streams are scaled, and those of consumers, policies and
-// settings. A program that doesn't know a command stops at it, so none is
-// proposed before every broker has this level.
+// FeatureOnDemand is the feature level that adds the commands for on-demand
+// scaling, consumers, policies and settings. A broker stops at an unknown
+// command, so the raft leader proposes these only once all brokers have this
+// level.
 const FeatureOnDemand = 3
 
-// maxDemandPeaks bounds what a stream keeps of its demand; the oldest go first.
+// maxDemandPeaks limits the demand peaks per stream. withPeak drops the oldest.
 const maxDemandPeaks = 64
 
-// planList checks the splits and merges by which an on-demand stream is scaled.
+// planList checks and plans the splits and merges that scale an on-demand
+// stream.
 func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 	if !c.GetOnDemand() {
 		return nil, refuse(stream.Invalid, "a list of splits and merges is for on-demand streams only")
@@ -27,7 +28,7 @@ func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResu
 	for _, p := range open {
 		free[p.number] = p
 	}
-	// take gives an open shard, each at most once.
+	// take returns an open shard. It refuses to return the same shard twice.
 	take := func(number uint32) (*piece, *pb.CommandResult) {
 		if res := e.knows(number); res != nil {
 			return nil, res
@@ -86,8 +87,8 @@ func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResu
 	return plan, nil
 }
 
-// noteDemand records peaks of on-demand streams. A note for a stream that is
-// gone or has another mode by now is no error of the command.
+// noteDemand records demand peaks of on-demand streams. It ignores streams that
+// were deleted or are no longer on demand.
 func (d *draft) noteDemand(c *pb.NoteDemand) *pb.CommandResult {
 	for _, note := range c.GetNotes() {
 		s := d.Stream(note.GetStreamId())
@@ -99,8 +100,8 @@ func (d *draft) noteDemand(c *pb.NoteDemand) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// withPeak returns a new list in which a peak is at least the given one, without
-// those that are to be forgotten.
+// withPeak returns a copy of old with peak added, and without the peaks before
+// forgetBeforeMs. If two peaks have the same start, it keeps the higher values.
 func withPeak(old []*pb.DemandPeak, peak *pb.DemandPeak, forgetBeforeMs int64) []*pb.DemandPeak {
 	kept := make([]*pb.DemandPeak, 0, len(old)+1)
 	for _, p := range old {

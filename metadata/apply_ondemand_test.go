@@ -8,7 +8,7 @@ import (
 	"shardstream/stream"
 )
 
-// onDemand is an active on-demand stream.
+// onDemand creates an ACTIVE on-demand stream and returns its id.
 func (w *world) onDemand(name string, shards int, nodes ...string) uint64 {
 	w.tb.Helper()
 	c := create(name, shards, nodes...)
@@ -19,7 +19,7 @@ func (w *world) onDemand(name string, shards int, nodes ...string) uint64 {
 	return id
 }
 
-// list is a reshard with these splits, and merges of a shard and its neighbour.
+// list returns an on-demand reshard with the given splits and merges.
 func list(id uint64, splits []uint32, merges ...[2]uint32) *pb.Reshard {
 	c := &pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_LIST, OnDemand: true, Splits: splits}
 	for _, m := range merges {
@@ -28,8 +28,8 @@ func list(id uint64, splits []uint32, merges ...[2]uint32) *pb.Reshard {
 	return c
 }
 
-// Several shards of one stream are split and merged by one reshard; the others
-// take no notice of it.
+// One reshard splits and merges several shards, and leaves the other shards
+// unchanged.
 func TestReshardList(t *testing.T) {
 	w := newCluster(t, "a")
 	id := w.onDemand("d", 6, "a")
@@ -44,7 +44,7 @@ func TestReshardList(t *testing.T) {
 	}
 	low, high, parent := pieceOf(w.s.Shard(id, 8)).keys, pieceOf(w.s.Shard(id, 9)).keys, pieceOf(w.s.Shard(id, 0)).keys
 	if low.Start != parent.Start || high.Start != middle(parent) || high.End != parent.End {
-		t.Errorf("%v and %v of %v", low, high, parent)
+		t.Errorf("%v and %v are not the halves of %v", low, high, parent)
 	}
 }
 
@@ -89,7 +89,7 @@ func TestReshardListRefusals(t *testing.T) {
 		t.Error("an empty list changed the stream")
 	}
 	if n := w.s.ReshardChildren(list(id, []uint32{0, 1, 2}, [2]uint32{4, 5})); n != 7 {
-		t.Errorf("%d children of three splits and a merge within the quota", n)
+		t.Errorf("three splits and a merge have %d children, want 7", n)
 	}
 }
 
@@ -111,11 +111,11 @@ func TestNoteDemand(t *testing.T) {
 	}
 	note(id, 100, 5, 2, 0)
 	note(id, 200, 9, 1, 0)
-	note(id, 100, 7, 1, 0) // rises, never falls
+	note(id, 100, 7, 1, 0) // a peak's values only rise
 	if got := peaks(id); got != "100:7/2 200:9/1 " {
 		t.Error(got)
 	}
-	w.must(&pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{StreamId: id, Tags: map[string]string{"k": "v"}, Limit: 50}}}) // keeps them
+	w.must(&pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{StreamId: id, Tags: map[string]string{"k": "v"}, Limit: 50}}}) // other changes keep the peaks
 	note(id, 300, 1, 1, 150)
 	if got := peaks(id); got != "200:9/1 300:1/1 " {
 		t.Error(got)
@@ -129,6 +129,6 @@ func TestNoteDemand(t *testing.T) {
 		note(id, 1000+i, 1, 1, 0)
 	}
 	if got := w.s.Stream(id).GetDemandPeaks(); len(got) != maxDemandPeaks || got[0].GetFromMs() != 1200-maxDemandPeaks {
-		t.Errorf("%d peaks, from %v on", len(got), got[0])
+		t.Errorf("got %d peaks, the first is %v", len(got), got[0])
 	}
 }

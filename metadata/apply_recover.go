@@ -7,8 +7,8 @@ import (
 	"shardstream/stream"
 )
 
-// rebalance notes an operator's wish, or that it is fulfilled. What there is to
-// do for it is the controller's to find out.
+// rebalance records the start or the end of a rebalance. The controller plans
+// the moves.
 func (d *draft) rebalance(c *pb.Rebalance) *pb.CommandResult {
 	switch since := d.cluster.GetRebalancingSinceMs(); {
 	case c.GetEnd() && since != 0 && (c.GetSinceMs() == 0 || c.GetSinceMs() == since):
@@ -19,13 +19,13 @@ func (d *draft) rebalance(c *pb.Rebalance) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// recoverShard has a shard go on with one copy, by an operator's word.
+// recoverShard brings an offline shard back with one replica that an operator
+// chose.
 //
-// It is the only command that leaves fewer members than the floor asks for. The
-// floor itself stays, so that nothing is acknowledged before a second disk has
-// it (I1). No other copy goes on under its id: so none is ever cut below a high
-// watermark that it has shown (I7), and what was lost can still be looked for
-// in it.
+// No other command leaves an in-sync set below min-in-sync. Min-in-sync itself
+// stays, so the leader acknowledges nothing before a second disk has it (I1).
+// All other replica ids become invalid. So no replica is cut below its high
+// watermark (I7), and an operator can still search them for lost records.
 func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 	sh := d.Shard(c.GetStreamId(), c.GetShard())
 	if res := d.checkRecovery(sh, c); res != nil {
@@ -42,7 +42,8 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 		if r.GetId() != c.GetReplicaId() {
 			recovery.Ended = append(recovery.Ended, r.GetId())
 		}
-		// A broker that is down gets one when it returns, or another does.
+		// Skip brokers that are not LIVE. The controller adds the missing replicas
+		// later.
 		if node := r.GetNodeId(); !placed[node] && d.Broker(node).GetState() == pb.BrokerState_BROKER_STATE_LIVE {
 			placed[node] = true
 			replicas = append(replicas, d.newReplica(node))
@@ -57,27 +58,28 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 		})
 	}
 	if sh.GetFinalOffset() > c.GetLostFrom() && hasEnd(sh) {
-		// Readers must come to the end of a closed shard, to go on with its
-		// children: so it ends where the copy does.
+		// End the shard where the chosen replica ends. Readers must reach the final
+		// offset before they can continue with the children.
 		sh.FinalOffset = c.GetLostFrom()
 	}
 	d.elect(sh)
 	return &pb.CommandResult{}
 }
 
-// Stranded reports whether a shard can't have as many members as its floor asks
-// for: an operator had it go on with one copy, a range of which is lost, and
-// followers can't copy past such a hole. So that nothing is acknowledged which only
-// one disk has (I1), the shard takes no puts. What it has can be read, and a reshard
-// can close it: its children get all copies. If the hole expires first, followers
-// copy the rest, and the shard takes puts again.
+// Stranded reports whether a hole in the leader's log keeps the in-sync set
+// below min-in-sync. That can happen after a recovery, because followers cannot
+// copy past a hole.
+//
+// A stranded shard serves reads but refuses puts (I1). Puts resume when a
+// reshard replaces the shard, or when the hole expires and the followers catch
+// up.
 func Stranded(sh *pb.Shard) bool {
 	return len(sh.GetInSync()) < int(sh.GetMinInSync()) && slices.ContainsFunc(sh.GetRecoveries(), func(r *pb.Recovery) bool { return leavesHole(sh, r) })
 }
 
-// HasHole reports whether the leader's copy of a shard lacks a range that has not
-// expired yet. Followers can't copy past it, so no other copy becomes in sync; one
-// that is in sync tells that the records before and in the hole are gone.
+// HasHole reports whether the leader's log has a hole that has not expired yet.
+// Followers cannot copy past a hole, so an in-sync follower proves that the
+// hole is gone.
 func (s *State) HasHole(sh *pb.Shard) bool {
 	return len(sh.GetInSync()) < 2 && slices.ContainsFunc(sh.GetRecoveries(), func(r *pb.Recovery) bool {
 		return leavesHole(sh, r) && r.GetAtMs() >= ExpiredBefore(s.cluster, s.Stream(sh.GetStreamId()), s.now())
@@ -88,12 +90,13 @@ func leavesHole(sh *pb.Shard, r *pb.Recovery) bool {
 	return !r.GetBehindEnd() && r.GetReplicaId() == sh.GetLeader() && r.GetStart() < r.GetEnd()
 }
 
-// hasEnd tells that a shard's final offset is known.
+// hasEnd reports whether a shard's final offset is known.
 func hasEnd(sh *pb.Shard) bool {
 	return sh.GetSealed() || sh.GetState() == pb.ShardState_SHARD_STATE_CLOSED
 }
 
-// checkRecovery refuses what is not, or no longer, as the operator has seen it.
+// checkRecovery refuses a recovery that is invalid, or whose shard or broker
+// has changed since the operator inspected it.
 func (d *draft) checkRecovery(sh *pb.Shard, c *pb.RecoverShard) *pb.CommandResult {
 	b := d.Broker(c.GetNodeId())
 	listed := replica(sh, c.GetReplicaId())
@@ -105,13 +108,13 @@ func (d *draft) checkRecovery(sh *pb.Shard, c *pb.RecoverShard) *pb.CommandResul
 	case finished(sh), !IsFormed(sh), d.Stream(c.GetStreamId()).GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING:
 		return refuse(stream.WrongState, "shard %d of stream %d holds no records", c.GetShard(), c.GetStreamId())
 	case sh.GetVersion() != c.GetVersion():
-		return refuse(stream.Stale, "shard %d of stream %d has changed since it was looked at: look again", c.GetShard(), c.GetStreamId())
+		return refuse(stream.Stale, "shard %d of stream %d has changed since you inspected it: inspect it again", c.GetShard(), c.GetStreamId())
 	case b.GetIncarnation() == 0 || b.GetIncarnation() != c.GetIncarnation():
-		return refuse(stream.Stale, "broker %q has restarted since it was asked: ask it again", c.GetNodeId()) // I11
+		return refuse(stream.Stale, "broker %q has restarted since you inspected the shard: inspect it again", c.GetNodeId()) // I11
 	case electable(b) == 0:
 		return refuse(stream.WrongState, "broker %q is %s", c.GetNodeId(), b.GetState())
 	case c.GetReplicaId() == 0 || c.GetReplicaId() >= d.cluster.GetNextReplicaId():
-		return refuse(stream.Invalid, "there never was a replica %d", c.GetReplicaId()) // I8
+		return refuse(stream.Invalid, "replica %d never existed", c.GetReplicaId()) // I8
 	case listed != nil && (listed.GetNodeId() != c.GetNodeId() || listed.GetState() == pb.ReplicaState_REPLICA_STATE_LOST && !d.allHave(FeatureSwapDamaged)):
 		return refuse(stream.Invalid, "replica %d is not on the disk of broker %q", c.GetReplicaId(), c.GetNodeId()) // I8
 	case c.GetLostFrom() > c.GetLostTo():

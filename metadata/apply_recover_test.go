@@ -14,8 +14,8 @@ func recovery(sh *pb.Shard, node string, replica, incarnation uint64) *pb.Comman
 	}}}
 }
 
-// lostTwo has a shard whose in-sync copies are gone with their disks, and a
-// third that fell out of the set before.
+// lostTwo returns a cluster and a stream whose shard has lost the disks of both
+// in-sync replicas. A third replica, on c, survives but is not in sync.
 func lostTwo(t *testing.T) (*world, uint64) {
 	w := newCluster(t, "a", "b", "c")
 	id := w.active("s", 1, "a", "b", "c")
@@ -37,18 +37,18 @@ func TestRecoverShard(t *testing.T) {
 	w.looks(id, "c* [a?] [b?]")
 	sh := w.s.Shard(id, 0)
 	if sh.GetEpoch() <= before.GetEpoch() || sh.GetMinInSync() != 2 || len(sh.GetInSync()) != 1 {
-		t.Errorf("want a new epoch, and the floor as it was: %v", sh)
+		t.Errorf("want a new epoch and an unchanged min-in-sync: %v", sh)
 	}
 	r := sh.GetRecoveries()[0]
 	if r.GetBy() != "op" || r.GetReason() == "" || r.GetStart() != 90 || r.GetEnd() != 100 || r.GetReplicaId() != old || !r.GetBehindEnd() {
-		t.Errorf("the record says %v", r)
+		t.Errorf("wrong recovery record: %v", r)
 	}
 	for _, was := range before.GetReplicas() {
 		if is := replica(sh, was.GetId()); was.GetId() != old && (is != nil || !slices.Contains(r.GetEnded(), was.GetId())) {
-			t.Errorf("copy %v goes on under its id", was)
+			t.Errorf("replica %v is still valid after the recovery", was)
 		}
 	}
-	// The others catch up and are whole members again.
+	// A new replica catches up and joins the in-sync set.
 	w.must(created("a", 2, w.refs(id, "a")...))
 	sh = w.s.Shard(id, 0)
 	if got := w.items(alter("c", 1, adding(inSync(sh, "c", "a"), sh, "a", 2))); got != "NONE" {
@@ -57,22 +57,22 @@ func TestRecoverShard(t *testing.T) {
 	w.looks(id, "c* a [b?]")
 }
 
-// A copy that the metadata counts on no more may be the best there is.
-func TestRecoverShardFromACopyThatWasTakenOff(t *testing.T) {
+// A replica that the metadata no longer lists may hold the most records.
+func TestRecoverShardFromADroppedReplica(t *testing.T) {
 	w, id := lostTwo(t)
 	sh := w.s.Shard(id, 0)
-	w.must(recovery(sh, "c", on(sh, "a").GetId()-1, 1)) // whichever, it existed
+	w.must(recovery(sh, "c", on(sh, "a").GetId()-1, 1)) // any previously used id will do
 	if sh = w.s.Shard(id, 0); sh.GetLeader() != sh.GetReplicas()[0].GetId() || sh.GetReplicas()[0].GetNodeId() != "c" {
 		t.Error(sh)
 	}
 }
 
-func TestRecoverShardDown(t *testing.T) {
+func TestRecoverShardSkipsFencedBrokers(t *testing.T) {
 	w, id := lostTwo(t)
 	w.must(fence("a", 2))
 	sh := w.s.Shard(id, 0)
 	w.must(recovery(sh, "c", on(sh, "c").GetId(), 1))
-	w.looks(id, "c* [b?]") // a gets one when it is back
+	w.looks(id, "c* [b?]") // the fenced broker a gets no replica
 }
 
 func TestRecoverShardDamage(t *testing.T) {
@@ -94,15 +94,15 @@ func TestRecoverShardRefused(t *testing.T) {
 	sh := w.s.Shard(id, 0)
 	c := on(sh, "c").GetId()
 	for name, change := range map[string]func(*pb.RecoverShard){
-		"no shard":                func(r *pb.RecoverShard) { r.Shard = 7 },
-		"another version":         func(r *pb.RecoverShard) { r.Version-- },
-		"another incarnation":     func(r *pb.RecoverShard) { r.Incarnation++ },
-		"no broker":               func(r *pb.RecoverShard) { r.NodeId, r.Incarnation = "x", 0 },
-		"on another node":         func(r *pb.RecoverShard) { r.NodeId, r.Incarnation = "a", 2 },
-		"never was":               func(r *pb.RecoverShard) { r.ReplicaId = 1 << 40 },
-		"a lost one":              func(r *pb.RecoverShard) { r.ReplicaId = sh.GetReplicas()[3].GetId() },
-		"ends before it starts":   func(r *pb.RecoverShard) { r.LostTo = 1 },
-		"damage before its start": func(r *pb.RecoverShard) { r.Damage = []*pb.LostRange{{Start: 2, End: 1}} },
+		"no shard":              func(r *pb.RecoverShard) { r.Shard = 7 },
+		"another version":       func(r *pb.RecoverShard) { r.Version-- },
+		"another incarnation":   func(r *pb.RecoverShard) { r.Incarnation++ },
+		"no broker":             func(r *pb.RecoverShard) { r.NodeId, r.Incarnation = "x", 0 },
+		"on another node":       func(r *pb.RecoverShard) { r.NodeId, r.Incarnation = "a", 2 },
+		"unknown replica":       func(r *pb.RecoverShard) { r.ReplicaId = 1 << 40 },
+		"lost replica":          func(r *pb.RecoverShard) { r.ReplicaId = sh.GetReplicas()[3].GetId() },
+		"ends before it starts": func(r *pb.RecoverShard) { r.LostTo = 1 },
+		"inverted damage range": func(r *pb.RecoverShard) { r.Damage = []*pb.LostRange{{Start: 2, End: 1}} },
 	} {
 		cmd := recovery(sh, "c", c, 1)
 		change(cmd.GetRecoverShard())
@@ -132,7 +132,7 @@ func TestRebalanceIsNotedUntilItEnds(t *testing.T) {
 	w.must(begin)
 	since := w.s.Cluster().GetRebalancingSinceMs()
 	if since == 0 {
-		t.Error("is not noted")
+		t.Error("the rebalance did not start")
 	}
 	w.must(begin)
 	w.must(&pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: true, SinceMs: since}}})
@@ -141,6 +141,6 @@ func TestRebalanceIsNotedUntilItEnds(t *testing.T) {
 	}
 	w.must(end)
 	if w.s.Cluster().GetRebalancingSinceMs() != 0 {
-		t.Error("does not end")
+		t.Error("the rebalance did not end")
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"shardstream/stream"
 )
 
-// replicasCreated notes replicas that are on their disk. Those that meanwhile
-// ceased to exist are passed over: their node learns that from the metadata.
+// replicasCreated records that a node has created replicas on its disk. It
+// skips replicas that were dropped meanwhile.
 func (d *draft) replicasCreated(c *pb.ReplicasCreated) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
@@ -27,9 +27,9 @@ func (d *draft) replicasCreated(c *pb.ReplicasCreated) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// markSuspect takes damaged replicas out of all elections (I13). They stay in
-// the in-sync set: what they are known to have counts on. A report from before a
-// recovery of the shard doesn't count, since the loss may be accepted by now.
+// markSuspect excludes damaged replicas from elections (I13). They stay in the
+// in-sync set. It ignores reports from before the shard's latest recovery,
+// because the operator may have accepted that loss.
 func (d *draft) markSuspect(c *pb.MarkSuspect) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
@@ -50,9 +50,9 @@ func (d *draft) markSuspect(c *pb.MarkSuspect) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// acceptLoss marks all the ranges as lost, or none, on an operator's order. It is for shards
-// with a single replica. Otherwise a damaged member of the in-sync set could be elected
-// while another one has all records.
+// acceptLoss marks ranges as lost on an operator's order, either all or none.
+// It refuses shards with several replicas, because a damaged replica could then
+// be elected although another replica has all records.
 func (d *draft) acceptLoss(c *pb.AcceptLoss) *pb.CommandResult {
 	for _, lost := range c.GetRanges() {
 		sh, _ := d.findReplica(lost.GetReplica())
@@ -84,7 +84,8 @@ func (d *draft) acceptLoss(c *pb.AcceptLoss) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// checkIncarnation refuses what an earlier process of the node said (I11).
+// checkIncarnation refuses a command that is not for the node's current
+// incarnation (I11).
 func (d *draft) checkIncarnation(node string, incarnation uint64) *pb.CommandResult {
 	if now := d.Broker(node).GetIncarnation(); now == 0 || now != incarnation {
 		return refuse(stream.Stale, "node %q has incarnation %d, not %d", node, now, incarnation)

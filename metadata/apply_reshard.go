@@ -11,8 +11,8 @@ import (
 // maxShards is how many open shards UpdateShardCount can give a stream.
 const maxShards = 10_000
 
-// reshard begins a reshard: it makes the children, which wait for their
-// replicas while the parents take records.
+// reshard starts a reshard by creating the children. The parents keep taking
+// records while brokers create the children's replicas.
 func (d *draft) reshard(c *pb.Reshard) *pb.CommandResult {
 	plan, res := d.planReshard(c)
 	if res != nil {
@@ -55,15 +55,16 @@ func (d *draft) reshard(c *pb.Reshard) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId(), Current: current}
 }
 
-// recount counts the open shards of an entry that this draft made once more.
+// recount updates the count of open shards for an entry that this draft owns.
 func (d *draft) recount(e *entry) {
 	d.open -= e.open
 	e.open = countOpen(e.stream, e.shards)
 	d.open += e.open
 }
 
-// ReshardChildren returns how many placements a Reshard needs: one for each shard
-// that will take records. 0 if the command would be refused or change nothing.
+// ReshardChildren returns how many placements a Reshard needs: one for each new
+// shard that will take records. It returns 0 if the command would be refused or
+// would change nothing.
 func (s *State) ReshardChildren(c *pb.Reshard) int {
 	plan, res := s.planReshard(c)
 	if res != nil {
@@ -72,18 +73,18 @@ func (s *State) ReshardChildren(c *pb.Reshard) int {
 	return len(plan.children())
 }
 
-// reshardPlan is what a reshard makes of a stream's shards.
+// reshardPlan lists the shards that a reshard closes and creates.
 type reshardPlan struct {
-	parents []uint32 // by their ranges
-	made    []*piece // by their numbers
+	parents []uint32 // sorted by hash range
+	made    []*piece // sorted by number
 }
 
 func (p *reshardPlan) children() []*piece {
 	return slices.DeleteFunc(slices.Clone(p.made), func(p *piece) bool { return p.passing })
 }
 
-// planReshard checks a reshard by the rules of the Kinesis API, in its order:
-// state, shards, limits, arguments.
+// planReshard checks and plans a reshard. The checks run in AWS's order: state,
+// shards, limits, arguments.
 func (s *State) planReshard(c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 	e := s.entry(c.GetStreamId())
 	switch {
@@ -92,7 +93,7 @@ func (s *State) planReshard(c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 	case e.stream.GetStatus() != pb.StreamStatus_STREAM_STATUS_ACTIVE:
 		return nil, wrongState(e.stream)
 	case c.GetOnDemand() && e.stream.GetMode() != pb.StreamMode_STREAM_MODE_ON_DEMAND:
-		return nil, wrongState(e.stream) // its mode was changed meanwhile
+		return nil, wrongState(e.stream) // the mode changed after the controller planned this reshard
 	case !c.GetOnDemand() && e.stream.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND:
 		return nil, because(pb.Refusal_REFUSAL_ON_DEMAND, refuse(stream.Invalid, "stream %q is in on-demand mode", e.stream.GetName()))
 	}
@@ -108,13 +109,13 @@ func (s *State) planReshard(c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 	case pb.ReshardKind_RESHARD_KIND_LIST:
 		plan, res = s.planList(e, c)
 	default:
-		return nil, refuse(stream.Invalid, "a reshard of kind %d", c.GetKind())
+		return nil, refuse(stream.Invalid, "unknown reshard kind %d", c.GetKind())
 	}
 	if res != nil {
 		return nil, res
 	}
-	if len(plan.made) > math.MaxInt32-len(e.shards) { // what a shard id can hold
-		return nil, refuse(stream.LimitExceeded, "stream %q has had %d shards", e.stream.GetName(), len(e.shards))
+	if len(plan.made) > math.MaxInt32-len(e.shards) { // shard numbers must fit in an int32
+		return nil, refuse(stream.LimitExceeded, "stream %q has run out of shard numbers after %d shards", e.stream.GetName(), len(e.shards))
 	}
 	return plan, nil
 }
@@ -128,8 +129,7 @@ func (s *State) planSplit(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 	}
 	p := pieceOf(e.shards[c.GetShard()])
 	at := stream.HashKey{Hi: c.GetSplitAtHi(), Lo: c.GetSplitAtLo()}
-	// The lower half has at least two keys and so has the higher one, whatever
-	// the reason of the API's is.
+	// As on AWS, each child must get at least two hash keys.
 	if p.keys.End.Sub(p.keys.Start).Less(stream.HashKey{Lo: 2}) || !p.keys.Start.Next().Less(at) || !at.Less(p.keys.End) {
 		return nil, about(c.GetShard(), because(pb.Refusal_REFUSAL_SPLIT_POINT,
 			refuse(stream.Invalid, "%s can't be split at %v: its keys are %v to %v", stream.ShardName(p.number), at, p.keys.Start, p.keys.End)))
@@ -177,12 +177,12 @@ func (s *State) planCount(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 	current, target := uint64(len(open)), uint64(c.GetTargetCount())
 	switch {
 	case target == 0:
-		return nil, refuse(stream.Invalid, "a stream has at least one shard")
+		return nil, refuse(stream.Invalid, "a stream needs at least one shard")
 	case target == current:
 		return &reshardPlan{}, nil
 	case target > 2*current:
 		return nil, figures(because(pb.Refusal_REFUSAL_ABOVE_DOUBLE,
-			refuse(stream.LimitExceeded, "%d shards are more than double of %d", target, current)), current, 2*current)
+			refuse(stream.LimitExceeded, "%d shards are more than twice the current %d", target, current)), current, 2*current)
 	case 2*target < current:
 		return nil, figures(because(pb.Refusal_REFUSAL_BELOW_HALF,
 			refuse(stream.LimitExceeded, "%d shards are less than half of %d", target, current)), current, (current+1)/2)
@@ -191,7 +191,8 @@ func (s *State) planCount(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 			refuse(stream.LimitExceeded, "%d shards exceed the limit of %d", target, maxShards)), current, maxShards)
 	}
 	if target > current {
-		// Every shard is split on the way; these count too.
+		// Scaling up first splits every shard, so the quota must allow twice the
+		// current count.
 		if res := s.checkShardQuota(current); res != nil {
 			return nil, res
 		}
@@ -229,7 +230,8 @@ func (e *entry) isOpen(number uint32) *pb.CommandResult {
 		refuse(stream.Invalid, "%s has been split or merged already", stream.ShardName(number))))
 }
 
-// checkShardQuota refuses more shards than the account may have.
+// checkShardQuota refuses additional shards that would exceed the account's
+// quota.
 func (s *State) checkShardQuota(more uint64) *pb.CommandResult {
 	limit := uint64(s.cluster.GetLimits().GetShards())
 	if limit == 0 || uint64(s.open)+more <= limit {

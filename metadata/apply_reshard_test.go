@@ -36,7 +36,7 @@ func TestSplit(t *testing.T) {
 	}
 	w.refuses(stream.WrongState, retention(id, 48, true))
 
-	// Nothing is sealed before every child can lead and the time has come.
+	// SealParents fails until every child has a leader and the transition is due.
 	w.now = 2500
 	res = w.refuses(stream.WrongState, sealParents(id))
 	if !strings.Contains(res.GetDetail(), "shardId-000000000002 waits for a replica on b") {
@@ -66,7 +66,7 @@ func TestSplit(t *testing.T) {
 		t.Errorf("sealing: %v after %v", sealing, parent)
 	}
 	if w.s.Shard(id, 1).GetState() != pb.ShardState_SHARD_STATE_OPEN {
-		t.Error("a shard that has no part in it is sealed")
+		t.Error("a shard outside the reshard was sealed")
 	}
 	w.must(sealParents(id))
 	if w.s.Shard(id, 0) != sealing {
@@ -74,7 +74,8 @@ func TestSplit(t *testing.T) {
 	}
 }
 
-// A child that can't lead would make writes wait, so its parents aren't sealed.
+// The parents stay open while a child has no leader, because puts would have to
+// wait for that child.
 func TestSealWaitsForEachChild(t *testing.T) {
 	w := newCluster(t, "a", "b")
 	id := w.active("s", 1, "a")
@@ -93,7 +94,8 @@ func TestSealWaitsForEachChild(t *testing.T) {
 	w.must(sealParents(id))
 }
 
-// Who seals must lead the shard in this epoch, and know it as it is.
+// Only the current leader can seal a shard, and only with the current epoch and
+// version.
 func TestSealIsACompareAndSet(t *testing.T) {
 	w := newCluster(t, "a", "b", "c")
 	id := w.active("s", 2, "a", "b", "c")
@@ -115,16 +117,16 @@ func TestSealIsACompareAndSet(t *testing.T) {
 		t.Error(got)
 	}
 	if got := w.items(seals("b", 1, sealOf(sh, 10))); got != "STALE" {
-		t.Errorf("of a follower: %s", got)
+		t.Errorf("seal by a follower: %s", got)
 	}
 	if w.s.Shard(id, 0) != before {
 		t.Error("a refused item changed the shard")
 	}
 
-	// The leader dies; the next one goes on.
+	// The leader dies, and the next leader seals the shard.
 	w.must(fence("a", 1))
 	if got := w.items(seals("a", 1, sealOf(sh, 10))); got != "STALE" {
-		t.Errorf("of the former leader: %s", got)
+		t.Errorf("seal by the previous leader: %s", got)
 	}
 	w.now = 5000
 	sh = w.s.Shard(id, 0)
@@ -142,7 +144,7 @@ func TestSealIsACompareAndSet(t *testing.T) {
 		t.Error(got)
 	}
 
-	// The last one changes everything over.
+	// Sealing the last parent closes both parents and opens the child.
 	w.now = 7300
 	w.sealOne(id, 1)
 	if got := w.tree(id); got != "0 closed; 1 closed; 2<0,1 open" {
@@ -164,8 +166,8 @@ func TestSealIsACompareAndSet(t *testing.T) {
 	w.refuses(stream.WrongState, sealParents(id))
 }
 
-// Sequence numbers begin with the second in which their shard was made, so
-// children made in that of their parents would sort before them.
+// Sequence numbers begin with the shard's creation second. Children created in
+// the same second as their parent could sort before it.
 func TestChildrenOfAYoungShard(t *testing.T) {
 	w := newCluster(t, "a")
 	w.now = 5400
@@ -215,7 +217,7 @@ func TestReshardRefusals(t *testing.T) {
 		"merge distant":     {merge(id, 0, 2), stream.Invalid, pb.Refusal_REFUSAL_NOT_ADJACENT, "0 0 0"},
 		"merge with itself": {merge(id, 1, 1), stream.Invalid, pb.Refusal_REFUSAL_NOT_ADJACENT, "0 0 0"},
 		"merge around":      {merge(id, 5, 0), stream.Invalid, pb.Refusal_REFUSAL_NOT_ADJACENT, "0 0 0"},
-		"to none":           {count(id, 0), stream.Invalid, 0, "0 0 0"},
+		"to zero":           {count(id, 0), stream.Invalid, 0, "0 0 0"},
 		"above double":      {count(id, 11), stream.LimitExceeded, pb.Refusal_REFUSAL_ABOVE_DOUBLE, "0 5 10"},
 		"below half":        {count(id, 2), stream.LimitExceeded, pb.Refusal_REFUSAL_BELOW_HALF, "0 5 3"},
 	} {
@@ -233,9 +235,9 @@ func TestReshardRefusals(t *testing.T) {
 	}
 	same := w.s
 	if res := w.must(w.placed(count(id, 5))); res.GetCurrent() != 5 || w.s.Stream(id) != same.Stream(id) {
-		t.Errorf("to as many as there are: %v", res)
+		t.Errorf("scaling to the current count: %v", res)
 	}
-	w.refuses(stream.Stale, &pb.Command{Op: &pb.Command_Reshard{Reshard: count(id, 6)}}) // placed when it would have been refused
+	w.refuses(stream.Stale, &pb.Command{Op: &pb.Command_Reshard{Reshard: count(id, 6)}}) // the placement is missing
 	w.refuses(stream.Stale, w.placed(count(id, 6), "nobody"))
 	w.must(deleteName("s", 0))
 	w.refuses(stream.WrongState, w.placed(count(id, 6), "a"))
@@ -247,7 +249,8 @@ func TestReshardQuota(t *testing.T) {
 	w.must(rejoin("a", "disk-a", 0))
 	id := w.active("s", 4, "a")
 	w.active("other", 3, "a")
-	// 4 to 5 goes through 8, which are 4 more.
+	// Scaling from 4 to 5 shards first splits all 4, so it needs quota for 4
+	// more.
 	res := w.refuses(stream.LimitExceeded, w.placed(count(id, 5)))
 	if got := fmt.Sprint(res.GetRefusal(), res.GetCurrent(), res.GetLimit(), res.GetAdditional()); got != "REFUSAL_SHARD_QUOTA 7 8 4" {
 		t.Error(got)
@@ -276,7 +279,7 @@ func TestUpdateShardCountLimit(t *testing.T) {
 	}
 }
 
-// The figures are those that others have seen on AWS.
+// The expected shard counts are those that users have observed on AWS.
 func TestUpdateShardCount(t *testing.T) {
 	for _, test := range []struct{ from, to, all int }{
 		{1, 2, 3}, {2, 4, 6}, {4, 5, 15}, {10, 13, 37}, {4, 2, 6}, {5, 3, 7}, {2, 1, 3}, {3, 2, 4}, {8, 5, 11}, {7, 14, 21},
@@ -291,7 +294,8 @@ func TestUpdateShardCount(t *testing.T) {
 		}
 		widths := map[stream.HashKey]bool{}
 		for _, p := range open {
-			// The last shard takes what is left over of the division.
+			// Round the width, because the last shard also gets the remainder of the
+			// division.
 			w := p.keys.End.Sub(p.keys.Start).Add(stream.HashKey{Lo: 1 << 32})
 			widths[stream.HashKey{Hi: w.Hi}] = true
 		}
@@ -306,7 +310,7 @@ func TestPassingShards(t *testing.T) {
 	id := w.active("s", 2, "a")
 	w.now = 3000
 	w.must(w.placed(count(id, 3), "a"))
-	// Each is split, then the halves in the middle are merged.
+	// The reshard splits both shards, then merges the two middle halves.
 	if got := w.tree(id); got != "0 open; 1 open; 2<0 creating; 3<0 creating; 4<1 creating; 5<1 creating; 6<3,4 creating" {
 		t.Error(got)
 	}
@@ -315,11 +319,11 @@ func TestPassingShards(t *testing.T) {
 		t.Error(got)
 	}
 	if sh := w.s.Shard(id, 3); len(sh.GetReplicas()) != 0 {
-		t.Errorf("replicas of a shard that never takes a record: %v", sh)
+		t.Errorf("a passing shard has replicas: %v", sh)
 	}
 	place := placeOn(w.s.Shard(id, 3), "a")
 	if got := w.items(add(place)); got != "WRONG_STATE" {
-		t.Errorf("and it may get one: %s", got)
+		t.Errorf("adding a replica to a passing shard: %s", got)
 	}
 	w.createdAll(id)
 	w.must(sealParents(id))
@@ -380,7 +384,6 @@ func TestExpireShards(t *testing.T) {
 	w.refuses(stream.NotFound, sealParents(99))
 }
 
-// A stream that is deleted in the middle of a reshard ends as any other.
 func TestDeleteWhileResharding(t *testing.T) {
 	w := newCluster(t, "a")
 	id := w.active("s", 2, "a")
@@ -397,6 +400,6 @@ func TestDeleteWhileResharding(t *testing.T) {
 	}
 	w.must(remove(id))
 	if w.s.Stream(id) != nil || w.s.OpenShards() != 0 {
-		t.Error("it is still there")
+		t.Error("the stream still exists")
 	}
 }

@@ -19,9 +19,9 @@ func (d *draft) resharding(id uint64) (*entry, *pb.CommandResult) {
 	return e, nil
 }
 
-// sealParents has the parents of a reshard take no more records. From here on,
-// writes wait for the children. So it is not done before each of these can lead,
-// and each parent too, since the last one that is sealed ends the wait for all.
+// sealParents stops writes to the parents of a reshard. Puts then wait until
+// the last parent is sealed and the children open. To keep that wait short,
+// sealParents refuses until every parent and every child has a leader.
 func (d *draft) sealParents(c *pb.SealParents) *pb.CommandResult {
 	e, res := d.resharding(c.GetStreamId())
 	if res != nil {
@@ -44,8 +44,9 @@ func (d *draft) sealParents(c *pb.SealParents) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: c.GetStreamId()}
 }
 
-// SealWaitsFor says, for people, what is missing before the parents of the
-// stream's reshard can be sealed; "" if nothing is, or if it has none.
+// SealWaitsFor returns a message that explains why the parents of the stream's
+// reshard cannot be sealed yet. It returns "" if they can, or if no reshard
+// runs.
 func (s *State) SealWaitsFor(id uint64) string {
 	if e := s.entry(id); e != nil {
 		return sealWaitsFor(e)
@@ -70,8 +71,8 @@ func sealWaitsFor(e *entry) string {
 	return ""
 }
 
-// sealShards fixes the ends of shards as their leaders say (I21). A refused item
-// is no error of the command.
+// sealShards sets the final offsets that the shards' leaders report (I21). A
+// refused item does not fail the command.
 func (d *draft) sealShards(c *pb.SealShards) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
@@ -97,14 +98,14 @@ func (d *draft) seal(node string, c *pb.Seal) stream.Kind {
 		return stream.NotFound
 	case sh.GetSealed():
 		if sh.GetFinalOffset() != c.GetFinalOffset() {
-			return stream.Stale // final means final
+			return stream.Stale // a final offset never changes
 		}
 		return 0
 	case sh.GetState() != pb.ShardState_SHARD_STATE_SEALING,
 		d.Stream(c.GetStreamId()).GetStatus() != pb.StreamStatus_STREAM_STATUS_UPDATING:
 		return stream.WrongState
-	// The leader knows that what it calls committed is so by this set of copies,
-	// and that nobody leads after it.
+	// The final offset is valid only if the leader and the in-sync set have not
+	// changed since the leader determined it.
 	case sh.GetEpoch() != c.GetEpoch(), sh.GetVersion() != c.GetVersion(),
 		replica(sh, sh.GetLeader()).GetNodeId() != node:
 		return stream.Stale
@@ -114,18 +115,18 @@ func (d *draft) seal(node string, c *pb.Seal) stream.Kind {
 	return 0
 }
 
-// endReshard closes the parents and opens the children, once no parent can get
-// another record (I21). All in one entry, so that the open shards cover the hash
-// space at every index.
+// endReshard closes the parents and opens the children once all parents are
+// sealed (I21). It does both in one raft entry, so that the open shards cover
+// the hash space at every index.
 //
-// Each shard was open from its creation up to and with its closing ms, and the
-// next one begins a ms later, so that at every moment exactly one shard was open
-// for a hash key. Shards between parents and children get a moment of their own.
+// A shard is open from CreatedMs through ClosedMs, and its children start 1 ms
+// later. So each hash key has exactly one open shard in every millisecond.
+// Passing shards get a millisecond of their own.
 //
-// The children's first second is after that of their parents, since sequence
-// numbers begin with it, and those of a key must rise across the reshard. So
-// children of young parents begin a little later than now. Parents can also have
-// been made while the cluster's time was ahead by mistake.
+// Children start in a later second than their parents, because sequence numbers
+// begin with that second and must increase across the reshard. The children's
+// start can therefore be in the future: if the parents are young, or were
+// created while the cluster's time was ahead.
 func (d *draft) endReshard(id uint64) {
 	e, res := d.resharding(id)
 	if res != nil {
@@ -137,13 +138,13 @@ func (d *draft) endReshard(id uint64) {
 		if !e.shards[n].GetSealed() {
 			return
 		}
-		// A parent has no record from the time on when its children are there: a
-		// reader that begins at a time begins with the shards of that time.
+		// Children also start after the parent's last record, because a reader that
+		// starts at a timestamp reads only the shards that were open from then on.
 		opened = max(opened, (e.shards[n].GetCreatedMs()/1000+1)*1000, e.shards[n].GetLastArrivalMs()+1)
 	}
-	// What a reshard made stands at the end of the list.
+	// The shards that this reshard created are last in the list.
 	first := len(e.shards) - len(re.GetChildren()) - len(re.GetPassing())
-	created := make(map[uint32]int64) // of the shards that the reshard made
+	created := make(map[uint32]int64) // creation times of the new shards
 	closed := make(map[uint32]int64)
 	for _, sh := range e.shards[first:] {
 		at := opened
@@ -180,8 +181,8 @@ func (d *draft) endReshard(id uint64) {
 	d.recount(d.entry(id))
 }
 
-// expireShards ends shards whose data has passed the retention. A refused item is
-// no error of the command.
+// expireShards sets closed shards to EXPIRED once all their records have
+// expired. A refused item does not fail the command.
 func (d *draft) expireShards(c *pb.ExpireShards) *pb.CommandResult {
 	e := d.entry(c.GetStreamId())
 	if e == nil {

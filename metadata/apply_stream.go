@@ -8,7 +8,7 @@ import (
 	"shardstream/stream"
 )
 
-// What the Kinesis API fixes about retention, in hours, and record size.
+// The Kinesis API defines these values.
 const (
 	minRetentionHours   = 24
 	maxRetentionHours   = 8760
@@ -53,8 +53,8 @@ func (d *draft) createStream(c *pb.CreateStream) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
-// placeShard returns a new shard its replicas. It has no leader and no in-sync
-// set until all of them are on their disks: see form.
+// placeShard assigns replicas to a new shard. The shard has no leader and no
+// in-sync set until all replicas are on disk; see form.
 func (d *draft) placeShard(sh *pb.Shard, nodes []string) {
 	for _, node := range nodes {
 		sh.Replicas = append(sh.Replicas, d.newReplica(node))
@@ -64,8 +64,8 @@ func (d *draft) placeShard(sh *pb.Shard, nodes []string) {
 	sh.Epoch, sh.Version = 1, 1
 }
 
-// RefusesStream reports whether the rules refuse a CreateStream wherever its
-// shards are placed. The command must have its time.
+// RefusesStream reports whether Apply would refuse a CreateStream regardless of
+// its placement. The caller must have set the command's time.
 func (s *State) RefusesStream(c *pb.Command) bool {
 	return newDraft(s, s.index, c).checkCreation(c.GetCreateStream()) != nil
 }
@@ -77,13 +77,13 @@ func retentionOf(c *pb.CreateStream) uint32 {
 	return minRetentionHours
 }
 
-// checkCreation checks all of a new stream but its placement.
+// checkCreation checks a CreateStream, except for its placement.
 func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 	if c.GetName() == "" || c.GetShardCount() == 0 {
 		return refuse(stream.Invalid, "a stream needs a name and at least one shard")
 	}
 	if hours := retentionOf(c); hours < minRetentionHours || hours > maxRetentionHours {
-		return refuse(stream.Invalid, "retention of %d hours is not within %d and %d", hours, minRetentionHours, maxRetentionHours)
+		return refuse(stream.Invalid, "retention of %d hours is not between %d and %d", hours, minRetentionHours, maxRetentionHours)
 	}
 	if old := d.StreamByName(c.GetName()); old != nil {
 		res := refuse(stream.AlreadyExists, "stream %q exists", c.GetName())
@@ -109,7 +109,8 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 	return nil
 }
 
-// checkOnDemand refuses one more on-demand stream than the account may have.
+// checkOnDemand refuses another on-demand stream if the account is at its
+// limit.
 func (d *draft) checkOnDemand() *pb.CommandResult {
 	limit := d.cluster.GetLimits().GetOnDemandStreams()
 	if limit == 0 {
@@ -133,13 +134,13 @@ func (s *State) countStreams(is func(*pb.Stream) bool) (n uint64) {
 	return n
 }
 
-// limited refuses one more of something than its limit.
+// limited returns the refusal for a count that has reached its limit.
 func limited(why pb.Refusal, current uint64, limit uint32, what string) *pb.CommandResult {
 	return figures(because(why, refuse(stream.LimitExceeded, "%d %s, the limit is %d", current, what, limit)), current, uint64(limit))
 }
 
-// checkPlacement refuses a placement that was chosen from another state: the
-// proposer may try again.
+// checkPlacement refuses a placement that does not fit the current state. After
+// a refusal with Kind Stale, the proposer may retry with a new placement.
 func (d *draft) checkPlacement(placement []*pb.ReplicaNodes, shards int) *pb.CommandResult {
 	if len(placement) != shards {
 		return refuse(stream.Stale, "placement for %d shards instead of %d", len(placement), shards)
@@ -187,9 +188,9 @@ func (d *draft) activateStream(c *pb.ActivateStream) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
-// awaits reports whether a shard has not had all its first replicas yet, and
-// names the node of one that is missing. Replicas that came later, when the
-// shard had formed, don't matter.
+// awaits reports whether a shard still waits for one of its initial replicas,
+// and returns that replica's node. Replicas added after the shard formed do not
+// count.
 func awaits(sh *pb.Shard) (node string, waits bool) {
 	for _, r := range sh.GetReplicas() {
 		if r.GetState() != pb.ReplicaState_REPLICA_STATE_CREATED && (!IsFormed(sh) || r.GetState() == pb.ReplicaState_REPLICA_STATE_NEW &&
@@ -247,15 +248,15 @@ func (d *draft) setRetention(c *pb.SetRetention) *pb.CommandResult {
 	hours, current := c.GetHours(), s.GetRetentionHours()
 	if hours < minRetentionHours || hours > maxRetentionHours ||
 		c.GetIncrease() && hours < current || !c.GetIncrease() && hours > current {
-		res := refuse(stream.Invalid, "retention of %d hours cannot follow %d", hours, current)
+		res := refuse(stream.Invalid, "cannot change the retention to %d hours from %d", hours, current)
 		return figures(res, uint64(current), 0)
 	}
 	if hours != current {
 		expired := ExpiredBefore(d.cluster, s, d.now)
 		s = d.editStream(s.GetId())
 		if d.mayJump {
-			// What has expired does not come back, though some broker may still have
-			// it: the keys of such records can be gone.
+			// Expired records must stay expired, even if a broker still has them,
+			// because their data keys may be gone.
 			s.ExpiredBeforeMs = expired
 		}
 		s.RetentionHours = hours
@@ -300,8 +301,8 @@ func (d *draft) removeTags(c *pb.RemoveTags) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: c.GetStreamId()}
 }
 
-// tagsOf returns the tags of a stream or of one of its consumers, if they may
-// change: those of a stream that has been created and is not being deleted.
+// tagsOf returns the tags of a stream or of one of its consumers. It refuses
+// unless the stream is ACTIVE or UPDATING, because tags can change only then.
 func (d *draft) tagsOf(id uint64, consumer *pb.ConsumerRef) (map[string]string, *pb.CommandResult) {
 	s := d.Stream(id)
 	if s == nil {

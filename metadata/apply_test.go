@@ -20,7 +20,8 @@ type world struct {
 	jumps bool // the time may jump
 }
 
-// newWorld has an initialised cluster at time 1000 and the given live brokers.
+// newWorld returns an initialised cluster at time 1000 with the given live
+// brokers.
 func newWorld(tb testing.TB, nodes ...string) *world {
 	w := &world{tb: tb, s: NewState(), now: 1000}
 	w.must(initCmd(nil))
@@ -50,11 +51,12 @@ func (w *world) must(c *pb.Command) *pb.CommandResult {
 	return res
 }
 
-// refuses checks the kind, and that nothing but the index changed.
+// refuses checks that a command fails with the given kind and changes only the
+// index.
 func (w *world) refuses(kind stream.Kind, c *pb.Command) *pb.CommandResult {
 	w.tb.Helper()
 	before := w.s
-	w.now += 50 // must not show
+	w.now += 50 // a refused command must not move the cluster's time
 	res := w.do(c)
 	w.now -= 50
 	if stream.Kind(res.GetError()) != kind {
@@ -188,7 +190,8 @@ func TestCreateStream(t *testing.T) {
 		})
 	}
 	w.tb = t
-	// A placement that was chosen from another state is no mistake of the caller.
+	// An outdated placement is Stale, not Invalid, because the client is not at
+	// fault.
 	w.refuses(stream.Stale, create("s", 1, "nobody"))
 	w.refuses(stream.Stale, create("s", 1)) // no broker was live
 	for _, shards := range []uint32{1, 1 << 31} {
@@ -256,7 +259,7 @@ func TestStreamLifecycle(t *testing.T) {
 	if res := w.refuses(stream.WrongState, activate(id)); res.GetStatus() != pb.StreamStatus_STREAM_STATUS_CREATING || !strings.Contains(res.GetDetail(), "on b") {
 		t.Errorf("without b's replicas: %v", res)
 	}
-	// Not only replicas that are there, but ones of streams and shards that are not.
+	// ReplicasCreated ignores unknown streams, shards and replicas.
 	refs := append(w.refs(id, "b"), &pb.ReplicaRef{StreamId: 99}, &pb.ReplicaRef{StreamId: id, Shard: 9}, &pb.ReplicaRef{StreamId: id, ReplicaId: 1 << 40})
 	w.refuses(stream.Stale, created("b", 2, refs...))
 	w.refuses(stream.Stale, created("nobody", 0, refs...))
@@ -346,8 +349,8 @@ func TestTags(t *testing.T) {
 	}
 }
 
-// A restarted process never resumes an epoch (I4): another member leads, or if
-// there is none, it leads at a new epoch.
+// A restarted process never resumes an epoch (I4). Another member takes over,
+// or the process leads in a new epoch.
 func TestRegisterRaisesEpochs(t *testing.T) {
 	w := newWorld(t, "a", "b")
 	id := w.active("s", 2, "a", "b")
@@ -367,7 +370,7 @@ func TestRegisterRaisesEpochs(t *testing.T) {
 		t.Errorf("followed shard %v", sh)
 	}
 	if sh := w.s.Shard(alone, 0); sh.GetEpoch() <= single.GetEpoch() || sh.GetLeader() != single.GetLeader() {
-		t.Errorf("shard of its own %v", sh)
+		t.Errorf("shard with one replica %v", sh)
 	}
 	if before.GetEpoch() != was {
 		t.Error("an older state changed")
@@ -411,7 +414,7 @@ func TestSuspectAndAcceptLoss(t *testing.T) {
 	w.must(acceptLoss(lost, &pb.LostRange{Replica: refs[0], Start: 20, End: 21}))
 	sh = w.s.Shard(alone, 0)
 	if sh.GetLeader() != refs[0].GetReplicaId() || sh.GetEpoch() != 4 || sh.GetReplicas()[0].GetState() != pb.ReplicaState_REPLICA_STATE_CREATED {
-		t.Errorf("after the word: %v", sh)
+		t.Errorf("after AcceptLoss: %v", sh)
 	}
 	if r := sh.GetRecoveries(); len(r) != 2 || r[0].GetAtMs() != 1234 || r[0].GetBy() != "op" || r[0].GetStart() != 5 || r[0].GetEnd() != 9 || r[0].GetReason() != "checksum" {
 		t.Errorf("recoveries %v", r)
@@ -447,16 +450,11 @@ func TestStreamsByName(t *testing.T) {
 	if got := names(w.s.Streams()); got != "B a ab b c " {
 		t.Error(got)
 	}
-	for from, want := range map[string]string{"": "B a ", "a": "ab b ", "aa": "ab b ", "b": "c ", "c": "", "~": ""} {
-		if got := names(w.s.StreamsAfter(from, 2)); got != want {
-			t.Errorf("after %q: %q", from, got)
-		}
-	}
 }
 
-// The copies are written out by hand: a field that is added to the messages
-// and forgotten there would be lost with the next change.
-func TestCopiesAreWhole(t *testing.T) {
+// The copy functions list their fields by hand. They would silently drop a
+// field that is added to a message later.
+func TestCopiesKeepAllFields(t *testing.T) {
 	sh, st := new(pb.Shard), new(pb.Stream)
 	fill(sh.ProtoReflect())
 	fill(st.ProtoReflect())
@@ -480,7 +478,7 @@ func TestCopiesAreWhole(t *testing.T) {
 	}
 }
 
-// fill returns every field of a message a value other than its zero value.
+// fill sets every field of a message to a non-zero value.
 func fill(m protoreflect.Message) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {

@@ -9,18 +9,20 @@ import (
 
 const (
 	dayMs = 24 * 3600 * 1000
-	// notedChanges is how many changes of a kind a stream remembers: more than
-	// any of the limits.
+	// notedChanges is how many changes of one kind a stream remembers. It must
+	// exceed every daily limit.
 	notedChanges = 32
-	// maxDataKeys bounds the data keys of a stream, which are kept as long as their
-	// records. Who starts encryption ten times a day for three months gets there.
+	// maxDataKeys limits the data keys of a stream. A key stays until its records
+	// have expired, so starting encryption ten times a day can reach the limit in
+	// 100 days.
 	maxDataKeys = 1000
-	// maxStreamBytes bounds what the metadata has of a stream but for its shards:
-	// that is one message to all who watch, and is sent again at each change.
+	// maxStreamBytes limits a stream's metadata, without its shards. Every
+	// watcher receives that metadata as one message at each change.
 	maxStreamBytes = 8 << 20
 )
 
-// mayGrow refuses to let a stream grow by so many bytes, if they are too many.
+// mayGrow refuses additional bytes that would take a stream over
+// maxStreamBytes.
 func mayGrow(s *pb.Stream, bytes int) *pb.CommandResult {
 	if size := streamSize(s); bytes > 0 && size+bytes > maxStreamBytes {
 		return refuse(stream.LimitExceeded, "stream %q has %d bytes of settings, tags and policies, and %d more exceed the limit of %d", s.GetName(), size, bytes, maxStreamBytes)
@@ -28,8 +30,8 @@ func mayGrow(s *pb.Stream, bytes int) *pb.CommandResult {
 	return nil
 }
 
-// updateStream changes a stream's settings. What they mean is in force at once;
-// UPDATING is what AWS's clients expect to see for a while.
+// updateStream changes a stream's settings. They take effect at once. The
+// stream is UPDATING for a while only because AWS's clients expect that status.
 func (d *draft) updateStream(c *pb.UpdateStream) *pb.CommandResult {
 	s := d.Stream(c.GetStreamId())
 	switch {
@@ -59,7 +61,7 @@ func (d *draft) updateStream(c *pb.UpdateStream) *pb.CommandResult {
 	case *pb.UpdateStream_StopEncryption:
 		changed, res = d.stopEncryption(s, change.StopEncryption)
 	default:
-		return refuse(stream.Invalid, "an update of stream %q that changes nothing", s.GetName())
+		return refuse(stream.Invalid, "the update of stream %q names no change", s.GetName())
 	}
 	if res != nil {
 		return res
@@ -70,8 +72,8 @@ func (d *draft) updateStream(c *pb.UpdateStream) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
-// beginUpdate makes a stream that this draft edits UPDATING until the time, if
-// that is still to come.
+// beginUpdate sets a stream to UPDATING if until is in the future. The stream
+// must come from editStream.
 func (d *draft) beginUpdate(s *pb.Stream, until int64) {
 	if until > d.now {
 		s.Status, s.TransitionAfterMs = pb.StreamStatus_STREAM_STATUS_UPDATING, until
@@ -108,7 +110,7 @@ func (d *draft) setMode(s *pb.Stream, c *pb.SetMode) (bool, *pb.CommandResult) {
 				return false, res
 			}
 		default:
-			return false, refuse(stream.Invalid, "mode %d", c.GetMode())
+			return false, refuse(stream.Invalid, "unknown stream mode %d", c.GetMode())
 		}
 		changes, res := d.noteChange(s.GetModeChangesMs(), c.GetDailyLimit())
 		if res != nil {
@@ -132,18 +134,18 @@ func (d *draft) setWarm(s *pb.Stream, c *pb.SetWarm) (bool, *pb.CommandResult) {
 	return true, nil
 }
 
-// checkWarm refuses warm throughput for a stream of that mode, or without a
-// commitment.
+// checkWarm refuses warm throughput unless the mode is on-demand and the
+// account has a commitment.
 func (d *draft) checkWarm(mode pb.StreamMode) *pb.CommandResult {
 	if mode == pb.StreamMode_STREAM_MODE_ON_DEMAND && CommitmentInForce(d.cluster, d.now) {
 		return nil
 	}
-	return because(pb.Refusal_REFUSAL_WARM_THROUGHPUT, refuse(stream.Invalid, "warm throughput takes an on-demand stream and a commitment"))
+	return because(pb.Refusal_REFUSAL_WARM_THROUGHPUT, refuse(stream.Invalid, "warm throughput requires an on-demand stream and a commitment"))
 }
 
 func (d *draft) startEncryption(s *pb.Stream, c *pb.StartEncryption) (bool, *pb.CommandResult) {
 	if c.GetKeyId() == "" || len(c.GetWrapped()) == 0 {
-		return false, refuse(stream.Invalid, "encryption takes a key")
+		return false, refuse(stream.Invalid, "encryption requires a key")
 	}
 	starts, res := d.noteChange(s.GetEncryptionStartsMs(), c.GetDailyLimit())
 	if res != nil {
@@ -178,12 +180,13 @@ func (d *draft) stopEncryption(s *pb.Stream, c *pb.StopEncryption) (bool, *pb.Co
 	return true, nil
 }
 
-// retireKeys returns a new list of a stream's data keys, all of them retired, and
-// without those whose records have all expired. A day more covers gateways and
-// brokers that lag behind. The last key stays: its id says which comes next.
+// retireKeys returns a copy of a stream's data keys with every key retired. It
+// omits keys whose records expired more than a day ago; the day allows for
+// lagging gateways and brokers. The last key always stays, because its id
+// determines the next id.
 //
-// A key is retired no earlier than the latest time that the cluster ever had,
-// since shards go on from there if the time went back.
+// The retirement time is the latest time that the cluster ever had, because
+// arrival times do not go back when the cluster's time does.
 func (d *draft) retireKeys(s *pb.Stream) []*pb.DataKey {
 	var kept []*pb.DataKey
 	oldest, retired := ExpiredBefore(d.cluster, s, d.now)-dayMs, max(d.now, d.cluster.GetLatestMs())
@@ -199,8 +202,9 @@ func (d *draft) retireKeys(s *pb.Stream) []*pb.DataKey {
 	return kept
 }
 
-// noteChange adds the present to the times of changes of one kind, refused if
-// there were as many as the limit within 24 hours; limit 0 is none.
+// noteChange returns the times of the last 24 hours, with the current time
+// appended. It refuses if their number has already reached limit. A limit of 0
+// means no limit.
 func (d *draft) noteChange(times []int64, limit uint32) ([]int64, *pb.CommandResult) {
 	var recent []int64
 	for _, t := range times {
@@ -221,7 +225,7 @@ func (d *draft) setCommitment(c *pb.SetCommitment) *pb.CommandResult {
 	switch inForce := CommitmentInForce(d.cluster, d.now); {
 	case c.GetEnabled() == old.GetEnabled():
 		return &pb.CommandResult{}
-	case c.GetEnabled() && inForce: // it had been asked to end, and is not after all
+	case c.GetEnabled() && inForce: // cancel the pending end
 		to = &pb.Commitment{Enabled: true, StartedMs: old.GetStartedMs(), EarliestEndMs: old.GetEarliestEndMs()}
 	case c.GetEnabled():
 		to = &pb.Commitment{Enabled: true, StartedMs: d.now, EarliestEndMs: d.now + c.GetMinimumMs()}
@@ -232,8 +236,7 @@ func (d *draft) setCommitment(c *pb.SetCommitment) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// CommitmentInForce reports whether the account's commitment holds at that time,
-// Unix ms.
+// CommitmentInForce reports whether the account's commitment applies at nowMs.
 func CommitmentInForce(c *pb.ClusterInfo, nowMs int64) bool {
 	m := c.GetCommitment()
 	return m.GetEnabled() || nowMs < m.GetEndedMs()

@@ -6,15 +6,15 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// drawClusterCommand makes a command of a cluster's life, mostly one that fits
-// the state.
+// drawClusterCommand returns a random command about brokers and replicas. Most
+// commands are valid for s.
 func drawClusterCommand(t *rapid.T, s *State, node string, id uint64, incarnation func(string) uint64) *pb.Command {
 	sh := s.Shard(id, 0)
 	version := sh.GetVersion()
 	if rapid.IntRange(0, 9).Draw(t, "stale version") == 0 {
 		version--
 	}
-	var some uint64 // one of its replicas
+	var some uint64 // a random replica of the shard
 	if n := len(sh.GetReplicas()); n > 0 {
 		some = sh.GetReplicas()[rapid.IntRange(0, n-1).Draw(t, "replica")].GetId()
 	}
@@ -43,7 +43,7 @@ func drawClusterCommand(t *rapid.T, s *State, node string, id uint64, incarnatio
 		if r := replica(sh, some); r != nil {
 			at = r.GetNodeId()
 		}
-		if rapid.IntRange(0, 4).Draw(t, "a copy taken off") == 0 {
+		if rapid.IntRange(0, 4).Draw(t, "dropped replica") == 0 {
 			some, at = rapid.Uint64Range(0, 9).Draw(t, "old"), node
 		}
 		c := recovery(sh, at, some, incarnation(at))

@@ -9,7 +9,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// rejoin is a registration by a broker that persists its incarnations.
+// rejoin returns the registration of a broker that persists its incarnation.
 func rejoin(node, disk string, last uint64) *pb.Command {
 	return &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
 		Broker:          &pb.Broker{NodeId: node, DiskId: disk, Zone: "z", FeatureLevel: FeatureIncarnation},
@@ -49,7 +49,8 @@ func factors(changes ...*pb.FactorChange) *pb.Command {
 	return &pb.Command{Op: &pb.Command_SetFactors{SetFactors: &pb.SetFactors{Changes: changes}}}
 }
 
-// changeOf names the newest replica of a shard on a node, at its present version.
+// changeOf returns a change for the shard's replica on a node, at the shard's
+// current version.
 func changeOf(sh *pb.Shard, node string) *pb.ReplicaChange {
 	return &pb.ReplicaChange{StreamId: sh.GetStreamId(), Shard: sh.GetNumber(), Version: sh.GetVersion(), ReplicaId: on(sh, node).GetId()}
 }
@@ -58,7 +59,8 @@ func placeOn(sh *pb.Shard, node string) *pb.ReplicaPlace {
 	return &pb.ReplicaPlace{StreamId: sh.GetStreamId(), Shard: sh.GetNumber(), Version: sh.GetVersion(), NodeId: node}
 }
 
-// on returns the replica on a node; a lost one only if there is no other.
+// on returns the shard's replica on a node. It prefers a replica that is not
+// LOST.
 func on(sh *pb.Shard, node string) *pb.Replica {
 	var lost *pb.Replica
 	for _, r := range sh.GetReplicas() {
@@ -73,7 +75,8 @@ func on(sh *pb.Shard, node string) *pb.Replica {
 	return lost
 }
 
-// inSync is a change of the set to the copies on these nodes.
+// inSync returns a change that sets the in-sync set to the replicas on these
+// nodes.
 func inSync(sh *pb.Shard, nodes ...string) *pb.InSyncChange {
 	c := &pb.InSyncChange{StreamId: sh.GetStreamId(), Shard: sh.GetNumber(), Epoch: sh.GetEpoch(), Version: sh.GetVersion()}
 	for _, n := range nodes {
@@ -87,7 +90,8 @@ func adding(c *pb.InSyncChange, sh *pb.Shard, node string, incarnation uint64) *
 	return c
 }
 
-// items applies a command with a list and gives what became of the items.
+// items applies a command and returns the outcomes of its items, separated by
+// spaces.
 func (w *world) items(c *pb.Command) string {
 	w.tb.Helper()
 	var kinds []string
@@ -97,9 +101,9 @@ func (w *world) items(c *pb.Command) string {
 	return strings.Join(kinds, " ")
 }
 
-// shape puts a shard's replicas into a few letters: for "a* b c! d?" a leads, b
-// is in sync, c is lost and in sync, d is new and not in sync. In brackets:
-// not in sync.
+// shape formats a shard's replicas by node, such as "a* b! [c?]". The marks are
+// * for the leader, ? for NEW, ~ for SUSPECT and ! for LOST. Replicas in
+// brackets are not in sync.
 func shape(sh *pb.Shard) string {
 	marks := map[pb.ReplicaState]string{
 		pb.ReplicaState_REPLICA_STATE_NEW: "?", pb.ReplicaState_REPLICA_STATE_SUSPECT: "~", pb.ReplicaState_REPLICA_STATE_LOST: "!",
@@ -125,7 +129,7 @@ func (w *world) looks(id uint64, want string) {
 	}
 }
 
-// newCluster has brokers that persist their incarnations.
+// newCluster returns a cluster whose brokers persist their incarnations.
 func newCluster(tb testing.TB, nodes ...string) *world {
 	w := &world{tb: tb, s: NewState(), now: 1000}
 	w.must(initCmd(nil))

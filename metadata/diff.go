@@ -6,18 +6,18 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// eventSize bounds one event of Diff, in bytes, roughly: far below the message
-// limit of gRPC, and large enough that 10,000 shards are a few events.
+// eventSize is the approximate limit for one event of Diff, in bytes. It is far
+// below gRPC's message limit, yet 10,000 shards need only a few events.
 const eventSize = 256 << 10
 
-// Diff returns the events that bring a copy of old to new, to be applied as one:
-// all but the last have More set. With old nil, the events begin with a reset
-// and hold everything. They share their messages with the states. The same
-// state twice gives none; states that differ in their index only give an event
-// that carries the index.
+// Diff returns the events that turn a view of old into a view of new. The
+// receiver must apply them together; all but the last have More set. The events
+// share their messages with the states.
 //
-// The cost is that of what changed: parts that the states share are skipped by
-// comparing pointers.
+// If old is nil, the events begin with a reset and contain everything. If old
+// == new, Diff returns nil. If only the index differs, it returns one event
+// with the index. Diff skips shared parts by comparing pointers, so its cost
+// depends on the size of the change.
 func Diff(old, new *State) []*pb.MetadataEvent {
 	if old == new {
 		return nil
@@ -48,7 +48,7 @@ func Diff(old, new *State) []*pb.MetadataEvent {
 type differ struct {
 	index  uint64
 	events []*pb.MetadataEvent
-	size   int // of the last event, bytes
+	size   int // estimated bytes in the last event
 }
 
 func (d *differ) next() {
@@ -58,7 +58,8 @@ func (d *differ) next() {
 
 func (d *differ) event() *pb.MetadataEvent { return d.events[len(d.events)-1] }
 
-// room returns the event that takes another message of so many bytes.
+// room returns an event with room for size more bytes, starting a new event if
+// necessary.
 func (d *differ) room(size int) *pb.MetadataEvent {
 	if d.size > 0 && d.size+size > eventSize {
 		d.next()
@@ -67,7 +68,8 @@ func (d *differ) room(size int) *pb.MetadataEvent {
 	return d.event()
 }
 
-// bucket merges two lists that are both ordered by stream id.
+// bucket adds the differences between two buckets, which are sorted by stream
+// id.
 func (d *differ) bucket(old, new bucket) {
 	if len(old) == len(new) && (len(old) == 0 || &old[0] == &new[0]) {
 		return
@@ -104,8 +106,8 @@ func (d *differ) entry(old, new *entry) {
 	}
 }
 
-// streamSize and shardSize are upper estimates of encoded sizes; computing the
-// exact ones would cost as much as encoding.
+// streamSize returns an upper estimate of a stream's encoded size. Computing
+// the exact size would cost as much as encoding.
 func streamSize(s *pb.Stream) int {
 	re := s.GetReshard()
 	size := 128 + len(s.GetName()) + 5*(len(re.GetParents())+len(re.GetChildren())+len(re.GetPassing()))

@@ -8,19 +8,19 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// draft is the next state while one command builds it. It copies what it
-// changes once and shares the rest with the state it began from; nothing of
-// that state is ever written to. A refused command drops its draft.
+// draft is the next state while a command builds it. A draft copies each part
+// before changing it, and never writes to the previous state. Apply discards
+// the draft of a refused command.
 type draft struct {
 	State
-	now     int64 // the cluster's time with this command, Unix ms
-	mayJump bool  // by the rules in time.go
+	now     int64 // the cluster's time after this command, Unix ms
+	mayJump bool  // the command may record a gap or turn the time back; see time.go
 	ownTbl  bool
 	ownBkt  [buckets]bool
-	edited  map[uint64]*entry // entries made by this draft; only looked up, never ranged over
+	edited  map[uint64]*entry // entries that this draft owns; never iterate, because map order is random
 	nameTxn *iradix.Txn
-	ownInfo bool   // cluster is this draft's own
-	before  *State // what it began from
+	ownInfo bool   // this draft has already copied cluster
+	before  *State // the state before the command
 }
 
 func newDraft(s *State, index uint64, c *pb.Command) *draft {
@@ -42,7 +42,8 @@ func (d *draft) finish() *State {
 	return &s
 }
 
-// editCluster returns a copy of the cluster's facts that may be changed.
+// editCluster returns the draft's own copy of the ClusterInfo, which the caller
+// may change.
 func (d *draft) editCluster() *pb.ClusterInfo {
 	if d.ownInfo {
 		return d.cluster
@@ -58,15 +59,16 @@ func (d *draft) editCluster() *pb.ClusterInfo {
 	return d.cluster
 }
 
-// editStream returns a copy of the stream that may be changed. Its shards stay
-// shared: see editShard.
+// editStream returns a copy of the stream that the caller may change. Use
+// editShard to change its shards.
 func (d *draft) editStream(id uint64) *pb.Stream {
 	e := d.edit(d.entry(id))
 	e.stream = copyStream(e.stream)
 	return e.stream
 }
 
-// editShard returns a copy of the shard that may be changed, its version raised.
+// editShard raises a shard's version and returns a copy that the caller may
+// change.
 func (d *draft) editShard(id uint64, number uint32) *pb.Shard {
 	e := d.edit(d.entry(id))
 	sh := copyShard(e.shards[number])
@@ -86,7 +88,7 @@ func (d *draft) edit(e *entry) *entry {
 	return own
 }
 
-// put stores an entry that this draft made.
+// put adds or replaces an entry. No earlier state may refer to e.
 func (d *draft) put(e *entry) {
 	id := e.stream.GetId()
 	b := d.ownBucket(id)
@@ -132,8 +134,7 @@ func (d *draft) ownBucket(id uint64) *bucket {
 	return &d.table[i]
 }
 
-// copyStream copies the message, not its tags and lists: who changes one
-// replaces it.
+// copyStream returns a shallow copy. To change its tags or lists, replace them.
 func copyStream(s *pb.Stream) *pb.Stream {
 	return &pb.Stream{
 		Id: s.GetId(), Name: s.GetName(), Status: s.GetStatus(), Mode: s.GetMode(), CreatedMs: s.GetCreatedMs(),
@@ -147,8 +148,8 @@ func copyStream(s *pb.Stream) *pb.Stream {
 	}
 }
 
-// copyShard copies the message, not its lists: who changes one replaces it.
-// A reflective clone of 10,000 shards would take tens of milliseconds.
+// copyShard returns a shallow copy. To change its lists, replace them.
+// proto.Clone would take tens of milliseconds for 10,000 shards.
 func copyShard(s *pb.Shard) *pb.Shard {
 	return &pb.Shard{
 		StreamId: s.GetStreamId(), Number: s.GetNumber(), Range: s.GetRange(), Parents: s.GetParents(),
@@ -159,7 +160,8 @@ func copyShard(s *pb.Shard) *pb.Shard {
 	}
 }
 
-// setReplica replaces the state of the i-th replica of a shard being edited.
+// setReplica sets the state of the i-th replica. The shard must come from
+// editShard.
 func setReplica(sh *pb.Shard, i int, to pb.ReplicaState) {
 	old := sh.GetReplicas()[i]
 	sh.Replicas = slices.Clone(sh.GetReplicas())

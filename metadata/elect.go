@@ -6,9 +6,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// electable returns how well a broker in this state can take a leadership: 0 not
-// at all, and of two the one with the lower figure goes first. A broker that is
-// about to leave is the last resort: it is up and has every committed record.
+// electable returns a broker's rank in elections, or 0 if the broker cannot
+// lead. The lowest rank wins. A stopping broker ranks last, but can lead while
+// it runs.
 func electable(b *pb.Broker) int {
 	switch b.GetState() {
 	case pb.BrokerState_BROKER_STATE_LIVE:
@@ -21,10 +21,10 @@ func electable(b *pb.Broker) int {
 	return 0
 }
 
-// candidate returns the replica that may lead the shard: in sync (I2), on its
-// disk, undamaged, on a broker that is up. The broker's state comes first, then
-// the order of placement, which is made so that the shards of a dead broker
-// spread. 0 if there is none.
+// candidate returns the id of the replica that should lead the shard, or 0 if
+// none can. The replica must be in sync (I2), on disk, undamaged, and on a
+// running broker. The broker's rank decides first. The order of placement
+// breaks ties, which spreads a dead broker's shards over the other brokers.
 func (d *draft) candidate(sh *pb.Shard) uint64 {
 	var best uint64
 	bestRank := 0
@@ -39,30 +39,31 @@ func (d *draft) candidate(sh *pb.Shard) uint64 {
 	return best
 }
 
-// elect returns the shard its candidate as leader of a new epoch, or takes it
-// offline. The shard must be one being edited. The epoch rises in both cases,
-// so that the former leader's epoch is over (I4).
+// elect makes the candidate the shard's leader, or takes the shard offline if
+// there is no candidate. Both start a new epoch (I4). The shard must come from
+// editShard.
 func (d *draft) elect(sh *pb.Shard) {
 	sh.Leader = d.candidate(sh)
 	sh.Epoch++
 }
 
-// electOffline returns an offline shard a leader if one of its copies can lead.
+// electOffline elects a leader for an offline shard if one of its replicas can
+// lead.
 func (d *draft) electOffline(sh *pb.Shard) {
 	if sh.GetLeader() == 0 && d.candidate(sh) != 0 {
 		d.elect(d.editShard(sh.GetStreamId(), sh.GetNumber()))
 	}
 }
 
-// finished tells that a shard has no replicas and never will: it has expired, or
-// it only stands between the parents and the children of a reshard.
+// finished reports whether a shard will never have replicas again, because it
+// has expired or is a passing shard of a reshard.
 func finished(sh *pb.Shard) bool {
 	return sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED || sh.GetReplicationFactor() == 0 && len(sh.GetReplicas()) == 0
 }
 
-// form ends a new shard's wait for its replicas: all of them are on their disks
-// and empty, so all are in sync. Before that it has no in-sync set, since "never
-// made it" and "lost it" would look the same.
+// form gives a new shard its in-sync set and leader once all its replicas are
+// on disk. All replicas are empty, so all are in sync. With an earlier in-sync
+// set, a replica that was never created would look like a lost replica.
 func (d *draft) form(sh *pb.Shard) {
 	if IsFormed(sh) || len(sh.GetReplicas()) == 0 {
 		return
@@ -77,7 +78,7 @@ func (d *draft) form(sh *pb.Shard) {
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
 	sh.MinInSync = uint32(min(2, len(all)))
 	setInSync(sh, all)
-	// A copy on a dead broker would only make writes wait.
+	// Writes must not wait for replicas on dead brokers.
 	for _, r := range sh.GetReplicas() {
 		if electable(d.Broker(r.GetNodeId())) == 0 {
 			shrink(sh, r.GetNodeId())

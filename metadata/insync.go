@@ -7,9 +7,9 @@ import (
 	"shardstream/stream"
 )
 
-// setInSync returns the shard, which must be one being edited, another in-sync
-// set. A lost copy stands in the list only as long as it is in that set. Once
-// there are two members, one disk less may never again be enough (I1).
+// setInSync replaces a shard's in-sync set, and drops LOST replicas that are
+// not in the new set. Once a replicated shard has two members, min-in-sync
+// rises to 2 (I1). The shard must come from editShard.
 func setInSync(sh *pb.Shard, ids []uint64) {
 	sh.InSync = ids
 	lost := func(r *pb.Replica) bool {
@@ -18,26 +18,26 @@ func setInSync(sh *pb.Shard, ids []uint64) {
 	if slices.ContainsFunc(sh.GetReplicas(), lost) {
 		sh.Replicas = slices.DeleteFunc(slices.Clone(sh.GetReplicas()), lost)
 	}
-	raiseFloor(sh)
+	raiseMinInSync(sh)
 }
 
-func raiseFloor(sh *pb.Shard) {
+func raiseMinInSync(sh *pb.Shard) {
 	if len(sh.GetInSync()) >= 2 && sh.GetMinInSync() < 2 && sh.GetReplicationFactor() >= 2 {
 		sh.MinInSync = 2
 	}
 }
 
-// aboveFloor tells that the in-sync set can do without one of its members. The
-// floor is strict (I1): a dead member at the floor stays until it is swapped.
-func aboveFloor(sh *pb.Shard) bool { return len(sh.GetInSync()) > int(sh.GetMinInSync()) }
+// aboveMinInSync reports whether the in-sync set can lose a member. At
+// min-in-sync, even a dead member stays until another replica replaces it (I1).
+func aboveMinInSync(sh *pb.Shard) bool { return len(sh.GetInSync()) > int(sh.GetMinInSync()) }
 
-// shrink takes the node's copies out of the in-sync set of a shard being
-// edited, as many as the floor allows: those whose disk is gone first.
+// shrink removes the node's replicas from the in-sync set, LOST replicas first,
+// as far as min-in-sync allows. The shard must come from editShard.
 func shrink(sh *pb.Shard, node string) {
 	for _, lostOnes := range []bool{true, false} {
 		for _, r := range sh.GetReplicas() {
 			lost := r.GetState() == pb.ReplicaState_REPLICA_STATE_LOST
-			if r.GetNodeId() == node && lost == lostOnes && aboveFloor(sh) && slices.Contains(sh.GetInSync(), r.GetId()) {
+			if r.GetNodeId() == node && lost == lostOnes && aboveMinInSync(sh) && slices.Contains(sh.GetInSync(), r.GetId()) {
 				setInSync(sh, without(sh.GetInSync(), r.GetId()))
 			}
 		}
@@ -48,14 +48,14 @@ func without(ids []uint64, id uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(ids), func(other uint64) bool { return other == id })
 }
 
-// inSyncOn reports whether a copy on the node is in sync.
+// inSyncOn reports whether a replica on the node is in sync.
 func inSyncOn(sh *pb.Shard, node string) bool {
 	return slices.ContainsFunc(sh.GetReplicas(), func(r *pb.Replica) bool {
 		return r.GetNodeId() == node && slices.Contains(sh.GetInSync(), r.GetId())
 	})
 }
 
-// replica returns one of the shard's replicas, nil if it has none of that id.
+// replica returns the shard's replica with the given id, or nil.
 func replica(sh *pb.Shard, id uint64) *pb.Replica {
 	if i := replicaIndex(sh, id); i >= 0 {
 		return sh.GetReplicas()[i]

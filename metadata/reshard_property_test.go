@@ -10,15 +10,15 @@ import (
 	"shardstream/stream"
 )
 
-// checkCover checks that a stream's shards share out the hash space at every
-// moment of its life, and how they descend from each other.
+// checkCover checks that a stream's open shards partition the hash space at
+// every moment of its history, and that each child fits its parents.
 func checkCover(t *rapid.T, s *State, st *pb.Stream) {
 	shards := s.Shards(st.GetId())
 	if int(st.GetNextShardNumber()) != len(shards) {
 		t.Fatalf("%d shards of %v", len(shards), st)
 	}
 	if st.GetReshard() != nil && st.GetStatus() != pb.StreamStatus_STREAM_STATUS_UPDATING && st.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING {
-		t.Fatalf("a reshard and a status that don't agree: %v", st)
+		t.Fatalf("the stream has a reshard but the wrong status: %v", st)
 	}
 	first := func(sh *pb.Shard) bool { return len(sh.GetParents()) == 0 }
 	moments := []int64{st.GetCreatedMs()}
@@ -48,7 +48,8 @@ func checkCover(t *rapid.T, s *State, st *pb.Stream) {
 	}
 }
 
-// checkExact checks that the shards taken cover the hash space, none twice.
+// checkExact checks that the shards selected by takes cover the hash space
+// without overlap.
 func checkExact(t *rapid.T, st *pb.Stream, shards []*pb.Shard, takes func(*pb.Shard) bool) {
 	var taken []*piece
 	for _, sh := range shards {
@@ -60,7 +61,7 @@ func checkExact(t *rapid.T, st *pb.Stream, shards []*pb.Shard, takes func(*pb.Sh
 	next := stream.HashKey{}
 	for _, p := range taken {
 		if p.keys.Start != next || p.keys.End.Less(p.keys.Start) {
-			t.Fatalf("shard %d of %v has %v, the one before ends before %v", p.number, st, p.keys, next)
+			t.Fatalf("shard %d of %v has the range %v, want it to start at %v", p.number, st, p.keys, next)
 		}
 		next = p.keys.End.Next()
 	}
@@ -77,7 +78,7 @@ func checkDescent(t *rapid.T, shards []*pb.Shard, sh *pb.Shard) {
 	for _, n := range parents {
 		parent := shards[n]
 		if n >= sh.GetNumber() {
-			t.Fatalf("a parent that came later: %v", sh)
+			t.Fatalf("a parent has a higher number than its child: %v", sh)
 		}
 		if sh.GetState() == pb.ShardState_SHARD_STATE_CREATING {
 			continue
@@ -86,43 +87,45 @@ func checkDescent(t *rapid.T, shards []*pb.Shard, sh *pb.Shard) {
 			t.Fatalf("open before its parent was closed (I21): %v of %v", sh, parent)
 		}
 		if parent.GetClosedMs() >= sh.GetCreatedMs() || parent.GetCreatedMs() >= sh.GetCreatedMs() {
-			t.Fatalf("made before its parent ended: %v of %v", sh, parent)
+			t.Fatalf("child %v was created before its parent %v closed", sh, parent)
 		}
 		// Sequence numbers begin with the second of creation.
 		if parent.GetReplicationFactor() > 0 && parent.GetCreatedMs()/1000 >= sh.GetCreatedMs()/1000 {
-			t.Fatalf("made in the second of its parent: %v of %v", sh, parent)
+			t.Fatalf("child %v was created in the same second as its parent %v", sh, parent)
 		}
 	}
 	mine, low, high := pieceOf(sh).keys, pieceOf(shards[parents[0]]).keys, pieceOf(shards[parents[len(parents)-1]]).keys
 	switch len(parents) {
 	case 1:
 		if mine.Start.Less(low.Start) || low.End.Less(mine.End) || mine == low {
-			t.Fatalf("not a part of its parent: %v", sh)
+			t.Fatalf("a split child is not within its parent: %v", sh)
 		}
 	case 2:
 		if mine.Start != low.Start || mine.End != high.End || low.End.Next() != high.Start {
-			t.Fatalf("not the whole of its parents: %v", sh)
+			t.Fatalf("a merged child does not cover its parents: %v", sh)
 		}
 	default:
 		t.Fatalf("too many parents: %v", sh)
 	}
 }
 
-// checkEnds checks what a reshard must never do between two states.
+// checkEnds checks that a shard's state never goes back, and that its final
+// offset and times never change once they are set.
 func checkEnds(t *rapid.T, old, sh *pb.Shard) {
 	switch {
 	case sh.GetState() < old.GetState():
-		t.Fatalf("a shard goes back: %v after %v", sh, old)
+		t.Fatalf("the shard's state went back: %v after %v", sh, old)
 	case old.GetSealed() && (!sh.GetSealed() || sh.GetFinalOffset() != old.GetFinalOffset()):
-		t.Fatalf("final was not final (I21): %v after %v", sh, old)
+		t.Fatalf("the final offset changed (I21): %v after %v", sh, old)
 	case old.GetState() >= pb.ShardState_SHARD_STATE_CLOSED && sh.GetClosedMs() != old.GetClosedMs():
-		t.Fatalf("closed twice: %v after %v", sh, old)
+		t.Fatalf("the closing time changed: %v after %v", sh, old)
 	case old.GetState() != pb.ShardState_SHARD_STATE_CREATING && sh.GetCreatedMs() != old.GetCreatedMs():
-		t.Fatalf("made twice: %v after %v", sh, old)
+		t.Fatalf("the creation time changed: %v after %v", sh, old)
 	}
 }
 
-// drawReshard makes a step of a reshard, or one of a broker's end.
+// drawReshard returns a random step of a reshard, a drain or a broker's
+// removal.
 func drawReshard(t *rapid.T, s *State, node string, id uint64) *pb.Command {
 	shards := s.Shards(id)
 	var some uint32
@@ -176,13 +179,13 @@ func drawReshard(t *rapid.T, s *State, node string, id uint64) *pb.Command {
 	return undrain(node)
 }
 
-// drawList makes a reshard of an on-demand stream: each open shard is split,
-// merged with the next one, or left alone.
+// drawList returns a random reshard of an on-demand stream: each open shard is
+// split, merged with the next one, or left alone.
 func drawList(t *rapid.T, s *State, id uint64) *pb.Reshard {
 	c := list(id, nil)
 	open := openPieces(s.Shards(id))
 	for i := 0; i < len(open); i++ {
-		switch rapid.IntRange(0, 3).Draw(t, "what of a shard") {
+		switch rapid.IntRange(0, 3).Draw(t, "shard action") {
 		case 0:
 			c.Splits = append(c.Splits, open[i].number)
 		case 1:
@@ -195,8 +198,8 @@ func drawList(t *rapid.T, s *State, id uint64) *pb.Reshard {
 	return c
 }
 
-// A stream is split, merged and rescaled while its brokers die, return and are
-// drained, and every reshard ends, with the hash space whole at each step.
+// The test reshards a stream while brokers die, return and drain. Every reshard
+// must finish, and the shards must cover the hash space at every step.
 func TestReshardProperties(tb *testing.T) {
 	done := 0
 	rapid.Check(tb, func(t *rapid.T) {
@@ -235,7 +238,7 @@ func TestReshardProperties(tb *testing.T) {
 				do(seals(leader, w.s.Broker(leader).GetIncarnation(), sealOf(sh, final)))
 			}
 			if st := w.s.Stream(id); st.GetStatus() != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-				t.Fatalf("it does not end: %v, %s, since %q", st, w.tree(id), w.s.SealWaitsFor(id))
+				t.Fatalf("the reshard did not finish: %v, %s, because %q", st, w.tree(id), w.s.SealWaitsFor(id))
 			}
 		}
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {

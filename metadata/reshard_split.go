@@ -8,30 +8,29 @@ import (
 	"shardstream/stream"
 )
 
-// piece is a shard that a reshard makes, or a parent that it ends.
+// piece is a shard that a reshard creates or closes.
 type piece struct {
 	number  uint32
 	keys    stream.HashRange
 	parents []uint32
-	// passing pieces are split or merged on by the same reshard, and never take
-	// a record.
+	// passing is set if this reshard splits or merges the piece. A new piece that
+	// is passing never takes a record.
 	passing bool
 }
 
-// rescaling computes the splits and merges of an UpdateShardCount.
+// rescaling collects the pieces that the splits and merges of a reshard create.
 type rescaling struct {
 	next uint32   // number of the next piece
-	made []*piece // in the order of their numbers
+	made []*piece // sorted by number
 }
 
-// rescale returns the pieces by which the open shards, by their ranges, become
-// target ones, as the Kinesis API does it: to have more, every shard is split
-// in the middle and then neighbours are merged until there are no more than
-// asked for; to have fewer, neighbours are merged. target is neither above
-// double of what there is nor below half.
+// rescale returns the pieces that turn the open shards into target shards, as
+// AWS does. To scale up, it splits every shard in the middle and then merges
+// neighbours. To scale down, it only merges neighbours. It merges the narrowest
+// pairs first, and never the two halves of one shard.
 //
-// Merged are those that are smallest together. After a split these are never
-// the two halves of one shard, which would undo it.
+// open must be sorted by hash range. target must be between half and double of
+// len(open).
 func rescale(open []*piece, next uint32, target int) []*piece {
 	r := rescaling{next: next}
 	var pairs [][2]*piece
@@ -64,7 +63,7 @@ func (r *rescaling) add(keys stream.HashRange, parents ...*piece) *piece {
 	return p
 }
 
-// split returns the two halves; the lower one has the smaller number.
+// split splits p in the middle. The lower half gets the smaller number.
 func (r *rescaling) split(p *piece) []*piece {
 	return r.splitAt(p, middle(p.keys))
 }
@@ -80,7 +79,7 @@ func (r *rescaling) merge(low, high *piece) {
 	r.add(stream.HashRange{Start: low.keys.Start, End: high.keys.End}, low, high)
 }
 
-// mergeSome merges n of the pairs, of which no two have a piece in common.
+// mergeSome merges the n narrowest pairs. The pairs must be disjoint.
 func (r *rescaling) mergeSome(pairs [][2]*piece, n int) {
 	width := func(p [2]*piece) stream.HashKey { return p[1].keys.End.Sub(p[0].keys.Start) }
 	slices.SortStableFunc(pairs, func(x, y [2]*piece) int { return width(x).Compare(width(y)) })
@@ -91,14 +90,14 @@ func (r *rescaling) mergeSome(pairs [][2]*piece, n int) {
 	}
 }
 
-// middle returns the first key of a range's higher half: the lower one is larger
-// if they can't be equal.
+// middle returns the first key of a range's upper half. If the number of keys
+// is odd, the lower half gets the extra key.
 func middle(r stream.HashRange) stream.HashKey {
 	d := r.End.Sub(r.Start)
 	return r.Start.Add(stream.HashKey{Hi: d.Hi >> 1, Lo: d.Lo>>1 | d.Hi<<63}).Next()
 }
 
-// openPieces returns the stream's open shards by their ranges.
+// openPieces returns the open shards, sorted by hash range.
 func openPieces(shards []*pb.Shard) []*piece {
 	var open []*piece
 	for _, sh := range shards {

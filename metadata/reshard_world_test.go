@@ -48,7 +48,7 @@ func count(id uint64, target uint32) *pb.Reshard {
 	return &pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: target}
 }
 
-// placed is the command with all children on these nodes.
+// placed returns a Reshard command that places all children on these nodes.
 func (w *world) placed(c *pb.Reshard, nodes ...string) *pb.Command {
 	c.Placement = nil
 	for range w.s.ReshardChildren(c) {
@@ -82,7 +82,7 @@ func (w *world) sealOne(id uint64, n uint32) {
 	}
 }
 
-// resharded carries a reshard out.
+// resharded runs a reshard to completion.
 func (w *world) resharded(c *pb.Reshard, nodes ...string) {
 	w.tb.Helper()
 	w.must(w.placed(c, nodes...))
@@ -91,7 +91,8 @@ func (w *world) resharded(c *pb.Reshard, nodes ...string) {
 	w.sealAll(c.GetStreamId())
 }
 
-// tree puts a stream's shards into a line: "2<0,1 open" has the parents 0 and 1.
+// tree formats a stream's shards on one line. "2<0,1 open" means that shard 2
+// is open and has the parents 0 and 1.
 func (w *world) tree(id uint64) string {
 	var parts []string
 	for _, sh := range w.s.Shards(id) {

@@ -11,10 +11,10 @@ import (
 // Stream is a stream with its shards and routes. It never changes.
 type Stream struct {
 	*pb.Stream
-	Shards    []*pb.Shard // by number, with the expired ones
-	Routes    []Route     // open and sealing shards, by the start of their hash ranges
-	ExpiredMs int64       // when the youngest of the expired shards was closed
-	ClosedMs  int64       // when the youngest of the closed shards was closed
+	Shards    []*pb.Shard // indexed by number; includes expired shards
+	Routes    []Route     // open and sealing shards, sorted by hash range
+	ExpiredMs int64       // latest closing time of an EXPIRED shard
+	ClosedMs  int64       // latest closing time of a CLOSED shard
 	whole     bool        // every hash key has an open shard
 }
 
@@ -23,7 +23,7 @@ type Route struct {
 	start stream.HashKey
 	Shard *pb.Shard
 	Node  string // the leader's node, "" while the shard is offline
-	Index int    // in the stream's Routes
+	Index int    // position in Stream.Routes
 	// Sealing means that the shard takes no more records, and its children take none
 	// yet. Puts wait for the children (I21).
 	Sealing bool
@@ -62,7 +62,7 @@ func (v *Stream) IsSame(other *Stream) bool {
 	return other != nil && other.Id == v.Id && other.Name == v.Name && other.CreatedMs == v.CreatedMs
 }
 
-// Shard returns the shard with a number, nil if there is none.
+// Shard returns the shard with the given number, or nil.
 func (v *Stream) Shard(number uint32) *pb.Shard {
 	if int(number) >= len(v.Shards) {
 		return nil

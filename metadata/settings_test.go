@@ -59,7 +59,7 @@ func endUpdate(id uint64) *pb.Command {
 	return &pb.Command{Op: &pb.Command_EndUpdate{EndUpdate: &pb.EndUpdate{StreamId: id}}}
 }
 
-// drawSetting makes a command about a stream's settings or consumers.
+// drawSetting returns a random command about a stream's settings or consumers.
 func drawSetting(t *rapid.T, s *State, id uint64) *pb.Command {
 	name := rapid.SampledFrom([]string{"k", "l", "m"}).Draw(t, "consumer")
 	after := rapid.Int64Range(0, 200).Draw(t, "after")
@@ -96,7 +96,7 @@ func drawSetting(t *rapid.T, s *State, id uint64) *pb.Command {
 	return update(&pb.UpdateStream{StreamId: id, TransitionAfterMs: after, Change: &pb.UpdateStream_SetWarm{SetWarm: &pb.SetWarm{Mibps: 5}}})
 }
 
-// checkSettings holds for every stream of every state.
+// checkSettings checks the invariants of a stream's consumers and data keys.
 func checkSettings(t *rapid.T, st *pb.Stream) {
 	names := make(map[string]bool)
 	for _, c := range st.GetConsumers() {
@@ -124,7 +124,7 @@ func TestConsumers(t *testing.T) {
 	id := w.active("s", 1, "a")
 	created := int64(w.must(registerConsumer(id, "k", w.now+100)).GetCurrent())
 	if created != w.now {
-		t.Fatalf("created at %d, it is %d", created, w.now)
+		t.Fatalf("created at %d, want %d", created, w.now)
 	}
 	if r := w.refuses(stream.AlreadyExists, registerConsumer(id, "k", 0)); r.GetRefusal() != pb.Refusal_REFUSAL_CONSUMER_EXISTS {
 		t.Error(r)
@@ -154,7 +154,7 @@ func TestConsumers(t *testing.T) {
 		t.Error(w.s.Stream(id).GetConsumers())
 	}
 	w.must(setPolicy(id, &pb.ConsumerRef{Name: "k"}, "{}"))
-	w.must(registerConsumer(id, "m", 0)) // at once
+	w.must(registerConsumer(id, "m", 0)) // no transition time
 	if status("m") != pb.ConsumerStatus_CONSUMER_STATUS_ACTIVE {
 		t.Error("m is not ACTIVE")
 	}
@@ -167,7 +167,8 @@ func TestConsumers(t *testing.T) {
 	if r := w.refuses(stream.WrongState, deleteName("s", 0)); r.GetRefusal() != pb.Refusal_REFUSAL_HAS_CONSUMERS {
 		t.Error(r)
 	}
-	// The name is free once the consumer is gone, and never has the same ARN.
+	// A new consumer can reuse the name of a removed consumer, but gets a
+	// different ARN.
 	w.must(deregisterConsumer(id, "k", created/1000, w.now+100))
 	w.refuses(stream.AlreadyExists, registerConsumer(id, "k", 0))
 	w.now += 100
@@ -192,9 +193,9 @@ func TestUpdates(t *testing.T) {
 	size := func(kib uint32) *pb.Command {
 		return update(&pb.UpdateStream{StreamId: id, Change: &pb.UpdateStream_MaxRecordKib{MaxRecordKib: kib}})
 	}
-	w.must(slow(size(1024))) // as it is
+	w.must(slow(size(1024))) // no change
 	if status() != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-		t.Fatal("an update that changes nothing is under way")
+		t.Fatal("an update without a change left the stream UPDATING")
 	}
 	w.must(slow(size(2048)))
 	if status() != pb.StreamStatus_STREAM_STATUS_UPDATING || w.s.Stream(id).GetMaxRecordKib() != 2048 {
@@ -206,7 +207,7 @@ func TestUpdates(t *testing.T) {
 	w.must(endUpdate(id))
 	w.must(size(1024))
 	if status() != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-		t.Fatal("an update without a transition is under way")
+		t.Fatal("an update without a transition left the stream UPDATING")
 	}
 	c := retention(id, 48, true)
 	c.GetSetRetention().TransitionAfterMs = w.now + 100
@@ -230,7 +231,7 @@ func TestModesAndWarmThroughput(t *testing.T) {
 	const provisioned, onDemand = pb.StreamMode_STREAM_MODE_PROVISIONED, pb.StreamMode_STREAM_MODE_ON_DEMAND
 	warm := update(&pb.UpdateStream{StreamId: id, Change: &pb.UpdateStream_SetWarm{SetWarm: &pb.SetWarm{Mibps: 5}}})
 	w.must(setMode(id, onDemand, 2))
-	w.must(setMode(id, onDemand, 2)) // as it is: not counted
+	w.must(setMode(id, onDemand, 2)) // no change, so the daily limit ignores it
 	if r := w.refuses(stream.Invalid, warm); r.GetRefusal() != pb.Refusal_REFUSAL_WARM_THROUGHPUT {
 		t.Error(r)
 	}
@@ -247,10 +248,11 @@ func TestModesAndWarmThroughput(t *testing.T) {
 	w.must(setMode(id, onDemand, 2))
 }
 
-// TestCommitment: it lasts a day at least, and its end can be taken back till then.
+// A commitment lasts at least a day. Until then, the account can cancel a
+// requested end.
 func TestCommitment(t *testing.T) {
 	w := newWorld(t, "a")
-	w.must(commit(false)) // as it is
+	w.must(commit(false)) // no change
 	w.must(commit(true))
 	started := w.s.Cluster().GetCommitment().GetStartedMs()
 	w.now = started + dayMs - 1
@@ -273,7 +275,7 @@ func TestCommitment(t *testing.T) {
 	}
 }
 
-// TestDataKeys: every encrypted record that can still be read has its key.
+// A stream keeps each data key as long as records need it.
 func TestDataKeys(t *testing.T) {
 	w := newWorld(t, "a")
 	id := w.active("s", 1, "a")
@@ -283,7 +285,7 @@ func TestDataKeys(t *testing.T) {
 		}
 		return ids
 	}
-	w.must(stopEncryption(id)) // as it is
+	w.must(stopEncryption(id)) // no change
 	w.must(startEncryption(id, "one"))
 	w.must(startEncryption(id, "two"))
 	w.must(stopEncryption(id))
@@ -305,7 +307,8 @@ func TestDataKeys(t *testing.T) {
 	}
 }
 
-// TestDataKeysAreBounded: by number, and the old ones make room in time.
+// A stream has at most maxDataKeys keys. Keys of expired records make room for
+// new keys.
 func TestDataKeysAreBounded(t *testing.T) {
 	w := newWorld(t, "a")
 	id := w.active("s", 1, "a")
@@ -335,7 +338,7 @@ func TestUpdateShardCountDailyLimit(t *testing.T) {
 			Placement: []*pb.ReplicaNodes{{NodeIds: []string{"a"}}, {NodeIds: []string{"a"}}, {NodeIds: []string{"a"}}},
 		}}}
 	}
-	w.must(count(2)) // as it is: not counted
+	w.must(count(2)) // no change, so the daily limit ignores it
 	w.must(count(3))
 	w.s = w.s.with(func(s *pb.Stream) { s.Status, s.Reshard = pb.StreamStatus_STREAM_STATUS_ACTIVE, nil }, id)
 	if r := w.refuses(stream.LimitExceeded, count(4)); r.GetRefusal() != pb.Refusal_REFUSAL_DAILY_LIMIT {
@@ -343,7 +346,8 @@ func TestUpdateShardCountDailyLimit(t *testing.T) {
 	}
 }
 
-// with returns the state with one stream changed as no command would.
+// with returns a state in which change has edited one stream, bypassing the
+// commands.
 func (s *State) with(change func(*pb.Stream), id uint64) *State {
 	d := newDraft(s, s.index, nil)
 	change(d.editStream(id))
@@ -354,12 +358,12 @@ func TestCopyConsumer(t *testing.T) {
 	c := new(pb.Consumer)
 	fill(c.ProtoReflect())
 	if got := copyConsumer(c); !proto.Equal(got, c) {
-		t.Errorf("%v, not %v", got, c)
+		t.Errorf("got %v, want %v", got, c)
 	}
 }
 
-// TestStreamIsBounded: consumers, tags and policies add up to a bound, above which
-// no message of Diff could carry the stream.
+// Consumers, tags and policies together must stay within maxStreamBytes, so
+// that the stream fits in one event of Diff.
 func TestStreamIsBounded(t *testing.T) {
 	w := newWorld(t, "a")
 	id := w.active("s", 1, "a")
@@ -388,7 +392,7 @@ func TestStreamIsBounded(t *testing.T) {
 	if size := proto.Size(s); size > maxStreamBytes || size < maxStreamBytes/2 || refused == 0 {
 		t.Errorf("%d bytes, %d refused", size, refused)
 	}
-	// What makes it smaller passes.
+	// Removals and small additions still succeed.
 	for _, c := range []*pb.Command{setPolicy(id, &pb.ConsumerRef{Name: "c0"}, ""), setPolicy(id, nil, "p")} {
 		if r := w.do(c); r.GetError() != 0 {
 			t.Error(r.GetDetail())
@@ -396,7 +400,7 @@ func TestStreamIsBounded(t *testing.T) {
 	}
 }
 
-// TestStreamSizeIsEnough: the estimate is of all that a stream can have.
+// streamSize must not underestimate a stream that has all fields set.
 func TestStreamSizeIsEnough(t *testing.T) {
 	s := new(pb.Stream)
 	fill(s.ProtoReflect())
@@ -404,6 +408,6 @@ func TestStreamSizeIsEnough(t *testing.T) {
 		s.DemandPeaks = append(s.DemandPeaks, &pb.DemandPeak{FromMs: 1 << 50, Demand: 1 << 40, Shards: 1 << 20})
 	}
 	if got, exact := streamSize(s), proto.Size(s); got < exact {
-		t.Errorf("%d for %d bytes", got, exact)
+		t.Errorf("estimated %d bytes, want at least %d", got, exact)
 	}
 }

@@ -16,7 +16,7 @@ func HashRange(s *pb.Shard) stream.HashRange {
 	}
 }
 
-// NewHashRange returns a hash range as shards contain it.
+// NewHashRange converts a hash range to its protobuf form.
 func NewHashRange(r stream.HashRange) *pb.HashRange {
 	return &pb.HashRange{StartHi: r.Start.Hi, StartLo: r.Start.Lo, EndHi: r.End.Hi, EndLo: r.End.Lo}
 }
@@ -31,13 +31,13 @@ func LeaderNode(s *pb.Shard) string {
 	return ""
 }
 
-// IsFormed reports whether all first replicas of a shard have been created on their disks.
-// A shard that is not formed yet has never had a record.
+// IsFormed reports whether all initial replicas of a shard have been created on
+// their disks. A shard that is not formed yet has never had a record.
 func IsFormed(s *pb.Shard) bool { return len(s.GetInSync()) > 0 }
 
-// IsListed reports whether clients see a shard: they do from the end of its creation until
-// the metadata says that its records have expired. Only the metadata may decide this (I17),
-// because consumers take a missing shard for one that they have read.
+// IsListed reports whether clients can see a shard, which must be neither
+// CREATING nor EXPIRED. Only the metadata may decide this (I17), because
+// consumers assume that they have finished a shard that is missing.
 func IsListed(s *pb.Shard) bool {
 	return s.State != pb.ShardState_SHARD_STATE_CREATING && s.State != pb.ShardState_SHARD_STATE_EXPIRED
 }

@@ -22,13 +22,13 @@ import (
 //
 //	header          format version, raft index, ClusterInfo (absent before InitCluster)
 //	brokers         by node id
-//	stream, shards  each stream by id, behind it its shards by number
-//	end             how many there were of each
-//	CRC32C          4 bytes, big-endian, over everything before
+//	stream, shards  by stream id; each stream is followed by its shards
+//	end             the numbers of brokers, streams and shards
+//	CRC32C          4 bytes, big-endian, over all previous bytes
 //
 // The same state always gives the same bytes.
 
-const maxChunk = 16 << 20 // bytes; a stream's or shard's message is far smaller
+const maxChunk = 16 << 20 // bytes; must exceed maxStreamBytes
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -85,10 +85,11 @@ func (s *State) byID() []*entry {
 	return all
 }
 
-// ReadSnapshot reads what WriteSnapshot wrote. It fails with Kind Corrupt for
-// anything else, and with Kind Invalid for a format newer than FormatVersion.
+// ReadSnapshot reads a snapshot that WriteSnapshot wrote. It fails with Kind
+// Invalid if the format is newer than FormatVersion, and with Kind Corrupt for
+// any other bad input.
 func ReadSnapshot(r io.Reader) (*State, error) {
-	const op = "raftfsm.ReadSnapshot"
+	const op = "metadata.ReadSnapshot"
 	in := &sumReader{r: bufio.NewReaderSize(r, 64<<10), sum: crc32.New(castagnoli)}
 	l := loader{state: NewState()}
 	for !l.done {
@@ -97,11 +98,11 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 			return nil, stream.Errorf(stream.Corrupt, op, "chunk %d: %w", l.chunks, noEOF(err))
 		}
 		if h := chunk.GetHeader(); l.chunks == 0 && h.GetFormatVersion() > FormatVersion {
-			return nil, stream.Errorf(stream.Invalid, op, "metadata snapshot has format %d, this program reads up to %d",
+			return nil, stream.Errorf(stream.Invalid, op, "metadata snapshot has format %d, but this release reads only formats up to %d",
 				h.GetFormatVersion(), FormatVersion)
 		}
 		if !l.add(chunk) {
-			return nil, stream.Errorf(stream.Corrupt, op, "chunk %d does not fit the ones before", l.chunks)
+			return nil, stream.Errorf(stream.Corrupt, op, "chunk %d is inconsistent with the previous chunks", l.chunks)
 		}
 		l.chunks++
 	}
@@ -114,23 +115,24 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 		return nil, stream.Errorf(stream.Corrupt, op, "checksum does not match")
 	}
 	if _, err := in.r.ReadByte(); err != io.EOF {
-		return nil, stream.Errorf(stream.Corrupt, op, "something follows the checksum: %w", err)
+		return nil, stream.Errorf(stream.Corrupt, op, "the snapshot does not end after its checksum: %w", err)
 	}
 	l.finish()
 	return l.state, nil
 }
 
-// loader builds a state from chunks, in the order in which they are written.
+// loader builds a state from chunks, in the order in which WriteSnapshot writes
+// them.
 type loader struct {
 	state  *State
-	last   *entry // that the next shard belongs to
+	last   *entry // the stream that the next shard belongs to
 	chunks int
 	end    pb.SnapshotEnd
 	done   bool
 	names  *iradix.Txn
 }
 
-// add takes the next chunk; false if it cannot stand here.
+// add adds the next chunk and reports whether it is valid at this position.
 func (l *loader) add(c *pb.SnapshotChunk) bool {
 	s := l.state
 	switch part := c.GetPart().(type) {
@@ -179,7 +181,8 @@ func (l *loader) finish() {
 	})
 }
 
-// sumReader sums exactly what its reader took, however much is buffered below.
+// sumReader computes the checksum of the bytes that it returns. Bytes that r
+// has only buffered do not count.
 type sumReader struct {
 	r   *bufio.Reader
 	sum hash.Hash32

@@ -37,7 +37,7 @@ func TestSnapshotRestores(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		if got.Index() != s.Index() || got.OpenShards() != s.OpenShards() || !bytes.Equal(encode(t, got), data) {
-			t.Errorf("%s: got another state", name)
+			t.Errorf("%s: the restored state differs", name)
 		}
 	}
 }
@@ -62,7 +62,7 @@ func TestSnapshotDamage(t *testing.T) {
 			bad := bytes.Clone(data)
 			bad[i] ^= 1 << bit
 			if _, err := ReadSnapshot(bytes.NewReader(bad)); err == nil {
-				t.Fatalf("bit %d of byte %d was flipped and nobody noticed", bit, i)
+				t.Fatalf("ReadSnapshot accepted a flip of bit %d in byte %d", bit, i)
 			}
 		}
 		if _, err := ReadSnapshot(bytes.NewReader(data[:i])); stream.KindOf(err) != stream.Corrupt {
@@ -70,7 +70,7 @@ func TestSnapshotDamage(t *testing.T) {
 		}
 	}
 	if _, err := ReadSnapshot(bytes.NewReader(append(data, 0))); stream.KindOf(err) != stream.Corrupt {
-		t.Errorf("a byte more: %v", err)
+		t.Errorf("one extra byte: %v", err)
 	}
 }
 
@@ -109,13 +109,13 @@ func FuzzReadSnapshot(f *testing.F) {
 		}
 		again, err := ReadSnapshot(bytes.NewReader(encode(t, s)))
 		if err != nil || !bytes.Equal(encode(t, again), encode(t, s)) {
-			t.Fatalf("what was read cannot be written and read: %v", err)
+			t.Fatalf("the state does not survive a round trip: %v", err)
 		}
 	})
 }
 
-// Whatever bytes are in the raft log, they are refused or applied, and give
-// the same each time.
+// For any bytes in the raft log, either DecodeCommand fails or Apply is
+// deterministic.
 func FuzzCommand(f *testing.F) {
 	for _, c := range []*pb.Command{
 		initCmd(nil), register("a", "d"), create("x", 2, "a"), created("a", 1), activate(2), deleteName("s", 1), remove(1),
@@ -144,7 +144,7 @@ func FuzzCommand(f *testing.F) {
 		one, res := s.Apply(100, c)
 		two, res2 := s.Apply(100, c)
 		if res.String() != res2.String() || !bytes.Equal(encode(t, one), encode(t, two)) {
-			t.Fatal("two outcomes")
+			t.Fatal("applying the same command twice gave different results")
 		}
 		if !bytes.Equal(encode(t, s), before) {
 			t.Fatal("the state was changed")
@@ -152,8 +152,8 @@ func FuzzCommand(f *testing.F) {
 	})
 }
 
-// A snapshot of a single node, written before there were clusters, restores,
-// and its stream that was being made then becomes ACTIVE.
+// A snapshot from the single-node release still restores, and its CREATING
+// stream can become ACTIVE.
 func TestSnapshotOfSingleNodeRestores(t *testing.T) {
 	data, err := os.ReadFile("testdata/single-node.snapshot")
 	if err != nil {
@@ -178,7 +178,8 @@ func TestSnapshotOfSingleNodeRestores(t *testing.T) {
 	w.must(activate(id))
 }
 
-// So does one of a cluster without resharding, and its streams can be resharded.
+// A snapshot from the release before resharding still restores, and its streams
+// can be resharded.
 func TestSnapshotOfClusterRestores(t *testing.T) {
 	data, err := os.ReadFile("testdata/cluster.snapshot")
 	if err != nil {

@@ -1,12 +1,13 @@
-// Package metadata holds everything that a cluster knows except records, as one immutable
-// value: State, the commands that change it, its snapshots, and the differences between
-// two states.
+// Package metadata holds everything that a cluster knows except records, as one
+// immutable value: State, the commands that change it, its snapshots, and the
+// differences between two states.
 //
-// Gateways and commands follow the differences with a View. Functions such as LeaderNode
-// answer questions about one shard, for brokers, gateways and commands alike.
+// Gateways and commands follow the differences with a View. Functions such as
+// LeaderNode answer questions about one shard, for brokers, gateways and
+// commands alike.
 //
-// It does no input or output, and reads no clock. A state depends only on the commands
-// that led to it, so every node that applies the same ones has the same metadata.
+// The package does no I/O and reads no clock, so every node that applies the
+// same commands has the same metadata.
 package metadata
 
 import (
@@ -27,7 +28,7 @@ import (
 type State struct {
 	index   uint64
 	cluster *pb.ClusterInfo // nil until InitCluster
-	brokers []*pb.Broker    // by node id
+	brokers []*pb.Broker    // sorted by node id
 	table   *table
 	names   *iradix.Tree // stream name → id, for lookups and for the order of Streams
 	open    int          // sum of entry.open
@@ -37,7 +38,7 @@ const buckets = 256
 
 type table [buckets]bucket
 
-// bucket has the streams with id % buckets == its position, by id.
+// bucket holds the streams that share the same id % buckets, sorted by id.
 type bucket []*entry
 
 // entry is one stream with its shards; immutable once in a State.
@@ -53,13 +54,14 @@ func NewState() *State { return &State{table: new(table), names: iradix.New()} }
 // Index returns the raft index of the last command in the state.
 func (s *State) Index() uint64 { return s.index }
 
-// Cluster returns the cluster's own facts; nil before InitCluster.
+// Cluster returns the cluster-wide settings and counters, or nil before
+// InitCluster.
 func (s *State) Cluster() *pb.ClusterInfo { return s.cluster }
 
-// Brokers returns all brokers by node id.
+// Brokers returns all brokers, sorted by node id.
 func (s *State) Brokers() []*pb.Broker { return s.brokers }
 
-// Broker returns one broker, nil if it never registered.
+// Broker returns the broker with the given node id, or nil.
 func (s *State) Broker(node string) *pb.Broker {
 	if i, ok := s.findBroker(node); ok {
 		return s.brokers[i]
@@ -67,7 +69,7 @@ func (s *State) Broker(node string) *pb.Broker {
 	return nil
 }
 
-// StreamByName returns a stream, nil if there is none of that name.
+// StreamByName returns the stream with the given name, or nil.
 func (s *State) StreamByName(name string) *pb.Stream {
 	if id, ok := s.names.Get([]byte(name)); ok {
 		return s.Stream(id.(uint64))
@@ -83,7 +85,7 @@ func (s *State) Stream(id uint64) *pb.Stream {
 	return nil
 }
 
-// Streams returns all streams by name.
+// Streams returns all streams, sorted by name.
 func (s *State) Streams() []*pb.Stream {
 	all := make([]*pb.Stream, 0, s.names.Len())
 	s.names.Root().Walk(func(_ []byte, id any) bool {
@@ -93,25 +95,8 @@ func (s *State) Streams() []*pb.Stream {
 	return all
 }
 
-// StreamsAfter returns at most limit streams by name, beginning strictly behind
-// the given name, which need not exist.
-func (s *State) StreamsAfter(name string, limit int) []*pb.Stream {
-	var found []*pb.Stream
-	it := s.names.Root().Iterator()
-	it.SeekLowerBound([]byte(name))
-	for len(found) < limit {
-		key, id, ok := it.Next()
-		if !ok {
-			break
-		}
-		if string(key) != name {
-			found = append(found, s.Stream(id.(uint64)))
-		}
-	}
-	return found
-}
-
-// Shards returns a stream's shards by number; nil if there is no such stream.
+// Shards returns a stream's shards, indexed by number, or nil if the stream
+// does not exist.
 func (s *State) Shards(streamID uint64) []*pb.Shard {
 	if e := s.entry(streamID); e != nil {
 		return e.shards
@@ -128,7 +113,8 @@ func (s *State) Shard(streamID uint64, number uint32) *pb.Shard {
 }
 
 // OpenShards returns the number of shards that count against the account's
-// quota: those that take records or soon will, of streams not being deleted.
+// quota. These are the CREATING, OPEN and SEALING shards of all streams that
+// are not being deleted.
 func (s *State) OpenShards() int { return s.open }
 
 // now returns the cluster's time, Unix ms.
@@ -142,7 +128,7 @@ func (s *State) entry(id uint64) *entry {
 	return nil
 }
 
-// each calls f for all streams in an order that only depends on their ids.
+// each calls f for every stream, in a deterministic order.
 func (s *State) each(f func(*entry)) {
 	for _, b := range s.table {
 		for _, e := range b {
@@ -175,7 +161,7 @@ func (b bucket) find(id uint64) (int, bool) {
 	})
 }
 
-// countOpen tells how many shards of the stream count against the quota.
+// countOpen returns how many shards of the stream count against the quota.
 func countOpen(stream *pb.Stream, shards []*pb.Shard) int {
 	if stream.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
 		return 0

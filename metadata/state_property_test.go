@@ -11,7 +11,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// drawCommand makes a command that often fits the state and sometimes doesn't.
+// drawCommand returns a random command that is often, but not always, valid for
+// s.
 func drawCommand(t *rapid.T, s *State) *pb.Command {
 	node := rapid.SampledFrom([]string{"a", "b", "c", "d"})
 	name := rapid.SampledFrom([]string{"s", "t", "u", "v"})
@@ -102,7 +103,7 @@ func TestStateProperties(tb *testing.T) {
 			c.GetRegisterBroker().Broker.FeatureLevel = level
 			s, _ = s.Apply(uint64(2+i), c)
 		}
-		if rapid.Bool().Draw(t, "begun") { // past the steps that random ones seldom find
+		if rapid.Bool().Draw(t, "begun") { // start with ACTIVE streams, which random commands rarely produce
 			w := &world{tb: tb, s: s, index: 5}
 			w.active("s", 1, "a", "b", "c")
 			w.active("t", 2, "b", "c")
@@ -112,7 +113,7 @@ func TestStateProperties(tb *testing.T) {
 		first := s.Index() + 1
 		steps := rapid.IntRange(1, 40).Draw(t, "steps")
 		restoreAt := rapid.IntRange(0, steps).Draw(t, "restore at")
-		restored := s // takes the same commands, through a snapshot in between
+		restored := s // gets the same commands, but passes through a snapshot once
 		var replay []*pb.Command
 		began := s
 		history := &history{}
@@ -149,7 +150,7 @@ func TestStateProperties(tb *testing.T) {
 			again, _ = again.Apply(first+uint64(i), c)
 		}
 		if !bytes.Equal(encode(t, s), encode(t, again)) {
-			t.Fatal("a replay gave another state")
+			t.Fatal("a replay gave a different state")
 		}
 	})
 }
@@ -161,16 +162,16 @@ func checkRefusal(t *rapid.T, before, after *State, res *pb.CommandResult) {
 	same := *after
 	same.index = before.index
 	if !bytes.Equal(encode(t, &same), encode(t, before)) {
-		t.Fatalf("refused with %v, but changed", res)
+		t.Fatalf("the command was refused with %v, but changed the state", res)
 	}
 }
 
-// checkState checks what holds of every state.
+// checkState checks the invariants of a single state.
 func checkState(t *rapid.T, s *State) {
 	open := 0
 	for _, st := range s.Streams() {
 		if s.StreamByName(st.GetName()) != st {
-			t.Fatalf("the name %q leads elsewhere", st.GetName())
+			t.Fatalf("StreamByName(%q) returns a different stream", st.GetName())
 		}
 		open += countOpen(st, s.Shards(st.GetId()))
 		for _, sh := range s.Shards(st.GetId()) {
@@ -199,7 +200,7 @@ func checkLeader(t *rapid.T, s *State, st *pb.Stream, sh *pb.Shard) {
 		}
 		if r.GetState() == pb.ReplicaState_REPLICA_STATE_LOST {
 			if !isMember(r.GetId()) {
-				t.Fatalf("a lost replica that nobody needs: %v", sh)
+				t.Fatalf("a LOST replica is outside the in-sync set: %v", sh)
 			}
 			continue
 		}
@@ -214,19 +215,19 @@ func checkLeader(t *rapid.T, s *State, st *pb.Stream, sh *pb.Shard) {
 	case sh.GetLeader() == 0 && canLead:
 		t.Fatalf("offline with an electable replica: %v", sh)
 	case members != len(sh.GetInSync()):
-		t.Fatalf("in-sync members that are no replicas: %v", sh)
+		t.Fatalf("the in-sync set has unknown replicas: %v", sh)
 	case len(sh.GetInSync()) > 0 && len(sh.GetInSync()) < int(sh.GetMinInSync()) && len(sh.GetRecoveries()) == 0:
-		t.Fatalf("in-sync set below the floor (I1): %v", sh)
+		t.Fatalf("in-sync set below min-in-sync (I1): %v", sh)
 	case len(sh.GetInSync()) == 0 && (sh.GetState() == pb.ShardState_SHARD_STATE_OPEN || sh.GetState() == pb.ShardState_SHARD_STATE_SEALING):
 		t.Fatalf("open without an in-sync set: %v", sh)
 	case len(sh.GetInSync()) > 1 && sh.GetReplicationFactor() > 1 && sh.GetMinInSync() < 2:
-		t.Fatalf("one disk is enough to lose records (I1): %v", sh)
+		t.Fatalf("min-in-sync is below 2 with several members (I1): %v", sh)
 	case sh.GetState() == pb.ShardState_SHARD_STATE_OPEN && st.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING:
-		t.Fatalf("open in a stream that is not: %v", sh)
+		t.Fatalf("open shard in a CREATING stream: %v", sh)
 	}
 }
 
-// history checks what holds between states.
+// history checks the invariants between consecutive states.
 type history struct{ streams, replicas uint64 }
 
 func (h *history) check(t *rapid.T, before, after *State, c *pb.Command) {
@@ -244,7 +245,7 @@ func (h *history) check(t *rapid.T, before, after *State, c *pb.Command) {
 		for i, sh := range after.Shards(st.GetId()) {
 			old := before.Shard(st.GetId(), uint32(i))
 			for _, r := range sh.GetReplicas() {
-				// An operator may go back to a copy that was taken off the list.
+				// RecoverShard may bring back the id of a dropped replica.
 				if replica(old, r.GetId()) == nil && r.GetId() <= h.replicas && c.GetRecoverShard().GetReplicaId() != r.GetId() {
 					t.Fatalf("replica id %d was used before (I8)", r.GetId())
 				}
@@ -260,11 +261,11 @@ func (h *history) check(t *rapid.T, before, after *State, c *pb.Command) {
 		old := before.Broker(b.GetNodeId())
 		if draining := b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING; draining && !b.GetDraining() ||
 			b.GetDraining() && b.GetState() == pb.BrokerState_BROKER_STATE_LIVE {
-			t.Fatalf("state and wish don't agree: %v", b)
+			t.Fatalf("the broker's state contradicts its draining flag: %v", b)
 		}
 		if c.GetRegisterBroker().GetBroker().GetNodeId() != b.GetNodeId() || b == old {
 			if b.GetIncarnation() != old.GetIncarnation() {
-				t.Fatalf("incarnation of %v without a registration", b)
+				t.Fatalf("the incarnation of %v changed without a registration", b)
 			}
 			continue
 		}
@@ -275,7 +276,7 @@ func (h *history) check(t *rapid.T, before, after *State, c *pb.Command) {
 			for i, sh := range e.shards {
 				now := after.Shard(e.stream.GetId(), uint32(i))
 				if replica(sh, sh.GetLeader()).GetNodeId() == b.GetNodeId() && now.GetEpoch() <= sh.GetEpoch() {
-					t.Fatalf("%s restarted and goes on in epoch %d (I4)", b.GetNodeId(), sh.GetEpoch())
+					t.Fatalf("%s restarted and still leads in epoch %d (I4)", b.GetNodeId(), sh.GetEpoch())
 				}
 			}
 		})
@@ -290,7 +291,7 @@ func checkStep(t *rapid.T, before *State, old, sh *pb.Shard, c *pb.Command) {
 	case sh.GetLeader() != old.GetLeader() && sh.GetEpoch() == old.GetEpoch():
 		t.Fatalf("two leaders in epoch %d: %v after %v", sh.GetEpoch(), sh, old)
 	case sh.GetMinInSync() < old.GetMinInSync() && c.GetSetFactors() == nil && IsFormed(old):
-		t.Fatalf("the floor fell: %v after %v", sh, old)
+		t.Fatalf("min-in-sync decreased: %v after %v", sh, old)
 	}
 	checkEnds(t, old, sh)
 	if !IsFormed(old) || sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED {
@@ -300,8 +301,8 @@ func checkStep(t *rapid.T, before *State, old, sh *pb.Shard, c *pb.Command) {
 		if slices.Contains(old.GetInSync(), id) || c.GetRecoverShard().GetReplicaId() == id && old.GetLeader() == 0 {
 			continue
 		}
-		// Nothing but the leader's word lets a copy join (I9), and only one that
-		// is there and will stay (I11).
+		// A replica joins only through AlterInSync (I9), and only if it is CREATED
+		// and its broker is LIVE or DRAINING (I11).
 		r := replica(old, id)
 		if c.GetAlterInSync() == nil || r.GetState() != pb.ReplicaState_REPLICA_STATE_CREATED ||
 			electable(before.Broker(r.GetNodeId())) == 0 || before.Broker(r.GetNodeId()).GetState() == pb.BrokerState_BROKER_STATE_STOPPING {
@@ -319,8 +320,7 @@ func checkStep(t *rapid.T, before *State, old, sh *pb.Shard, c *pb.Command) {
 	}
 }
 
-// checkDiff checks that the events between two states turn the view of the old one into the
-// view of the new one.
+// checkDiff checks that Diff(old, new) turns a view of old into a view of new.
 func checkDiff(t *rapid.T, old, new *State) {
 	seen := &View{}
 	if old != nil {

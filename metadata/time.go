@@ -9,33 +9,33 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// The cluster's time is that of the last command (now_ms). The raft leader stamps
-// commands with the median of the nodes' clocks, and any of them may be wrong,
-// above all after a restart. So two things must hold however the time jumps:
-//
-//   - Retention counts only time that the cluster has lived through. The controller
-//     refreshes the time often, so a command that is more than MaxStep ahead of the
-//     one before means an outage or a jump of a clock. Apply notes the span as a
-//     gap, and a record's age does not include gaps.
-//   - Time that was ahead by mistake goes back (turnBack). What one object shows to
-//     clients never does: a shard's records and children come after what is there.
+// The cluster's time (now_ms) is the time of the last command. The raft leader
+// stamps commands with the median of the nodes' clocks, which can be wrong,
+// especially after a restart. Two rules make jumps harmless:
+//   - Retention counts only the time in which the cluster was running. The
+//     controller refreshes the time often, so a step of more than MaxStep means
+//     an outage or a clock jump. Apply records the step as a gap, and a
+//     record's age excludes gaps.
+//   - If the time was ahead by mistake, turnBack corrects it. Times that
+//     clients have seen never go back: a shard's new records and children
+//     always come after its existing records.
 
 // FeatureGaps is the first feature level of brokers that know gaps and let the
 // metadata's time go back.
 const FeatureGaps = 5
 
 const (
-	// MaxStep is the longest step of the metadata's time that counts as lived.
-	// Whoever refreshes that time must do so more often.
+	// MaxStep is the longest step of the cluster's time that is not a gap. The
+	// controller must refresh the time more often than this.
 	MaxStep = 15 * time.Minute
-	// TimeSlack is how far the metadata's time may be ahead of the agreed time
-	// before a command brings it back: clocks always differ a little.
+	// TimeSlack is how far a command's time may lag the cluster's time without
+	// turning it back. Clocks always differ a little.
 	TimeSlack = time.Minute
-	// maxGaps bounds the list of gaps.
-	maxGaps = 64
+	maxGaps   = 64
 )
 
-// setTime returns the draft the time of a command.
+// setTime moves the draft to the command's time. If the time has jumped,
+// setTime records a gap or calls turnBack.
 func (d *draft) setTime(c *pb.Command) {
 	before, at := d.State.now(), c.GetTimeMs()
 	d.now = max(before, at)
@@ -56,13 +56,13 @@ func ExpiredBefore(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 	return max(LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour), s.GetExpiredBeforeMs())
 }
 
-// LivedSince returns the moment, Unix ms, from which on the cluster has lived for so
-// long until the given time.
+// LivedSince subtracts a duration from nowMs, skipping gaps. The result is in
+// Unix ms.
 func LivedSince(c *pb.ClusterInfo, nowMs int64, lived time.Duration) int64 {
 	return livedSince(nowMs, lived.Milliseconds(), c.GetGapsMs())
 }
 
-// Lived returns for how long the cluster has lived between two moments, Unix ms.
+// Lived returns the time between fromMs and toMs, not counting gaps.
 func Lived(c *pb.ClusterInfo, fromMs, toMs int64) time.Duration {
 	lived := toMs - fromMs
 	for gap := range slices.Chunk(c.GetGapsMs(), 2) {
@@ -71,8 +71,8 @@ func Lived(c *pb.ClusterInfo, fromMs, toMs int64) time.Duration {
 	return time.Duration(lived) * time.Millisecond
 }
 
-// livedSince returns the moment from which on the cluster has lived for so many ms
-// until now.
+// livedSince subtracts livedMs from nowMs, skipping gaps. gapsMs holds sorted
+// pairs of start and end.
 func livedSince(nowMs, livedMs int64, gapsMs []int64) int64 {
 	since := nowMs - livedMs
 	for i := len(gapsMs) - 2; i >= 0 && gapsMs[i+1] > since; i -= 2 {
@@ -81,11 +81,11 @@ func livedSince(nowMs, livedMs int64, gapsMs []int64) int64 {
 	return since
 }
 
-// withGap returns a new list of gaps with one more at its end, and without those
-// that are too old to matter for any retention.
+// withGap returns a copy of gapsMs with a new gap appended. It drops gaps that
+// are too old to affect any retention.
 func withGap(gapsMs []int64, from, to int64) []int64 {
 	gaps := append(slices.Clone(gapsMs), from, to)
-	if n := len(gaps); n >= 4 && gaps[n-3] == from { // nothing was lived in between
+	if n := len(gaps); n >= 4 && gaps[n-3] == from { // the new gap continues the previous gap
 		gaps = append(gaps[:n-3], to)
 	}
 	const longest = maxRetentionHours*3600*1000 + dayMs // a day more for data keys
@@ -98,9 +98,9 @@ func withGap(gapsMs []int64, from, to int64) []int64 {
 	return gaps
 }
 
-// mergeGaps makes one gap of the two with the least lived time in between. That
-// time moves before the gap: so no record is taken for older than it is, and none
-// that arrived before both gaps for younger.
+// mergeGaps merges the two gaps that are closest together, and moves the time
+// between them before the merged gap. So no record becomes older, and records
+// from before both gaps keep their age.
 func mergeGaps(gaps []int64) []int64 {
 	least := 0
 	for i := 2; i+3 < len(gaps); i += 2 {
@@ -113,9 +113,9 @@ func mergeGaps(gaps []int64) []int64 {
 	return slices.Delete(gaps, least+1, least+3)
 }
 
-// turnBack corrects what was noted by a time that was ahead by mistake, so that
-// nothing waits until that time comes again. Arrival times and times of creation
-// stay: clients have seen them.
+// turnBack corrects the times that were recorded while the cluster's time was
+// ahead, so that transitions and limits do not wait for the wrong time. Arrival
+// and creation times stay, because clients have seen them.
 func (d *draft) turnBack(from, to int64) {
 	cluster := d.editCluster()
 	cluster.LatestMs = max(cluster.GetLatestMs(), from)
@@ -129,7 +129,7 @@ func (d *draft) turnBack(from, to int64) {
 	cluster.GapsMs = gaps
 	if m := cluster.GetCommitment(); m != nil {
 		m = proto.CloneOf(m)
-		m.EarliestEndMs -= max(0, m.GetStartedMs()-to) // it lasts as long as was agreed
+		m.EarliestEndMs -= max(0, m.GetStartedMs()-to) // keep the commitment's length
 		m.StartedMs = min(m.GetStartedMs(), to)
 		m.EndedMs = min(m.GetEndedMs(), max(to, m.GetEarliestEndMs()))
 		cluster.Commitment = m
@@ -152,7 +152,8 @@ func (d *draft) turnBack(from, to int64) {
 	}
 }
 
-// turnStreamBack is turnBack for a stream. It reports whether anything changed.
+// turnStreamBack corrects one stream's times for turnBack, and reports whether
+// any changed.
 func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 	limit := func(ms *int64, latest int64) {
 		if *ms > latest {
@@ -160,7 +161,8 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 		}
 	}
 	limit(&s.TransitionAfterMs, to)
-	// A retention is at least a day: nothing that arrives from now on has expired.
+	// Retention is at least a day, so records of the last day must not count as
+	// expired.
 	limit(&s.ExpiredBeforeMs, to-dayMs)
 	for _, times := range []*[]int64{&s.ModeChangesMs, &s.CountChangesMs, &s.EncryptionStartsMs, &s.EncryptionStopsMs} {
 		*times = slices.Clone(*times)

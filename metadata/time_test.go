@@ -16,7 +16,7 @@ const (
 	hourMs   = 60 * minuteMs
 )
 
-// newJumpingWorld is a cluster whose time may jump from now on.
+// newJumpingWorld returns a cluster whose commands have TimeMayJump set.
 func newJumpingWorld(tb testing.TB, nodes ...string) *world {
 	w := newCluster(tb, nodes...)
 	w.now = 1_000 * dayMs
@@ -32,13 +32,13 @@ func TestLivedSince(t *testing.T) {
 		want       int64
 	}{
 		{100, 30, nil, 70},
-		{100, 30, []int64{10, 20}, 70},          // long ago
-		{100, 30, []int64{60, 70}, 70},          // just too long ago
-		{100, 30, []int64{80, 90}, 60},          // within
-		{100, 30, []int64{60, 71}, 59},          // the age ends in it
-		{100, 30, []int64{40, 50, 80, 100}, 50}, // the time goes on from its end now
+		{100, 30, []int64{10, 20}, 70},          // the gap is long before the result
+		{100, 30, []int64{60, 70}, 70},          // the gap ends at the result
+		{100, 30, []int64{80, 90}, 60},          // the gap is inside the span
+		{100, 30, []int64{60, 71}, 59},          // the gap overlaps the start of the span
+		{100, 30, []int64{40, 50, 80, 100}, 50}, // the last gap ends now
 		{100, 30, []int64{40, 51, 80, 100}, 39},
-		{60, 30, []int64{50, 90}, -10}, // our time is behind the metadata's
+		{60, 30, []int64{50, 90}, -10}, // the caller's time lags the metadata
 	} {
 		if got := livedSince(c.now, c.lived, c.gaps); got != c.want {
 			t.Errorf("%+v: %d", c, got)
@@ -49,12 +49,12 @@ func TestLivedSince(t *testing.T) {
 func TestGapsAreBounded(t *testing.T) {
 	gaps := withGap(nil, 100, 200)
 	if gaps = withGap(gaps, 200, 300); !slices.Equal(gaps, []int64{100, 300}) {
-		t.Errorf("two without time in between: %v", gaps)
+		t.Errorf("adjacent gaps were not joined: %v", gaps)
 	}
 	if gaps = mergeGaps([]int64{10, 20, 50, 60, 65, 70, 100, 110}); !slices.Equal(gaps, []int64{10, 20, 55, 70, 100, 110}) {
 		t.Errorf("merged: %v", gaps)
 	}
-	// A machine that sleeps each night, for two years.
+	// Simulate a machine that sleeps every night for two years.
 	gaps = nil
 	now := int64(0)
 	for range 730 {
@@ -66,16 +66,17 @@ func TestGapsAreBounded(t *testing.T) {
 		t.Errorf("%d gaps", len(gaps)/2)
 	}
 	for _, days := range []int64{1, 7, 200, 365} {
-		// 16 of 24 hours were lived. Merging may only add to that.
+		// The cluster ran 16 of 24 hours, so records stay 1.5 times their
+		// retention. Merged gaps may only extend that time.
 		if age := now - livedSince(now, days*dayMs, gaps); age < days*dayMs*3/2-dayMs || age > days*dayMs*3/2+200*dayMs {
-			t.Errorf("records of %d days are kept for %d", days, age/dayMs)
+			t.Errorf("a retention of %d days keeps records for %d days", days, age/dayMs)
 		}
 	}
 }
 
-// TestRetentionCountsLivedTime_I17 has clocks jump as they like while records
-// arrive. None may expire before the cluster has really lived for its retention,
-// and with true clocks all expire exactly then.
+// Clocks jump at random while records arrive. No record may expire before the
+// cluster has run for the whole retention. With correct clocks, records expire
+// exactly then.
 func TestRetentionCountsLivedTime_I17(tb *testing.T) {
 	rapid.Check(tb, func(t *rapid.T) {
 		w := newJumpingWorld(tb, "a")
@@ -83,15 +84,15 @@ func TestRetentionCountsLivedTime_I17(tb *testing.T) {
 		trueClocks := rapid.Bool().Draw(t, "true clocks")
 		type record struct{ arrival, lived int64 }
 		var records []record
-		lived := int64(0) // by the real time
+		lived := int64(0) // real running time, in ms
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
-			// The controller refreshes the time more often than that.
+			// Stay below MaxStep, as the controller does.
 			passed := rapid.Int64Range(1, MaxStep.Milliseconds()-minuteMs).Draw(t, "passed")
 			w.now += passed
 			lived += passed
 			w.must(noFrames())
 			if rapid.IntRange(0, 9).Draw(t, "long") == 0 {
-				for range rapid.IntRange(1, 5*24).Draw(t, "hours") { // alive
+				for range rapid.IntRange(1, 5*24).Draw(t, "hours") {
 					for range 6 {
 						w.now += 10 * minuteMs
 						lived += 10 * minuteMs
@@ -122,7 +123,8 @@ func TestRetentionCountsLivedTime_I17(tb *testing.T) {
 	})
 }
 
-// noFrames is the command by which the controller refreshes the time.
+// noFrames returns the empty command with which the controller refreshes the
+// time.
 func noFrames() *pb.Command {
 	return &pb.Command{Op: &pb.Command_NoteFrames{NoteFrames: &pb.NoteFrames{}}}
 }
@@ -150,7 +152,7 @@ func TestOutageDoesNotCount_I17(t *testing.T) {
 	}
 }
 
-// TestTimeThatWasAheadIsCorrected has a cluster whose clocks were 10 days ahead.
+// The cluster's clocks are 10 days ahead, and then return to the right time.
 func TestTimeThatWasAheadIsCorrected(t *testing.T) {
 	w := newJumpingWorld(t, "a", "b")
 	old := w.active("old", 1, "a")
@@ -167,7 +169,7 @@ func TestTimeThatWasAheadIsCorrected(t *testing.T) {
 	w.must(deleteName("old", w.now+2000))
 	created := w.s.Shard(id, 0).GetCreatedMs()
 
-	w.now = right + 30_000 // less than the usual slack of a minute would stay
+	w.now = right + 30_000
 	w.must(noFrames())
 	if now := w.s.Cluster().GetNowMs(); now != w.now {
 		t.Fatalf("the time is still ahead by %d ms", now-w.now)
@@ -187,20 +189,21 @@ func TestTimeThatWasAheadIsCorrected(t *testing.T) {
 	}
 	w.must(remove(old))
 
-	// A stream of that time is split at once; its shards begin after their parent.
+	// A stream created at the wrong time can be split at once. The children still
+	// start after their parent.
 	w.resharded(split(id, 0, stream.HashKey{Hi: 9}), "a")
 	if now := w.s.Cluster().GetNowMs(); now != w.now {
 		t.Errorf("the reshard moved the time by %d ms", now-w.now)
 	}
 	if sh := w.s.Shard(id, 1); sh.GetCreatedMs() != (created/1000+1)*1000 || w.s.Shard(id, 0).GetClosedMs() != sh.GetCreatedMs()-1 {
-		t.Errorf("%v of %v", sh, w.s.Shard(id, 0))
+		t.Errorf("wrong times for child %v of parent %v", sh, w.s.Shard(id, 0))
 	}
 	if s := w.s.Stream(w.active("new", 1, "a")); s.GetCreatedMs() != w.now {
 		t.Errorf("a new stream was created at %d, now is %d", s.GetCreatedMs(), w.now)
 	}
 }
 
-func TestSmallDifferencesOfClocks(t *testing.T) {
+func TestSmallClockDifferences(t *testing.T) {
 	w := newJumpingWorld(t, "a")
 	w.must(noFrames())
 	began := w.now
@@ -221,7 +224,7 @@ func TestSmallDifferencesOfClocks(t *testing.T) {
 	}
 }
 
-// TestRetentionLoweredAndRaised checks that no record shows whose key is gone.
+// Raising the retention must not bring back records whose data key is gone.
 func TestRetentionLoweredAndRaised(t *testing.T) {
 	w := newJumpingWorld(t, "a")
 	id := w.active("s", 1, "a")
@@ -245,7 +248,7 @@ func TestRetentionLoweredAndRaised(t *testing.T) {
 		keys = append(keys, k.GetKeyId())
 	}
 	if expired := ExpiredBefore(w.s.Cluster(), w.s.Stream(id), w.now); fmt.Sprint(keys) != "[two three]" || expired <= first {
-		t.Errorf("keys %v; what arrived in the last %d min shows, and the first key was used until %d min ago",
+		t.Errorf("keys %v; records of the last %d min are visible, and the first key was used until %d min ago",
 			keys, (w.now-expired)/minuteMs, (w.now-first)/minuteMs)
 	}
 }

@@ -8,19 +8,19 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// View is the metadata as gateways and commands have it: built from the events of
-// WatchMetadata, and with an index of the shards by hash key. It never changes, so a gateway
-// can serve a request from one View as a whole.
+// View is the copy of the metadata that gateways and CLI commands build from
+// the events of WatchMetadata. It indexes the shards by hash key. A View is
+// immutable, so a gateway can serve a whole request from one View.
 type View struct {
 	Index   uint64
 	Cluster *pb.ClusterInfo // nil if the watched broker has no cluster yet
-	Brokers []*pb.Broker    // by node id
+	Brokers []*pb.Broker    // sorted by node id
 	ByID    map[uint64]*Stream
 	ByName  map[string]*Stream
-	Names   []string // of all streams, sorted
+	Names   []string // all stream names, sorted
 }
 
-// Broker returns the broker with a node id, nil if there is none.
+// Broker returns the broker with the given node id, or nil.
 func (m *View) Broker(node string) *pb.Broker {
 	i, found := slices.BinarySearchFunc(m.Brokers, node, func(b *pb.Broker, node string) int { return cmp.Compare(b.NodeId, node) })
 	if !found {
@@ -78,7 +78,7 @@ func (m *View) Apply(step []*pb.MetadataEvent) *View {
 type streamChanges struct {
 	m      *View
 	edited map[uint64]*Stream // not shared with earlier views, so they may be changed
-	names  bool               // a name came or went
+	names  bool               // a stream name was added or removed
 }
 
 func newStreamChanges(m *View) *streamChanges {
@@ -143,7 +143,7 @@ func (c *streamChanges) remove(id uint64) {
 	}
 }
 
-// finish computes what follows from the changes.
+// finish rebuilds the routes of the changed streams, and the list of names.
 func (c *streamChanges) finish() {
 	for _, v := range c.edited {
 		v.index()

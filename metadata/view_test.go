@@ -8,7 +8,8 @@ import (
 	"shardstream/stream"
 )
 
-// shardOf returns a shard with the hash keys from..to of 0..3, where 3 is the last key.
+// shardOf returns a shard that covers the quarters from..to (0 to 3) of the
+// hash space.
 func shardOf(id uint64, number uint32, state pb.ShardState, from, to int) *pb.Shard {
 	quarters := stream.UniformRanges(4)
 	return &pb.Shard{
@@ -33,7 +34,7 @@ func TestViewApply(t *testing.T) {
 		t.Error("a heartbeat makes a new view")
 	}
 
-	// In one step, a stream of the same name follows a deleted one.
+	// One step deletes a stream and creates a new stream with the same name.
 	second := first.Apply([]*pb.MetadataEvent{
 		{Index: 6, More: true, Streams: []*pb.Stream{{Id: 3, Name: "again"}}},
 		{Index: 6, Shards: []*pb.Shard{shardOf(3, 0, closed, 0, 3), shardOf(3, 1, open, 0, 1)}, RemovedStreams: []uint64{2}},

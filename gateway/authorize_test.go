@@ -206,7 +206,7 @@ func TestResourcePolicies(t *testing.T) {
 			if a := e.as("ADMIN").call("GetResourcePolicy", m{"ResourceARN": ordersARN}); a.status != 200 {
 				t.Errorf("%d %s", a.status, a.raw)
 			}
-			if !strings.Contains(log.String(), "denies all until it is put anew") {
+			if !strings.Contains(log.String(), "denying access until the policy is replaced") {
 				t.Errorf("log: %s", &log)
 			}
 		}

@@ -1,9 +1,10 @@
-// Package gateway serves the Kinesis Data Streams API over HTTP, and turns every call into calls
-// of the brokers' services. It keeps nothing that it cannot rebuild, and never imports the broker.
+// Package gateway serves the Kinesis Data Streams API over HTTP by calling the
+// brokers' services. It keeps no state that it cannot rebuild, and never
+// imports the broker.
 //
-// It answers only what a broker has said. It reports a put as stored when the shard's leader has
-// said that this very batch is committed (I19). A read has no record above the high watermark
-// that the leader sent with it (I12).
+// The gateway reports a put as stored only after the shard's leader has
+// reported that batch as committed (I19). A read returns no record above the
+// high watermark that the leader sent with it (I12).
 package gateway
 
 import (
@@ -25,8 +26,8 @@ import (
 // Config has the settings of a gateway.
 type Config = operation.Config
 
-// families returns the operations that a gateway serves. A new family of operations is a
-// package of its own and a line here.
+// families returns the operations that a gateway serves. To add a family of
+// operations, create a package and list it here.
 func families() []operation.Table {
 	return []operation.Table{streams.Operations(), resources.Operations(), records.Operations(), consumers.Operations()}
 }
@@ -36,12 +37,13 @@ type Gateway struct {
 	*transport.Server
 	service *operation.Service
 
-	memory   *transport.Budget // of all bodies, requests and answers
+	memory   *transport.Budget // limits the memory of all request and answer bodies
 	stopping atomic.Bool
 	drain    context.CancelFunc
 }
 
-// New makes a gateway and starts its metadata watch. Shutdown ends it.
+// New returns a gateway and starts its metadata watch. The caller must call
+// Shutdown.
 func New(cfg Config) (*Gateway, error) {
 	cfg = cfg.WithDefaults()
 	if err := cfg.Validate(); err != nil {
@@ -73,9 +75,10 @@ func (g *Gateway) Ready(ctx context.Context) error {
 	return err
 }
 
-// Unready returns why the gateway cannot serve, nil if it can: it knows the metadata, and a
-// broker is there. It does not ask the metadata's leader. Records flow on while that is being
-// elected, and all gateways at once must not leave their load balancer.
+// Unready returns why the gateway cannot serve, or nil if it has the metadata
+// and reaches a broker. Unready does not require a raft leader: puts and gets
+// work during a raft election, and the load balancer must not drop all gateways
+// at once.
 func (g *Gateway) Unready() error {
 	if g.stopping.Load() {
 		return stream.Errorf(stream.Unavailable, "gateway.Unready", "stopping")
@@ -83,8 +86,8 @@ func (g *Gateway) Unready() error {
 	return g.service.Mirror.Unready()
 }
 
-// Shutdown takes no more connections, lets the requests under way finish until
-// ctx ends, and then ends everything that the gateway has started.
+// Shutdown stops accepting connections and waits for running requests until ctx
+// ends. It then stops the gateway's goroutines.
 func (g *Gateway) Shutdown(ctx context.Context) error {
 	g.stopping.Store(true)
 	g.drain()

@@ -457,7 +457,7 @@ func TestReadFailures(t *testing.T) {
 		class, message string
 	}{
 		{stream.Throttled, 400, "ProvisionedThroughputExceededException", "Rate exceeded for shard shardId-000000000000 in stream s under account 123456789012."},
-		{stream.NotFound, 503, "ServiceUnavailable", "The request met a change of the cluster."}, // the metadata has the shard
+		{stream.NotFound, 503, "ServiceUnavailable", "The cluster changed during the request."}, // the metadata has the shard
 		{stream.Corrupt, 500, "InternalFailure", ""},
 		{stream.NotLeader, 503, "ServiceUnavailable", "The leader of the shard is not known yet."},
 	} {

@@ -13,18 +13,17 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// Behaviour: RegisterStreamConsumer registers a consumer of an ACTIVE stream; it
-// is CREATING for TransitionDelay and then ACTIVE. Its ARN holds the second of
-// its creation, so that a name that is registered again has another ARN.
-// DeregisterStreamConsumer answers empty; the consumer is DELETING and then
-// gone. DescribeStreamConsumer shows one with its stream's ARN,
-// ListStreamConsumers up to 100 by creation, without that ARN.
-//
-//   - A consumer is named by its ARN, by StreamARN and ConsumerName, or by all
-//     three, which must agree.
-//   - A name that is taken, in any state, is ResourceInUse.
-//   - NextToken remembers stream and place. It stands beside StreamARN, which is
-//     required, and is refused with that of another stream.
+// Behaviour: RegisterStreamConsumer adds a consumer to an ACTIVE stream. The
+// consumer is CREATING for TransitionDelay, and then ACTIVE. Its ARN contains
+// its creation second, so a reused name gets a new ARN. After
+// DeregisterStreamConsumer, the consumer is DELETING and then gone.
+// DescribeStreamConsumer includes the stream's ARN. ListStreamConsumers omits
+// that ARN, and returns up to 100 consumers, oldest first.
+//   - A request names a consumer by its ARN, by StreamARN and ConsumerName, or
+//     by all three, which must agree.
+//   - If a consumer in any state has the name, the error is ResourceInUse.
+//   - A request with a NextToken still needs the StreamARN, which must match
+//     the token's stream.
 
 const maxListedConsumers = 100
 
@@ -75,7 +74,7 @@ func deregisterStreamConsumer(c *operation.Call, in *kinesis.DeregisterStreamCon
 	if err != nil {
 		return nil, c.Fail(err, operation.Subject{Name: t.Stream.Name, Account: t.Account})
 	}
-	if r.Refusal == pb.Refusal_REFUSAL_CONSUMER_UNKNOWN { // another call came between
+	if r.Refusal == pb.Refusal_REFUSAL_CONSUMER_UNKNOWN { // a concurrent call removed the consumer
 		return nil, kinesis.ConsumerNotFound(t.Consumer.Name, t.Account)
 	}
 	return nil, c.Refused(r, operation.Subject{Name: t.Stream.Name, Account: t.Account})
@@ -142,14 +141,14 @@ func listStreamConsumers(c *operation.Call, in *kinesis.ListStreamConsumersInput
 	return out, nil
 }
 
-// byCreation returns consumers in the order of lists.
+// byCreation returns the consumers sorted by creation time, then by name.
 func byCreation(consumers []*pb.Consumer) []*pb.Consumer {
 	return slices.SortedFunc(slices.Values(consumers), func(a, b *pb.Consumer) int {
 		return cmp.Or(cmp.Compare(a.CreatedMs, b.CreatedMs), cmp.Compare(a.Name, b.Name))
 	})
 }
 
-// compare orders the place before, at (0) or behind the consumer.
+// compare returns -1, 0 or +1 if the token's position is before, at or after c.
 func (t consumersToken) compare(c *pb.Consumer) int {
 	return cmp.Or(cmp.Compare(t.CreatedMs, c.CreatedMs), cmp.Compare(t.Name, c.Name))
 }
@@ -175,16 +174,16 @@ func consumerStatus(s pb.ConsumerStatus) string {
 	return kinesis.ConsumerStatusActive
 }
 
-// consumersToken is where a ListStreamConsumers goes on: behind the consumer of
-// that time and name.
+// consumersToken is the content of a ListStreamConsumers page token. It
+// identifies the last consumer on the previous page.
 type consumersToken struct {
-	Stream    uint64 // number of the stream
+	Stream    uint64 // stream id
 	CreatedMs int64
 	Name      string
 }
 
-// consumerLimits are how many consumers a stream may have, and how many of them
-// CREATING; 0 is any number.
+// consumerLimits holds how many consumers a stream may have, and how many may
+// be CREATING. 0 means no limit.
 type consumerLimits struct{ all, creating uint32 }
 
 func limitsOf(c *operation.Call, m *metadata.View) consumerLimits {
@@ -212,6 +211,7 @@ const (
 	awsConsumers         = 20
 	awsConsumersWarm     = 50 // with a commitment
 	awsCreatingConsumers = 5
-	// maxConsumers bounds the consumers of a stream, which its metadata holds.
+	// maxConsumers applies without AccountLimits. It keeps a stream's metadata
+	// small.
 	maxConsumers = 1000
 )

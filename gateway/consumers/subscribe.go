@@ -16,30 +16,29 @@ import (
 	"shardstream/stream"
 )
 
-// Behaviour: SubscribeToShard answers 200 with a stream of events, whose first
-// says nothing but that it is one. Then come the records from the starting
-// position on, as soon as they are stored, and an event without records at least
-// every five seconds.
+// Behaviour: SubscribeToShard answers 200 with an event stream, which starts
+// with an empty initial response. Records from the starting position follow as
+// soon as they are committed. An idle shard sends an empty event at least every
+// five seconds.
+//   - Every event except the last has a ContinuationSequenceNumber, which
+//     increases with time. It works with both AT_ and AFTER_SEQUENCE_NUMBER.
+//   - The last event of a closed shard has only ChildShards.
+//   - After five minutes the event stream ends cleanly, and the client
+//     subscribes again.
+//   - Only an ACTIVE consumer may subscribe. If the consumer or the stream is
+//     deleted, the event stream ends with ResourceNotFound.
+//   - A consumer has one subscription per shard. A second call within five
+//     seconds gets ResourceInUse as an event, as on AWS. A later call takes
+//     over, and the previous subscription ends with ResourceInUse. More than
+//     one call per second gets LimitExceeded. The shard's leader enforces these
+//     rules, so they hold across gateways.
+//   - Starting positions and their errors are those of GetShardIterator. LATEST
+//     in a closed shard gives the last event at once.
+//   - Other errors before the first event are ordinary HTTP errors. Events are
+//     always JSON.
 //
-//   - ContinuationSequenceNumber is in every event while the shard is open, and
-//     rises with time. Both AFTER_ and AT_SEQUENCE_NUMBER go on there.
-//   - The last event of a closed shard has no records and no continuation, but
-//     ChildShards.
-//   - After five minutes the stream ends in order, and the client calls again.
-//   - Only an ACTIVE consumer may subscribe. One that is deregistered, or whose
-//     stream is deleted, is told so in the stream (ResourceNotFound).
-//   - A consumer has one subscription to a shard. A call within five seconds of one
-//     that succeeded is ResourceInUse, in the stream as with AWS; a later one takes
-//     over, and the previous one ends with ResourceInUse. One call a second,
-//     otherwise LimitExceeded. The shard's leader keeps these rules, so that it
-//     does not matter which gateways are called.
-//   - Starting positions are those of GetShardIterator, with its texts. LATEST in a
-//     closed shard leads to the last event at once.
-//   - Errors that are found before the first event are ordinary answers. The events
-//     are JSON, whatever the request was.
-//
-// A leader that fails is not the client's problem: the stream goes on at the next
-// one, and neither loses nor repeats a record.
+// If the leader fails, the subscription continues at the next leader without
+// losing or repeating a record.
 
 func subscribeToShard(c *operation.Call) *kinesis.Error {
 	in, failure := operation.Decode[kinesis.SubscribeToShardInput](c)
@@ -75,8 +74,8 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 	return nil
 }
 
-// activeConsumer refuses a consumer that may not subscribe. One that the metadata
-// at hand does not show as ACTIVE may just have become it.
+// activeConsumer refuses a consumer that is not ACTIVE. It checks up-to-date
+// metadata before it refuses, because the consumer may have just become ACTIVE.
 func activeConsumer(c *operation.Call, arn string, a operation.Address, ref *pb.ConsumerRef) *kinesis.Error {
 	m, failure := c.Cached()
 	if failure != nil {
@@ -106,32 +105,32 @@ func activeConsumer(c *operation.Call, arn string, a operation.Address, ref *pb.
 	return nil
 }
 
-// subscription is one SubscribeToShard from its acceptance on. It works in the
-// goroutine of its request; what comes from the shard's leader is asked for when
-// the event before has been taken, so that a slow client costs one event.
+// subscription is a running SubscribeToShard. It runs in its request's
+// goroutine. It receives from the leader only after the client has taken the
+// previous event, so a slow client holds only one event in memory.
 type subscription struct {
-	// Set once.
+	// newSubscription sets these fields, and they never change.
 	c        *operation.Call
 	consumer *pb.ConsumerRef
 	arn      string
 	metrics  *metrics.Consumer
-	ctx      context.Context // ends with the client, the gateway and the subscription's time
+	ctx      context.Context // ends on disconnect, on shutdown, or after SubscriptionLife
 	cancel   context.CancelFunc
 	unhook   func() bool
 
-	t     operation.Target // by the newest metadata that was looked at
-	began time.Time        // when the leader took it; zero before
-	tail  *tailCall        // nil while there is none
+	t     operation.Target // the shard; look keeps it up to date
+	began time.Time        // when the leader accepted the subscription; zero until then
+	tail  *tailCall        // nil while disconnected from the leader
 	next  stream.Offset
 
-	pending *pb.TailEvent // what is to be given to the client, from next on
-	ended   bool          // the leader says that pending is the shard's last
+	pending *pb.TailEvent // the leader's message, until the client has all its records
+	ended   bool          // the leader has reported the end of the shard
 	refusal *kinesis.Error
 
-	tip records.Tip // of the leader's last word
+	tip records.Tip // from the leader's latest message
 
-	second int64 // of the last continuation
-	given  bool  // an event has been written
+	second int64 // the time in the last continuation number, Unix s
+	given  bool  // the client has received at least one event
 }
 
 func newSubscription(c *operation.Call, t operation.Target, ref *pb.ConsumerRef, arn string, from stream.Offset) *subscription {
@@ -151,11 +150,12 @@ func (s *subscription) close() {
 	s.metrics.Open.Dec()
 }
 
-// start has the shard's leader accept the subscription, and waits for its first
-// word. An error is the answer to the call.
+// start opens the subscription at the shard's leader and waits for the first
+// message. A returned error becomes the HTTP answer. A conflict with another
+// subscription goes to s.refusal instead, and run sends it as an event.
 func (s *subscription) start() *kinesis.Error {
 	if records.IsAtEnd(s.t.Shard, s.next) {
-		return nil // a closed shard without records after this position needs no broker; see Call.OnceAtLeader
+		return nil // at the end of a closed shard, the metadata alone can answer
 	}
 	c := s.c
 	patience := operation.Patience{Call: c, Stream: s.t.Stream.Id}
@@ -185,7 +185,8 @@ func (s *subscription) start() *kinesis.Error {
 	}
 }
 
-// another returns the error for a shard that another subscription of the consumer has.
+// another returns the error for a conflict with another subscription of the
+// same consumer and shard.
 func (s *subscription) another() *kinesis.Error {
 	return kinesis.AnotherSubscription(s.t.Account, s.t.Stream.Name, stream.ShardName(s.t.Shard.Number), s.consumer.Name)
 }
@@ -230,8 +231,8 @@ func (s *subscription) run(w *transport.EventWriter) {
 			case kind == stream.WrongState, kind == stream.AlreadyExists:
 				failure = s.another()
 			case operation.MayRetry(kind), kind == stream.NotFound:
-				// What does not exist is for the metadata to say, which then says
-				// what of it; a broker may be behind it, or we.
+				// Retry NotFound too, because the broker's or the gateway's metadata
+				// may lag. If the shard is really gone, look ends the subscription.
 				if outage == nil {
 					outage = s.newOutage()
 				}
@@ -251,8 +252,8 @@ func (s *subscription) run(w *transport.EventWriter) {
 	}
 }
 
-// look takes over what the metadata says now, and the error if that ends the
-// subscription.
+// look updates s.t from the current metadata. It returns an error if the
+// stream, the consumer or the shard is gone.
 func (s *subscription) look() (*metadata.View, *kinesis.Error) {
 	m := s.c.Mirror.Load()
 	if m == s.t.Metadata {
@@ -270,14 +271,14 @@ func (s *subscription) look() (*metadata.View, *kinesis.Error) {
 	return m, nil
 }
 
-// stays reports whether the stream as it is in some metadata still has the
-// consumer.
+// stays reports whether the consumer is still ACTIVE in v, and v is not being
+// deleted.
 func (s *subscription) stays(v *metadata.Stream) bool {
 	return v.Status != pb.StreamStatus_STREAM_STATUS_DELETING &&
 		v.Consumer(s.consumer).GetStatus() == pb.ConsumerStatus_CONSUMER_STATUS_ACTIVE
 }
 
-// gone returns the error for a stream or consumer that no longer exists.
+// gone returns the error for a stream, consumer or shard that no longer exists.
 func (s *subscription) gone() *kinesis.Error {
 	v := s.c.Mirror.Load().ByID[s.t.Stream.Id]
 	if v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
@@ -289,36 +290,37 @@ func (s *subscription) gone() *kinesis.Error {
 	return kinesis.ShardDoesNotExist(stream.ShardName(s.t.Shard.Number), s.t.Stream.Name, s.t.Account)
 }
 
-// heard takes over the leader's word.
+// heard stores a message from the leader for delivery.
 func (s *subscription) heard(e *pb.TailEvent) {
 	s.pending, s.ended = e, e.Ended
 	s.tip = records.Tip{High: stream.Offset(e.HighWatermark), Arrival: e.LastArrivalMs, Settling: e.Settling}
 }
 
-// newOutage begins the patience with a leader that is not there.
+// newOutage starts a new backoff, which waits up to RequestTimeout for a
+// leader.
 func (s *subscription) newOutage() *operation.Patience {
 	c := s.c
 	c.WaitAgain(s.ctx)
 	return &operation.Patience{Call: c, Stream: s.t.Stream.Id}
 }
 
-// Bounds of one event.
 const (
 	maxEventRecords = 10_000
-	// maxEventBytes, of data and partition keys. One record is always taken, so
-	// that an event is less than 16 MiB of JSON.
+	// maxEventBytes limits the data and partition keys in one event. A larger
+	// record gets an event of its own, which is still below 16 MiB of JSON.
 	maxEventBytes = 1 << 20
-	// smallEvent is what an event may take without asking for room.
+	// Events of up to smallEvent bytes reserve no memory from a budget.
 	smallEvent = 16 << 10
-	// largeEvent is what an event takes at most if its records are not larger than
-	// those that a leader pushes together, or one shard takes in a second.
+	// Events that need more than largeEvent bytes use the LargeEvents budget. A
+	// consumer that keeps up normally gets smaller events.
 	largeEvent = 1 << 20
 
-	// beatGrace is how much later than it should a leader may speak.
+	// beatGrace is how long the leader's message may be overdue before the
+	// gateway reconnects.
 	beatGrace = 500 * time.Millisecond
 )
 
-// deliver returns the client an event of what is pending.
+// deliver sends the client one event with the next pending records.
 func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	e := s.pending
 	run, err := records.Choose(e.Batches, s.next, maxEventRecords, maxEventBytes, func(b stream.Batch) (stream.Batch, error) {
@@ -330,7 +332,8 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	if run.Records == 0 {
 		s.pending = nil
 		s.next = max(s.next, stream.Offset(e.LogStart))
-		// A leader that has changed begins with nothing to say, which is news once.
+		// Each new Tail can start with an empty message. Skip it if the client got
+		// an event recently.
 		if s.given && time.Since(w.Spoke) < s.c.Config.SubscriptionBeat/2 {
 			return nil
 		}
@@ -349,7 +352,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		waiting, cancel := context.WithDeadline(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat))
 		err := budget.Acquire(waiting, held)
 		cancel()
-		if err != nil { // others have it all: later
+		if err != nil { // no memory is free; send an empty event and retry
 			s.speak(w)
 			return nil
 		}
@@ -384,7 +387,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	return nil
 }
 
-// speak writes an event that says nothing new, since it is time for one.
+// speak writes an empty event, so that the client does not time out.
 func (s *subscription) speak(w *transport.EventWriter) {
 	s.event(w, 0, &kinesis.SubscribeEvent{
 		ContinuationSequenceNumber: s.continuation(s.next),
@@ -392,8 +395,8 @@ func (s *subscription) speak(w *transport.EventWriter) {
 	})
 }
 
-// awaitEnd waits until the metadata shows the end of the shard that its leader
-// has told of: it names the children.
+// awaitEnd waits until the metadata shows the shard as closed. The leader
+// reports the end first, but only the metadata names the children.
 func (s *subscription) awaitEnd(until time.Time) {
 	ctx, cancel := context.WithDeadline(s.ctx, until)
 	defer cancel()
@@ -410,7 +413,7 @@ func (s *subscription) awaitEnd(until time.Time) {
 		return
 	}
 	if v := m.ByID[id]; v != nil && v.Shard(number) != nil {
-		// Nothing lies between the two but what was given up as lost.
+		// Any offsets between s.next and the final offset belong to a hole.
 		s.next = max(s.next, stream.Offset(v.Shard(number).FinalOffset))
 	}
 }
@@ -418,7 +421,7 @@ func (s *subscription) awaitEnd(until time.Time) {
 // finish writes the last event of a closed shard.
 func (s *subscription) finish(w *transport.EventWriter) *kinesis.Error {
 	children := records.ChildShards(s.t.Stream, s.t.Shard.Number)
-	if children == nil { // it has expired with them
+	if children == nil { // the metadata lists no children to continue with
 		return s.gone()
 	}
 	s.event(w, 0, &kinesis.SubscribeEvent{ChildShards: children})
@@ -436,25 +439,25 @@ func (s *subscription) event(w *transport.EventWriter, size int, e *kinesis.Subs
 	transport.PutBuffer(b)
 }
 
-// continuation returns a number behind all that has been given. It rises with time
-// also when there is nothing to give.
+// continuation returns the sequence number at which a client resumes from next.
+// The number increases with time, even without new records.
 func (s *subscription) continuation(next stream.Offset) string {
 	s.second = max(s.second, s.c.Clock.NowMs()/1000)
 	return stream.ContinuationSequence(s.t.Shard.Number, metadata.CreatedSecond(s.t.Shard), next, s.second).String()
 }
 
-// tailCall is a Tail under way at the leader of a subscription's shard.
+// tailCall is a running Tail at the shard's leader.
 type tailCall struct {
 	events grpc.ServerStreamingClient[pb.TailEvent]
 	note   *operation.NodeCall
-	silent *time.Timer // gives the call up
+	silent *time.Timer // cancels the call if the leader is silent for too long
 }
 
-var errSilent = stream.Errorf(stream.Timeout, "gateway.subscription", "the leader has said nothing for too long")
+var errSilent = stream.Errorf(stream.Timeout, "gateway.subscription", "timed out waiting for a message from the leader")
 
-// receive returns the leader's next word, of a call that is opened if there is
-// none. After an error there is none. Kind Timeout if the leader says nothing
-// until the given time.
+// receive returns the leader's next message. It opens a Tail if necessary, and
+// closes the Tail after an error. It fails with Kind Timeout if no message
+// arrives before until.
 func (s *subscription) receive(until time.Time) (*pb.TailEvent, error) {
 	if s.tail == nil {
 		if err := s.connect(until); err != nil {
@@ -470,8 +473,8 @@ func (s *subscription) receive(until time.Time) (*pb.TailEvent, error) {
 	return e, nil
 }
 
-// connect opens a Tail from the next offset on. The call is noted, so that it ends
-// when another node leads or the consumer is gone.
+// connect opens a Tail from s.next. It registers the call with Inflight, which
+// cancels the call if the leader changes or the consumer is gone.
 func (s *subscription) connect(until time.Time) error {
 	g := s.c
 	m := g.Mirror.Load()
@@ -508,7 +511,8 @@ func (s *subscription) connect(until time.Time) error {
 	return nil
 }
 
-// hangUp ends the call, if there is one, and gives its error as it is to be seen.
+// hangUp closes the Tail, if any, and returns err. If the gateway itself
+// canceled the call, hangUp returns the reason instead: ErrMoved or errSilent.
 func (s *subscription) hangUp(err error) error {
 	t := s.tail
 	if t == nil {

@@ -9,16 +9,15 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// How a request names a stream: by StreamName, by an ARN, or by both.
-
-// Address is the stream that a request means.
+// Address identifies the stream that a request names by StreamName or by ARN.
 type Address struct {
 	Name    string
-	Account string // "" as in ours
+	Account string // "" means the cluster's own account
 }
 
-// AddressOf reads the two members; empty counts as absent, which validation has
-// excluded for members that are there.
+// AddressOf returns the address for a request's StreamName and StreamARN. An
+// empty string means that the member is absent, because validation refuses
+// empty members.
 func AddressOf(name, arn string) (Address, *kinesis.Error) {
 	switch {
 	case arn == "" && name == "":
@@ -36,8 +35,8 @@ func AddressOf(name, arn string) (Address, *kinesis.Error) {
 	return a, nil
 }
 
-// ParseARN reads arn:PARTITION:kinesis:REGION:ACCOUNT:stream/NAME. Region and
-// partition are those of whoever wrote it, and are not looked at.
+// ParseARN parses arn:PARTITION:kinesis:REGION:ACCOUNT:stream/NAME. It ignores
+// the partition and the region.
 func ParseARN(arn string) (Address, bool) {
 	parts := strings.SplitN(arn, ":", 6)
 	if len(parts) != 6 || parts[0] != "arn" || parts[2] != "kinesis" {
@@ -50,8 +49,8 @@ func ParseARN(arn string) (Address, bool) {
 	return Address{Name: name, Account: parts[4]}, true
 }
 
-// Find returns the stream, nil if there is none. The account that texts speak of
-// is the one that was addressed.
+// Find returns the stream, or nil if it does not exist. It also returns the
+// account that error texts should name.
 func (a Address) Find(m *metadata.View) (v *metadata.Stream, account string) {
 	ours := m.Cluster.GetAccountId()
 	if a.Account != "" && a.Account != ours {
@@ -60,8 +59,8 @@ func (a Address) Find(m *metadata.View) (v *metadata.Stream, account string) {
 	return m.ByName[a.Name], ours
 }
 
-// Locate returns the stream that a control operation means, of metadata that
-// shows everything committed before the call.
+// Locate returns the stream that a control operation names, from up-to-date
+// metadata.
 func (c *Call) Locate(name, arn *string) (*metadata.View, *metadata.Stream, *kinesis.Error) {
 	a, failure := AddressOf(Deref(name), Deref(arn))
 	if failure != nil {
@@ -78,7 +77,8 @@ func (c *Call) Locate(name, arn *string) (*metadata.View, *metadata.Stream, *kin
 	return m, v, nil
 }
 
-// Linearizable returns metadata that shows everything committed before the call.
+// Linearizable returns up-to-date metadata, which includes every change
+// committed before the call.
 func (c *Call) Linearizable() (*metadata.View, *kinesis.Error) {
 	m, err := c.Mirror.Linearizable(c.Context())
 	if err != nil {
@@ -87,8 +87,8 @@ func (c *Call) Linearizable() (*metadata.View, *kinesis.Error) {
 	return m, nil
 }
 
-// Cached returns the metadata at hand, for the data path. It waits only while
-// there is none yet.
+// Cached returns the mirror's current metadata, which may be stale. Puts and
+// gets use it. Cached waits only if the gateway has no metadata yet.
 func (c *Call) Cached() (*metadata.View, *kinesis.Error) {
 	m := c.Mirror.Load()
 	if m.Cluster != nil {
@@ -142,7 +142,7 @@ func Deref[T any](p *T) (v T) {
 	return v
 }
 
-// consumerTarget is a consumer that a request means.
+// consumerTarget is the consumer that a request names.
 type consumerTarget struct {
 	Stream   *metadata.Stream
 	Consumer *pb.Consumer
@@ -153,7 +153,7 @@ func (t consumerTarget) Ref() *pb.ConsumerRef {
 	return &pb.ConsumerRef{Name: t.Consumer.Name, CreatedS: t.Consumer.CreatedMs / 1000}
 }
 
-// ParseConsumerARN reads STREAM-ARN/consumer/NAME:SECONDS.
+// ParseConsumerARN parses STREAM-ARN/consumer/NAME:SECONDS.
 func ParseConsumerARN(arn string) (a Address, ref *pb.ConsumerRef, ok bool) {
 	i := strings.LastIndex(arn, "/consumer/")
 	if i < 0 {
@@ -168,8 +168,8 @@ func ParseConsumerARN(arn string) (a Address, ref *pb.ConsumerRef, ok bool) {
 	return a, &pb.ConsumerRef{Name: name, CreatedS: created}, true
 }
 
-// LocateConsumer returns the consumer that a control operation means, of metadata
-// that shows everything committed before the call.
+// LocateConsumer returns the consumer that a control operation names, from
+// up-to-date metadata.
 func (c *Call) LocateConsumer(streamARN, name, arn *string) (t consumerTarget, failure *kinesis.Error) {
 	if arn == nil && (streamARN == nil || name == nil) {
 		return t, kinesis.NoConsumerAddress()
@@ -209,7 +209,8 @@ func (c *Call) LocateConsumer(streamARN, name, arn *string) (t consumerTarget, f
 	return t, nil
 }
 
-// TransitionEnd returns the earliest end of a transition that begins now, Unix ms.
+// TransitionEnd returns the earliest end of a transition that starts now, in
+// Unix ms. It returns 0 if there is no TransitionDelay.
 func (c *Call) TransitionEnd() int64 {
 	if c.Config.TransitionDelay == 0 {
 		return 0
@@ -217,7 +218,7 @@ func (c *Call) TransitionEnd() int64 {
 	return c.Clock.NowMs() + c.Config.TransitionDelay.Milliseconds()
 }
 
-// ShardNotFound answers a shard id that cannot be read.
+// ShardNotFound returns the error for a malformed shard id.
 func (c *Call) ShardNotFound(id string, a Address) *kinesis.Error {
 	m, failure := c.Cached()
 	if failure != nil {

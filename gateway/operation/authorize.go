@@ -18,18 +18,18 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// What a caller may do: what the lists of its key allow, and the policies of the
-// streams and consumers that the request names.
+// A caller's rights come from its access key's lists, and from the policies of
+// the streams and consumers that the request names.
+//   - A Deny in a resource's policy always wins.
+//   - A key of the cluster's account needs permission from its lists or from
+//     the policy.
+//   - A key of another account needs permission from both.
 //
-//   - A Deny in a resource's policy wins over all.
-//   - A key of our own account needs its lists' word or the policy's.
-//   - A key whose user is of another account needs both.
-//
-// Every stream and consumer that a request names is looked at, whichever of them
-// the operation goes by in the end: by name, by ARN, inside an iterator or inside
-// a page token. Who names none where one is needed is taken for naming them all.
+// The gateway checks every resource that a request names, even if the operation
+// ignores it: by name, by ARN, in an iterator or in a page token. A request
+// that omits a required resource needs rights to all resources.
 
-// ofAccount are the operations that concern no single stream.
+// ofAccount lists the operations that apply to the account instead of a stream.
 var ofAccount = map[kinesis.Op]bool{
 	kinesis.ListStreams: true, kinesis.DescribeLimits: true,
 	kinesis.DescribeAccountSettings: true, kinesis.UpdateAccountSettings: true,
@@ -38,11 +38,12 @@ var ofAccount = map[kinesis.Op]bool{
 // mention is a stream or a consumer that a request names.
 type mention struct {
 	Address
-	id       uint64          // of the stream, where an iterator names it; 0 else
-	consumer *pb.ConsumerRef // nil: the stream itself
+	id       uint64          // the stream id from an iterator or page token, otherwise 0
+	consumer *pb.ConsumerRef // nil if the request names the stream itself
 }
 
-// policy returns the policy of what is mentioned, "" if it has none or is not there.
+// policy returns the resource's policy, or "" if the resource has none or does
+// not exist.
 func (n mention) policy(m *metadata.View) string {
 	v, _ := n.Find(m)
 	if n.id != 0 {
@@ -57,7 +58,7 @@ func (n mention) policy(m *metadata.View) string {
 	return v.Consumer(n.consumer).GetPolicy()
 }
 
-// resource returns what is mentioned as the lists of keys know it.
+// resource converts the mention to the form that an access key's lists match.
 func (n mention) resource(region, ours string) credentials.Resource {
 	if n.Name == "" {
 		return credentials.Resource{ARN: "*", Stream: "*"}
@@ -77,7 +78,8 @@ func (n mention) resource(region, ours string) credentials.Resource {
 	return r
 }
 
-// AuthorizeStream judges a call that names one stream.
+// AuthorizeStream refuses the call unless the caller has rights to the named
+// stream.
 func (c *Call) AuthorizeStream(name, arn string) *kinesis.Error {
 	if c.who == nil {
 		return nil
@@ -90,12 +92,11 @@ func (c *Call) AuthorizeStream(name, arn string) *kinesis.Error {
 	return c.authorizeAll(m, appendStreams(all[:0], name, arn))
 }
 
-// permit judges a call by its input, or by what can be read of one with a member
-// of the wrong type: failure is what is wrong with it, and answered to those who
-// may call.
+// permit authorizes a call by its decoded input. failure is the decoder's
+// error, if any. A denial takes precedence over a type error in the input.
 func (c *Call) permit(in any, failure *kinesis.Error) *kinesis.Error {
 	if c.who == nil || failure != nil && !failure.CapitalM {
-		return failure // no object at all: that comes first
+		return failure // a malformed body takes precedence over a denial
 	}
 	m, unready := c.Cached()
 	if unready != nil {
@@ -146,8 +147,9 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 	return nil
 }
 
-// mentions returns what a decoded input names. in is nil for a body with a member
-// of the wrong type, of which we take what can be read.
+// mentions returns the resources that a decoded input names. in is nil if a
+// member has the wrong type; mentions then decodes only the members that name
+// resources.
 func (c *Call) mentions(m *metadata.View, in any) (all []mention) {
 	if in == nil {
 		for _, op := range []kinesis.Op{kinesis.DescribeStreamSummary, kinesis.DescribeStreamConsumer, kinesis.GetResourcePolicy} {
@@ -165,11 +167,11 @@ func (c *Call) mentions(m *metadata.View, in any) (all []mention) {
 	if arn := member(v, "ConsumerARN"); arn != "" {
 		n := mentionOf(arn)
 		if len(all) > 0 && all[0].Address == n.Address {
-			all = all[:0] // its own stream, which says less
+			all = all[:0] // the consumer is more specific than its own stream
 		}
 		all = append(all, n)
 	} else if name := member(v, "ConsumerName"); name != "" && c.Op != kinesis.RegisterStreamConsumer && len(all) > 0 {
-		// A consumer by its name, of the stream beside it.
+		// ConsumerName refers to a consumer of the stream in StreamARN.
 		n := &all[0]
 		n.consumer = &pb.ConsumerRef{Name: name}
 		if stream, _ := n.Find(m); stream != nil {
@@ -209,7 +211,8 @@ func member(v reflect.Value, name string) string {
 	return f.String()
 }
 
-// appendStreams adds the stream of a name and that of an ARN, once if they are one.
+// appendStreams appends the streams that name and arn refer to. If both have
+// the same name, it appends one mention.
 func appendStreams(dst []mention, name, arn string) []mention {
 	if name != "" {
 		dst = append(dst, mention{Address: Address{Name: name}})
@@ -219,13 +222,13 @@ func appendStreams(dst []mention, name, arn string) []mention {
 	}
 	n := mentionOf(arn)
 	if name != "" && n.Name == name {
-		dst = dst[:len(dst)-1] // the ARN says more
+		dst = dst[:len(dst)-1] // prefer the ARN, which includes the account
 	}
 	return append(dst, n)
 }
 
-// mentionOf reads the ARN of a stream or of a consumer; of one that can't be read
-// nothing is known.
+// mentionOf parses the ARN of a stream or a consumer. For a malformed ARN it
+// returns the zero mention, which requires rights to all resources.
 func mentionOf(arn string) mention {
 	if a, ref, ok := ParseConsumerARN(arn); ok {
 		return mention{Address: a, consumer: ref}
@@ -237,8 +240,8 @@ func mentionOf(arn string) mention {
 	return mention{Address: a}
 }
 
-// policyCache keeps policies as they were read. They come from the metadata, so
-// that there are no more than streams and consumers, and those that were replaced.
+// policyCache caches parsed policies by their text. It empties itself at
+// maxPolicies entries, so that replaced policies do not accumulate.
 type policyCache struct {
 	damaged func(text string, err error)
 
@@ -248,8 +251,8 @@ type policyCache struct {
 
 const maxPolicies = 10_000
 
-// locked is what stands for a policy that cannot be read: it may be a Deny, so it
-// denies all but what mends it.
+// locked replaces a policy that does not parse. That policy may contain a Deny,
+// so locked denies everything except the calls that repair a policy.
 var locked = func() *policy.Document {
 	d, err := policy.Parse(`{"Statement":{"Effect":"Deny","Principal":"*","Resource":"*",
 		"NotAction":["kinesis:GetResourcePolicy","kinesis:PutResourcePolicy","kinesis:DeleteResourcePolicy"]}}`)
@@ -277,16 +280,16 @@ func (p *policyCache) of(text string) *policy.Document {
 	return d
 }
 
-// Who calls. With Config.Credentials each request has to be signed by one of
-// their keys; without, requests are not authenticated.
+// signingService is the service that a signature's credential scope must name.
 
 const signingService = "kinesis"
 
-// sessionToken finds the token in a canonical request, in a field and in the query.
+// sessionToken matches the session token in a canonical request's headers or
+// query, so that logs can omit it.
 var sessionToken = regexp.MustCompile(`(?im)(^x-amz-security-token:|[&\n]x-amz-security-token=)[^&\n]*`)
 
-// authenticate finds out who calls, into c.who. It comes behind the look at the
-// operation and before the types of members.
+// authenticate verifies the request's signature and sets c.who. Without
+// Config.Credentials it accepts every request.
 func (c *Call) authenticate() *kinesis.Error {
 	if c.Config.Credentials == nil {
 		return nil
@@ -311,7 +314,7 @@ func (c *Call) authenticate() *kinesis.Error {
 	return refusals[refusal.Reason](refusal, now)
 }
 
-// refusals is the one table of why a signature is refused -> AWS answer.
+// refusals maps each reason for refusing a signature to AWS's error.
 var refusals = map[sigv4.Reason]func(*sigv4.Refusal, time.Time) *kinesis.Error{
 	sigv4.Missing:    func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.MissingAuthenticationToken() },
 	sigv4.Double:     func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.DoubleAuthentication() },
@@ -350,7 +353,7 @@ func incomplete(r *sigv4.Refusal) *kinesis.Error {
 	return kinesis.IncompleteQuery(func(name string) bool { return !lacks[name] })
 }
 
-// asXML is how an error answers a request of an unknown content type.
+// asXML formats an error for a request with an unknown content type.
 func asXML(e *kinesis.Error) transport.Reply {
 	text := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace(e.Message)
 	return transport.Reply{Status: http.StatusForbidden, Body: []byte("<" + e.Code + ">\n  <Message>" + text + "</Message>\n</" + e.Code + ">\n")}

@@ -1,7 +1,8 @@
-// Package operation has what all operations share: who may call, the decoded input, the
-// metadata, the leaders of shards, retries, and the answers to errors.
+// Package operation provides what all operations share: authorization,
+// decoding, metadata, calls to shard leaders, retries, and error answers.
 //
-// A family of operations is a package that returns a Table. Its functions get a Call.
+// A family of operations is a package that returns a Table. Its functions
+// receive a Call.
 package operation
 
 import (
@@ -19,11 +20,9 @@ import (
 	"shardstream/metadata"
 )
 
-// What stands between HTTP and an operation: headers, the order of the checks,
-// and the answers to requests that are no Kinesis calls.
-//
-// Behaviour: CORS, method, body and content type, parse, operation, signature and
-// what the caller may do, types, constraints, semantics, in this order.
+// Behaviour: the gateway checks a request in AWS's order: CORS, method, body
+// and content type, syntax, operation, signature, rights, types, constraints,
+// semantics.
 
 const (
 	contentTypePlainJSON = "application/json"
@@ -42,18 +41,19 @@ type Call struct {
 	Deadline time.Time
 	Op       kinesis.Op
 	Format   kinesis.Format
-	who      *credentials.Credential // nil: requests are not authenticated
+	who      *credentials.Credential // the caller; nil if authentication is off
 
-	// waiting is the context of the call's waits, nil until there is one: most
-	// puts wait for nothing but their Append.
+	// waiting is nil until the first call of Context. Most puts never need it,
+	// because they wait only for their Append.
 	waiting context.Context
 	cancel  context.CancelFunc
 
-	// Missing is the stream that its leader does not know, nil if there was none.
+	// Missing is set if the call's stream turns out to be deleted. run then
+	// repeats the operation, because a new stream may have the same name.
 	Missing *metadata.Stream
 }
 
-// Context returns the context that ends with the call's time.
+// Context returns a context that ends at the call's deadline, or with c.Client.
 func (c *Call) Context() context.Context {
 	if c.waiting == nil {
 		c.waiting, c.cancel = context.WithDeadline(c.Client, c.Deadline)
@@ -61,7 +61,7 @@ func (c *Call) Context() context.Context {
 	return c.waiting
 }
 
-// StopWaiting ends that context.
+// StopWaiting cancels the context that Context returned.
 func (c *Call) StopWaiting() {
 	if c.cancel != nil {
 		c.cancel()
@@ -69,7 +69,8 @@ func (c *Call) StopWaiting() {
 	c.waiting, c.cancel = nil, nil
 }
 
-// WaitAgain returns the call's waits another RequestTimeout within ctx.
+// WaitAgain replaces the call's context with a child of ctx that lasts another
+// RequestTimeout.
 func (c *Call) WaitAgain(ctx context.Context) {
 	c.StopWaiting()
 	c.waiting, c.cancel = context.WithTimeout(ctx, c.Config.RequestTimeout)
@@ -83,11 +84,11 @@ func (c *Call) Reserve(n int) *kinesis.Error {
 	return nil
 }
 
-// Region returns the region that the client works in.
+// Region returns the region in the request's signature, or defaultRegion.
 func (c *Call) Region() string { return regionOf(c.Header, c.Query) }
 
-// Answer judges and runs a request whose body is here. The answer must be written before the
-// request's buffers are given back.
+// Answer checks and runs a request. The reply uses the request's buffers, so
+// the caller must write the reply before it releases them.
 func (s *Service) Answer(r *transport.Request) transport.Reply {
 	c := &Call{Request: r, Service: s}
 	defer c.StopWaiting()
@@ -108,13 +109,14 @@ func (s *Service) Answer(r *transport.Request) transport.Reply {
 		c.Out = failure.AppendBody(c.Out[:0], format)
 	}
 	answer.Body = c.Out
-	// Seen before it is written: a slow reader is not a slow operation.
+	// Measure before writing, so that a slow client does not count as a slow
+	// operation.
 	s.Metrics.Observe(string(t.op), code, c.Started)
 	return answer
 }
 
-// run runs the operation, if we know who calls. A panic in it is a fault of this
-// one request.
+// run authenticates the caller and runs the operation. A panic fails only this
+// request.
 func (c *Call) run() (failure *kinesis.Error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -124,13 +126,14 @@ func (c *Call) run() (failure *kinesis.Error) {
 	}()
 	if failure := c.authenticate(); failure != nil {
 		if !isObject(c.Format, c.Body) {
-			return kinesis.MalformedBody() // parsing comes first
+			return kinesis.MalformedBody() // AWS checks the syntax before the signature
 		}
 		return failure
 	}
 	failure = c.served[c.Op](c)
 	if c.Missing != nil && c.IsDeleted(c.Missing) {
-		// Our metadata was old. There may be a new stream of the name: look again.
+		// The metadata was stale. Retry, because a new stream may have the same
+		// name.
 		failure = c.served[c.Op](c)
 	}
 	return failure
@@ -138,13 +141,13 @@ func (c *Call) run() (failure *kinesis.Error) {
 
 func (c *Call) RequestID() string { return transport.FormatID(c.ID) }
 
-// sortOut judges what a request is before it is looked into: its format, or the
-// answer to one that is no call. An answer with status 0 means: go on, with the
-// caller not yet asked who it is.
+// sortOut returns the request's format. If the request is not a Kinesis call,
+// it also returns the error reply. Otherwise the reply has status 0, and the
+// caller must still authenticate the request.
 func (s *Service) sortOut(contentType string, t target, b []byte, authenticate func() *kinesis.Error) (kinesis.Format, transport.Reply) {
 	contentType = transport.MediaType(contentType)
 	if len(b) == 0 {
-		// In CBOR, unless the request speaks the JSON of AWS.
+		// AWS answers in CBOR unless the request has AWS's JSON content type.
 		f := kinesis.CBOR
 		if contentType == kinesis.JSON.ContentType() {
 			f = kinesis.JSON
@@ -173,7 +176,7 @@ func (s *Service) sortOut(contentType string, t target, b []byte, authenticate f
 	}
 	f := transport.FormatOf(contentType)
 	if t.known && s.served[t.op] != nil {
-		return f, transport.Reply{} // the operation's own decoder judges the body
+		return f, transport.Reply{} // the operation's decoder checks the body
 	}
 	if !isObject(f, b) {
 		return f, errorReply(kinesis.MalformedBody(), f)
@@ -185,8 +188,8 @@ func errorReply(e *kinesis.Error, f kinesis.Format) transport.Reply {
 	return transport.Reply{Status: e.Status, ContentType: f.ContentType(), Body: e.AppendBody(nil, f)}
 }
 
-// isObject reports whether a body is a well-formed object: an operation without
-// members takes any.
+// isObject reports whether a body is a well-formed object. DescribeLimits has
+// no members, so its decoder accepts any object.
 func isObject(f kinesis.Format, b []byte) bool {
 	_, err := kinesis.Decode(kinesis.DescribeLimits, f, b)
 	return err == nil
@@ -196,7 +199,7 @@ func isObject(f kinesis.Format, b []byte) bool {
 type target struct {
 	service, operation string
 	op                 kinesis.Op
-	known              bool // service and operation are of this API
+	known              bool // the header names a Kinesis operation
 }
 
 func parseTarget(s string) target {
@@ -208,7 +211,8 @@ func parseTarget(s string) target {
 	return t
 }
 
-// label is the operation for metrics, of a bounded set.
+// label returns the operation's metric label. Unknown operations share one
+// label, so that clients cannot create new series.
 func (t target) label() string {
 	if t.known {
 		return string(t.op)
@@ -223,7 +227,7 @@ func regionOf(h transport.Header, query string) string {
 	if ok {
 		scope, _, _ = strings.Cut(scope, ",")
 	} else if query != "" {
-		values, _ := url.ParseQuery(query) // what can be read of it
+		values, _ := url.ParseQuery(query) // on error, values still has the valid parameters
 		scope = values.Get("X-Amz-Credential")
 	}
 	parts := strings.SplitN(strings.TrimSpace(scope), "/", 4)
@@ -245,7 +249,7 @@ func isRegion(s string) bool {
 	return true
 }
 
-// ParseID reads an id in the form 8-4-4-4-12, any case.
+// ParseID parses a UUID in the form 8-4-4-4-12, in upper or lower case.
 func ParseID(s string) (id [16]byte, ok bool) {
 	if len(s) != 36 || s[8] != '-' || s[13] != '-' || s[18] != '-' || s[23] != '-' {
 		return id, false
@@ -257,13 +261,13 @@ func ParseID(s string) (id [16]byte, ok bool) {
 	return id, true
 }
 
-// Handler runs one operation: it reads c.body and leaves the answer in c.out.
+// Handler runs one operation. It reads c.Body and writes the answer to c.Out.
 type Handler func(c *Call) *kinesis.Error
 
-// Table are what a family serves, by name.
+// Table maps operations to their handlers.
 type Table map[kinesis.Op]Handler
 
-// Decode reads and checks the body of a call, and that the caller may make it.
+// Decode decodes a call's body, authorizes the call, and validates the input.
 func Decode[In any](c *Call) (*In, *kinesis.Error) {
 	in, failure := kinesis.Decode(c.Op, c.Format, c.Body)
 	if failure = c.permit(in, failure); failure != nil {
@@ -275,8 +279,8 @@ func Decode[In any](c *Call) (*In, *kinesis.Error) {
 	return in.(*In), nil
 }
 
-// Typed makes a handler of a function between the operation's own types. Out is
-// a pointer to an output, or nothing.
+// Typed returns a handler that decodes the input, applies the call rate, calls
+// f, and encodes the output. If f returns a nil output, the answer is empty.
 func Typed[In, Out any](f func(*Call, *In) (*Out, *kinesis.Error)) Handler {
 	return func(c *Call) *kinesis.Error {
 		in, failure := Decode[In](c)
@@ -297,5 +301,5 @@ func Typed[In, Out any](f func(*Call, *In) (*Out, *kinesis.Error)) Handler {
 	}
 }
 
-// Empty is the output of operations that answer with nothing.
+// Empty is the output type of operations whose answer has no body.
 type Empty struct{}

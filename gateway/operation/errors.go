@@ -11,22 +11,22 @@ import (
 	"shardstream/stream"
 )
 
-// Subject is what an error text speaks of.
+// Subject names the stream and the shard for an error text.
 type Subject struct {
 	Name, Account string
-	Shard         string // id of the shard, "" if none is meant
-	state         string // of the stream, for WrongState
-	read          bool   // a read: what is missing is called a shard
+	Shard         string // the shard id, or "" if the error is not about a shard
+	state         string // the stream's status, for WrongState
+	read          bool   // reads report a missing stream as a missing shard
 }
 
-// answers is the one table Kind -> AWS answer. Where AWS has no class for what
-// can happen to us we take one that every SDK tries again by itself: 500 and
-// 503, and never a throttling class, on which they also slow down.
+// answers maps each error kind to AWS's error. Kinds without an equivalent on
+// AWS become 500 or 503, which every SDK retries. They never become throttling
+// errors, because SDKs slow down after those.
 //
-// DiskFull is 503 ServiceUnavailable with a message that names the disk, not
-// ProvisionedThroughputExceeded: operators must not look for hot shards when
-// they should add disk. In a PutRecords it is the code InternalFailure with that
-// message, since a record's result knows only two codes.
+// DiskFull is a 503 whose message names the disk, so that operators add disk
+// space instead of looking for hot shards. In PutRecords it is an
+// InternalFailure with the same message, because a record's result has only two
+// error codes.
 var answers = map[stream.Kind]func(Subject) *kinesis.Error{
 	stream.Internal: func(Subject) *kinesis.Error { return kinesis.InternalFailure() },
 	stream.NotFound: func(s Subject) *kinesis.Error {
@@ -39,7 +39,7 @@ var answers = map[stream.Kind]func(Subject) *kinesis.Error{
 	stream.WrongState:    func(s Subject) *kinesis.Error { return kinesis.StreamState(s.Name, s.Account, s.state) },
 	stream.LimitExceeded: func(Subject) *kinesis.Error { return kinesis.Limit("A limit of the account has been reached.") },
 	stream.Invalid: func(Subject) *kinesis.Error {
-		return kinesis.InvalidArgument("The request has been refused as invalid.")
+		return kinesis.InvalidArgument("The request is invalid.")
 	},
 	stream.NotLeader: func(Subject) *kinesis.Error { return unavailable("The leader of the shard is not known yet.") },
 	stream.Offline:   func(Subject) *kinesis.Error { return unavailable("The shard is offline.") },
@@ -54,7 +54,7 @@ var answers = map[stream.Kind]func(Subject) *kinesis.Error{
 		return unavailable("The service is starting or stopping, has no majority, or waits for the end of a reshard.")
 	},
 	stream.Corrupt: func(Subject) *kinesis.Error { return kinesis.InternalFailure() },
-	stream.Stale:   func(Subject) *kinesis.Error { return unavailable("The request met a change of the cluster.") },
+	stream.Stale:   func(Subject) *kinesis.Error { return unavailable("The cluster changed during the request.") },
 	stream.Gap:     func(Subject) *kinesis.Error { return kinesis.InternalFailure() },
 	stream.Timeout: func(Subject) *kinesis.Error { return kinesis.InternalFailure() },
 }
@@ -67,7 +67,7 @@ func unavailable(message string) *kinesis.Error {
 	return e
 }
 
-// Fail turns an error into an answer; its text goes into the log.
+// Fail logs err and returns AWS's error for it.
 func (c *Call) Fail(err error, s Subject) *kinesis.Error {
 	if refused := new(kms.Error); errors.As(err, &refused) {
 		return c.keyFailure(refused, s)
@@ -83,7 +83,7 @@ func (c *Call) Fail(err error, s Subject) *kinesis.Error {
 	return AnswerKind(kind, s)
 }
 
-// AnswerKind returns the answer to an error of a kind.
+// AnswerKind returns AWS's error for an error kind.
 func AnswerKind(kind stream.Kind, s Subject) *kinesis.Error {
 	if answer := answers[kind]; answer != nil {
 		return answer(s)
@@ -91,7 +91,8 @@ func AnswerKind(kind stream.Kind, s Subject) *kinesis.Error {
 	return kinesis.InternalFailure()
 }
 
-// Refused turns a command's refusal into an answer; nil if it was applied.
+// Refused returns AWS's error for a refused command, or nil if the command
+// succeeded.
 func (c *Call) Refused(r *pb.CommandResult, s Subject) *kinesis.Error {
 	if r.Error == pb.ErrorKind_ERROR_KIND_NONE {
 		return nil
@@ -100,16 +101,16 @@ func (c *Call) Refused(r *pb.CommandResult, s Subject) *kinesis.Error {
 	return c.Fail(resultError(r.Error, r.Detail), s)
 }
 
-// resultError makes an error of the kind and detail that a broker's answer carries.
+// resultError converts the kind and detail in a broker's answer to an error.
 func resultError(kind pb.ErrorKind, detail string) error {
 	return stream.Errorf(stream.Kind(kind), "broker", "%s", detail)
 }
 
-// KindOf returns the kind of an error of ours, of a broker behind gRPC, or of gRPC
-// itself.
+// KindOf returns the kind of an error from the gateway, from a broker, or from
+// gRPC.
 func KindOf(err error) stream.Kind { return brokers.KindOf(err) }
 
-// keyErrors are the classes of what a provider of keys refuses.
+// keyErrors maps the key service's refusals to AWS's error codes.
 var keyErrors = map[kms.Reason]string{
 	kms.AccessDenied:  kinesis.CodeKMSAccessDenied,
 	kms.Disabled:      kinesis.CodeKMSDisabled,
@@ -119,14 +120,14 @@ var keyErrors = map[kms.Reason]string{
 	kms.Throttled:     kinesis.CodeKMSThrottling,
 }
 
-// keyFailure answers what a provider refuses. One that was not reached has
-// refused nothing: SDKs try again.
+// keyFailure returns AWS's error for a failure of the key service. An
+// unreachable service gives a 503, so that SDKs retry.
 func (c *Call) keyFailure(err *kms.Error, s Subject) *kinesis.Error {
 	attrs := []any{"operation", c.Op, "request", c.RequestID(), "stream", s.Name, "error", err}
 	if err.Reason == kms.Unreachable {
-		c.Log.Error("the key service can't be used", attrs...)
+		c.Log.Error("the key service is unreachable", attrs...)
 		return unavailable(err.Message)
 	}
-	c.Log.Debug("the key was refused", attrs...)
+	c.Log.Debug("the key service refused the key", attrs...)
 	return kinesis.KMS(keyErrors[err.Reason], err.Message)
 }

@@ -13,20 +13,17 @@ import (
 	"shardstream/stream"
 )
 
-// Calls of a shard's leader, and the patience with one that is not there: a
-// failover is not the client's problem.
-
-// Pauses between attempts when the metadata says nothing new: the leader that
-// it names may not have begun to lead yet.
+// These limits bound the backoff between attempts. A retry can succeed without
+// new metadata, because a new leader may need a moment to start.
 const (
 	minRetryPause = 2 * time.Millisecond
 	maxRetryPause = 100 * time.Millisecond
 )
 
-// MayRetry reports whether a call that failed so may succeed at another moment
-// or at another node. Some say that nothing was stored; after a Timeout, a call
-// given up and a broken connection it may have been, and the brokers know a batch
-// that comes twice by its request id (I22).
+// MayRetry reports whether a call that failed with this kind may succeed later
+// or at another node. The failed call may have stored its batch. Retrying is
+// still safe, because leaders recognise a repeated batch by its request id
+// (I22).
 func MayRetry(k stream.Kind) bool {
 	switch k {
 	case stream.NotLeader, stream.Offline, stream.Stale, stream.Unavailable, stream.Timeout:
@@ -35,19 +32,20 @@ func MayRetry(k stream.Kind) bool {
 	return false
 }
 
-// Patience is what one request has for shards without a leader.
+// Patience holds the backoff of one request while it retries calls to shard
+// leaders.
 type Patience struct {
 	Call    *Call
 	Stream  uint64 // id of the shards' stream
 	pause   time.Duration
-	offline time.Time // since when the shards have had no leader; zero if they have one
+	offline time.Time // when the request first found the shards offline; zero otherwise
 }
 
-// Wait waits until there is something to try again: the stream has changed since m, or
-// the next attempt is due. It reports false when the request has waited enough.
+// Wait waits until the stream has changed since m, or until the next attempt is
+// due. It returns false if the request's deadline or OfflineWait has passed.
 //
-// Changes of other streams don't count. After a broker has failed, there are many of them
-// each second, and each attempt of a put sends its whole body.
+// Wait ignores changes to other streams. A broker's failure causes many changes
+// per second, and each attempt of a put resends its records.
 func (p *Patience) Wait(m *metadata.View, why stream.Kind) bool {
 	p.Call.Metrics.Retries.WithLabelValues(why.String()).Inc()
 	if p.pause == 0 {
@@ -55,8 +53,7 @@ func (p *Patience) Wait(m *metadata.View, why stream.Kind) bool {
 	} else {
 		p.pause = min(2*p.pause, maxRetryPause)
 	}
-	// Spread, so that the requests that a dead leader has left behind do not
-	// all come back at the same moment.
+	// Add jitter, so that a dead leader's requests do not all retry at once.
 	limit := p.pause/2 + rand.N(p.pause)
 	if why != stream.Offline {
 		p.offline = time.Time{}
@@ -74,7 +71,7 @@ func (p *Patience) Wait(m *metadata.View, why stream.Kind) bool {
 	defer cancel()
 	before := m.ByID[p.Stream]
 	if _, err := p.Call.Mirror.Await(soon, func(now *metadata.View) bool { return now.ByID[p.Stream] != before }); err == nil {
-		p.pause = 0 // another leader, perhaps: begin anew
+		p.pause = 0 // the leader may have changed, so reset the backoff
 	}
 	return p.Call.Context().Err() == nil
 }
@@ -88,8 +85,9 @@ func (g *Service) Broker(m *metadata.View, node string) (pb.DataClient, error) {
 	return g.Config.Data(node, b.GrpcAddress)
 }
 
-// AtLeader makes a call at the shard's leader, and again while that may help.
-// The call gives the kind and detail of its answer, or an error.
+// AtLeader calls f with the client of the shard's leader, and retries while
+// MayRetry and the deadline allow. f returns the error kind and detail from the
+// leader's answer, or the error of the gRPC call.
 func (c *Call) AtLeader(t Target, f func(context.Context, pb.DataClient) (pb.ErrorKind, string, error)) error {
 	p := Patience{Call: c, Stream: t.Stream.Id}
 	for {
@@ -110,9 +108,9 @@ func (c *Call) AtLeader(t Target, f func(context.Context, pb.DataClient) (pb.Err
 	}
 }
 
-// ConfirmMissing returns the error for a shard that its leader does not know.
-// Consumers take a shard that does not exist for one that they have read, so only
-// metadata that shows everything may say so. Kind Stale if the leader is behind.
+// ConfirmMissing checks a leader's NotFound against up-to-date metadata. It
+// returns err if the shard is gone, and Kind Stale if the leader only lags. A
+// false NotFound would make consumers assume that they have finished the shard.
 func (c *Call) ConfirmMissing(t Target, err error) error {
 	m, failure := c.Mirror.Linearizable(c.Context())
 	if failure != nil {
@@ -129,7 +127,8 @@ func (c *Call) ConfirmMissing(t Target, err error) error {
 	return err
 }
 
-// IsDeleted reports whether a stream is gone from metadata that shows everything.
+// IsDeleted reports whether up-to-date metadata confirms that the stream is
+// gone.
 func (c *Call) IsDeleted(v *metadata.Stream) bool {
 	m, err := c.Mirror.Linearizable(c.Context())
 	return err == nil && !v.IsSame(m.ByID[v.Id])
@@ -156,7 +155,8 @@ func (c *Call) OnceAtLeader(m *metadata.View, id stream.ShardID, f func(context.
 	return nil
 }
 
-// LeaderOf returns the node that leads a shard. Kinds: NotFound, Offline.
+// LeaderOf returns a shard's stream, the shard, and its leader's node. It fails
+// with Kind NotFound or Offline.
 func LeaderOf(m *metadata.View, id stream.ShardID) (v *metadata.Stream, s *pb.Shard, node string, err error) {
 	const op = "gateway.leader"
 	if v = m.ByID[uint64(id.Stream)]; v == nil {
@@ -171,31 +171,31 @@ func LeaderOf(m *metadata.View, id stream.ShardID) (v *metadata.Stream, s *pb.Sh
 	return v, s, node, nil
 }
 
-// inflight knows the calls that are waiting for a node, so that those whose shard
-// gets another leader are given up at once: the node may be dead or cut off, and
-// would leave them hanging until their deadline. A put given up is repeated with
-// its request id, by which the new leader knows it (I22).
+// inflight tracks running calls to brokers, and cancels a call when its shard
+// gets another leader. A call to a dead or partitioned node would otherwise
+// hang until its deadline. The gateway repeats a canceled put with the same
+// request id, so the new leader recognises it (I22).
 type inflight struct {
 	mu    sync.Mutex // protects calls
 	calls map[*NodeCall]struct{}
 }
 
-// NodeCall is one call of a node.
+// NodeCall is a running call to a broker.
 type NodeCall struct {
 	Node   string
-	Stream *metadata.Stream // routes the call
+	Stream *metadata.Stream // the stream as it was when the call was routed
 	Shards []uint32
 	Cancel context.CancelFunc
-	Stays  func(*metadata.Stream) bool // more that must hold of the stream; nil: nothing
-	moved  atomic.Bool                 // given up
-	seen   *metadata.Stream            // of the metadata that moved was told last; guarded by inflight.mu
+	Stays  func(*metadata.Stream) bool // optional; inflight cancels the call if Stays returns false
+	moved  atomic.Bool                 // inflight has canceled the call
+	seen   *metadata.Stream            // the stream that inflight.moved last checked; guarded by inflight.mu
 }
 
-var ErrMoved = stream.Errorf(stream.NotLeader, "gateway.leader", "given up: the shard has another leader")
+var ErrMoved = stream.Errorf(stream.NotLeader, "gateway.leader", "canceled because the shard has another leader")
 
-// Begin notes a call that is routed by m. The context that it gives ends when the
-// metadata shows that the node leads one of the shards no more. end must be
-// called after the call.
+// Begin registers a call that was routed with m. The returned context ends at
+// the deadline, or when the node stops leading one of the call's shards. The
+// caller must call End.
 func (c *Call) Begin(m *metadata.View, n *NodeCall) context.Context {
 	ctx, cancel := context.WithDeadline(c.Client, c.Deadline)
 	n.Cancel = cancel
@@ -203,18 +203,19 @@ func (c *Call) Begin(m *metadata.View, n *NodeCall) context.Context {
 	return ctx
 }
 
-// Begin notes a call that is routed by m. end must be called after it.
+// Begin registers a call that was routed with m. The caller must call End.
 func (f *inflight) Begin(current func() *metadata.View, m *metadata.View, n *NodeCall) {
 	f.mu.Lock()
 	f.calls[n] = struct{}{}
 	f.mu.Unlock()
-	// What changed before it was noted.
+	// The metadata may have changed between routing and registering the call.
 	if now := current(); now != m && !n.isRouted(now.ByID[n.Stream.Id]) {
 		n.giveUp()
 	}
 }
 
-// End forgets a call, and gives its error as the caller should see it.
+// End unregisters a call and returns err. If the call failed after a leader
+// change canceled it, End returns ErrMoved.
 func (c *Call) End(n *NodeCall, err error) error {
 	if moved := c.Inflight.End(n); moved && err != nil {
 		return ErrMoved
@@ -222,7 +223,7 @@ func (c *Call) End(n *NodeCall, err error) error {
 	return err
 }
 
-// End forgets a call, and reports whether it was given up.
+// End unregisters a call and reports whether a metadata change canceled it.
 func (f *inflight) End(n *NodeCall) bool {
 	f.mu.Lock()
 	delete(f.calls, n)
@@ -236,14 +237,14 @@ func (n *NodeCall) giveUp() {
 	n.Cancel()
 }
 
-// moved gives up the calls that m sends elsewhere.
+// moved cancels the calls whose routes are no longer valid in m.
 func (f *inflight) moved(m *metadata.View) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for c := range f.calls {
 		v := m.ByID[c.Stream.Id]
 		if v == c.seen && v != nil {
-			continue // most changes are of other streams
+			continue // this call's stream has not changed
 		}
 		if c.seen = v; !c.isRouted(v) {
 			c.giveUp()
@@ -251,9 +252,9 @@ func (f *inflight) moved(m *metadata.View) {
 	}
 }
 
-// isRouted reports whether the stream as it is now still sends all of the call's
-// shards to its node, and the rest holds. A stream that is gone (nil) is for the
-// node to tell.
+// isRouted reports whether the call's node still leads all the call's shards in
+// v, and Stays still holds. If the stream is gone (v is nil), the call
+// continues and the node reports the error.
 func (c *NodeCall) isRouted(v *metadata.Stream) bool {
 	if v == nil {
 		return true

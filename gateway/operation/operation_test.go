@@ -17,8 +17,7 @@ import (
 	"shardstream/stream"
 )
 
-// TestRefusals: every reason has its answer.
-func TestRefusals(t *testing.T) {
+func TestEverySignatureRefusalHasAnAnswer(t *testing.T) {
 	for reason := sigv4.Missing; reason <= sigv4.KeyExpired; reason++ {
 		if refusals[reason] == nil {
 			t.Errorf("reason %d has no answer", reason)
@@ -29,7 +28,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-func TestCallRatesAreOfAllOperations(t *testing.T) {
+func TestCallRatesCoverAllOperations(t *testing.T) {
 	others := map[kinesis.Op]bool{
 		kinesis.StartStreamEncryption: true, kinesis.StopStreamEncryption: true,
 		kinesis.PutRecord: true, kinesis.PutRecords: true, kinesis.GetRecords: true, kinesis.GetShardIterator: true, kinesis.SubscribeToShard: true,
@@ -41,8 +40,8 @@ func TestCallRatesAreOfAllOperations(t *testing.T) {
 	}
 }
 
-// TestCallsLeaveAReplacedCluster: a call that the metadata of the previous cluster routes
-// is canceled before it can reach the new cluster's stream of the same number.
+// If an operator replaces the cluster, the gateway cancels calls routed with
+// the old metadata. They must not reach a new stream that has the same id.
 func TestCallsLeaveAReplacedCluster(t *testing.T) {
 	of := func(name string) *metadata.View {
 		shard := &pb.Shard{Leader: 1, Replicas: []*pb.Replica{{Id: 1, NodeId: "n1"}}}
@@ -62,12 +61,12 @@ func TestCallsLeaveAReplacedCluster(t *testing.T) {
 		f := &inflight{calls: make(map[*NodeCall]struct{})}
 		n := &NodeCall{Node: "n1", Stream: before.ByID[1], Shards: []uint32{0}, Cancel: func() {}}
 		if change(f, n); !f.End(n) {
-			t.Errorf("replaced %s: the call goes on", name)
+			t.Errorf("replaced %s: the call was not canceled", name)
 		}
 	}
 }
 
-// silentCluster never says anything.
+// silentCluster fails every metadata watch.
 type silentCluster struct{ pb.ClusterClient }
 
 func (silentCluster) WatchMetadata(context.Context, *pb.WatchMetadataRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[pb.MetadataEvent], error) {
@@ -84,8 +83,8 @@ func fuzzCall(f *testing.F) (*Call, *metadata.View) {
 	return &Call{Request: &transport.Request{}, Service: s}, &metadata.View{Cluster: &pb.ClusterInfo{TokenKey: make([]byte, 32)}}
 }
 
-// FuzzIteratorText: only what was sealed opens, and whatever else comes as an
-// iterator or a page token is answered as a bad one, never as a fault.
+// FuzzIteratorText checks that only sealed iterators and page tokens open. Any
+// other text must be refused as invalid, not as an internal failure.
 func FuzzIteratorText(f *testing.F) {
 	c, meta := fuzzCall(f)
 	good, failure := c.SealIterator(meta, Iterator{Shard: stream.ShardID{Stream: 1, Number: 2}, Offset: 3, Name: "s"})
@@ -120,9 +119,8 @@ func FuzzIteratorText(f *testing.F) {
 	})
 }
 
-// FuzzIteratorContent: what is inside an iterator is read back as it was
-// written, and bytes that were sealed by a gateway of another version are read
-// or refused.
+// FuzzIteratorContent checks that an iterator's content survives a round trip,
+// and that parseIterator handles arbitrary bytes.
 func FuzzIteratorContent(f *testing.F) {
 	f.Add([]byte{}, uint64(0), uint32(0), uint64(0), "s")
 	f.Add(make([]byte, iteratorFixed), uint64(1)<<63, ^uint32(0), ^uint64(0), "")
@@ -134,13 +132,13 @@ func FuzzIteratorContent(f *testing.F) {
 		want := Iterator{Shard: stream.ShardID{Stream: stream.StreamID(id), Number: shard}, Offset: stream.Offset(offset), issuedMs: int64(id), Name: name}
 		got, ok := parseIterator(want.append(nil))
 		if ok != (name != "") || ok && got != want {
-			t.Fatalf("%+v, not %+v", got, want)
+			t.Fatalf("got %+v, want %+v", got, want)
 		}
 	})
 }
 
-// FuzzSealer: what is sealed opens for its purpose only, and no changed byte of
-// it does.
+// FuzzSealer checks that a sealed text opens only with its own key and purpose,
+// and that changing a byte cannot change the content.
 func FuzzSealer(f *testing.F) {
 	f.Add([]byte("plain"), uint(3), byte(1))
 	f.Add([]byte{}, uint(0), byte(0x80))
@@ -166,7 +164,7 @@ func FuzzSealer(f *testing.F) {
 		changed := []byte(text)
 		changed[at%uint(len(changed))] ^= flip
 		if got, ok, err := s.open(key, "a", string(changed)); err != nil || ok && !bytes.Equal(got, plain) {
-			t.Fatalf("changed, it opens as %x, %v", got, err)
+			t.Fatalf("the changed text opens as %x, %v", got, err)
 		}
 	})
 }

@@ -10,24 +10,24 @@ import (
 	"shardstream/throttle"
 )
 
-// How often an account may call an operation, as AWS has it: imposed if
-// Config.AccountLimits says so. Each gateway counts for itself, so that n of them
-// let n times as many calls pass. Calls that carry records have limits per shard
-// instead, which the shard's leader keeps.
+// With Config.AccountLimits, the gateway enforces AWS's call rates. Each
+// gateway counts separately, so n gateways allow n times the rate. Operations
+// on records have per-shard limits instead, which the shard's leader enforces.
 
-// callRate is how many calls a second pass, and at once after a pause.
+// callRate limits the calls of one operation. It allows a burst of one second's
+// calls.
 type callRate struct {
 	perSecond int64
-	perStream bool // or else of the account
+	perStream bool // count per stream instead of per account
 }
 
 func (r callRate) rate() throttle.Rate {
 	return throttle.Rate{PerSecond: r.perSecond, Burst: r.perSecond}
 }
 
-// callRates has the operations that are limited. AWS publishes no figure for
-// those below the line; they get that of their like. StartStreamEncryption and
-// StopStreamEncryption have a limit for 24 hours instead.
+// callRates lists the rate-limited operations. AWS publishes no rates for the
+// second group, so these get the rate of similar operations.
+// StartStreamEncryption and StopStreamEncryption have a daily limit instead.
 var callRates = map[kinesis.Op]callRate{
 	kinesis.AddTagsToStream:               {perSecond: 5},
 	kinesis.CreateStream:                  {perSecond: 5},
@@ -64,10 +64,10 @@ var callRates = map[kinesis.Op]callRate{
 	kinesis.UpdateStreamMode:     {perSecond: 5},
 }
 
-// callKey is what calls are counted by.
+// callKey identifies a rate counter.
 type callKey struct {
 	op     kinesis.Op
-	stream string // "" for those of the account
+	stream string // "" for per-account rates
 }
 
 // calls counts the calls of the account at this gateway.
@@ -84,7 +84,8 @@ type callCount struct {
 	bucket throttle.Bucket
 }
 
-// Idle reports whether it may be forgotten.
+// Idle reports whether the bucket is full, so that the table can drop the
+// counter.
 func (c *callCount) Idle(now time.Duration) bool { return c.bucket.Full(c.rate, now) }
 
 func newCalls(now func() time.Time) *calls { return &calls{now: now, start: now()} }
@@ -107,8 +108,8 @@ func (s *calls) pass(op kinesis.Op, stream string) bool {
 	return count.bucket.Take(count.rate, now, 1)
 }
 
-// countCall refuses a call over its rate. The text names the stream if the call
-// does, whatever it is counted by.
+// countCall refuses a call that exceeds its rate. If the call names a stream,
+// the error names that stream too, even for a per-account rate.
 func (c *Call) countCall(in any) *kinesis.Error {
 	if c.calls == nil {
 		return nil
@@ -134,8 +135,8 @@ func (c *Call) countCall(in any) *kinesis.Error {
 	}
 }
 
-// namedStream returns the name of the stream that an input speaks of, by name or
-// by an ARN, its own or a consumer's; "" if there is none.
+// namedStream returns the stream name in an input's StreamName or in one of its
+// ARNs, or "" if there is none.
 func namedStream(in any) string {
 	v := reflect.ValueOf(in).Elem()
 	for _, member := range []string{"StreamName", "StreamARN", "ResourceARN", "ConsumerARN"} {

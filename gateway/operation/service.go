@@ -23,77 +23,77 @@ import (
 // Config has the settings of a gateway. Cluster and Data are required; every other
 // field has a default.
 type Config struct {
-	// Cluster is where metadata comes from and commands go to.
+	// Cluster provides the metadata and accepts commands.
 	Cluster pb.ClusterClient
-	// Data returns the client of a node, by its id and the gRPC address that the
-	// metadata has for it. It is called for every request and must be quick.
+	// Data returns the client for a node id and its gRPC address. The gateway
+	// calls Data for every put and get, so it must be fast.
 	Data func(nodeID, address string) (pb.DataClient, error)
 
-	// KeyProvider wraps the data keys of encrypted streams. Default: none, streams
-	// can't be encrypted, and what is encrypted can't be read.
+	// KeyProvider wraps the data keys of encrypted streams. Without it, the
+	// gateway can neither encrypt nor decrypt records.
 	KeyProvider kms.Provider
 
-	Logger     *slog.Logger          // default: discards
-	Registerer prometheus.Registerer // nil: the metrics are counted, but shown nowhere
-	// Now is this machine's clock, by which the gateway measures how long things
-	// take. What time it is the cluster says. Default: time.Now.
+	Logger     *slog.Logger          // if nil, the gateway discards its logs
+	Registerer prometheus.Registerer // if nil, the gateway does not export its metrics
+	// Now is the local clock. The gateway uses it only for durations, and takes
+	// the time of day from the cluster. Default: time.Now.
 	Now func() time.Time
 
-	// RequestTimeout bounds a request from its last body byte to its answer,
-	// the waiting for a failover included. Default 10 s, at most RepeatWindow.
+	// RequestTimeout limits the time from a request's last byte to its answer,
+	// including any wait for a failover. Default 10 s, at most
+	// stream.RepeatWindow.
 	RequestTimeout time.Duration
-	// OfflineWait is how long a request waits for a shard without a leader
-	// to get one: a failover never leaves one without, so that its members
-	// are all gone, and its requests must not take the memory of the others'
-	// for long. Default 3 s.
+	// OfflineWait is how long a request waits for an offline shard. It is short
+	// because such a shard has lost all its in-sync replicas, and waiting
+	// requests hold memory that other streams need. Default 3 s.
 	OfflineWait time.Duration
-	// MaxBody bounds a request's body, bytes. Default 16 MiB: a PutRecords of
-	// 10 MiB is 14 MiB of base64.
+	// MaxBody limits a request's body, in bytes. Default 16 MiB, because a
+	// PutRecords of 10 MiB is 14 MiB of base64.
 	MaxBody int
-	// MaxInFlight bounds the bytes of all bodies, requests and answers, that
-	// are in memory at once. Those above 1.5 MiB hold three quarters of it at most.
-	// Default 256 MiB.
+	// MaxInFlight limits the total bytes of request and answer bodies in memory.
+	// Bodies above 1.5 MiB can use at most three quarters of it. Default 256 MiB.
 	MaxInFlight int64
 	// BodyGrace and BodyRate bound a slow client: reading or writing n bytes
 	// may take BodyGrace + n/BodyRate (bytes per second). Default 20 s, 64 KiB/s.
 	BodyGrace time.Duration
 	BodyRate  int
-	// SubscriptionLife is how long a SubscribeToShard lasts, and SubscriptionBeat
-	// how long it is silent at most. Default 5 min and 4 s: clients give up after
-	// 10 s of silence, some after less.
+	// SubscriptionLife is how long a SubscribeToShard lasts. SubscriptionBeat is
+	// the interval of events on an idle shard; clients disconnect after at most
+	// 10 s of silence. Default 5 min and 4 s.
 	SubscriptionLife, SubscriptionBeat time.Duration
-	// MaxEventBytes bounds the bytes of all larger events of subscriptions that are
-	// being written at once, records and their JSON. Default 128 MiB.
+	// MaxEventBytes limits the total memory of subscription events above 16 KiB,
+	// counting both records and JSON. Default 128 MiB.
 	MaxEventBytes int64
-	// HeaderTimeout bounds the reading of a request's header, IdleTimeout the
-	// life of a connection without requests. Default 10 s and 3 min.
+	// HeaderTimeout limits the time to read a request's header. IdleTimeout
+	// limits the time between requests on a connection. Default 10 s and 3 min.
 	HeaderTimeout time.Duration
 	IdleTimeout   time.Duration
-	// MaxConnections bounds the open connections; others wait to be accepted.
-	// Default 20,000, but at most half of the files that the process may have open.
+	// MaxConnections limits the open connections. Further clients wait in the
+	// accept queue. Default 20,000, but at most half of the open file limit.
 	MaxConnections int
-	// TransitionDelay is how long a stream stays in CREATING and DELETING at
-	// least; AWS's clients expect to see these states, tests rather not.
+	// TransitionDelay is the minimum time that streams and consumers stay
+	// CREATING, UPDATING or DELETING. Set it for clients that expect to see these
+	// states, as on AWS. Default 0.
 	TransitionDelay time.Duration
-	// AccountLimits imposes AWS's quotas of an account: how often an operation
-	// may be called at this gateway, how many streams and consumers may be in
-	// creation, how many consumers a stream has, how often it is changed within
-	// 24 hours. Default: off.
+	// AccountLimits enforces AWS's account quotas: call rates, concurrent
+	// creations, consumers per stream, and changes per day. Default: off.
 	AccountLimits bool
-	// Credentials returns the access keys by which requests must be signed, as they
-	// are now. nil: requests are not authenticated.
+	// Credentials returns the current access keys. Every request must be signed
+	// with one of them. If Credentials is nil, requests are not authenticated.
 	Credentials func() *credentials.Set
-	// SigningRegion is the one region that signatures may be for; "": any.
+	// SigningRegion is the region that signatures must name. If it is empty, any
+	// region is valid.
 	SigningRegion string
-	// WatchSilence is how long the metadata watch may be silent before it is
-	// opened anew; it doubles while that helps nothing. Default 300 ms.
+	// WatchSilence is how long the metadata watch may be silent before the
+	// gateway reopens it. The limit doubles if reopening does not help. Default
+	// 300 ms.
 	WatchSilence time.Duration
 }
 
 func (c Config) WithDefaults() Config {
 	setDefault(&c.Logger, slog.New(slog.DiscardHandler))
 	setDefault(&c.RequestTimeout, 10*time.Second)
-	c.RequestTimeout = min(c.RequestTimeout, stream.RepeatWindow) // no shard knows a later repeat of a put (I22)
+	c.RequestTimeout = min(c.RequestTimeout, stream.RepeatWindow) // leaders recognise repeats only within this window (I22)
 	setDefault(&c.OfflineWait, 3*time.Second)
 	setDefault(&c.MaxBody, 16<<20)
 	setDefault(&c.MaxInFlight, 256<<20)
@@ -115,8 +115,9 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// maxOpenFiles returns how many files the process may have open. Connections count, and if
-// they took all of them, a broker in the same process could not store records.
+// maxOpenFiles returns the process's open file limit. Connections must stay
+// well below it, because a broker in the same process needs files to store
+// records.
 func maxOpenFiles() int {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil || files.Cur > math.MaxInt32 {
@@ -132,7 +133,8 @@ func setDefault[T comparable](field *T, value T) {
 	}
 }
 
-// Validate reports all mistakes of a configuration together, Kind Invalid.
+// Validate returns all mistakes in the configuration as one error of Kind
+// Invalid.
 func (c Config) Validate() error {
 	var errs []error
 	if c.Cluster == nil {
@@ -151,7 +153,7 @@ func (c Config) Validate() error {
 		}
 	}
 	if c.MaxEventBytes < 0 || c.MaxBody < 0 || c.BodyRate < 0 || c.MaxConnections < 0 {
-		errs = append(errs, errors.New("a bound is negative"))
+		errs = append(errs, errors.New("MaxEventBytes, MaxBody, BodyRate and MaxConnections must not be negative"))
 	}
 	if c.MaxInFlight < int64(c.MaxBody) {
 		errs = append(errs, fmt.Errorf("MaxInFlight of %d bytes cannot hold a body of %d", c.MaxInFlight, c.MaxBody))
@@ -170,22 +172,25 @@ type Service struct {
 	Clock   *mirror.Clock // the cluster's time
 	Metrics *metrics.Metrics
 	Keys    *kms.Keys
-	// Draining ends when the gateway begins to stop, and answers that go on end with it.
+	// Draining is canceled when the gateway starts to shut down. That ends all
+	// subscriptions.
 	Draining context.Context
 
-	Reads *transport.Budget // of the records that GetRecords has read
-	// SmallEvents and LargeEvents are for what subscriptions write. They are apart, since few
-	// clients that read large events slowly use the second up.
+	Reads *transport.Budget // limits the memory of records that GetRecords has read
+	// SmallEvents and LargeEvents limit the memory of subscription events. They
+	// are separate so that a few slow readers of large events cannot block small
+	// events.
 	SmallEvents, LargeEvents *transport.Budget
 
 	served   Table
-	calls    *calls // nil: the account may make any number
+	calls    *calls // nil without Config.AccountLimits
 	sealer   sealer
 	policies policyCache
 	Inflight inflight
 }
 
-// New makes the service for some operations. Close its Mirror and Keys at the end.
+// New returns a service for the given operations. The caller must close its
+// Mirror and Keys.
 func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table) *Service {
 	s := &Service{
 		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served,
@@ -193,7 +198,7 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table)
 		Inflight: inflight{calls: make(map[*NodeCall]struct{})},
 	}
 	s.policies.damaged = func(text string, err error) {
-		s.Log.Error("a resource policy can't be read, and denies all until it is put anew", "policy", text, "error", err)
+		s.Log.Error("cannot parse a resource policy; denying access until the policy is replaced", "policy", text, "error", err)
 	}
 	if cfg.AccountLimits {
 		s.calls = newCalls(cfg.Now)

@@ -15,10 +15,11 @@ import (
 	"shardstream/stream"
 )
 
-// Page tokens carry all that the next page needs, so that any gateway gives it.
-// They are good for kinesis.TokenLifetime.
+// A page token contains all state for the next page, so any gateway can serve
+// that page. Tokens expire after kinesis.TokenLifetime.
 
-// The purposes of page tokens.
+// Each list operation seals its tokens with its own purpose, so other
+// operations refuse them.
 const (
 	TokenShards  = "ListShards token"
 	TokenStreams = "ListStreams token"
@@ -47,7 +48,8 @@ func (c *Call) SealToken(m *metadata.View, purpose string, content any) (string,
 	return s, nil
 }
 
-// OpenToken reads a token that is still good.
+// OpenToken decodes a page token into content. It refuses invalid and expired
+// tokens.
 func (c *Call) OpenToken(m *metadata.View, purpose, text string, content any) *kinesis.Error {
 	issued, failure := c.unsealToken(m, purpose, text, content)
 	if failure == nil && c.Clock.Now().Sub(issued) > kinesis.TokenLifetime {
@@ -56,7 +58,7 @@ func (c *Call) OpenToken(m *metadata.View, purpose, text string, content any) *k
 	return failure
 }
 
-// unsealToken reads a token of whatever age.
+// unsealToken decodes a page token without checking its age.
 func (c *Call) unsealToken(m *metadata.View, purpose, text string, content any) (issued time.Time, failure *kinesis.Error) {
 	plain, ok, err := c.sealer.open(m.Cluster.TokenKey, purpose, text)
 	if err != nil {
@@ -69,19 +71,20 @@ func (c *Call) unsealToken(m *metadata.View, purpose, text string, content any) 
 	return time.UnixMilli(t.IssuedMs), nil
 }
 
-// Iterator is what a shard iterator says: a position in a shard, as an offset.
-// It names the stream by its number, so that an iterator of a deleted stream
-// never reads a re-created namesake, and by its name, for the error texts.
+// Iterator is the content of a shard iterator. It identifies the stream by id,
+// so it never reads a new stream that reuses a deleted stream's name. Error
+// texts and authorization use Name.
 type Iterator struct {
 	Shard    stream.ShardID
-	Offset   stream.Offset // of the first record wanted
+	Offset   stream.Offset // the next record to read
 	issuedMs int64
 	Name     string
 }
 
 const iteratorPurpose = "shard iterator"
 
-// The sealed content: stream id, shard number, offset, issue time, name.
+// iteratorFixed is the size of the fields before the name: stream id, shard
+// number, offset and issue time.
 const iteratorFixed = 8 + 4 + 8 + 8
 
 func (i Iterator) append(dst []byte) []byte {
@@ -104,7 +107,7 @@ func parseIterator(b []byte) (i Iterator, ok bool) {
 	}, true
 }
 
-// SealIterator makes an iterator that begins to age now.
+// SealIterator returns the text of an iterator whose lifetime starts now.
 func (c *Call) SealIterator(m *metadata.View, i Iterator) (string, *kinesis.Error) {
 	i.issuedMs = c.Clock.NowMs()
 	s, err := c.sealer.seal(m.Cluster.TokenKey, iteratorPurpose, i.append(make([]byte, 0, iteratorFixed+len(i.Name))))
@@ -114,8 +117,8 @@ func (c *Call) SealIterator(m *metadata.View, i Iterator) (string, *kinesis.Erro
 	return s, nil
 }
 
-// unsealIterator reads an iterator as a client sent it, of whatever age. AWS takes
-// it in double quotes too, as the tutorial of the AWS CLI produces it.
+// unsealIterator decodes an iterator without checking its age. Like AWS, it
+// accepts surrounding double quotes, which the AWS CLI tutorial produces.
 func (c *Call) unsealIterator(m *metadata.View, text string) (Iterator, *kinesis.Error) {
 	if len(text) >= 2 && text[0] == '"' && text[len(text)-1] == '"' {
 		text = text[1 : len(text)-1]
@@ -131,8 +134,8 @@ func (c *Call) unsealIterator(m *metadata.View, text string) (Iterator, *kinesis
 	return i, nil
 }
 
-// OpenIterator reads an iterator that is still good. One that seems to come from
-// the future is another gateway's, whose clock is ahead.
+// OpenIterator decodes an iterator and refuses it if it has expired. An issue
+// time in the future is valid, because another gateway's clock may be ahead.
 func (c *Call) OpenIterator(m *metadata.View, text string) (Iterator, *kinesis.Error) {
 	i, failure := c.unsealIterator(m, text)
 	if failure != nil {
@@ -145,18 +148,19 @@ func (c *Call) OpenIterator(m *metadata.View, text string) (Iterator, *kinesis.E
 	return i, nil
 }
 
-// Iterators and page tokens are sealed: AES-256-GCM with the cluster's token
-// key, so that any gateway opens them and nobody else makes them.
+// The gateway seals iterators and page tokens with AES-256-GCM and the
+// cluster's token key. Every gateway can open them, and clients cannot forge
+// them.
 //
 //	off size
-//	  0    8  00 00 00 00 00 00 00 01, as AWS's iterators begin
-//	  8   12  nonce, random
-//	 20    n  ciphertext, padded so that everything behind byte 8 is a
-//	          multiple of 16 bytes
-//	        16  tag
+//	  0    8  00 00 00 00 00 00 00 01, the prefix of AWS's iterators
+//	  8   12  random nonce
+//	 20    n  ciphertext, padded so that 12 + n + 16 is a multiple of 16
+//	      16  tag
 //
-// The whole is base64. What is sealed begins with its length (uint16), and the
-// purpose is authenticated with it, so that a page token is no iterator.
+// Clients get these bytes in base64. The plaintext starts with its length
+// (uint16). The tag also covers the purpose, so a page token is not a valid
+// iterator.
 const (
 	sealHeader   = 8
 	sealOverhead = 12 + 16
@@ -165,7 +169,7 @@ const (
 
 var sealMark = [sealHeader]byte{7: 1}
 
-// sealer seals with the key that the metadata names.
+// sealer seals and opens tokens. It caches the cipher of the latest token key.
 type sealer struct {
 	cached atomic.Pointer[keyedAEAD]
 }
@@ -191,7 +195,8 @@ func (s *sealer) aead(key []byte) (cipher.AEAD, error) {
 	return aead, nil
 }
 
-// seal returns the sealed form of plain, which is at most 65,535 bytes long.
+// seal returns the sealed form of plain, which must be at most 65,535 bytes
+// long.
 func (s *sealer) seal(key []byte, purpose string, plain []byte) (string, error) {
 	aead, err := s.aead(key)
 	if err != nil {
@@ -209,8 +214,8 @@ func (s *sealer) seal(key []byte, purpose string, plain []byte) (string, error) 
 	return base64.StdEncoding.EncodeToString(aead.Seal(sealed, nil, padded, []byte(purpose))), nil
 }
 
-// open returns what was sealed for that purpose, ok false for anything else. It
-// fails only when the key is unusable.
+// open returns the plaintext of text. ok is false unless text was sealed with
+// this key and purpose. open returns an error only if the key is unusable.
 func (s *sealer) open(key []byte, purpose, text string) (plain []byte, ok bool, err error) {
 	aead, err := s.aead(key)
 	if err != nil {
@@ -231,8 +236,9 @@ func (s *sealer) open(key []byte, purpose, text string) (plain []byte, ok bool, 
 	return padded[2 : 2+n], true, nil
 }
 
-// streamToken is what the tokens of all operations of one stream have in common.
+// streamToken holds the fields of a ListShards token that identify the stream.
+// Authorization and call rates need them.
 type streamToken struct {
-	Stream uint64 // number of the stream
+	Stream uint64 // stream id
 	Name   string
 }

@@ -13,30 +13,28 @@ import (
 	"shardstream/stream"
 )
 
-// Behaviour: GetRecords gives the records from the iterator's position on, up to
-// Limit (10,000) and 10 MiB, and at least one if there is any. A busy gateway returns
-// at most 1,500 records and 768 KiB.
-//
-//   - NextShardIterator stands behind the last record given, and is new also when
-//     there is none. It is left out when the shard is closed and everything in it
-//     has been given; ChildShards is there then, and only then. The last records
-//     and the end may come in one answer.
-//   - MillisBehindLatest is 0 at the tip, else how far behind now the last record
-//     given is.
-//   - An iterator may be used more than once, and may stand in double quotes.
-//   - With shard limits a shard takes five calls and gives 2 MiB a second. After
-//     2 MiB or more in one second it takes none until that is made up for: after
-//     10 MiB for five seconds. Others are answered with
-//     ProvisionedThroughputExceededException. Behind the end of a closed shard, where
-//     the metadata says it all, no calls are counted.
-//   - A position that is no longer there moves to the oldest record. One above
-//     the leader's high watermark gets an empty answer and stays.
+// Behaviour: GetRecords returns records from the iterator's position, up to
+// Limit (10,000) and 10 MiB. It returns at least one record if any exists. A
+// busy gateway returns at most 1,500 records and 768 KiB.
+//   - NextShardIterator points after the last returned record. An empty answer
+//     also has a new iterator. At the end of a closed shard, ChildShards
+//     replaces the iterator, possibly in the same answer as the last records.
+//   - MillisBehindLatest is 0 at the tip. Otherwise it is the age of the last
+//     returned record.
+//   - A client may reuse an iterator, and may enclose it in double quotes.
+//   - With shard limits, a shard serves five calls and 2 MiB per second. A
+//     larger read blocks later calls: 10 MiB blocks them for five seconds.
+//     Refused calls get ProvisionedThroughputExceededException. Calls at the
+//     end of a closed shard do not count.
+//   - An expired position moves to the oldest record. A position above the high
+//     watermark stays, and gets an empty answer.
 
 const (
 	maxReadRecords = 10_000
 	maxReadBytes   = 10 << 20
-	// The limits of a read while there is no memory for large answers. They keep the
-	// answer below firstRead, unless a single record is larger.
+	// These limits apply while memory for large answers is short. They keep an
+	// answer below the transport's threshold for large bodies (1.5 MiB), unless a
+	// single record is larger.
 	busyReadBytes   = 3 << 18
 	busyReadRecords = 1500
 )
@@ -71,15 +69,14 @@ func getRecords(c *operation.Call) *kinesis.Error {
 	return read(c, t, i, limit)
 }
 
-// iteratorTarget finds the shard of an iterator, by the stream's number: a
-// re-created namesake is another stream.
+// iteratorTarget returns an iterator's shard. It looks the stream up by id,
+// because a new stream may have reused the name.
 func iteratorTarget(c *operation.Call, m *metadata.View, i operation.Iterator) (operation.Target, *kinesis.Error) {
 	if t := findTarget(c, m, i); t.Shard != nil {
 		return t, nil
 	}
-	// The iterator may come from a gateway that knows more than this one. Only
-	// what shows everything says that a shard does not exist: consumers take that
-	// for its end.
+	// The iterator may come from a gateway with newer metadata. Check up-to-date
+	// metadata, because consumers treat "does not exist" as the end of the shard.
 	m, failure := c.Linearizable()
 	if failure != nil {
 		return operation.Target{}, failure
@@ -91,20 +88,21 @@ func iteratorTarget(c *operation.Call, m *metadata.View, i operation.Iterator) (
 	return t, nil
 }
 
-// findTarget returns the shard of an iterator in m, without one if it is not there.
+// findTarget looks up an iterator's shard in m. Target.Shard is nil if m does
+// not list the shard.
 func findTarget(c *operation.Call, m *metadata.View, i operation.Iterator) operation.Target {
 	t := operation.Target{Metadata: m, Stream: m.ByID[uint64(i.Shard.Stream)], Account: m.Cluster.AccountId}
 	if t.Stream == nil {
 		return t
 	}
-	// After a restore of the cluster, another stream may have the number of a lost one.
+	// Compare the name too, because a restored cluster may reuse a stream id.
 	if s := t.Stream.Shard(i.Shard.Number); s != nil && metadata.IsListed(s) && t.Stream.Name == i.Name {
 		t.Shard = s
 	}
 	return t
 }
 
-// read reads from the shard's leader, writes the answer, and counts it.
+// read answers a GetRecords and updates the metrics.
 func read(c *operation.Call, t operation.Target, i operation.Iterator, limit int) *kinesis.Error {
 	run, behindMs, failure := answerRead(c, t, i, limit)
 	counts := c.Metrics.OfStream(t.Stream.Name)
@@ -125,17 +123,18 @@ func read(c *operation.Call, t operation.Target, i operation.Iterator, limit int
 	return nil
 }
 
-// answerRead returns also what the answer holds, and how far behind now that ends.
+// answerRead reads from the shard's leader and writes the answer to c.Out. It
+// returns the answer's records and MillisBehindLatest for the metrics.
 func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, limit int) (run ReadRun, behindMs int64, failure *kinesis.Error) {
 	response := &pb.ReadResponse{}
 	held, about := 0, t.Subject()
 	defer func() { c.Reads.Release(int64(held)) }()
-	// Behind the end of a closed shard the metadata says it all. Shards between the
-	// parents and the children of an UpdateShardCount have no replicas to ask.
+	// At the end of a closed shard, the metadata alone can answer. The passing
+	// shards of an UpdateShardCount have no leader to ask.
 	if !IsAtEnd(t.Shard, i.Offset) {
 		err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 			if limit, held, err = holdRead(c, limit); err != nil {
-				about = operation.Subject{} // it is not the shard that is busy
+				about = operation.Subject{} // the gateway is busy, not the shard
 				return 0, "", err
 			}
 			response, err = data.Read(ctx, &pb.ReadRequest{
@@ -143,7 +142,7 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 				Offset: uint64(i.Offset), MaxRecords: uint32(limit), MaxBytes: uint32(held),
 			})
 			if err != nil || response.Error != pb.ErrorKind_ERROR_KIND_NONE {
-				c.Reads.Release(int64(held)) // it may take long until the shard has a leader
+				c.Reads.Release(int64(held)) // hold no memory while waiting for a leader
 				held = 0
 			}
 			return response.GetError(), response.GetDetail(), err
@@ -163,7 +162,7 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 	case run.Records > 0:
 		next = run.To
 	case len(response.Batches) == 0:
-		// Below the high watermark there is only a hole that an operator gave up.
+		// Skip to the high watermark. Any offsets in between belong to a hole.
 		next = max(next, stream.Offset(response.HighWatermark))
 	}
 	answer := kinesis.GetRecordsAnswer{
@@ -182,7 +181,7 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 		}
 		answer.NextShardIterator = text
 	}
-	// Base64 and the members' names around each record.
+	// The estimate allows for base64 and for the member names of each record.
 	if failure := c.Reserve(run.Bytes*4/3 + run.Records*256 + 1024); failure != nil {
 		return run, 0, failure
 	}
@@ -190,9 +189,9 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 	return run, answer.MillisBehindLatest, nil
 }
 
-// holdRead takes memory for the records of a read, and returns how many records and bytes
-// the read may ask for. If many consumers catch up at once, most of them get smaller
-// pieces, or wait. Other requests do not wait for this memory.
+// holdRead reserves memory for a read, and returns how many records and bytes
+// the read may request. If many consumers catch up at once, most of them get
+// smaller answers or wait. Other operations do not use this budget.
 func holdRead(c *operation.Call, limit int) (records, bytes int, err error) {
 	reads := c.Reads
 	if c.HasRoom(maxReadBytes) && reads.Has(reads.Size/2) && reads.TryAcquire(maxReadBytes) {
@@ -204,25 +203,24 @@ func holdRead(c *operation.Call, limit int) (records, bytes int, err error) {
 	return min(limit, busyReadRecords), busyReadBytes, nil
 }
 
-// IsAtEnd reports whether a position is behind the last record that the shard
-// will ever have (I21).
+// IsAtEnd reports whether the shard is closed and o is at or after its final
+// offset (I21).
 func IsAtEnd(s *pb.Shard, o stream.Offset) bool {
 	return s.State == pb.ShardState_SHARD_STATE_CLOSED && o >= stream.Offset(s.FinalOffset)
 }
 
-// ReadRun is the part of what was read that an answer gives.
+// ReadRun is the range of records that goes into one answer or event.
 type ReadRun struct {
 	Batches  []stream.Batch // decrypted
-	From, To stream.Offset  // of the records given
+	From, To stream.Offset  // the records are [From, To)
 	Records  int
-	Bytes    int   // of data and partition keys
-	arrival  int64 // of the last record given, Unix ms
+	Bytes    int   // total size of data and partition keys
+	arrival  int64 // arrival time of the last record, Unix ms
 }
 
-// Choose checks the batches and takes the records from offset on, up to limit
-// records and so many bytes, at least one if there is any. A batch that does not
-// hold what its checksum says is never served (I14). Of batches that are
-// encrypted it takes what decrypt gives.
+// Choose selects the records from offset on, up to limit records and maxBytes.
+// It selects at least one record if any exists. It verifies each batch's
+// checksum (I14), and passes encrypted batches to decrypt.
 func Choose(batches [][]byte, offset stream.Offset, limit, maxBytes int, decrypt func(stream.Batch) (stream.Batch, error)) (ReadRun, error) {
 	run := ReadRun{From: offset, To: offset, Batches: make([]stream.Batch, 0, len(batches))}
 	for _, raw := range batches {
@@ -233,13 +231,13 @@ func Choose(batches [][]byte, offset stream.Offset, limit, maxBytes int, decrypt
 		if b.End() <= offset {
 			continue
 		}
-		if run.Records == limit { // nothing of it would be given
+		if run.Records == limit { // do not decrypt a batch that the answer has no room for
 			return run, nil
 		}
 		if b.Encrypted() {
 			b, err = decrypt(b)
 			if err != nil && run.Records > 0 {
-				return run, nil // what comes before can be read; the next call meets it first
+				return run, nil // return the earlier records; the next call gets the error
 			}
 			if err != nil {
 				return run, err
@@ -263,16 +261,18 @@ func Choose(batches [][]byte, offset stream.Offset, limit, maxBytes int, decrypt
 	return run, nil
 }
 
-// Tip is what a leader says of the end of its shard: its high watermark, the
-// arrival of the last record below it, and that more may be committed.
+// Tip is the end of a shard as its leader reports it. High is the high
+// watermark, and Arrival is the arrival time of the last record below High.
+// Settling means that the leader is new, and records above High may already be
+// committed.
 type Tip struct {
 	High     stream.Offset
 	Arrival  int64
 	Settling bool
 }
 
-// MillisBehind returns how far the position behind an answer is behind now. At a
-// leader that is new nobody is told that there is nothing further.
+// MillisBehind returns MillisBehindLatest for an answer that ends at next. It
+// never returns 0 while the leader is settling, because more records may exist.
 func MillisBehind(c *operation.Call, run ReadRun, next stream.Offset, t Tip) int64 {
 	switch {
 	case next >= t.High && t.Settling:
@@ -287,12 +287,12 @@ func MillisBehind(c *operation.Call, run ReadRun, next stream.Offset, t Tip) int
 	return max(1, c.Clock.NowMs()-at)
 }
 
-// ChildShards returns the shards that were made of this one, as answers at its end
-// name them.
+// ChildShards returns a closed shard's children for the answer at the shard's
+// end.
 func ChildShards(v *metadata.Stream, parent uint32) []kinesis.ChildShard {
 	var children []kinesis.ChildShard
 	for _, s := range v.Shards {
-		if s.State == pb.ShardState_SHARD_STATE_CREATING { // not before the parents are closed
+		if s.State == pb.ShardState_SHARD_STATE_CREATING { // children are hidden until their parents close
 			continue
 		}
 		for _, p := range s.Parents {
@@ -310,8 +310,8 @@ func ChildShards(v *metadata.Stream, parent uint32) []kinesis.ChildShard {
 	return children
 }
 
-// openKey returns the AEAD of a data key of the stream. Errors are those of
-// kms.Keys.Get; Corrupt if there is no such key.
+// openKey returns the cipher for one of the stream's data keys. It fails with
+// Kind Corrupt if k is nil, and otherwise with the errors of kms.Keys.Get.
 func openKey(c *operation.Call, ctx func() context.Context, m *metadata.View, v *metadata.Stream, k *pb.DataKey) (cipher.AEAD, error) {
 	if k == nil {
 		return nil, stream.Errorf(stream.Corrupt, "gateway.openKey", "the metadata of stream %s does not have the data key", v.Name)
@@ -322,9 +322,9 @@ func openKey(c *operation.Call, ctx func() context.Context, m *metadata.View, v 
 	})
 }
 
-// Decrypt returns an encrypted batch of the stream with its records in the clear.
-// A key that the metadata at hand does not have is looked up in metadata that
-// shows everything: another gateway may have used it before we heard of it.
+// Decrypt returns a decrypted copy of a batch. If v lacks the batch's data key,
+// Decrypt checks up-to-date metadata, because another gateway may already use a
+// newer key.
 func Decrypt(c *operation.Call, ctx context.Context, m *metadata.View, v *metadata.Stream, b stream.Batch) (stream.Batch, error) {
 	k := v.FindDataKey(b.DataKey())
 	if k == nil {

@@ -10,22 +10,23 @@ import (
 	"shardstream/stream"
 )
 
-// Behaviour: GetShardIterator gives a position in a shard, good for 300 seconds.
+// Behaviour: GetShardIterator returns a position in a shard, valid for 300
+// seconds.
 //
 //	TRIM_HORIZON           the oldest record
-//	LATEST                 behind the newest record at the time of the call
-//	AT_SEQUENCE_NUMBER     that record, AFTER_SEQUENCE_NUMBER the next
-//	AT_TIMESTAMP           the first record that came at or after that time
+//	LATEST                 after the newest record at the time of the call
+//	AT_SEQUENCE_NUMBER     that record
+//	AFTER_SEQUENCE_NUMBER  the next record
+//	AT_TIMESTAMP           the first record that arrived at or after that time
 //
-// A sequence number need not belong to a record: the start of a shard, a trimmed
-// record's or one to come all work, since the position is in the number itself.
-// It must be one of this shard of this stream. A missing stream is reported as a
-// missing shard, and a stream that is CREATING as missing. Closed shards work;
-// LATEST there is the end.
+// A sequence number must belong to this shard and stream, but its record need
+// not exist, because the number contains the offset. A missing or CREATING
+// stream gives the error for a missing shard. In a closed shard, LATEST is the
+// end.
 //
-// With shard limits an open shard takes five calls a second, and answers others
-// with ProvisionedThroughputExceededException. What the metadata says of a closed
-// one is not counted.
+// With shard limits, an open shard serves five calls per second. Further calls
+// get ProvisionedThroughputExceededException. For a closed shard, calls that
+// the metadata can answer do not count.
 
 func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*kinesis.GetShardIteratorOutput, *kinesis.Error) {
 	a, failure := operation.AddressOf(operation.Deref(in.StreamName), operation.Deref(in.StreamARN))
@@ -56,8 +57,9 @@ func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*ki
 	return &kinesis.GetShardIteratorOutput{ShardIterator: &text}, nil
 }
 
-// countIterator lets the leader of an open shard count a call that it is not
-// asked a position for, if it counts them.
+// countIterator charges a GetShardIterator to an open shard's limit, if the
+// leader enforces limits. Calls with a sequence number would otherwise never
+// reach the leader.
 func countIterator(c *operation.Call, t operation.Target) *kinesis.Error {
 	if t.Shard.State == pb.ShardState_SHARD_STATE_CLOSED || !t.Metadata.Broker(metadata.LeaderNode(t.Shard)).GetShardLimits() {
 		return nil
@@ -66,9 +68,8 @@ func countIterator(c *operation.Call, t operation.Target) *kinesis.Error {
 	return failure
 }
 
-// ReadShard finds a shard to read. A stream or shard that the metadata at hand
-// does not know may be very young, so that only metadata which shows everything
-// says that it does not exist.
+// ReadShard returns the shard for a read. It checks up-to-date metadata before
+// it reports a missing shard, because the stream or the shard may be new.
 func ReadShard(c *operation.Call, a operation.Address, number uint32) (operation.Target, *kinesis.Error) {
 	m, failure := c.Cached()
 	if failure != nil {
@@ -98,8 +99,8 @@ func ReadShard(c *operation.Call, a operation.Address, number uint32) (operation
 	return t, nil
 }
 
-// Position returns the offset that an iterator or a subscription of that type
-// begins at.
+// Position returns the starting offset for an iterator or a subscription. kind
+// is the ShardIteratorType.
 func Position(c *operation.Call, t operation.Target, kind string, number *string, at *kinesis.Timestamp) (stream.Offset, *kinesis.Error) {
 	switch kind {
 	case kinesis.ShardIteratorTypeAtSequenceNumber, kinesis.ShardIteratorTypeAfterSequenceNumber:
@@ -131,10 +132,9 @@ func Position(c *operation.Call, t operation.Target, kind string, number *string
 	return locateOffset(c, t, pb.Position_POSITION_AT_TIME, int64(*at))
 }
 
-// recordFrom returns the offset of the first record that came at or after a time,
-// Unix ms, and whether there is one. It is asked for times in the future: if the
-// cluster's time was ahead for a while, there are records with such times, and
-// clients may use what they were given.
+// recordFrom returns the offset of the first record that arrived at or after
+// ms, and whether that record exists. Callers use it to validate future times.
+// Records can have future arrival times if the cluster's time was ahead.
 func recordFrom(c *operation.Call, t operation.Target, ms int64) (first stream.Offset, there bool, failure *kinesis.Error) {
 	end, failure := locateOffset(c, t, pb.Position_POSITION_LATEST, 0)
 	if failure == nil {
@@ -143,8 +143,8 @@ func recordFrom(c *operation.Call, t operation.Target, ms int64) (first stream.O
 	return first, first < end, failure
 }
 
-// offsetOf returns the offset that a sequence number of this shard stands for.
-// The counter is the offset plus one, and 0 at the start of the shard.
+// offsetOf converts a sequence number of this shard to an offset. The number's
+// counter is the offset plus one; counter 0 means the start of the shard.
 func offsetOf(t operation.Target, text string, after bool) (stream.Offset, *kinesis.Error) {
 	shard := stream.ShardName(t.Shard.Number)
 	n, err := stream.ParseSequence(text)
@@ -165,8 +165,8 @@ func offsetOf(t operation.Target, text string, after bool) (stream.Offset, *kine
 	return stream.Offset(n.Counter - 1), nil
 }
 
-// locateOffset asks the shard's leader where a position is, unless the metadata
-// knows: a closed shard has its end there.
+// locateOffset asks the shard's leader for a position's offset. The metadata
+// answers instead for the end of a closed shard, and for an empty closed shard.
 func locateOffset(c *operation.Call, t operation.Target, p pb.Position, ms int64) (stream.Offset, *kinesis.Error) {
 	if end := stream.Offset(t.Shard.FinalOffset); IsAtEnd(t.Shard, end) && (end == 0 || p == pb.Position_POSITION_LATEST) {
 		return end, nil

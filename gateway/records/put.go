@@ -20,25 +20,25 @@ import (
 	"shardstream/stream"
 )
 
-// The way of a put, from the scanned body to the results: hash, route, count,
-// build one batch per shard at its exact size, one Append per node. The data is
-// decoded once, from the body straight into the batch.
+// A put hashes its keys, routes its records, builds one batch per shard, and
+// calls Append once per node. It decodes the data from the body directly into
+// the batches.
 
-// putRecordState is a record on its way.
+// putRecordState tracks one record of a put across attempts.
 type putRecordState struct {
 	key      []byte
-	explicit []byte // nil if the partition key routes it
+	explicit []byte // the explicit hash key, or nil
 	blob     kinesis.Blob
-	data     []byte // in place of blob, if plain
+	data     []byte // the decoded data; replaces blob if plain is set
 	plain    bool
 
 	hash  stream.HashKey
-	group int32 // place in put.groups, of this attempt; -1 if it waits
+	group int32 // index in put.groups for this attempt, or -1 if the record waits
 	done  bool
-	sent  bool // in an earlier attempt
-	part  bool // the leader admits it and those before it, but not all
-	// The shard that may have stored it, since no answer came: its number plus
-	// one, 0 if there is none.
+	sent  bool // an earlier attempt sent the record
+	part  bool // the record is in the admitted part of a throttled batch
+	// perhapsIn is 1 + the number of a shard that may have stored the record
+	// without confirming it, or 0 if there is no such shard.
 	perhapsIn int64
 }
 
@@ -64,51 +64,54 @@ type putGroup struct {
 	shard *pb.Shard
 	node  string
 	count int
-	size  int // of the batch, bytes
+	size  int // batch size in bytes
 	batch stream.Batch
-	// repeat says that some of its records were sent before, sent that it was
-	// itself, and doubt that it may be stored though it failed.
+	// repeat means that an earlier attempt sent some of the records. sent means
+	// that this attempt called Append. doubt means that the leader may have
+	// stored the batch despite an error.
 	repeat, sent, doubt bool
-	part                bool // it has the records that the leader admits
+	part                bool // the batch is the admitted part of a throttled batch
 
-	kind     stream.Kind // 0: stored
+	kind     stream.Kind // the outcome; 0 means stored
 	detail   string
-	admitted int // if it was Throttled: so many of the first records would be stored
+	admitted int // if kind is Throttled, how many leading records fit the limits
 	base     stream.Offset
-	second   int64 // of the arrival
+	second   int64 // arrival time, Unix s
 }
 
-// put is the state of one PutRecord or PutRecords, used again by later ones.
+// put is the state of one PutRecord or PutRecords. A pool reuses it for later
+// requests.
 type put struct {
 	scan    kinesis.PutScan
 	records []putRecordState
 	results []kinesis.PutResult
 
 	groups []putGroup
-	slots  []int32 // by route: 1 + place in groups, 0 if none yet
-	order  []int32 // places in groups, by node
+	slots  []int32 // for each route, 1 + its index in groups, or 0
+	order  []int32 // indexes in groups, sorted by node
 
-	// What the records are encrypted with: the stream's data key and its number,
-	// nil and 0 if they are not.
+	// key and keyID are the data key that encrypts the records. They are nil and
+	// 0 for an unencrypted stream.
 	key   cipher.AEAD
 	keyID uint32
 
-	// The id of the SDK's call and the number of its attempt (invocationOf).
+	// invocation and attempt identify the SDK's call and its retry; see
+	// invocationOf.
 	invocation [16]byte
 	attempt    uint16
-	doubt      bool     // some record is perhaps stored somewhere
-	asked      []uint32 // closed shards that have said what they have of the request
+	doubt      bool     // some record has perhapsIn set
+	asked      []uint32 // closed shards that have answered FindRepeat for this request
 	retries    *closedRetries
-	held       []bool // by route: it waits for such an answer
-	parts      int    // attempts of which some group was admitted in part
+	held       []bool // for each route, whether its records wait for a parent's FindRepeat
+	parts      int    // number of attempts in which a leader admitted only part of a batch
 
 	stored, storedBytes, failed int
-	failure                     *kinesis.Error // of the last record that failed, as PutRecord answers it
+	failure                     *kinesis.Error // the error of the last failed record, which PutRecord returns
 }
 
 var puts = sync.Pool{New: func() any { return new(put) }}
 
-// recycle forgets what points into the request and gives the state back.
+// recycle clears all references to the request and returns p to the pool.
 func (p *put) recycle() {
 	clear(p.records)
 	p.records = p.records[:0]
@@ -123,7 +126,7 @@ func (p *put) recycle() {
 	puts.Put(p)
 }
 
-// fromScan takes the records of the scan.
+// fromScan fills p.records from p.scan.
 func (p *put) fromScan() {
 	p.records = p.records[:0]
 	for i := range p.scan.Entries {
@@ -132,7 +135,7 @@ func (p *put) fromScan() {
 	}
 }
 
-// add takes a record that was decoded in the ordinary way.
+// add appends a record from the exact decoder.
 func (p *put) add(key string, explicit *string, data []byte) {
 	r := putRecordState{key: []byte(key), data: data, plain: true}
 	if explicit != nil {
@@ -141,9 +144,9 @@ func (p *put) add(key string, explicit *string, data []byte) {
 	p.records = append(p.records, r)
 }
 
-// putTarget returns the stream of a put whose largest record has so many bytes. If the
-// metadata at hand does not know the stream, shows it as CREATING, or has a lower limit for
-// records, putTarget looks at up-to-date metadata before the put is refused.
+// putTarget returns the stream for a put. largest is the size of the largest
+// record. If the cached metadata lacks the stream, shows it as CREATING, or has
+// too low a record limit, putTarget checks up-to-date metadata.
 func putTarget(c *operation.Call, a operation.Address, largest int) (*metadata.View, *metadata.Stream, string, *kinesis.Error) {
 	m, failure := c.Cached()
 	if failure != nil {
@@ -174,8 +177,9 @@ func (p *put) largest() (size int) {
 	return size
 }
 
-// prepare checks the records against the stream's limits and hashes them. It returns
-// undecoded if the data must be decoded for that.
+// prepare hashes the records' keys and checks their sizes against the stream's
+// limits. It returns undecoded if only the exact decoder can determine the
+// sizes.
 func (p *put) prepare(v *metadata.Stream) *kinesis.Error {
 	total, limit := 0, maxRecordSize(v)
 	for i := range p.records {
@@ -202,8 +206,8 @@ func (p *put) prepare(v *metadata.Stream) *kinesis.Error {
 	return nil
 }
 
-// tooLarge returns the failure of a put that is too large, or undecoded if that is
-// not certain: the scan takes escapes in a long base64 text for a part of the data.
+// tooLarge returns failure if the scanned sizes are exact, and undecoded
+// otherwise. The scanner counts JSON escapes in a long base64 text as data.
 func (p *put) tooLarge(failure *kinesis.Error) *kinesis.Error {
 	if !p.decodes() {
 		return undecoded
@@ -211,15 +215,16 @@ func (p *put) tooLarge(failure *kinesis.Error) *kinesis.Error {
 	return failure
 }
 
-// store sends the records of a stream to its shards' leaders, and again those
-// that found no leader, until all are stored or have failed, or the request has
-// waited enough. Results then say how each fared. It reports false, with nothing
-// sent or asked, if the data of a record cannot be decoded.
+// store sends the records to their shards' leaders and fills p.results. It
+// retries until every record is stored or has failed, or until the request
+// times out. If a record's data does not decode, store returns false before it
+// calls any broker.
 func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) bool {
 	defer p.count(c, v)
 	p.invocation, p.attempt = invocationOf(c)
-	// The data is decoded straight into the batches, and nothing is sent before all
-	// batches are built. That covers all records if each is sent at once.
+	// Normally build finds invalid data before anything is sent. After an SDK's
+	// retry or a reshard, the first build may skip records, so check all data
+	// now.
 	if (p.attempt > 1 || !v.Settled(forgotten(c))) && !p.decodes() {
 		return false
 	}
@@ -241,7 +246,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 		}
 		if again == 0 {
 			if p.parts > parts {
-				continue // with what is admitted
+				continue // send the admitted records at once
 			}
 			return true
 		}
@@ -260,8 +265,8 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 	}
 }
 
-// longer returns that of two kinds, 0 for none, for which a request waits longer:
-// Offline counts only if all are.
+// longer returns the kind for which a request waits longer, or 0 if both are 0.
+// Offline has the shortest wait.
 func longer(a, b stream.Kind) stream.Kind {
 	if a == 0 || a == stream.Offline && b != 0 {
 		return b
@@ -269,9 +274,9 @@ func longer(a, b stream.Kind) stream.Kind {
 	return a
 }
 
-// route groups the records that are not done by the shard that takes them, and
-// counts the bytes of each group. It gives the numbers of records that wait for
-// a shard's children, and that no shard takes.
+// route groups the unfinished records by shard and computes each batch's size.
+// It returns how many records wait for a sealing shard's children, and how many
+// have no usable shard.
 func (p *put) route(v *metadata.Stream) (waiting, missing int) {
 	if len(p.slots) < len(v.Routes) {
 		p.slots = make([]int32, len(v.Routes))
@@ -286,7 +291,7 @@ func (p *put) route(v *metadata.Stream) (waiting, missing int) {
 		to := v.Route(r.hash)
 		r.group = -1
 		switch {
-		case to == nil, to.Sealing && to.Node == "": // without a leader, nobody seals it
+		case to == nil, to.Sealing && to.Node == "": // an offline shard cannot finish sealing
 			missing++
 			continue
 		case to.Sealing:
@@ -325,15 +330,15 @@ func (p *put) decodes() bool {
 	return true
 }
 
-// decodeSlack is what base64 decoding may touch behind the data.
+// decodeSlack is how many bytes the base64 decoder may write after the data.
 const decodeSlack = 3
 
-// build makes the batch of every group. The bytes will belong to the broker,
-// which may go on using them after an attempt was given up, so they are neither
-// pooled nor used a second time: the next attempt makes the same batch again,
-// with the same ids, by which a leader knows what it has already (I22). Of an
-// encrypted batch the bytes differ each time, since no nonce is used twice. It
-// reports false if the data of a record cannot be decoded.
+// build builds each group's batch. It returns false if a record's data does not
+// decode.
+//
+// Every attempt allocates new batches, because an in-process broker may still
+// use the bytes of a canceled attempt. The new batches have the same ids, so
+// the leader recognises a repeat (I22).
 func (p *put) build(c *operation.Call, v *metadata.Stream) bool {
 	for i := range p.groups {
 		g := &p.groups[i]
@@ -369,8 +374,8 @@ func (p *put) build(c *operation.Call, v *metadata.Stream) bool {
 	return true
 }
 
-// send returns every group its outcome: one Append per node, in parallel if there
-// are several.
+// send calls Append once per node, in parallel, and records each group's
+// outcome.
 func send(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream) {
 	p.order = p.order[:0]
 	for i := range p.groups {
@@ -395,7 +400,8 @@ func send(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream) {
 	wg.Wait()
 }
 
-// appendAt sends groups to their one node and notes their outcome.
+// appendAt sends groups that share a node in one Append, and records their
+// outcomes.
 func appendAt(c *operation.Call, m *metadata.View, v *metadata.Stream, p *put, groups []int32) {
 	fail := func(kind stream.Kind, detail string) {
 		for _, i := range groups {
@@ -425,7 +431,7 @@ func appendAt(c *operation.Call, m *metadata.View, v *metadata.Stream, p *put, g
 		g.sent, g.doubt = true, true
 		request.Batches[n] = &batches[n]
 		note.Shards[n] = g.shard.Number
-		g.batch = nil // the broker's from here on
+		g.batch = nil // the broker now owns the bytes
 	}
 	ctx := c.Begin(m, note)
 	response, err := data.Append(ctx, request)
@@ -440,15 +446,15 @@ func appendAt(c *operation.Call, m *metadata.View, v *metadata.Stream, p *put, g
 	for n, i := range groups {
 		g, r := &p.groups[i], response.Results[n]
 		g.kind, g.detail, g.admitted = stream.Kind(r.Error), r.Detail, int(r.Admitted)
-		// Before it appends a leader refuses so; it is not what it says of records
-		// that it has taken.
+		// A leader returns Unavailable and Offline only before it appends. After
+		// any other error, the batch may be stored.
 		g.doubt = g.kind != stream.Unavailable && g.kind != stream.Offline
 		g.base, g.second = stream.Offset(r.BaseOffset), r.ArrivalMs/1000
 	}
 }
 
-// sizes returns the sizes of the records of a group, which an encrypted batch does
-// not show.
+// sizes returns the sizes of a group's records. The leader needs them for the
+// shard's limits, and cannot read them from an encrypted batch.
 func (p *put) sizes(group int32) (sizes []uint32) {
 	for i := range p.records {
 		if r := &p.records[i]; !r.done && r.group == group {
@@ -458,17 +464,17 @@ func (p *put) sizes(group int32) (sizes []uint32) {
 	return sizes
 }
 
-// maxParts bounds the attempts of a put with what the leaders admit: others may
-// take that meanwhile.
+// maxParts limits how often a put resends the admitted part of a batch. Other
+// puts may use the shard's capacity in between.
 const maxParts = 3
 
-// settle writes the results of the groups that are stored or have failed for
-// good. It gives the kind for which the others should be tried again, 0 if there
-// are none or only such as their leaders admit now. Only a broker's own word for
-// the very batch makes a record stored (I19).
+// settle writes the results of the groups that are stored or have failed
+// permanently. It returns the reason to wait and retry the other groups, or 0
+// if none must wait. A record counts as stored only if the leader confirmed its
+// batch (I19).
 //
-// Of a group that is over its shard's limits the leader admits the first records,
-// perhaps. These are left for the next attempt, and the others have failed.
+// The leader may admit the leading records of a throttled group. settle leaves
+// those records for the next attempt and fails the rest.
 func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (again stream.Kind) {
 	parts, counts := p.parts, c.Metrics.OfStream(v.Name)
 	for i := range p.groups {
@@ -477,7 +483,7 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 			if c.IsDeleted(v) {
 				c.Missing = v
 			} else {
-				g.kind = stream.Stale // it is the leader that lags, or we
+				g.kind = stream.Stale // the leader's or the gateway's metadata lags
 			}
 		}
 		if g.kind != 0 && operation.MayRetry(g.kind) {
@@ -498,7 +504,7 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 			g.admitted--
 			r.part = true
 			p.parts = parts + 1
-			// A retry is told so too of records that its first attempt has stored.
+			// A retry can get this answer for records that the first attempt stored.
 			r.perhapsIn, p.doubt = int64(g.shard.Number)+1, true
 		case !operation.MayRetry(g.kind):
 			if g.kind == stream.Throttled {
@@ -521,7 +527,7 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 	return again
 }
 
-// succeed notes that a record is stored, and where.
+// succeed marks record i as stored with the given sequence number.
 func (p *put) succeed(m *metrics.Stream, i int, at stream.SequenceNumber) {
 	r := &p.records[i]
 	p.results[i] = kinesis.PutResult{Sequence: at}
@@ -552,7 +558,7 @@ func (p *put) giveUp(v *metadata.Stream, account string, why stream.Kind) {
 	}
 }
 
-// fail notes why a record was not stored.
+// fail marks record i as failed and sets its error.
 func (p *put) fail(i int, kind stream.Kind, s operation.Subject) {
 	p.records[i].done = true
 	p.failed++
@@ -566,8 +572,8 @@ func (p *put) fail(i int, kind stream.Kind, s operation.Subject) {
 	}
 }
 
-// logFailure logs a failure that is a fault of somebody's; the others are
-// business as usual.
+// logFailure logs a failed batch, unless the kind is expected in normal
+// operation.
 func logFailure(c *operation.Call, kind stream.Kind, detail, name string, shard uint32) {
 	switch kind {
 	case stream.Throttled, stream.DiskFull, stream.NotFound, stream.Timeout:
@@ -576,10 +582,10 @@ func logFailure(c *operation.Call, kind stream.Kind, detail, name string, shard 
 	c.Log.Error("put failed", "request", c.RequestID(), "stream", name, "shard", shard, "kind", kind, "detail", detail)
 }
 
-// count counts what was stored and what was not.
+// count adds the put's results to the metrics.
 func (p *put) count(c *operation.Call, v *metadata.Stream) {
 	if p.stored+p.failed == 0 {
-		return // its data could not be decoded
+		return // the data did not decode, so nothing was sent
 	}
 	counts := c.Metrics.OfStream(v.Name)
 	counts.InRecords.Add(float64(p.stored))
@@ -594,8 +600,8 @@ func (p *put) count(c *operation.Call, v *metadata.Stream) {
 	counts.Op(op).Put(c.Started, p.storedBytes, p.stored, throttled, p.failed-throttled)
 }
 
-// countFailures counts the records that were not stored, and gives how many of
-// them were refused for throughput.
+// countFailures adds the failed records to the metrics, and returns how many
+// were throttled.
 func (p *put) countFailures(c *operation.Call) (throttled int) {
 	for i := range p.results {
 		if code := p.results[i].ErrorCode; code != "" {
@@ -605,19 +611,19 @@ func (p *put) countFailures(c *operation.Call) (throttled int) {
 			}
 		}
 	}
-	if throttled > 0 && c.Op == kinesis.PutRecords { // a PutRecord is counted by its answer
+	if throttled > 0 && c.Op == kinesis.PutRecords { // Metrics.Observe counts a throttled PutRecord
 		c.Metrics.Throttled.WithLabelValues(string(c.Op)).Add(float64(throttled))
 	}
 	return throttled
 }
 
-// invocationOf returns an id of the SDK's call and the number of its attempt. The
-// id stays the same over an SDK's own retries (I22). Both are zero for clients
-// that send none, or an id that is no UUID.
+// invocationOf returns the id of the SDK's call and the attempt number. The id
+// stays the same across the SDK's retries (I22). Both are zero if the client
+// sends no valid UUID.
 //
-// The id is made of the SDK's id and the body, since some clients send one id with
-// different calls: these must not count as retries. The body is hashed here because
-// a broker sees only ciphertext of an encrypted stream, which differs each time.
+// The id includes a hash of the body, because some clients reuse one id for
+// different calls. The broker cannot compute that hash, because the ciphertext
+// of an encrypted stream differs with each attempt.
 func invocationOf(c *operation.Call) (id [16]byte, attempt uint16) {
 	id, ok := operation.ParseID(c.Header.Get("Amz-Sdk-Invocation-Id"))
 	if !ok {
@@ -635,9 +641,9 @@ func invocationOf(c *operation.Call) (id [16]byte, attempt uint16) {
 	return id, 0
 }
 
-// takeKey returns a put the key that its records are encrypted with, if they are.
-// It stays the put's over all its attempts: a key that is retired meanwhile is
-// kept long enough.
+// takeKey sets the put's data key if the stream is encrypted. All attempts use
+// this key. That is safe because the metadata keeps a retired key a day longer
+// than its records.
 func takeKey(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) *kinesis.Error {
 	if v.DataKey == 0 {
 		return nil
@@ -650,7 +656,8 @@ func takeKey(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, ac
 	return nil
 }
 
-// encryptionType is what the put's answer says, "" for nothing.
+// encryptionType returns the EncryptionType for the put's answer, or "" to omit
+// it.
 func (p *put) encryptionType() string {
 	if p.key == nil {
 		return ""

@@ -8,21 +8,21 @@ import (
 	"shardstream/stream"
 )
 
-// Behaviour: PutRecords stores up to 500 records, 10 MiB of data and partition
-// keys together, each in the open shard whose range holds the MD5 of its
-// partition key, or its ExplicitHashKey. Records of one shard keep their order
-// in the request.
-//
-//   - 200 even if all records failed. A stored record has SequenceNumber and
-//     ShardId, a failed one ErrorCode and ErrorMessage, in the order of the
-//     request; FailedRecordCount is there also when it is 0.
+// Behaviour: PutRecords stores up to 500 records, with up to 10 MiB of data and
+// partition keys. Each record goes to the open shard for its ExplicitHashKey,
+// or for the MD5 of its partition key. Records for one shard keep the request's
+// order.
+//   - The status is 200 even if all records fail. Results are in the request's
+//     order. A stored record has SequenceNumber and ShardId; a failed record
+//     has ErrorCode and ErrorMessage. FailedRecordCount is present even if it
+//     is 0.
 //   - ErrorCode is ProvisionedThroughputExceededException or InternalFailure.
-//     Of the records for a shard that is over its limits the first that fit are
-//     stored, and all behind them fail, so that their order holds.
-//     The message of a disk that is almost full says so.
-//   - A hash key of 2^128 or more, or a record over the stream's limit, fails the
-//     whole request.
-//   - A stream that is CREATING does not exist yet.
+//     If the broker's disk is almost full, ErrorMessage says so.
+//   - A shard at its limits stores the leading records that fit and fails all
+//     later records, which preserves their order.
+//   - A hash key of 2^128 or more, or a record over the stream's limit, fails
+//     the whole request.
+//   - A CREATING stream counts as missing.
 
 func putRecords(c *operation.Call, retries *closedRetries) *kinesis.Error {
 	p := puts.Get().(*put)
@@ -38,7 +38,7 @@ func putRecords(c *operation.Call, retries *closedRetries) *kinesis.Error {
 			return exactFailure[kinesis.PutRecordsInput](c, failure)
 		}
 	}
-	// The exact way: it gives the texts for whatever the scan refuses.
+	// Fall back to the exact decoder, which has AWS's error texts.
 	in, failure := operation.Decode[kinesis.PutRecordsInput](c)
 	if failure != nil {
 		return failure
@@ -51,9 +51,9 @@ func putRecords(c *operation.Call, retries *closedRetries) *kinesis.Error {
 	return putAll(c, p, operation.Deref(in.StreamName), operation.Deref(in.StreamARN), "")
 }
 
-// undecoded is the failure of a put whose scanned data cannot be decoded. The
-// exact decoder then takes the body, and has the error or the data. If its data
-// cannot be stored either, the fault is ours, and the client is told so.
+// undecoded signals that the scanned data does not decode, so the exact decoder
+// must read the body. A client sees this error only if the second pass returns
+// it too, which would be a bug.
 var undecoded = kinesis.InternalFailure()
 
 // putAll stores the records and writes the answer. ordering is a SequenceNumberForOrdering,
@@ -96,8 +96,9 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	return nil
 }
 
-// exactFailure returns the failure of a request that was only scanned. The scan
-// looks at base64 text last, Kinesis before it looks at streams.
+// exactFailure returns the exact decoder's error if there is one, and failure
+// otherwise. AWS reports invalid base64 before a missing stream, but the fast
+// path checks base64 last.
 func exactFailure[In any](c *operation.Call, failure *kinesis.Error) *kinesis.Error {
 	if _, exact := operation.Decode[In](c); exact != nil {
 		return exact
@@ -105,13 +106,13 @@ func exactFailure[In any](c *operation.Call, failure *kinesis.Error) *kinesis.Er
 	return failure
 }
 
-// Behaviour: PutRecord stores one record as PutRecords does, and answers a
-// failure as an error of the whole request.
+// Behaviour: PutRecord stores one record as PutRecords does, but a failure
+// fails the whole request.
 //
-// SequenceNumberForOrdering asks for a number greater than the given one. Within
-// a shard every new number is greater than all before it, so that it only has to
-// be checked: any number that can be read and does not come from the future is
-// fine, also one of another shard.
+// SequenceNumberForOrdering asks for a greater sequence number. Numbers always
+// increase within a shard, so the gateway only validates the argument. Any
+// well-formed number that is not from the future is valid, even from another
+// shard.
 
 func putRecord(c *operation.Call, retries *closedRetries) *kinesis.Error {
 	p := puts.Get().(*put)
@@ -136,13 +137,14 @@ func putRecord(c *operation.Call, retries *closedRetries) *kinesis.Error {
 	return putAll(c, p, operation.Deref(in.StreamName), operation.Deref(in.StreamARN), operation.Deref(in.SequenceNumberForOrdering))
 }
 
-// maxShortSequence is the most decimal digits of a number below 2^129: the
-// layout of version 0. Longer ones have the 47 hexadecimal digits of the others.
+// maxShortSequence is the number of decimal digits of 2^129, the limit of
+// version 0's layout. Longer numbers use the later layout of 47 hexadecimal
+// digits.
 const maxShortSequence = 39
 
-// mayOrder refuses a number that can't be asked to be exceeded: one that can't be
-// read, is of version 0 in the long layout, or carries a second to come that no
-// record of the stream has.
+// mayOrder validates a SequenceNumberForOrdering. It refuses a malformed
+// number, and version 0 in the long layout. It also refuses a future arrival
+// time, unless the number's shard has a record from that time or later.
 func mayOrder(c *operation.Call, m *metadata.View, v *metadata.Stream, account, number string) *kinesis.Error {
 	invalid := kinesis.InvalidOrderingSequence(number, v.Name, account)
 	n, err := stream.ParseSequence(number)

@@ -15,34 +15,32 @@ import (
 	"shardstream/stream"
 )
 
-// A retry that meets a reshard. The leader of a shard knows by their ids the
-// batches that it has, but a child knows nothing of its parents', and what was
-// one batch there is several here, or the reverse. So before records that may be
-// stored in a closed shard go to its children, that shard is asked what it has
-// of the request (I22). It is closed, so that what it answers stays true (I21).
+// This file prevents duplicates when a retry crosses a reshard (I22). A leader
+// recognises its own batches by their ids, but does not know the batches of its
+// shard's parents. So if a closed shard may have stored a request's records,
+// the gateway asks that shard before it sends them to the children. A closed
+// shard never changes, so its answer stays true (I21).
 //
-// All of a request's records for a shard wait together, so that a shard gets at
-// most one batch of a request, and that is the same one at every repeat.
+// All records of a request for one child wait together. Each shard then gets at
+// most one batch per request, and the same batch in every attempt.
 //
-// If the parent does not answer the records wait as for a leader, and fail
-// with a retryable error in the end: storing them again would perhaps be
-// storing them twice.
+// If the parent does not answer, the records wait and finally fail with a
+// retryable error. Sending them to the child could store them twice.
 //
-// An SDK's first attempt can be late: its client has given it up, and the parent
-// has stored the second. To ask for each first attempt would cost all puts a call.
-// So a gateway asks each parent once for all retries that it has stored.
+// An SDK's first attempt can arrive after the parent has stored the second.
+// Asking about every first attempt would slow down all puts, so the gateway
+// asks each parent once for a list of the retries that it has stored.
 
-// forgotten returns a time, Unix ms, such that a shard which was closed before it
-// remembers no requests any more. That holds if the gateway knows the cluster's time
-// to the minute.
+// forgotten returns a cutoff in Unix ms: shards that closed before it no longer
+// remember any request. The cutoff allows for a clock error of one minute.
 func forgotten(c *operation.Call) int64 {
 	return c.Clock.NowMs() - (stream.RepeatWindow + time.Minute).Milliseconds()
 }
 
-// askParents asks the closed shards that may have records of the request, and
-// notes the results of those that are stored. It gives the kind for which some
-// have not answered, 0 if all have; what is routed to their children is held
-// until the next round.
+// askParents asks the closed shards that may have stored the request's records,
+// and marks the records that they have as stored. If a shard does not answer,
+// askParents holds back the records for its children and returns the error's
+// kind. Otherwise it returns 0.
 func askParents(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream) (again stream.Kind) {
 	p.held = p.held[:0]
 	fromSDK := p.invocation != [16]byte{} && (p.attempt > 1 || v.ClosedMs >= forgotten(c))
@@ -70,19 +68,20 @@ func askParents(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream)
 	return again
 }
 
-// inquiry is one round of questions.
+// inquiry is the state of one call of askParents.
 type inquiry struct {
 	c *operation.Call
 	p *put
 	m *metadata.View
 	v *metadata.Stream
 
-	silent map[uint32]stream.Kind // those that have not answered in this round
-	young  map[int][]uint32       // by route: its ancestors that may remember requests
+	silent map[uint32]stream.Kind // shards that failed to answer in this round, with the reason
+	young  map[int][]uint32       // caches the result of ancestors by route index
 }
 
-// ask asks a shard unless it has answered. Without an answer it holds back what
-// is routed to its child, and gives the reason.
+// ask calls askShard unless the shard has already answered, or failed in this
+// round. On failure, it holds back the records for child and returns the
+// error's kind.
 func (q *inquiry) ask(number uint32, child *metadata.Route) stream.Kind {
 	if slices.Contains(q.p.asked, number) {
 		return 0
@@ -99,7 +98,8 @@ func (q *inquiry) ask(number uint32, child *metadata.Route) stream.Kind {
 	return kind
 }
 
-// askShard asks a shard, and notes what it has.
+// askShard calls FindRepeat at a closed shard's leader, and marks the records
+// that it finds as stored.
 func (q *inquiry) askShard(number uint32) stream.Kind {
 	c, id := q.c, stream.ShardID{Stream: stream.StreamID(q.v.Id), Number: number}
 	request := &pb.FindRepeatRequest{
@@ -116,18 +116,18 @@ func (q *inquiry) askShard(number uint32) stream.Kind {
 	case err == nil:
 		q.p.found(c.Metrics.OfStream(q.v.Name), q.v.Shard(number), found)
 		return 0
-	case kind == stream.NotFound: // nothing of the request, or the shard has expired
+	case kind == stream.NotFound: // the shard has no batch of this request, or has expired
 		return 0
 	case operation.MayRetry(kind):
 		return kind
 	default:
-		c.Log.Error("a closed shard can't tell what it has of a request", "request", c.RequestID(),
+		c.Log.Error("cannot check a closed shard for an earlier attempt of a put", "request", c.RequestID(),
 			"stream", q.v.Name, "shard", number, "error", err)
 		return stream.Unavailable
 	}
 }
 
-// found notes the results of the records that a shard has stored.
+// found sets the results of the records that shard s has already stored.
 func (p *put) found(counts *metrics.Stream, s *pb.Shard, r *pb.FindRepeatResponse) {
 	offset := stream.Offset(r.BaseOffset)
 	for _, ordinal := range r.Ordinals {
@@ -138,8 +138,8 @@ func (p *put) found(counts *metrics.Stream, s *pb.Shard, r *pb.FindRepeatRespons
 	}
 }
 
-// ancestors returns the shards that were closed so lately, on the way to this one,
-// that they may remember another attempt of the SDK's.
+// ancestors returns the route's recently closed ancestors that may have stored
+// another attempt of the SDK's call.
 func (q *inquiry) ancestors(to *metadata.Route) []uint32 {
 	numbers, known := q.young[to.Index]
 	if known {
@@ -155,7 +155,7 @@ func (q *inquiry) ancestors(to *metadata.Route) []uint32 {
 				continue
 			}
 			seen[n] = true
-			// Without records it has nothing to tell, and perhaps no replicas.
+			// Skip empty shards, which may have no replicas to ask.
 			if parent.FinalOffset > 0 && (q.p.attempt > 1 || q.mayHaveRetry(parent)) {
 				numbers = append(numbers, n)
 			}
@@ -167,26 +167,27 @@ func (q *inquiry) ancestors(to *metadata.Route) []uint32 {
 	return numbers
 }
 
-// closedRetries holds what closed shards have said of the retries that they have stored.
+// closedRetries caches, for each closed shard, the SDK retries that the shard
+// has stored.
 type closedRetries struct {
 	mu     sync.Mutex
-	shards map[stream.ShardID]*shardRetries // those that were closed lately
+	shards map[stream.ShardID]*shardRetries // recently closed shards only
 }
 
 type shardRetries struct {
 	closedMs int64
-	asked    time.Time                             // the first time
-	turn     chan struct{}                         // holds one while a request asks the shard
-	known    atomic.Pointer[map[[16]byte]struct{}] // invocations; nil until the shard has answered
+	asked    time.Time                             // when the gateway first asked the shard
+	turn     chan struct{}                         // a semaphore, so that only one request asks at a time
+	known    atomic.Pointer[map[[16]byte]struct{}] // invocation ids; nil until the shard has answered
 }
 
-// of returns the entry of a shard, and forgets those that were closed before a
-// time, Unix ms.
+// of returns a shard's entry. When it creates an entry, it drops the entries of
+// shards that closed before forgotten (Unix ms).
 func (r *closedRetries) of(id stream.ShardID, closedMs, forgotten int64) *shardRetries {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.shards[id]
-	if s == nil || s.closedMs != closedMs { // or closed in a cluster from before a restore
+	if s == nil || s.closedMs != closedMs { // a restored cluster may reuse the shard id
 		maps.DeleteFunc(r.shards, func(_ stream.ShardID, s *shardRetries) bool { return s.closedMs < forgotten })
 		if r.shards == nil {
 			r.shards = make(map[stream.ShardID]*shardRetries)
@@ -197,8 +198,8 @@ func (r *closedRetries) of(id stream.ShardID, closedMs, forgotten int64) *shardR
 	return s
 }
 
-// mayHaveRetry reports whether a closed shard has stored a retry of the request,
-// which is a first attempt, or has not said yet.
+// mayHaveRetry reports whether a closed shard may have stored a retry of this
+// first attempt. It returns true while the shard's list is unknown.
 func (q *inquiry) mayHaveRetry(parent *pb.Shard) bool {
 	id := stream.ShardID{Stream: stream.StreamID(q.v.Id), Number: parent.Number}
 	s := q.p.retries.of(id, parent.ClosedMs, forgotten(q.c))
@@ -212,9 +213,10 @@ func (q *inquiry) mayHaveRetry(parent *pb.Shard) bool {
 	return has
 }
 
-// askRetries asks a closed shard for the retries that it has stored, nil if it does
-// not answer. After OfflineWait it counts as having none: puts to its children
-// would stand still without it, and a late first attempt is rare.
+// askRetries returns the invocation ids of the retries that a closed shard has
+// stored, or nil if the shard does not answer. After OfflineWait it assumes an
+// empty list, because late first attempts are rare and puts to the children
+// must continue.
 func (q *inquiry) askRetries(id stream.ShardID, s *shardRetries) *map[[16]byte]struct{} {
 	select {
 	case s.turn <- struct{}{}:

@@ -1,5 +1,5 @@
-// Package resources has the operations of what streams and consumers have in common: tags and
-// policies.
+// Package resources implements the operations on tags and policies, for both
+// streams and consumers.
 package resources
 
 import (
@@ -16,18 +16,18 @@ import (
 	"shardstream/stream"
 )
 
-// resource is what a ResourceARN means: a stream, or one of its consumers.
+// resource is the stream or consumer that a ResourceARN names.
 type resource struct {
 	arn     string
 	v       *metadata.Stream
 	account string
 
-	consumer *pb.Consumer // nil: the stream itself
+	consumer *pb.Consumer // nil if the resource is the stream itself
 	ref      *pb.ConsumerRef
 }
 
-// locateResource finds the resource of an ARN, in metadata that shows everything
-// committed before the call.
+// locateResource returns the resource that an ARN names, from up-to-date
+// metadata.
 func locateResource(c *operation.Call, arn string) (resource, *kinesis.Error) {
 	if strings.Contains(arn, "/consumer/") {
 		t, failure := c.LocateConsumer(nil, nil, &arn)
@@ -41,7 +41,7 @@ func locateResource(c *operation.Call, arn string) (resource, *kinesis.Error) {
 	return r, failure
 }
 
-// locateStream finds the stream of a name or ARN as a resource.
+// locateStream returns the resource for a stream's name or ARN.
 func locateStream(c *operation.Call, name, arn *string) (resource, *kinesis.Error) {
 	m, v, failure := c.Locate(name, arn)
 	if failure != nil {
@@ -64,11 +64,11 @@ func (r resource) policy() string {
 	return r.v.Policy
 }
 
-// resourceRefused turns a refusal of a command about the resource into an answer; nil if
-// it was applied.
+// resourceRefused returns AWS's error for a refused command about r, or nil if
+// the command succeeded.
 func resourceRefused(c *operation.Call, r resource, result *pb.CommandResult) *kinesis.Error {
 	switch result.Refusal {
-	case pb.Refusal_REFUSAL_CONSUMER_UNKNOWN: // another call came between
+	case pb.Refusal_REFUSAL_CONSUMER_UNKNOWN: // a concurrent call removed the consumer
 		return kinesis.ConsumerNotFound(r.arn, r.account)
 	case pb.Refusal_REFUSAL_CONSUMER_STATE:
 		return kinesis.ConsumerNotActive(r.consumer.Name, r.consumer.CreatedMs/1000, r.v.Name, r.account)
@@ -76,11 +76,11 @@ func resourceRefused(c *operation.Call, r resource, result *pb.CommandResult) *k
 	return c.Refused(result, operation.Subject{Name: r.v.Name, Account: r.account})
 }
 
-// Behaviour: PutResourcePolicy sets the policy of a stream, or of a consumer
-// that is ACTIVE, in place of the one before, and answers empty. It may have 20 KiB.
-// GetResourcePolicy returns it as it was put, and "{}" if there is none.
-// DeleteResourcePolicy answers empty; where there is none it is ResourceNotFound.
-// Policies are in force where requests are authenticated.
+// Behaviour: PutResourcePolicy replaces the policy of a stream or of an ACTIVE
+// consumer. A policy can have up to 20 KiB. GetResourcePolicy returns the text
+// unchanged, or "{}" if there is no policy. DeleteResourcePolicy fails with
+// ResourceNotFound if there is no policy. Only gateways that authenticate
+// requests enforce policies.
 
 func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*operation.Empty, *kinesis.Error) {
 	r, failure := locateResource(c, *in.ResourceARN)
@@ -129,7 +129,7 @@ func setPolicy(c *operation.Call, r resource, text string) *kinesis.Error {
 	return resourceRefused(c, r, result)
 }
 
-// Operations returns the operations of tags and policies, which streams and consumers have.
+// Operations returns the operations on tags and policies.
 func Operations() operation.Table {
 	return operation.Table{
 		kinesis.AddTagsToStream:      operation.Typed(addTagsToStream),
@@ -144,18 +144,18 @@ func Operations() operation.Table {
 	}
 }
 
-// Behaviour: AddTagsToStream and TagResource add tags or overwrite their values,
-// RemoveTagsFromStream and UntagResource remove them, unknown keys ignored; all
-// answer empty. ListTagsForStream pages by key, ListTagsForResource gives all.
-// The operations of resources also know consumers.
-//
-//   - Up to 50 tags per stream or consumer; keys of 1 to 128, values of 0 to 256 characters.
-//   - Letters, digits, the plain space and _ . / = + - @ are fine, and so is ":",
-//     which AWS documents for TagResource. "%" passes the first check of the
-//     characters and fails the second, as on AWS.
-//   - The stream is looked for before the characters are looked at, and must
-//     have been created: tags change when it is ACTIVE or UPDATING.
-//   - Lists are in the order of the keys' code points.
+// Behaviour: AddTagsToStream and TagResource add or overwrite tags.
+// RemoveTagsFromStream and UntagResource remove tags and ignore unknown keys.
+// ListTagsForStream pages by key; ListTagsForResource returns all tags. The
+// Resource operations also accept consumers.
+//   - A stream or consumer can have 50 tags. Keys have 1 to 128 characters, and
+//     values 0 to 256.
+//   - Valid characters are letters, digits, the space, _ . / = + - @ and ":",
+//     which AWS documents for TagResource. As on AWS, "%" gets a different
+//     error from other invalid characters.
+//   - The gateway checks the stream before the characters. Tags can change only
+//     while the stream is ACTIVE or UPDATING.
+//   - Lists are sorted by the keys' code points.
 
 const (
 	MaxTags         = 50
@@ -219,7 +219,8 @@ func listTagsForResource(c *operation.Call, in *kinesis.ListTagsForResourceInput
 	return &kinesis.ListTagsForResourceOutput{Tags: tagsAfter(r.tags(), "")}, nil
 }
 
-// tagsAfter returns the tags whose keys are greater, in order; never nil.
+// tagsAfter returns the tags whose keys sort after key, in order. The result is
+// never nil.
 func tagsAfter(all map[string]string, key string) []kinesis.Tag {
 	tags := make([]kinesis.Tag, 0, len(all))
 	for _, k := range slices.Sorted(maps.Keys(all)) {
@@ -275,7 +276,7 @@ func taggable(v *metadata.Stream, account string) *kinesis.Error {
 	return operation.MustBeActive(v, account)
 }
 
-// CheckTags refuses tags with characters that AWS does not take.
+// CheckTags refuses tags with characters that AWS does not allow.
 func CheckTags(tags map[string]string, name, account string) *kinesis.Error {
 	switch max(judgeTags(maps.Keys(tags)), judgeTags(maps.Values(tags))) {
 	case tagInvalid:

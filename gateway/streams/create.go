@@ -9,16 +9,16 @@ import (
 	"shardstream/stream"
 )
 
-// Behaviour: CreateStream starts the creation of a stream and answers empty; the
-// stream is CREATING until its shards are on disk, and for TransitionDelay.
-//
-//   - Without a mode, a ShardCount means PROVISIONED, none means ON_DEMAND.
-//   - ON_DEMAND streams begin with 4 shards and must not ask for a count;
-//     PROVISIONED ones must.
-//   - A name that is taken, in any state, is ResourceInUse; the shard quota is
-//     LimitExceeded.
-//   - WarmThroughputMiBps above 0 takes an on-demand stream and the account's
-//     commitment.
+// Behaviour: CreateStream starts to create a stream and returns an empty
+// answer. The stream is CREATING until its shards are on disk, and at least for
+// TransitionDelay.
+//   - The default mode is PROVISIONED with a ShardCount, and ON_DEMAND without.
+//   - PROVISIONED requires a ShardCount. ON_DEMAND forbids it and starts with 4
+//     shards.
+//   - If a stream in any state has the name, the error is ResourceInUse.
+//     Exceeding the shard quota is LimitExceeded.
+//   - WarmThroughputMiBps above 0 requires an on-demand stream and an account
+//     with a commitment.
 
 // onDemandShards is how many shards an on-demand stream begins with.
 const onDemandShards = 4
@@ -84,11 +84,11 @@ func createCommand(c *operation.Call, in *kinesis.CreateStreamInput) (*pb.Create
 	return command, nil
 }
 
-// Behaviour: DeleteStream starts the deletion of a stream in any state and
-// answers empty. The stream is DELETING until its data is off the disks, and for
-// TransitionDelay; then every call says not found and the name is free. A stream
-// with consumers is only deleted with EnforceConsumerDeletion, and they with it. A
-// second call while it is DELETING changes nothing and succeeds.
+// Behaviour: DeleteStream starts to delete a stream in any state and returns an
+// empty answer. The stream is DELETING until the raft leader has deleted its own
+// replicas, and at least for TransitionDelay. Then its name is free. A stream
+// with consumers requires EnforceConsumerDeletion, which deletes them too.
+// Deleting a DELETING stream succeeds and changes nothing.
 
 func deleteStream(c *operation.Call, in *kinesis.DeleteStreamInput) (*operation.Empty, *kinesis.Error) {
 	m, v, failure := c.Locate(in.StreamName, in.StreamARN)

@@ -10,13 +10,13 @@ import (
 	"shardstream/stream"
 )
 
-// Behaviour: DescribeStream shows a stream in any state, with up to 100 of its
-// shards in the order of their ids, from behind ExclusiveStartShardId, which
-// need not exist. In CREATING there are no shards yet. DescribeStreamSummary
-// shows the same without shards, and with their number. Neither ever gives a
-// StreamId: SDKs would build another endpoint from it.
+// Behaviour: DescribeStream returns a stream in any state, with up to 100
+// shards sorted by id. The list starts after ExclusiveStartShardId, which need
+// not exist. A CREATING stream has no shards. DescribeStreamSummary returns the
+// number of open shards instead of the list. Neither returns a StreamId,
+// because SDKs would derive another endpoint from it.
 
-// maxDescribed is the most shards of one answer, whatever Limit says.
+// maxDescribed limits the shards in one answer, even if Limit is higher.
 const maxDescribed = 100
 
 func describeStream(c *operation.Call, in *kinesis.DescribeStreamInput) (*kinesis.DescribeStreamOutput, *kinesis.Error) {
@@ -67,7 +67,8 @@ func describeStreamSummary(c *operation.Call, in *kinesis.DescribeStreamSummaryI
 	}}, nil
 }
 
-// monitoring is the one element that AWS always shows.
+// monitoring returns the EnhancedMonitoring list, which always has one element
+// on AWS.
 func monitoring(v *metadata.Stream) []kinesis.EnhancedMetrics {
 	return []kinesis.EnhancedMetrics{{ShardLevelMetrics: metricNames(v.ShardMetrics)}}
 }
@@ -79,7 +80,8 @@ func encryptionType(v *metadata.Stream) string {
 	return kinesis.EncryptionTypeKMS
 }
 
-// encryptionKey is the KeyId that encryption was started with, nil without it.
+// encryptionKey returns the KeyId of the stream's current data key, or nil if
+// the stream is not encrypted.
 func encryptionKey(v *metadata.Stream) *string {
 	for _, k := range v.DataKeys {
 		if k.Id == v.DataKey {
@@ -89,8 +91,8 @@ func encryptionKey(v *metadata.Stream) *string {
 	return nil
 }
 
-// exclusiveStart reads an ExclusiveStartShardId: the number of the shard behind
-// which a list begins, -1 for a list from the start.
+// exclusiveStart returns the shard number in an ExclusiveStartShardId, or -1 if
+// id is nil.
 func exclusiveStart(c *operation.Call, id, name, arn *string) (int64, *kinesis.Error) {
 	if id == nil {
 		return -1, nil
@@ -126,17 +128,16 @@ func shardShape(s *pb.Shard) kinesis.Shard {
 	return shape
 }
 
-// closedSecond is the time that the EndingSequenceNumber of a closed shard
-// carries: the second before the one in which its children begin, as on AWS. They
-// begin a millisecond after its end, mostly in the same second. A shard between
-// parents and children ends in the second of its creation.
+// closedSecond returns the time for a closed shard's EndingSequenceNumber. As
+// on AWS, that is the second before the children's first second, but never
+// before the shard's own creation.
 func closedSecond(s *pb.Shard) int64 { return max((s.ClosedMs+1)/1000-1, metadata.CreatedSecond(s)) }
 
-// Behaviour: ListStreams gives up to 100 streams of any state by name, from
-// behind ExclusiveStartStreamName, which need not exist. NextToken is there
-// whenever HasMoreStreams is true: boto3's paginator uses the two together. A
-// token remembers where it stands; ExclusiveStartStreamName beside it is
-// ignored.
+// Behaviour: ListStreams returns up to 100 streams in any state, sorted by
+// name. The list starts after ExclusiveStartStreamName, which need not exist.
+// NextToken is present whenever HasMoreStreams is true, because boto3's
+// paginator needs both. In a request, NextToken overrides
+// ExclusiveStartStreamName.
 
 const maxListedStreams = 100
 
@@ -184,39 +185,39 @@ func listStreams(c *operation.Call, in *kinesis.ListStreamsInput) (*kinesis.List
 	return out, nil
 }
 
-// streamsToken is where a ListStreams goes on.
+// streamsToken is the content of a ListStreams page token.
 type streamsToken struct {
-	After string // last name given
+	After string // the last name on the previous page
 }
 
-// Behaviour: ListShards gives up to 1000 shards (or MaxResults, if less) in the
-// order of their ids, from behind ExclusiveStartShardId, which need not exist.
-// NextToken is there unless the page is the last, and remembers stream, filter
-// and place: nothing that identifies the stream may stand beside it, MaxResults
-// may. A StreamCreationTimestamp of another stream is answered as not found. The
-// stream must have been created: in CREATING it is ResourceInUse.
+// Behaviour: ListShards returns up to 1000 shards (or MaxResults, if lower),
+// sorted by id. The list starts after ExclusiveStartShardId, which need not
+// exist. Every page except the last has a NextToken, which contains the stream,
+// the filter and the position. A request with a NextToken may add only
+// MaxResults. A wrong StreamCreationTimestamp gives ResourceNotFound, and a
+// CREATING stream gives ResourceInUse.
 //
-// Filters, with T0 the trim horizon (the oldest time from which on all shards are
-// still there):
+// In the filters, T0 is the trim horizon: the earliest time whose shards all
+// still exist.
 //
-//	none, FROM_TRIM_HORIZON  all that have not expired
-//	AT_TRIM_HORIZON          those that were open at T0
-//	AT_LATEST                the open ones
-//	AT_TIMESTAMP             those that were open at that time
-//	FROM_TIMESTAMP           those that were open at that time or later
-//	AFTER_SHARD_ID           as ExclusiveStartShardId
+//	none, FROM_TRIM_HORIZON  shards that have not expired
+//	AT_TRIM_HORIZON          shards that were open at T0
+//	AT_LATEST                open shards
+//	AT_TIMESTAMP             shards that were open at that time
+//	FROM_TIMESTAMP           shards that were open at that time or later
+//	AFTER_SHARD_ID           the same as ExclusiveStartShardId
 //
-// A shard was open from its creation until and with the moment of its closing,
-// and its children from the next millisecond on, so that what was open at any
-// moment covers the hash space once. While a reshard is under way its parents
-// are open and its children are not there.
+// A shard is open through the millisecond of its closing, and its children from
+// the next millisecond. So the open shards always cover the hash space exactly
+// once. During a reshard, the list shows the parents as open and hides the
+// children.
 //
-// Times before T0 count as T0, times after now as now: Flink asks with its own
+// The gateway clamps a timestamp between T0 and now, because Flink uses its own
 // clock.
 
 const maxListedShards = 1000
 
-// shardFilter is a ShardFilter as a token keeps it.
+// shardFilter is the form of a ShardFilter in a page token.
 type shardFilter struct {
 	Type string // "" for none
 	AtMs int64  // for the types with a Timestamp
@@ -251,7 +252,8 @@ func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListSh
 	return out, nil
 }
 
-// shardsPage reads which page of which stream a request is for.
+// shardsPage returns the stream and the starting position of a ListShards
+// request.
 func shardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.View, *metadata.Stream, shardsToken, *kinesis.Error) {
 	if in.NextToken != nil {
 		return nextShardsPage(c, in)
@@ -269,7 +271,8 @@ func shardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.View,
 		return nil, nil, none, failure
 	}
 	account := m.Cluster.AccountId
-	// Seconds: that is all a client's floating-point number is sure to keep.
+	// Compare whole seconds, because a client's floating-point timestamp may lose
+	// the milliseconds.
 	if at := in.StreamCreationTimestamp; at != nil && int64(*at)/1000 != v.CreatedMs/1000 {
 		return nil, nil, none, kinesis.StreamNotFound(v.Name, account)
 	}
@@ -309,7 +312,8 @@ func nextShardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.V
 	return m, v, t, nil
 }
 
-// readFilter reads the filter and the two ways to say where to begin.
+// readFilter validates the ShardFilter. after is the higher of
+// ExclusiveStartShardId and the filter's ShardId.
 func readFilter(c *operation.Call, in *kinesis.ListShardsInput) (f shardFilter, after int64, failure *kinesis.Error) {
 	after, failure = exclusiveStart(c, in.ExclusiveStartShardId, in.StreamName, in.StreamARN)
 	if failure != nil || in.ShardFilter == nil {
@@ -342,10 +346,10 @@ func readFilter(c *operation.Call, in *kinesis.ListShardsInput) (f shardFilter, 
 	return f, after, nil
 }
 
-// takes reports whether the filter lets a listed shard pass.
+// takes reports whether a listed shard matches the filter.
 func (f shardFilter) takes(v *metadata.Stream, s *pb.Shard, nowMs int64) bool {
-	// The oldest time of which all shards are still there. Only the metadata knows how
-	// long the cluster has lived since a shard was closed.
+	// Derive the trim horizon from the expired shards, not from the retention,
+	// because only the metadata decides when a shard expires.
 	horizon := max(v.CreatedMs, v.ExpiredMs+1)
 	closed := s.State == pb.ShardState_SHARD_STATE_CLOSED
 	openAt := func(ms int64) bool { return s.CreatedMs <= ms && (!closed || s.ClosedMs >= ms) }
@@ -363,10 +367,10 @@ func (f shardFilter) takes(v *metadata.Stream, s *pb.Shard, nowMs int64) bool {
 	return true
 }
 
-// shardsToken is where a ListShards goes on.
+// shardsToken is the content of a ListShards page token.
 type shardsToken struct {
-	Stream uint64 // number of the stream
+	Stream uint64 // stream id
 	Name   string
-	After  int64 // number of the last shard given
+	After  int64 // number of the last shard on the previous page
 	Filter shardFilter
 }

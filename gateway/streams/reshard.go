@@ -9,28 +9,27 @@ import (
 )
 
 // Behaviour: SplitShard, MergeShards and UpdateShardCount start a reshard of an
-// ACTIVE stream and answer at once, the first two with nothing. The stream is
-// UPDATING until the children are open, and for TransitionDelay; shard lists
-// show it as it was until then, and it takes records all the time.
-//
-//   - Shard ids are read leniently; one that can't be read is reported as it
-//     was given, and before the stream is looked at.
-//   - Then, in this order: the stream exists, is ACTIVE, is not on-demand; the
-//     shards exist; the shard quota; the arguments.
-//   - SplitShard: the new key is above the shard's first key plus one, and below
-//     its last. The lower half has the smaller id.
-//   - MergeShards: ShardToMerge is the lower one; the other order is refused.
-//   - UpdateShardCount: to at most twice and at least half the open shards.
-//     CurrentShardCount is the number of open shards before. The present number
-//     is no error and changes nothing.
+// ACTIVE stream and return at once. The stream is UPDATING until the children
+// are open, and at least for TransitionDelay. Until then, lists show the old
+// shards. The stream takes records throughout.
+//   - The gateway first parses the shard ids, leniently. The error for a
+//     malformed id quotes it unchanged.
+//   - The other checks follow in this order: the stream exists, is ACTIVE, and
+//     is not on demand; the shards exist; the shard quota; the arguments.
+//   - SplitShard: the new key must be above the shard's first key plus one, and
+//     below its last key. The lower child gets the smaller id.
+//   - MergeShards: ShardToMerge must be the shard with the lower range.
+//   - UpdateShardCount: the target must be between half and double the open
+//     shards. CurrentShardCount is the count before the change. A target equal
+//     to that count succeeds and changes nothing.
 
 func splitShard(c *operation.Call, in *kinesis.SplitShardInput) (*operation.Empty, *kinesis.Error) {
 	numbers, failure := shardNumbers(c, in.StreamName, in.StreamARN, *in.ShardToSplit)
 	if failure != nil {
 		return nil, failure
 	}
-	// A key above all hash keys is refused as the highest one is: no shard can be
-	// split there.
+	// Replace an out-of-range key with MaxHashKey, which the metadata refuses as
+	// a split point for every shard.
 	at, ok := stream.ParseHashKey(*in.NewStartingHashKey)
 	if !ok {
 		at = stream.MaxHashKey
@@ -65,7 +64,7 @@ func updateShardCount(c *operation.Call, in *kinesis.UpdateShardCountInput) (*ki
 	}, nil
 }
 
-// shardNumbers reads the shard ids of a request.
+// shardNumbers parses the shard ids of a request.
 func shardNumbers(c *operation.Call, name, arn *string, ids ...string) ([]uint32, *kinesis.Error) {
 	a, failure := operation.AddressOf(operation.Deref(name), operation.Deref(arn))
 	if failure != nil {
@@ -82,8 +81,8 @@ func shardNumbers(c *operation.Call, name, arn *string, ids ...string) ([]uint32
 	return numbers, nil
 }
 
-// reshard proposes a reshard of the stream, and gives the number of open shards
-// before. key is the hash key of a split as it was given.
+// reshard proposes a reshard and returns the previous number of open shards.
+// key is the client's NewStartingHashKey, for error texts.
 func reshard(c *operation.Call, name, arn *string, command *pb.Reshard, key string) (t updateTarget, current uint64, failure *kinesis.Error) {
 	m, v, failure := c.Locate(name, arn)
 	if failure != nil {
@@ -101,7 +100,7 @@ func reshard(c *operation.Call, name, arn *string, command *pb.Reshard, key stri
 	return t, r.Current, nil
 }
 
-// reshardRefused makes AWS's answer of the reason why a reshard was refused.
+// reshardRefused returns AWS's error for a refused reshard.
 func reshardRefused(c *operation.Call, t updateTarget, command *pb.Reshard, r *pb.CommandResult, key string) *kinesis.Error {
 	name, account := t.v.Name, t.account
 	shard, target := stream.ShardName(r.Shard), int32(command.TargetCount)
@@ -115,7 +114,7 @@ func reshardRefused(c *operation.Call, t updateTarget, command *pb.Reshard, r *p
 	case pb.Refusal_REFUSAL_NOT_ADJACENT:
 		return kinesis.ShardsNotAdjacent(stream.ShardName(command.Shard), stream.ShardName(command.AdjacentShard), name, account)
 	case pb.Refusal_REFUSAL_SPLIT_POINT:
-		// A range never changes, but the shard may be younger than t.
+		// Use the latest metadata, because the shard may be newer than t.v.
 		v := c.Mirror.Load().ByID[t.v.Id]
 		if command.Kind != pb.ReshardKind_RESHARD_KIND_SPLIT || v == nil || v.Shard(r.Shard) == nil {
 			return kinesis.ShardNotDivisible(shard, name, account)

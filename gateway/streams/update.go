@@ -13,15 +13,15 @@ import (
 )
 
 // Behaviour: UpdateStreamMode, UpdateMaxRecordSize, UpdateStreamWarmThroughput,
-// EnableEnhancedMonitoring and DisableEnhancedMonitoring change an ACTIVE stream,
-// which is UPDATING for TransitionDelay. What is so already is no error and
-// changes nothing. The new setting is in force at once.
-//
+// EnableEnhancedMonitoring and DisableEnhancedMonitoring change an ACTIVE
+// stream. The setting takes effect at once, and the stream is UPDATING for
+// TransitionDelay. Setting the current value succeeds and changes nothing.
 //   - UpdateStreamMode keeps the shards.
-//   - UpdateMaxRecordSize only judges puts: records that are there stay.
-//   - Warm throughput takes an on-demand stream, and an account with a commitment.
-//   - ALL stands for the seven shard-level metrics. The answer has those that were
-//     on before, and those that are on now.
+//   - UpdateMaxRecordSize affects only later puts.
+//   - Warm throughput requires an on-demand stream and an account with a
+//     commitment.
+//   - ALL stands for the seven shard-level metrics. The answer lists the
+//     enabled metrics before and after the change.
 
 func updateStreamMode(c *operation.Call, in *kinesis.UpdateStreamModeInput) (*operation.Empty, *kinesis.Error) {
 	set := &pb.SetMode{
@@ -38,7 +38,7 @@ func updateStreamMode(c *operation.Call, in *kinesis.UpdateStreamModeInput) (*op
 }
 
 func updateMaxRecordSize(c *operation.Call, in *kinesis.UpdateMaxRecordSizeInput) (*operation.Empty, *kinesis.Error) {
-	if in.StreamARN == nil { // the model lets a StreamId stand for it, which is not in use
+	if in.StreamARN == nil { // AWS's model also allows a StreamId, which the gateway does not support
 		return nil, kinesis.NoStreamARN()
 	}
 	_, failure := updateStream(c, nil, in.StreamARN, func(*metadata.Stream) *pb.UpdateStream {
@@ -60,8 +60,8 @@ func updateStreamWarmThroughput(c *operation.Call, in *kinesis.UpdateStreamWarmT
 	}, nil
 }
 
-// warmThroughput shows what an on-demand stream is ready to take, in an account
-// with a commitment; nil for all others.
+// warmThroughput returns a stream's target and current throughput. It returns
+// nil unless the stream is on demand and the account has a commitment.
 func warmThroughput(m *metadata.View, v *metadata.Stream, nowMs int64) *kinesis.WarmThroughputObject {
 	if v.Mode != pb.StreamMode_STREAM_MODE_ON_DEMAND || !metadata.CommitmentInForce(m.Cluster, nowMs) {
 		return nil
@@ -69,7 +69,8 @@ func warmThroughput(m *metadata.View, v *metadata.Stream, nowMs int64) *kinesis.
 	return &kinesis.WarmThroughputObject{TargetMiBps: new(int32(v.WarmMibps)), CurrentMiBps: new(currentMiBps(v))}
 }
 
-// currentMiBps is what the open shards of a stream take by AWS's limits.
+// currentMiBps returns a stream's write capacity at AWS's limit of 1 MiB/s per
+// open shard.
 func currentMiBps(v *metadata.Stream) int32 { return int32(v.OpenShards()) }
 
 func enableEnhancedMonitoring(c *operation.Call, in *kinesis.EnableEnhancedMonitoringInput) (*kinesis.EnhancedMonitoringOutput, *kinesis.Error) {
@@ -111,7 +112,7 @@ var shardMetricNames = map[pb.ShardMetric]string{
 	pb.ShardMetric_SHARD_METRIC_ITERATOR_AGE_MILLISECONDS:             kinesis.MetricsNameIteratorAgeMilliseconds,
 }
 
-// shardMetrics reads names that validation has let pass.
+// shardMetrics converts validated metric names and expands ALL.
 func shardMetrics(names []string) []pb.ShardMetric {
 	var metrics []pb.ShardMetric
 	for metric, name := range shardMetricNames {
@@ -122,7 +123,7 @@ func shardMetrics(names []string) []pb.ShardMetric {
 	return metrics
 }
 
-// metricNames returns the names of metrics, in their order; never nil.
+// metricNames returns the API's names for metrics. The result is never nil.
 func metricNames(metrics []pb.ShardMetric) []string {
 	names := make([]string, 0, len(metrics))
 	for _, m := range metrics {
@@ -131,11 +132,11 @@ func metricNames(metrics []pb.ShardMetric) []string {
 	return names
 }
 
-// updateTarget is the stream of an update or reshard, as it was before.
+// updateTarget is a stream before an update or a reshard.
 type updateTarget struct {
 	v       *metadata.Stream
 	account string
-	cluster string // id
+	cluster string // cluster id
 }
 
 // updateStream proposes a change of the stream that a request names.
@@ -146,7 +147,8 @@ func updateStream(c *operation.Call, name, arn *string, change func(*metadata.St
 	return t, update(c, t, change(t.v))
 }
 
-// updatable returns the stream that a request names, if it can be changed.
+// updatable returns the stream that a request names. It fails unless the stream
+// is ACTIVE.
 func updatable(c *operation.Call, name, arn *string) (t updateTarget, failure *kinesis.Error) {
 	m, v, failure := c.Locate(name, arn)
 	if failure != nil {
@@ -156,7 +158,8 @@ func updatable(c *operation.Call, name, arn *string) (t updateTarget, failure *k
 	return t, operation.MustBeActive(v, t.account)
 }
 
-// update proposes a change of the stream.
+// update proposes a change of the stream, and converts a refusal to AWS's
+// error.
 func update(c *operation.Call, t updateTarget, update *pb.UpdateStream) *kinesis.Error {
 	v := t.v
 	if warm := max(update.GetSetMode().GetWarmMibps(), update.GetSetWarm().GetMibps()); warm > maxWarmMibps {
@@ -181,11 +184,11 @@ func update(c *operation.Call, t updateTarget, update *pb.UpdateStream) *kinesis
 	return c.Refused(r, operation.Subject{Name: v.Name, Account: t.account})
 }
 
-// Behaviour: IncreaseStreamRetentionPeriod and DecreaseStreamRetentionPeriod set
-// how long records can be read, 24 to 8760 hours, and answer empty. The stream
-// must be ACTIVE, and is UPDATING for TransitionDelay. The present period is no
-// error in either and changes nothing. Increasing does not
-// bring back what has expired.
+// Behaviour: IncreaseStreamRetentionPeriod and DecreaseStreamRetentionPeriod
+// set the retention, from 24 to 8760 hours, and return an empty answer. The
+// stream must be ACTIVE, and is UPDATING for TransitionDelay. Setting the
+// current value succeeds and changes nothing. An increase does not bring back
+// expired records.
 
 func increaseRetention(c *operation.Call, in *kinesis.IncreaseStreamRetentionPeriodInput) (*operation.Empty, *kinesis.Error) {
 	return nil, setRetention(c, in.StreamName, in.StreamARN, *in.RetentionPeriodHours, true)
@@ -213,7 +216,7 @@ func setRetention(c *operation.Call, name, arn *string, hours int32, increase bo
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: v.Name, Account: account})
 	}
-	if stream.Kind(r.Error) == stream.Invalid { // another call came between
+	if stream.Kind(r.Error) == stream.Invalid { // a concurrent call changed the retention
 		if failure := checkRetention(v.Name, hours, int32(r.Current), increase); failure != nil {
 			return failure
 		}
@@ -236,20 +239,18 @@ func checkRetention(name string, hours, current int32, increase bool) *kinesis.E
 }
 
 // Behaviour: StartStreamEncryption and StopStreamEncryption change an ACTIVE
-// stream, which is UPDATING for TransitionDelay, and answer with nothing.
-//
-//   - Starting makes a new data key, also for a stream that is encrypted: that is
-//     how another key takes over, and how the data key of the same one is changed.
-//     The KeyId is shown as it was given.
-//   - Stopping does not look at the KeyId, and is no error for a stream that is not
-//     encrypted.
-//   - Records that are there stay as they are, and each tells its own
+// stream and return an empty answer. The stream is UPDATING for
+// TransitionDelay.
+//   - Starting always creates a new data key, so clients rotate keys by
+//     starting again. DescribeStream returns the KeyId as the client sent it.
+//   - Stopping ignores the KeyId, and succeeds on an unencrypted stream.
+//   - Existing records do not change. Each record reports its own
 //     EncryptionType.
-//   - What the key's provider refuses is one of the six KMS errors, for starting and
-//     for puts and reads that need the key. A PutRecords fails as a whole.
+//   - If the key service refuses a key, starts, puts and reads fail with one of
+//     the six KMS errors. A PutRecords then fails as a whole.
 //
-// Records are encrypted here, one batch at a time, after it is built and before
-// it is sent: nothing behind the gateways has the key.
+// The gateway encrypts each batch before sending it. Brokers never see an
+// unwrapped key.
 
 func startStreamEncryption(c *operation.Call, in *kinesis.StartStreamEncryptionInput) (*operation.Empty, *kinesis.Error) {
 	t, failure := encryptable(c, in.StreamName, in.StreamARN, *in.EncryptionType)
@@ -277,8 +278,8 @@ func stopStreamEncryption(c *operation.Call, in *kinesis.StopStreamEncryptionInp
 	}}})
 }
 
-// encryptable returns the stream that a request names, if it can be changed and the
-// type is one that can be started and stopped.
+// encryptable returns the stream that a request names. It fails unless the
+// stream is ACTIVE and encryptionType is KMS.
 func encryptable(c *operation.Call, name, arn *string, encryptionType string) (updateTarget, *kinesis.Error) {
 	t, failure := updatable(c, name, arn)
 	if failure == nil && encryptionType != kinesis.EncryptionTypeKMS {
@@ -288,10 +289,11 @@ func encryptable(c *operation.Call, name, arn *string, encryptionType string) (u
 }
 
 // Behaviour: DescribeAccountSettings and UpdateAccountSettings show and change
-// the account's commitment to a minimum of throughput. It lasts 24 hours at
-// least: who ends it earlier has it until then, and may take that back. Nothing
-// is billed here; the commitment only opens what AWS opens with it: warm
-// throughput, and 50 consumers a stream instead of 20 where these are limited.
+// the account's minimum throughput commitment. A commitment lasts at least 24
+// hours. An earlier request to end it takes effect after those hours, and the
+// client can revoke the request. Shardstream bills nothing. As on AWS, a
+// commitment allows warm throughput, and 50 instead of 20 consumers per stream
+// under AccountLimits.
 
 const minimumCommitment = 24 * time.Hour
 
@@ -317,7 +319,7 @@ func updateAccountSettings(c *operation.Call, in *kinesis.UpdateAccountSettingsI
 	return &kinesis.UpdateAccountSettingsOutput{MinimumThroughputBillingCommitment: commitment(c, c.Mirror.Load())}, nil
 }
 
-// commitment shows the account's commitment.
+// commitment returns the account's commitment in the API's form.
 func commitment(c *operation.Call, m *metadata.View) *kinesis.MinimumThroughputBillingCommitmentOutput {
 	now, made := c.Clock.NowMs(), m.Cluster.GetCommitment()
 	out := &kinesis.MinimumThroughputBillingCommitmentOutput{Status: kinesis.MinimumThroughputBillingCommitmentOutputStatusDisabled}
@@ -338,8 +340,8 @@ func commitment(c *operation.Call, m *metadata.View) *kinesis.MinimumThroughputB
 	return out
 }
 
-// Behaviour: DescribeLimits shows the account's quotas and what is used of them:
-// open shards of streams that are not being deleted, and on-demand streams.
+// Behaviour: DescribeLimits returns the account's quotas and usage for open
+// shards and on-demand streams. DELETING streams do not count.
 
 func describeLimits(c *operation.Call, _ *kinesis.DescribeLimitsInput) (*kinesis.DescribeLimitsOutput, *kinesis.Error) {
 	m, failure := c.Linearizable()
@@ -367,17 +369,17 @@ func describeLimits(c *operation.Call, _ *kinesis.DescribeLimitsInput) (*kinesis
 	return out, nil
 }
 
-// The quotas of an account that AWS has. They are imposed if Config.AccountLimits
-// says so; without it only what protects the cluster's memory is bounded.
+// These are AWS's quotas. awsCreatingStreams applies only with
+// Config.AccountLimits.
 
 const (
 	awsCreatingStreams = 5
-	// maxWarmMibps is the most throughput that a stream can be kept ready for.
+	// maxWarmMibps is the highest warm throughput that a stream can request.
 	maxWarmMibps = 10 << 10
 )
 
-// dailyLimits are how often a stream may be changed within 24 hours; 0 is as
-// often as wanted.
+// dailyLimits holds how often a stream may change within 24 hours. 0 means no
+// limit.
 type dailyLimits struct{ modes, shardCounts, encryptions uint32 }
 
 func daily(c *operation.Call) dailyLimits {
@@ -387,7 +389,8 @@ func daily(c *operation.Call) dailyLimits {
 	return dailyLimits{modes: 2, shardCounts: 10, encryptions: 25}
 }
 
-// creatingLimit is how many streams may be CREATING at once; 0 is any number.
+// creatingLimit returns how many streams may be CREATING at once. 0 means no
+// limit.
 func creatingLimit(c *operation.Call) uint32 {
 	if !c.Config.AccountLimits {
 		return 0

@@ -13,19 +13,19 @@ import (
 	"shardstream/stream"
 )
 
-// Buffers of bodies come in these sizes and are used again. A body up to
-// firstRead gets its whole buffer at once; a larger one has to have sent
-// firstRead bytes before more is set aside for it, so that a declared length
-// alone costs us little.
+// bufferSizes lists the sizes of pooled buffers. A body gets a buffer above
+// firstRead only after firstRead bytes have arrived, so a declared length alone
+// allocates little memory.
 var bufferSizes = [...]int{16 << 10, 64 << 10, 256 << 10, firstRead, 4 << 20, 16 << 20}
 
-// firstRead is enough for a record of 1 MiB in base64.
+// firstRead is the size above which a body counts as large. A record of 1 MiB
+// in base64 stays below it.
 const firstRead = 3 << 19
 
 var bufferPools [len(bufferSizes)]sync.Pool
 
-// sizeClass returns the place in bufferSizes for n bytes, len(bufferSizes) if n
-// is larger than all.
+// sizeClass returns the index of the smallest buffer size for n bytes, or
+// len(bufferSizes) if none is large enough.
 func sizeClass(n int) int {
 	for i, size := range bufferSizes {
 		if n <= size {
@@ -35,7 +35,8 @@ func sizeClass(n int) int {
 	return len(bufferSizes)
 }
 
-// GetBuffer returns an empty buffer for n bytes. Give it back by PutBuffer.
+// GetBuffer returns an empty buffer with room for n bytes. Release it with
+// PutBuffer.
 func GetBuffer(n int) []byte {
 	class := sizeClass(n)
 	if class == len(bufferSizes) {
@@ -47,9 +48,11 @@ func GetBuffer(n int) []byte {
 	return make([]byte, 0, bufferSizes[class])
 }
 
-// PutBuffer takes a buffer that nobody uses any more.
+// PutBuffer returns a buffer to its pool. The caller must not use the buffer
+// afterwards.
 func PutBuffer(b []byte) {
-	// A buffer that has grown by append fits the class below its capacity.
+	// Round the capacity down to a class, because append may have grown the
+	// buffer.
 	class := sizeClass(cap(b)+1) - 1
 	if class < 0 {
 		return
@@ -60,11 +63,12 @@ func PutBuffer(b []byte) {
 
 var (
 	errBodyTooLarge = errors.New("body too large")
-	errSlowBody     = errors.New("body came too slowly")
+	errSlowBody     = errors.New("body arrived too slowly")
 )
 
-// largeBudget returns how many bytes all bodies and answers above firstRead may hold
-// together. Slow clients hold them for minutes, so smaller requests need the rest.
+// largeBudget returns how many bytes all bodies above firstRead may hold
+// together. Slow clients can hold that memory for minutes, so the rest stays
+// free for smaller requests.
 func largeBudget(all int64, maxBody int) int64 {
 	return min(all, max(bufferSize(maxBody), all/4*3))
 }
@@ -77,7 +81,8 @@ func bufferSize(n int) int64 {
 	return int64(n)
 }
 
-// body is a request's body and what it holds of the budgets.
+// body is a request's body. held and large are the bytes that it has reserved
+// from Config.Memory and Server.large.
 type body struct {
 	bytes []byte
 	held  int64
@@ -94,21 +99,20 @@ func (s *Server) releaseBody(b *body) {
 	b.held, b.large = 0, 0
 }
 
-// bodyReader is where a body comes from.
 type bodyReader interface {
 	io.Reader
 	SetReadDeadline(time.Time) error
 }
 
-// httpBody is the body of a request of net/http.
+// httpBody adapts a net/http request to bodyReader.
 type httpBody struct {
 	io.Reader
 	*http.ResponseController
 }
 
-// readBody reads the whole body into a pooled buffer. The body must be released
-// in any case. Errors: errBodyTooLarge, errSlowBody, Kind Throttled when the
-// budget is used up, or that of the connection.
+// readBody reads the whole body into a pooled buffer. The caller must call
+// releaseBody, even after an error. The error is errBodyTooLarge, errSlowBody,
+// Kind Throttled if no memory is free, or the connection's error.
 func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *body) error {
 	limit := s.cfg.MaxBody
 	if length > int64(limit) {
@@ -141,7 +145,7 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 	for length < 0 || len(b.bytes) < int(length) {
 		if len(b.bytes) == cap(b.bytes) {
 			if len(b.bytes) >= limit {
-				// Full to the brim: it fits only if nothing follows.
+				// The body has reached the limit, so one more byte makes it too large.
 				var one [1]byte
 				n, e := io.ReadFull(r, one[:])
 				if n > 0 {
@@ -168,8 +172,8 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 				break
 			}
 		}
-		// The deadline follows the progress, so that a long body may take
-		// long and a trickle may not. Not every writer has deadlines.
+		// Extend the deadline as bytes arrive, so that only slow senders time out.
+		// Ignore the error, because not every ResponseWriter supports deadlines.
 		_ = r.SetReadDeadline(pace.deadline(len(b.bytes)))
 		room := b.bytes[len(b.bytes):min(cap(b.bytes), len(b.bytes)+256<<10)]
 		n, e := r.Read(room)
@@ -189,14 +193,15 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 		err = errSlowBody
 	}
 	if err == nil {
-		// The server's own read for a closed connection must not run into it.
+		// Clear the deadline, or net/http's background read would time out and
+		// cancel the request.
 		_ = r.SetReadDeadline(time.Time{})
 	}
 	return err
 }
 
-// acquire takes n bytes of a budget, and waits for them within ctx and
-// RequestTimeout. ctx is only asked for when there is something to wait for.
+// acquire reserves n bytes from a budget, waiting up to RequestTimeout. It
+// calls ctx only if it must wait.
 func (s *Server) acquire(ctx func() context.Context, b *Budget, n int64) error {
 	if b.TryAcquire(n) {
 		return nil
@@ -206,14 +211,14 @@ func (s *Server) acquire(ctx func() context.Context, b *Budget, n int64) error {
 	return b.Acquire(waiting, n)
 }
 
-// growBody makes room for n bytes in all.
+// growBody moves the body to a buffer with room for n bytes.
 func (s *Server) growBody(ctx func() context.Context, b *body, n int) error {
 	need := min(bufferSize(n), s.cfg.Memory.Size)
 	if err := s.acquire(ctx, s.cfg.Memory, need-b.held); err != nil {
 		return err
 	}
 	b.held = need
-	larger := GetBuffer(n) // after the wait: any number of requests may wait
+	larger := GetBuffer(n) // allocate only after acquire, because any number of requests may be waiting
 	if b.bytes != nil {
 		larger = append(larger, b.bytes...)
 		PutBuffer(b.bytes)
@@ -222,7 +227,8 @@ func (s *Server) growBody(ctx func() context.Context, b *body, n int) error {
 	return nil
 }
 
-// pace says until when n bytes must have passed.
+// pace computes transfer deadlines from a grace period and a minimum rate in
+// bytes per second.
 type pace struct {
 	start time.Time
 	grace time.Duration
@@ -230,7 +236,7 @@ type pace struct {
 }
 
 func (s *Server) newPace() pace {
-	// Deadlines of connections are times of the real clock.
+	// Connection deadlines use the local clock, not the cluster's time.
 	return pace{start: time.Now(), grace: s.cfg.BodyGrace, rate: s.cfg.BodyRate}
 }
 
@@ -238,27 +244,28 @@ func (p pace) deadline(n int) time.Time {
 	return p.start.Add(p.grace + time.Duration(n)*time.Second/time.Duration(p.rate))
 }
 
-// Budget bounds the bytes of bodies in memory over all requests. Who asks for
-// more than is left waits its turn, first come first served.
+// Budget limits the total bytes that requests hold in memory. If too few bytes
+// are free, callers wait in order of arrival.
 type Budget struct {
-	Size int64 // set once
+	Size int64 // total bytes; never changes
 
 	mu struct {
 		sync.Mutex
 		used    int64
-		waiters list.List // of *budgetWaiter
+		waiters list.List // elements are *budgetWaiter
 	}
 }
 
 type budgetWaiter struct {
 	n     int64
-	ready chan struct{} // closed when n has been taken for it
+	ready chan struct{} // closed once the n bytes are reserved
 }
 
-// NewBudget returns a budget of so many bytes.
+// NewBudget returns a budget of size bytes.
 func NewBudget(size int64) *Budget { return &Budget{Size: size} }
 
-// TryAcquire takes n bytes if they are to be had at once.
+// TryAcquire reserves n bytes without waiting, and reports whether it
+// succeeded.
 func (b *Budget) TryAcquire(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -269,7 +276,7 @@ func (b *Budget) TryAcquire(n int64) bool {
 	return true
 }
 
-// Has reports whether n bytes are to be had at once.
+// Has reports whether TryAcquire(n) would succeed.
 func (b *Budget) Has(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -278,8 +285,8 @@ func (b *Budget) Has(n int64) bool {
 
 func (b *Budget) hasLocked(n int64) bool { return b.mu.waiters.Len() == 0 && b.mu.used+n <= b.Size }
 
-// Acquire takes n bytes, which must not be more than the whole. It fails with
-// Kind Throttled when ctx ends first.
+// Acquire waits until it can reserve n bytes. n must not exceed Size. Acquire
+// fails with Kind Throttled if ctx ends first.
 func (b *Budget) Acquire(ctx context.Context, n int64) error {
 	b.mu.Lock()
 	if b.hasLocked(n) {
@@ -298,7 +305,7 @@ func (b *Budget) Acquire(ctx context.Context, n int64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {
-	case <-w.ready: // it came at the same moment
+	case <-w.ready: // the bytes were granted just as ctx ended
 		b.mu.used -= n
 	default:
 		b.mu.waiters.Remove(place)
@@ -307,7 +314,7 @@ func (b *Budget) Acquire(ctx context.Context, n int64) error {
 	return stream.Errorf(stream.Throttled, "gateway.budget", "%d bytes of bodies are in flight", b.mu.used)
 }
 
-// Release returns n bytes back.
+// Release returns n bytes to the budget.
 func (b *Budget) Release(n int64) {
 	if n == 0 {
 		return
@@ -330,7 +337,7 @@ func (b *Budget) wakeLocked() {
 	}
 }
 
-// Waiting returns how many wait for a part of the budget.
+// Waiting returns the number of callers that are blocked in Acquire.
 func (b *Budget) Waiting() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()

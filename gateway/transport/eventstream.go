@@ -26,7 +26,7 @@ const (
 	frameTrailer = 4
 )
 
-// frameHeaders are the headers of a frame as they stand in it.
+// frameHeaders holds the encoded headers of a frame.
 type frameHeaders []byte
 
 func newFrameHeaders(pairs ...string) (h frameHeaders) {
@@ -44,17 +44,19 @@ func eventHeaders(event string) frameHeaders {
 }
 
 var (
-	// Clients take nothing before the initial response: botocore fails without it.
+	// Every event stream must start with initialResponse. botocore fails without
+	// it.
 	initialResponse = eventHeaders("initial-response")
 	SubscribeEvent  = eventHeaders("SubscribeToShardEvent")
 )
 
-// BeginFrame begins a frame in an empty buffer. The payload is appended next.
+// BeginFrame starts a frame at the beginning of dst. The caller appends the
+// payload and calls EndFrame.
 func BeginFrame(dst []byte, h frameHeaders) []byte {
 	return append(append(dst[:0], make([]byte, preludeSize)...), h...)
 }
 
-// EndFrame completes the one frame that is in the buffer.
+// EndFrame adds the lengths and checksums to a frame from BeginFrame.
 func EndFrame(frame []byte, h frameHeaders) []byte {
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)+frameTrailer))
 	binary.BigEndian.PutUint32(frame[4:], uint32(len(h)))
@@ -62,40 +64,39 @@ func EndFrame(frame []byte, h frameHeaders) []byte {
 	return binary.BigEndian.AppendUint32(frame, crc32.ChecksumIEEE(frame))
 }
 
-// InitialFrame returns the first frame of every stream.
+// InitialFrame returns the first frame of every event stream.
 func InitialFrame() []byte {
 	return EndFrame(append(BeginFrame(nil, initialResponse), "{}"...), initialResponse)
 }
 
-// ExceptionFrame returns the frame that tells of an error and ends the stream.
+// ExceptionFrame returns the frame that ends an event stream with an error.
 func ExceptionFrame(e *kinesis.Error) []byte {
 	code := e.Code
 	if code == kinesis.CodeInternalFailure || code == kinesis.CodeServiceUnavailable {
-		code = kinesis.CodeInternalFailureException // the class that the model has for a stream
+		code = kinesis.CodeInternalFailureException // the only server error that AWS defines for event streams
 	}
 	h := newFrameHeaders(":exception-type", code, ":content-type", kinesis.JSON.ContentType(), ":message-type", "exception")
 	payload, err := json.Marshal(struct {
 		Message string `json:"message"`
 	}{e.Message})
-	if err != nil { // a string can always be written
+	if err != nil { // marshalling a string cannot fail
 		panic(err)
 	}
 	return EndFrame(append(BeginFrame(nil, h), payload...), h)
 }
 
-// EventWriter writes the frames of one stream of events to its client, each at
-// once.
+// EventWriter writes an event stream to a client, and flushes after each frame.
 type EventWriter struct {
 	server *Server
 	w      http.ResponseWriter
 	rc     *http.ResponseController
 	grace  time.Duration
 	Spoke  time.Time // when the last frame was written
-	by     time.Time // the deadline that is set
-	Failed bool      // the client takes nothing any more
+	by     time.Time // the current write deadline
+	Failed bool      // a write has failed
 }
 
-// Events is an answer that goes on after its request.
+// Events is an answer in the form of an event stream.
 type Events struct {
 	Silence time.Duration // the longest time between two frames
 	Run     func(*EventWriter)
@@ -106,19 +107,20 @@ func (s *Server) serveEvents(w http.ResponseWriter, e *Events) {
 	h["Content-Type"] = []string{contentTypeEventStream}
 	ew := &EventWriter{
 		server: s, w: w, rc: http.NewResponseController(w),
-		// HTTP/2 resets a stream at its deadline also while nothing is written.
+		// Allow for the silence between frames, because HTTP/2 resets even an idle
+		// stream at its write deadline.
 		grace: max(s.cfg.BodyGrace, 2*e.Silence),
 	}
 	w.WriteHeader(http.StatusOK)
 	e.Run(ew)
 }
 
-// Write writes one frame. It reports false when the client is gone, or takes in
-// less than it must; the stream is over then.
+// Write writes one frame. It returns false if the client has disconnected or
+// reads too slowly. The caller must then end the event stream.
 func (w *EventWriter) Write(frame []byte) bool {
 	now := time.Now()
-	// As answers: a reader who takes nothing in is cut off. A deadline that is far
-	// enough is left as it is.
+	// The deadline disconnects a client that stops reading. It includes some
+	// slack, so that most writes need not move it.
 	by := pace{now, w.grace, w.server.cfg.BodyRate}.deadline(len(frame))
 	if left := w.by.Sub(by); left < 0 || left > w.grace {
 		w.by = by.Add(w.grace / 2)
@@ -129,7 +131,7 @@ func (w *EventWriter) Write(frame []byte) bool {
 		err = w.rc.Flush()
 	}
 	if err != nil {
-		w.server.cfg.Log.Debug("event not taken", "error", err)
+		w.server.cfg.Log.Debug("cannot write an event to the client", "error", err)
 		w.Failed = true
 		return false
 	}

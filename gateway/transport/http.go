@@ -26,31 +26,32 @@ const (
 	xmlMissingToken = "<MissingAuthenticationTokenException>\n  <Message>Missing Authentication Token</Message>\n</MissingAuthenticationTokenException>\n"
 )
 
-// Header are the header fields of a request.
+// Header provides the header fields of a request.
 type Header interface {
-	Get(name string) string // by the canonical name
-	// Append is that of sigv4.Fields.
+	Get(name string) string // name must be in canonical form
+	// Append implements sigv4.Fields.
 	Append(dst, name []byte, i int) ([]byte, bool)
 }
 
 // Request is a request whose body has been read, and the buffer of its answer.
 type Request struct {
 	server  *Server
-	Client  context.Context // ends with the client, if that is watched
+	Client  context.Context // ends when the client disconnects, except on the quick path
 	Started time.Time
 	Header  Header
-	Path    string // as sent
-	Query   string // of the URL, as sent
+	Path    string // not decoded
+	Query   string // the URL's raw query
 	Body    []byte
-	ID      [16]byte // puts carry it to the brokers
+	ID      [16]byte // the request id, which puts pass to the brokers
 
-	Events *Events // the answer if not nil; of SubscribeToShard only, which net/http serves
+	Events *Events // if set, replaces the Reply; the quick path does not support it
 	Out    []byte  // the answer's body; starts empty, may be replaced
-	// held and large are the bytes that the answer holds of the server's budgets.
+	// held and large are the bytes that the answer has reserved from
+	// Config.Memory and Server.large.
 	held, large int64
 }
 
-// Reply is an answer as HTTP has it.
+// Reply is an HTTP response.
 type Reply struct {
 	Status      int
 	ContentType string // "" for none
@@ -93,13 +94,13 @@ func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request) {
 		s.finish(w, r, answer)
 		return
 	}
-	s.releaseBody(&b) // the events go on for minutes
+	s.releaseBody(&b) // release now, because the event stream runs for minutes
 	PutBuffer(c.Out)
 	c.Body, c.Out = nil, nil
 	s.serveEvents(w, c.Events)
 }
 
-// freeAnswer returns the answer's buffer and what it holds of the budgets.
+// freeAnswer releases the answer's buffer and its reserved memory.
 func (c *Request) freeAnswer() {
 	PutBuffer(c.Out)
 	c.Out = nil
@@ -108,13 +109,13 @@ func (c *Request) freeAnswer() {
 	c.held, c.large = 0, 0
 }
 
-// Reserve makes room for an answer of about n bytes. An answer that may be large asks for it
-// before it is built. ctx is called only if it has to wait.
+// Reserve makes room in c.Out for about n bytes. Operations must call it before
+// they build a large answer. Reserve calls ctx only if it must wait.
 func (c *Request) Reserve(ctx func() context.Context, n int) error {
 	if n <= cap(c.Out) {
 		return nil
 	}
-	c.freeAnswer() // whoever waits must not hold what others wait for
+	c.freeAnswer() // waiting while holding memory could deadlock
 	if n > firstRead {
 		need := min(bufferSize(n), c.server.large.Size)
 		if err := c.server.acquire(ctx, c.server.large, need); err != nil {
@@ -141,7 +142,7 @@ func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error, s
 	code := "BodyFailed"
 	switch {
 	case errors.Is(err, errBodyTooLarge):
-		// As AWS: no body, no request id, no length.
+		// Like AWS, send no body, no request id and no Content-Length.
 		code = "BodyTooLarge"
 		h := w.Header()
 		for name := range h {
@@ -150,21 +151,21 @@ func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error, s
 		}
 		h["Content-Type"] = nil
 		w.WriteHeader(http.StatusRequestEntityTooLarge)
-		_ = http.NewResponseController(w).Flush() // makes it chunked
+		_ = http.NewResponseController(w).Flush() // forces chunked encoding
 	case errors.Is(err, stream.Throttled):
 		code = kinesis.CodeServiceUnavailable
 		w.Header().Set("Connection", "close")
 		s.finish(w, r, refusal(r.Header.Get("Content-Type")))
 	default:
-		// Too slow or broken off: there is nobody to tell.
+		// The client is too slow or has disconnected, so abort without an answer.
 		s.cfg.Metrics.Observe("none", code, started)
 		panic(http.ErrAbortHandler)
 	}
 	s.cfg.Metrics.Observe("none", code, started)
 }
 
-// finish writes an answer. The time it may take grows with its length, so that
-// a reader who takes nothing in is cut off.
+// finish writes an answer. The write deadline grows with the answer's length,
+// and disconnects a client that stops reading.
 func (s *Server) finish(w http.ResponseWriter, r *http.Request, a Reply) {
 	h := w.Header()
 	if a.ContentType == "" {
@@ -178,15 +179,15 @@ func (s *Server) finish(w http.ResponseWriter, r *http.Request, a Reply) {
 	w.WriteHeader(a.Status)
 	_, err := w.Write(a.Body)
 	if r.ProtoMajor < 2 {
-		// The rest is written within the deadline, which ends with this
-		// answer; an HTTP/2 stream's ends with the stream.
+		// Flush, then clear the deadline for the connection's next request. In
+		// HTTP/2 the deadline ends with the stream.
 		if err == nil {
 			err = rc.Flush()
 		}
 		_ = rc.SetWriteDeadline(time.Time{})
 	}
 	if err != nil {
-		s.cfg.Log.Debug("answer not taken", "error", err)
+		s.cfg.Log.Debug("cannot write the answer to the client", "error", err)
 	}
 }
 
@@ -204,7 +205,7 @@ func FormatOf(contentType string) kinesis.Format {
 	return kinesis.JSON
 }
 
-// refusal answers a request when the memory for bodies is used up.
+// refusal returns the Busy error in the request's format.
 func refusal(contentType string) Reply {
 	e, format := Busy(), FormatOf(MediaType(contentType))
 	return Reply{e.Status, format.ContentType(), e.AppendBody(nil, format)}
@@ -215,8 +216,8 @@ func isSigned(r *http.Request) bool {
 	return r.Header.Get("Authorization") != "" || r.URL.Query().Has("X-Amz-Algorithm")
 }
 
-// newRequestID returns a random UUID. The generator is seeded by the system for
-// every process, so that ids of different gateways never meet.
+// newRequestID returns a random UUID. The runtime seeds the generator per
+// process, so the ids of different gateways do not collide.
 func newRequestID() (id [16]byte) {
 	binary.LittleEndian.PutUint64(id[:8], rand.Uint64())
 	binary.LittleEndian.PutUint64(id[8:], rand.Uint64())
@@ -264,7 +265,7 @@ func setCORS(h http.Header, r *http.Request) {
 	}
 }
 
-// servePreflight sets the headers that answer a browser's question.
+// servePreflight sets the headers for a CORS preflight response.
 func servePreflight(h http.Header, r *http.Request) {
 	delete(h, "x-amz-id-2")
 	if v := r.Header.Get("Access-Control-Request-Headers"); v != "" {
@@ -276,13 +277,14 @@ func servePreflight(h http.Header, r *http.Request) {
 	h.Set("Access-Control-Max-Age", preflightAge)
 }
 
-// httpFields are the header fields of a request that net/http has read.
+// httpFields adapts a net/http request to Header.
 type httpFields struct{ *http.Request }
 
 // Get returns the first value of a field, "" if there is none.
 func (f httpFields) Get(name string) string { return f.Header.Get(name) }
 
-// Append is sigv4.Fields. net/http keeps host and length apart from the others.
+// Append implements sigv4.Fields. net/http stores Host and Content-Length in
+// fields of their own.
 func (f httpFields) Append(dst, name []byte, i int) ([]byte, bool) {
 	switch string(name) {
 	case "host":
@@ -300,15 +302,16 @@ func (f httpFields) Append(dst, name []byte, i int) ([]byte, bool) {
 	return append(dst, values[i]...), true
 }
 
-// sentPath returns the path as the request line has it.
+// sentPath returns the undecoded path from the request line.
 func sentPath(r *http.Request) string {
 	if path, _, _ := strings.Cut(r.RequestURI, "?"); strings.HasPrefix(path, "/") {
 		return path
 	}
-	return r.URL.EscapedPath() // of a request that names a whole URL
+	return r.URL.EscapedPath() // the request line has an absolute URL
 }
 
-// Busy answers when the memory for bodies is used up.
+// Busy returns the error for a request that gets no memory for its body or
+// answer.
 func Busy() *kinesis.Error {
 	e := kinesis.ServiceUnavailable()
 	e.Message = "Too many bytes of requests are in flight."

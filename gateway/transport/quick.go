@@ -18,61 +18,64 @@ import (
 	"shardstream/stream"
 )
 
-// The requests of SDKs over HTTP/1.1 look all the same, and net/http spends more
-// on one than the storing of a record costs: a second goroutine that watches the
-// connection, a map of headers, several deadlines and contexts. So they are served
-// below it: from the first Read of a new connection on, plain requests are read,
-// answered and not shown to net/http. With the first bytes that are no plain
-// request the connection is net/http's for good, which sees them untouched and
-// judges them: HTTP/2, TLS records, other methods and paths, chunked bodies, our
-// own probes, and every mistake.
+// The quick path serves plain HTTP/1.1 requests, as SDKs send them, without
+// net/http. net/http spends more on a request than storing a record costs: a
+// second goroutine, a header map, and several deadlines and contexts.
+// gateway/DESIGN.md has the measurement.
 //
-// What is plain is at quickHead. It is a strict part of what net/http takes,
-// so that no request means one thing here and another there.
+// The quick path runs inside net/http's first Read of a connection. At the
+// first request that is not plain, it hands the connection and all unread bytes
+// to net/http permanently. So net/http handles HTTP/2, other methods and paths,
+// chunked bodies, health probes, and malformed requests.
+//
+// quickHead defines "plain". Plain requests are a strict subset of what
+// net/http accepts, so both parsers read each of them in the same way.
 
-// quickBuffer holds a head, and the body if it fits behind it.
+// quickBuffer is the size of a connection's read buffer. It holds a head and,
+// if there is room, the body.
 const quickBuffer = 4 << 10
 
-// quickSet are the connections that are served here.
+// quickSet tracks the connections on the quick path, for shutdown.
 type quickSet struct {
-	mu       sync.Mutex // protects all below
+	mu       sync.Mutex // protects conns and stopping
 	conns    map[*quickConn]struct{}
 	stopping bool
-	drained  chan struct{} // closed when it is stopping and has no connections
+	drained  chan struct{} // closed once stopping is set and conns is empty
 
-	force atomic.Bool // Close does not wait for answers
+	force atomic.Bool // if set, Close interrupts running requests
 }
 
-// quickConn is a connection whose first reader, net/http, gets its bytes only
-// once they are no plain request.
+// quickConn is a connection that serves plain requests inside Read. Read
+// returns bytes to net/http only from the first request that is not plain.
 type quickConn struct {
 	net.Conn
 	server *Server
 
-	// Of the one goroutine that reads.
-	given    bool   // the connection is net/http's
-	err      error  // that ended it before; net/http asks more than once
-	buf      []byte // nil when nothing is left of it
-	from, to int    // what is unread of it
-	left     int    // of the body that is being read
+	// Only the reading goroutine uses these fields.
+	given    bool   // net/http has taken over the connection
+	err      error  // Read repeats this error, because net/http reads again after an error
+	buf      []byte // nil once net/http has read the buffered bytes
+	from, to int    // buf[from:to] is unread
+	left     int    // unread bytes of the current body
 	head     quickHead
 	out      []byte // the answer's head, and its body if it is small
-	served   bool   // a request has been
+	served   bool   // the connection has served at least one request
 	readBy   time.Time
 	writeBy  time.Time
 
 	state atomic.Int32
 }
 
-// The states of a quickConn. Only an idle one may be closed by others.
+// These are the states of a quickConn. Close defers closing a busy connection,
+// unless quickSet.force is set.
 const (
 	quickIdle = iota
 	quickBusy
-	quickClosing // busy, and closed after its answer
+	quickClosing // busy, and will close after the answer
 	quickClosed
 )
 
-// quickListener returns quickConns.
+// quickListener wraps each accepted connection in a quickConn.
 type quickListener struct {
 	net.Listener
 	server *Server
@@ -94,7 +97,7 @@ func newQuickSet() quickSet {
 	return quickSet{conns: make(map[*quickConn]struct{}), drained: make(chan struct{})}
 }
 
-// add reports false when connections are no longer wanted.
+// add registers a connection. It returns false during shutdown.
 func (s *quickSet) add(q *quickConn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,7 +108,8 @@ func (s *quickSet) add(q *quickConn) bool {
 	return true
 }
 
-// remove forgets a connection that is closed, or net/http's.
+// remove unregisters a connection that has closed or that net/http has taken
+// over.
 func (s *quickSet) remove(q *quickConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,8 +122,8 @@ func (s *quickSet) remove(q *quickConn) {
 	}
 }
 
-// shutdown closes the idle connections, and lets the others be closed after
-// their answers.
+// shutdown closes idle connections at once, and busy connections after their
+// answers.
 func (s *quickSet) shutdown() {
 	s.mu.Lock()
 	if !s.stopping {
@@ -135,8 +139,8 @@ func (s *quickSet) shutdown() {
 	}
 }
 
-// wait waits for the requests under way after shutdown, and cuts them off when
-// ctx ends.
+// wait waits for running requests after shutdown. If ctx ends first, wait
+// closes their connections.
 func (s *quickSet) wait(ctx context.Context) error {
 	select {
 	case <-s.drained:
@@ -148,7 +152,8 @@ func (s *quickSet) wait(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Close closes the connection; one whose request is under way, after its answer.
+// Close closes the connection. If a request is running, the connection closes
+// after the answer.
 func (q *quickConn) Close() error {
 	for {
 		s, force := q.state.Load(), q.server.quick.force.Load()
@@ -170,23 +175,22 @@ func (q *quickConn) Close() error {
 	}
 }
 
-// Read serves plain requests until there is something else, and gives that.
+// Read serves plain requests until other bytes arrive, and returns those bytes.
 func (q *quickConn) Read(p []byte) (int, error) {
 	if q.err != nil {
 		return 0, q.err
 	}
 	if !q.given {
 		if q.serve() != nil {
-			// To net/http the connection has simply ended: it would answer
-			// other errors, with a 400 that no SDK repeats.
+			// Report EOF. net/http would answer any other error with a 400, which
+			// SDKs do not retry.
 			q.err = io.EOF
 			return 0, q.err
 		}
 		q.given = true
 		q.server.quick.remove(q)
 		q.out, q.head = nil, quickHead{}
-		// net/http has set its deadline for the head when the connection
-		// was new; it shall have its time from now on.
+		// Restart the header timeout. net/http set it when the connection was new.
 		_ = q.Conn.SetReadDeadline(time.Now().Add(q.server.cfg.HeaderTimeout))
 		_ = q.Conn.SetWriteDeadline(time.Time{})
 	}
@@ -200,7 +204,8 @@ func (q *quickConn) Read(p []byte) (int, error) {
 	return q.Conn.Read(p)
 }
 
-// SetReadDeadline is for net/http, whose deadlines hold once the connection is its.
+// SetReadDeadline ignores net/http's deadlines until net/http takes over the
+// connection.
 func (q *quickConn) SetReadDeadline(t time.Time) error {
 	if !q.given {
 		return nil
@@ -208,7 +213,8 @@ func (q *quickConn) SetReadDeadline(t time.Time) error {
 	return q.Conn.SetReadDeadline(t)
 }
 
-// SetDeadline is as SetReadDeadline.
+// SetDeadline ignores net/http's deadlines until net/http takes over the
+// connection.
 func (q *quickConn) SetDeadline(t time.Time) error {
 	if !q.given {
 		return nil
@@ -216,8 +222,8 @@ func (q *quickConn) SetDeadline(t time.Time) error {
 	return q.Conn.SetDeadline(t)
 }
 
-// serve serves requests. It ends without an error when the unread bytes are
-// for net/http, and with one when the connection is over.
+// serve serves plain requests. It returns nil if net/http must take over, and
+// an error if the connection has ended.
 func (q *quickConn) serve() error {
 	q.buf = make([]byte, quickBuffer)
 	for {
@@ -241,8 +247,8 @@ var (
 	quickEnd   = []byte("\r\n\r\n")
 )
 
-// awaitHead reads until a whole head is in the buffer, and gives its size; 0 if
-// what comes is for net/http.
+// awaitHead reads until the buffer has a whole head, and returns the head's
+// size. It returns 0 if net/http must take over.
 func (q *quickConn) awaitHead() (int, error) {
 	if q.from == q.to {
 		q.from, q.to = 0, 0
@@ -254,8 +260,8 @@ func (q *quickConn) awaitHead() (int, error) {
 	for {
 		have := q.buf[q.from:q.to]
 		if !skipped && len(have) > 0 {
-			// Some clients send a line end behind a body. net/http passes
-			// over up to four such bytes once it has four.
+			// Some clients send CRLF after a body. Like net/http, wait for four bytes
+			// and skip the leading CR and LF among them.
 			if n := lineEnds(have); n == 0 || len(have) >= 4 {
 				q.from, skipped = q.from+n, true
 				continue
@@ -273,8 +279,8 @@ func (q *quickConn) awaitHead() (int, error) {
 		case len(have) == 0 && q.served:
 			q.readWithin(q.server.cfg.IdleTimeout)
 		case !begun:
-			// From the connection's or the head's first byte on, however
-			// slowly the others come.
+			// The header timeout starts with the connection, and again with the
+			// head's first byte. Later bytes do not extend it.
 			begun = len(have) > 0
 			_ = q.Conn.SetReadDeadline(time.Now().Add(q.server.cfg.HeaderTimeout))
 			q.readBy = time.Time{}
@@ -288,13 +294,13 @@ func (q *quickConn) awaitHead() (int, error) {
 			q.from += lineEnds(q.buf[q.from:q.to])
 		}
 		if err == io.EOF && q.from < q.to {
-			return 0, nil // net/http answers half a head
+			return 0, nil // let net/http answer the truncated head
 		}
 		return 0, err
 	}
 }
 
-// lineEnds counts the line ends at the head of b, up to four.
+// lineEnds returns the number of leading CR and LF bytes in b, at most four.
 func lineEnds(b []byte) (n int) {
 	for n < min(len(b), 4) && (b[n] == '\r' || b[n] == '\n') {
 		n++
@@ -302,8 +308,8 @@ func lineEnds(b []byte) (n int) {
 	return n
 }
 
-// readWithin bounds the wait for the next byte, to within a quarter: a deadline
-// that was set lately is left as it is.
+// readWithin sets the read deadline to d from now. To save work, it keeps a
+// deadline that is at most d/4 earlier.
 func (q *quickConn) readWithin(d time.Duration) {
 	by := time.Now().Add(d)
 	if early := by.Sub(q.readBy); early < 0 || early > d/4 {
@@ -312,8 +318,8 @@ func (q *quickConn) readWithin(d time.Duration) {
 	}
 }
 
-// quickBody reads a body's bytes: what is in the buffer first, and nothing of
-// what follows the body.
+// quickBody reads a body, first from the buffer and then from the connection.
+// It never reads past the body's end.
 type quickBody struct{ *quickConn }
 
 func (b quickBody) Read(p []byte) (int, error) {
@@ -341,7 +347,7 @@ func (q *quickConn) serveOne() (err error) {
 		return net.ErrClosed
 	}
 	defer func() {
-		// If it has been asked to close meanwhile, it now may be.
+		// If Close was called during the request, end the connection now.
 		if !q.state.CompareAndSwap(quickBusy, quickIdle) {
 			q.state.CompareAndSwap(quickClosing, quickIdle)
 			err = errors.Join(err, net.ErrClosed)
@@ -354,13 +360,13 @@ func (q *quickConn) serveOne() (err error) {
 	if q.head.length <= q.to-q.from {
 		b.bytes = q.buf[q.from : q.from+q.head.length]
 		q.from += q.head.length
-		defer func() { b.bytes = nil }() // it is no pooled buffer
+		defer func() { b.bytes = nil }() // releaseBody must not put q.buf into the pool
 	} else {
 		q.left = q.head.length
 		if err := s.readBody(context.Background(), quickBody{q}, int64(q.head.length), &b); err != nil {
 			if !errors.Is(err, stream.Throttled) {
 				s.cfg.Metrics.Observe("none", "BodyFailed", started)
-				return err // too slow or broken off: there is nobody to tell
+				return err // the client is too slow or has disconnected, so send no answer
 			}
 			s.cfg.Metrics.Observe("none", kinesis.CodeServiceUnavailable, started)
 			_ = q.answer(id, refusal(q.head.Get("Content-Type")), true)
@@ -372,10 +378,10 @@ func (q *quickConn) serveOne() (err error) {
 	return q.answer(id, s.cfg.Serve(c), false)
 }
 
-// smallAnswer is what is written together with its head.
+// smallAnswer is the largest body that answer copies into the head's buffer.
 const smallAnswer = 16 << 10
 
-// answer writes an answer; closing says that the connection ends with it.
+// answer writes a reply. If closing is set, it adds "Connection: close".
 func (q *quickConn) answer(id [16]byte, a Reply, closing bool) error {
 	closing = closing || q.state.Load() == quickClosing
 	out := append(q.out[:0], "HTTP/1.1 "...)
@@ -399,8 +405,8 @@ func (q *quickConn) answer(id [16]byte, a Reply, closing bool) error {
 	}
 	out = append(out, quickEnd...)
 
-	// The time that writing may take grows with the length, as for net/http. A
-	// deadline that is far enough is left as it is.
+	// The write deadline grows with the answer's length. It includes some slack,
+	// so that most answers need not move it.
 	by := q.server.newPace().deadline(len(a.Body))
 	if left := q.writeBy.Sub(by); left < 0 || left > q.server.cfg.BodyGrace {
 		q.writeBy = by.Add(q.server.cfg.BodyGrace / 2)
@@ -417,24 +423,25 @@ func (q *quickConn) answer(id [16]byte, a Reply, closing bool) error {
 	}
 	q.out = out
 	if err != nil {
-		q.server.cfg.Log.Debug("answer not taken", "error", err)
+		q.server.cfg.Log.Debug("cannot write the answer to the client", "error", err)
 	}
 	return err
 }
 
-// quickHead is the head of a plain request:
-//
-//   - "POST / HTTP/1.1", lines that end in CRLF, no folded line;
-//   - field names of letters, digits and '-', with the colon right behind them;
-//     values of printable ASCII and blanks;
-//   - one Host, one Content-Length of digits that is not 0, and no field twice
-//     that we look at;
-//   - not SubscribeToShard, whose client is watched while nothing is written;
-//   - no field that says how the message is framed or what becomes of the
-//     connection, but "Connection: keep-alive", and none of a browser.
+// quickHead is the head of a plain request. A request is plain if:
+//   - It starts with "POST / HTTP/1.1", its lines end in CRLF, and no line is
+//     folded.
+//   - Field names have only letters, digits and '-', directly followed by the
+//     colon. Values have only printable ASCII and tabs.
+//   - It has a Host and a non-zero Content-Length, and repeats no field that
+//     the gateway reads.
+//   - It is not a SubscribeToShard, which needs net/http to notice a
+//     disconnect.
+//   - It has no Origin, and no other field about framing or the connection
+//     except "Connection: keep-alive".
 type quickHead struct {
 	fields []quickField // point into the connection's buffer
-	length int          // of the body
+	length int          // the Content-Length
 }
 
 type quickField struct{ name, value []byte }
@@ -444,21 +451,21 @@ var quickStreams = []byte(".SubscribeToShard")
 // maxQuickFields bounds the fields of a plain request.
 const maxQuickFields = 64
 
-// foreign are the fields of requests that are not plain.
+// foreign lists the header fields that send a request to net/http.
 var foreign = map[string]bool{
 	"transfer-encoding": true, "te": true, "trailer": true, "upgrade": true, "expect": true, "http2-settings": true,
 	"content-encoding": true, "proxy-connection": true, "keep-alive": true, "origin": true,
 }
 
-// single are the fields that must not come twice.
+// single lists the header fields that a plain request must not repeat.
 var single = map[string]bool{
 	"host": true, "content-length": true, "connection": true, "content-type": true, "authorization": true,
 	"x-amz-target": true, "x-amz-date": true, "x-amz-content-sha256": true, "x-amz-security-token": true,
 	"amz-sdk-invocation-id": true, "amz-sdk-request": true,
 }
 
-// parse reads a head that begins with quickStart and ends with quickEnd. It
-// reports false for one that is not plain.
+// parse parses a head and reports whether it is plain. b must begin with
+// quickStart and end with quickEnd.
 func (h *quickHead) parse(b []byte) bool {
 	h.fields, h.length = h.fields[:0], 0
 	host := false
@@ -522,8 +529,8 @@ func (h *quickHead) parse(b []byte) bool {
 	return host && h.length > 0
 }
 
-// isPlainHost reports whether a Host is a name or an address with or without a
-// port; net/http judges any other.
+// isPlainHost reports whether b has only the characters of a host name, an IP
+// address and a port.
 func isPlainHost(b []byte) bool {
 	for _, c := range b {
 		if (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '.' && c != '-' && c != ':' && c != '[' && c != ']' {
@@ -533,7 +540,8 @@ func isPlainHost(b []byte) bool {
 	return len(b) > 0
 }
 
-// parseLength reads a length, 0 if it is none, or one that is not plain.
+// parseLength parses a Content-Length. It returns 0 unless b has 1 to 9 digits
+// without a leading zero.
 func parseLength(b []byte) int {
 	if len(b) == 0 || len(b) > 9 || b[0] == '0' {
 		return 0
@@ -568,7 +576,8 @@ func (h *quickHead) Get(name string) string {
 	return ""
 }
 
-// equalFold compares names, which are ASCII.
+// equalFold reports whether two ASCII names of the same length are equal,
+// ignoring case.
 func equalFold[T string | []byte](a []byte, b T) bool {
 	for i := range a {
 		x, y := a[i], b[i]
@@ -579,7 +588,7 @@ func equalFold[T string | []byte](a []byte, b T) bool {
 	return true
 }
 
-// Append is sigv4.Fields.
+// Append implements sigv4.Fields.
 func (h *quickHead) Append(dst, name []byte, i int) ([]byte, bool) {
 	for n := range h.fields {
 		f := &h.fields[n]

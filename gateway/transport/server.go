@@ -1,5 +1,6 @@
-// Package transport carries requests and answers over HTTP/1.1 and HTTP/2, within the bounds
-// of memory, time and connections that a gateway has. It does not know what an operation is.
+// Package transport serves HTTP/1.1 and HTTP/2 for the gateway, and enforces
+// the limits on memory, time and connections. It leaves the operations to
+// Config.Serve.
 package transport
 
 import (
@@ -17,14 +18,14 @@ import (
 	"shardstream/gateway/metrics"
 )
 
-// Config says how a server works. The bounds are those of the gateway's Config.
+// Config configures a Server. operation.Config documents the limits.
 type Config struct {
 	Serve      func(*Request) Reply // answers a request
-	Unready    func() error         // returns why no request can be served, nil if it can
-	AppendDate func([]byte) []byte  // appends the time as a Date header has it
+	Unready    func() error         // returns why the gateway cannot serve, or nil
+	AppendDate func([]byte) []byte  // appends the value of the Date header
 	Log        *slog.Logger
 	Metrics    *metrics.Metrics
-	Memory     *Budget // for all bodies, requests and answers
+	Memory     *Budget // limits the memory of all request and answer bodies
 
 	MaxBody, MaxConnections, BodyRate                     int
 	RequestTimeout, BodyGrace, HeaderTimeout, IdleTimeout time.Duration
@@ -38,7 +39,7 @@ type Server struct {
 	quick quickSet
 }
 
-// New makes a server. Shutdown ends it.
+// New returns a server. Start it with Serve and stop it with Shutdown.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, large: NewBudget(largeBudget(cfg.Memory.Size, cfg.MaxBody)), quick: newQuickSet()}
 	protocols := new(http.Protocols)
@@ -54,7 +55,7 @@ func New(cfg Config) *Server {
 		HTTP2: &http.HTTP2Config{
 			// KCL holds one stream per shard that it is subscribed to.
 			MaxConcurrentStreams: 5000,
-			// A connection whose client takes nothing in is given up.
+			// Close the connection if the client stops reading.
 			WriteByteTimeout: s.cfg.BodyGrace,
 			SendPingTimeout:  time.Minute,
 		},
@@ -63,7 +64,8 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// Shutdown takes no more connections, and lets the requests under way finish until ctx ends.
+// Shutdown stops accepting connections and waits for running requests until ctx
+// ends.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.quick.shutdown()
 	err := errors.Join(s.http.Shutdown(ctx), s.quick.wait(ctx))
@@ -82,9 +84,9 @@ func (s *Server) countConnections(_ net.Conn, state http.ConnState) {
 	}
 }
 
-// Serve serves connections of l until Shutdown; nil after that. With a tls
-// configuration it offers h2 and http/1.1; without one, plain HTTP/1.1 and
-// HTTP/2 with prior knowledge. It closes l.
+// Serve accepts connections on l until Shutdown, and then returns nil. With a
+// TLS config, it offers h2 and http/1.1. Without, it serves cleartext HTTP/1.1,
+// and HTTP/2 with prior knowledge. Serve closes l.
 func (s *Server) Serve(l net.Listener, config *tls.Config) error {
 	l = &boundedListener{Listener: l, slots: make(chan struct{}, s.cfg.MaxConnections), closed: make(chan struct{})}
 	if config != nil {
@@ -102,9 +104,9 @@ func (s *Server) Serve(l net.Listener, config *tls.Config) error {
 	return nil
 }
 
-// tlsListener ends TLS below the HTTP server, which so takes HTTP/2 by its
-// preface here too: older Java SDKs send it without having offered ALPN. The
-// handshake comes with the first read, within HeaderTimeout.
+// tlsListener terminates TLS below net/http, so that net/http detects HTTP/2 by
+// its preface. Older Java SDKs send the preface without ALPN. The handshake
+// runs in the first read, within HeaderTimeout.
 type tlsListener struct {
 	net.Listener
 	config *tls.Config
@@ -122,7 +124,7 @@ func (l tlsListener) Accept() (net.Conn, error) {
 // boundedListener accepts no more connections than it has slots.
 type boundedListener struct {
 	net.Listener
-	slots  chan struct{} // holds one for each open connection
+	slots  chan struct{} // a semaphore with one element per open connection
 	closed chan struct{}
 	once   sync.Once
 }
@@ -156,12 +158,13 @@ func (c *boundedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// Handler returns the whole of the gateway as an http.Handler: the Kinesis API,
-// and our own paths below /_shardstream/.
+// Handler returns the handler for the Kinesis API and for the probes under
+// /_shardstream/.
 func (s *Server) Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor == 1 {
-			// A stream of events leaves its deadline, for its last bytes.
+			// Clear the write deadline that an earlier event stream may have left on
+			// this connection.
 			_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
 		}
 		if path, own := strings.CutPrefix(r.URL.Path, "/_shardstream/"); own {
@@ -172,8 +175,8 @@ func (s *Server) Handler() http.Handler {
 	})
 }
 
-// serveOwn answers the probes: healthz says that the process lives, readyz that
-// it can serve.
+// serveOwn answers the liveness probe (healthz) and the readiness probe
+// (readyz).
 func (s *Server) serveOwn(w http.ResponseWriter, path string) {
 	answer := func(status int, text string) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")

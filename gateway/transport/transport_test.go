@@ -20,7 +20,7 @@ import (
 	"shardstream/gateway/metrics"
 )
 
-// plainHeads and foreignHeads are heads on both sides of the border.
+// The quick path must accept plainHeads and leave foreignHeads to net/http.
 var plainHeads = []string{
 	"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n",
 	"POST / HTTP/1.1\r\nhost:x:1\r\ncontent-length:\t2 \r\nX: a\tb  \r\nEmpty:\r\n\r\n",
@@ -78,12 +78,12 @@ func TestPlainHeads(t *testing.T) {
 	}
 	many := "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n" + strings.Repeat("X: y\r\n", maxQuickFields-1) + "\r\n"
 	if h.parse([]byte(many)) {
-		t.Error("too many fields are plain")
+		t.Error("a head with too many fields counts as plain")
 	}
 }
 
-// FuzzQuickHead: what counts as plain, net/http takes, and understands as we do:
-// the length of the body, every field, and nothing about framing.
+// FuzzQuickHead checks that net/http accepts every plain head, and finds the
+// same fields and the same body length.
 func FuzzQuickHead(f *testing.F) {
 	for _, s := range append(plainHeads, foreignHeads...) {
 		f.Add([]byte(strings.TrimPrefix(s, string(quickStart))))
@@ -108,26 +108,26 @@ func FuzzQuickHead(f *testing.F) {
 			len(r.TransferEncoding) > 0 || len(r.Trailer) > 0 || r.Host != h.Get("Host") {
 			t.Fatalf("%+v: %q", r, b)
 		}
-		fields := 1 // Host is not among net/http's
+		fields := 1 // net/http removes Host from the header map
 		for _, values := range r.Header {
 			fields += len(values)
 		}
 		if fields != len(h.fields) {
-			t.Fatalf("%d fields, not %d: %q", len(h.fields), fields, b)
+			t.Fatalf("got %d fields, want %d: %q", len(h.fields), fields, b)
 		}
 		for _, field := range h.fields {
 			name := string(field.name)
 			if got := h.Get(name); !strings.EqualFold(name, "host") && got != r.Header.Get(name) {
-				t.Fatalf("%s is %q, not %q", name, got, r.Header.Get(name))
+				t.Fatalf("%s is %q, want %q", name, got, r.Header.Get(name))
 			}
-			// What a signature covers is the same in both.
+			// Both parsers must give the signature check the same values.
 			name = strings.ToLower(name)
 			for i, more := 0, true; more; i++ {
 				var got, want []byte
 				var ok bool
 				got, more = h.Append(nil, []byte(name), i)
 				if want, ok = (httpFields{r}).Append(nil, []byte(name), i); more != ok || more && !bytes.Equal(got, want) {
-					t.Fatalf("%s %d is %q %v, not %q %v", name, i, got, more, want, ok)
+					t.Fatalf("%s %d is %q %v, want %q %v", name, i, got, more, want, ok)
 				}
 			}
 		}
@@ -136,16 +136,16 @@ func FuzzQuickHead(f *testing.F) {
 				t.Fatal(err)
 			}
 			if next, err := in.Peek(4); err != nil || string(next) != "next" {
-				t.Fatalf("behind the body: %q, %v", next, err)
+				t.Fatalf("after the body: %q, %v", next, err)
 			}
 		}
 	})
 }
 
-// TestWaitingRequestsHoldNoBuffer: bodies and answers get their buffer once there is
-// room for it. During a failover, far more of them wait than fit into memory.
+// A request allocates its buffer only after it has reserved the memory. During
+// a failover, far more requests wait than fit in memory.
 func TestWaitingRequestsHoldNoBuffer(t *testing.T) {
-	const size = 32 << 20 // such buffers are not pooled
+	const size = 32 << 20 // too large for the pools, so every buffer shows as an allocation
 	memory := NewBudget(256 << 20)
 	if err := memory.Acquire(t.Context(), memory.Size); err != nil {
 		t.Fatal(err)
@@ -170,7 +170,7 @@ func TestWaitingRequestsHoldNoBuffer(t *testing.T) {
 	}
 }
 
-// readers are ways in which bytes come.
+// readers deliver the same bytes in different pieces.
 var readers = []func(io.Reader) io.Reader{
 	func(r io.Reader) io.Reader { return r },
 	iotest.OneByteReader,
@@ -178,9 +178,8 @@ var readers = []func(io.Reader) io.Reader{
 	iotest.DataErrReader,
 }
 
-// FuzzReadBody: whatever the body, its declared length and the pace in which it
-// comes, the reader gives exactly the bytes, or refuses them for their length or
-// for missing ones, and holds no budget afterwards.
+// FuzzReadBody checks that readBody returns the exact body, or refuses a body
+// that is too long or truncated. releaseBody must then free the whole budget.
 func FuzzReadBody(f *testing.F) {
 	f.Add([]byte("{}"), int64(2), uint8(0), uint16(100))
 	f.Add([]byte{}, int64(-1), uint8(1), uint16(0))
@@ -191,7 +190,7 @@ func FuzzReadBody(f *testing.F) {
 	f.Fuzz(func(t *testing.T, content []byte, length int64, how uint8, limit uint16) {
 		cfg := Config{MaxBody: max(1, int(limit)), Memory: NewBudget(256 << 20), BodyGrace: time.Second, BodyRate: 1 << 20}
 		s := &Server{cfg: cfg, large: NewBudget(largeBudget(cfg.Memory.Size, cfg.MaxBody))}
-		// As net/http gives it: no more than was declared.
+		// Like net/http, deliver at most the declared length.
 		if length >= 0 && int64(len(content)) > length {
 			content = content[:length]
 		}
@@ -209,19 +208,19 @@ func FuzzReadBody(f *testing.F) {
 			}
 		case int64(len(content)) < length:
 			if err == nil {
-				t.Fatalf("%d bytes of %d are taken for the whole", len(content), length)
+				t.Fatalf("accepted a truncated body: %d of %d bytes", len(content), length)
 			}
 		case err != nil || !bytes.Equal(b.bytes, content):
 			t.Fatalf("%d bytes of %d read as %d: %v", len(content), length, len(b.bytes), err)
 		}
 		s.releaseBody(&b)
 		if n := cfg.Memory.InUse(); n != 0 {
-			t.Fatalf("%d bytes of the budget are not given back", n)
+			t.Fatalf("%d bytes of the budget were not released", n)
 		}
 	})
 }
 
-// raw is a request as bytes.
+// raw returns the text of an HTTP/1.1 request.
 func raw(op, body string, fields ...string) string {
 	s := "POST / HTTP/1.1\r\nHost: localhost:4567\r\n"
 	for _, f := range fields {
@@ -230,10 +229,11 @@ func raw(op, body string, fields ...string) string {
 	return s + fmt.Sprintf("X-Amz-Target: Kinesis_20131202.%s\r\nContent-Type: application/x-amz-json-1.1\r\nContent-Length: %d\r\n\r\n%s", op, len(body), body)
 }
 
-// wrongPut is a call that is refused for what its body says, and waits for nothing.
+// wrongPut returns a request body with an invalid stream name.
 func wrongPut(name string) string { return fmt.Sprintf(`{"StreamName":"%s!"}`, name) }
 
-// start returns a server that answers by serve, and its address.
+// start starts a server with the handler serve, and returns the server and its
+// address.
 func start(t testing.TB, maxBody int, serve func(*Request) Reply) (*Server, string) {
 	t.Helper()
 	m, err := metrics.New(nil, nil)
@@ -266,8 +266,8 @@ func listen(t testing.TB, serve func(net.Listener) error, stop func()) string {
 	return l.Addr().String()
 }
 
-// twoServers are addresses of a server as it is, and behind net/http alone. Both answer with
-// what they have read.
+// twoServers starts two echo servers and returns their addresses. The first has
+// the quick path, and the second uses only net/http.
 func twoServers(t testing.TB) (quick, plain string) {
 	s, quick := start(t, 100_000, func(r *Request) Reply {
 		head := fmt.Appendf(nil, "%s?%s %q %q ", r.Path, r.Query, r.Header.Get("X-Amz-Target"), r.Header.Get("Content-Type"))
@@ -275,14 +275,15 @@ func twoServers(t testing.TB) (quick, plain string) {
 	})
 	h := &http.Server{MaxHeaderBytes: s.http.MaxHeaderBytes, Protocols: s.http.Protocols}
 	h.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// net/http cuts a call off when the client has sent its last byte.
+		// net/http would cancel the request when the client half-closes the
+		// connection.
 		s.Handler().ServeHTTP(w, r.WithContext(context.WithoutCancel(r.Context())))
 	})
 	return quick, listen(t, h.Serve, func() { h.Close() })
 }
 
-// exchange sends bytes in pieces and gives all answers, without what differs
-// from call to call.
+// exchange sends in, split into pieces, and returns all answers with their ids
+// and dates masked.
 func exchange(t testing.TB, address string, in []byte, pieces int) string {
 	t.Helper()
 	c, err := net.Dial("tcp", address)
@@ -291,7 +292,7 @@ func exchange(t testing.TB, address string, in []byte, pieces int) string {
 	}
 	defer c.Close()
 	sent := make(chan struct{})
-	go func() { // ends when the server has closed the connection, or taken all
+	go func() { // ends when all is sent or the server closes the connection
 		defer close(sent)
 		for i := range pieces {
 			if _, err := c.Write(in[len(in)*i/pieces : len(in)*(i+1)/pieces]); err != nil {
@@ -308,8 +309,8 @@ func exchange(t testing.TB, address string, in []byte, pieces int) string {
 		if err != nil {
 			break
 		}
-		// An answer that ends with the connection may end in a reset, as net/http
-		// does not take in what it has refused.
+		// Ignore read errors. net/http does not drain a refused request, so the
+		// connection may end in a reset.
 		body, _ := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		for _, name := range []string{"X-Amzn-Requestid", "X-Amz-Id-2", "Date"} {
@@ -324,7 +325,8 @@ func exchange(t testing.TB, address string, in []byte, pieces int) string {
 	return out.String()
 }
 
-// conversations are what a connection may carry.
+// conversations returns test inputs. Each is everything that a client sends on
+// one connection.
 func conversations() []string {
 	put := raw("PutRecord", wrongPut("a"))
 	long := raw("PutRecords", wrongPut(strings.Repeat("b", 20_000)))
@@ -349,8 +351,8 @@ func conversations() []string {
 	return list
 }
 
-// TestQuickAnswersAsHTTP: whatever comes over a connection, and in whatever
-// pieces, gets the answers that net/http alone would give.
+// The quick path must give the same answers as net/http alone, however the
+// input is split.
 func TestQuickAnswersAsHTTP(t *testing.T) {
 	quick, plain := twoServers(t)
 	for _, in := range conversations() {
@@ -411,9 +413,8 @@ func TestPlainRequestsStayBelowHTTP(t *testing.T) {
 	}
 }
 
-// TestShutdownFinishesAnswers: a request under way is answered, with word that
-// the connection ends; idle connections end at once; one that takes too long is
-// cut off.
+// Shutdown closes idle connections at once. A running request gets its answer
+// with "Connection: close", unless Shutdown's context ends first.
 func TestShutdownFinishesAnswers(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		arrived, let := make(chan struct{}), make(chan struct{})
@@ -443,8 +444,8 @@ func TestShutdownFinishesAnswers(t *testing.T) {
 		}
 		select {
 		case err := <-ended:
-			t.Fatalf("over before its request: %v", err)
-		case <-time.After(20 * time.Millisecond): // a chance to be wrong
+			t.Fatalf("Shutdown returned before the request finished: %v", err)
+		case <-time.After(20 * time.Millisecond): // give Shutdown time to return too early
 		}
 		close(let)
 		resp, err := http.ReadResponse(bufio.NewReader(busy), nil)
@@ -471,6 +472,6 @@ func dial(t testing.TB, address string) net.Conn {
 func closedByServer(t *testing.T, c net.Conn) {
 	t.Helper()
 	if _, err := c.Read(make([]byte, 1)); err == nil {
-		t.Fatal("the server answers")
+		t.Fatal("the server sent data instead of closing the connection")
 	}
 }

@@ -29,8 +29,8 @@ keys:
   - {access-key: OTHER, secret-key: s, user: "arn:aws:iam::222222222222:role/other"}
 `
 
-// newSignedEnv is a gateway that asks for signatures, and a client that signs as
-// ADMIN.
+// newSignedEnv returns an env whose gateway requires signatures. Its client
+// signs as ADMIN.
 func newSignedEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 	t.Helper()
 	set, err := credentials.Parse([]byte(testKeys))
@@ -44,14 +44,14 @@ func newSignedEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 	return e
 }
 
-// as makes the same calls with another key.
+// as returns a copy of e that signs with another access key.
 func (e *env) as(accessKey string) *env {
 	o := *e
 	o.sign = e.signAs(accessKey)
 	return &o
 }
 
-// signing is how a request is signed.
+// signing holds the parameters of a signature.
 type signing struct {
 	access, secret, token string
 	at                    time.Time
@@ -97,7 +97,8 @@ func (e *env) signWith(r *http.Request, s signing) {
 	r.URL = signed.URL
 }
 
-// dropParameter takes a parameter out of a signed query.
+// dropParameter returns a function that removes a parameter from a signed
+// query.
 func dropParameter(name string) func(*http.Request) {
 	return func(r *http.Request) {
 		q := r.URL.Query()
@@ -106,9 +107,8 @@ func dropParameter(name string) func(*http.Request) {
 	}
 }
 
-// TestAuthentication is the table of authentication errors, row by row: in JSON
-// and CBOR, over HTTP/1.1 below net/http, over HTTP/2, and as XML where the
-// content type is not known.
+// TestAuthentication checks every authentication error over HTTP/1.1 and
+// HTTP/2, in JSON, in CBOR, and in the XML for unknown content types.
 func TestAuthentication(t *testing.T) {
 	e := newSignedEnv(t)
 	e.create("s", 1)
@@ -128,8 +128,8 @@ func TestAuthentication(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		signed        signing
-		change        func(*http.Request) // after it was signed
-		code, message string              // code "" is let through
+		change        func(*http.Request) // runs after signing
+		code, message string              // an empty code means success
 	}{
 		{name: "in the header", signed: good},
 		{name: "in the query", signed: inQuery},
@@ -144,7 +144,7 @@ func TestAuthentication(t *testing.T) {
 			message: "Found both 'X-Amz-Algorithm' as a query-string param and 'Authorization' as HTTP header.",
 		},
 		{
-			name: "header of nothing", signed: good, code: incomplete,
+			name: "header without parameters", signed: good, code: incomplete,
 			change: func(r *http.Request) { r.Header.Set("Authorization", "X"); r.Header.Del("X-Amz-Date") },
 			message: "Authorization header requires 'Credential' parameter. Authorization header requires 'Signature' parameter. Authorization header requires 'SignedHeaders' parameter. " +
 				"Authorization header requires existence of either a 'X-Amz-Date' or a 'Date' header. Authorization=X",
@@ -165,7 +165,7 @@ func TestAuthentication(t *testing.T) {
 		{name: "unknown key", signed: with(func(s *signing) { s.access = "NOBODY" }), code: unknown, message: "The security token included in the request is invalid."},
 		{name: "bad session token", signed: with(func(s *signing) { s.access, s.token = "SESSION", "Token" }), code: unknown, message: "The security token included in the request is invalid."},
 		{name: "no session token", signed: with(func(s *signing) { s.access = "SESSION" }), code: unknown, message: "The security token included in the request is invalid."},
-		{name: "a session token too many", signed: with(func(s *signing) { s.token = "token" }), code: unknown, message: "The security token included in the request is invalid."},
+		{name: "unexpected session token", signed: with(func(s *signing) { s.token = "token" }), code: unknown, message: "The security token included in the request is invalid."},
 		{name: "expired session token", signed: with(func(s *signing) { s.access, s.token = "OVER", "token" }), code: "ExpiredTokenException", message: "The security token included in the request is expired"},
 		{
 			name: "too old", signed: with(func(s *signing) { s.at = now.Add(-301 * time.Second) }), code: invalid,
@@ -188,7 +188,7 @@ func TestAuthentication(t *testing.T) {
 			},
 			message: "Date in Credential scope does not match YYYYMMDD from ISO-8601 version of date from HTTP: '20261123' != '20261124', from '20261124T080000Z'.",
 		},
-		{name: "a date that is none", signed: good, change: func(r *http.Request) { r.Header.Set("X-Amz-Date", "201") }, code: incomplete, message: "Date must be in ISO-8601 'basic format'. Got '201'. See http://en.wikipedia.org/wiki/ISO_8601"},
+		{name: "malformed date", signed: good, change: func(r *http.Request) { r.Header.Set("X-Amz-Date", "201") }, code: incomplete, message: "Date must be in ISO-8601 'basic format'. Got '201'. See http://en.wikipedia.org/wiki/ISO_8601"},
 		{name: "host not signed", signed: good, change: header("AWS4-HMAC-SHA256 Credential=ADMIN/20261124/r/kinesis/aws4_request, SignedHeaders=x-amz-date, Signature=0"), code: invalid, message: "'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization."},
 		{name: "another algorithm", signed: good, change: header("AWS4 Credential=ADMIN/20261124/r/kinesis/aws4_request, SignedHeaders=host, Signature=0"), code: incomplete, message: "Unsupported AWS 'algorithm': 'AWS4' (only AWS4-HMAC-SHA256 for now). "},
 		{name: "half a credential", signed: good, change: header("AWS4-HMAC-SHA256 Credential=ADMIN/20261124, SignedHeaders=host, Signature=0"), code: incomplete, message: "Credential must have exactly 5 slash-delimited elements, e.g. keyid/date/region/service/term, got 'ADMIN/20261124'"},
@@ -209,7 +209,7 @@ func TestAuthentication(t *testing.T) {
 							t.Errorf("%s: %d %s", format, a.status, a.raw)
 						}
 					} else if a.status != 400 || a.body["__type"] != c.code || a.body["message"] != c.message {
-						t.Errorf("%s: %d %s, not %s: %s", format, a.status, a.raw, c.code, c.message)
+						t.Errorf("%s: %d %s, want %s: %s", format, a.status, a.raw, c.code, c.message)
 					}
 				}
 				a := o.do(o.request("Kinesis_20131202.PutRecord", "text/plain", []byte("{}")))
@@ -218,14 +218,14 @@ func TestAuthentication(t *testing.T) {
 					status, want = 404, "<UnknownOperationException/>\n"
 				}
 				if a.status != status || string(a.raw) != want || len(a.header["Content-Type"]) > 0 {
-					t.Errorf("XML: %d %s %v, not %s", a.status, a.raw, a.header["Content-Type"], want)
+					t.Errorf("XML: %d %s %v, want %s", a.status, a.raw, a.header["Content-Type"], want)
 				}
 			}
 		})
 	}
 }
 
-// TestSigningRegion: a region is asked for only where one is set.
+// With SigningRegion set, the gateway refuses signatures for other regions.
 func TestSigningRegion(t *testing.T) {
 	e := newSignedEnv(t, func(c *Config, _ *fakeBroker) { c.SigningRegion = "us-east-1" })
 	const text = "Credential should be scoped to a valid region, not 'eu-west-1'. "
@@ -240,7 +240,7 @@ func TestSigningRegion(t *testing.T) {
 	e.ok("ListStreams", m{})
 }
 
-// logText is a log that a test reads.
+// logText collects log output. It is safe for concurrent use.
 type logText struct {
 	mu   sync.Mutex
 	text []byte
@@ -259,8 +259,8 @@ func (l *logText) String() string {
 	return string(l.text)
 }
 
-// TestMismatchIsLoggedWithoutTokens: the log of a wrong signature has what should
-// have been signed, but no session token.
+// For a wrong signature, the log shows the canonical request without the
+// session token.
 func TestMismatchIsLoggedWithoutTokens(t *testing.T) {
 	for _, query := range []bool{false, true} {
 		log := &logText{}
@@ -275,16 +275,16 @@ func TestMismatchIsLoggedWithoutTokens(t *testing.T) {
 		}
 		text := strings.ToLower(log.String())
 		if !strings.Contains(text, "signature does not match") || !strings.Contains(text, "x-amz-date") || !strings.Contains(text, "x-amz-security-token") {
-			t.Errorf("in the query %v: the log does not tell what should have been signed: %s", query, text)
+			t.Errorf("query=%v: the log lacks the canonical request: %s", query, text)
 		}
 		if strings.Contains(text, "t0ken") {
-			t.Errorf("in the query %v: a session token in the log: %s", query, text)
+			t.Errorf("query=%v: the log contains the session token: %s", query, text)
 		}
 	}
 }
 
-// TestOrderOfChecks: what comes before authentication is answered to anybody,
-// what comes behind it to those who may know.
+// Anyone can get syntax errors. Only authorized callers get type and constraint
+// errors.
 func TestOrderOfChecks(t *testing.T) {
 	e := newSignedEnv(t)
 	e.create("orders", 1)
@@ -319,12 +319,12 @@ func TestOrderOfChecks(t *testing.T) {
 	} {
 		a := c.e.do(c.e.request(c.target, c.ct, []byte(c.body)))
 		if a.status != c.status || a.body["__type"] != c.code {
-			t.Errorf("%s: %d %s, not %s", c.name, a.status, a.raw, c.code)
+			t.Errorf("%s: %d %s, want %s", c.name, a.status, a.raw, c.code)
 		}
 	}
 }
 
-// TestCredentialsChange: the next request sees other credentials.
+// A change of the credentials applies to the next request.
 func TestCredentialsChange(t *testing.T) {
 	var now atomic.Pointer[credentials.Set]
 	set := func(text string) {

@@ -20,7 +20,8 @@ const (
 	consumerOne = ordersARN + "/consumer/one:1795507200"
 )
 
-// newAuthorizingEnv has the streams orders, with the consumer one, and other.
+// newAuthorizingEnv returns a signed env with the streams "orders" and "other".
+// The stream "orders" has the consumer "one".
 func newAuthorizingEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 	e := newSignedEnv(t, change...)
 	id := e.create("orders", 1)
@@ -31,9 +32,8 @@ func newAuthorizingEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env 
 	return e
 }
 
-// TestEveryOperationIsAuthorized: no operation is open to a key that may do
-// nothing, nor to one that may do something else or somewhere else; each names
-// the right resource.
+// Every operation must deny a key that lacks rights to the action or to the
+// stream. The denial must name the right resource.
 func TestEveryOperationIsAuthorized(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	iterator := e.iterator("orders", shard0, "TRIM_HORIZON", nil)
@@ -76,7 +76,7 @@ func TestEveryOperationIsAuthorized(t *testing.T) {
 			text := fmt.Sprintf("User: arn:aws:iam::123456789012:user/nothing is not authorized to perform: kinesis:%[1]s on resource: %[2]s because no identity-based policy allows the kinesis:%[1]s action", op, about)
 			e.as("NOTHING").refused(string(op), in, "AccessDeniedException", text)
 
-			// Another may do it to this stream, unless it is of other ones.
+			// WRITER and READER may use only their own actions, and only on "orders".
 			body, err := json.Marshal(in)
 			if err != nil {
 				t.Fatal(err)
@@ -104,8 +104,7 @@ func TestEveryOperationIsAuthorized(t *testing.T) {
 	}
 }
 
-// TestNamesThatDisagree: whichever name an operation goes by, the caller must be
-// allowed all that it gives.
+// If a request names several resources, the caller needs rights to all of them.
 func TestNamesThatDisagree(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	other := strings.Replace(ordersARN, "orders", "other", 1)
@@ -130,7 +129,7 @@ func TestNamesThatDisagree(t *testing.T) {
 			t.Errorf("%s: %s %v: %d %s", c.user, c.op, c.in, a.status, a.raw)
 		}
 	}
-	// An iterator that has grown old says so, whoever asks.
+	// A key with rights to the stream gets ExpiredIterator, not AccessDenied.
 	old := e.iterator("orders", shard0, "TRIM_HORIZON", nil)
 	e.clock.advance(301 * time.Second)
 	if a := e.as("READER").call("GetRecords", m{"ShardIterator": old}); a.body["__type"] != "ExpiredIteratorException" {
@@ -138,8 +137,8 @@ func TestNamesThatDisagree(t *testing.T) {
 	}
 }
 
-// TestDuplicateMembers: of a member that is there twice the same one counts for
-// the judgement and for the operation.
+// If a body repeats a member, authorization and the operation must use the same
+// value.
 func TestDuplicateMembers(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	for _, body := range []string{
@@ -150,16 +149,13 @@ func TestDuplicateMembers(t *testing.T) {
 		w := e.as("WRITER")
 		w.do(w.request("Kinesis_20131202.PutRecord", typeJSON, []byte(body)))
 	}
-	if got := dataOf(t, e.read(e.iterator("other", shard0, "TRIM_HORIZON", nil), nil)); got != "" {
-		t.Errorf("other has %q", got)
-	}
 	if n := len(e.read(e.iterator("other", shard0, "TRIM_HORIZON", nil), nil)["Records"].([]any)); n != 0 {
 		t.Errorf("other has %d records", n)
 	}
 }
 
-// TestResourcePolicies: what the policies of streams and consumers add to and
-// take from the keys' own lists.
+// A stream's policy can grant rights that a key's lists lack, and deny rights
+// that the lists grant.
 func TestResourcePolicies(t *testing.T) {
 	const everyone, nothing, other = `"*"`, `{"AWS":"arn:aws:iam::123456789012:user/nothing"}`, `{"AWS":"arn:aws:iam::222222222222:role/other"}`
 	const ours, theirs = `{"AWS":"123456789012"}`, `{"AWS":"222222222222"}`
@@ -168,7 +164,7 @@ func TestResourcePolicies(t *testing.T) {
 	}
 	const own, shared, forbidden = "because no identity-based policy allows the kinesis:PutRecord action", "because no resource-based policy allows the kinesis:PutRecord action", "with an explicit deny in a resource-based policy"
 	for _, c := range []struct {
-		name, policy, user, want string // want "" is allowed
+		name, policy, user, want string // an empty want means allowed
 	}{
 		{"none, free key", "", "ADMIN", ""},
 		{"none, key without rights", "", "NOTHING", own},
@@ -176,7 +172,7 @@ func TestResourcePolicies(t *testing.T) {
 		{"allow everyone, key without rights", statement("Allow", everyone), "NOTHING", ""},
 		{"allow it by name", statement("Allow", nothing), "NOTHING", ""},
 		{"allow another by name", statement("Allow", other), "NOTHING", own},
-		{"allow our account: it has to be said who", statement("Allow", ours), "NOTHING", own},
+		{"allow our account without naming the user", statement("Allow", ours), "NOTHING", own},
 		{"allow another account", statement("Allow", theirs), "OTHER", ""},
 		{"allow another account's user", statement("Allow", other), "OTHER", ""},
 		{"allow only ours", statement("Allow", ours), "OTHER", shared},
@@ -195,10 +191,10 @@ func TestResourcePolicies(t *testing.T) {
 		} {
 			a := e.as(c.user).call("PutRecord", in)
 			if c.want == "" && a.status != 200 || c.want != "" && (a.body["__type"] != "AccessDeniedException" || !strings.HasSuffix(a.body["message"].(string), ordersARN+" "+c.want)) {
-				t.Errorf("%s: %d %s, not %q", c.name, a.status, a.raw, c.want)
+				t.Errorf("%s: %d %s, want %q", c.name, a.status, a.raw, c.want)
 			}
 		}
-		// Other streams are nobody's business.
+		// The policy does not affect other streams.
 		if a := e.as("ADMIN").call("PutRecord", m{"StreamName": "other", "PartitionKey": "k", "Data": []byte("x")}); a.status != 200 {
 			t.Errorf("%s: other: %d %s", c.name, a.status, a.raw)
 		}
@@ -213,8 +209,8 @@ func TestResourcePolicies(t *testing.T) {
 	}
 }
 
-// TestPolicyOfConsumer: a consumer's policy is about the consumer, its stream's
-// about the stream; an iterator is judged by the stream that it was made for.
+// A consumer's policy covers only the consumer. A stream's policy covers only
+// the stream and its iterators.
 func TestPolicyOfConsumer(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	iterator := e.iterator("orders", shard0, "TRIM_HORIZON", nil)
@@ -224,19 +220,18 @@ func TestPolicyOfConsumer(t *testing.T) {
 	id := e.broker.streamID("orders")
 	e.broker.editStream(id, func(s *pb.Stream) { s.Consumers[0].Policy = deny })
 	if !denied("DescribeStreamConsumer", byARN) || !denied("DescribeStreamConsumer", byName) || denied("DescribeStream", stream) || denied("GetRecords", m{"ShardIterator": iterator}) {
-		t.Error("the consumer's policy")
+		t.Error("a consumer's policy must cover exactly that consumer")
 	}
 	if e.call("DescribeStreamConsumer", m{"ConsumerARN": ordersARN + "/consumer/one:1"}).body["__type"] != "ResourceNotFoundException" {
-		t.Error("the policy of a consumer that is gone")
+		t.Error("the policy covers an earlier consumer with the same name")
 	}
 	e.broker.editStream(id, func(s *pb.Stream) { s.Consumers[0].Policy, s.Policy = "", deny })
 	if denied("DescribeStreamConsumer", byARN) || !denied("DescribeStream", stream) || !denied("GetRecords", m{"ShardIterator": iterator}) || !denied("GetRecords", m{"ShardIterator": `"` + iterator + `"`}) {
-		t.Error("the stream's policy")
+		t.Error("a stream's policy must cover exactly the stream and its iterators")
 	}
 }
 
-// TestNobodyIsAsked: without credentials policies are not in force.
-func TestNobodyIsAsked(t *testing.T) {
+func TestPoliciesAreIgnoredWithoutCredentials(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
 	e.broker.editStream(id, func(s *pb.Stream) {

@@ -14,15 +14,15 @@ import (
 	"shardstream/stream"
 )
 
-// TestWrongClock runs the rules that have to do with time on gateways whose own
-// clock is wrong: only the cluster's time may count.
+// TestWrongClock reruns the time-dependent tests on gateways with a wrong local
+// clock. Only the cluster's time may matter.
 func TestWrongClock(t *testing.T) {
 	defer func() { gatewayAhead = 0 }()
 	rules := []struct {
 		name string
 		test func(*testing.T)
 	}{
-		{"what was just given out", testJustGivenOut},
+		{"recently issued times", testIssuedTimes},
 		{"date of answers", testDateOfAnswers},
 		{"iterators", TestIteratorTypes},
 		{"ages of iterators", TestIteratorErrors},
@@ -46,9 +46,9 @@ func TestWrongClock(t *testing.T) {
 	}
 }
 
-// testJustGivenOut: what the cluster has given out is never from the future, even
-// if the leader's clock is ahead as far as it may be.
-func testJustGivenOut(t *testing.T) {
+// testIssuedTimes checks that the gateway accepts sequence numbers and arrival
+// times from a leader whose clock is a second ahead.
+func testIssuedTimes(t *testing.T) {
 	const ahead = time.Second
 	e := newEnv(t)
 	e.create("s", 1)
@@ -71,8 +71,8 @@ func testJustGivenOut(t *testing.T) {
 	}
 }
 
-// TestTimeThatWasAhead: the cluster's time was an hour ahead, and is right again. What
-// it has given out meanwhile can still be used, and other times to come can't.
+// The cluster's time is an hour ahead and then corrected. Times that the
+// cluster issued meanwhile stay valid. Other future times are invalid.
 func TestTimeThatWasAhead(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 2)
@@ -101,8 +101,8 @@ func TestTimeThatWasAhead(t *testing.T) {
 	}
 	for _, n := range []stream.SequenceNumber{
 		stream.RecordSequence(n.Shard, n.Created, 1, later),       // no record is that late
-		stream.RecordSequence(1, n.Created, 1, n.Arrival),         // nor this one in that shard
-		stream.RecordSequence(n.Shard, n.Created-1, 1, n.Arrival), // of another stream
+		stream.RecordSequence(1, n.Created, 1, n.Arrival),         // shard 1 has no record that late
+		stream.RecordSequence(n.Shard, n.Created-1, 1, n.Arrival), // the number belongs to another stream
 	} {
 		in["SequenceNumberForOrdering"] = n.String()
 		if a := e.call("PutRecord", in); a.status != 400 {
@@ -115,19 +115,19 @@ func TestTimeThatWasAhead(t *testing.T) {
 	}
 }
 
-// testDateOfAnswers: SDKs sign by the Date of answers, so it is the time by which
-// signatures are judged.
+// testDateOfAnswers checks that the Date header shows the cluster's time. SDKs
+// correct their signing clock with this header.
 func testDateOfAnswers(t *testing.T) {
 	e := newEnv(t)
 	for _, e := range []*env{e, e.overH2C()} {
 		if got, want := e.call("ListStreams", m{}).header.Get("Date"), "Tue, 24 Nov 2026 08:00:00 GMT"; got != want {
-			t.Errorf("Date: %s, not %s", got, want)
+			t.Errorf("Date: %s, want %s", got, want)
 		}
 	}
 }
 
-// TestOnlyTheClustersTime finds code that asks this machine what time it is: only
-// how long something takes may be measured by it.
+// TestOnlyTheClustersTime finds code that reads the local time of day. The
+// gateway may use the local clock only for durations.
 func TestOnlyTheClustersTime(t *testing.T) {
 	unix := []string{"Unix", "UnixMilli", "UnixMicro", "UnixNano"}
 	for _, pattern := range []string{"*.go", "consumers/*.go", "metrics/*.go", "mirror/*.go", "operation/*.go", "records/*.go", "resources/*.go", "streams/*.go", "transport/*.go"} {

@@ -24,8 +24,8 @@ import (
 	"shardstream/stream"
 )
 
-// Gateways in front of several brokers, over real gRPC. The brokers share the
-// one fake cluster, and each can fail in its own way.
+// These tests connect a gateway to several brokers over real gRPC. The brokers
+// share one fakeBroker, but fail independently.
 
 // fakeNode serves the fake cluster as one of its brokers.
 type fakeNode struct {
@@ -40,20 +40,20 @@ type fakeNode struct {
 	server  *grpc.Server
 	served  chan struct{}
 	stopped chan struct{}
-	frozen  bool // its watches say nothing
-	cut     bool // from the other brokers: nothing new, and no leader of the metadata
-	// leaderless makes its watches say that it hears of no raft leader.
+	frozen  bool // the node's watches send nothing
+	cut     bool // the node is partitioned: its watches send only heartbeats, and ReadIndex fails
+	// leaderless makes the node's watches report that there is no raft leader.
 	leaderless bool
-	opened     int // count of the cluster's watches when its last was opened
+	opened     int // the value of cluster.watches when this node last opened a watch
 	// appending is called before an Append, if set.
 	appending func(context.Context, *pb.AppendRequest) error
 	// reading is called before a Read, if set.
 	reading func(context.Context)
-	// proposing answers a Propose in place of the cluster, if it gives an error.
+	// proposing is called before a Propose, if set. Its error fails the Propose.
 	proposing func() error
 }
 
-// start serves, at the address of the time before if there was one.
+// start starts the node's server. A restart reuses the previous address.
 func (n *fakeNode) start(t *testing.T) {
 	t.Helper()
 	address := n.address
@@ -76,7 +76,7 @@ func (n *fakeNode) start(t *testing.T) {
 	}(n.server, n.served)
 }
 
-// kill breaks all connections, as the end of the process does.
+// kill breaks all connections, as a crash would.
 func (n *fakeNode) kill() {
 	n.mu.Lock()
 	server, served, stopped := n.server, n.served, n.stopped
@@ -120,7 +120,7 @@ func (n *fakeNode) WatchMetadata(in *pb.WatchMetadataRequest, out grpc.ServerStr
 	for {
 		var frozen, leaderless bool
 		var err error
-		// Under the lock: what happens after a cut must not be sent.
+		// Send under the lock, so that no event escapes after a test sets cut.
 		n.set(func() {
 			frozen, leaderless = n.frozen, n.leaderless
 			for more := !frozen && !(n.cut && index > 0); more && err == nil; {
@@ -259,7 +259,7 @@ func (ce *clusterEnv) lead(id uint64, node string) {
 	})
 }
 
-// watched returns the node whose watch the gateway follows: the one opened last.
+// watched returns the node at which the gateway opened its latest watch.
 func (ce *clusterEnv) watched() *fakeNode {
 	ce.t.Helper()
 	if err := ce.g.Ready(ce.t.Context()); err != nil {
@@ -279,7 +279,7 @@ func (ce *clusterEnv) watched() *fakeNode {
 func (ce *clusterEnv) stored(want string) {
 	ce.t.Helper()
 	if got := dataOf(ce.t, ce.read(ce.iterator("s", "0", "TRIM_HORIZON", nil), nil)); got != want {
-		ce.t.Errorf("the shard holds %q, not %q", got, want)
+		ce.t.Errorf("the shard holds %q, want %q", got, want)
 	}
 }
 
@@ -289,8 +289,8 @@ func putX(ce *clusterEnv) <-chan answer {
 	return got
 }
 
-// TestLeaderMovesDuringAppend: an Append that hangs at a node is given up as soon
-// as the metadata names another leader, and repeated there under the same id.
+// When the metadata names another leader, the gateway cancels a hanging Append
+// and repeats it there with the same request id.
 func TestLeaderMovesDuringAppend(t *testing.T) {
 	for _, stored := range []bool{false, true} {
 		ce := newCluster(t, 2, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Hour })
@@ -298,7 +298,7 @@ func TestLeaderMovesDuringAppend(t *testing.T) {
 		arrived, left := make(chan struct{}), make(chan struct{})
 		ce.nodes[0].set(func() {
 			ce.nodes[0].appending = func(ctx context.Context, in *pb.AppendRequest) error {
-				if stored { // and replicated, but the answer does not come
+				if stored { // store the batch, but never answer
 					if _, err := (fakeData{ce.broker, "n1"}).Append(ctx, in); err != nil {
 						t.Error(err)
 					}
@@ -315,7 +315,7 @@ func TestLeaderMovesDuringAppend(t *testing.T) {
 		if a := <-got; a.status != 200 {
 			t.Fatalf("%d %s", a.status, a.raw)
 		}
-		<-left // the old leader was told that nobody waits
+		<-left // the gateway has canceled the call at the previous leader
 		ce.stored("x")
 		if stored != (ce.broker.repeats == 1) {
 			t.Errorf("%d repeats", ce.broker.repeats)
@@ -323,7 +323,8 @@ func TestLeaderMovesDuringAppend(t *testing.T) {
 	}
 }
 
-// TestReadLeavesAHangingLeader: so is a read.
+// When the metadata names another leader, the gateway cancels a hanging Read
+// and repeats it there.
 func TestReadLeavesAHangingLeader(t *testing.T) {
 	ce := newCluster(t, 2, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Hour })
 	id := ce.create("s", 1)
@@ -342,7 +343,7 @@ func TestReadLeavesAHangingLeader(t *testing.T) {
 	}
 }
 
-// TestBrokerDiesDuringAppend: the put waits for the next leader, and finds it.
+// If the leader dies during an Append, the put succeeds at the next leader.
 func TestBrokerDiesDuringAppend(t *testing.T) {
 	ce := newCluster(t, 3, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Hour })
 	id := ce.create("s", 1)
@@ -364,27 +365,26 @@ func TestBrokerDiesDuringAppend(t *testing.T) {
 	ce.stored("x")
 }
 
-// TestSilentWatch: a broker that says nothing any more is left for the next, and
-// what happens is seen there.
+// If the watched broker goes silent, the gateway watches another broker.
 func TestSilentWatch(t *testing.T) {
 	ce := newCluster(t, 3)
 	ce.create("s", 1)
 	n := ce.watched()
 	n.set(func() { n.frozen = true })
-	ce.create("t", 1) // waits until the gateway shows it
+	ce.create("t", 1) // blocks until the gateway's mirror has the stream
 	if a := ce.call("DescribeStreamSummary", m{"StreamName": "t"}); a.status != 200 {
 		t.Errorf("%d %s", a.status, a.raw)
 	}
 }
 
-// TestWatchOfACutOffBroker: a broker that goes on beating but hears nothing from
-// the others is left when another names an index that it does not reach.
+// A partitioned broker still sends heartbeats. The gateway leaves it when it
+// fails to reach an index that another broker has reported.
 func TestWatchOfACutOffBroker(t *testing.T) {
 	ce := newCluster(t, 3, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Hour })
 	ce.create("s", 1)
 	n := ce.watched()
 	n.set(func() { n.cut = true })
-	// Created behind the gateway's back.
+	// Create the stream without going through the gateway.
 	ce.broker.mu.Lock()
 	_, e := ce.broker.createLocked(&pb.CreateStream{Name: "t", ShardCount: 1})
 	ce.broker.publishLocked(e)
@@ -393,12 +393,12 @@ func TestWatchOfACutOffBroker(t *testing.T) {
 		t.Fatalf("%d %s", a.status, a.raw)
 	}
 	if ce.watched() == n {
-		t.Error("the watch is still the old one")
+		t.Error("the gateway still watches the partitioned broker")
 	}
 }
 
-// TestPutsLeaveACutOffBroker: clients that only put ask for no index, so the
-// broker itself has to say that it may be cut off.
+// Puts never call ReadIndex. A gateway that only serves puts must leave a
+// partitioned broker when that broker reports no raft leader.
 func TestPutsLeaveACutOffBroker(t *testing.T) {
 	ce := newCluster(t, 3, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Hour })
 	id := ce.create("s", 1)
@@ -415,7 +415,7 @@ func TestPutsLeaveACutOffBroker(t *testing.T) {
 		}
 	})
 	ce.broker.mu.Lock()
-	ce.broker.shown = nil // the gateway can't show it
+	ce.broker.shown = nil // do not wait for the gateway, which cannot see the change yet
 	ce.broker.mu.Unlock()
 	ce.lead(id, next.id)
 	got := putX(ce)
@@ -425,9 +425,8 @@ func TestPutsLeaveACutOffBroker(t *testing.T) {
 	}
 }
 
-// TestCreatedAgain: a stream was deleted and created again, and the gateway has not
-// heard of it. What the old stream's leader does not know any more is no reason to
-// say that there is no stream or shard.
+// A stream is deleted and created again before the gateway notices. Calls by
+// name must reach the new stream, although the old leader answers NotFound.
 func TestCreatedAgain(t *testing.T) {
 	for op, in := range map[string]m{
 		"PutRecord":        {"StreamName": "s", "PartitionKey": "k", "Data": []byte("1")},
@@ -452,8 +451,8 @@ func TestCreatedAgain(t *testing.T) {
 	}
 }
 
-// createAgain deletes a stream and creates it again, without a word to the gateway
-// until that asks for an index.
+// createAgain deletes a stream and creates it again. The gateway sees neither
+// change until it calls ReadIndex.
 func (f *fakeBroker) createAgain(id uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -474,8 +473,8 @@ func (f *fakeBroker) createAgain(id uint64) {
 	f.onRead = gone
 }
 
-// TestReplacedCluster: the operator replaces the cluster during a call. The new cluster has
-// another stream of the same number, and a stream of the same name.
+// An operator replaces the cluster during a call. In the new cluster, one
+// stream has the old stream's id and another has its name.
 func TestReplacedCluster(t *testing.T) {
 	replaced := func(t *testing.T) (e *env, iterator string) {
 		e = newEnv(t)
@@ -506,8 +505,8 @@ func TestReplacedCluster(t *testing.T) {
 	})
 }
 
-// replaceLocked puts another cluster in place of this one, and waits until the gateway
-// shows it. The first of its streams has the number and the records of stream id.
+// replaceLocked replaces the cluster and waits until the gateway sees the
+// change. The first new stream gets the given id and the old stream's records.
 func (f *fakeBroker) replaceLocked(id uint64, names ...string) {
 	first := stream.ShardID{Stream: stream.StreamID(id)}
 	records := f.logs[first]
@@ -524,25 +523,25 @@ func (f *fakeBroker) replaceLocked(id uint64, names ...string) {
 	f.shown(f.publishLocked(all))
 }
 
-// TestNoRaftLeader: if no broker hears of a raft leader the gateway still learns
-// the metadata.
+// The gateway still follows the metadata if every broker reports no raft
+// leader.
 func TestNoRaftLeader(t *testing.T) {
 	ce := newCluster(t, 3)
 	ce.create("s", 1)
 	for _, n := range ce.nodes {
 		n.set(func() { n.leaderless = true })
 	}
-	ce.create("t", 1) // waits until the gateway shows it
+	ce.create("t", 1) // blocks until the gateway's mirror has the stream
 	ce.watched()
 }
 
-// TestMetadataNeverGoesBack: a broker that is behind what was seen does not show
-// until it has caught up.
+// The gateway ignores a lagging broker's metadata until that broker has caught
+// up.
 func TestMetadataNeverGoesBack(t *testing.T) {
 	ce := newCluster(t, 1)
 	ce.create("s", 1)
 	seen := ce.g.service.Mirror.Load().Index
-	// The same broker comes back with an older state, and does not hear from the others.
+	// The broker restarts with an older state, partitioned from the others.
 	ce.nodes[0].kill()
 	ce.nodes[0].set(func() { ce.nodes[0].cut = true })
 	ce.broker.mu.Lock()
@@ -559,11 +558,11 @@ func TestMetadataNeverGoesBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m := ce.g.service.Mirror.Load(); m.Index < seen || m.ByName["s"] == nil {
-			t.Fatalf("back at index %d", m.Index)
+			t.Fatalf("the metadata went back to index %d", m.Index)
 		}
 	}
 	ce.put("s", "a", "x")
-	// It catches up, and goes on.
+	// The broker catches up.
 	ce.nodes[0].set(func() { ce.nodes[0].cut = false })
 	ce.broker.mu.Lock()
 	ce.broker.index = index
@@ -576,8 +575,8 @@ func TestMetadataNeverGoesBack(t *testing.T) {
 	ce.stored("x")
 }
 
-// TestAllBrokersDown: callers get the error that SDKs try again, once the request
-// has waited enough; when the brokers are back, everything is.
+// While all brokers are down, calls fail with an error that SDKs retry. Calls
+// succeed again when the brokers return.
 func TestAllBrokersDown(t *testing.T) {
 	ce := newCluster(t, 2, func(c *Config, _ *fakeBroker) { c.RequestTimeout = 500 * time.Millisecond })
 	ce.create("s", 1)
@@ -605,7 +604,7 @@ func TestAllBrokersDown(t *testing.T) {
 	for _, n := range ce.nodes {
 		n.start(t)
 	}
-	for a := (answer{}); a.status != 200; { // each waits RequestTimeout
+	for a := (answer{}); a.status != 200; { // each failed put takes up to RequestTimeout
 		if err := t.Context().Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -614,8 +613,8 @@ func TestAllBrokersDown(t *testing.T) {
 	ce.stored("x z")
 }
 
-// TestProposals: a command goes to another broker only if the first says that it
-// has not taken it.
+// The gateway sends a command to a second broker only if the first reports that
+// it proposed nothing.
 func TestProposals(t *testing.T) {
 	for _, c := range []struct {
 		refusal error
@@ -624,7 +623,7 @@ func TestProposals(t *testing.T) {
 		{statusOf(stream.NotLeader), true},
 		{statusOf(stream.Unavailable), true},
 		{statusOf(stream.Timeout), false},
-		{status.Error(codes.Unavailable, "the connection broke"), false}, // gRPC's own word
+		{status.Error(codes.Unavailable, "the connection broke"), false}, // from gRPC itself, so the outcome is unknown
 		{statusOf(stream.Invalid), false},
 	} {
 		ce := newCluster(t, 2)
@@ -650,7 +649,7 @@ func TestProposals(t *testing.T) {
 	}
 }
 
-// TestBrokenWatch: a watch that ends is opened again, and nothing is missed.
+// The gateway reopens a broken watch and misses no change.
 func TestBrokenWatch(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -659,8 +658,8 @@ func TestBrokenWatch(t *testing.T) {
 	e.put("t", "a", "x")
 }
 
-// TestRestoredCluster: the brokers were stopped, and started again on a copy of their
-// disks from an earlier time. The gateway runs on, and shows what the cluster has now.
+// An operator restores the brokers from a backup. A running gateway must go
+// back to the restored metadata.
 func TestRestoredCluster(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.WatchSilence = 50 * time.Millisecond })
 	e.create("before", 1)
@@ -676,8 +675,8 @@ func TestRestoredCluster(t *testing.T) {
 	e.put("after", "k", "x")
 }
 
-// TestRestoredClusterIsSeenByPuts: a gateway notices that the cluster was restored, even
-// if its clients only put records.
+// A gateway notices that the cluster was restored, even if its clients only put
+// records.
 func TestRestoredClusterIsSeenByPuts(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.WatchSilence = 50 * time.Millisecond })
 	restore := e.broker.backup()

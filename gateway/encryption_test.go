@@ -20,7 +20,8 @@ import (
 	"shardstream/stream"
 )
 
-// testProvider wraps data keys by nothing at all, and refuses what it is told to.
+// testProvider is a key service that wraps data keys without encrypting them.
+// Tests make it fail with set.
 type testProvider struct {
 	version atomic.Uint64
 	made    atomic.Int64
@@ -77,7 +78,7 @@ func (e *env) encrypt(name, keyID string) {
 func typesOf(out map[string]any) string {
 	var all []string
 	for _, r := range out["Records"].([]any) {
-		t, there := fields(r)["EncryptionType"]
+		t, there := toMap(r)["EncryptionType"]
 		if !there {
 			t = "-"
 		}
@@ -86,20 +87,8 @@ func typesOf(out map[string]any) string {
 	return strings.Join(all, " ")
 }
 
-// fields returns the members of a map of either format.
-func fields(v any) map[string]any {
-	if j, ok := v.(m); ok {
-		return j
-	}
-	out := m{}
-	for k, v := range v.(map[any]any) {
-		out[k.(string)] = v
-	}
-	return out
-}
-
-// TestEachRecordKeepsItsType: through start, another key, stop and start, with
-// records of all kinds in one shard and in one answer.
+// The test starts encryption, changes the key, stops and starts again. Each
+// record keeps its own EncryptionType, even within one answer.
 func TestEachRecordKeepsItsType(t *testing.T) {
 	e := newEnv(t, withProvider(&testProvider{}))
 	id := e.create("s", 1)
@@ -144,7 +133,7 @@ func TestEachRecordKeepsItsType(t *testing.T) {
 	e.encrypt("s", "k")
 	put(4, "KMS")
 
-	// What the broker has got of the encrypted ones says nothing.
+	// Encrypted batches must hide data and partition keys from the broker.
 	log := e.broker.logs[stream.ShardID{Stream: stream.StreamID(id)}].batches
 	keys := ""
 	for _, b := range log {
@@ -154,7 +143,7 @@ func TestEachRecordKeepsItsType(t *testing.T) {
 		}
 	}
 	if want := "0000" + "1111" + "2222" + "0000" + "3333"; keys != want {
-		t.Errorf("data keys %s, not %s", keys, want)
+		t.Errorf("data keys %s, want %s", keys, want)
 	}
 	var data, types []string
 	for n := range 5 {
@@ -181,9 +170,9 @@ func TestEachRecordKeepsItsType(t *testing.T) {
 	}
 }
 
-// TestWhatTheProviderRefuses: is the answer, of starts, puts and reads; and no
-// longer when it is allowed again.
-func TestWhatTheProviderRefuses(t *testing.T) {
+// The key service's refusals reach the client for starts, puts and reads. Calls
+// succeed again when the service allows the key.
+func TestKeyServiceRefusals(t *testing.T) {
 	p := &testProvider{}
 	e := newEnv(t, withProvider(p))
 	e.create("s", 1)
@@ -204,7 +193,7 @@ func TestWhatTheProviderRefuses(t *testing.T) {
 		e.refused("PutRecord", put, code, "k is not for you.")
 		e.refused("PutRecords", puts, code, "k is not for you.")
 		e.refused("GetRecords", m{"ShardIterator": second}, code, "k is not for you.")
-		// What comes before can be read.
+		// The records before the encrypted batch are still readable.
 		if got := dataOf(t, e.read(first, nil)); got != "plain" {
 			t.Errorf("%s: read %s", code, got)
 		}
@@ -221,7 +210,7 @@ func TestWhatTheProviderRefuses(t *testing.T) {
 	}
 	p.set(nil)
 	e.put("s", "k", "again")
-	// A key that is not the one it was wrapped as is nobody's fault but ours.
+	// A corrupt wrapped key is an internal failure, not a KMS error.
 	e.broker.editStream(1, func(s *pb.Stream) {
 		k := s.DataKeys[0]
 		s.DataKeys = []*pb.DataKey{{Id: 1, KeyId: k.KeyId, Wrapped: bytes.Repeat([]byte{9}, 40)}}
@@ -230,7 +219,8 @@ func TestWhatTheProviderRefuses(t *testing.T) {
 	e.call("GetRecords", m{"ShardIterator": second}).mustBe(t, 500, "InternalFailure", "")
 }
 
-// TestStartEncryptionChecks: in their order, and before the provider is asked.
+// The gateway checks the request in AWS's order, before it calls the key
+// service.
 func TestStartEncryptionChecks(t *testing.T) {
 	p := &testProvider{}
 	e := newEnv(t, withProvider(p))
@@ -251,12 +241,12 @@ func TestStartEncryptionChecks(t *testing.T) {
 	if n := p.made.Load(); n != 0 {
 		t.Errorf("%d data keys were made", n)
 	}
-	// By ARN too.
+	// Both operations also accept an ARN.
 	e.ok("StartStreamEncryption", m{"StreamARN": "arn:aws:kinesis:us-east-1:123456789012:stream/s", "EncryptionType": "KMS", "KeyId": "k"})
 	e.ok("StopStreamEncryption", m{"StreamARN": "arn:aws:kinesis:us-east-1:123456789012:stream/s", "EncryptionType": "KMS", "KeyId": "k"})
 }
 
-// TestEncryptionWithoutAProvider: the text says what to do.
+// Without a key service, the error names the flags that the operator must set.
 func TestEncryptionWithoutAProvider(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -269,14 +259,14 @@ func TestEncryptionLimit(t *testing.T) {
 	e.create("s", 1)
 	for range 25 {
 		e.encrypt("s", "k")
-		e.clock.advance(time.Second) // the calls are limited too
+		e.clock.advance(time.Second)
 	}
 	e.refused("StartStreamEncryption", m{"StreamName": "s", "EncryptionType": "KMS", "KeyId": "k"}, lee,
 		"Stream s under account 123456789012 can start or stop encryption only 25 times in 24 hours.")
 }
 
-// dying is a leader that stores the first Append and dies before it answers;
-// another one has its log.
+// dying wraps a Data client. Node n1 stores each Append, calls die, and loses
+// the answer.
 type dying struct {
 	pb.DataClient
 	node string
@@ -289,13 +279,13 @@ func (d dying) Append(ctx context.Context, in *pb.AppendRequest, o ...grpc.CallO
 	out, err := d.DataClient.Append(ctx, in, o...)
 	if d.node == "n1" {
 		d.die()
-		return nil, stream.Errorf(stream.Timeout, "test", "it is dead")
+		return nil, stream.Errorf(stream.Timeout, "test", "the leader died")
 	}
 	return out, err
 }
 
-// TestEncryptedRetry: an attempt whose answer was lost is repeated under the same
-// ids in other bytes, at another leader, and stored once (I22).
+// After a lost answer, the gateway repeats the batch at the next leader, with
+// the same ids and a new nonce. The shard stores the records once (I22).
 func TestEncryptedRetry(t *testing.T) {
 	var broker *fakeBroker
 	var nodes []string
@@ -322,7 +312,7 @@ func TestEncryptedRetry(t *testing.T) {
 	}
 	a, b := sent[0], sent[1]
 	if a.RequestID() != b.RequestID() || a.RecordBytes() != b.RecordBytes() || !slices.Equal(slices.Collect(a.Ordinals()), slices.Collect(b.Ordinals())) {
-		t.Error("the repeat is another batch")
+		t.Error("the repeated batch has different ids or records")
 	}
 	if nonce := a[stream.BatchHeaderSize+4:][:24]; bytes.Contains(b, nonce) {
 		t.Error("a nonce was used twice")
@@ -332,8 +322,8 @@ func TestEncryptedRetry(t *testing.T) {
 	}
 }
 
-// TestEncryptedRetryAcrossAReshard: the closed parent tells what it has of the
-// request, though it can't read it.
+// A closed parent recognises a repeated request even though the batch is
+// encrypted.
 func TestEncryptedRetryAcrossAReshard(t *testing.T) {
 	e := newEnv(t, withProvider(&testProvider{}))
 	id := e.create("s", 1)
@@ -358,9 +348,8 @@ func TestEncryptedRetryAcrossAReshard(t *testing.T) {
 	}
 }
 
-// TestDataKeyOfANewerMetadata: another gateway has used a key of which this one
-// has not heard.
-func TestDataKeyOfANewerMetadata(t *testing.T) {
+// A read meets a data key that this gateway's metadata does not have yet.
+func TestDataKeyInNewerMetadata(t *testing.T) {
 	p := &testProvider{}
 	e := newEnv(t, withProvider(p))
 	id := e.create("s", 1)
@@ -380,7 +369,7 @@ func TestDataKeyOfANewerMetadata(t *testing.T) {
 	}
 }
 
-// TestPutsAskForAKeyOnce: not once each.
+// The gateway unwraps a data key once per kms.KeyLife, not once per put.
 func TestPutsAskForAKeyOnce(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	e := newEnv(t, withProvider(&testProvider{}), func(c *Config, _ *fakeBroker) { c.Registerer = registry })
@@ -414,8 +403,8 @@ func TestPutsAskForAKeyOnce(t *testing.T) {
 	calls("generate ok 1, unwrap ok 2")
 }
 
-// TestSubscriptionsDecrypt: each record tells its type in events too, and what the
-// provider refuses ends the subscription.
+// Events contain decrypted records with their EncryptionType. A refusal by the
+// key service ends the subscription.
 func TestSubscriptionsDecrypt(t *testing.T) {
 	p := &testProvider{}
 	e := newEnv(t, withProvider(p))
@@ -458,8 +447,8 @@ func TestSubscriptionsDecrypt(t *testing.T) {
 	s.mustFail("KMSDisabledException", "k is disabled.")
 }
 
-// TestDataKeyOfARestoredCluster: after a restore, the stream's next data key has the
-// number of one that a running gateway still has in memory.
+// After a restore, a new data key reuses the id of a key that the gateway has
+// cached. The gateway must use the new key.
 func TestDataKeyOfARestoredCluster(t *testing.T) {
 	provider := &testProvider{}
 	e := newEnv(t, withProvider(provider), func(c *Config, _ *fakeBroker) { c.WatchSilence = 50 * time.Millisecond })

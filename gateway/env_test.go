@@ -21,7 +21,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// net/http lingers half a second on a connection whose client it has cut off.
+	// net/http keeps a goroutine for half a second after it disconnects a client.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
 }
 
@@ -37,7 +37,7 @@ func newClock() *clock {
 func (c *clock) now() time.Time          { return time.UnixMilli(c.ms.Load()).UTC() }
 func (c *clock) advance(d time.Duration) { c.ms.Add(d.Milliseconds()) }
 
-// env is a gateway in front of a fake broker, behind a real port.
+// env is a gateway with a fake broker. The gateway listens on a real port.
 type env struct {
 	t      testing.TB
 	clock  *clock
@@ -49,8 +49,8 @@ type env struct {
 	sign   func(*http.Request) // nil: requests are not signed
 }
 
-// gatewayAhead is how far the clock of new gateways is ahead of the cluster's. No
-// test of the package runs in parallel.
+// gatewayAhead is how far the clock of new gateways is ahead of the cluster's
+// clock. A global is safe because top-level tests here never run in parallel.
 var gatewayAhead time.Duration
 
 func newEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
@@ -77,7 +77,7 @@ func newEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 		}
 	}
 	e.broker.mu.Unlock()
-	if ahead != 0 { // until then it goes by its own clock
+	if ahead != 0 { // the gateway uses its own clock until it has the metadata
 		if err := g.Ready(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -93,7 +93,7 @@ func newEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 	t.Cleanup(func() {
 		e.http.CloseIdleConnections()
 		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // nothing is under way any more; what is, is cut off
+		cancel() // do not wait for running requests
 		if err := g.Shutdown(ctx); err != nil && !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
@@ -111,7 +111,7 @@ func newClient(h2c bool) *http.Client {
 	return &http.Client{Transport: tr}
 }
 
-// overH2C makes the same calls over HTTP/2 with prior knowledge.
+// overH2C returns a copy of e that uses HTTP/2 with prior knowledge.
 func (e *env) overH2C() *env {
 	o := *e
 	o.h2c, o.http = true, newClient(true)
@@ -119,12 +119,12 @@ func (e *env) overH2C() *env {
 	return &o
 }
 
-// answer is what came back.
+// answer is an HTTP response from the gateway.
 type answer struct {
 	status int
 	header http.Header
 	raw    []byte
-	body   map[string]any // of JSON and CBOR answers with one
+	body   map[string]any // the decoded JSON or CBOR body, if any
 }
 
 func (e *env) do(r *http.Request) answer {
@@ -158,7 +158,8 @@ func (e *env) do(r *http.Request) answer {
 	return a
 }
 
-// cborDecoder gives maps with string keys, and times as AWS means them.
+// cborDecoder decodes answers in CBOR. Nested maps become map[any]any; see
+// toMap.
 var cborDecoder = func() cbor.DecMode {
 	m, err := cbor.DecOptions{DefaultMapType: nil, TimeTag: cbor.DecTagIgnored}.DecMode()
 	if err != nil {
@@ -167,7 +168,8 @@ var cborDecoder = func() cbor.DecMode {
 	return m
 }()
 
-// request makes a call with any body.
+// request returns a POST request with a raw body. headers holds pairs of name
+// and value.
 func (e *env) request(target, contentType string, body []byte, headers ...string) *http.Request {
 	e.t.Helper()
 	r, err := http.NewRequest(http.MethodPost, e.url+"/", bytes.NewReader(body))
@@ -186,13 +188,13 @@ func (e *env) request(target, contentType string, body []byte, headers ...string
 	return r
 }
 
-// eventually waits for what the gateway does in its own time. Its limit is long: only
-// a hang should fail here, however busy the machine is.
+// eventually polls until holds returns true. The timeout is long, so that only
+// a hang fails the test, even on a busy machine.
 func eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within minutes: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
@@ -209,7 +211,7 @@ func (e *env) call(op string, in m, headers ...string) answer {
 	return e.do(e.request("Kinesis_20131202."+op, "application/x-amz-json-1.1", body, headers...))
 }
 
-// callCBOR makes the same call in CBOR.
+// callCBOR makes a call in CBOR.
 func (e *env) callCBOR(op string, in m) answer {
 	e.t.Helper()
 	body, err := cbor.Marshal(in)
@@ -229,7 +231,8 @@ func (e *env) ok(op string, in m) map[string]any {
 	return a.body
 }
 
-// refused makes a call that must fail with that class and text, in both formats.
+// refused checks that a call fails with the given code and message, in both
+// JSON and CBOR.
 func (e *env) refused(op string, in m, code, message string) {
 	e.t.Helper()
 	e.call(op, in).mustBe(e.t, 400, code, message)
@@ -239,15 +242,15 @@ func (e *env) refused(op string, in m, code, message string) {
 func (a answer) mustBe(t testing.TB, status int, code, message string) {
 	t.Helper()
 	if a.status != status || a.body["__type"] != code {
-		t.Fatalf("%d %s, not %d %s", a.status, a.raw, status, code)
+		t.Fatalf("%d %s, want %d %s", a.status, a.raw, status, code)
 	}
 	got, there := a.body["message"]
 	if message == "" && there || message != "" && got != message {
-		t.Fatalf("message\n  %v, not\n  %s", got, message)
+		t.Fatalf("message\n  %v, want\n  %s", got, message)
 	}
 }
 
-// create makes an active stream.
+// create creates a stream and returns its id.
 func (e *env) create(name string, shards int) uint64 {
 	e.t.Helper()
 	e.ok("CreateStream", m{"StreamName": name, "ShardCount": shards})
@@ -277,7 +280,7 @@ func (e *env) read(iterator string, more m) map[string]any {
 	return e.ok("GetRecords", in)
 }
 
-// dataOf returns the data of the records of a JSON answer, joined by blanks.
+// dataOf returns the data of the records of a JSON answer, joined by spaces.
 func dataOf(t testing.TB, out map[string]any) string {
 	t.Helper()
 	var all []string
@@ -291,8 +294,7 @@ func dataOf(t testing.TB, out map[string]any) string {
 	return strings.Join(all, " ")
 }
 
-// allReleased waits until no request holds any of the budget, which is taken
-// as a whole for that.
+// allReleased waits until requests have released the whole memory budget.
 func (e *env) allReleased() {
 	e.t.Helper()
 	if err := e.g.memory.Acquire(e.t.Context(), e.g.memory.Size); err != nil {

@@ -21,15 +21,15 @@ import (
 
 const testAccount = "123456789012"
 
-// fakeBroker is a one-node cluster in memory: metadata with the rules that
-// package metadata has, logs as lists of batches. Its hooks let tests put faults in.
+// fakeBroker is an in-memory cluster with simplified metadata rules. Tests
+// inject faults through its hooks.
 type fakeBroker struct {
-	pb.ClusterClient // nil: what a gateway never calls
+	pb.ClusterClient // nil, because gateways never call the other methods
 
 	now func() time.Time
 
 	mu sync.Mutex // protects all below
-	// leaderAhead is how far the clock is ahead by which records are stamped.
+	// leaderAhead is added to the arrival time of new records.
 	leaderAhead time.Duration
 
 	index    uint64
@@ -39,51 +39,52 @@ type fakeBroker struct {
 	shards   map[uint64][]*pb.Shard
 	logs     map[stream.ShardID]*fakeLog
 	watchers map[*fakeWatch]bool
-	watches  int // opened so far
+	watches  int // number of watches opened so far
 
 	// creating keeps new streams in CREATING until activate.
 	creating bool
-	// silentWatches makes new watches say nothing at all.
+	// silentWatches makes new watches send no events.
 	silentWatches bool
 
-	// onAppend, onRead may answer in place of the log (kind 0: let it pass).
+	// onAppend and onRead can fail a call by returning a non-zero kind.
 	onAppend func(node string, shard stream.ShardID) (stream.Kind, error)
 	onRead   func(stream.ShardID) stream.Kind
-	appends  []*pb.AppendRequest // as received, without the batches' bytes
+	appends  []*pb.AppendRequest // received requests, with only the batches' headers
 	reads    []*pb.ReadRequest
 	locates  []*pb.LocateRequest
 	readIdx  int
-	repeats  int // batches that were there already
+	repeats  int // number of batches recognised as repeats
 
-	// resharding keeps streams in UPDATING until seal and finish. refuse answers
-	// the next Reshard.
+	// resharding keeps a resharded stream UPDATING until the test calls finish.
+	// If refuse is set, the next Reshard returns it.
 	resharding bool
 	refuse     *pb.CommandResult
-	proposed   *pb.Reshard // the last one
-	// admits, if set, says how many of a batch's first records a shard takes.
+	proposed   *pb.Reshard // the latest Reshard command
+	// admits, if set, returns how many leading records of a batch fit the shard's
+	// limits.
 	admits func(stream.ShardID, int) int
-	// loses may lose the answer to an Append that was done.
+	// loses runs after an Append. If it returns true, the answer is lost.
 	loses func(*pb.AppendRequest) bool
-	// onFind may answer in place of the log, as onAppend.
+	// onFind can fail a FindRepeat by returning a non-zero kind.
 	onFind func(stream.ShardID) stream.Kind
 	finds  []stream.ShardID
-	// lags keeps changes from the watchers until somebody asks for an index.
+	// lags holds back metadata changes until the next ReadIndex.
 	lags   bool
 	lagged []*pb.MetadataEvent
 
-	// onTail may refuse a Tail (kind 0: let it pass); silentTails makes all of
-	// them say nothing.
+	// onTail can fail a Tail by returning a non-zero kind. silentTails makes all
+	// tails send nothing.
 	onTail      func(node string, in *pb.TailRequest) stream.Kind
 	silentTails bool
-	tails       []*pb.TailRequest // as received
+	tails       []*pb.TailRequest // received requests
 	tailing     map[*fakeTail]bool
-	broken      map[*fakeTail]stream.Kind // what they end with
+	broken      map[*fakeTail]stream.Kind // the error that each broken tail returns next
 
-	// shown waits until the gateway under test shows a change; set by newEnv.
+	// shown waits until the gateway's mirror reaches an index. newEnv sets it.
 	shown func(index uint64)
 }
 
-// settle waits until a change that was just published shows.
+// settle waits until the gateway has seen all published changes.
 func (f *fakeBroker) settle() {
 	f.mu.Lock()
 	index, watched, shown := f.index, len(f.watchers) > 0, f.shown
@@ -97,7 +98,7 @@ type fakeLog struct {
 	batches []stream.Batch
 	start   stream.Offset
 	end     stream.Offset
-	hidden  stream.Offset // offsets above the high watermark
+	hidden  stream.Offset // number of records above the high watermark
 }
 
 // high returns the high watermark, which is never inside a batch.
@@ -143,8 +144,6 @@ func newFakeBroker(now func() time.Time) *fakeBroker {
 		tailing: make(map[*fakeTail]bool), broken: make(map[*fakeTail]stream.Kind),
 	}
 }
-
-// Metadata.
 
 type fakeWatch struct {
 	grpc.ClientStream
@@ -273,7 +272,7 @@ func (f *fakeBroker) addNode(id string) {
 	f.publishLocked(&pb.MetadataEvent{Brokers: f.nodes})
 }
 
-// activate ends CREATING.
+// activate sets a CREATING stream to ACTIVE.
 func (f *fakeBroker) activate(id uint64) {
 	defer f.settle()
 	f.mu.Lock()
@@ -292,7 +291,7 @@ func (f *fakeBroker) activateLocked(id uint64) *pb.MetadataEvent {
 	return &pb.MetadataEvent{Streams: []*pb.Stream{s}, Shards: shards}
 }
 
-// remove ends DELETING.
+// remove deletes a stream from the metadata.
 func (f *fakeBroker) remove(id uint64) {
 	defer f.settle()
 	f.mu.Lock()
@@ -441,8 +440,6 @@ func (f *fakeBroker) createLocked(c *pb.CreateStream) (*pb.CommandResult, *pb.Me
 	return &pb.CommandResult{StreamId: s.Id}, e
 }
 
-// Records.
-
 // fakeData is the Data client of one node.
 type fakeData struct {
 	*fakeBroker
@@ -510,8 +507,8 @@ func (d fakeData) Append(ctx context.Context, in *pb.AppendRequest, _ ...grpc.Ca
 	return out, nil
 }
 
-// fill stores records of 1 MiB in a stream's first shard, without requests that short
-// time limits could cut off.
+// fill stores records of 1 MiB in a stream's first shard. It bypasses the
+// gateway, whose timeouts may be too short for large puts.
 func (f *fakeBroker) fill(t *testing.T, id uint64, records int) {
 	t.Helper()
 	ref := &pb.ShardRef{StreamId: id}
@@ -584,7 +581,7 @@ func (d fakeData) Locate(_ context.Context, in *pb.LocateRequest, _ ...grpc.Call
 	return out, nil
 }
 
-// meeting answers an Append only when as many as were announced have come.
+// meeting blocks each Append until all expected Appends have arrived.
 type meeting struct {
 	pb.DataClient
 	arrived *sync.WaitGroup
@@ -596,8 +593,8 @@ func (d meeting) Append(ctx context.Context, in *pb.AppendRequest, o ...grpc.Cal
 	return d.DataClient.Append(ctx, in, o...)
 }
 
-// updateLocked changes a stream as the metadata does by UpdateStream, as far as
-// tests here need it.
+// updateLocked applies an UpdateStream. It supports only encryption and shard
+// metrics.
 func (f *fakeBroker) updateLocked(c *pb.UpdateStream) (*pb.CommandResult, *pb.MetadataEvent) {
 	s := f.streams[c.StreamId]
 	if s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
@@ -632,8 +629,8 @@ func (f *fakeBroker) takesLocked(id stream.ShardID) bool {
 	return i >= 0 && f.shards[uint64(id.Stream)][i].State == pb.ShardState_SHARD_STATE_OPEN
 }
 
-// reshardLocked makes the children of a reshard, and ends it at once unless the
-// test wants to.
+// reshardLocked creates the children of a reshard. It also finishes the
+// reshard, unless f.resharding is set.
 func (f *fakeBroker) reshardLocked(c *pb.Reshard) (*pb.CommandResult, *pb.MetadataEvent) {
 	f.proposed = c
 	if r := f.refuse; r != nil {
@@ -724,7 +721,7 @@ func (f *fakeBroker) reshardLocked(c *pb.Reshard) (*pb.CommandResult, *pb.Metada
 	return &pb.CommandResult{Current: uint64(len(open))}, e
 }
 
-// seal has the parents take no more records.
+// seal sets the parents of a reshard to SEALING.
 func (f *fakeBroker) seal(id uint64) {
 	for _, n := range f.stream(id).Reshard.Parents {
 		f.editShard(id, n, func(s *pb.Shard) { s.State = pb.ShardState_SHARD_STATE_SEALING })
@@ -745,8 +742,8 @@ func (f *fakeBroker) finish(id uint64) {
 	f.publishLocked(f.finishLocked(id))
 }
 
-// finishLocked closes the parents and opens the children, in one change and with
-// the times that the metadata's rules give them.
+// finishLocked closes the parents and opens the children in one change. It sets
+// their times as package metadata does.
 func (f *fakeBroker) finishLocked(id uint64) *pb.MetadataEvent {
 	re := f.streams[id].Reshard
 	shards := slices.Clone(f.shards[id])
@@ -811,8 +808,8 @@ func (d fakeData) FindRepeat(_ context.Context, in *pb.FindRepeatRequest, _ ...g
 	return &pb.FindRepeatResponse{Error: pb.ErrorKind(stream.NotFound)}, nil
 }
 
-// fakeTail follows a log of the fake. It keeps no rules of subscriptions: onTail
-// answers for them.
+// fakeTail follows a fakeLog. It does not enforce the subscription rules; tests
+// simulate them with onTail.
 type fakeTail struct {
 	grpc.ClientStream
 	ctx     context.Context
@@ -824,7 +821,6 @@ type fakeTail struct {
 	changed chan struct{}
 }
 
-// Tail is that of the fake's leader.
 func (d fakeData) Tail(ctx context.Context, in *pb.TailRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -844,7 +840,7 @@ func (d fakeData) Tail(ctx context.Context, in *pb.TailRequest, _ ...grpc.CallOp
 	return t, nil
 }
 
-// wakeTailsLocked lets all tails look again.
+// wakeTailsLocked makes all tails check for changes.
 func (f *fakeBroker) wakeTailsLocked() {
 	for t := range f.tailing {
 		select {
@@ -854,7 +850,7 @@ func (f *fakeBroker) wakeTailsLocked() {
 	}
 }
 
-// breakTails ends the tails that are open with that kind.
+// breakTails fails all open tails with the given kind.
 func (f *fakeBroker) breakTails(kind stream.Kind) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -41,25 +41,25 @@ func TestIteratorTypes(t *testing.T) {
 		{"after the last", "AFTER_SEQUENCE_NUMBER", number(numbers[3]), ""},
 		{"at the start of the shard", "AT_SEQUENCE_NUMBER", number(stream.StartSequence(0, 1795507200).String()), "0 1 2 3"},
 		{"after the start of the shard", "AFTER_SEQUENCE_NUMBER", number(stream.StartSequence(0, 1795507200).String()), "0 1 2 3"},
-		{"at a number to come", "AT_SEQUENCE_NUMBER", number(stream.RecordSequence(0, 1795507200, 4, 1795507200).String()), ""},
+		{"at a future number", "AT_SEQUENCE_NUMBER", number(stream.RecordSequence(0, 1795507200, 4, 1795507200).String()), ""},
 		{"another arrival second", "AT_SEQUENCE_NUMBER", number(stream.RecordSequence(0, 1795507200, 2, 1).String()), "2 3"},
 		{"time of a record", "AT_TIMESTAMP", at(times[2]), "2 3"},
 		{"time between", "AT_TIMESTAMP", at(times[2].Add(-time.Millisecond)), "2 3"},
 		{"time before all", "AT_TIMESTAMP", m{"Timestamp": 1}, "0 1 2 3"},
-		{"time of now", "AT_TIMESTAMP", at(times[3]), "3"},
-		{"ignored zero of the id", "TRIM_HORIZON", m{"ShardId": "foo-0"}, "0 1 2 3"},
+		{"current time", "AT_TIMESTAMP", at(times[3]), "3"},
+		{"lenient shard id", "TRIM_HORIZON", m{"ShardId": "foo-0"}, "0 1 2 3"},
 	} {
 		if got := dataOf(t, e.read(e.iterator("s", shard0, c.kind, c.more), nil)); got != c.want {
-			t.Errorf("%s: read %q, not %q", c.name, got, c.want)
+			t.Errorf("%s: read %q, want %q", c.name, got, c.want)
 		}
 	}
-	// LATEST is where it was when it was made.
+	// A LATEST iterator keeps the position from the time of its creation.
 	latest := e.iterator("s", shard0, "LATEST", nil)
 	e.put("s", "k", "4")
 	if got := dataOf(t, e.read(latest, nil)); got != "4" {
 		t.Errorf("from LATEST: %q", got)
 	}
-	// Later than the last record: the next to come.
+	// A time after the last record points to the next new record.
 	e.clock.advance(time.Minute)
 	later := e.iterator("s", shard0, "AT_TIMESTAMP", at(e.clock.now()))
 	e.put("s", "k", "5")
@@ -112,7 +112,7 @@ func TestGetShardIteratorErrors(t *testing.T) {
 	e.refused("GetShardIterator", at("5"), iae, "Invalid StartingSequenceNumber. It encodes shardId-000000000005, while it was used in a call to a shard with shardId-000000000000")
 }
 
-func TestIteratorLooks(t *testing.T) {
+func TestIteratorFormat(t *testing.T) {
 	e := newEnv(t)
 	long := strings.Repeat("n", 128)
 	e.create(long, 1)
@@ -127,7 +127,7 @@ func TestIteratorLooks(t *testing.T) {
 			t.Fatalf("%d bytes: %x", len(raw), raw)
 		}
 		if seen[text] {
-			t.Fatal("an iterator came twice")
+			t.Fatal("the gateway returned the same iterator twice")
 		}
 		seen[text] = true
 		out := e.read(text, nil)
@@ -162,7 +162,7 @@ func TestIteratorErrors(t *testing.T) {
 			t.Errorf("%s: %d %s", name, a.status, a.raw)
 		}
 	}
-	// A page token is no iterator, nor the reverse.
+	// Page tokens and iterators are not interchangeable.
 	e.create("t", 1)
 	token := e.ok("ListStreams", m{"Limit": 1})["NextToken"].(string)
 	e.refused("GetRecords", get(token), iae, "Invalid ShardIterator.")
@@ -175,7 +175,7 @@ func TestIteratorErrors(t *testing.T) {
 	e.clock.advance(700 * time.Millisecond)
 	e.refused("GetRecords", get(text), "ExpiredIteratorException",
 		"Iterator expired. The iterator was created at time Tue Nov 24 08:00:00 UTC 2026 while right now it is Tue Nov 24 08:05:00 UTC 2026 which is further in the future than the tolerated delay of 300000 milliseconds.")
-	// An iterator of a gateway whose clock is ahead.
+	// An iterator from a gateway whose clock is ahead is valid.
 	text = e.iterator("s", shard0, "TRIM_HORIZON", nil)
 	e.clock.advance(-10 * time.Second)
 	e.ok("GetRecords", get(text))
@@ -187,7 +187,7 @@ func TestIteratorErrors(t *testing.T) {
 	const gone = "Shard shardId-000000000000 in stream s under account 123456789012 does not exist"
 	e.broker.remove(id)
 	e.refused("GetRecords", get(text), rnf, gone)
-	e.create("s", 1) // a re-created namesake is another stream
+	e.create("s", 1) // the old iterator must not read a new stream with the same name
 	e.refused("GetRecords", get(text), rnf, gone)
 }
 
@@ -205,7 +205,7 @@ func TestGetRecordsAnswer(t *testing.T) {
 		"NextShardIterator": out["NextShardIterator"], "MillisBehindLatest": json.Number("0"),
 	}
 	if !reflect.DeepEqual(out, want) {
-		t.Errorf("%v, not\n%v", out, want)
+		t.Errorf("%v, want\n%v", out, want)
 	}
 	a := e.callCBOR("GetRecords", in)
 	r := toMap(a.body["Records"].([]any)[0])
@@ -213,7 +213,7 @@ func TestGetRecordsAnswer(t *testing.T) {
 		t.Errorf("CBOR: %v", r)
 	}
 	// Times are tag 1 with integer milliseconds.
-	if !bytes.Contains(a.raw, []byte{0xc1, 0x1b, 0, 0, 1, 0xa2, 0x0c, 0xda, 0xcc, 0x7b}) && fmt.Sprint(r["ApproximateArrivalTimestamp"]) == "" {
+	if !bytes.Contains(a.raw, []byte{0xc1, 0x1b, 0, 0, 1, 0xa2, 0x0c, 0x91, 0xa0, 0x7b}) {
 		t.Errorf("CBOR: %x", a.raw)
 	}
 }
@@ -242,9 +242,10 @@ func TestGetRecordsPages(t *testing.T) {
 		got = append(got, strings.Fields(dataOf(t, out))...)
 		behind, _ := out["MillisBehindLatest"].(json.Number).Int64()
 		if len(got) < 50 {
-			// The last record given came with batch (len(got)-1)/10; now is 5 s after the first.
+			// The last returned record is in batch (len(got)-1)/10. Batches are 1 s
+			// apart, and the first is 5 s old.
 			if want := int64(5000 - (len(got)-1)/10*1000); behind != want {
-				t.Errorf("after %d records %d ms behind, not %d", len(got), behind, want)
+				t.Errorf("after %d records %d ms behind, want %d", len(got), behind, want)
 			}
 		} else if behind != 0 {
 			t.Errorf("at the tip %d ms behind", behind)
@@ -288,11 +289,11 @@ func TestGetRecordsSize(t *testing.T) {
 	for _, want := range []string{"3 3 3", "3", "9", "1", "9"} {
 		var got string
 		if got, text = read(text); got != want {
-			t.Errorf("records of %s MiB, not %s", got, want)
+			t.Errorf("records of %s MiB, want %s", got, want)
 		}
 	}
 	e.allReleased()
-	// A single PutRecords of 10 MiB comes back as a whole, and in JSON too.
+	// One JSON answer can return a whole PutRecords of 10 MiB.
 	var records []m
 	for range 10 {
 		records = append(records, m{"PartitionKey": "k", "Data": make([]byte, 1<<20-1)})
@@ -305,7 +306,7 @@ func TestGetRecordsSize(t *testing.T) {
 	}
 }
 
-// TestTrimmedPosition: a position that is gone moves to the oldest record.
+// A trimmed position moves to the oldest remaining record.
 func TestTrimmedPosition(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -321,12 +322,12 @@ func TestTrimmedPosition(t *testing.T) {
 	}
 	log.start, log.batches = 2, nil
 	if next := e.read(text, nil)["NextShardIterator"].(string); dataOf(t, e.read(next, nil)) != "" {
-		t.Error("records out of nowhere")
+		t.Error("an empty log returned records")
 	}
 }
 
-// TestAboveHighWatermark: a position above a serving leader's high watermark
-// gets an empty answer and stays (I12), and is not told that nothing is further.
+// A position above a new leader's high watermark gets an empty answer and does
+// not move (I12). MillisBehindLatest must not be 0.
 func TestAboveHighWatermark(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -334,7 +335,7 @@ func TestAboveHighWatermark(t *testing.T) {
 	text := e.iterator("s", shard0, "LATEST", nil)
 	e.put("s", "k", "1")
 	log := e.broker.logs[stream.ShardID{Stream: 1}]
-	log.hidden = 2 // a leader that knows of neither yet
+	log.hidden = 2 // a new leader does not know yet that both records are committed
 	for range 2 {
 		out := e.read(text, nil)
 		if len(out["Records"].([]any)) != 0 || out["MillisBehindLatest"] != json.Number("1") {
@@ -348,7 +349,7 @@ func TestAboveHighWatermark(t *testing.T) {
 	}
 }
 
-// TestEndOfShard: a closed shard ends without an iterator and with its children.
+// The last answer of a closed shard has ChildShards and no iterator.
 func TestEndOfShard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
@@ -374,7 +375,7 @@ func TestEndOfShard(t *testing.T) {
 	if _, there := out["NextShardIterator"]; there || dataOf(t, out) != "1" || !reflect.DeepEqual(out["ChildShards"], want) {
 		t.Fatalf("%v", out)
 	}
-	// KCL's lease cleanup wants the children in the first answer from LATEST.
+	// KCL's lease cleanup needs the children in the first answer from LATEST.
 	out = e.read(e.iterator("s", "1", "LATEST", nil), nil)
 	if out["NextShardIterator"] != nil || !reflect.DeepEqual(out["ChildShards"], want) || out["MillisBehindLatest"] != json.Number("0") {
 		t.Fatalf("%v", out)
@@ -393,8 +394,8 @@ func TestEndOfShard(t *testing.T) {
 			t.Fatalf("%s: %v", kind, out)
 		}
 	}
-	// Once the metadata says that its records have expired the shard is gone, and not
-	// before, however old it is (I17).
+	// A closed shard exists until the metadata marks it as expired, however old
+	// it is (I17).
 	e.clock.advance(100 * time.Hour)
 	text := e.iterator("s", "1", "TRIM_HORIZON", nil)
 	if out := e.read(text, nil); dataOf(t, out) != "0 1" {
@@ -406,9 +407,8 @@ func TestEndOfShard(t *testing.T) {
 	e.refused("GetShardIterator", m{"StreamName": "s", "ShardId": "1", "ShardIteratorType": "LATEST"}, rnf, gone)
 }
 
-// TestEndOfShardInHole: an operator may have given up the last records of a
-// shard. Readers must reach its end all the same, or a KCL never starts on the
-// children.
+// Readers must reach a shard's end even if its last records are in a hole.
+// Otherwise the KCL never starts on the children.
 func TestEndOfShardInHole(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
@@ -428,7 +428,7 @@ func TestEndOfShardInHole(t *testing.T) {
 	}
 }
 
-// TestDamagedBatchIsNotServed: the gateway checks what it gives (I14).
+// The gateway verifies each batch's checksum before serving it (I14).
 func TestDamagedBatchIsNotServed(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -467,8 +467,8 @@ func TestReadFailures(t *testing.T) {
 	}
 }
 
-// TestIteratorOfAnotherStream: after a restore of the cluster, a new stream has the
-// number of a lost one.
+// After a restore, a new stream reuses the id of a lost stream. The lost
+// stream's iterators must not read the new stream.
 func TestIteratorOfAnotherStream(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.WatchSilence = 50 * time.Millisecond })
 	restore := e.broker.backup()
@@ -478,7 +478,7 @@ func TestIteratorOfAnotherStream(t *testing.T) {
 	old := e.iterator("lost", "0", "TRIM_HORIZON", nil)
 	restore()
 	if e.create("other", 1) != id {
-		t.Fatal("the new stream has another number")
+		t.Fatal("the new stream did not reuse the id")
 	}
 	e.put("other", "k", "secret")
 	e.refused("GetRecords", m{"ShardIterator": old}, "ResourceNotFoundException",

@@ -26,10 +26,10 @@ import (
 	"shardstream/stream"
 )
 
-// Clients that mean no good, or have died: what they cost is bounded, and the
-// others are served meanwhile.
+// These tests check that hostile or dead clients use limited resources, and
+// that the gateway keeps serving other clients.
 
-// firstRead is what a body gets before more of it has come.
+// firstRead equals transport's firstRead: the largest initial buffer of a body.
 const firstRead = 3 << 19
 
 // dial opens a bare connection to the gateway.
@@ -46,7 +46,7 @@ func (e *env) dial() net.Conn {
 // closedByServer waits until the server has closed the connection.
 func closedByServer(t *testing.T, c net.Conn) {
 	t.Helper()
-	// The far deadline only turns a hang into a failure.
+	// The long deadline only turns a hang into a failure.
 	if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -55,9 +55,9 @@ func closedByServer(t *testing.T, c net.Conn) {
 	}
 }
 
-// TestHalfOpenConnections: clients that connect and say nothing, or stop in the
-// middle of a header, of HTTP/2's preface or of a body, take all connections
-// there may be; the next client is served once their time is over.
+// Clients stall before or inside a header, the HTTP/2 preface or a body, and
+// occupy all connections. The gateway serves the next client after they time
+// out.
 func TestHalfOpenConnections(t *testing.T) {
 	starts := []string{
 		"",
@@ -80,7 +80,7 @@ func TestHalfOpenConnections(t *testing.T) {
 		}
 		conns = append(conns, c)
 	}
-	eventually(t, "the next client is served", func() bool { // on a slow machine it is cut off too, and comes again
+	eventually(t, "the next client is served", func() bool { // retry, because this client can time out too on a slow machine
 		resp, err := e.http.Do(e.request("Kinesis_20131202.ListStreams", "application/x-amz-json-1.1", []byte("{}")))
 		if err != nil {
 			return false
@@ -94,8 +94,7 @@ func TestHalfOpenConnections(t *testing.T) {
 	e.allReleased()
 }
 
-// TestSlowloris: a client that sends a byte now and then is cut off, in its
-// header as in its body, however long it would go on.
+// The gateway disconnects a client that trickles its header or its body.
 func TestSlowloris(t *testing.T) {
 	for name, start := range map[string]string{
 		"header":       "POST / HTTP/1.1\r\nHost: x\r\nX: ",
@@ -129,9 +128,8 @@ func TestSlowloris(t *testing.T) {
 	}
 }
 
-// TestReaderWhoTakesNothing: an answer that nobody takes in does not keep its
-// memory.
-func TestReaderWhoTakesNothing(t *testing.T) {
+// The gateway frees an answer's memory if the client never reads the answer.
+func TestClientThatNeverReads(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.BodyGrace, c.BodyRate = 500*time.Millisecond, 1<<30 })
 	e.broker.fill(t, e.create("s", 1), 10)
 	body := fmt.Sprintf(`{"ShardIterator":%q}`, e.iterator("s", "shardId-000000000000", "TRIM_HORIZON", nil))
@@ -140,16 +138,16 @@ func TestReaderWhoTakesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	fmt.Fprintf(c, "POST / HTTP/1.1\r\nHost: x\r\nX-Amz-Target: Kinesis_20131202.GetRecords\r\nContent-Type: application/x-amz-json-1.1\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
-	// The answer has begun, or was even cut off already.
+	// Wait until the answer starts, or the gateway resets the connection.
 	if _, err := bufio.NewReader(c).Peek(1); err != nil && !errors.Is(err, syscall.ECONNRESET) {
 		t.Fatal(err)
 	}
 	e.allReleased()
 }
 
-// TestDeclaredLengthIsNoMemory: many requests that declare a huge body and send
-// little of it hold no more than the first part.
-func TestDeclaredLengthIsNoMemory(t *testing.T) {
+// A request that declares a huge body but sends little holds only firstRead
+// bytes.
+func TestDeclaredLengthHoldsLittleMemory(t *testing.T) {
 	const clients = 10
 	e := newEnv(t)
 	for range clients {
@@ -163,18 +161,18 @@ func TestDeclaredLengthIsNoMemory(t *testing.T) {
 		runtime.Gosched()
 	}
 	if n := e.g.memory.InUse(); n != clients*firstRead {
-		t.Errorf("%d bytes are set aside", n)
+		t.Errorf("%d bytes are reserved", n)
 	}
 }
 
-// TestLargeBodiesDoNotWaitForEachOther: more large bodies than there is memory for come
-// at the same time. Those that say how long they are wait until there is room. Others
-// hold memory by the time they need more, so some of them are refused.
-func TestLargeBodiesDoNotWaitForEachOther(t *testing.T) {
+// Concurrent large bodies exceed the memory budget, and must not deadlock.
+// Bodies with a Content-Length wait for memory. Chunked bodies already hold
+// memory when they need more, so the gateway may refuse some.
+func TestLargeBodiesDoNotDeadlock(t *testing.T) {
 	const clients = 8
 	for _, framing := range []struct {
 		name, before, after string
-		served              int64 // at least
+		served              int64 // minimum number of successful requests
 	}{
 		{"length", "Content-Length: %d\r\n\r\n", "", clients},
 		{"chunked", "Transfer-Encoding: chunked\r\n\r\n%x\r\n", "\r\n0\r\n\r\n", 1},
@@ -183,7 +181,7 @@ func TestLargeBodiesDoNotWaitForEachOther(t *testing.T) {
 			e := newEnv(t, func(c *Config, _ *fakeBroker) {
 				c.MaxBody, c.MaxInFlight, c.RequestTimeout = 4<<20, 8<<20, time.Minute
 			})
-			body := strings.Repeat(" ", firstRead) + `{}` // takes 4 MiB in the end
+			body := strings.Repeat(" ", firstRead) + `{}` // needs a buffer of 4 MiB
 			head := "POST / HTTP/1.1\r\nHost: x\r\nX-Amz-Target: Kinesis_20131202.ListStreams\r\nContent-Type: application/x-amz-json-1.1\r\n" + fmt.Sprintf(framing.before, len(body))
 			var sending sync.WaitGroup
 			var served atomic.Int64
@@ -206,8 +204,8 @@ func TestLargeBodiesDoNotWaitForEachOther(t *testing.T) {
 	}
 }
 
-// TestSlowClientsLeaveRoom: clients that send or take in more than there is memory for,
-// and stop in the middle. Others put and get records meanwhile.
+// Clients stall while they send or receive large bodies. Other clients can
+// still put and get records.
 func TestSlowClientsLeaveRoom(t *testing.T) {
 	const clients = 10
 	head := "POST / HTTP/1.1\r\nHost: x\r\nX-Amz-Target: Kinesis_20131202.%s\r\nContent-Type: application/x-amz-json-1.1\r\n"
@@ -240,9 +238,9 @@ func TestSlowClientsLeaveRoom(t *testing.T) {
 				if err := c.(*net.TCPConn).SetReadBuffer(4096); err != nil {
 					t.Fatal(err)
 				}
-				slow.Go(func() { _, _ = io.WriteString(c, text) }) // some are not read, or refused
+				slow.Go(func() { _, _ = io.WriteString(c, text) }) // the gateway may block or refuse the write
 			}
-			for e.g.memory.InUse() < 48<<20 { // all that large bodies may hold
+			for e.g.memory.InUse() < 48<<20 { // wait until large bodies hold their whole share
 				if err := t.Context().Err(); err != nil {
 					t.Fatal(err)
 				}
@@ -258,8 +256,8 @@ func TestSlowClientsLeaveRoom(t *testing.T) {
 	}
 }
 
-// TestReadsShareMemory: many consumers catch up at the same time, and there is no memory
-// for their answers. What they have read by then is bounded.
+// Many consumers catch up while no memory is free for answers. The records that
+// they have read must fit the Reads budget.
 func TestReadsShareMemory(t *testing.T) {
 	const clients = 50
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.MaxInFlight, c.RequestTimeout = 16<<20, time.Minute })
@@ -268,7 +266,7 @@ func TestReadsShareMemory(t *testing.T) {
 		e.callCBOR("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": make([]byte, 1<<20-10)})
 	}
 	from := e.iterator("s", "0", "TRIM_HORIZON", nil)
-	if err := e.g.memory.Acquire(t.Context(), e.g.memory.Size); err != nil { // all answers wait
+	if err := e.g.memory.Acquire(t.Context(), e.g.memory.Size); err != nil { // block all answers
 		t.Fatal(err)
 	}
 	var consumers sync.WaitGroup
@@ -293,8 +291,7 @@ func TestReadsShareMemory(t *testing.T) {
 	}
 }
 
-// TestReadsThatHangDelayNoPuts: a broker hangs, and consumers of its shards wait until
-// others lead them. Puts to other shards need memory meanwhile.
+// Reads that hang at a broker must not use the memory that puts need.
 func TestReadsThatHangDelayNoPuts(t *testing.T) {
 	const clients = 20
 	hanging, goOn := atomic.Int32{}, make(chan struct{})
@@ -321,7 +318,7 @@ func TestReadsThatHangDelayNoPuts(t *testing.T) {
 	consumers.Wait()
 }
 
-// hangingReads answers reads only when it may.
+// hangingReads blocks each Read until goOn is closed.
 type hangingReads struct {
 	pb.DataClient
 	hanging *atomic.Int32
@@ -338,10 +335,10 @@ func (d hangingReads) Read(ctx context.Context, in *pb.ReadRequest, o ...grpc.Ca
 	}
 }
 
-// TestReadsWithoutALeaderHoldNoMemory: consumers wait for the next leader of a shard.
-// Those of other shards need the memory meanwhile.
+// Reads that wait for a leader release their memory, because reads of other
+// shards need it.
 func TestReadsWithoutALeaderHoldNoMemory(t *testing.T) {
-	const clients = 20 // whose answers don't fit into memory together
+	const clients = 20 // more reads than fit in the budget at once
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.MaxInFlight, c.RequestTimeout = 16<<20, time.Minute })
 	e.create("s", 1)
 	from := e.iterator("s", "0", "TRIM_HORIZON", nil)
@@ -372,9 +369,8 @@ func TestReadsWithoutALeaderHoldNoMemory(t *testing.T) {
 	consumers.Wait()
 }
 
-// TestDistinctNamesCostNothing: names of streams that don't exist, of operations
-// and services, error codes and regions leave nothing behind: no series, no entry
-// of a map. The long form has a million of them.
+// Unknown stream names, operations, services and regions must not create metric
+// series or map entries. With SHARDSTREAM_LONG, the test uses a million names.
 func TestDistinctNamesCostNothing(t *testing.T) {
 	count := 5_000
 	if os.Getenv("SHARDSTREAM_LONG") != "" {
@@ -417,7 +413,7 @@ func TestDistinctNamesCostNothing(t *testing.T) {
 	}
 	heap := func() uint64 {
 		runtime.GC()
-		runtime.GC() // pools let go in two steps
+		runtime.GC() // sync.Pool needs two collections to free its buffers
 		var s runtime.MemStats
 		runtime.ReadMemStats(&s)
 		return s.HeapAlloc
@@ -435,9 +431,8 @@ func TestDistinctNamesCostNothing(t *testing.T) {
 	}
 }
 
-// TestABodyThatBreaksOffGetsNoAnswer: least of all one that tells an SDK that
-// the request itself was wrong.
-func TestABodyThatBreaksOffGetsNoAnswer(t *testing.T) {
+// A body that times out gets no answer. A 400 would stop the SDK from retrying.
+func TestStalledBodyGetsNoAnswer(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) {
 		c.BodyGrace, c.BodyRate = 50*time.Millisecond, 1<<20
 	})

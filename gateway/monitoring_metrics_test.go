@@ -15,9 +15,10 @@ import (
 	"shardstream/stream"
 )
 
-// shown returns the series whose names begin so, without that beginning, as text:
-// "incoming_bytes_total{0,s}" with the values of the labels, and 0 for
-// shardId-000000000000. A summary gives its count.
+// shown returns the values of the series whose names start with prefix. A key
+// has the rest of the name and the label values, such as
+// "incoming_bytes_total{0,s}" for shard 0 of stream s. For a summary, the value
+// is its count.
 func shown(t *testing.T, r *prometheus.Registry, prefix string) map[string]float64 {
 	t.Helper()
 	families, err := r.Gather()
@@ -56,11 +57,11 @@ func mustShow(t *testing.T, got, want map[string]float64) {
 		for _, k := range slices.Sorted(maps.Keys(got)) {
 			text = append(text, fmt.Sprintf("%s %v", k, got[k]))
 		}
-		t.Errorf("shown:\n%s\nnot %v", strings.Join(text, "\n"), want)
+		t.Errorf("got:\n%s\nwant %v", strings.Join(text, "\n"), want)
 	}
 }
 
-// TestShardMetrics: they are there while they are enabled, and no longer.
+// Shard-level metrics exist only while they are enabled.
 func TestShardMetrics(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.Registerer = registry })
@@ -93,7 +94,7 @@ func TestShardMetrics(t *testing.T) {
 		"incoming_bytes_total{1,s}": 1, "incoming_records_total{1,s}": 1,
 	})
 
-	// One that is enabled later begins with zero, though it could have been known.
+	// A newly enabled metric starts at zero and ignores earlier traffic.
 	iterator := e.iterator("s", "shardId-000000000000", "TRIM_HORIZON", nil)
 	e.read(iterator, nil)
 	enable("EnableEnhancedMonitoring", "ALL")
@@ -125,12 +126,12 @@ func TestShardMetrics(t *testing.T) {
 	})
 	check(want)
 
-	// A shard that has expired is no longer shown.
+	// An expired shard loses its series.
 	e.broker.editShard(e.broker.streamID("s"), 0, func(s *pb.Shard) { s.State = pb.ShardState_SHARD_STATE_EXPIRED })
 	maps.DeleteFunc(want, func(k string, _ float64) bool { return strings.HasSuffix(k, "{0,s}") })
 	check(want)
 
-	// Nor is anything of a stream for which all are disabled, nor of a deleted one.
+	// Disabling all metrics, or deleting the stream, removes all its series.
 	enable("DisableEnhancedMonitoring", "ALL")
 	check(map[string]float64{})
 	enable("EnableEnhancedMonitoring", "IncomingBytes")
@@ -139,7 +140,7 @@ func TestShardMetrics(t *testing.T) {
 	check(map[string]float64{})
 }
 
-// TestStreamMetrics: what CloudWatch has of a stream.
+// The gateway exports the equivalents of CloudWatch's stream-level metrics.
 func TestStreamMetrics(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.Registerer = registry })
@@ -194,7 +195,7 @@ func TestStreamMetrics(t *testing.T) {
 		e.broker.remove(v.Id)
 	}
 	check(map[string]float64{})
-	// Requests that are still under way must not make series.
+	// Requests that outlive their stream must not recreate its series.
 	for _, counts := range []*metrics.Stream{known, all.OfStream("idle")} {
 		counts.Op(metrics.PutRecord).Put(time.Now(), 1, 1, 0, 0)
 	}

@@ -27,7 +27,7 @@ const (
 	signed   = "AWS4-HMAC-SHA256 Credential=AKID/20261124/eu-west-2/kinesis/aws4_request, SignedHeaders=host, Signature=00"
 )
 
-// TestMalformedRequests is the table of malformed requests, row by row, over
+// TestMalformedRequests checks AWS's answers to malformed requests, over
 // HTTP/1.1 and HTTP/2.
 func TestMalformedRequests(t *testing.T) {
 	const (
@@ -42,7 +42,7 @@ func TestMalformedRequests(t *testing.T) {
 		method, target, ct, body  string
 		auth                      string
 		status                    int
-		wantType, wantBody, class string // a whole body, or the class of an error without message
+		wantType, wantBody, class string // set wantBody for an exact body, or class for an error without a message
 	}{
 		{name: "GET signed", method: "GET", auth: signed, status: 403, wantBody: deniedXML},
 		{name: "PUT signed", method: "PUT", auth: signed, body: "x", status: 403, wantBody: deniedXML},
@@ -72,11 +72,11 @@ func TestMalformedRequests(t *testing.T) {
 		{name: "JSON null", target: known, ct: typeJSON, body: "null", status: 400, wantType: typeJSON, class: serialization},
 		{name: "JSON text", target: known, ct: typeJSON, body: "hello", status: 400, wantType: typeJSON, class: serialization},
 		{name: "JSON array", target: known, ct: typeJSON, body: "[]", status: 400, wantType: typeJSON, class: serialization},
-		{name: "JSON broken off", target: known, ct: typeJSON, body: `{"Limit":1`, status: 400, wantType: typeJSON, class: serialization},
+		{name: "JSON truncated", target: known, ct: typeJSON, body: `{"Limit":1`, status: 400, wantType: typeJSON, class: serialization},
 		{name: "JSON bad, unknown operation", target: unknown, ct: typeJSON, body: "hello", status: 400, wantType: typeJSON, class: serialization},
 		{name: "CBOR true", target: known, ct: typeCBOR, body: "\xf5", status: 400, wantType: typeCBOR, class: serialization},
 		{name: "CBOR bad, unknown operation", target: unknown, ct: typeCBOR, body: "\xbf", status: 400, wantType: typeCBOR, class: serialization},
-		{name: "JSON put that is no object", target: "Kinesis_20131202.PutRecords", ct: typeJSON, body: "7", status: 400, wantType: typeJSON, class: serialization},
+		{name: "JSON put that is not an object", target: "Kinesis_20131202.PutRecords", ct: typeJSON, body: "7", status: 400, wantType: typeJSON, class: serialization},
 
 		{name: "JSON unknown operation", target: unknown, ct: typeJSON, body: "{}", status: 400, wantType: typeJSON, class: unknownOp},
 		{name: "JSON wrong case", target: "Kinesis_20131202.listStreams", ct: typeJSON, body: "{}", status: 400, wantType: typeJSON, class: unknownOp},
@@ -106,17 +106,17 @@ func TestMalformedRequests(t *testing.T) {
 				}
 				a := e.do(r)
 				if a.status != c.status {
-					t.Fatalf("status %d, not %d: %s", a.status, c.status, a.raw)
+					t.Fatalf("status %d, want %d: %s", a.status, c.status, a.raw)
 				}
 				if got := a.header["Content-Type"]; c.wantType == "" && len(got) > 0 || c.wantType != "" && got[0] != c.wantType {
-					t.Errorf("Content-Type %q, not %q", got, c.wantType)
+					t.Errorf("Content-Type %q, want %q", got, c.wantType)
 				}
 				if c.class != "" {
 					if len(a.body) != 1 || a.body["__type"] != c.class {
-						t.Errorf("body %v, not %s alone", a.body, c.class)
+						t.Errorf("body %v, want %s alone", a.body, c.class)
 					}
 				} else if string(a.raw) != c.wantBody {
-					t.Errorf("body %q, not %q", a.raw, c.wantBody)
+					t.Errorf("body %q, want %q", a.raw, c.wantBody)
 				}
 				checkIDs(t, a)
 			}
@@ -143,7 +143,7 @@ func checkIDs(t *testing.T, a answer) {
 		t.Errorf("Connection: %s", a.header.Get("Connection"))
 	}
 	if a.header.Get("X-Amzn-Errortype") != "" {
-		t.Error("x-amzn-ErrorType is there")
+		t.Error("unexpected x-amzn-ErrorType header")
 	}
 }
 
@@ -171,7 +171,7 @@ func TestHeadersOfAnswers(t *testing.T) {
 	}
 }
 
-// TestEmptyOutputs: operations without an output answer with nothing at all.
+// Operations without an output return an empty body.
 func TestEmptyOutputs(t *testing.T) {
 	e := newEnv(t)
 	a := e.call("CreateStream", m{"StreamName": "s", "ShardCount": 1})
@@ -198,13 +198,13 @@ func TestCORS(t *testing.T) {
 	}
 	for name, value := range want {
 		if got := a.header.Get(name); got != value {
-			t.Errorf("preflight: %s: %q, not %q", name, got, value)
+			t.Errorf("preflight: %s: %q, want %q", name, got, value)
 		}
 	}
 	r = e.request("", "", nil, "Origin", "http://page")
 	r.Method = http.MethodOptions
 	if a := e.do(r); a.header.Get("Access-Control-Allow-Methods") != "" || a.header.Get("Access-Control-Allow-Headers") != "" {
-		t.Errorf("preflight allows what was not asked: %v", a.header)
+		t.Errorf("preflight allows headers or methods that were not requested: %v", a.header)
 	}
 	a = e.call("ListStreams", m{}, "Origin", "http://page")
 	if a.header.Get("Access-Control-Allow-Origin") != "*" ||
@@ -255,7 +255,7 @@ func TestBodyTooLarge(t *testing.T) {
 	e.allReleased()
 }
 
-// TestTypeErrors: SerializationException has "Message", others have "message".
+// As on AWS, a SerializationException has "Message" instead of "message".
 func TestTypeErrors(t *testing.T) {
 	e := newEnv(t)
 	for _, c := range []struct{ op, in, message string }{
@@ -305,7 +305,7 @@ func TestEveryOperationIsServed(t *testing.T) {
 	e := newEnv(t)
 	for _, op := range kinesis.Ops() {
 		if a := e.call(string(op), m{}); a.body["__type"] == "UnknownOperationException" {
-			t.Errorf("%s is not", op)
+			t.Errorf("%s is not served", op)
 		}
 	}
 }
@@ -348,7 +348,7 @@ func TestOwnPaths(t *testing.T) {
 		"/healthz": 403, "/_shardstream": 403,
 	} {
 		if got := get(path); got != want {
-			t.Errorf("%s: %d, not %d", path, got, want)
+			t.Errorf("%s: %d, want %d", path, got, want)
 		}
 	}
 	// Any path is fine for a call.
@@ -385,7 +385,7 @@ func TestPutThenGet(t *testing.T) {
 	}
 }
 
-// thinData answers at once, so that what a benchmark shows is the gateway's own.
+// thinData answers at once, so that a benchmark measures only the gateway.
 type thinData struct {
 	pb.DataClient
 	read *pb.ReadResponse
@@ -407,7 +407,7 @@ func (d thinData) Locate(context.Context, *pb.LocateRequest, ...grpc.CallOption)
 	return &pb.LocateResponse{}, nil
 }
 
-// BenchmarkServe serves calls without a network, above the brokers.
+// BenchmarkServe measures the gateway's handler without a network or brokers.
 func BenchmarkServe(b *testing.B) {
 	batch := stream.NewBatch(nil, stream.ShardID{Stream: 1}, [16]byte{}, [16]byte{}, 0)
 	for range 100 {

@@ -28,7 +28,7 @@ import (
 func TestPutRecordAnswer(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 3)
-	// The vectors of the service: fresh stream of three shards.
+	// AWS maps these keys to these shards in a new stream of three shards.
 	for key, shard := range map[string]uint32{"a": 0, "b": 1, "e": 2, "f": 1} {
 		out := e.put("s", key, "x")
 		want := m{
@@ -36,14 +36,14 @@ func TestPutRecordAnswer(t *testing.T) {
 			"SequenceNumber": out["SequenceNumber"],
 		}
 		if !reflect.DeepEqual(out, want) {
-			t.Errorf("%s: %v, not %v", key, out, want)
+			t.Errorf("%s: %v, want %v", key, out, want)
 		}
 		n, err := stream.ParseSequence(out["SequenceNumber"].(string))
 		if err != nil || len(out["SequenceNumber"].(string)) != 56 || n.Shard != shard || n.Created != 1795507200 || n.Arrival != 1795507200 {
 			t.Errorf("%s: %v %+v %v", key, out, n, err)
 		}
 	}
-	// Numbers of one shard rise.
+	// Sequence numbers increase within a shard.
 	first, second := e.put("s", "a", "1")["SequenceNumber"].(string), e.put("s", "a", "2")["SequenceNumber"].(string)
 	if first >= second {
 		t.Errorf("%s, then %s", first, second)
@@ -81,7 +81,8 @@ func TestPutRecordsAnswer(t *testing.T) {
 			t.Errorf("shards %s", got)
 		}
 	}
-	// One Append for the one node, with a batch per shard, in the order of the request.
+	// Each request makes one Append with one batch per shard. Records keep the
+	// request's order.
 	if n := len(e.broker.appends); n != 2 || len(e.broker.appends[0].Batches) != 3 {
 		t.Errorf("%d appends", n)
 	}
@@ -94,7 +95,7 @@ func TestPutRecordsAnswer(t *testing.T) {
 	}
 }
 
-// toMap takes the maps of both decoders.
+// toMap converts a decoded JSON or CBOR map to an m.
 func toMap(v any) m {
 	if x, ok := v.(m); ok {
 		return x
@@ -120,7 +121,7 @@ func TestPutLimits(t *testing.T) {
 	put := func(n int) m { return m{"StreamName": "s", "PartitionKey": "key", "Data": data[:n]} }
 	e.ok("PutRecord", put(1<<20-3))
 	if a := e.call("PutRecord", put(1<<20-2)); a.status != 400 || a.body["__type"] != iae {
-		t.Errorf("a byte too much: %d %s", a.status, a.raw)
+		t.Errorf("one byte over the limit: %d %s", a.status, a.raw)
 	}
 	big := m{"StreamName": "s"}
 	var records []m
@@ -136,7 +137,7 @@ func TestPutLimits(t *testing.T) {
 		t.Errorf("10 MiB and a byte: %d %s", a.status, a.raw)
 	}
 	if n := len(e.broker.appends); n != 2 {
-		t.Errorf("%d appends, refused ones among them", n)
+		t.Errorf("got %d appends, want 2", n)
 	}
 	many := make([]m, 501)
 	for i := range many {
@@ -146,7 +147,7 @@ func TestPutLimits(t *testing.T) {
 	if a := e.call("PutRecords", m{"StreamName": "s", "Records": many}); a.body["__type"] != "ValidationException" {
 		t.Errorf("501 records: %s", a.raw)
 	}
-	// Larger records where the stream allows them.
+	// A stream with a higher limit accepts larger records.
 	e.ok("CreateStream", m{"StreamName": "large", "ShardCount": 1, "MaxRecordSizeInKiB": 2048})
 	a := e.callCBOR("PutRecord", m{"StreamName": "large", "PartitionKey": "key", "Data": make([]byte, 2<<20-3)})
 	if a.status != 200 {
@@ -154,8 +155,8 @@ func TestPutLimits(t *testing.T) {
 	}
 }
 
-// TestPutAfterTheLimitWasRaised puts a record of a size that the stream has allowed since a
-// moment ago. The gateway does not know that yet, and must not refuse the record.
+// The stream's record limit has just risen, and the gateway's metadata lags.
+// The gateway must still accept a larger record.
 func TestPutAfterTheLimitWasRaised(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -168,12 +169,12 @@ func TestPutAfterTheLimitWasRaised(t *testing.T) {
 	e.ok("PutRecord", m{"StreamName": "s", "PartitionKey": "key", "Data": make([]byte, 2<<20-3)})
 }
 
-// TestPutsAreJudgedExactly: a put gets the same answer whether the scan takes its body
-// or, for a member that it does not know, the exact decoder does.
-func TestPutsAreJudgedExactly(t *testing.T) {
+// The scanner and the exact decoder must give a put the same answer. An unknown
+// member forces the exact decoder.
+func TestScannedPutsMatchTheExactDecoder(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
-	const white = 600 << 10 // bytes; as escaped text it looks larger than a record may be
+	const white = 600 << 10 // bytes; with JSON escapes, the text looks larger than the record limit
 	data := map[string]string{
 		"short": "AAAA",
 		"white": strings.ReplaceAll(base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{255}, white)), "/", `\/`),
@@ -189,7 +190,7 @@ func TestPutsAreJudgedExactly(t *testing.T) {
 					return fmt.Sprint(a.status, " ", a.body["__type"], " ", a.body["message"], " ", a.body["FailedRecordCount"])
 				}
 				if got, want := put("}"), put(`,"Unknown":0}`); got != want {
-					t.Errorf("stream %s, records %s and %s: %s, but exactly %s", name, first, second, got, want)
+					t.Errorf("stream %s, records %s and %s: scanner %s, exact decoder %s", name, first, second, got, want)
 				}
 			}
 		}
@@ -208,7 +209,7 @@ func TestSequenceNumberForOrdering(t *testing.T) {
 		mine,
 		stream.StartSequence(1, now).String(), // another shard
 		stream.RecordSequence(77, now-5, 3, now).String(),
-		stream.RecordSequence(0, now, 3, now+1).String(), // of a leader whose clock is ahead
+		stream.RecordSequence(0, now, 3, now+1).String(), // from a leader whose clock is ahead
 		(stream.SequenceNumber{}).String(),               // all zero, version 2
 		"5",                                              // version 0 in the short layout
 	} {
@@ -221,7 +222,7 @@ func TestSequenceNumberForOrdering(t *testing.T) {
 		stream.StartSequence(0, 16025175000).String(),               // huge date
 		strings.Repeat("9", 56),                                     // wrong leading digit
 		"49674026002850188218576229259473476449429298564223254595",  // version 3
-		"99674026002850188218576229259473476449429298564223254594",  // leading digit
+		"99674026002850188218576229259473476449429298564223254594",  // wrong leading digit
 		"496740260028501882185762292594734764494292985642232545940", // too long
 		"49674026002850188218576229259473476449429298564223254592",  // version 0 in the long layout
 	} {
@@ -229,13 +230,13 @@ func TestSequenceNumberForOrdering(t *testing.T) {
 	}
 }
 
-// TestPutFailures: what each kind of failure looks like to a client.
+// TestPutFailures checks the error that a client sees for each kind of failure.
 func TestPutFailures(t *testing.T) {
 	for _, c := range []struct {
 		kind           stream.Kind
 		status         int
-		class, message string // of PutRecord
-		code, inRecord string // of a record of PutRecords
+		class, message string // the error of a PutRecord
+		code, inRecord string // the record's result in a PutRecords
 	}{
 		{
 			stream.Throttled, 400, "ProvisionedThroughputExceededException", "Rate exceeded for shard shardId-000000000000 in stream s under account 123456789012.",
@@ -265,7 +266,7 @@ func TestPutFailures(t *testing.T) {
 			}
 			results := out["Records"].([]any)
 			if want := (m{"ErrorCode": c.code, "ErrorMessage": c.inRecord}); !reflect.DeepEqual(results[1], want) {
-				t.Errorf("failed record: %v, not %v", results[1], want)
+				t.Errorf("failed record: %v, want %v", results[1], want)
 			}
 			for _, i := range []int{0, 2} {
 				if r := results[i].(m); len(r) != 2 || r["SequenceNumber"] == nil || r["ShardId"] == nil {
@@ -276,7 +277,7 @@ func TestPutFailures(t *testing.T) {
 	}
 }
 
-// TestPutAllFailed: 200 also then.
+// PutRecords returns 200 even if all records fail.
 func TestPutAllFailed(t *testing.T) {
 	e := newEnv(t, func(_ *Config, f *fakeBroker) {
 		f.onAppend = func(string, stream.ShardID) (stream.Kind, error) { return 0, errors.New("wire cut") }
@@ -289,8 +290,8 @@ func TestPutAllFailed(t *testing.T) {
 	e.call("PutRecord", m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("x")}).mustBe(t, 500, "InternalFailure", "")
 }
 
-// TestPutFollowsTheLeader: a put that finds its leader gone goes to the next as
-// soon as the metadata names it, with the same request id and ordinals (I22).
+// After NotLeader, the gateway repeats a put at the next leader, with the same
+// request id and ordinals (I22).
 func TestPutFollowsTheLeader(t *testing.T) {
 	var e *env
 	var once sync.Once
@@ -342,7 +343,7 @@ func TestPutFollowsTheLeader(t *testing.T) {
 	}
 }
 
-// TestPutWaitsForALeader: an offline shard is waited for, but not for ever.
+// A put waits for an offline shard, but only for OfflineWait.
 func TestPutWaitsForALeader(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.OfflineWait = 20 * time.Millisecond })
 	id := e.create("s", 1)
@@ -350,7 +351,7 @@ func TestPutWaitsForALeader(t *testing.T) {
 	a := e.call("PutRecord", m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("x")})
 	a.mustBe(t, 503, "ServiceUnavailable", "The shard is offline.")
 	if len(e.broker.appends) != 0 {
-		t.Error("a shard without leader was sent to")
+		t.Error("the gateway sent records to an offline shard")
 	}
 	out := e.ok("PutRecords", m{"StreamName": "s", "Records": []m{{"PartitionKey": "a", "Data": []byte("x")}}})
 	if want := []any{m{"ErrorCode": "InternalFailure", "ErrorMessage": "Internal service failure."}}; !reflect.DeepEqual(out["Records"], want) {
@@ -373,7 +374,7 @@ func TestPutWaitsForALeader(t *testing.T) {
 	}
 }
 
-// TestPutWaitsForTwoFailovers has a shard that twice has no leader, for less than OfflineWait.
+// OfflineWait restarts with each outage, so a put survives two short outages.
 func TestPutWaitsForTwoFailovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeBroker(time.Now)
@@ -419,7 +420,7 @@ func TestPutWaitsForTwoFailovers(t *testing.T) {
 	})
 }
 
-// TestPutGivesUpInTime: a leader that never leads costs RequestTimeout, not more.
+// If the leader keeps answering NotLeader, the put fails after RequestTimeout.
 func TestPutGivesUpInTime(t *testing.T) {
 	e := newEnv(t, func(c *Config, f *fakeBroker) {
 		c.RequestTimeout = 500 * time.Millisecond
@@ -429,13 +430,13 @@ func TestPutGivesUpInTime(t *testing.T) {
 	e.call("PutRecord", m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("x")}).
 		mustBe(t, 503, "ServiceUnavailable", "The leader of the shard is not known yet.")
 	if len(e.broker.appends) < 2 {
-		t.Error("it was not tried again")
+		t.Error("the gateway did not retry")
 	}
 }
 
-// TestPutsAreRepeatedWhileTheyAreKnown: a put that is repeated for longer than shards
-// remember it would be stored twice.
-func TestPutsAreRepeatedWhileTheyAreKnown_I22(t *testing.T) {
+// The gateway stops repeating a put after RepeatWindow. The leader would store
+// a later repeat twice.
+func TestPutsAreRepeatedOnlyWithinTheWindow_I22(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeBroker(time.Now)
 		var first, last time.Time
@@ -467,9 +468,8 @@ func TestPutsAreRepeatedWhileTheyAreKnown_I22(t *testing.T) {
 	})
 }
 
-// TestPutsAreNotRepeatedForEachChange has a leader that is not ready for a second, while the
-// metadata of other streams changes all the time. A put must not send its body again after
-// each of these changes.
+// A leader is unavailable for a second while unrelated metadata keeps changing.
+// The gateway must not resend the put after each change.
 func TestPutsAreNotRepeatedForEachChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeBroker(time.Now)
@@ -501,8 +501,8 @@ func TestPutsAreNotRepeatedForEachChange(t *testing.T) {
 	})
 }
 
-// TestPutToALeaderThatLags: it does not know the shard yet, which is no reason to say
-// that there is no stream.
+// If a lagging leader does not know the shard yet, the gateway retries instead
+// of reporting a missing stream.
 func TestPutToALeaderThatLags(t *testing.T) {
 	asked := 0
 	e := newEnv(t, func(_ *Config, f *fakeBroker) {
@@ -517,7 +517,7 @@ func TestPutToALeaderThatLags(t *testing.T) {
 	e.put("s", "a", "x")
 }
 
-// TestPutToDeletedStream: a stream that goes while a put waits is not found.
+// If the stream is deleted while a put waits, the put gets ResourceNotFound.
 func TestPutToDeletedStream(t *testing.T) {
 	e := newEnv(t, func(c *Config, f *fakeBroker) { c.RequestTimeout, c.OfflineWait = time.Hour, time.Hour })
 	id := e.create("s", 1)
@@ -540,8 +540,8 @@ func (d lossy) Append(ctx context.Context, in *pb.AppendRequest, o ...grpc.CallO
 	return out, err
 }
 
-// TestUnknownOutcome: an Append whose answer was lost is repeated with the same
-// bytes, by which the leader knows it (I22), in both formats.
+// If an Append's answer is lost, the gateway repeats the batch and the leader
+// stores it once (I22).
 func TestUnknownOutcome(t *testing.T) {
 	for _, kind := range []string{"JSON", "CBOR"} {
 		t.Run(kind, func(t *testing.T) {
@@ -571,9 +571,9 @@ func TestUnknownOutcome(t *testing.T) {
 	}
 }
 
-// TestPutIdentities: the batch carries the request's id as the client sees it,
-// an id of the SDK's invocation, and the attempt. The invocation's id is another one
-// for another content: some clients send one id with all that they put (I22).
+// A batch carries the request id, the invocation id and the attempt. The
+// invocation id depends on the body, because some clients reuse one id for all
+// puts (I22).
 func TestPutIdentities(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -590,7 +590,7 @@ func TestPutIdentities(t *testing.T) {
 		t.Errorf("invocation %x, attempt %d", b.InvocationID(), b.Attempt())
 	}
 	if _, again := put(in); again.InvocationID() != b.InvocationID() {
-		t.Error("the same request has another invocation id")
+		t.Error("the same request got a different invocation id")
 	}
 	if _, other := put(m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("y")}); other.InvocationID() == b.InvocationID() {
 		t.Error("another request has the same invocation id")
@@ -604,7 +604,7 @@ func TestPutIdentities(t *testing.T) {
 	}
 }
 
-// TestPutsToSeveralNodes: one Append for each, at the same time.
+// A put calls Append once per node, in parallel.
 func TestPutsToSeveralNodes(t *testing.T) {
 	var arrived sync.WaitGroup
 	arrived.Add(2)
@@ -635,7 +635,7 @@ func TestPutsToSeveralNodes(t *testing.T) {
 	}
 }
 
-// TestConcurrentPuts: pooled state never mixes requests.
+// Concurrent puts must not mix their records through pooled state.
 func TestConcurrentPuts(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 8)
@@ -671,7 +671,7 @@ func TestConcurrentPuts(t *testing.T) {
 	}
 }
 
-func TestRouteAgainstSearch(t *testing.T) {
+func TestRouteMatchesLinearSearch(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 7)
 	if err := e.g.Ready(t.Context()); err != nil {
@@ -688,7 +688,7 @@ func TestRouteAgainstSearch(t *testing.T) {
 	for _, k := range keys {
 		i := slices.IndexFunc(v.Shards, func(s *pb.Shard) bool { return metadata.HashRange(s).Contains(k) })
 		if got := v.Route(k); got == nil || got.Shard != v.Shards[i] {
-			t.Errorf("%v: %v, not shard %d", k, got, i)
+			t.Errorf("%v: %v, want shard %d", k, got, i)
 		}
 	}
 	e.broker.editShard(id, 3, func(s *pb.Shard) { s.State = pb.ShardState_SHARD_STATE_SEALING })

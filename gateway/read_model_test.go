@@ -22,10 +22,11 @@ import (
 	"shardstream/stream"
 )
 
-// A model of consumers. They read a stream from its beginning, one by GetRecords and one
-// by subscriptions, and go from each closed shard to its children. Meanwhile records are
-// put, the stream is resharded and encrypted, leaders move and fail, and the metadata's
-// watch breaks. Both must see each record once, and those of a key in their order.
+// This model runs two consumers, one with GetRecords and one with
+// subscriptions. They read a stream from its start and follow each closed shard
+// to its children. Meanwhile the test puts records, reshards, toggles
+// encryption, moves leaders, and breaks the metadata watch. Each consumer must
+// see every record once, in order per key.
 
 type readWorld struct {
 	t       *testing.T
@@ -45,7 +46,7 @@ func (w *readWorld) draw(n int) int {
 
 func (w *readWorld) pause(most time.Duration) { time.Sleep(time.Duration(w.draw(int(most)))) }
 
-// send makes a call and repeats it after failures that SDKs repeat.
+// send makes a call and retries it after a 5xx, as an SDK would.
 func (w *readWorld) send(op string, in m) *httptest.ResponseRecorder {
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -95,7 +96,7 @@ func (w *readWorld) write(requests int) map[string][]string {
 	return stored
 }
 
-// disturb changes something in the cluster.
+// disturb applies one random fault or change to the cluster.
 func (w *readWorld) disturb() {
 	f := w.broker
 	f.mu.Lock()
@@ -129,7 +130,7 @@ func (w *readWorld) disturb() {
 		f.breakTails([]stream.Kind{stream.NotLeader, stream.Unavailable, stream.Timeout, stream.NotFound}[w.draw(4)])
 	case 3:
 		f.breakWatches()
-	case 4: // a new leader, which does not know yet how much is committed
+	case 4: // simulate a new leader whose high watermark is still too low
 		f.mu.Lock()
 		log := f.logs[stream.ShardID{Stream: stream.StreamID(w.stream), Number: number}]
 		f.mu.Unlock()
@@ -146,13 +147,13 @@ func (w *readWorld) disturb() {
 // modelConsumer reads all shards, each in a goroutine of its own.
 type modelConsumer struct {
 	*readWorld
-	arn     string // of the registered consumer; "" reads by GetRecords
+	arn     string // the consumer's ARN, or "" to read with GetRecords
 	ended   <-chan struct{}
 	running sync.WaitGroup
 
 	mu     sync.Mutex // protects all below
 	seen   map[string][]string
-	begun  map[string]bool // by shard
+	begun  map[string]bool // shards whose reader has started
 	closed map[string]bool // shards that were read to their end
 }
 
@@ -188,7 +189,8 @@ func (c *modelConsumer) begin(shard string) {
 	})
 }
 
-// take notes the records of an answer or event, and returns the number of the last.
+// take adds the records of an answer or event to c.seen. It returns the last
+// record's sequence number, or last if there are no records.
 func (c *modelConsumer) take(out m, last string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -213,7 +215,8 @@ func (c *modelConsumer) isOver() bool {
 	}
 }
 
-// read reads a shard by GetRecords, and returns its children, nil if the test is over.
+// read reads a shard with GetRecords. It returns the shard's children, or nil
+// if the test ends first.
 func (c *modelConsumer) read(shard string) any {
 	at, last := m{"StreamName": "s", "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON"}, ""
 	iterator := any(nil)
@@ -231,14 +234,15 @@ func (c *modelConsumer) read(shard string) any {
 		case over && out["MillisBehindLatest"] == 0.0:
 			return nil
 		}
-		if last != "" && c.draw(4) == 0 { // as after a restart from a checkpoint
+		if last != "" && c.draw(4) == 0 { // simulate a restart from a checkpoint
 			iterator, at = nil, m{"StreamName": "s", "ShardId": shard, "ShardIteratorType": "AFTER_SEQUENCE_NUMBER", "StartingSequenceNumber": last}
 		}
 		c.pause(200 * time.Millisecond)
 	}
 }
 
-// subscribe reads a shard by subscriptions, as read does.
+// subscribe reads a shard with subscriptions. It returns the shard's children,
+// or nil if the test ends first.
 func (c *modelConsumer) subscribe(shard string) any {
 	at := m{"Type": "TRIM_HORIZON"}
 	for {

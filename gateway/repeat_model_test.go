@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -31,15 +32,15 @@ import (
 	"shardstream/stream"
 )
 
-// A model of I22. Clients send each request in several attempts, which are lost,
-// delayed, doubled and reordered, to two gateways. Meanwhile the stream is resharded
-// and encrypted, and its leaders move. The leaders are the broker's real ones
-// (broker/replica) on logs in memory; network, disks and metadata are simulated, on
-// a clock that is not real.
+// This model checks that retries are stored once (I22). Clients send each
+// request to two gateways in several attempts, which can be lost, delayed,
+// duplicated and reordered. Meanwhile the test reshards, toggles encryption,
+// and moves leaders. The leaders run the real broker/replica code. The network,
+// disks, metadata and clock are simulated.
 
 // modelLog is a replica's log in memory. Records become durable after a moment.
 type modelLog struct {
-	replica.Log // nil: what a lone leader never calls
+	replica.Log // nil, because a leader without followers never calls the other methods
 
 	world *modelWorld
 
@@ -125,9 +126,9 @@ func (l *modelLog) SetHW(stream.Offset)                   {}
 func (l *modelLog) EpochTable() []recordlog.EpochStart    { return nil }
 func (l *modelLog) FindTime(int64) (stream.Offset, error) { return 0, nil }
 
-// modelEnv is the node around the replicas.
+// modelEnv implements replica.Env for the model's leaders.
 type modelEnv struct {
-	replica.Env // nil: what a lone leader never calls
+	replica.Env // nil, because a leader without followers never calls the other methods
 
 	begun time.Time
 }
@@ -137,23 +138,23 @@ func (e modelEnv) Recent() int64             { return 0 }
 func (e modelEnv) Elapsed() time.Duration    { return time.Since(e.begun) }
 func (e modelEnv) NeedTick(*replica.Replica) {}
 
-// modelShard is a shard with its present leader.
+// modelShard is a shard with its current leader.
 type modelShard struct {
 	node   string
 	log    *modelLog
 	leader *replica.Replica
 	view   replica.View
 	id     stream.ShardID
-	tokens int // records that its limits let pass now
+	tokens int // how many records the shard's limits admit now
 }
 
 type modelWorld struct {
 	t       *testing.T
 	limited bool // shards have limits
 	calm    bool // leaders stay, and the stream is not resharded
-	// Leaders restart and lose what they have in memory. While such a leader reads
-	// back its log, it takes a first attempt for what it says it is, so clients wait
-	// for its end.
+	// restarts lets leaders restart and lose their memory. A leader that is still
+	// restoring does not check first attempts for repeats, so in this mode
+	// clients never abandon a first attempt.
 	restarts bool
 	broker   *fakeBroker
 	stream   uint64
@@ -164,7 +165,7 @@ type modelWorld struct {
 	shards map[stream.ShardID]*modelShard
 	logs   []*modelLog
 
-	dice   sync.Mutex // protects random and all tokens; taken last
+	dice   sync.Mutex // protects random and modelShard.tokens; lock it after the other mutexes
 	random *rand.Rand
 }
 
@@ -174,10 +175,10 @@ func (w *modelWorld) draw(n int) int {
 	return w.random.IntN(n)
 }
 
-// pause lets some time pass, at most the given one.
+// pause sleeps for a random time below most.
 func (w *modelWorld) pause(most time.Duration) { time.Sleep(time.Duration(w.draw(int(most)))) }
 
-// lead elects a leader for a shard, on a log with what the last one had.
+// lead starts a new leader for a shard, whose log contains batches.
 func (w *modelWorld) lead(s *modelShard, node string, batches []stream.Batch, restarted bool) {
 	s.node, s.log = node, w.newLog(batches)
 	w.logs = append(w.logs, s.log)
@@ -188,7 +189,7 @@ func (w *modelWorld) lead(s *modelShard, node string, batches []stream.Batch, re
 	s.view.Members = []replica.Member{{ID: s.view.Leader, Node: stream.NodeID(node), Eligible: true}}
 	s.leader = replica.New(stream.ReplicaKey{Shard: s.id, Replica: s.view.Leader}, stream.NodeID(node), 1, s.log, modelEnv{begun: time.Now()}, &w.memory)
 	leader := s.leader
-	if !restarted { // a follower has it all in memory
+	if !restarted { // a promoted follower already remembers the recent batches
 		_ = leader.Restore()
 	}
 	leader.SetView(s.view)
@@ -198,7 +199,8 @@ func (w *modelWorld) lead(s *modelShard, node string, batches []stream.Batch, re
 	})
 }
 
-// follow takes over new shards, and closes and opens shards as the metadata says.
+// follow starts leaders for new shards, and opens and closes shards to match
+// the metadata.
 func (w *modelWorld) follow() {
 	w.broker.mu.Lock()
 	shards := slices.Clone(w.broker.shards[w.stream])
@@ -222,7 +224,7 @@ func (w *modelWorld) follow() {
 	}
 }
 
-// move elects another leader, which may lack what was not acknowledged.
+// move elects another leader, which may lack unacknowledged batches.
 func (w *modelWorld) move(number uint32) {
 	id := stream.ShardID{Stream: stream.StreamID(w.stream), Number: number}
 	w.mu.Lock()
@@ -242,7 +244,7 @@ func (w *modelWorld) move(number uint32) {
 	w.lead(s, node, batches, w.restarts && w.draw(3) == 0)
 	epoch := s.view.Epoch
 	w.mu.Unlock()
-	w.pause(50 * time.Millisecond) // until the gateways hear of it
+	w.pause(50 * time.Millisecond) // the gateways learn of the new leader late
 	w.broker.editShard(w.stream, number, func(s *pb.Shard) {
 		s.Epoch, s.Leader = uint32(epoch), uint64(epoch)
 		s.Replicas = []*pb.Replica{{Id: uint64(epoch), NodeId: node}}
@@ -261,7 +263,8 @@ func (w *modelWorld) reshard() {
 	least := (len(open) + 1) / 2
 	change := &pb.Reshard{StreamId: w.stream, Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: uint32(least + w.draw(min(2*len(open), 6)-least+1))}
 	if w.limited {
-		// No merges: DESIGN.md, "Limits and merges", has the reason.
+		// Only split. A merge can store records twice; see "Limits and merges" in
+		// DESIGN.md.
 		s := open[w.draw(len(open))]
 		middle := stream.HashKey{Hi: s.Range.StartHi/2 + s.Range.EndHi/2 + 1}
 		if len(open) == 12 || middle.Hi>>60 == s.Range.StartHi>>60 {
@@ -281,7 +284,7 @@ func (w *modelWorld) reshard() {
 	w.pause(100 * time.Millisecond)
 	w.broker.seal(w.stream)
 	w.follow()
-	for { // until everything in the parents is committed
+	for { // wait until the parents have committed all their records
 		w.pause(50 * time.Millisecond)
 		done := true
 		w.mu.Lock()
@@ -320,7 +323,7 @@ func (w *modelWorld) encrypt(g *Gateway) {
 
 // modelData is the Data client of one node.
 type modelData struct {
-	pb.DataClient // nil: what puts never call
+	pb.DataClient // nil, because puts never call the other methods
 
 	world *modelWorld
 	node  string
@@ -337,7 +340,7 @@ func (d modelData) leader(ref *pb.ShardRef) (*modelShard, *replica.Replica, erro
 	return s, s.leader, nil
 }
 
-// travel takes the time of a message, and may lose it.
+// travel simulates the network: it delays a message and sometimes loses it.
 func (d modelData) travel(ctx context.Context) error {
 	d.world.pause(4 * time.Millisecond)
 	switch d.world.draw(40) {
@@ -363,7 +366,7 @@ func (d modelData) Append(ctx context.Context, in *pb.AppendRequest, _ ...grpc.C
 		out.Results = append(out.Results, r)
 		fail := func(err error) {
 			r.Error = pb.ErrorKind(stream.KindOf(err))
-			if n, ok := admitted(err); ok {
+			if n := replica.Admitted(0); errors.As(err, &n) {
 				r.Admitted = uint32(n)
 			}
 			done <- struct{}{}
@@ -407,22 +410,6 @@ func (d modelData) Append(ctx context.Context, in *pb.AppendRequest, _ ...grpc.C
 	return out, nil
 }
 
-func admitted(err error) (replica.Admitted, bool) {
-	for ; err != nil; err = unwrap(err) {
-		if n, ok := err.(replica.Admitted); ok {
-			return n, true
-		}
-	}
-	return 0, false
-}
-
-func unwrap(err error) error {
-	if u, ok := err.(interface{ Unwrap() error }); ok {
-		return u.Unwrap()
-	}
-	return nil
-}
-
 // admit returns how many records of a batch fit a shard's limits.
 func (w *modelWorld) admit(s *modelShard, records int) int {
 	w.dice.Lock()
@@ -456,21 +443,21 @@ func (d modelData) FindRepeat(ctx context.Context, in *pb.FindRepeatRequest, _ .
 	return out, d.travel(ctx)
 }
 
-// modelRecord is what a client was told of a record.
+// modelRecord is the result that a client got for a record.
 type modelRecord struct {
-	hash string // its explicit hash key
-	told string // "stored", "refused", an error code, or "" if nothing
+	hash string // the explicit hash key
+	told string // "stored", "refused", an error code, or "" if no answer came
 	at   string // sequence number
 	by   string // request id
 }
 
-// modelClient puts requests one after another, each until it is answered.
+// modelClient sends puts one at a time, and retries each put as an SDK would.
 type modelClient struct {
 	world    *modelWorld
 	gateways []*Gateway
 	name     string
-	told     map[string]modelRecord // by the record's data
-	hashes   map[string]string      // by the record's data, too
+	told     map[string]modelRecord // results, keyed by the record's data
+	hashes   map[string]string      // hash keys, keyed by the record's data
 }
 
 func (c *modelClient) run(requests int) {
@@ -500,14 +487,15 @@ func (c *modelClient) run(requests int) {
 				}
 			}
 			if bad && r.told == "stored" {
-				c.world.t.Errorf("stored with a record that is no base64: %s", body)
+				c.world.t.Errorf("a request with invalid base64 was stored: %s", body)
 			}
 			c.told[d] = r
 		}
 	}
 }
 
-// request makes a PutRecords, and gives the data of its records.
+// request returns a random PutRecords body and its records' data. bad is true
+// if one record has invalid base64.
 func (c *modelClient) request(n int) (body string, all []string, bad bool) {
 	wrong := -1
 	count := 1 + c.world.draw(6)
@@ -518,7 +506,7 @@ func (c *modelClient) request(n int) (body string, all []string, bad bool) {
 	for i := range count {
 		data := fmt.Sprintf("%s-%02d-%d ", c.name, n, i)
 		text := base64.StdEncoding.EncodeToString([]byte(data + strings.Repeat(" ", (3-len(data)%3)%3)))
-		if c.world.draw(4) == 0 { // long, and with slashes, which some clients escape
+		if c.world.draw(4) == 0 { // make the data long and add slashes, which some clients escape
 			text += strings.Repeat("////", 100)
 		}
 		if c.world.draw(2) == 0 {
@@ -535,8 +523,8 @@ func (c *modelClient) request(n int) (body string, all []string, bad bool) {
 	return `{"StreamName":"s","Records":[` + strings.Join(records, ",") + `]}`, all, wrong >= 0
 }
 
-// insist sends attempts as an SDK does until one is answered. Those that it has
-// given up may still arrive, or go on in a gateway.
+// insist retries a request as an SDK does, up to 12 attempts. Abandoned
+// attempts can still arrive or keep running in a gateway.
 func (c *modelClient) insist(body, invocation string) (answer, bool) {
 	for attempt := 1; attempt <= 12; attempt++ {
 		answers := make(chan answer, 1)
@@ -575,8 +563,8 @@ func (c *modelClient) insist(body, invocation string) (answer, bool) {
 	return answer{}, false
 }
 
-// lateCluster is a broker whose metadata arrives late, so that its gateway routes by an
-// older state than others.
+// lateCluster delays metadata events, so that its gateway routes with stale
+// metadata.
 type lateCluster struct {
 	*fakeBroker
 	world *modelWorld
@@ -602,8 +590,8 @@ func (w lateWatch) Recv() (*pb.MetadataEvent, error) {
 
 func TestPutsAreStoredOnce_I22(t *testing.T) { runSeeds(t, 20, runModel) }
 
-// runSeeds runs a model from so many seeds, or from the one in SHARDSTREAM_SEED;
-// SHARDSTREAM_SEEDS sets how many.
+// runSeeds runs a model once per seed. SHARDSTREAM_SEEDS overrides the number
+// of seeds, and SHARDSTREAM_SEED selects a single seed.
 func runSeeds(t *testing.T, seeds uint64, run func(*testing.T, uint64)) {
 	first := uint64(1)
 	if s := os.Getenv("SHARDSTREAM_SEEDS"); s != "" {
@@ -673,7 +661,7 @@ func runModel(t *testing.T, seed uint64) {
 			}
 		}
 	}
-	time.Sleep(time.Minute) // the last attempts end
+	time.Sleep(time.Minute) // let abandoned attempts finish
 	synctest.Wait()         // for the race detector
 	w.check(gateways[0], all)
 	for _, g := range gateways {
@@ -687,7 +675,7 @@ func runModel(t *testing.T, seed uint64) {
 	w.running.Wait()
 }
 
-// check compares what the shards hold with what the clients were told.
+// check compares the shards' records with the results that the clients got.
 func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 	encrypted := 0
 	stored, by := make(map[string][]string), make(map[string]string)
@@ -716,7 +704,7 @@ func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 	}
 	counts := make(map[string]int)
 	for _, c := range clients {
-		last := make(map[string]string) // by hash key, where the last record is
+		last := make(map[string]string) // the latest sequence number for each hash key
 		for _, data := range slices.Sorted(maps.Keys(c.told)) {
 			r, at := c.told[data], stored[data]
 			if r.at != "" {
@@ -732,8 +720,8 @@ func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 					w.t.Errorf("%s was acknowledged as %s and is stored at %v", data, r.at, at)
 				}
 			case exceeded:
-				// A leader remembers which attempts it has refused, but not the next leader,
-				// nor that of a child. So an earlier attempt can still be stored there.
+				// Only the leader that refused an attempt remembers the refusal. The
+				// next leader, or a child's leader, can still store an earlier attempt.
 				if len(at) != 0 && (w.calm || by[data] == r.by) || len(at) > 1 {
 					w.t.Errorf("%s was answered %s and is stored at %v", data, r.told, at)
 				}

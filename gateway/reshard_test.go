@@ -20,7 +20,8 @@ import (
 
 const halfKey = "170141183460469231731687303715884105728"
 
-// shape gives a listed shard as id<parents>[e]: e if it has an end.
+// shapeOf formats a listed shard, such as "s4<s3+s1.". The parents follow "<",
+// and a final "." means closed. Shard 0 is "s".
 func shapeOf(s any) string {
 	sh := s.(m)
 	short := func(id any) string { return strings.TrimLeft(id.(string)[8:], "0") }
@@ -45,18 +46,19 @@ func shapesOf(shards any) string {
 	return strings.Join(all, " ")
 }
 
-// shows checks what every list shows of a stream.
+// shows checks a stream's status and shards in DescribeStream, ListShards and
+// DescribeStreamSummary.
 func (e *env) shows(name, status, all, latest string, open int) {
 	e.t.Helper()
 	d := e.ok("DescribeStream", m{"StreamName": name})["StreamDescription"].(m)
 	if got := shapesOf(d["Shards"]); got != all || d["StreamStatus"] != status {
-		e.t.Errorf("DescribeStream: %v, %s, not %s, %s", d["StreamStatus"], got, status, all)
+		e.t.Errorf("DescribeStream: %v, %s, want %s, %s", d["StreamStatus"], got, status, all)
 	}
 	if got := shapesOf(e.ok("ListShards", m{"StreamName": name})["Shards"]); got != all {
-		e.t.Errorf("ListShards: %s, not %s", got, all)
+		e.t.Errorf("ListShards: %s, want %s", got, all)
 	}
 	if got := shapesOf(e.ok("ListShards", m{"StreamName": name, "ShardFilter": m{"Type": "AT_LATEST"}})["Shards"]); got != latest {
-		e.t.Errorf("AT_LATEST: %s, not %s", got, latest)
+		e.t.Errorf("AT_LATEST: %s, want %s", got, latest)
 	}
 	s := e.ok("DescribeStreamSummary", m{"StreamName": name})["StreamDescriptionSummary"].(m)
 	if s["OpenShardCount"] != json.Number(fmt.Sprint(open)) || s["StreamStatus"] != status {
@@ -64,8 +66,7 @@ func (e *env) shows(name, status, all, latest string, open int) {
 	}
 }
 
-// TestReshardShows: lists show a stream as it was before until all its parents
-// are closed.
+// Lists show the old shards until all parents of a reshard are closed.
 func TestReshardShows(t *testing.T) {
 	e := newEnv(t, func(c *Config, f *fakeBroker) {
 		c.TransitionDelay = time.Minute
@@ -82,7 +83,7 @@ func TestReshardShows(t *testing.T) {
 		e.refused("SplitShard", m{"StreamName": "s", "ShardToSplit": "0", "NewStartingHashKey": "2"}, riu,
 			"Stream s under account 123456789012 not ACTIVE, instead in state UPDATING")
 		if before != e.broker.stream(id).Reshard {
-			t.Error("the refused one changed something")
+			t.Error("the refused SplitShard changed the reshard")
 		}
 		e.broker.finish(id)
 		e.shows("s", "ACTIVE", all, latest, open)
@@ -110,7 +111,7 @@ func TestReshardShows(t *testing.T) {
 	over("s. s1. s2<s. s3<s. s4<s3+s1. s5<s2 s6<s2. s7<s4. s8<s4 s9<s6+s7", "s5<s2 s8<s4 s9<s6+s7", 3)
 }
 
-// refuseNext has the next Reshard refused.
+// refuseNext makes the next Reshard return r.
 func (f *fakeBroker) refuseNext(r *pb.CommandResult) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -188,7 +189,7 @@ func TestReshardRefusals(t *testing.T) {
 		e.broker.refuseNext(c.refusal)
 		e.callCBOR(c.op, c.in).mustBe(t, 400, c.code, c.message)
 	}
-	// A key of 2^128 or more is no key of any shard.
+	// A key of 2^128 or more is outside every shard.
 	e.broker.refuseNext(refusal(stream.Invalid, pb.Refusal_REFUSAL_SPLIT_POINT, nil))
 	a := e.call("SplitShard", m{"StreamName": "s", "ShardToSplit": "1", "NewStartingHashKey": "340282366920938463463374607431768211456"})
 	if a.status != 400 || !strings.HasPrefix(fmt.Sprint(a.body["message"]), "NewStartingHashKey 340282366920938463463374607431768211456 used in SplitShard() on shard") {
@@ -197,7 +198,7 @@ func TestReshardRefusals(t *testing.T) {
 	if c := e.broker.proposed; c.SplitAtHi != stream.MaxHashKey.Hi || c.SplitAtLo != stream.MaxHashKey.Lo {
 		t.Errorf("proposed %v", c)
 	}
-	// A shard id that can't be read comes before the stream.
+	// The gateway reports a malformed shard id before a missing stream.
 	e.refused("SplitShard", m{"StreamName": "t", "ShardToSplit": "x", "NewStartingHashKey": "2"}, rnf, "Could not find shard x in stream t under account 123456789012.")
 	e.refused("MergeShards", m{"StreamName": "s", "ShardToMerge": "0", "AdjacentShardToMerge": "shard-y"}, rnf, "Could not find shard shard-y"+under+".")
 	e.refused("UpdateShardCount", m{"StreamName": "t", "TargetShardCount": 1, "ScalingType": "UNIFORM_SCALING"}, rnf, "Stream t under account 123456789012 not found.")
@@ -205,18 +206,18 @@ func TestReshardRefusals(t *testing.T) {
 		"1 validation error detected: Value '0' at 'targetShardCount' failed to satisfy constraint: Member must have value greater than or equal to 1")
 }
 
-// TestPassingShards: the shards between parents and children of an
-// UpdateShardCount have no replicas, and nobody is asked for them.
+// The passing shards of an UpdateShardCount have no replicas, so the gateway
+// reads them without calling a broker.
 func TestPassingShards(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
 	e.ok("UpdateShardCount", m{"StreamName": "s", "TargetShardCount": 3, "ScalingType": "UNIFORM_SCALING"})
 	e.clock.advance(time.Hour)
 	e.broker.onRead = func(s stream.ShardID) stream.Kind {
-		t.Errorf("asked for shard %d", s.Number)
+		t.Errorf("the gateway called a broker for shard %d", s.Number)
 		return stream.Offline
 	}
-	const passing = "shardId-000000000003" // halves: 2, 3, 4, 5; 3 and 4 merged into 6
+	const passing = "shardId-000000000003" // the splits create shards 2 to 5, then 3 and 4 merge into 6
 	if s := e.g.service.Mirror.Load().ByID[id].Shard(3); len(s.Replicas) != 0 || s.State != pb.ShardState_SHARD_STATE_CLOSED {
 		t.Fatalf("shard 3 is %v", s)
 	}
@@ -239,15 +240,15 @@ func TestPassingShards(t *testing.T) {
 	}
 }
 
-// TestShardListsCoverOnce: at any moment the shards that were open cover the hash
-// space once, over resharding, expiry, and a clock of ours that is behind.
+// For any timestamp, the listed shards cover the hash space exactly once. That
+// must hold across reshards and expiry, and if the gateway's clock lags.
 func TestShardListsCoverOnce(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
 	start := e.clock.now()
 	moments := []int64{start.UnixMilli()}
 	for i, target := range []int{3, 4, 2, 3} {
-		if i > 0 { // the first comes in the second of the creation
+		if i > 0 { // the first reshard happens in the stream's creation second
 			e.clock.advance(7 * time.Hour)
 		}
 		e.ok("UpdateShardCount", m{"StreamName": "s", "TargetShardCount": target, "ScalingType": "UNIFORM_SCALING"})
@@ -278,7 +279,7 @@ func TestShardListsCoverOnce(t *testing.T) {
 		for _, r := range keys {
 			total = total.Add(r.End.Sub(r.Start)).Next()
 		}
-		if more || total != (stream.HashKey{}) { // 2^128 is 0
+		if more || total != (stream.HashKey{}) { // 2^128 wraps to 0
 			t.Errorf("%v at %v: %v", filter, e.clock.now(), keys)
 		}
 	}
@@ -293,7 +294,7 @@ func TestShardListsCoverOnce(t *testing.T) {
 		}
 	}
 	all()
-	// Every moment of the trim horizon that matters.
+	// Move the end of the retention across each creation and closing time.
 	const day = 24 * time.Hour
 	for _, at := range moments {
 		for d := int64(-1); d <= 1; d++ {
@@ -303,7 +304,8 @@ func TestShardListsCoverOnce(t *testing.T) {
 			}
 		}
 	}
-	// The metadata's clock is ahead of ours: it has expired what we would show.
+	// The metadata expires shards that are still within retention by the
+	// gateway's clock.
 	e.clock.ms.Store(start.Add(day).UnixMilli())
 	for n, s := range e.g.service.Mirror.Load().ByID[id].Shards {
 		if s.ClosedMs > 0 && s.ClosedMs < start.Add(8*time.Hour).UnixMilli() {
@@ -315,8 +317,8 @@ func TestShardListsCoverOnce(t *testing.T) {
 	a.mustBe(t, 400, rnf, "Shard shardId-000000000000 in stream s under account 123456789012 does not exist")
 }
 
-// TestIteratorOfUnknownShard: an iterator from a gateway that is ahead is no
-// reason to say that its shard does not exist.
+// An iterator from a gateway with newer metadata must work, even if this
+// gateway does not know the shard yet.
 func TestIteratorOfUnknownShard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -353,12 +355,13 @@ func (e *env) logs(id uint64, want ...string) {
 	e.t.Helper()
 	for n, w := range want {
 		if got := e.broker.logged(id, uint32(n)); got != w {
-			e.t.Errorf("shard %d has %q, not %q", n, got, w)
+			e.t.Errorf("shard %d has %q, want %q", n, got, w)
 		}
 	}
 }
 
-// lowAndHigh are records of one shard, around the middle of the hash space.
+// lowAndHigh returns a PutRecords input whose records alternate between the
+// lower and the upper half of the hash space.
 func lowAndHigh(data ...string) m {
 	records := make([]m, len(data))
 	for i, d := range data {
@@ -367,7 +370,7 @@ func lowAndHigh(data ...string) m {
 	return m{"StreamName": "s", "Records": records}
 }
 
-// places returns the shards of the records' results.
+// places returns the shard number of each result, one digit per record.
 func places(out m) (shards string) {
 	for _, r := range out["Records"].([]any) {
 		shards += r.(m)["ShardId"].(string)[19:]
@@ -380,28 +383,26 @@ func splitHalf(f *fakeBroker, id uint64) {
 	f.publishLocked(e)
 }
 
-// TestPutWaitsForChildren: records of a shard that is being closed wait, and go
-// to its children; the others do not wait for them.
+// Records for a sealing shard wait, and then go to its children.
 func TestPutWaitsForChildren(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	e := newEnv(t, func(c *Config, f *fakeBroker) {
 		f.resharding = true
 		c.Registerer = registry
-		c.OfflineWait = 1 // is not for them
+		c.OfflineWait = 1 // must not limit the wait for a sealing shard
 	})
 	id := e.create("s", 1)
 	e.ok("PutRecords", lowAndHigh("a", "b"))
 	e.ok("SplitShard", m{"StreamName": "s", "ShardToSplit": "0", "NewStartingHashKey": halfKey})
-	e.ok("PutRecords", lowAndHigh("c", "d")) // the parent still takes them
+	e.ok("PutRecords", lowAndHigh("c", "d")) // the parent still takes records
 	e.broker.seal(id)
 	appends := len(e.broker.appends)
 	done := make(chan answer)
 	go func() { done <- e.call("PutRecords", lowAndHigh("e", "f", "g", "h")) }()
-	// It has been waiting for a while.
 	e.retried(registry, 3)
 	e.broker.mu.Lock()
 	if len(e.broker.appends) != appends {
-		t.Error("a shard that is being closed was sent records")
+		t.Error("the gateway sent records to a sealing shard")
 	}
 	e.broker.mu.Unlock()
 	e.broker.finish(id)
@@ -411,12 +412,12 @@ func TestPutWaitsForChildren(t *testing.T) {
 	e.logs(id, "a b c d", "e g", "f h")
 	for _, b := range e.broker.appends[appends].Batches {
 		if b.Repeat {
-			t.Error("what was sent the first time is called a repeat")
+			t.Error("a first attempt is marked as a repeat")
 		}
 	}
 }
 
-// retries tells how often requests were tried again.
+// retries returns the sum of the gateway's retry counters.
 func retries(t *testing.T, r *prometheus.Registry) (n float64) {
 	t.Helper()
 	families, err := r.Gather()
@@ -433,21 +434,21 @@ func retries(t *testing.T, r *prometheus.Registry) (n float64) {
 	return n
 }
 
-// retried waits until requests were tried again n times.
+// retried waits until the gateway has retried n times.
 func (e *env) retried(r *prometheus.Registry, n float64) {
 	e.t.Helper()
 	for retries(e.t.(*testing.T), r) < n {
 		select {
 		case <-e.t.Context().Done():
-			e.t.Fatal("it is not tried again")
+			e.t.Fatal("the gateway did not retry")
 		case <-time.After(time.Millisecond):
 		}
 	}
 }
 
-// TestSealedBeforeWeKnow: the leader of a shard knows first that it takes no
-// more. What it refused goes to the children without a question.
-func TestSealedBeforeWeKnow(t *testing.T) {
+// The leader learns of a seal before the gateway does. Records that the leader
+// refused go to the children without a FindRepeat.
+func TestLeaderSealsBeforeTheGatewayKnows(t *testing.T) {
 	e := newEnv(t, func(_ *Config, f *fakeBroker) { f.resharding = true })
 	id := e.create("s", 1)
 	refusals := 0
@@ -466,7 +467,7 @@ func TestSealedBeforeWeKnow(t *testing.T) {
 	}
 	e.logs(id, "", "a", "b")
 	if len(e.broker.finds) != 0 {
-		t.Errorf("asked %v", e.broker.finds)
+		t.Errorf("FindRepeat calls: %v", e.broker.finds)
 	}
 	for i, r := range e.broker.appends {
 		for _, b := range r.Batches {
@@ -477,8 +478,8 @@ func TestSealedBeforeWeKnow(t *testing.T) {
 	}
 }
 
-// TestLostAnswerAndSplit: the parent has stored the records, nobody knows, and
-// the shard is split. They are not stored again (I22).
+// An Append's answer is lost, and then the shard splits. The children get the
+// records only if the parent has not stored them (I22).
 func TestLostAnswerAndSplit(t *testing.T) {
 	for _, stored := range []bool{true, false} {
 		e := newEnv(t)
@@ -505,7 +506,7 @@ func TestLostAnswerAndSplit(t *testing.T) {
 				t.Errorf("%v", out)
 			}
 			e.logs(id, "before a b c", "", "")
-			// The numbers are those under which they are read.
+			// The put's sequence numbers must match those that a read returns.
 			read := e.read(e.iterator("s", "0", "TRIM_HORIZON", nil), nil)["Records"].([]any)
 			for i, r := range out["Records"].([]any) {
 				if r.(m)["SequenceNumber"] != read[i+1].(m)["SequenceNumber"] {
@@ -519,18 +520,19 @@ func TestLostAnswerAndSplit(t *testing.T) {
 			e.logs(id, "", "a c", "b")
 		}
 		if len(e.broker.finds) != 3 {
-			t.Errorf("asked %v", e.broker.finds)
+			t.Errorf("FindRepeat calls: %v", e.broker.finds)
 		}
 	}
 }
 
-// TestLostAnswerAndMerge: one parent has stored its records, the other has not.
+// An Append's answer is lost, and then two shards merge. Only one parent has
+// stored its records.
 func TestLostAnswerAndMerge(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
 	e.broker.onAppend = func(_ string, s stream.ShardID) (stream.Kind, error) {
 		if s.Number == 1 {
-			return stream.NotLeader, nil // as after an append, for all we know
+			return stream.NotLeader, nil // the gateway cannot tell whether the leader appended
 		}
 		return 0, nil
 	}
@@ -546,14 +548,14 @@ func TestLostAnswerAndMerge(t *testing.T) {
 	e.logs(id, "a c", "", "b d")
 }
 
-// TestSilentParent: while the parent can't be asked nothing of the request goes
-// to the child, and it fails in the end; another shard's records are stored.
+// If a parent cannot answer FindRepeat, its records fail instead of going to a
+// child. The request's records for other shards succeed.
 func TestSilentParent(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.RequestTimeout = 500 * time.Millisecond })
 	id := e.create("s", 2)
 	e.broker.loses = func(*pb.AppendRequest) bool {
 		e.broker.loses = nil
-		// The half of the one that is not split is not stored either.
+		// Shard 1 does not split, and loses its batch.
 		e.broker.logs[stream.ShardID{Stream: stream.StreamID(id), Number: 1}] = &fakeLog{}
 		_, ev := e.broker.reshardLocked(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_SPLIT, SplitAtLo: 2})
 		e.broker.publishLocked(ev)
@@ -567,8 +569,8 @@ func TestSilentParent(t *testing.T) {
 	e.logs(id, "a", "b", "", "")
 }
 
-// TestSDKRetryAfterReshard: an SDK repeats a call, perhaps at another gateway,
-// after the stream was resharded, more than once. Long after that no shard is asked.
+// An SDK's retry after two reshards gets the first attempt's results. An hour
+// later, the gateway no longer asks the closed shards.
 func TestSDKRetryAfterReshard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -583,33 +585,33 @@ func TestSDKRetryAfterReshard(t *testing.T) {
 	const one, two = "11111111-2222-3333-4444-555555555555", "11111111-2222-3333-4444-666666666666"
 	first := put(lowAndHigh("a", "b"), 1, one)
 	e.clock.advance(2 * time.Second)
-	// By way of passing shards, and twice.
+	// Reshard twice. The second reshard has passing shards.
 	for _, n := range []int{2, 3} {
 		e.ok("UpdateShardCount", m{"StreamName": "s", "TargetShardCount": n, "ScalingType": "UNIFORM_SCALING"})
 		e.clock.advance(2 * time.Second)
 	}
 	if again := put(lowAndHigh("a", "b"), 2, one); !reflect.DeepEqual(again, first) {
-		t.Errorf("%v, not %v", again, first)
+		t.Errorf("%v, want %v", again, first)
 	}
-	if len(e.broker.finds) != 1 { // of the shard that had records
-		t.Errorf("asked %v", e.broker.finds)
+	if len(e.broker.finds) != 1 { // only shard 0 has records
+		t.Errorf("FindRepeat calls: %v", e.broker.finds)
 	}
 	e.logs(id, "a b", "", "")
-	for range 2 { // first attempts together ask once, for all retries
+	for range 2 { // first attempts share one call for the list of retries
 		put(lowAndHigh("c", "d"), 1, two)
 	}
 	if len(e.broker.finds) != 2 {
 		t.Errorf("first attempts asked %v", e.broker.finds[1:])
 	}
-	put(lowAndHigh("c", "d"), 2, two) // known to the children
+	put(lowAndHigh("c", "d"), 2, two) // a retry asks the parent again
 	e.clock.advance(time.Hour)
 	put(lowAndHigh("e", "f"), 2, one)
 	if len(e.broker.finds) != 3 {
-		t.Errorf("asked %v", e.broker.finds)
+		t.Errorf("FindRepeat calls: %v", e.broker.finds)
 	}
 }
 
-// TestPutRecordAcrossReshard: the one record of a PutRecord too.
+// A PutRecord whose answer is lost before a split is stored once.
 func TestPutRecordAcrossReshard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -630,8 +632,8 @@ func TestPutRecordAcrossReshard(t *testing.T) {
 	}
 }
 
-// TestRefusedPutStoresNothing: a record that can't be decoded fails the whole
-// request, also if its own shard takes no records at the moment.
+// A record with invalid data fails the whole request, even if that record's
+// shard is sealing.
 func TestRefusedPutStoresNothing(t *testing.T) {
 	e := newEnv(t, func(c *Config, f *fakeBroker) {
 		f.resharding = true
@@ -649,8 +651,8 @@ func TestRefusedPutStoresNothing(t *testing.T) {
 	e.logs(id, "", "")
 }
 
-// TestRetryWithEscapesAfterReshard: the quick scan overlooks the escapes of a long
-// record, and the exact decoder takes over. The parent is still asked what it has.
+// The scanner misses the escapes in a long record, so the exact decoder takes
+// over. The gateway must still ask the parent about the retry.
 func TestRetryWithEscapesAfterReshard_I22(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
@@ -672,8 +674,8 @@ func TestRetryWithEscapesAfterReshard_I22(t *testing.T) {
 	}
 }
 
-// TestLateFirstAttempt: an SDK has given up its first attempt, the second is stored,
-// the shard is split, and then the first one arrives. It is not stored again.
+// An SDK's abandoned first attempt arrives after the second attempt is stored
+// and the shard has split. The children must not store the records again.
 func TestLateFirstAttempt_I22(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -692,8 +694,8 @@ func TestLateFirstAttempt_I22(t *testing.T) {
 	e.logs(id, "a b", "", "")
 }
 
-// TestFirstAttemptsWithoutParent: a closed shard that does not answer holds up first
-// attempts for OfflineWait, and no longer.
+// A closed shard that does not answer delays first attempts only for
+// OfflineWait.
 func TestFirstAttemptsWithoutParent(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.OfflineWait = 20 * time.Millisecond })
 	id := e.create("s", 1)
@@ -709,9 +711,8 @@ func TestFirstAttemptsWithoutParent(t *testing.T) {
 	}
 }
 
-// TestPutAfterManyReshards splits a stream and merges it again, many times within
-// minutes. The last shard has 2^60 paths to the first one, and a put must not follow
-// each of them.
+// After 60 quick splits and merges, 2^60 paths lead from the last shard to the
+// first. A put must not follow each path.
 func TestPutAfterManyReshards(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)

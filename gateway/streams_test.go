@@ -15,7 +15,7 @@ import (
 	"shardstream/stream"
 )
 
-// notFound etc. are the texts of the service, as clients have seen them.
+// These constants abbreviate AWS's error codes.
 const (
 	rnf = "ResourceNotFoundException"
 	riu = "ResourceInUseException"
@@ -87,7 +87,7 @@ func TestDescribeStream(t *testing.T) {
 		},
 	}}
 	if !reflect.DeepEqual(out, want) {
-		t.Errorf("DescribeStream\n%v, not\n%v", out, want)
+		t.Errorf("DescribeStream\n%v, want\n%v", out, want)
 	}
 	out = e.ok("DescribeStreamSummary", m{"StreamName": "s"})
 	want = m{"StreamDescriptionSummary": m{
@@ -97,7 +97,7 @@ func TestDescribeStream(t *testing.T) {
 		"OpenShardCount": json.Number("2"), "ConsumerCount": json.Number("0"), "MaxRecordSizeInKiB": json.Number("1024"),
 	}}
 	if !reflect.DeepEqual(out, want) {
-		t.Errorf("DescribeStreamSummary\n%v, not\n%v", out, want)
+		t.Errorf("DescribeStreamSummary\n%v, want\n%v", out, want)
 	}
 }
 
@@ -130,7 +130,8 @@ func TestDescribeStreamPages(t *testing.T) {
 		"Could not find shard shardId-x in stream s under account 123456789012.")
 }
 
-// TestAddressing: names, ARNs, both, and ARNs of others.
+// TestAddressing names a stream by name, by ARN, by both, and by another
+// account's ARN.
 func TestAddressing(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -153,7 +154,7 @@ func TestAddressing(t *testing.T) {
 		rnf, "Stream s under account 999999999999 not found.")
 }
 
-// TestStates is the table of what each state allows.
+// TestStates checks which operations each stream status allows.
 func TestStates(t *testing.T) {
 	e := newEnv(t, func(_ *Config, f *fakeBroker) { f.creating = true })
 	e.ok("CreateStream", m{"StreamName": "s", "ShardCount": 1})
@@ -193,7 +194,7 @@ func TestStates(t *testing.T) {
 	e.refused("IncreaseStreamRetentionPeriod", m{"StreamName": "s", "RetentionPeriodHours": 48}, riu, state+"UPDATING")
 
 	e.ok("DeleteStream", m{"StreamName": "s"})
-	e.ok("DeleteStream", m{"StreamName": "s"}) // a second one changes nothing
+	e.ok("DeleteStream", m{"StreamName": "s"}) // a second DeleteStream changes nothing
 	d = e.ok("DescribeStream", m{"StreamName": "s"})["StreamDescription"].(m)
 	if d["StreamStatus"] != "DELETING" || len(d["Shards"].([]any)) != 1 {
 		t.Errorf("DELETING: %v", d)
@@ -213,7 +214,7 @@ func TestStates(t *testing.T) {
 	e.refused("PutRecords", puts, rnf, missing)
 	e.refused("GetShardIterator", iter, rnf, "Shard shardId-000000000000 in stream s under account 123456789012 does not exist")
 
-	// Deleted while CREATING: no shards are shown.
+	// A stream that is deleted while CREATING shows no shards.
 	e.ok("CreateStream", m{"StreamName": "s", "ShardCount": 1})
 	e.ok("DeleteStream", m{"StreamName": "s"})
 	if d = e.ok("DescribeStream", m{"StreamName": "s"})["StreamDescription"].(m); len(d["Shards"].([]any)) != 0 {
@@ -227,12 +228,12 @@ func TestTransitionDelay(t *testing.T) {
 	id := e.broker.streamID("s")
 	want := e.clock.now().UnixMilli() + 3000
 	if got := e.broker.streams[id].TransitionAfterMs; got != want {
-		t.Errorf("create: %d, not %d", got, want)
+		t.Errorf("create: %d, want %d", got, want)
 	}
 	e.clock.advance(time.Minute)
 	e.ok("DeleteStream", m{"StreamName": "s"})
 	if got := e.broker.streams[id].TransitionAfterMs; got != want+60_000 {
-		t.Errorf("delete: %d, not %d", got, want+60_000)
+		t.Errorf("delete: %d, want %d", got, want+60_000)
 	}
 }
 
@@ -270,7 +271,7 @@ func TestListStreams(t *testing.T) {
 	if !slices.Equal(got, all) || token != nil {
 		t.Errorf("by token: %v, last token %v", got, token)
 	}
-	// The start need not exist.
+	// ExclusiveStartStreamName need not exist.
 	if names, _, _ = page(m{"ExclusiveStartStreamName": "s1"}); !slices.Equal(names, all[100:]) {
 		t.Errorf("after s1: %v", names)
 	}
@@ -301,7 +302,7 @@ func TestListShardsTokens(t *testing.T) {
 	if !slices.Equal(ids, []string{"1", "2"}) || token == nil {
 		t.Fatal(ids, token)
 	}
-	// KPL sends MaxResults, KCL StreamId beside the token.
+	// With a token, the KPL also sends MaxResults, and the KCL sends StreamId.
 	ids, last := page(m{"NextToken": token, "MaxResults": 10000, "StreamId": "abcdefghijklmnopqrst-abc"})
 	if !slices.Equal(ids, []string{"3", "4"}) || last != nil {
 		t.Fatal(ids, last)
@@ -324,7 +325,7 @@ func TestListShardsTokens(t *testing.T) {
 
 	e.broker.remove(id)
 	e.refused("ListShards", m{"NextToken": token}, rnf, "Stream s under account 123456789012 not found.")
-	e.create("s", 1) // another stream of that name is not the token's
+	e.create("s", 1) // the token must not list a new stream with the same name
 	e.refused("ListShards", m{"NextToken": token}, rnf, "Stream s under account 123456789012 not found.")
 	e.clock.advance(301 * time.Second)
 	if a := e.call("ListShards", m{"NextToken": token}); a.body["__type"] != "ExpiredNextTokenException" {
@@ -340,8 +341,8 @@ func TestListShardsTokens(t *testing.T) {
 	}
 }
 
-// reshard makes: 0 (open), 1 closed into 2 and 3, of which 2 and 3 merged into 4.
-// Times after the creation: split at 1 h, merge at 2 h.
+// reshard splits shard 1 into 2 and 3 one hour from now, and merges these into
+// 4 an hour later. Shard 0 stays open.
 func (e *env) reshard(id uint64) {
 	at := func(h time.Duration) int64 { return e.clock.now().Add(h).UnixMilli() }
 	whole := stream.UniformRanges(4)
@@ -391,7 +392,7 @@ func TestListShardsFilters(t *testing.T) {
 	check := func(name string, filter m, want string) {
 		t.Helper()
 		if got := list(filter); got != want {
-			t.Errorf("%s: shards %s, not %s", name, got, want)
+			t.Errorf("%s: shards %s, want %s", name, got, want)
 		}
 	}
 	e.clock.advance(3 * time.Hour)
@@ -409,7 +410,8 @@ func TestListShardsFilters(t *testing.T) {
 	check("FROM_TIMESTAMP 90 min", m{"Type": "FROM_TIMESTAMP", "Timestamp": secs(90 * time.Minute)}, "0234")
 	check("FROM_TIMESTAMP future", m{"Type": "FROM_TIMESTAMP", "Timestamp": secs(99 * time.Hour)}, "04")
 
-	// The metadata says what has expired: it may not count all of this time.
+	// Age alone does not expire a shard, because the metadata may exclude gaps
+	// from the retention.
 	e.clock.advance(24*time.Hour - 90*time.Minute)
 	check("none, not expired yet", nil, "01234")
 	check("AT_TRIM_HORIZON, not expired yet", m{"Type": "AT_TRIM_HORIZON"}, "01")
@@ -462,7 +464,7 @@ func TestRetention(t *testing.T) {
 	e.refused("IncreaseStreamRetentionPeriod", inc(23), iae, "Minimum allowed retention period is 24 hours. Requested retention period (23 hours) is too short.")
 	e.refused("DecreaseStreamRetentionPeriod", inc(1), iae, "Minimum allowed retention period is 24 hours. Requested retention period (1 hours) is too short.")
 	e.refused("IncreaseStreamRetentionPeriod", inc(8761), iae, "Maximum allowed retention period is 8760 hours. Requested retention period (8761 hours) is too long.")
-	e.ok("IncreaseStreamRetentionPeriod", inc(24)) // Terraform always does
+	e.ok("IncreaseStreamRetentionPeriod", inc(24)) // Terraform sets the retention even if it is unchanged
 	e.ok("IncreaseStreamRetentionPeriod", inc(48))
 	hours := func() string {
 		return fmt.Sprint(e.ok("DescribeStreamSummary", m{"StreamName": "s"})["StreamDescriptionSummary"].(m)["RetentionPeriodHours"])
@@ -516,7 +518,7 @@ func TestTags(t *testing.T) {
 	const illegal = " because some tags contained illegal characters. The allowed characters are Unicode letters, white-spaces, '_',',','/','=','+','-','@'."
 	e.refused("AddTagsToStream", m{"StreamName": "s", "Tags": m{"a%": ""}}, iae, "Failed to add tags to stream s under account 123456789012"+illegal)
 	e.refused("RemoveTagsFromStream", m{"StreamName": "s", "TagKeys": []string{"a%"}}, iae, "Failed to remove tags from stream s under account 123456789012"+illegal)
-	// The stream is looked for first.
+	// The gateway reports a missing stream before invalid characters.
 	e.refused("AddTagsToStream", m{"StreamName": "none", "Tags": m{"a;": ""}}, rnf, "Stream none under account 123456789012 not found.")
 
 	many := m{}
@@ -543,7 +545,7 @@ func TestDescribeLimits(t *testing.T) {
 		"OnDemandStreamCount": json.Number("1"), "OnDemandStreamCountLimit": json.Number("3"),
 	}
 	if out := e.ok("DescribeLimits", m{}); !maps.Equal(out, want) {
-		t.Errorf("%v, not %v", out, want)
+		t.Errorf("%v, want %v", out, want)
 	}
 	if a := e.callCBOR("DescribeLimits", m{}); fmt.Sprint(a.body["OpenShardCount"]) != "7" {
 		t.Error(a.body)

@@ -32,7 +32,8 @@ import (
 	"shardstream/stream"
 )
 
-// consumer registers an ACTIVE consumer in the fake's metadata, and gives its ARN.
+// consumer adds a consumer to the fake's metadata and returns its ARN. The
+// default status is ACTIVE.
 func (e *env) consumer(name string, id uint64, status ...pb.ConsumerStatus) string {
 	e.t.Helper()
 	c := &pb.Consumer{Name: name, CreatedMs: e.clock.now().UnixMilli(), Status: pb.ConsumerStatus_CONSUMER_STATUS_ACTIVE}
@@ -59,8 +60,8 @@ type events struct {
 	stop context.CancelFunc
 }
 
-// subscribe opens a stream of events, which must be answered 200, and reads its
-// initial response.
+// subscribe starts a subscription, requires status 200, and reads the initial
+// response.
 func (e *env) subscribe(arn, shard, kind string, more m) *events {
 	e.t.Helper()
 	body, err := json.Marshal(subscribeBody(arn, shard, kind, more))
@@ -98,7 +99,7 @@ func (s *events) frame() eventstream.Message {
 	}
 	for _, h := range f.Headers {
 		if _, isString := h.Value.(eventstream.StringValue); !isString {
-			s.t.Errorf("header %s is no string", h.Name)
+			s.t.Errorf("header %s is not a string", h.Name)
 		}
 	}
 	return f
@@ -124,8 +125,8 @@ func (s *events) event() map[string]any {
 	return out
 }
 
-// records reads events until so many records have come, and gives their data and
-// the last event.
+// records reads events until at least n records have arrived. It returns their
+// data and the last event.
 func (s *events) records(n int) (string, map[string]any) {
 	s.t.Helper()
 	var all []string
@@ -164,15 +165,15 @@ func (s *events) exception() (code, message string) {
 func (s *events) mustFail(code, message string) {
 	s.t.Helper()
 	if c, m := s.exception(); c != code || m != message {
-		s.t.Fatalf("%s %q, not %s %q", c, m, code, message)
+		s.t.Fatalf("%s %q, want %s %q", c, m, code, message)
 	}
 }
 
-// over reads the rest, which must be nothing and end in order.
+// over checks that the event stream ends cleanly, with no more data.
 func (s *events) over() {
 	s.t.Helper()
 	if rest, err := io.ReadAll(s.resp.Body); err != nil || len(rest) > 0 {
-		s.t.Fatalf("%q, %v behind the last frame", rest, err)
+		s.t.Fatalf("%q, %v after the last frame", rest, err)
 	}
 }
 
@@ -182,7 +183,7 @@ func overAll(t *testing.T, f func(t *testing.T, e *env), change ...func(*Config,
 	t.Run("h2c", func(t *testing.T) { f(t, newEnv(t, change...).overH2C()) })
 }
 
-// quickly makes subscriptions speak often.
+// quickly makes idle subscriptions send an event every 2 ms.
 func quickly(c *Config, _ *fakeBroker) { c.SubscriptionBeat = 2 * time.Millisecond }
 
 func TestFrames(t *testing.T) {
@@ -205,7 +206,7 @@ func TestSubscribeToShard(t *testing.T) {
 			}
 		}
 		if s.resp.ContentLength >= 0 {
-			t.Error("a Content-Length")
+			t.Error("the event stream has a Content-Length")
 		}
 		got, event := s.records(1)
 		record := event["Records"].([]any)[0].(m)
@@ -215,7 +216,7 @@ func TestSubscribeToShard(t *testing.T) {
 		if event["MillisBehindLatest"] != json.Number("0") {
 			t.Errorf("%v behind at the tip", event["MillisBehindLatest"])
 		}
-		for i := 1; i < 20; i++ { // at once: nothing else lets the beat come
+		for i := 1; i < 20; i++ { // records must arrive without waiting for the hourly beat
 			e.put("s", "k", fmt.Sprint(i))
 			if got, _ := s.records(1); got != fmt.Sprint(i) {
 				t.Fatalf("%q after %d", got, i)
@@ -225,7 +226,7 @@ func TestSubscribeToShard(t *testing.T) {
 	}, func(c *Config, _ *fakeBroker) { c.SubscriptionBeat = time.Hour })
 }
 
-// TestSubscribeInCBOR: the events are JSON even then.
+// Events are JSON even if the request is CBOR.
 func TestSubscribeInCBOR(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -282,9 +283,9 @@ func TestStartingPositions(t *testing.T) {
 	})
 }
 
-// TestContinuation: the number of any event goes on where it was given, with
-// AFTER_ and with AT_SEQUENCE_NUMBER, also for GetShardIterator, and rises with
-// time and with each record.
+// A continuation number resumes right after its event, with AT_ and
+// AFTER_SEQUENCE_NUMBER, in subscriptions and iterators. It increases with time
+// and with each record.
 func TestContinuation(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
@@ -292,7 +293,7 @@ func TestContinuation(t *testing.T) {
 	s := e.subscribe(arn, shard0, "LATEST", nil)
 	type place struct {
 		number string
-		before int // records
+		before int // number of records before this position
 	}
 	var places []place
 	last := ""
@@ -316,7 +317,7 @@ func TestContinuation(t *testing.T) {
 	for i := range 3 {
 		numbers = append(numbers, e.put("s", "k", fmt.Sprint(i))["SequenceNumber"].(string))
 		if last >= numbers[i] {
-			t.Errorf("continuation %s is not below the record behind it, %s", last, numbers[i])
+			t.Errorf("continuation %s is not below the next record %s", last, numbers[i])
 		}
 		_, event := s.records(1)
 		note(event, i+1)
@@ -331,11 +332,11 @@ func TestContinuation(t *testing.T) {
 		want := strings.Join(all[p.before:], " ")
 		for _, kind := range []string{"AFTER_SEQUENCE_NUMBER", "AT_SEQUENCE_NUMBER"} {
 			if got := dataOf(t, e.read(e.iterator("s", shard0, kind, m{"StartingSequenceNumber": p.number}), nil)); got != want {
-				t.Errorf("an iterator %s behind %d records: %q", kind, p.before, got)
+				t.Errorf("iterator %s after %d records: %q", kind, p.before, got)
 			}
 			s := e.subscribe(arn, shard0, kind, m{"SequenceNumber": p.number})
 			if got, _ := s.records(3 - p.before); got != want {
-				t.Errorf("%s behind %d records: %q", kind, p.before, got)
+				t.Errorf("%s after %d records: %q", kind, p.before, got)
 			}
 			s.stop()
 		}
@@ -356,8 +357,8 @@ func TestSubscribeRefused(t *testing.T) {
 
 	unknown := prefix + "s/consumer/other:1795507200"
 	refused(latest(unknown, "0"), rnf, "Consumer "+unknown+", account 123456789012 not found.")
-	former := prefix + "s/consumer/c:1795507100"
-	refused(latest(former, "0"), rnf, "Consumer "+former+", account 123456789012 not found.")
+	earlier := prefix + "s/consumer/c:1795507100"
+	refused(latest(earlier, "0"), rnf, "Consumer "+earlier+", account 123456789012 not found.")
 	elsewhere := prefix + "none/consumer/c:1795507200"
 	refused(latest(elsewhere, "0"), rnf, "Consumer "+elsewhere+", account 123456789012 not found.")
 
@@ -381,8 +382,8 @@ func TestSubscribeRefused(t *testing.T) {
 		"1 validation error detected: Value 'NOW' at 'startingPosition.type' failed to satisfy constraint: Member must satisfy enum value set: [AFTER_SEQUENCE_NUMBER, LATEST, AT_TIMESTAMP, AT_SEQUENCE_NUMBER, TRIM_HORIZON]")
 }
 
-// TestRulesAsClientsSeeThem: what the shard's leader decides, in AWS's words.
-func TestRulesAsClientsSeeThem(t *testing.T) {
+// The gateway converts the leader's refusals of a subscription to AWS's errors.
+func TestSubscriptionRuleErrors(t *testing.T) {
 	const text = "Another active subscription exists for this consumer: 123456789012:s:shardId-000000000000:c"
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 1)
@@ -392,7 +393,7 @@ func TestRulesAsClientsSeeThem(t *testing.T) {
 			defer e.broker.mu.Unlock()
 			e.broker.onTail = func(string, *pb.TailRequest) stream.Kind { return k }
 		}
-		refuse(stream.AlreadyExists) // in the stream, as AWS does
+		refuse(stream.AlreadyExists) // the error arrives as an event, as on AWS
 		e.subscribe(arn, shard0, "LATEST", nil).mustFail("ResourceInUseException", text)
 		refuse(stream.LimitExceeded)
 		e.refused("SubscribeToShard", subscribeBody(arn, shard0, "LATEST", nil), "LimitExceededException",
@@ -400,22 +401,21 @@ func TestRulesAsClientsSeeThem(t *testing.T) {
 		refuse(0)
 		s := e.subscribe(arn, shard0, "LATEST", nil)
 		s.event()
-		e.broker.breakTails(stream.WrongState) // another one takes over
+		e.broker.breakTails(stream.WrongState) // another subscription takes over
 		s.mustFail("ResourceInUseException", text)
 
 		e.broker.mu.Lock()
 		defer e.broker.mu.Unlock()
 		for _, in := range e.broker.tails {
 			if sub := in.Subscription; sub.Consumer != "c" || sub.ConsumerCreatedS != e.clock.now().Unix() || len(sub.Id) != 16 || sub.Resumed {
-				t.Errorf("the leader was told %v", sub)
+				t.Errorf("the leader got %v", sub)
 			}
 		}
 	})
 }
 
-// TestSubscriptionSpeaks: also when there is nothing to say, and when its leader
-// says nothing.
-func TestSubscriptionSpeaks(t *testing.T) {
+// An idle subscription sends empty events, even if the leader is silent.
+func TestIdleSubscriptionSendsEvents(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		overAll(t, func(t *testing.T, e *env) {
 			id := e.create("s", 1)
@@ -435,7 +435,8 @@ func TestSubscriptionSpeaks(t *testing.T) {
 	}
 }
 
-// TestSilentLeaderIsAskedAgain: the same subscription, older.
+// If the leader is silent, the gateway opens a new Tail that resumes the same
+// subscription.
 func TestSilentLeaderIsAskedAgain(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
@@ -467,7 +468,8 @@ func TestSilentLeaderIsAskedAgain(t *testing.T) {
 	s.stop()
 }
 
-// TestSubscriptionReachesTheEndOfItsShard: its records, then one event without any that names the children.
+// A closed shard delivers its records, and then an empty event that names the
+// children.
 func TestSubscriptionReachesTheEndOfItsShard(t *testing.T) {
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 2)
@@ -527,8 +529,9 @@ func TestSubscriptionReachesTheEndOfItsShard(t *testing.T) {
 	})
 }
 
-// TestEndIsToldOnceTheMetadataHasIt: the leader knows of the end first.
-func TestEndIsToldOnceTheMetadataHasIt(t *testing.T) {
+// The leader reports the shard's end before the metadata does. The last event
+// must wait for the metadata.
+func TestLastEventWaitsForTheMetadata(t *testing.T) {
 	e := newEnv(t, quickly, func(_ *Config, f *fakeBroker) { f.resharding = true })
 	id := e.create("s", 1)
 	e.put("s", "k", "x")
@@ -540,13 +543,13 @@ func TestEndIsToldOnceTheMetadataHasIt(t *testing.T) {
 	e.broker.lags = true
 	e.broker.mu.Unlock()
 	var finishing sync.WaitGroup
-	finishing.Go(func() { e.broker.finish(id) }) // which waits until it shows
+	finishing.Go(func() { e.broker.finish(id) }) // finish blocks until the gateway sees the change
 	for range 3 {
 		if event := s.event(); event["ChildShards"] != nil {
-			t.Fatal("children that the metadata does not show")
+			t.Fatal("the event names children before the metadata does")
 		}
 	}
-	if _, err := e.broker.ReadIndex(t.Context(), nil); err != nil { // shows what was kept back
+	if _, err := e.broker.ReadIndex(t.Context(), nil); err != nil { // releases the held-back change
 		t.Fatal(err)
 	}
 	for s.event()["ChildShards"] == nil {
@@ -555,7 +558,7 @@ func TestEndIsToldOnceTheMetadataHasIt(t *testing.T) {
 	finishing.Wait()
 }
 
-func TestConsumerOrStreamGoes(t *testing.T) {
+func TestSubscriptionEndsWithConsumerOrStream(t *testing.T) {
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 1)
 		arn, other := e.consumer("c", id), e.consumer("d", id)
@@ -579,8 +582,8 @@ func TestConsumerOrStreamGoes(t *testing.T) {
 	}, func(c *Config, _ *fakeBroker) { c.SubscriptionBeat = time.Hour })
 }
 
-func TestSubscriptionEndsInOrder(t *testing.T) {
-	t.Run("after its time", func(t *testing.T) {
+func TestSubscriptionEndsCleanly(t *testing.T) {
+	t.Run("after its lifetime", func(t *testing.T) {
 		overAll(t, func(t *testing.T, e *env) {
 			id := e.create("s", 1)
 			s := e.subscribe(e.consumer("c", id), shard0, "LATEST", nil)
@@ -588,7 +591,7 @@ func TestSubscriptionEndsInOrder(t *testing.T) {
 			s.over()
 		}, func(c *Config, _ *fakeBroker) { c.SubscriptionLife = 50 * time.Millisecond })
 	})
-	t.Run("with the gateway", func(t *testing.T) {
+	t.Run("at shutdown", func(t *testing.T) {
 		overAll(t, func(t *testing.T, e *env) {
 			id := e.create("s", 1)
 			s := e.subscribe(e.consumer("c", id), shard0, "LATEST", nil)
@@ -601,8 +604,9 @@ func TestSubscriptionEndsInOrder(t *testing.T) {
 	})
 }
 
-// TestClientThatGoesIsNoticed while nothing is written.
-func TestClientThatGoesIsNoticed(t *testing.T) {
+// The gateway closes the Tail when the client disconnects, even if no event is
+// due.
+func TestSubscriberDisconnects(t *testing.T) {
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 1)
 		s := e.subscribe(e.consumer("c", id), shard0, "LATEST", nil)
@@ -623,15 +627,15 @@ func (e *env) awaitTails(n int) {
 	}
 }
 
-// TestSlowSubscriberIsCutOff: one who takes nothing in, while there is more for it
-// than the network holds.
+// The gateway disconnects a subscriber that stops reading, once the network
+// buffers are full.
 func TestSlowSubscriberIsCutOff(t *testing.T) {
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 1)
 		e.broker.fill(t, id, 20)
 		s := e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil)
 		e.awaitTails(0)
-		if err := e.g.service.LargeEvents.Acquire(t.Context(), e.g.service.LargeEvents.Size); err != nil { // it holds nothing any more
+		if err := e.g.service.LargeEvents.Acquire(t.Context(), e.g.service.LargeEvents.Size); err != nil { // succeeds once the subscription has released its memory
 			t.Fatal(err)
 		}
 		s.stop()
@@ -640,8 +644,8 @@ func TestSlowSubscriberIsCutOff(t *testing.T) {
 	})
 }
 
-// TestLargeBatchIsGivenInParts, each of a bounded size, in order.
-func TestLargeBatchIsGivenInParts(t *testing.T) {
+// The gateway splits a large batch into events of at most 1 MiB, in order.
+func TestLargeBatchIsSplitIntoEvents(t *testing.T) {
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 1)
 		var records []m
@@ -664,7 +668,7 @@ func TestLargeBatchIsGivenInParts(t *testing.T) {
 					want = "last"
 				}
 				if got := strings.TrimLeft(string(b), "x"); got != want {
-					t.Fatalf("%s, not %s", got, want)
+					t.Fatalf("%s, want %s", got, want)
 				}
 				size += len(b)
 				i++
@@ -680,8 +684,8 @@ func TestLargeBatchIsGivenInParts(t *testing.T) {
 	}, func(c *Config, _ *fakeBroker) { c.SubscriptionBeat = time.Hour })
 }
 
-// TestSubscribersWaitForRoom: with all room for events taken, a subscription
-// speaks and gives its records later.
+// While the event budget is exhausted, a subscription sends empty events. It
+// delivers the records when memory is free.
 func TestSubscribersWaitForRoom(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
@@ -702,8 +706,7 @@ func TestSubscribersWaitForRoom(t *testing.T) {
 	s.stop()
 }
 
-// TestLargeEventsTakeNoRoomFromOthers: when those who read large records slowly
-// hold all the room for these, other subscriptions don't wait.
+// An exhausted LargeEvents budget does not delay smaller events.
 func TestLargeEventsTakeNoRoomFromOthers(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
@@ -716,10 +719,10 @@ func TestLargeEventsTakeNoRoomFromOthers(t *testing.T) {
 		t.Fatalf("%d bytes", len(got))
 	}
 	e.ok("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": bytes.Repeat([]byte("y"), 900<<10)})
-	for behind := 0; behind < 3; { // it knows of the record, and has no room
+	for behind := 0; behind < 3; { // count the empty events that the gateway sends while the record waits
 		event := s.event()
 		if len(event["Records"].([]any)) > 0 {
-			t.Fatal("a large event without room")
+			t.Fatal("the gateway sent a large event without free memory")
 		}
 		if event["MillisBehindLatest"] != json.Number("0") {
 			behind++
@@ -732,7 +735,7 @@ func TestLargeEventsTakeNoRoomFromOthers(t *testing.T) {
 	s.stop()
 }
 
-// TestNothingAboveTheHighWatermark_I12 is given.
+// A subscription delivers no record above the high watermark.
 func TestNothingAboveTheHighWatermark_I12(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
@@ -753,8 +756,8 @@ func TestNothingAboveTheHighWatermark_I12(t *testing.T) {
 	s.stop()
 }
 
-// TestDamagedBatchIsNotGiven_I14: the stream ends with an error.
-func TestDamagedBatchIsNotGiven_I14(t *testing.T) {
+// A damaged batch ends the subscription with an error.
+func TestDamagedBatchIsNotDelivered_I14(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
 	e.put("s", "k", "x")
@@ -768,7 +771,7 @@ func TestDamagedBatchIsNotGiven_I14(t *testing.T) {
 	}
 }
 
-// TestSubscriptionOutlivesItsLeader: it goes on at the next one, from where it is.
+// A subscription resumes at the next leader, from its current offset.
 func TestSubscriptionOutlivesItsLeader(t *testing.T) {
 	for _, how := range []string{"moved", "killed"} {
 		t.Run(how, func(t *testing.T) {
@@ -783,7 +786,7 @@ func TestSubscriptionOutlivesItsLeader(t *testing.T) {
 				ce.nodes[0].kill()
 			}
 			ce.lead(id, "n2")
-			eventually(t, "the subscription goes on at n2", func() bool {
+			eventually(t, "the subscription resumes at n2", func() bool {
 				ce.broker.mu.Lock()
 				defer ce.broker.mu.Unlock()
 				return len(ce.broker.tails) > 1
@@ -805,8 +808,9 @@ func TestSubscriptionOutlivesItsLeader(t *testing.T) {
 	}
 }
 
-// TestSubscriptionSpeaksWithoutALeader, and ends when it has waited enough.
-func TestSubscriptionSpeaksWithoutALeader(t *testing.T) {
+// A subscription to an offline shard sends empty events, and fails after
+// OfflineWait.
+func TestSubscriptionToAnOfflineShard(t *testing.T) {
 	e := newEnv(t, quickly, func(c *Config, _ *fakeBroker) { c.OfflineWait = 200 * time.Millisecond })
 	id := e.create("s", 1)
 	s := e.subscribe(e.consumer("c", id), shard0, "LATEST", nil)
@@ -843,7 +847,7 @@ func TestSubscriptionMetrics(t *testing.T) {
 		}
 		return 0, false
 	}
-	// The gateway counts after it has written.
+	// Poll, because the gateway updates the metrics after it writes the event.
 	for name, want := range map[string]float64{"subscriptions": 1, "subscribe_total": 1, "subscribe_records_total": 1, "subscribe_bytes_total": 5} {
 		eventually(t, fmt.Sprint(name, " is ", want), func() bool { got, _ := read(name); return got == want })
 	}
@@ -854,8 +858,7 @@ func TestSubscriptionMetrics(t *testing.T) {
 	}
 }
 
-// TestSubscribeWithoutALPN: older Java SDKs begin HTTP/2 on TLS with its preface,
-// and negotiate nothing.
+// Older Java SDKs start HTTP/2 over TLS with the preface, without ALPN.
 func TestSubscribeWithoutALPN(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -885,7 +888,7 @@ func TestSubscribeWithoutALPN(t *testing.T) {
 	over.url, over.http = "http://"+l.Addr().String(), newClient(true)
 	over.http.Transport.(*http.Transport).DialContext = func(_ context.Context, network, address string) (net.Conn, error) {
 		c, err := tls.Dial(network, address, &tls.Config{InsecureSkipVerify: true})
-		return struct{ net.Conn }{c}, err // net/http is not to see that it is TLS
+		return struct{ net.Conn }{c}, err // hide TLS from net/http
 	}
 	s := over.subscribe(arn, shard0, "LATEST", nil)
 	e.put("s", "k", "x")

@@ -17,7 +17,7 @@ func rateText(shard int) string {
 	return fmt.Sprintf("Rate exceeded for shard shardId-%012d in stream s under account %s.", shard, testAccount)
 }
 
-// admit lets a shard take so many records in all.
+// admit limits the total number of records that each listed shard accepts.
 func (e *env) admit(left map[uint32]int) {
 	e.broker.mu.Lock()
 	defer e.broker.mu.Unlock()
@@ -41,8 +41,8 @@ func TestPutRecordThrottled(t *testing.T) {
 	e.put("s", "a", "x")
 }
 
-// TestPutRecordsThrottledInPart: one result per record, in the order of the
-// request, the first of a shard's records stored and the others not.
+// A throttled shard stores its leading records and fails the rest. The results
+// keep the request's order.
 func TestPutRecordsThrottledInPart(t *testing.T) {
 	keys := []string{"b", "a", "b", "f", "a", "b", "e"} // shards 1 0 1 1 0 1 2
 	for name, call := range map[string]func(*env, string, m) answer{
@@ -81,7 +81,8 @@ func TestPutRecordsThrottledInPart(t *testing.T) {
 			if got := dataOf(t, e.read(e.iterator("s", "shardId-000000000001", "TRIM_HORIZON", nil), nil)); got != "0 2" {
 				t.Errorf("shard 1 has %q", got)
 			}
-			// What the leader admits is sent once more, alone, with the same id.
+			// The gateway resends only the admitted records, with the same request
+			// id.
 			if n := len(e.broker.appends); n != 2 || len(e.broker.appends[1].Batches) != 1 {
 				t.Fatalf("%d appends", n)
 			}
@@ -94,8 +95,9 @@ func TestPutRecordsThrottledInPart(t *testing.T) {
 	}
 }
 
-// TestPutGivesUpOnAShardThatShrinks: others are quicker again and again.
-func TestPutGivesUpOnAShardThatShrinks(t *testing.T) {
+// If other puts keep using the shard's capacity first, the gateway gives up
+// after three smaller attempts.
+func TestPutGivesUpAfterRepeatedThrottling(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
 	var asked []int
@@ -115,7 +117,8 @@ func TestPutGivesUpOnAShardThatShrinks(t *testing.T) {
 	}
 }
 
-// TestAdmittedRecordsFollowTheLeader: it is gone when what it admitted is sent.
+// If the admitted part of a batch gets NotLeader, the gateway repeats that
+// part.
 func TestAdmittedRecordsFollowTheLeader(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -150,8 +153,8 @@ func TestReadsThrottled(t *testing.T) {
 	e.refused("GetShardIterator", m{"StreamName": "s", "ShardId": "1", "ShardIteratorType": "LATEST"}, exceeded, rateText(1))
 }
 
-// TestIteratorsAreCounted: the leader counts them all if it has limits, and is
-// not asked without need if it has none.
+// With shard limits, every GetShardIterator reaches the leader, which counts
+// it. Without limits, a sequence number needs no call to the leader.
 func TestIteratorsAreCounted(t *testing.T) {
 	for _, limits := range []bool{false, true} {
 		e := newEnv(t, func(_ *Config, f *fakeBroker) { f.nodes[0].ShardLimits = limits })
@@ -169,7 +172,7 @@ func TestIteratorsAreCounted(t *testing.T) {
 				want = 0
 			}
 			if n := len(e.broker.locates); n != want || n > 0 && !e.broker.locates[0].Iterator {
-				t.Errorf("%s with limits %v: %d questions, %v", kind, limits, n, e.broker.locates)
+				t.Errorf("%s with limits %v: %d calls of Locate, %v", kind, limits, n, e.broker.locates)
 			}
 		}
 		e.broker.editShard(id, 0, func(s *pb.Shard) {
@@ -178,14 +181,14 @@ func TestIteratorsAreCounted(t *testing.T) {
 		e.broker.locates = nil
 		e.iterator("s", "shardId-000000000000", "AT_SEQUENCE_NUMBER", m{"StartingSequenceNumber": number})
 		if len(e.broker.locates) != 0 {
-			t.Error("a closed shard is asked")
+			t.Error("the gateway called Locate for a closed shard")
 		}
 	}
 }
 
-// TestAdmittedRecordsMeetAReshard: that the leader admits the first records may
-// mean that it has them, from another attempt of the SDK's. So it is asked before
-// they go to its children (I22).
+// A leader may admit records because it has stored them for another attempt of
+// the SDK. After a split, the gateway must ask that leader before it sends them
+// to the children (I22).
 func TestAdmittedRecordsMeetAReshard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -206,12 +209,12 @@ func TestAdmittedRecordsMeetAReshard(t *testing.T) {
 	}
 	e.logs(id, "", "a c", "b")
 	if len(e.broker.finds) != 1 || e.broker.finds[0].Number != 0 {
-		t.Errorf("asked: %v", e.broker.finds)
+		t.Errorf("FindRepeat calls: %v", e.broker.finds)
 	}
 }
 
-// TestCallRates makes calls of each operation at one moment until one is refused,
-// in JSON and in CBOR. Whether they are good for anything else does not matter.
+// TestCallRates calls each operation with a stopped clock until the gateway
+// throttles it. The calls count even if they fail for other reasons.
 func TestCallRates(t *testing.T) {
 	arn := func(name string) string { return "arn:aws:kinesis:us-east-1:" + testAccount + ":stream/" + name }
 	byName := func(more m) func(string) m {
@@ -237,7 +240,7 @@ func TestCallRates(t *testing.T) {
 	key := m{"EncryptionType": "KMS", "KeyId": "k"}
 	metrics := m{"ShardLevelMetrics": []string{"ALL"}}
 	for op, c := range map[kinesis.Op]struct {
-		calls     int // in a second
+		calls     int // allowed calls per second; 0 means no limit
 		perStream bool
 		in        func(stream string) m
 	}{
@@ -274,7 +277,7 @@ func TestCallRates(t *testing.T) {
 		kinesis.UpdateStreamMode:              {5, false, byARN("StreamARN", m{"StreamModeDetails": m{"StreamMode": "PROVISIONED"}})},
 		kinesis.UpdateStreamWarmThroughput:    {5, false, byName(m{"WarmThroughputMiBps": 1})},
 
-		// These have limits for 24 hours, or of their shards.
+		// These operations have daily or per-shard limits instead.
 		kinesis.StartStreamEncryption: {0, false, byName(key)},
 		kinesis.StopStreamEncryption:  {0, false, byName(key)},
 		kinesis.PutRecord:             {0, false, byName(m{"PartitionKey": "k", "Data": []byte("d")})},
@@ -293,7 +296,7 @@ func TestCallRates(t *testing.T) {
 			if c.calls == 0 {
 				for range 30 {
 					if a := e.call(string(op), c.in("s")); isOver(a) {
-						t.Fatal("it has a limit")
+						t.Fatal("the operation is rate-limited")
 					}
 				}
 				return
@@ -302,7 +305,7 @@ func TestCallRates(t *testing.T) {
 				if a := e.call(string(op), c.in("s")); isOver(a) {
 					t.Fatalf("call %d: %s", i, a.raw)
 				} else if a.body["__type"] == "ValidationException" && op != kinesis.UpdateStreamWarmThroughput {
-					t.Fatalf("a bad test: %s", a.raw)
+					t.Fatalf("the test's input is invalid: %s", a.raw)
 				}
 			}
 			text := "Rate exceeded for account " + testAccount + "."
@@ -315,7 +318,7 @@ func TestCallRates(t *testing.T) {
 			}
 			e.clock.advance(time.Second / time.Duration(c.calls))
 			if a := e.call(string(op), c.in("s")); isOver(a) {
-				t.Errorf("it does not pass a while later: %s", a.raw)
+				t.Errorf("still throttled after one interval: %s", a.raw)
 			}
 		})
 	}
@@ -328,7 +331,7 @@ func TestNoCallRatesByDefault(t *testing.T) {
 	}
 }
 
-// TestPagesOfShardsCountForTheirStream: the token has its name.
+// A ListShards with only a token counts against the rate of the token's stream.
 func TestPagesOfShardsCountForTheirStream(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.AccountLimits = true })
 	e.create("s", 2)

@@ -27,6 +27,7 @@ type memNet struct {
 	noVotes   bool              // drops all vote requests
 	freeze    bool              // silences the next address that begins to send a snapshot
 	noAnswer  bool              // drops the reply to the next snapshot
+	halfway   func()            // if set, runs between a snapshot's request and its contents
 }
 
 func newMemNet() *memNet {
@@ -138,6 +139,9 @@ func (c *memConn) Write(p []byte) (int, error) {
 	c.net.mu.Unlock()
 	if lost {
 		return len(p), nil
+	}
+	if p[0] == installSnapshot && c.net.halfway != nil {
+		defer c.net.halfway()
 	}
 	return c.Conn.Write(p)
 }

@@ -313,7 +313,9 @@ func (t *transport) Close() error { return t.close() }
 // still compares the logs.
 //
 // Raft replaces its log with any snapshot that arrives. A late snapshot would
-// remove acknowledged entries, so receive skips it.
+// remove acknowledged entries, so receive skips it. But raft's last index goes
+// back if it finishes an older snapshot of its own after the leader's. It then
+// needs the leader's snapshot again.
 func (t *transport) receive() {
 	for {
 		var rpc raft.RPC
@@ -329,7 +331,7 @@ func (t *transport) receive() {
 			case *raft.RequestPreVoteRequest:
 				c.ID = anyVoter(r, c.ID)
 			case *raft.InstallSnapshotRequest:
-				if c.LastLogIndex <= r.AppliedIndex() && c.Term >= r.CurrentTerm() {
+				if c.LastLogIndex <= min(r.AppliedIndex(), r.LastIndex()) && c.Term >= r.CurrentTerm() {
 					go skipSnapshot(rpc, c.Term)
 					continue
 				}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -175,5 +176,31 @@ func TestSnapshotThatComesTwice(t *testing.T) {
 		}
 		synctest.Wait()
 		l.add(2, 21, 30, 2)
+	})
+}
+
+// A follower's own snapshot is due while it reads a newer one from the leader. Raft finishes
+// the older snapshot last, and then refuses the entries after the newer one. The leader sends
+// its snapshot again, and the follower must install it.
+func TestOwnSnapshotDuringTheLeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 0)
+		c.net.halfway = sync.OnceFunc(func() {
+			synctest.Wait()
+			c.nodes[0].raft.Snapshot()
+			synctest.Wait()
+		})
+		c.open(0)
+		defer c.stopAll()
+		l := newFakeLeader(c)
+		defer l.Close()
+		l.add(1, 1, 5, 0)
+		for range 2 {
+			if err := l.snapshot(2, 10); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		l.add(2, 11, 20, 2)
 	})
 }

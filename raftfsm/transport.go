@@ -364,6 +364,28 @@ func anyVoter(r *raft.Raft, id []byte) []byte {
 	return id
 }
 
+// RequestPreVote implements raft.WithPreVote.
+func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return retryBroken(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
+}
+
+// RequestVote implements raft.Transport.
+func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return retryBroken(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
+}
+
+// retryBroken repeats a call that fails quickly, once for each idle connection that raft may
+// keep. These connections are broken if the peer has restarted, and a candidate would try only
+// one of them in each election.
+func retryBroken(call func() error) error {
+	began := time.Now()
+	err := call()
+	for i := 0; err != nil && i < connPool && time.Since(began) < dialTimeout; i++ {
+		err = call()
+	}
+	return err
+}
+
 // answeredCall is an AppendEntries that a follower has accepted.
 type answeredCall struct{ number, term uint64 }
 

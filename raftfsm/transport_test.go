@@ -204,3 +204,26 @@ func TestOwnSnapshotDuringTheLeaders(t *testing.T) {
 		l.add(2, 11, 20, 2)
 	})
 }
+
+// Raft keeps idle connections, also to a peer that has restarted since. A request for a vote
+// must not fail on them: each failure costs an election timeout.
+func TestVotesReachARestartedPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 0)
+		c.open(0)
+		defer c.stopAll()
+		l := newFakeLeader(c)
+		defer l.Close()
+		l.add(1, 1, 5, 0)
+		c.stop(0)
+		c.open(0)
+		if err := l.RequestPreVote(l.id, l.at, &raft.RequestPreVoteRequest{RPCHeader: l.header}, new(raft.RequestPreVoteResponse)); err != nil {
+			t.Errorf("pre-vote: %v", err)
+		}
+		c.stop(0)
+		c.open(0)
+		if err := l.RequestVote(l.id, l.at, &raft.RequestVoteRequest{RPCHeader: l.header}, new(raft.RequestVoteResponse)); err != nil {
+			t.Errorf("vote: %v", err)
+		}
+	})
+}

@@ -67,6 +67,7 @@ type cursor struct {
 type sent struct {
 	end   stream.Offset
 	bytes int64
+	at    time.Duration
 }
 
 // shakeHands begins a new handshake.
@@ -83,6 +84,15 @@ func (c *cursor) shakeHands(r *Replica) {
 func (c *cursor) stopPushing() {
 	c.inFlight, c.bytes, c.hole = nil, 0, 0
 	c.generation++
+}
+
+// overdue reports whether the follower's answer to a handshake or to a batch is so late that a
+// message counts as lost. The time that a batch has waited for its lane does not count.
+func (c *cursor) overdue(now time.Duration) bool {
+	if c.state != pushing {
+		return now-c.handAt >= repeatAfter<<c.doublings
+	}
+	return len(c.inFlight) > 0 && now-max(c.progressAt, c.inFlight[0].at) >= lostAfter<<c.doublings
 }
 
 // mayJoin reports whether the metadata would probably let the follower join the in-sync set. The
@@ -178,7 +188,13 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 		c.bytes -= c.inFlight[i].bytes
 	}
 	c.inFlight = slices.Delete(c.inFlight, 0, i)
-	if begins || c.next < r.log.End() { // otherwise Fill has only a high watermark, which can wait
+	// Fill would change the lane too, but only after the old batches of all other shards. By then
+	// the follower may be in the in-sync set, and puts wait for it.
+	caughtUp := c.lane == CatchUp && len(c.inFlight) == 0 && c.next >= r.log.TailStart()
+	if caughtUp {
+		c.lane = Tail
+	}
+	if begins || caughtUp || c.next < r.log.End() { // otherwise Fill has only a high watermark, which can wait
 		r.env.PushReady(c.node, c.lane, r)
 	}
 	r.advance()
@@ -283,6 +299,7 @@ func (r *Replica) fillAppends(c *cursor, f *pb.PushFrame, budget int) (used int,
 		if !ok {
 			return 0, false
 		}
+		now := r.env.Elapsed()
 		for _, b := range batches {
 			n := int64(len(b))
 			if b.Base() > c.next {
@@ -292,7 +309,7 @@ func (r *Replica) fillAppends(c *cursor, f *pb.PushFrame, budget int) (used int,
 			f.Appends = append(f.Appends, r.appendMessage(c, b))
 			used += int(n)
 			c.next, c.bytes = b.End(), c.bytes+n
-			c.inFlight = append(c.inFlight, sent{b.End(), n})
+			c.inFlight = append(c.inFlight, sent{b.End(), n, now})
 		}
 		c.hwSent, c.startSent = r.hw, r.log.Start()
 		return used, used > 0 && c.next < r.log.End() && c.bytes < pushWindow

@@ -448,7 +448,7 @@ func (r *Replica) Tick() bool {
 		if c.acked && c.durable >= end {
 			c.progressAt = now
 		}
-		if c.state != pushing && now-c.handAt >= repeatAfter<<c.doublings || len(c.inFlight) > 0 && now-c.progressAt >= lostAfter<<c.doublings {
+		if c.overdue(now) {
 			c.doublings = min(c.doublings+1, mostDoublings)
 			c.shakeHands(r)
 		} else if c.state == pushing && len(c.inFlight) == 0 && c.next < end {

@@ -461,3 +461,50 @@ func TestIdleShardExpiresEverywhere_I17(t *testing.T) {
 		}
 	}
 }
+
+// newWorldWithEmptyFollower returns a world whose shard has got one put in each healStep. The
+// leader has none of them in memory, and the last node has just started with an empty disk.
+func newWorldWithEmptyFollower(puts int) (w *world, leader *node) {
+	w = newWorld(1, Options{Nodes: 3, Shards: 1})
+	w.wait(time.Second)
+	leader, follower := w.nodes[0], w.nodes[2]
+	for range puts {
+		w.putAt(leader, leader.only(), func() {})
+		w.wait(healStep)
+	}
+	log := leader.logs[leader.only().Key()]
+	log.evicted = log.End()
+	follower.crash()
+	follower.loseDisk()
+	follower.start()
+	follower.register()
+	return w, leader
+}
+
+// TestNewMemberLeavesTheCatchUpLane: a follower has caught up and joined, and other shards still
+// fill the catch-up lane. The next put must not wait for that lane.
+func TestNewMemberLeavesTheCatchUpLane(t *testing.T) {
+	defer report(t)
+	w, leader := newWorldWithEmptyFollower(3)
+	w.wait(2 * time.Second)
+	w.catchUpBusy = true
+	w.putAt(leader, leader.only(), func() {})
+	w.wait(time.Second)
+	if wrong := w.healed(); wrong != "" {
+		t.Error(wrong)
+	}
+}
+
+// TestWaitingBatchesAreNotLost: a follower's batches wait long for the catch-up lane. When they
+// leave, the leader must not begin a new handshake, which can overtake them and make them void.
+func TestWaitingBatchesAreNotLost(t *testing.T) {
+	defer report(t)
+	w, leader := newWorldWithEmptyFollower(3)
+	w.catchUpBusy = true
+	w.wait(5 * time.Second)
+	w.catchUpBusy = false
+	w.wait(healStep)
+	if f := leader.only().Status().Followers[1]; !f.Attached {
+		t.Errorf("the leader has begun a new handshake: %+v", f)
+	}
+}

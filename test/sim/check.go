@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/broker/replica"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -448,10 +449,16 @@ func (w *world) settle() {
 		if w.step >= n.disk.hangs {
 			n.disk.sync(len(n.disk.journal))
 		}
+		held := make(map[push]bool)
 		for len(n.pushes) > 0 {
-			p, _ := pick(w, n.pushes)
-			n.sendPush(p)
+			if p, _ := pick(w, n.pushes); p.lane == replica.CatchUp && w.catchUpBusy {
+				held[p] = true
+				delete(n.pushes, p)
+			} else {
+				n.sendPush(p)
+			}
 		}
+		n.pushes = held
 		for len(n.answers) > 0 {
 			p, _ := pick(w, n.answers)
 			n.sendAnswer(p)

@@ -92,6 +92,7 @@ type log struct {
 	key     stream.ReplicaKey
 	mem     *content
 	durable stream.Offset
+	evicted stream.Offset // memory has no batches below this offset
 	cuts    int
 	reads   int
 }
@@ -233,9 +234,9 @@ func (l *log) SetHW(o stream.Offset) {
 // logs use the catch-up lane too.
 func (l *log) TailStart() stream.Offset {
 	if n := len(l.mem.batches); n > 4 {
-		return l.mem.batches[n-4].Base()
+		return max(l.evicted, l.mem.batches[n-4].Base())
 	}
-	return l.mem.start
+	return max(l.evicted, l.mem.start)
 }
 
 func (l *log) Read(from, limit stream.Offset, maxBytes int) (out []stream.Batch, err error) {

@@ -41,6 +41,8 @@ type world struct {
 	trace []string
 	clock time.Duration
 	lag   time.Duration // delay of all messages in settle
+	// catchUpBusy makes settle hold back the catch-up lane, as the batches of other shards do.
+	catchUpBusy bool
 
 	states    []*metadata.State // the metadata after each command, oldest first
 	proposals []*pb.Command     // commands that raft has not committed yet

@@ -35,11 +35,10 @@ type cursor struct {
 
 	sendHand, sendCut bool // the next Fill sends the message
 	handAt            time.Duration
-	cutTo             stream.Offset
 	restart           bool // see reconcile
 
 	lane     Lane
-	next     stream.Offset // of the next batch to send
+	next     stream.Offset // of the next batch to send; while cutting, also of the cut
 	hole     stream.Offset // if above next, the leader's log lacks the records from next to here
 	inFlight []sent        // sent, but not acknowledged
 	bytes    int64         // of these batches
@@ -144,7 +143,7 @@ func (r *Replica) HandleReply(from stream.NodeID, m *pb.HandReply) {
 		r.env.Alarm(r, c.replica, "an in-sync follower has no epoch in common with its leader")
 		return
 	}
-	c.state, c.cutTo, c.restart, c.sendCut = cutting, to, restart, true
+	c.state, c.next, c.restart, c.sendCut = cutting, to, restart, true
 	c.handAt = r.env.Elapsed()
 	r.env.PushReady(c.node, Tail, r)
 }
@@ -176,7 +175,7 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 		if c.sendCut {
 			return
 		}
-		c.state, c.next, c.hwSent = pushing, c.cutTo, 0
+		c.state, c.hwSent = pushing, 0
 		c.progressAt = now
 	}
 	if !c.acked || durable > c.durable {
@@ -269,7 +268,7 @@ func (r *Replica) fillHandshake(c *cursor, f *pb.PushFrame) {
 		c.sendCut = false
 		f.Cuts = append(f.Cuts, &pb.Cut{
 			StreamId: uint64(id.Stream), Shard: id.Number, Epoch: uint32(r.epoch), Target: uint64(c.replica),
-			Session: c.session, To: uint64(c.cutTo), Restart: c.restart,
+			Session: c.session, To: uint64(c.next), Restart: c.restart,
 		})
 	}
 }

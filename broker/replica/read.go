@@ -50,14 +50,14 @@ func (r *Replica) settled(op string) (stream.Offset, error) {
 // a new leader's high watermark may be lower than that of the previous leader (I12).
 func (r *Replica) Latest() (stream.Offset, error) { return r.settled("replica.Latest") }
 
-// Start deletes the committed records that arrived before the cutoff (Unix ms), and returns the
-// first remaining offset (I17).
+// Start returns the first visible offset. Committed records that arrived before the cutoff (Unix
+// ms) are not visible (I17).
 func (r *Replica) Start(cutoff int64) (stream.Offset, error) {
 	hw, _, err := r.serving("replica.Start")
 	if err != nil {
 		return 0, err
 	}
-	return r.expire(cutoff, hw), nil
+	return r.firstVisible(cutoff, hw), nil
 }
 
 // Expire deletes the committed records that arrived before the cutoff (Unix ms). Only the leader
@@ -68,7 +68,7 @@ func (r *Replica) Expire(cutoff int64) {
 	r.repeats.expire(r.env.Elapsed())
 	r.unlock()
 	if hw, _, err := r.serving("replica.Expire"); err == nil {
-		r.sendStart(r.expire(cutoff, hw))
+		r.sendStart(r.log.TrimBefore(cutoff, hw))
 	}
 }
 
@@ -87,8 +87,33 @@ func (r *Replica) sendStart(start stream.Offset) {
 	}
 }
 
-func (r *Replica) expire(cutoff int64, hw stream.Offset) stream.Offset {
-	return r.log.TrimBefore(cutoff, hw)
+// firstVisible returns the offset after the committed records that arrived before the cutoff. It
+// deletes these records, but leaves those that a follower needs to Expire. Otherwise frequent
+// reads would move the log's start during each handshake, and a new replica could never begin.
+func (r *Replica) firstVisible(cutoff int64, hw stream.Offset) stream.Offset {
+	needed := r.firstNeeded(hw)
+	start := r.log.TrimBefore(cutoff, needed)
+	if needed <= start && start < hw {
+		if o, err := r.log.FindTime(cutoff); err == nil {
+			return min(o, hw)
+		}
+	}
+	return start
+}
+
+// firstNeeded returns the lowest offset that a live follower gets next, at most hw.
+func (r *Replica) firstNeeded(hw stream.Offset) stream.Offset {
+	r.mu.Lock()
+	defer r.unlock()
+	needed := hw
+	if r.lead != nil {
+		for _, c := range r.lead.cursors {
+			if c.eligible && c.state != handshaking {
+				needed = min(needed, c.next)
+			}
+		}
+	}
+	return needed
 }
 
 // ReadResult is the result of a Read.
@@ -115,7 +140,7 @@ func (r *Replica) Read(from stream.Offset, cutoff int64, maxRecords, maxBytes in
 	if err != nil {
 		return ReadResult{}, err
 	}
-	res := ReadResult{Start: r.expire(cutoff, hw), HighWatermark: hw, LastArrival: r.log.LastArrival(), Settling: !settled}
+	res := ReadResult{Start: r.firstVisible(cutoff, hw), HighWatermark: hw, LastArrival: r.log.LastArrival(), Settling: !settled}
 	from = max(from, res.Start)
 	for from < hw && maxRecords > 0 && (maxBytes > 0 || len(res.Batches) == 0) {
 		batches, err := r.log.Read(from, hw, min(maxBytes, readStep))
@@ -154,5 +179,5 @@ func (r *Replica) FindTime(ms, cutoff int64) (stream.Offset, error) {
 	if err != nil {
 		return 0, err
 	}
-	return min(max(o, r.expire(cutoff, hw)), hw), nil
+	return min(max(o, r.firstVisible(cutoff, hw)), hw), nil
 }

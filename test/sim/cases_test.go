@@ -508,3 +508,22 @@ func TestWaitingBatchesAreNotLost(t *testing.T) {
 		t.Errorf("the leader has begun a new handshake: %+v", f)
 	}
 }
+
+// TestCatchUpWhileRecordsExpire_I17: a shard is older than its retention, so each read finds that
+// more records have expired. A new replica must still catch up, and readers must not see them.
+func TestCatchUpWhileRecordsExpire_I17(t *testing.T) {
+	defer report(t)
+	const puts = 20
+	w, leader := newWorldWithEmptyFollower(puts)
+	for range 5 * puts {
+		w.putAt(leader, leader.only(), func() {})
+		w.wait(healStep)
+		cutoff := w.nowMs() - puts*healStep.Milliseconds()
+		if r, err := leader.only().Read(0, cutoff, 1, 1); err != nil || r.Batches[0].Arrival() != cutoff {
+			t.Fatalf("a read does not begin at the oldest record that has not expired: %v", err)
+		}
+	}
+	if sh := w.state().Shard(w.streamID, 0); len(sh.InSync) != 3 {
+		t.Errorf("the new replica has not joined: %+v", leader.only().Status())
+	}
+}

@@ -519,7 +519,11 @@ func (w *world) expire() {
 	for _, key := range sortedKeys(n.replicas) {
 		r := n.replicas[key]
 		if n.up && r.Status().Leading {
-			start, err := r.Start(w.nowMs() - int64(w.rng.IntN(20_000)))
+			cutoff := w.nowMs() - int64(w.rng.IntN(20_000))
+			if cutoff%2 == 0 {
+				r.Expire(cutoff) // also deletes records that followers still need
+			}
+			start, err := r.Start(cutoff)
 			if err == nil && start > w.low[key.Shard] {
 				w.logf("%s expires %s below %d", n.id, key, start)
 				w.low[key.Shard] = start

@@ -72,6 +72,7 @@ type repeats struct {
 	list   []remembered      // in the order of their offsets; their numbers are consecutive
 	first  uint64            // number of list[0]
 	byID   map[uint64]uint64 // hash of an id -> number of the newest batch that has it
+	peak   int               // the greatest length of list since rebuild
 	// The table lacks the batches below this offset until Restore has read them from the log. It
 	// is 0 if the table is complete.
 	from stream.Offset
@@ -204,6 +205,7 @@ func (t *repeats) push(s remembered, now time.Duration) {
 	s.since = now
 	t.index(s, t.first+uint64(len(t.list)))
 	t.list = append(t.list, s)
+	t.peak = max(t.peak, len(t.list))
 	t.count(1)
 }
 
@@ -255,6 +257,18 @@ func (t *repeats) expire(now time.Duration) {
 	for len(t.list) > 0 && t.list[0].since < now-stream.RepeatWindow {
 		t.forgetFirst()
 	}
+	if len(t.list) < t.peak/4 {
+		t.rebuild()
+	}
+}
+
+// rebuild allocates the list and the map at the size that they need now. Neither shrinks by itself.
+func (t *repeats) rebuild() {
+	t.peak = len(t.list)
+	t.list, t.byID = slices.Clone(t.list), make(map[uint64]uint64, 2*len(t.list))
+	for i, s := range t.list {
+		t.index(s, t.first+uint64(i))
+	}
 }
 
 // cut forgets the batches after an offset at which the log is cut.
@@ -280,11 +294,8 @@ func (t *repeats) restore(old []remembered, now time.Duration) {
 		}
 		t.list, t.first, t.byID = append(old, t.list...), 0, nil
 		t.count(len(old))
-		t.makeRoom() // before the map is made, because a map never shrinks
-		t.list, t.byID = slices.Clone(t.list), make(map[uint64]uint64, 2*len(t.list))
-		for i, s := range t.list {
-			t.index(s, t.first+uint64(i))
-		}
+		t.makeRoom()
+		t.rebuild()
 	}
 	t.from = 0
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/cipher"
 	"encoding/binary"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -241,6 +242,34 @@ func TestIdleShardForgetsRequests_I22(t *testing.T) {
 	}
 	if len(busy.repeats.list) != 4 || memory.Early() != 0 {
 		t.Fatalf("the busy shard remembers %d of 4, %d were forgotten early", len(busy.repeats.list), memory.Early())
+	}
+}
+
+// TestForgottenRequestsFreeTheirMemory has shards that are busy one after the other. Memory does
+// not count their forgotten requests, so the heap must not keep room for them.
+func TestForgottenRequestsFreeTheirMemory(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	memory := &Memory{Limit: 1 << 20}
+	tables, b, before := make([]repeats, 20), batchOf(1, 0, 0, 0, 0, 1), heap()
+	for i := range tables {
+		tables[i].memory = memory
+		for n := range uint64(memory.Limit / rememberedSize) {
+			binary.LittleEndian.PutUint64(b[56:], n)
+			tables[i].add(b, 0)
+		}
+		tables[i].add(b, stream.RepeatWindow)
+		tables[i].expire(stream.RepeatWindow + 1)
+	}
+	if kept := heap() - before; kept > memory.Limit {
+		t.Errorf("the heap keeps %d bytes, and %d are counted", kept, memory.Used())
+	}
+	if _, found := tables[0].find(b, false); found == 0 {
+		t.Error("the newest request is not remembered")
 	}
 }
 

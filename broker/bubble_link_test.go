@@ -3,11 +3,13 @@ package broker
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // TestBubbleLinkDown cuts the link between two brokers. Both still reach the third, which
@@ -76,4 +78,44 @@ func TestBubbleStartAfterALongStop(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestBubbleCatchUpUnderLoad restarts a follower while clients write twice as fast as the
+// catch-up rate. It must catch up, and copy the records that it has missed at that rate.
+func TestBubbleCatchUpUnderLoad(t *testing.T) {
+	const rate, missed = 1 << 20, 12 << 20
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		c.ensureStream("s", 1)
+		c.awaitHealthy()
+		id := c.state().StreamByName("s").Id
+		leader := c.node(metadata.LeaderNode(c.state().Shard(id, 0)))
+		follower := c.nodes[slices.IndexFunc(c.nodes, func(n *bubbleNode) bool { return n != leader && n != c.raftLeader() })]
+		value := strings.Repeat("v", rate/4)
+		put := func() {
+			r, err := leader.broker().Data().Append(context.Background(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{
+				Shard: &pb.ShardRef{StreamId: id}, Batch: newBubbleBatch(stream.ShardID{Stream: stream.StreamID(id)}, [16]byte{}, value),
+			}}})
+			if err != nil || r.Results[0].Error != 0 {
+				c.t.Fatal(r, err)
+			}
+		}
+		follower.kill()
+		for range missed / len(value) {
+			put()
+		}
+		follower.restart()
+		follower.awaitUp()
+		began := time.Now()
+		for !c.healthy() {
+			if time.Since(began) > missed/rate*time.Second {
+				c.t.Fatalf("after %v, the follower still lacks %d bytes", time.Since(began), leader.broker().host.Remaining())
+			}
+			put()
+			time.Sleep(time.Second / 8)
+		}
+		// The rate does not limit the first burst, and the batches in the leader's memory.
+		if took := time.Since(began); took < 2*time.Second {
+			c.t.Errorf("the follower has caught up after only %v", took)
+		}
+	}, func(c *bubbleCluster) { c.catchUpRate = rate })
 }

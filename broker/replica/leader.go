@@ -332,6 +332,9 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 		for _, c := range l.cursors {
 			if c.state == pushing {
 				r.env.PushReady(c.node, c.lane, r)
+				if c.lane == CatchUp {
+					r.env.Deferred(c.node, len(b))
+				}
 			}
 		}
 	}

@@ -78,6 +78,9 @@ type Env interface {
 	// MarkReady asks for a call of Fill within a few milliseconds. Fill has a newer high
 	// watermark for a node. If a batch is sent before that, the high watermark goes with it.
 	MarkReady(to stream.NodeID, lane Lane, r *Replica)
+	// Deferred reports the size of a new batch that a node gets later, because its follower is
+	// on the CatchUp lane.
+	Deferred(to stream.NodeID, bytes int)
 	// AnswerReady asks for a call of FillAnswer, which has answers for a node.
 	AnswerReady(to stream.NodeID, r *Replica)
 	// ProposeInSync proposes a change of the in-sync set to the raft leader. The replica reads

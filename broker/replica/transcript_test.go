@@ -279,6 +279,7 @@ func (m *machine) Elapsed() time.Duration                         { return m.sta
 func (m *machine) PushReady(to stream.NodeID, _ Lane, _ *Replica) { m.pushes[to] = true }
 func (m *machine) MarkReady(to stream.NodeID, _ Lane, _ *Replica) { m.pushes[to] = true }
 func (m *machine) AnswerReady(to stream.NodeID, _ *Replica)       { m.answers[to] = true }
+func (m *machine) Deferred(stream.NodeID, int)                    {}
 func (m *machine) NeedTick(*Replica)                              {}
 
 func (m *machine) ProposeInSync(_ *Replica, c *pb.InSyncChange) {

@@ -66,6 +66,8 @@ func (e *env) MarkReady(to stream.NodeID, lane replica.Lane, r *replica.Replica)
 	e.peers.peer(to).marks[lane].add(r)
 }
 
+func (e *env) Deferred(to stream.NodeID, bytes int) { e.peers.peer(to).deferred.Add(int64(bytes)) }
+
 func (e *env) AnswerReady(to stream.NodeID, r *replica.Replica) { e.peers.peer(to).answers.add(r) }
 
 func (e *env) NeedTick(r *replica.Replica) {

@@ -25,6 +25,8 @@ const (
 	pushFrame = 1 << 20
 	// catchUpBurst is how many bytes catch-up may send at once.
 	catchUpBurst = 4 << 20
+	// maxCredit limits the deferred bytes that catch-up may save up (see peer.deferred).
+	maxCredit = 64 << 20
 	// markDelay is how long a high watermark waits for a batch that it can be sent with.
 	markDelay = 5 * time.Millisecond
 	// pingEvery is how often a stream pings the other node. The answer comes after all
@@ -67,6 +69,10 @@ type peer struct {
 	// confirmed is when the last ping was sent that was answered, by peers.elapsed. At that
 	// time, no follower there had adopted a newer epoch without telling this node.
 	confirmed atomic.Int64
+	// deferred counts the bytes of new batches for followers there that are catching up.
+	// Catch-up may send as many in addition to its rate. Otherwise it would never end while
+	// clients write faster than that rate.
+	deferred atomic.Int64
 
 	mu         sync.Mutex
 	address    string             // empty if the broker was removed from the cluster
@@ -248,6 +254,7 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 	marking := time.NewTimer(time.Hour)
 	defer marking.Stop()
 	armed := false
+	var credit int64 // deferred bytes that catch-up has not used yet
 	for {
 		f := &pb.PushFrame{}
 		select {
@@ -289,10 +296,14 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 			return err // takeAnswers returns the reason
 		}
 		if lane == replica.CatchUp {
+			credit = min(credit+q.deferred.Swap(0), maxCredit) - int64(pushFrame-budget)
+		}
+		if credit < 0 {
 			// A batch can be larger than the frame's budget.
-			if err := p.catchUp.WaitN(ctx, min(pushFrame-budget, catchUpBurst)); err != nil {
+			if err := p.catchUp.WaitN(ctx, min(int(-credit), catchUpBurst)); err != nil {
 				return err
 			}
+			credit = 0
 		}
 	}
 }

@@ -44,7 +44,7 @@ type brokerCmd struct {
 	JournalBudget   int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much."`
 	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue."`
 	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
-	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind."`
+	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown may take to hand over leaderships and finish requests in flight."`
 }
 

@@ -264,6 +264,8 @@ func (e env) MarkReady(to stream.NodeID, lane replica.Lane, r *replica.Replica) 
 	e.PushReady(to, lane, r)
 }
 
+func (e env) Deferred(stream.NodeID, int) {}
+
 func (e env) AnswerReady(to stream.NodeID, r *replica.Replica) {
 	if e.alive() {
 		e.n.answers[push{to, 0, r.Key()}] = true

@@ -72,7 +72,7 @@ func All() []Saboteur {
 		}, []string{"isolate-from-brokers"}},
 		{mutants.Mutant{
 			Name: "ack-before-follower-sync", Rule: "a follower acknowledges only what it has synced (I2)",
-			Edits: []mutants.Edit{{"broker/replica/follower.go", "if durable := r.log.DurableEnd(); r.up.ackDue", "if durable := r.log.End(); r.up.owed"}},
+			Edits: []mutants.Edit{{"broker/replica/follower.go", "if durable := r.log.DurableEnd(); r.up.ackDue", "if durable := r.log.End(); r.up.ackDue"}},
 		}, []string{"power-slow"}},
 	}
 }

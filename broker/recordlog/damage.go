@@ -117,6 +117,9 @@ func (l *Log) GiveUp(ds []Damage) error {
 			return err
 		}
 	}
+	// As long as the journal has a destroyed frame, each start would report new damage.
+	l.gaveUp.Store(l.recovery.DamagedFrames > 0)
+	l.wakeFlusher()
 	return l.journal.doUnless(l.journal.starving(), op{})
 }
 

@@ -52,6 +52,9 @@ func (l *Log) flush() {
 	if l.deleteTrimmed() != nil {
 		return
 	}
+	if l.gaveUp.Swap(false) && l.checkpoint(0) != nil {
+		l.gaveUp.Store(true)
+	}
 	// A checkpoint cannot free the active file, even if it exceeds the budget.
 	if l.journal.liveBytes() > l.cfg.JournalBudget/2 && len(l.journal.filesNow()) > 1 {
 		_ = l.checkpoint(l.cfg.JournalBudget / 4)

@@ -145,6 +145,7 @@ type Log struct {
 	free          atomic.Int64 // free bytes on the disk at the last check
 	full          atomic.Bool  // a write found the disk full; checkSpace clears the flag
 	spaceChecked  bool         // checkSpace has run; after Open, only the flusher uses this field
+	gaveUp        atomic.Bool  // GiveUp has asked for a checkpoint
 	spareNumber   atomic.Int64
 	removedNumber atomic.Int64 // number of the newest entry in removed/
 	closed        sync.Once

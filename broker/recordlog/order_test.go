@@ -436,3 +436,30 @@ func TestPositionAfterABadLastSector(t *testing.T) {
 		t.Errorf("the position is %d and was %d, damage: %v", after, before, l.Damage())
 	}
 }
+
+// TestLostFrameIsGivenUpOnce restarts a log after an operator has given up a destroyed frame.
+// The replica must not be damaged again.
+func TestLostFrameIsGivenUpOnce(t *testing.T) {
+	cfg := small(vfs.NewMem())
+	l := open(t, cfg)
+	r := create(t, l, key(1))
+	add(t, r, 1, 500)
+	waitIdle(t, l)
+	_, lost := l.Position()
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	destroyFrames(t, cfg.FS.(*vfs.Mem), lost, lost)
+	l = open(t, cfg)
+	if len(l.Damage()) == 0 {
+		t.Fatal("the damage is not found")
+	}
+	if err := l.GiveUp(l.Damage()); err != nil {
+		t.Fatal(err)
+	}
+	add(t, l.Replica(r.key), 1, 500)
+	l.flush()
+	if d := crashed(t, l, cfg).Damage(); len(d) > 0 {
+		t.Error(d)
+	}
+}

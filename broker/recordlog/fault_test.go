@@ -907,3 +907,32 @@ func TestRecordThatLooksLikeAFrame(t *testing.T) {
 		})
 	}
 }
+
+// TestUnreadableEndOfTheJournal_I13 makes the journal unreadable from each page on. No later
+// frame shows that records were durable there, and yet each start must report them.
+func TestUnreadableEndOfTheJournal_I13(t *testing.T) {
+	fs := vfs.NewMem()
+	cfg := small(fs)
+	l := open(t, cfg)
+	r := create(t, l, key(1))
+	var want []stream.Batch
+	for i := range 14 {
+		want = append(want, add(t, r, 1, 500+i%3*4000))
+	}
+	waitIdle(t, l)
+	files := l.journal.filesNow()
+	fs = fs.Clone()
+	for i := len(files) - 1; i >= 0; i-- {
+		for pos := files[i].size - pageSize; pos >= 0 && (i > 0 || pos > 0); pos -= pageSize {
+			fs.BreakBlock(path.Join("/data/journal", journalName(files[i].seq)), pos)
+			cfg.FS = fs.Clone()
+			for start := range 2 {
+				l := open(t, cfg)
+				if _, err := countLost(l.Replica(r.key), want); err != nil {
+					t.Fatalf("from byte %d of file %d on, start %d: %v", pos, files[i].seq, start, err)
+				}
+				l.Close()
+			}
+		}
+	}
+}

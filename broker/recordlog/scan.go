@@ -27,6 +27,7 @@ type journalScan struct {
 	report   *RecoveryReport
 	cands    map[uint64]candidate // frames that search found, by number
 	searched bool
+	probed   bool   // whether probeEnd has run
 	synced   uint64 // highest frame that a later frame records as durable
 }
 
@@ -173,6 +174,9 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 					continue
 				}
 			}
+			if next > s.synced && !s.probed {
+				s.probeEnd(i, pos, next, ok, h)
+			}
 			if next > s.synced {
 				s.reportTorn(i, pos, ok, h, fr)
 				break
@@ -182,17 +186,10 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 		case fr == nil:
 			// The frame was durable, but even its directory is lost.
 			to := s.nextCandidate(next)
-			size := s.files[i].size - pos
-			if c, found := s.cands[to]; found && c.file == i {
-				size = c.pos - pos
-			} else if found {
-				size += c.pos
-			}
 			s.report.DamagedFrames += int(to - next)
-			if err := s.onLost(next, s.files[i].name, pos, size); err != nil {
+			if err := s.reportLost(i, pos, next, to); err != nil {
 				return 0, 0, err
 			}
-			s.report.damagedFiles = append(s.report.damagedFiles, s.files[i].seq)
 			// Never reuse the number of a lost frame. The next recovery would find the
 			// new frame and overlook the loss.
 			last, next, chained = to-1, to, false
@@ -214,6 +211,47 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 		next++
 	}
 	return max(last, first-1), lastCRC, nil
+}
+
+// probeEnd looks for bad sectors where the journal seems to end: at or after frame
+// next, and at the start of later files. Each unreadable page may be a frame. If a
+// frame after next may be among them, they all count as durable (I13).
+func (s *journalScan) probeEnd(i int, pos int64, next uint64, hasHead bool, h head) {
+	s.probed = true
+	frames, page := uint64(0), make([]byte, pageSize)
+	if hasHead {
+		frames, pos = 1, pos+int64(h.length)
+	}
+	for _, f := range s.files[i:] {
+		for ; pos < f.size && vfs.ReadBlocks(f.file, page, pos) != nil; pos += pageSize {
+			frames++
+		}
+		pos = 0
+	}
+	if frames > 1 {
+		s.synced = next + frames - 1
+	}
+}
+
+// reportLost calls onLost for each file that may have a part of the lost frames
+// [from, to). They begin at pos in file i.
+func (s *journalScan) reportLost(i int, pos int64, from, to uint64) error {
+	end, found := s.cands[to]
+	if !found {
+		end = candidate{file: len(s.files)}
+	}
+	for first := i; i == first || i < end.file || i == end.file && end.pos > 0; i, pos = i+1, 0 {
+		f := &s.files[i]
+		size := f.size - pos
+		if i == end.file {
+			size = end.pos - pos
+		}
+		s.report.damagedFiles = append(s.report.damagedFiles, f.seq)
+		if err := s.onLost(from, f.name, pos, size); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // reportTorn adds the incomplete last frame to the recovery report.

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
@@ -25,7 +26,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
 }
 
-// clock is the cluster's clock, which tests set.
+// clock is the cluster's time. It moves only when a test moves it.
 type clock struct{ ms atomic.Int64 }
 
 func newClock() *clock {
@@ -46,7 +47,7 @@ type env struct {
 	url    string
 	http   *http.Client
 	h2c    bool
-	sign   func(*http.Request) // nil: requests are not signed
+	sign   func(*http.Request) // if nil, requests are unsigned
 }
 
 // gatewayAhead is how far the clock of new gateways is ahead of the cluster's
@@ -211,7 +212,6 @@ func (e *env) call(op string, in m, headers ...string) answer {
 	return e.do(e.request("Kinesis_20131202."+op, "application/x-amz-json-1.1", body, headers...))
 }
 
-// callCBOR makes a call in CBOR.
 func (e *env) callCBOR(op string, in m) answer {
 	e.t.Helper()
 	body, err := cbor.Marshal(in)
@@ -221,7 +221,6 @@ func (e *env) callCBOR(op string, in m) answer {
 	return e.do(e.request("Kinesis_20131202."+op, "application/x-amz-cbor-1.1", body))
 }
 
-// ok makes a call that must succeed.
 func (e *env) ok(op string, in m) map[string]any {
 	e.t.Helper()
 	a := e.call(op, in)
@@ -250,7 +249,6 @@ func (a answer) mustBe(t testing.TB, status int, code, message string) {
 	}
 }
 
-// create creates a stream and returns its id.
 func (e *env) create(name string, shards int) uint64 {
 	e.t.Helper()
 	e.ok("CreateStream", m{"StreamName": name, "ShardCount": shards})
@@ -265,18 +263,14 @@ func (e *env) put(name, key, data string) map[string]any {
 func (e *env) iterator(name, shard, kind string, more m) string {
 	e.t.Helper()
 	in := m{"StreamName": name, "ShardId": shard, "ShardIteratorType": kind}
-	for k, v := range more {
-		in[k] = v
-	}
+	maps.Copy(in, more)
 	return e.ok("GetShardIterator", in)["ShardIterator"].(string)
 }
 
 func (e *env) read(iterator string, more m) map[string]any {
 	e.t.Helper()
 	in := m{"ShardIterator": iterator}
-	for k, v := range more {
-		in[k] = v
-	}
+	maps.Copy(in, more)
 	return e.ok("GetRecords", in)
 }
 

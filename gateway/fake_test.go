@@ -223,7 +223,6 @@ func (f *fakeBroker) publishLocked(e *pb.MetadataEvent) uint64 {
 	return f.index
 }
 
-// editShard changes a shard and publishes it.
 func (f *fakeBroker) editShard(id uint64, number uint32, edit func(*pb.Shard)) {
 	defer f.settle()
 	f.mu.Lock()
@@ -291,7 +290,6 @@ func (f *fakeBroker) activateLocked(id uint64) *pb.MetadataEvent {
 	return &pb.MetadataEvent{Streams: []*pb.Stream{s}, Shards: shards}
 }
 
-// remove deletes a stream from the metadata.
 func (f *fakeBroker) remove(id uint64) {
 	defer f.settle()
 	f.mu.Lock()
@@ -440,7 +438,6 @@ func (f *fakeBroker) createLocked(c *pb.CreateStream) (*pb.CommandResult, *pb.Me
 	return &pb.CommandResult{StreamId: s.Id}, e
 }
 
-// fakeData is the Data client of one node.
 type fakeData struct {
 	*fakeBroker
 	node string
@@ -623,7 +620,6 @@ func (f *fakeBroker) updateLocked(c *pb.UpdateStream) (*pb.CommandResult, *pb.Me
 	return &pb.CommandResult{}, &pb.MetadataEvent{Streams: []*pb.Stream{s}}
 }
 
-// takesLocked reports whether a shard takes records.
 func (f *fakeBroker) takesLocked(id stream.ShardID) bool {
 	i := slices.IndexFunc(f.shards[uint64(id.Stream)], func(s *pb.Shard) bool { return s.Number == id.Number })
 	return i >= 0 && f.shards[uint64(id.Stream)][i].State == pb.ShardState_SHARD_STATE_OPEN
@@ -734,7 +730,6 @@ func (f *fakeBroker) stream(id uint64) *pb.Stream {
 	return f.streams[id]
 }
 
-// finish ends a reshard.
 func (f *fakeBroker) finish(id uint64) {
 	defer f.settle()
 	f.mu.Lock()
@@ -850,7 +845,6 @@ func (f *fakeBroker) wakeTailsLocked() {
 	}
 }
 
-// breakTails fails all open tails with the given kind.
 func (f *fakeBroker) breakTails(kind stream.Kind) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -860,7 +854,6 @@ func (f *fakeBroker) breakTails(kind stream.Kind) {
 	f.wakeTailsLocked()
 }
 
-// openTails counts the tails that have not ended.
 func (f *fakeBroker) openTails() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
 	"strings"
 	"testing"
@@ -76,9 +77,7 @@ func TestGetShardIteratorErrors(t *testing.T) {
 	}
 	in := func(kind string, more m) m {
 		out := m{"StreamName": "s", "ShardId": shard0, "ShardIteratorType": kind}
-		for k, v := range more {
-			out[k] = v
-		}
+		maps.Copy(out, more)
 		return out
 	}
 	number := func(n string) m { return m{"StartingSequenceNumber": n} }
@@ -136,7 +135,7 @@ func TestIteratorFormat(t *testing.T) {
 		}
 		text = out["NextShardIterator"].(string)
 	}
-	// Empty answers have kept the position.
+	// The empty answers must not have moved the position.
 	e.put(long, "k", "x")
 	if got := dataOf(t, e.read(text, nil)); got != "x" {
 		t.Errorf("read %q", got)
@@ -212,7 +211,7 @@ func TestGetRecordsAnswer(t *testing.T) {
 	if string(r["Data"].([]byte)) != "data" || r["SequenceNumber"] != number || r["PartitionKey"] != "key ü" {
 		t.Errorf("CBOR: %v", r)
 	}
-	// Times are tag 1 with integer milliseconds.
+	// In CBOR, a time is tag 1 with integer milliseconds.
 	if !bytes.Contains(a.raw, []byte{0xc1, 0x1b, 0, 0, 1, 0xa2, 0x0c, 0x91, 0xa0, 0x7b}) {
 		t.Errorf("CBOR: %x", a.raw)
 	}

@@ -251,7 +251,6 @@ func (w *modelWorld) move(number uint32) {
 	})
 }
 
-// reshard changes the number of shards, and waits until that is done.
 func (w *modelWorld) reshard() {
 	w.broker.mu.Lock()
 	var open []*pb.Shard
@@ -308,7 +307,6 @@ func (w *modelWorld) reshard() {
 	}
 }
 
-// encrypt starts or stops the encryption of the stream.
 func (w *modelWorld) encrypt(g *Gateway) {
 	op := []string{"StartStreamEncryption", "StopStreamEncryption"}[w.draw(2)]
 	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"StreamName":"s","EncryptionType":"KMS","KeyId":"k"}`))
@@ -321,7 +319,6 @@ func (w *modelWorld) encrypt(g *Gateway) {
 	}
 }
 
-// modelData is the Data client of one node.
 type modelData struct {
 	pb.DataClient // nil, because puts never call the other methods
 
@@ -329,7 +326,6 @@ type modelData struct {
 	node  string
 }
 
-// leader returns the leader of a shard if it is on this node.
 func (d modelData) leader(ref *pb.ShardRef) (*modelShard, *replica.Replica, error) {
 	d.world.mu.Lock()
 	defer d.world.mu.Unlock()
@@ -662,7 +658,7 @@ func runModel(t *testing.T, seed uint64) {
 		}
 	}
 	time.Sleep(time.Minute) // let abandoned attempts finish
-	synctest.Wait()         // for the race detector
+	synctest.Wait()         // orders their writes before check, for the race detector
 	w.check(gateways[0], all)
 	for _, g := range gateways {
 		if err := g.Shutdown(t.Context()); err != nil {

@@ -111,7 +111,6 @@ func TestReshardShows(t *testing.T) {
 	over("s. s1. s2<s. s3<s. s4<s3+s1. s5<s2 s6<s2. s7<s4. s8<s4 s9<s6+s7", "s5<s2 s8<s4 s9<s6+s7", 3)
 }
 
-// refuseNext makes the next Reshard return r.
 func (f *fakeBroker) refuseNext(r *pb.CommandResult) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -307,7 +307,7 @@ func TestListShardsTokens(t *testing.T) {
 	if !slices.Equal(ids, []string{"3", "4"}) || last != nil {
 		t.Fatal(ids, last)
 	}
-	// The filter is in the token.
+	// The token keeps the filter, so the next page omits a newly closed shard.
 	e.broker.editShard(id, 4, func(s *pb.Shard) {
 		s.State, s.ClosedMs = pb.ShardState_SHARD_STATE_CLOSED, e.clock.now().UnixMilli()
 	})

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/big"
 	"net"
 	"net/http"
@@ -46,9 +47,7 @@ func (e *env) consumer(name string, id uint64, status ...pb.ConsumerStatus) stri
 
 func subscribeBody(arn, shard, kind string, more m) m {
 	position := m{"Type": kind}
-	for k, v := range more {
-		position[k] = v
-	}
+	maps.Copy(position, more)
 	return m{"ConsumerARN": arn, "ShardId": shard, "StartingPosition": position}
 }
 
@@ -105,7 +104,6 @@ func (s *events) frame() eventstream.Message {
 	return f
 }
 
-// event reads the next event.
 func (s *events) event() map[string]any {
 	s.t.Helper()
 	f := s.frame()

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -220,18 +221,14 @@ func TestCallRates(t *testing.T) {
 	byName := func(more m) func(string) m {
 		return func(name string) m {
 			in := m{"StreamName": name}
-			for k, v := range more {
-				in[k] = v
-			}
+			maps.Copy(in, more)
 			return in
 		}
 	}
 	byARN := func(member string, more m) func(string) m {
 		return func(name string) m {
 			in := m{member: arn(name)}
-			for k, v := range more {
-				in[k] = v
-			}
+			maps.Copy(in, more)
 			return in
 		}
 	}

@@ -154,7 +154,6 @@ func hasUnknown(m protoreflect.Message) bool {
 	return found
 }
 
-// refuse returns the result of a command that the rules do not allow.
 func refuse(kind stream.Kind, format string, args ...any) *pb.CommandResult {
 	return &pb.CommandResult{Error: pb.ErrorKind(kind), Detail: fmt.Sprintf(format, args...)}
 }

@@ -38,7 +38,7 @@ func (d *draft) initCluster(c *pb.InitCluster) *pb.CommandResult {
 // disk id alone decides whether their replicas still exist.
 const FeatureIncarnation = 2
 
-// FeatureExpected is the first feature level of brokers that know
+// FeatureExpected is the feature level that adds
 // RegisterBroker.expected_incarnation.
 const FeatureExpected = 4
 

@@ -236,7 +236,7 @@ func TestAlterInSync(t *testing.T) {
 		t.Fatal("a refused change changed the shard")
 	}
 
-	// Two changes of one shard in one command: the second is out of date (I10).
+	// If a command changes one in-sync set twice, the second change is stale (I10).
 	if got := w.items(alter("a", 1, inSync(sh, "a", "b"), inSync(sh, "a", "c"))); got != "NONE STALE" {
 		t.Error(got)
 	}

@@ -7,7 +7,6 @@ import (
 	"shardstream/stream"
 )
 
-// setFactors changes the replication factor and min-in-sync of shards.
 func (d *draft) setFactors(c *pb.SetFactors) *pb.CommandResult {
 	items := make([]pb.ErrorKind, len(c.GetChanges()))
 	for i, change := range c.GetChanges() {
@@ -120,7 +119,6 @@ func (d *draft) addReplica(c *pb.ReplicaPlace) stream.Kind {
 	return 0
 }
 
-// dropReplicas removes replicas from their shards permanently.
 func (d *draft) dropReplicas(c *pb.DropReplicas) *pb.CommandResult {
 	items := make([]pb.ErrorKind, len(c.GetReplicas()))
 	for i, r := range c.GetReplicas() {

@@ -441,13 +441,11 @@ func TestStreamsByName(t *testing.T) {
 	for _, name := range []string{"b", "c", "a", "ab", "B"} {
 		w.must(create(name, 1, "a"))
 	}
-	names := func(list []*pb.Stream) (s string) {
-		for _, st := range list {
-			s += st.GetName() + " "
-		}
-		return s
+	got := ""
+	for _, st := range w.s.Streams() {
+		got += st.GetName() + " "
 	}
-	if got := names(w.s.Streams()); got != "B a ab b c " {
+	if got != "B a ab b c " {
 		t.Error(got)
 	}
 }

@@ -48,14 +48,12 @@ func without(ids []uint64, id uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(ids), func(other uint64) bool { return other == id })
 }
 
-// inSyncOn reports whether a replica on the node is in sync.
 func inSyncOn(sh *pb.Shard, node string) bool {
 	return slices.ContainsFunc(sh.GetReplicas(), func(r *pb.Replica) bool {
 		return r.GetNodeId() == node && slices.Contains(sh.GetInSync(), r.GetId())
 	})
 }
 
-// replica returns the shard's replica with the given id, or nil.
 func replica(sh *pb.Shard, id uint64) *pb.Replica {
 	if i := replicaIndex(sh, id); i >= 0 {
 		return sh.GetReplicas()[i]

@@ -106,7 +106,7 @@ func (v *Stream) FindDataKey(id uint32) *pb.DataKey {
 // Consumer returns the consumer that a reference names, nil if there is none.
 func (v *Stream) Consumer(ref *pb.ConsumerRef) *pb.Consumer {
 	for _, c := range v.Consumers {
-		if c.Name == ref.Name && (ref.CreatedS == 0 || c.CreatedMs/1000 == ref.CreatedS) {
+		if isConsumer(c, ref) {
 			return c
 		}
 	}

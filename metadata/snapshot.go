@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"hash"
@@ -76,12 +77,7 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 func (s *State) byID() []*entry {
 	var all []*entry
 	s.each(func(e *entry) { all = append(all, e) })
-	slices.SortFunc(all, func(a, b *entry) int {
-		if a.stream.GetId() < b.stream.GetId() {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(all, func(a, b *entry) int { return cmp.Compare(a.stream.GetId(), b.stream.GetId()) })
 	return all
 }
 

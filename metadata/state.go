@@ -11,6 +11,7 @@
 package metadata
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 
@@ -138,27 +139,11 @@ func (s *State) each(f func(*entry)) {
 }
 
 func (s *State) findBroker(node string) (int, bool) {
-	return sort.Find(len(s.brokers), func(i int) int {
-		switch other := s.brokers[i].GetNodeId(); {
-		case node < other:
-			return -1
-		case node > other:
-			return 1
-		}
-		return 0
-	})
+	return sort.Find(len(s.brokers), func(i int) int { return cmp.Compare(node, s.brokers[i].GetNodeId()) })
 }
 
 func (b bucket) find(id uint64) (int, bool) {
-	return slices.BinarySearchFunc(b, id, func(e *entry, id uint64) int {
-		switch {
-		case e.stream.GetId() < id:
-			return -1
-		case e.stream.GetId() > id:
-			return 1
-		}
-		return 0
-	})
+	return slices.BinarySearchFunc(b, id, func(e *entry, id uint64) int { return cmp.Compare(e.stream.GetId(), id) })
 }
 
 // countOpen returns how many shards of the stream count against the quota.

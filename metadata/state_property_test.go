@@ -144,7 +144,7 @@ func TestStateProperties(tb *testing.T) {
 		}
 		checkDiff(t, nil, s)
 		checkDiff(t, began, s)
-		checkDiff(t, s, restored) // no pointer in common
+		checkDiff(t, s, restored) // the two states share no pointers
 		again := began
 		for i, c := range replay {
 			again, _ = again.Apply(first+uint64(i), c)
@@ -283,7 +283,6 @@ func (h *history) check(t *rapid.T, before, after *State, c *pb.Command) {
 	}
 }
 
-// checkStep checks one change of a shard.
 func checkStep(t *rapid.T, before *State, old, sh *pb.Shard, c *pb.Command) {
 	switch {
 	case sh.GetVersion() <= old.GetVersion() || sh.GetEpoch() < old.GetEpoch():

@@ -20,8 +20,8 @@ import (
 //     clients have seen never go back: a shard's new records and children
 //     always come after its existing records.
 
-// FeatureGaps is the first feature level of brokers that know gaps and let the
-// metadata's time go back.
+// FeatureGaps is the feature level that adds gaps and lets the cluster's
+// time go back.
 const FeatureGaps = 5
 
 const (
@@ -88,7 +88,7 @@ func withGap(gapsMs []int64, from, to int64) []int64 {
 	if n := len(gaps); n >= 4 && gaps[n-3] == from { // the new gap continues the previous gap
 		gaps = append(gaps[:n-3], to)
 	}
-	const longest = maxRetentionHours*3600*1000 + dayMs // a day more for data keys
+	const longest = maxRetentionHours*3600*1000 + dayMs // data keys outlive their records by a day
 	for oldest := livedSince(to, longest, gaps); gaps[1] <= oldest; {
 		gaps = gaps[2:]
 	}

@@ -141,7 +141,6 @@ func listStreamConsumers(c *operation.Call, in *kinesis.ListStreamConsumersInput
 	return out, nil
 }
 
-// byCreation returns the consumers sorted by creation time, then by name.
 func byCreation(consumers []*pb.Consumer) []*pb.Consumer {
 	return slices.SortedFunc(slices.Values(consumers), func(a, b *pb.Consumer) int {
 		return cmp.Or(cmp.Compare(a.CreatedMs, b.CreatedMs), cmp.Compare(a.Name, b.Name))
@@ -209,7 +208,7 @@ func Operations() operation.Table {
 
 const (
 	awsConsumers         = 20
-	awsConsumersWarm     = 50 // with a commitment
+	awsConsumersWarm     = 50 // the limit for accounts with a commitment
 	awsCreatingConsumers = 5
 	// maxConsumers applies without AccountLimits. It keeps a stream's metadata
 	// small.

@@ -290,7 +290,6 @@ func (s *subscription) gone() *kinesis.Error {
 	return kinesis.ShardDoesNotExist(stream.ShardName(s.t.Shard.Number), s.t.Stream.Name, s.t.Account)
 }
 
-// heard stores a message from the leader for delivery.
 func (s *subscription) heard(e *pb.TailEvent) {
 	s.pending, s.ended = e, e.Ended
 	s.tip = records.Tip{High: stream.Offset(e.HighWatermark), Arrival: e.LastArrivalMs, Settling: e.Settling}

@@ -129,7 +129,7 @@ func modeName(m pb.StreamMode) string {
 	return kinesis.StreamModeProvisioned
 }
 
-// ModeDetails returns a stream's mode as answers show it.
+// ModeDetails returns a stream's mode in the API's form.
 func ModeDetails(m pb.StreamMode) *kinesis.StreamModeDetails {
 	return &kinesis.StreamModeDetails{StreamMode: new(modeName(m))}
 }
@@ -228,7 +228,7 @@ func (c *Call) ShardNotFound(id string, a Address) *kinesis.Error {
 	return kinesis.ShardNotFound(id, a.Name, account)
 }
 
-// HashRange returns the hash keys of a shard as answers show them.
+// HashRange returns the hash keys of a shard in the API's form.
 func HashRange(s *pb.Shard) *kinesis.HashKeyRange {
 	r := metadata.HashRange(s)
 	return &kinesis.HashKeyRange{StartingHashKey: r.Start.String(), EndingHashKey: r.End.String()}

@@ -34,7 +34,7 @@ const (
 	coralUnknown       = `{"Output":{"__type":"com.amazon.coral.service#UnknownOperationException"},"Version":"1.0"}`
 )
 
-// Call is one call of an operation.
+// Call gives an operation its request and the shared Service.
 type Call struct {
 	*transport.Request
 	*Service

@@ -101,7 +101,6 @@ func (c *Call) Refused(r *pb.CommandResult, s Subject) *kinesis.Error {
 	return c.Fail(resultError(r.Error, r.Detail), s)
 }
 
-// resultError converts the kind and detail in a broker's answer to an error.
 func resultError(kind pb.ErrorKind, detail string) error {
 	return stream.Errorf(stream.Kind(kind), "broker", "%s", detail)
 }

@@ -164,7 +164,7 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// Service is what all calls of a gateway share.
+// Service holds the state that all calls of a gateway share.
 type Service struct {
 	Config  Config
 	Log     *slog.Logger

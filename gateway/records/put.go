@@ -59,7 +59,7 @@ func (r *putRecordState) appendData(dst []byte) ([]byte, error) {
 	return r.blob.AppendTo(dst)
 }
 
-// putGroup is what one attempt sends to one shard.
+// putGroup holds the records that one attempt sends to one shard.
 type putGroup struct {
 	shard *pb.Shard
 	node  string
@@ -126,7 +126,6 @@ func (p *put) recycle() {
 	puts.Put(p)
 }
 
-// fromScan fills p.records from p.scan.
 func (p *put) fromScan() {
 	p.records = p.records[:0]
 	for i := range p.scan.Entries {
@@ -169,7 +168,6 @@ func putTarget(c *operation.Call, a operation.Address, largest int) (*metadata.V
 
 func maxRecordSize(v *metadata.Stream) int { return int(v.MaxRecordKib) << 10 }
 
-// largest returns the size of the largest record, in bytes.
 func (p *put) largest() (size int) {
 	for i := range p.records {
 		size = max(size, p.records[i].size())
@@ -317,7 +315,6 @@ func (p *put) route(v *metadata.Stream) (waiting, missing int) {
 	return waiting, missing
 }
 
-// decodes reports whether the data of all records can be decoded.
 func (p *put) decodes() bool {
 	data := transport.GetBuffer(0)
 	defer func() { transport.PutBuffer(data) }()
@@ -527,7 +524,6 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 	return again
 }
 
-// succeed marks record i as stored with the given sequence number.
 func (p *put) succeed(m *metrics.Stream, i int, at stream.SequenceNumber) {
 	r := &p.records[i]
 	p.results[i] = kinesis.PutResult{Sequence: at}
@@ -538,7 +534,6 @@ func (p *put) succeed(m *metrics.Stream, i int, at stream.SequenceNumber) {
 	m.Shard(at.Shard).Wrote(size)
 }
 
-// giveUp fails the records that are not done.
 func (p *put) giveUp(v *metadata.Stream, account string, why stream.Kind) {
 	for i := range p.records {
 		r := &p.records[i]
@@ -558,7 +553,6 @@ func (p *put) giveUp(v *metadata.Stream, account string, why stream.Kind) {
 	}
 }
 
-// fail marks record i as failed and sets its error.
 func (p *put) fail(i int, kind stream.Kind, s operation.Subject) {
 	p.records[i].done = true
 	p.failed++
@@ -582,7 +576,6 @@ func logFailure(c *operation.Call, kind stream.Kind, detail, name string, shard 
 	c.Log.Error("put failed", "request", c.RequestID(), "stream", name, "shard", shard, "kind", kind, "detail", detail)
 }
 
-// count adds the put's results to the metrics.
 func (p *put) count(c *operation.Call, v *metadata.Stream) {
 	if p.stored+p.failed == 0 {
 		return // the data did not decode, so nothing was sent

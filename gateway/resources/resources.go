@@ -41,7 +41,6 @@ func locateResource(c *operation.Call, arn string) (resource, *kinesis.Error) {
 	return r, failure
 }
 
-// locateStream returns the resource for a stream's name or ARN.
 func locateStream(c *operation.Call, name, arn *string) (resource, *kinesis.Error) {
 	m, v, failure := c.Locate(name, arn)
 	if failure != nil {

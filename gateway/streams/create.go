@@ -20,7 +20,6 @@ import (
 //   - WarmThroughputMiBps above 0 requires an on-demand stream and an account
 //     with a commitment.
 
-// onDemandShards is how many shards an on-demand stream begins with.
 const onDemandShards = 4
 
 func createStream(c *operation.Call, in *kinesis.CreateStreamInput) (*operation.Empty, *kinesis.Error) {
@@ -59,7 +58,6 @@ func createStream(c *operation.Call, in *kinesis.CreateStreamInput) (*operation.
 	return nil, c.Refused(r, operation.Subject{Name: name, Account: account})
 }
 
-// createCommand returns the command for a checked input.
 func createCommand(c *operation.Call, in *kinesis.CreateStreamInput) (*pb.CreateStream, *kinesis.Error) {
 	mode := kinesis.StreamModeOnDemand
 	if in.StreamModeDetails != nil {

@@ -83,10 +83,8 @@ func encryptionType(v *metadata.Stream) string {
 // encryptionKey returns the KeyId of the stream's current data key, or nil if
 // the stream is not encrypted.
 func encryptionKey(v *metadata.Stream) *string {
-	for _, k := range v.DataKeys {
-		if k.Id == v.DataKey {
-			return new(k.KeyId)
-		}
+	if k := v.FindDataKey(v.DataKey); k != nil {
+		return new(k.KeyId)
 	}
 	return nil
 }

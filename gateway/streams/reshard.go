@@ -64,7 +64,6 @@ func updateShardCount(c *operation.Call, in *kinesis.UpdateShardCountInput) (*ki
 	}, nil
 }
 
-// shardNumbers parses the shard ids of a request.
 func shardNumbers(c *operation.Call, name, arn *string, ids ...string) ([]uint32, *kinesis.Error) {
 	a, failure := operation.AddressOf(operation.Deref(name), operation.Deref(arn))
 	if failure != nil {

@@ -101,7 +101,6 @@ func setMonitoring(c *operation.Call, name, arn *string, change func([]pb.ShardM
 	}, nil
 }
 
-// shardMetricNames are the API's names of the shard-level metrics.
 var shardMetricNames = map[pb.ShardMetric]string{
 	pb.ShardMetric_SHARD_METRIC_INCOMING_BYTES:                        kinesis.MetricsNameIncomingBytes,
 	pb.ShardMetric_SHARD_METRIC_INCOMING_RECORDS:                      kinesis.MetricsNameIncomingRecords,
@@ -139,7 +138,6 @@ type updateTarget struct {
 	cluster string // cluster id
 }
 
-// updateStream proposes a change of the stream that a request names.
 func updateStream(c *operation.Call, name, arn *string, change func(*metadata.Stream) *pb.UpdateStream) (t updateTarget, failure *kinesis.Error) {
 	if t, failure = updatable(c, name, arn); failure != nil {
 		return t, failure
@@ -319,7 +317,6 @@ func updateAccountSettings(c *operation.Call, in *kinesis.UpdateAccountSettingsI
 	return &kinesis.UpdateAccountSettingsOutput{MinimumThroughputBillingCommitment: commitment(c, c.Mirror.Load())}, nil
 }
 
-// commitment returns the account's commitment in the API's form.
 func commitment(c *operation.Call, m *metadata.View) *kinesis.MinimumThroughputBillingCommitmentOutput {
 	now, made := c.Clock.NowMs(), m.Cluster.GetCommitment()
 	out := &kinesis.MinimumThroughputBillingCommitmentOutput{Status: kinesis.MinimumThroughputBillingCommitmentOutputStatusDisabled}

@@ -73,7 +73,6 @@ func largeBudget(all int64, maxBody int) int64 {
 	return min(all, max(bufferSize(maxBody), all/4*3))
 }
 
-// bufferSize returns the size of a new buffer for n bytes.
 func bufferSize(n int) int64 {
 	if class := sizeClass(n); class < len(bufferSizes) {
 		return int64(bufferSizes[class])

@@ -246,7 +246,6 @@ func setIDs(h http.Header, id [16]byte) {
 	h["x-amz-id-2"] = []string{string(appendExtendedID(nil))}
 }
 
-// appendExtendedID appends a new x-amz-id-2.
 func appendExtendedID(dst []byte) []byte {
 	var extended [72]byte
 	for i := 0; i < len(extended); i += 8 {

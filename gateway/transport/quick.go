@@ -75,7 +75,6 @@ const (
 	quickClosed
 )
 
-// quickListener wraps each accepted connection in a quickConn.
 type quickListener struct {
 	net.Listener
 	server *Server
@@ -448,7 +447,6 @@ type quickField struct{ name, value []byte }
 
 var quickStreams = []byte(".SubscribeToShard")
 
-// maxQuickFields bounds the fields of a plain request.
 const maxQuickFields = 64
 
 // foreign lists the header fields that send a request to net/http.

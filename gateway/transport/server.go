@@ -53,7 +53,7 @@ func New(cfg Config) *Server {
 		MaxHeaderBytes:    64 << 10,
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 		HTTP2: &http.HTTP2Config{
-			// KCL holds one stream per shard that it is subscribed to.
+			// The KCL opens one HTTP/2 stream per subscribed shard.
 			MaxConcurrentStreams: 5000,
 			// Close the connection if the client stops reading.
 			WriteByteTimeout: s.cfg.BodyGrace,
@@ -121,7 +121,6 @@ func (l tlsListener) Accept() (net.Conn, error) {
 	return struct{ net.Conn }{tls.Server(c, l.config)}, nil
 }
 
-// boundedListener accepts no more connections than it has slots.
 type boundedListener struct {
 	net.Listener
 	slots  chan struct{} // a semaphore with one element per open connection

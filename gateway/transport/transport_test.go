@@ -380,7 +380,6 @@ func FuzzQuickAnswersAsHTTP(f *testing.F) {
 	})
 }
 
-// TestPlainRequestsStayBelowHTTP checks that net/http does not see the requests of SDKs.
 func TestPlainRequestsStayBelowHTTP(t *testing.T) {
 	s, address := start(t, 1<<20, func(*Request) Reply { return Reply{Status: http.StatusOK} })
 	c := dial(t, address)

@@ -56,6 +56,11 @@ type cursor struct {
 	progressAt       time.Duration // when durable increased, or the leader last waited for nothing
 	doublings        int           // how often repeatAfter and lostAfter have doubled for it
 
+	// awaited makes the high watermark wait for this follower until the next Tick. The follower
+	// may join, and is less than one tick behind. In a busy shard, a follower that is slower than
+	// the members would otherwise never reach the high watermark.
+	awaited bool
+
 	refusedAt   time.Duration // when the metadata last refused to let it join; 0 if never
 	barredUntil time.Duration
 	barredFor   time.Duration // the last time

@@ -52,6 +52,7 @@ type leadership struct {
 
 	cursors  []*cursor
 	tickedAt time.Duration
+	tickedHW stream.Offset // the high watermark at tickedAt
 
 	first, last *waiter // puts that are not committed, in the order of their offsets
 	uncommitted int64   // bytes of these puts
@@ -75,7 +76,7 @@ func (r *Replica) takeOver() {
 	}
 	r.role = leading
 	r.hw = max(r.hw, r.log.Start())
-	r.lead = &leadership{epochStart: r.log.End()}
+	r.lead = &leadership{epochStart: r.log.End(), tickedHW: r.hw}
 	r.lead.setView(r, v)
 	r.advance()
 	r.needTick()
@@ -188,7 +189,7 @@ func (r *Replica) needTick() {
 	}
 	r.ticking = true
 	now := r.env.Elapsed()
-	r.lead.tickedAt = now
+	r.lead.tickedAt, r.lead.tickedHW = now, r.hw
 	for _, c := range r.lead.cursors {
 		c.progressAt = now
 	}
@@ -217,6 +218,11 @@ func (r *Replica) commitPoint() (stream.Offset, bool) {
 func (r *Replica) advance() {
 	l := r.lead
 	hw, known := r.commitPoint()
+	for _, c := range l.cursors {
+		if c.awaited {
+			hw = min(hw, c.durable)
+		}
+	}
 	if !known || hw <= r.hw {
 		r.seal()
 		return
@@ -457,10 +463,13 @@ func (r *Replica) Tick() bool {
 		} else if c.state == pushing && len(c.inFlight) == 0 && c.next < end {
 			r.env.PushReady(c.node, c.lane, r) // the last read for it has failed
 		}
-		quiet = quiet && c.acked && c.durable >= end && slices.Contains(l.inSync, c.replica)
+		member := slices.Contains(l.inSync, c.replica)
+		c.awaited = !member && l.pending == nil && c.mayJoin(now) && now >= c.barredUntil && l.tickedHW <= c.durable && c.durable < r.hw
+		quiet = quiet && c.acked && c.durable >= end && member
 	}
 	r.changeInSync()
-	r.seal()
+	r.advance()
+	l.tickedHW = r.hw
 	r.ticking = !quiet || l.pending != nil || r.view.Sealing
 	return r.ticking
 }

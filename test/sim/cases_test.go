@@ -527,3 +527,19 @@ func TestCatchUpWhileRecordsExpire_I17(t *testing.T) {
 		t.Errorf("the new replica has not joined: %+v", leader.only().Status())
 	}
 }
+
+// TestSlowerFollowerJoins: a follower's disk is a little slower than the others, and the puts
+// never pause. So the high watermark is ahead of each of its acknowledgements. It must still join.
+func TestSlowerFollowerJoins(t *testing.T) {
+	defer report(t)
+	w, leader := newWorldWithEmptyFollower(3)
+	w.nodes[2].disk.slow = true
+	for range 60 {
+		w.putAt(leader, leader.only(), func() {})
+		w.wait(healStep)
+		w.check()
+	}
+	if sh := w.state().Shard(w.streamID, 0); len(sh.InSync) != 3 {
+		t.Errorf("the replica has not joined: %+v", leader.only().Status())
+	}
+}

@@ -446,7 +446,10 @@ func (w *world) settle() {
 		for _, key := range sortedKeys(n.replicas) {
 			w.readBack(n.replicas[key])
 		}
-		if w.step >= n.disk.hangs {
+		if n.disk.slow {
+			n.disk.sync(n.disk.due)
+			n.disk.due = len(n.disk.journal)
+		} else if w.step >= n.disk.hangs {
 			n.disk.sync(len(n.disk.journal))
 		}
 		held := make(map[push]bool)

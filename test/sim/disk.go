@@ -17,6 +17,8 @@ type disk struct {
 	journal     []op // unsynced writes
 	hangs       int  // no sync completes before this step
 	full        bool // makes appends fail
+	slow        bool // settle syncs each write one step later
+	due         int  // writes of a slow disk that the next settle syncs
 }
 
 // content is one replica's log.

@@ -261,9 +261,7 @@ func (w *modelWorld) reshard() {
 	}
 	least := (len(open) + 1) / 2
 	change := &pb.Reshard{StreamId: w.stream, Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: uint32(least + w.draw(min(2*len(open), 6)-least+1))}
-	if w.limited {
-		// Only split. A merge can store records twice; see "Limits and merges" in
-		// DESIGN.md.
+	if w.draw(3) == 0 {
 		s := open[w.draw(len(open))]
 		middle := stream.HashKey{Hi: s.Range.StartHi/2 + s.Range.EndHi/2 + 1}
 		if len(open) == 12 || middle.Hi>>60 == s.Range.StartHi>>60 {
@@ -352,6 +350,9 @@ func (d modelData) travel(ctx context.Context) error {
 }
 
 func (d modelData) Append(ctx context.Context, in *pb.AppendRequest, _ ...grpc.CallOption) (*pb.AppendResponse, error) {
+	if in.Batches[0].Part { // let reshards and retries come between a refusal and the admitted part
+		d.world.pause(time.Second)
+	}
 	if err := d.travel(ctx); err != nil {
 		return nil, err
 	}

@@ -205,13 +205,29 @@ func TestAdmittedRecordsMeetAReshard(t *testing.T) {
 	}
 	e.broker.mu.Unlock()
 	a := e.call("PutRecords", lowAndHigh("a", "b", "c", "d"))
-	if a.status != 200 || fmt.Sprint(a.body["FailedRecordCount"]) != "1" {
+	if a.status != 200 || fmt.Sprint(a.body["FailedRecordCount"]) != "0" {
 		t.Fatalf("%d %s", a.status, a.raw)
 	}
-	e.logs(id, "", "a c", "b")
+	e.logs(id, "", "a c", "b d")
 	if len(e.broker.finds) != 1 || e.broker.finds[0].Number != 0 {
 		t.Errorf("FindRepeat calls: %v", e.broker.finds)
 	}
+}
+
+// TestRefusedRecordsMeetAMerge_I19 merges a shard that has refused a record with one whose
+// records still wait. If the child got only "a c", it would take "a b" of a retry for these.
+func TestRefusedRecordsMeetAMerge_I19(t *testing.T) {
+	e := newEnv(t)
+	id := e.create("s", 2)
+	e.broker.onAppend = func(_ string, shard stream.ShardID) (stream.Kind, error) {
+		if shard.Number == 1 {
+			_, merged := e.broker.reshardLocked(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_MERGE, AdjacentShard: 1})
+			e.broker.publishLocked(merged)
+		}
+		return []stream.Kind{stream.Unavailable, stream.Throttled, 0}[shard.Number], nil
+	}
+	e.ok("PutRecords", lowAndHigh("a", "b", "c"))
+	e.logs(id, "", "", "a b c")
 }
 
 // TestCallRates calls each operation with a stopped clock until the gateway

@@ -259,7 +259,29 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 			p.giveUp(v, account, again)
 			return true
 		}
+		p.resumeRefused(v, next)
 		v = next
+	}
+}
+
+// resumeRefused takes back the failures of records whose shard was closed between two
+// versions of the stream. These records go to the children together with those that still wait.
+//
+// So each attempt of an SDK offers a child the same records: all that no parent has stored.
+// The child's leader relies on that. If one attempt left out a record in the middle, the leader
+// would take the next attempt's records for those that it has, and acknowledge them (I19).
+func (p *put) resumeRefused(old, now *metadata.Stream) {
+	for i := range p.records {
+		if p.results[i].ErrorCode == "" {
+			continue
+		}
+		r := &p.records[i]
+		number := old.Route(r.hash).Shard.Number
+		if now.Shard(number).GetState() == pb.ShardState_SHARD_STATE_CLOSED {
+			r.done, p.results[i] = false, kinesis.PutResult{}
+			r.perhapsIn, p.doubt = int64(number)+1, true
+			p.failed--
+		}
 	}
 }
 

@@ -212,6 +212,37 @@ func TestRefusedChangeDelaysNoOther(t *testing.T) {
 	})
 }
 
+// TestOutdatedPlacementIsRepeated changes the metadata after the raft leader has placed
+// new shards, and before the command is applied. The caller must not notice that.
+func TestOutdatedPlacementIsRepeated(t *testing.T) {
+	create := func(limit uint32) *pb.Command {
+		return &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: "new", ShardCount: 1, CreatingLimit: limit}}}
+	}
+	split := &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{StreamId: 1, Kind: pb.ReshardKind_RESHARD_KIND_SPLIT, SplitAtHi: 1}}}
+	stop := stopCommand(&pb.Broker{NodeId: "c", Incarnation: 1})
+	activate := &pb.Command{TimeMs: time.Now().UnixMilli(), Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: 2}}}
+	for name, c := range map[string]struct{ command, between *pb.Command }{
+		"a limit ends":                {create(1), activate},
+		"a broker stops":              {create(0), stop},
+		"a broker stops, for a split": {split, stop},
+	} {
+		inControlWorld(t, func(w *controlWorld) {
+			w.create("active", 0)
+			w.create("creating", time.Minute)
+			pass(2 * time.Second)
+			w.raft.before = func(_ string, got *pb.Command) error {
+				if got == c.command {
+					w.raft.apply(c.between)
+				}
+				return nil
+			}
+			if result, err := w.nodes["a"].control.Propose(w.ctx, c.command); err != nil || result.Error != 0 {
+				t.Errorf("%s: %v, %v", name, result, err)
+			}
+		})
+	}
+}
+
 // create creates a stream that becomes ACTIVE after the delay. All its replicas are on
 // their disks.
 func (w *controlWorld) create(name string, delay time.Duration) (id uint64) {

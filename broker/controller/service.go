@@ -176,6 +176,9 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 	if err := link.CheckFeature(state, cmd); err != nil {
 		return nil, err
 	}
+	if cmd.GetCreateStream() != nil || cmd.GetReshard() != nil {
+		return s.proposeShards(ctx, cmd)
+	}
 	stampCommand(state, s.Control.Clock.AgreedMs(), cmd)
 	if r := cmd.GetRemoveBroker(); r == nil || r.Forget {
 		return s.Control.Meta.Propose(ctx, cmd)
@@ -185,6 +188,22 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 		return nil, err
 	}
 	return c.remove(ctx, cmd)
+}
+
+// placeAttempts is how often proposeShards places the shards of one command.
+const placeAttempts = 3
+
+// proposeShards proposes a command that creates shards. Another command can come between
+// the placement and this one, and stop a broker or end a limit. The metadata then refuses
+// the placement as Stale, and proposeShards places the shards again.
+func (s *Service) proposeShards(ctx context.Context, cmd *pb.Command) (*pb.CommandResult, error) {
+	for attempt := 1; ; attempt++ {
+		stampCommand(s.Control.Meta.State(), s.Control.Clock.AgreedMs(), cmd)
+		result, err := s.Control.Meta.Propose(ctx, cmd)
+		if stream.Kind(result.GetError()) != stream.Stale || attempt == placeAttempts {
+			return result, err
+		}
+	}
 }
 
 // VotersWait returns which change of the voters waits, and for what. It returns "" if none

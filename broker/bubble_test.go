@@ -329,6 +329,26 @@ func TestBubbleReplacement(t *testing.T) {
 	}, func(c *bubbleCluster) { c.replaceAfter = 5 * time.Second })
 }
 
+// TestBubbleShortOutageIsNoAbsence stops all nodes for longer than ReplaceAfter, but too
+// briefly for a gap. The node that stopped first starts last, and must keep its replicas.
+func TestBubbleShortOutageIsNoAbsence(t *testing.T) {
+	inBubbleCluster(t, 4, func(c *bubbleCluster) {
+		c.ensureStream("s", 4)
+		late := c.nodes[3]
+		late.kill()
+		time.Sleep(time.Second)
+		c.downFor(11 * time.Minute)
+		for _, n := range c.nodes[:3] {
+			n.restart()
+		}
+		time.Sleep(15 * time.Second)
+		if !holdsReplicas(c.state(), late.name) {
+			t.Error("other nodes have copied its replicas at once")
+		}
+		c.await("the node is given up", func() bool { return !holdsReplicas(c.state(), late.name) })
+	}, func(c *bubbleCluster) { c.replaceAfter = 20 * time.Second })
+}
+
 var errKilledThere = errors.New("killed at this step")
 
 // restartInSteps restarts the node again and again. It kills the first start at its first

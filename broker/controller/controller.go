@@ -43,6 +43,8 @@ type Config struct {
 	// Lag returns this node's scheduling lag. Nil means that there is none.
 	Lag    func() time.Duration
 	Logger *slog.Logger
+
+	started time.Time // when this process began to serve; Lead sets it
 }
 
 // controller works for one term of this node as raft leader. It receives the brokers'
@@ -321,6 +323,7 @@ func (c *controller) view(now time.Time, state *metadata.State) (view planView, 
 		eligible: make(map[string]bool), health: make(map[string]link.Health), away: make(map[string]time.Duration),
 		balance: now.Sub(c.balancedAt) >= balanceEvery || state.Cluster().GetRebalancingSinceMs() != 0,
 	}
+	view.startedMs = view.nowMs - now.Sub(c.cfg.started).Milliseconds()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, b := range state.Brokers() {

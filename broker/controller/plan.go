@@ -23,6 +23,7 @@ const (
 // planView is what a plan needs besides the metadata. The maps are by node.
 type planView struct {
 	nowMs        int64 // the cluster's time
+	startedMs    int64 // the cluster's time at which this process began to serve
 	replaceAfter time.Duration
 	eligible     map[string]bool // leaderships may move to these brokers to balance the cluster
 	health       map[string]link.Health
@@ -412,6 +413,9 @@ func (p *planner) giveUpBrokers() {
 		case b.State != pb.BrokerState_BROKER_STATE_LIVE:
 			away = max(away, unchanged(p.state, b, p.view.nowMs))
 		}
+		// The whole cluster may have been down before this process started. An outage of up to
+		// MaxStep leaves no gap in the metadata, so that much of the earlier time does not count.
+		away = min(away, max(away-metadata.MaxStep, time.Duration(p.view.nowMs-p.view.startedMs)*time.Millisecond))
 		p.givenUp[node] = p.dueOrSchedule(p.view.nowMs + (p.view.replaceAfter - away).Milliseconds())
 	}
 }

@@ -294,6 +294,7 @@ func (s *Service) Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.Prom
 // Lead runs a controller whenever this node is the raft leader. It returns when the context
 // is cancelled.
 func (s *Service) Lead(ctx context.Context, cfg Config) {
+	cfg.started = time.Now()
 	previousLeader := ""
 	for ctx.Err() == nil {
 		if !s.Control.Meta.IsLeader() {

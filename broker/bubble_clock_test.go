@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -148,6 +149,24 @@ func TestBubbleWrongClock_I17(t *testing.T) {
 			})
 		}
 	}
+}
+
+// One of three brokers is down, and another one is fenced but still votes, as during its
+// start or its stop. The wrong clock of the third must not become the cluster's time.
+func TestBubbleOneClockIsNoMajority_I17(t *testing.T) {
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		time.Sleep(time.Second) // until the nodes agree on the time
+		leader := c.raftLeader()
+		leader.setClock(wrongBy)
+		others := slices.DeleteFunc(slices.Clone(c.nodes), func(n *bubbleNode) bool { return n == leader })
+		others[0].kill()
+		time.Sleep(5 * time.Second)
+		others[1].broker().stop() // ends its beats, but not raft
+		time.Sleep(2 * time.Second)
+		if ahead := leader.broker().clock.AgreedMs() - time.Now().UnixMilli(); ahead > 100 {
+			t.Errorf("the cluster's time is ahead by %v", time.Duration(ahead)*time.Millisecond)
+		}
+	})
 }
 
 // All nodes restart with wrong clocks after a request was stored. A repeat of the request must

@@ -260,7 +260,8 @@ func (c *controller) updateBrokersLocked(now time.Time, state *metadata.State) {
 			counted[b.NodeId] = true
 		}
 	}
-	c.clocksExpected = len(counted)
+	// Fenced brokers can keep raft alive. The clock of the only other one must not decide alone.
+	c.clocksExpected = max(len(counted), c.countVoters())
 	c.clocks.keep(counted)
 }
 

@@ -251,6 +251,19 @@ func (c *controller) remove(ctx context.Context, cmd *pb.Command) (*pb.CommandRe
 	return c.control.Meta.Propose(ctx, cmd)
 }
 
+// countVoters returns the number of raft's voters, 0 if this node runs alone.
+func (c *controller) countVoters() (n int) {
+	if c.servers == nil {
+		return 0
+	}
+	for _, s := range c.servers.Servers() {
+		if s.Voter {
+			n++
+		}
+	}
+	return n
+}
+
 // inRaft returns the nodes that have a raft server.
 func (c *controller) inRaft() map[string]bool {
 	nodes := make(map[string]bool)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"shardstream/broker/link"
@@ -255,6 +256,21 @@ func TestBubbleRemovalBesideADeadVoter(t *testing.T) {
 		others[0].restart()
 		others[0].awaitUp()
 	}, spares(2))
+}
+
+// TestBubbleRemovalRightAfterTheDrain removes a voter without replicas before its first beat
+// after the drain. The metadata must still survive the death of another voter.
+func TestBubbleRemovalRightAfterTheDrain(t *testing.T) {
+	inBubbleCluster(t, 4, func(c *bubbleCluster) {
+		time.Sleep(100 * time.Millisecond) // for the first beats
+		n := c.follower()
+		c.mustPropose(drainCommand(n.name))
+		synctest.Wait()
+		n.remove()
+		if servers := c.raftServers(); strings.Contains(servers, "[n4]") {
+			t.Errorf("%s was removed before another broker had its vote: %s", n.name, servers)
+		}
+	})
 }
 
 // TestBubbleRemovedBrokerReturns lets a removed broker join again with an empty disk. With

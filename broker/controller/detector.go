@@ -68,7 +68,7 @@ type watched struct {
 
 	lastBeat    time.Time     // before the first beat: when the detector got to know the broker
 	lagAtBeat   time.Duration // totalLag at lastBeat
-	beats       int           // number of beats since the broker is in this state
+	beats       int           // number of beats since the last change of alive() or incarnation
 	reportedLag time.Duration // lag that the last beat reported
 	health      link.Health
 
@@ -172,7 +172,7 @@ func (d *detector) updateOne(now time.Time, unchanged func(*pb.Broker) time.Dura
 	w.fencedAt, w.returns, w.eligibleAt, w.awayAt = old.fencedAt, old.returns, old.eligibleAt, old.awayAt
 	switch {
 	case old.incarnation == b.Incarnation && old.alive() == w.alive():
-		w.since = old.since
+		w.since, w.beats = old.since, old.beats
 	case old.alive():
 		if old.awayAt.IsZero() || old.settled(now) {
 			w.awayAt = now

@@ -18,6 +18,7 @@ type Shard struct {
 // Replica is one copy of a shard.
 type Replica struct {
 	Node   stream.NodeID
+	Zone   string // of the broker; only Repair reads it
 	Leader bool
 	// Able means that the replica may become leader now: it is in sync and not
 	// damaged, and its broker is healthy and not being drained.

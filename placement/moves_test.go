@@ -162,6 +162,16 @@ func TestPreferredLeadersAfterFailover(t *testing.T) {
 	}
 }
 
+// withZones gives each replica the zone of its broker.
+func withZones(shards []Shard, brokers []Broker) []Shard {
+	for _, sh := range shards {
+		for i, r := range sh.Replicas {
+			sh.Replicas[i].Zone = brokers[slices.IndexFunc(brokers, func(b Broker) bool { return b.Node == r.Node })].Zone
+		}
+	}
+	return shards
+}
+
 func TestRepairTable(t *testing.T) {
 	brokers := []Broker{{Node: "a", Zone: "x"}, {Node: "b", Zone: "x", Replicas: 5}, {Node: "c", Zone: "y", Replicas: 9}, {Node: "d", Zone: "z", Replicas: 3}}
 	wide := Limits{Total: 100, PerBroker: 100}
@@ -184,7 +194,7 @@ func TestRepairTable(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string
-			for _, p := range Repair(c.shards, brokers, c.underway, c.limits) {
+			for _, p := range Repair(withZones(c.shards, brokers), brokers, c.underway, c.limits) {
 				got = append(got, fmt.Sprintf("%d on %s", p.Shard.Number, p.Node))
 			}
 			if fmt.Sprint(got) != c.want {
@@ -203,7 +213,7 @@ func TestRepairProperties(t *testing.T) {
 			brokers[i] = Broker{Node: nodeName(i), Zone: fmt.Sprint(rapid.IntRange(0, 2).Draw(t, "zone")), Replicas: rapid.IntRange(0, 9).Draw(t, "replicas")}
 			underway[nodeName(i)] = rapid.IntRange(0, 3).Draw(t, "under way")
 		}
-		shards := drawShards(t, n)
+		shards := withZones(drawShards(t, n), brokers)
 		limits := Limits{rapid.IntRange(0, 9).Draw(t, "total"), rapid.IntRange(1, 4).Draw(t, "per broker")}
 		before := clone(shards)
 		places := Repair(shards, brokers, underway, limits)

@@ -33,10 +33,10 @@ func Repair(shards []Shard, brokers []Broker, underway map[stream.NodeID]int, li
 	})
 	r := repairer{
 		brokers: slices.SortedFunc(slices.Values(brokers), func(x, y Broker) int { return cmp.Compare(x.Node, y.Node) }),
-		zones:   make(map[stream.NodeID]string), busy: make(map[stream.NodeID]int), limit: limits.PerBroker,
+		busy:    make(map[stream.NodeID]int), limit: limits.PerBroker,
 	}
 	for _, b := range brokers {
-		r.zones[b.Node], r.busy[b.Node] = b.Zone, underway[b.Node]
+		r.busy[b.Node] = underway[b.Node]
 	}
 	var places []Place
 	for _, sh := range shards {
@@ -62,8 +62,7 @@ func (s Shard) missing() int {
 }
 
 type repairer struct {
-	brokers []Broker // sorted by node; the counts include the new replicas
-	zones   map[stream.NodeID]string
+	brokers []Broker              // sorted by node; the counts include the new replicas
 	busy    map[stream.NodeID]int // how many replicas each broker is copying
 	limit   int                   // a broker that copies this many replicas gets no more
 }
@@ -71,8 +70,8 @@ type repairer struct {
 func (r *repairer) place(sh Shard) (stream.NodeID, bool) {
 	inZone := make(map[string]int)
 	for _, old := range sh.Replicas {
-		if zone, known := r.zones[old.Node]; known && !old.Lost {
-			inZone[zone]++
+		if !old.Lost {
+			inZone[old.Zone]++
 		}
 	}
 	best := -1

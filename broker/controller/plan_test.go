@@ -602,6 +602,9 @@ func TestRepairKeepsZones(t *testing.T) {
 	w.settle()
 	w.fence("c2")
 	w.nowMs += defaultReplaceAfter.Milliseconds()
+	w.fence("a1") // it restarts during the repair, and its replicas still count for their zone
+	w.settle()
+	w.register("a1")
 	w.settle()
 	w.check()
 	for _, shard := range w.state.Shards(1) {

@@ -25,7 +25,7 @@ func (p *planner) repair() {
 			if !metadata.IsFormed(shard) {
 				lost = lost || p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_FENCED
 			}
-			s.Replicas = append(s.Replicas, placement.Replica{Node: stream.NodeID(r.NodeId), Lost: lost})
+			s.Replicas = append(s.Replicas, placement.Replica{Node: stream.NodeID(r.NodeId), Zone: p.brokers[r.NodeId].GetZone(), Lost: lost})
 		}
 		shards = append(shards, s)
 		byID[s.ID] = shard

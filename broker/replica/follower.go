@@ -181,7 +181,7 @@ func (r *Replica) HandleAppend(from stream.NodeID, m *pb.AppendBatch) {
 	default:
 		if err := r.log.Append(b, r.onDurable); err != nil { // Append verifies the checksum (I14)
 			r.refuse(from, r.epoch, m.Session, stream.KindOf(err), err.Error())
-			return
+			break // a full disk needs the log's start most, to delete expired records
 		}
 		if b.Arrival() >= r.env.Recent() {
 			r.repeats.add(b, r.env.Elapsed())

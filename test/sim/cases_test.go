@@ -453,10 +453,14 @@ func TestIdleShardExpiresEverywhere_I17(t *testing.T) {
 		w.putAt(leader, leader.only(), func() {})
 	}
 	w.wait(time.Second)
-	leader.only().Expire(w.nowMs() + 1)
+	w.nodes[2].disk.full = true // it refuses the next batch, and only expiry can free its disk
+	cutoff := w.nowMs()
+	w.putAt(leader, leader.only(), func() {})
 	w.wait(time.Second)
+	leader.only().Expire(cutoff)
+	w.wait(time.Minute)
 	for _, n := range w.nodes {
-		if s := n.only().Status(); s.Start == 0 || s.Start != s.End {
+		if s := n.only().Status(); s.Start == 0 || s.Start != leader.only().Status().Start {
 			t.Errorf("%s still has [%d,%d)", n.id, s.Start, s.End)
 		}
 	}

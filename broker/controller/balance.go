@@ -66,13 +66,18 @@ func (p *planner) spread() {
 			for _, r := range shard.Replicas {
 				s.Replicas = append(s.Replicas, placement.Replica{
 					Node: stream.NodeID(r.NodeId), Leader: r.Id == shard.Leader, Lost: !p.stays(r),
-					Able: steady[s.ID] != nil && p.healthy(shard, r),
+					Able: steady[s.ID] != nil && (p.healthy(shard, r) || p.full(r.NodeId)),
 				})
 			}
 			shards = append(shards, s)
 		}
 	}
 	brokers, underway := p.targets()
+	for _, b := range p.state.Brokers() {
+		if node := stream.NodeID(b.NodeId); p.full(b.NodeId) { // it counts as busy, so it only gives replicas away
+			brokers, underway[node] = append(brokers, placement.Broker{Node: node, Zone: b.Zone}), addsPerNode
+		}
+	}
 	places := placement.Spread(shards, brokers, underway, placement.Limits{Total: itemsPerCommand, PerBroker: addsPerNode})
 	moving := make(map[stream.ShardID]bool, len(places))
 	for _, place := range places {
@@ -89,10 +94,17 @@ func (p *planner) spread() {
 	}
 }
 
-// copying returns how many replicas on live brokers are not in sync yet.
+// full reports whether a broker is live and its disk is full. Its replicas can't catch up.
+func (p *planner) full(node string) bool {
+	return p.view.health[node].Full && p.brokers[node].GetState() == pb.BrokerState_BROKER_STATE_LIVE
+}
+
+// copying returns how many replicas on live brokers are catching up.
 func (p *planner) copying() (n int) {
-	for _, replicas := range p.catchingUp {
-		n += replicas
+	for node, replicas := range p.catchingUp {
+		if !p.full(node) {
+			n += replicas
+		}
 	}
 	return n
 }

@@ -118,6 +118,44 @@ func TestRebalanceWaitsForCopies(t *testing.T) {
 	w.checkEven("a", "b", "c", "d")
 }
 
+// TestRebalanceRelievesFullDisks adds a broker after disks have filled up. The replicas on
+// the first full disk have left the in-sync sets, and can't catch up.
+func TestRebalanceRelievesFullDisks(t *testing.T) {
+	for _, full := range [][]string{{"a"}, {"a", "b", "c"}} {
+		w := newPlanWorld(t, "a", "b", "c")
+		w.create("s", 40)
+		w.settle()
+		for _, node := range full {
+			w.view.health[node] = link.Health{Full: true}
+		}
+		w.register("a") // takes it out of the in-sync sets
+		w.register("d")
+		w.apply(rebalance())
+		w.settle()
+		if w.on("a") > 30 || w.state.Cluster().RebalancingSinceMs != 0 {
+			t.Errorf("%v are full: a has %d replicas, d %d; %v", full, w.on("a"), w.on("d"), w.state.Cluster())
+		}
+	}
+}
+
+// TestRebalanceEndsWhenItFillsADisk adds a broker whose disk is too small for its share. The
+// broker must not drop its unfinished copies and begin them again for ever.
+func TestRebalanceEndsWhenItFillsADisk(t *testing.T) {
+	w := newPlanWorld(t, "a", "b", "c")
+	w.create("s", 40)
+	w.settle()
+	w.register("d")
+	w.apply(rebalance())
+	for range 20 {
+		w.step()
+		w.view.health["d"] = link.Health{Full: w.on("d") > 20}
+		w.runBrokers()
+	}
+	if w.state.Cluster().RebalancingSinceMs != 0 || w.on("d") > 20 {
+		t.Errorf("d has %d replicas after %v", w.on("d"), w.planned)
+	}
+}
+
 func TestOperatorsMayPropose(t *testing.T) {
 	for i, c := range []*pb.Command{
 		{Op: &pb.Command_DrainBroker{}},

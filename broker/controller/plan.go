@@ -501,7 +501,7 @@ func (p *planner) dropSurplus(shard *pb.Shard) bool {
 	switch {
 	case worst == nil, p.healthy(shard, worst) && present == factor, hole && p.stays(worst):
 		return false
-	case p.rebalancing() && p.stays(worst) && !p.healthy(shard, worst):
+	case p.rebalancing() && p.stays(worst) && !p.healthy(shard, worst) && (!p.full(worst.NodeId) || isNewest(shard, worst)):
 		return false // a rebalance has added this replica to replace another one
 	}
 	if worst.Id == shard.Leader { // the next plan drops it
@@ -514,6 +514,11 @@ func (p *planner) dropSurplus(shard *pb.Shard) bool {
 	p.replicas[worst.NodeId]--
 	p.drops = append(p.drops, change(shard, worst.Id))
 	return true
+}
+
+// isNewest reports whether a replica is the one that the shard got last.
+func isNewest(shard *pb.Shard, r *pb.Replica) bool {
+	return !slices.ContainsFunc(shard.Replicas, func(other *pb.Replica) bool { return other.Id > r.Id })
 }
 
 // healthy reports whether a replica is undamaged and in sync, and its broker is live.

@@ -102,7 +102,7 @@ func (w *planWorld) makeReplicas() {
 
 func (w *planWorld) expand(id uint64, number uint32, r *pb.Replica) {
 	shard, b := w.state.Shard(id, number), w.state.Broker(r.NodeId)
-	if shard.Leader == 0 || inSync(shard, r) || !w.state.MayJoin(r) || w.state.HasHole(shard) {
+	if shard.Leader == 0 || inSync(shard, r) || !w.state.MayJoin(r) || w.state.HasHole(shard) || w.view.health[r.NodeId].Full {
 		return
 	}
 	members := []uint64{r.Id}

@@ -190,7 +190,7 @@ func (x *examiner) nodes() {
 			x.find(Critical, "stop it: two brokers use one address", "%s at %s belongs to another cluster, %s", name, at, n.Status.ClusterId)
 		}
 		if n.Status.DiskFull {
-			x.find(Critical, "free disk space, add brokers, or shorten the retention of streams; then it accepts puts again", "the disk of %s is almost full (%s free): it accepts no puts", name, text.Bytes(n.Status.DiskFree))
+			x.find(Critical, "free disk space, add brokers and rebalance, or shorten the retention of streams; then it accepts puts again", "the disk of %s is almost full (%s free): it accepts no puts", name, text.Bytes(n.Status.DiskFree))
 		}
 		if n.Status.DiskStalled {
 			x.find(Critical, "look at the disk and the kernel's log; the node stops by itself if this lasts", "the disk of %s does not answer", name)

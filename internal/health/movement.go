@@ -125,7 +125,6 @@ func Rebalance(v *View) Movement {
 	if offline > 0 {
 		m.Blocked = append(m.Blocked, fmt.Sprintf("%s %s offline: see shardstream cluster status", text.Plural(offline, "shard"), choose(offline, "is", "are")))
 	}
-	m.Blocked = append(m.Blocked, fullDisks(v, "")...)
 	return m
 }
 

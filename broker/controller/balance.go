@@ -89,9 +89,18 @@ func (p *planner) spread() {
 	p.balanceMoves = slices.DeleteFunc(p.balanceMoves, func(m *pb.ReplicaChange) bool {
 		return moving[stream.ShardID{Stream: stream.StreamID(m.StreamId), Number: m.Shard}]
 	})
-	if p.copying() == 0 && len(p.urgent)+len(p.moves)+len(p.unformedDrops)+len(p.factors)+len(p.places)+len(p.drops)+len(p.balanceMoves) == 0 {
+	if p.copying() == 0 && !p.awaitsBroker() && len(p.urgent)+len(p.moves)+len(p.unformedDrops)+len(p.factors)+len(p.places)+len(p.drops)+len(p.balanceMoves) == 0 {
 		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: true, SinceMs: p.state.Cluster().GetRebalancingSinceMs()}}})
 	}
+}
+
+// awaitsBroker reports whether a broker is down that will probably return soon. Until then,
+// its shards can't move, and it can't get its share.
+func (p *planner) awaitsBroker() bool {
+	return slices.ContainsFunc(p.state.Brokers(), func(b *pb.Broker) bool {
+		down := b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_STOPPING
+		return down && !b.Draining && !p.givenUp[b.NodeId]
+	})
 }
 
 // full reports whether a broker is live and its disk is full. Its replicas can't catch up.

@@ -118,6 +118,23 @@ func TestRebalanceWaitsForCopies(t *testing.T) {
 	w.checkEven("a", "b", "c", "d")
 }
 
+// TestRebalanceOutlastsARestart restarts an old or the new broker during a rebalance.
+func TestRebalanceOutlastsARestart(t *testing.T) {
+	for _, node := range []string{"a", "d"} {
+		w := newPlanWorld(t, "a", "b", "c")
+		w.create("s", 40)
+		w.settle()
+		w.register("d")
+		w.apply(rebalance())
+		w.step()
+		w.fence(node)
+		w.settle()
+		w.register(node)
+		w.settle()
+		w.checkEven("a", "b", "c", "d")
+	}
+}
+
 // TestRebalanceRelievesFullDisks adds a broker after disks have filled up. The replicas on
 // the first full disk have left the in-sync sets, and can't catch up.
 func TestRebalanceRelievesFullDisks(t *testing.T) {

@@ -91,6 +91,9 @@ func Rebalance(v *View) Movement {
 		if b.State == pb.BrokerState_BROKER_STATE_LIVE {
 			counts[b.NodeId] = 0
 		}
+		if b.State == pb.BrokerState_BROKER_STATE_FENCED && !b.Draining {
+			m.Blocked = append(m.Blocked, fmt.Sprintf("broker %s is down: start it, drain it, or wait for --replace-after", b.NodeId))
+		}
 	}
 	var bytes, shards uint64
 	offline, total := 0, 0

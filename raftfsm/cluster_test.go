@@ -495,3 +495,32 @@ func TestClusterReplacesTheEntryAfterASnapshot(t *testing.T) {
 		c.stopAll()
 	})
 }
+
+// The network fails during a snapshot, and the follower becomes a candidate. The leader then
+// freezes during its second attempt. The next leader needs the candidate's vote.
+func TestCandidateGetsASnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startTrio(t)
+		defer c.stopAll()
+		lead := c.leader()
+		mustPropose(t, lead, initCmd(nil))
+		from, away := c.index(lead), (c.index(lead)+1)%3
+		c.stop(away)
+		c.fillLog(lead)
+		if err := lead.raft.Snapshot().Error(); err != nil {
+			t.Fatal(err)
+		}
+		sent := make(chan struct{})
+		c.net.halfway = func() { <-sent; <-sent } // the test acts between the two
+		c.open(away)
+		sent <- struct{}{}
+		c.net.silence(c.addrs[away], true)
+		sent <- struct{}{}
+		time.Sleep(2 * rpcTimeout) // simulated time
+		c.net.silence(c.addrs[away], false)
+		sent <- struct{}{}
+		c.net.silence(c.addrs[from], true)
+		close(sent)
+		mustPropose(t, c.otherThan(lead), register("x", "d"))
+	})
+}

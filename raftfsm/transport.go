@@ -305,7 +305,7 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.received }
 func (t *transport) Close() error { return t.close() }
 
 // receive passes messages to raft until the transport closes. It works around
-// two defects.
+// three defects.
 //
 // Raft refuses to vote for a candidate that is a nonvoter in the local log. But
 // that log may lack the promotion, and the candidate may be the only possible
@@ -316,6 +316,11 @@ func (t *transport) Close() error { return t.close() }
 // remove acknowledged entries, so receive skips it. But raft's last index goes
 // back if it finishes an older snapshot of its own after the leader's. It then
 // needs the leader's snapshot again.
+//
+// A candidate that gets a snapshot notes the sender as its leader, but stays a
+// candidate. Only followers forget a silent leader, so the candidate would refuse
+// all votes after the leader's death. So receive first delivers a heartbeat, which
+// makes the node a follower.
 func (t *transport) receive() {
 	for {
 		var rpc raft.RPC
@@ -331,17 +336,23 @@ func (t *transport) receive() {
 			case *raft.RequestPreVoteRequest:
 				c.ID = anyVoter(r, c.ID)
 			case *raft.InstallSnapshotRequest:
+				beat := &raft.AppendEntriesRequest{RPCHeader: c.RPCHeader, Term: c.Term}
+				t.deliver(raft.RPC{Command: beat, RespChan: make(chan raft.RPCResponse, 1)})
 				if c.LastLogIndex <= min(r.AppliedIndex(), r.LastIndex()) && c.Term >= r.CurrentTerm() {
 					go skipSnapshot(rpc, c.Term)
 					continue
 				}
 			}
 		}
-		select {
-		case t.received <- rpc:
-		case <-t.closed:
-			return
-		}
+		t.deliver(rpc)
+	}
+}
+
+// deliver waits until raft's main loop takes a message, or the transport closes.
+func (t *transport) deliver(rpc raft.RPC) {
+	select {
+	case t.received <- rpc:
+	case <-t.closed:
 	}
 }
 

@@ -261,6 +261,9 @@ type AppendOptions struct {
 	// them, and counts the records if all fit. Append calls it under the replica's lock, and
 	// not for a repeat. If it is nil, there are no limits.
 	Admit func(stream.Batch) int
+	// Refusal is the error for a new batch if the node's disk is full or busy. A repeat needs no
+	// room on the disk, and its client would put the records again after an error (I22).
+	Refusal error
 }
 
 // Admitted is wrapped in the Throttled error of an Append if the batch exceeds the shard's
@@ -311,6 +314,9 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	}
 	if r.repeats.from > 0 && (o.Repeat || b.Attempt() > 1) {
 		return 0, 0, stream.Errorf(stream.Unavailable, op, "shard %s is still reading the ids of earlier requests", r.key.Shard)
+	}
+	if o.Refusal != nil {
+		return 0, 0, o.Refusal
 	}
 	if l.uncommitted > 0 && l.uncommitted+int64(len(b)) > maxUncommitted {
 		return 0, 0, stream.Errorf(stream.Throttled, op, "%d bytes of shard %s wait for its followers", l.uncommitted, r.key.Shard)

@@ -39,13 +39,9 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 	for _, b := range req.Batches {
 		size += len(b.Batch)
 	}
-	refused := s.Host.records.Admit(ctx, size) // the only place that waits for a busy disk
+	refusal := s.Host.records.Admit(ctx, size) // the only place that waits for a busy disk
 	for i, b := range req.Batches {
-		err := refused
-		if err == nil {
-			err = s.appendOne(a, i, b)
-		}
-		if err != nil {
+		if err := s.appendOne(a, i, b, refusal); err != nil {
 			a.fail(i, err)
 			a.finish()
 		}
@@ -84,7 +80,7 @@ func (a *appendCall) fail(i int, err error) {
 	}
 }
 
-func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch) error {
+func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error) error {
 	b, err := stream.CheckUnstamped(sb.Batch)
 	if err != nil {
 		return err
@@ -100,7 +96,7 @@ func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch) error {
 	if !s.hasDataKey(b) {
 		return stream.Errorf(stream.Stale, "broker.Append", "the metadata of shard %s does not have data key %d", shard, b.DataKey())
 	}
-	options := replica.AppendOptions{Repeat: sb.Repeat, Part: sb.Part}
+	options := replica.AppendOptions{Repeat: sb.Repeat, Part: sb.Part, Refusal: refusal}
 	if s.Host.Limits != nil {
 		sizes, err := recordSizes(b, sb.Sizes)
 		if err != nil {

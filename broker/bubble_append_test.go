@@ -4,7 +4,9 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"time"
 
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -44,6 +46,36 @@ func TestBubbleRepeatOnAFullDisk_I22(t *testing.T) {
 		c.await("the disk is full", n.broker().records.DiskFull)
 		if got := n.appendTo(1, shards...); !slices.Equal(got, []stream.Kind{0, stream.DiskFull}) {
 			t.Errorf("a repeat and a new batch: %v", got)
+		}
+	})
+}
+
+// TestBubbleAppendBesideAStalledShard kills two of five nodes, so that some shards can't commit.
+// Their leader must still acknowledge the records for another shard in the same call.
+func TestBubbleAppendBesideAStalledShard(t *testing.T) {
+	inBubbleCluster(t, 5, func(c *bubbleCluster) {
+		c.ensureStream("s", 10)
+		c.awaitHealthy()
+		for _, name := range []string{"n2", "n3"} {
+			c.node(name).kill()
+			c.await(name+" leads no shard", func() bool { return len(leads(c.state(), 1, name)) == 0 })
+		}
+		time.Sleep(time.Second)
+		live := map[string]bool{"n1": true, "n4": true, "n5": true}
+		var shards []*pb.Shard
+		var want []stream.Kind
+		for _, number := range leads(c.state(), 1, "n4") {
+			s, kind := c.state().Shard(1, number), stream.Kind(0)
+			if metadata.LiveInSync(s, live) < int(s.MinInSync) {
+				kind = stream.Timeout
+			}
+			shards, want = append(shards, s), append(want, kind)
+		}
+		if slices.Min(want) == slices.Max(want) {
+			t.Fatal("n4 must lead a stalled and a healthy shard")
+		}
+		if got := c.node("n4").appendTo(1, shards...); !slices.Equal(got, want) {
+			t.Errorf("%v, want %v", got, want)
 		}
 	})
 }

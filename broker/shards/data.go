@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -33,7 +34,7 @@ func shardOf(ref *pb.ShardRef) stream.ShardID {
 // that they share the journal's next frame. It never reports a batch as stored if the batch
 // failed or its outcome is unknown (I19).
 func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendResponse, error) {
-	a := &appendCall{results: make([]pb.AppendResult, len(req.Batches)), done: make(chan struct{})}
+	a := &appendCall{results: make([]appendResult, len(req.Batches)), done: make(chan struct{})}
 	a.pending.Store(int32(len(req.Batches)) + 1)
 	size := 0
 	for _, b := range req.Batches {
@@ -42,28 +43,43 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 	refusal := s.Host.records.Admit(ctx, size) // the only place that waits for a busy disk
 	for i, b := range req.Batches {
 		if err := s.appendOne(a, i, b, refusal); err != nil {
-			a.fail(i, err)
-			a.finish()
+			a.end(i, err)
 		}
 	}
 	a.finish()
+	// A shard that can't commit must not hide the outcomes of the others, or the client would put
+	// their records again. So the answer leaves shortly before the caller gives up.
+	var late <-chan time.Time
+	if deadline, ok := ctx.Deadline(); ok && len(req.Batches) > 1 {
+		late = time.After(time.Until(deadline) / 10 * 9)
+	}
 	select {
 	case <-a.done:
+	case <-late:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 	response := &pb.AppendResponse{Results: make([]*pb.AppendResult, len(a.results))}
 	for i := range a.results {
-		response.Results[i] = &a.results[i]
+		if r := &a.results[i]; r.ended.Load() {
+			response.Results[i] = &r.AppendResult
+		} else {
+			response.Results[i] = &pb.AppendResult{Error: pb.ErrorKind_ERROR_KIND_TIMEOUT, Detail: "the batch is not committed yet"}
+		}
 	}
 	return response, nil
 }
 
 // appendCall collects the outcomes of one Append.
 type appendCall struct {
-	results []pb.AppendResult // read only after done is closed
-	pending atomic.Int32      // batches without an outcome, and 1 until all are passed on
+	results []appendResult
+	pending atomic.Int32 // batches without an outcome, and 1 until all are passed on
 	done    chan struct{}
+}
+
+type appendResult struct {
+	pb.AppendResult // read only after ended is set
+	ended           atomic.Bool
 }
 
 func (a *appendCall) finish() {
@@ -72,12 +88,17 @@ func (a *appendCall) finish() {
 	}
 }
 
-func (a *appendCall) fail(i int, err error) {
-	a.results[i].Error = pb.ErrorKind(stream.KindOf(err))
-	a.results[i].Detail = err.Error()
-	if n := replica.Admitted(0); errors.As(err, &n) {
-		a.results[i].Admitted = uint32(n)
+// end sets the outcome of a batch. err is nil if the batch is committed.
+func (a *appendCall) end(i int, err error) {
+	r := &a.results[i]
+	if err != nil {
+		r.Error, r.Detail = pb.ErrorKind(stream.KindOf(err)), err.Error()
+		if n := replica.Admitted(0); errors.As(err, &n) {
+			r.Admitted = uint32(n)
+		}
 	}
+	r.ended.Store(true)
+	a.finish()
 }
 
 func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error) error {
@@ -105,12 +126,7 @@ func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error)
 		options.Admit = func(b stream.Batch) int { return s.Host.Limits.admit(b.Shard(), sizes) }
 	}
 	size, records := dataBytes(b), b.Count()
-	base, arrival, err := h.Append(b, options, func(err error) {
-		if err != nil {
-			a.fail(i, err)
-		}
-		a.finish()
-	})
+	base, arrival, err := h.Append(b, options, func(err error) { a.end(i, err) })
 	if err != nil {
 		return err
 	}

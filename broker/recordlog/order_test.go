@@ -463,3 +463,22 @@ func TestLostFrameIsGivenUpOnce(t *testing.T) {
 		t.Error(d)
 	}
 }
+
+// TestLostCreation_I13 destroys the frames with a replica's creation and its only record. A later
+// frame mentions the replica, which must not come back empty and healthy.
+func TestLostCreation_I13(t *testing.T) {
+	cfg := small(vfs.NewMem())
+	l := open(t, cfg)
+	r := create(t, l, key(1))
+	add(t, r, 1, 500)
+	waitIdle(t, l)
+	_, lost := l.Position()
+	r.SetHW(1)
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	destroyFrames(t, cfg.FS.(*vfs.Mem), 1, lost)
+	if r = open(t, cfg).Replica(r.key); !r.Damaged() {
+		t.Errorf("the log ends at %d, and nothing is damaged", r.End())
+	}
+}

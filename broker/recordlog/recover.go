@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"path"
 	"slices"
 	"sort"
@@ -78,6 +79,7 @@ type state struct {
 	report   RecoveryReport
 	replicas map[stream.ReplicaKey]*rebuilt
 	dropped  map[stream.ReplicaKey]bool
+	unnamed  rebuilt           // stands for the replicas that lost frames may have created
 	fileHas  map[uint64]uint64 // number of the first frame in each non-empty journal file
 	frame    uint64            // number of the last frame
 	crc      uint32
@@ -165,7 +167,11 @@ func (s *state) applyFrame(f *scannedFrame) error {
 				continue
 			}
 			// This entry creates the replica, or a lost frame created it.
-			r = &rebuilt{meta: replicaMeta{key: e.key}}
+			r = &rebuilt{}
+			if e.typ != entryCreate {
+				*r = s.unnamed
+			}
+			r.meta.key = e.key
 			s.replicas[e.key] = r
 			delete(s.dropped, e.key)
 		}
@@ -263,7 +269,7 @@ func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 	// Reserve as many offsets as the frame could hold records, so that the replica
 	// never reuses an offset (I4).
 	most := stream.Offset(bytes/stream.RecordHeaderSize + 1)
-	for _, r := range s.replicas {
+	for _, r := range append(slices.Collect(maps.Values(s.replicas)), &s.unnamed) {
 		if r.suspect {
 			r.suspectAt.Range.End += most
 			continue

@@ -276,7 +276,7 @@ func (l *Log) flushReplica(r *Replica) error {
 	if !dirty {
 		return nil
 	}
-	f, err := l.cache.get(r.key, last)
+	f, err := l.cache.getFile(r.key, last)
 	if err != nil {
 		return l.mustNotFail(err)
 	}

@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"cmp"
 	"container/list"
 	"sync"
 
@@ -17,6 +18,9 @@ type segCache struct {
 	mu   sync.Mutex
 	open map[segID]*segFile
 	lru  list.List // holds *segFile, most recently used first
+	// kept has the indexes of closed segments that are not sealed. Their files have
+	// no index, so each open would have to read the whole segment.
+	kept map[segID]*segIndex
 }
 
 type segID struct {
@@ -30,39 +34,60 @@ type segFile struct {
 	file vfs.File
 	err  error
 	once sync.Once
-
-	mu  sync.Mutex
-	idx index
+	*segIndex
 
 	// segCache.mu guards these fields.
-	refs int
-	gone bool // the last release closes the file
-	elem *list.Element
+	refs   int
+	gone   bool // the last release closes the file
+	elem   *list.Element
+	sealed bool
+}
+
+// segIndex is a segment's index in memory. Until it is loaded, it has only the
+// entries that spills have added.
+type segIndex struct {
+	loaded sync.Once
+	mu     sync.Mutex
+	idx    index
 }
 
 func newSegCache(l *Log, limit int) *segCache {
-	return &segCache{log: l, max: limit, open: map[segID]*segFile{}}
+	return &segCache{log: l, max: limit, open: map[segID]*segFile{}, kept: map[segID]*segIndex{}}
 }
 
 // get returns the open segment with its index. If the file has no valid index,
 // get builds one by reading the segment. The caller must call release.
 func (c *segCache) get(key stream.ReplicaKey, s segment) (*segFile, error) {
+	f, err := c.getFile(key, s)
+	if err == nil {
+		f.loaded.Do(func() { f.loadIndex(s) })
+	}
+	return f, err
+}
+
+// getFile is like get, but does not load the index.
+func (c *segCache) getFile(key stream.ReplicaKey, s segment) (*segFile, error) {
 	id := segID{key, s.base}
 	c.mu.Lock()
 	f := c.open[id]
 	if f == nil {
-		f = &segFile{id: id}
+		f = &segFile{id: id, segIndex: cmp.Or(c.kept[id], &segIndex{})}
+		delete(c.kept, id)
 		f.elem = c.lru.PushFront(f)
 		c.open[id] = f
 	} else {
 		c.lru.MoveToFront(f.elem)
 	}
 	f.refs++
+	f.sealed = s.sealed
 	var victims []*segFile
 	for e := c.lru.Back(); e != nil && c.lru.Len() > c.max; {
 		victim, before := e.Value.(*segFile), e.Prev()
 		if victim.refs == 0 {
 			c.forgetLocked(victim)
+			if !victim.sealed {
+				c.kept[victim.id] = victim.segIndex
+			}
 			victims = append(victims, victim)
 		}
 		e = before
@@ -71,7 +96,9 @@ func (c *segCache) get(key stream.ReplicaKey, s segment) (*segFile, error) {
 	for _, v := range victims {
 		v.close()
 	}
-	f.once.Do(func() { f.err = f.load(c.log, s) })
+	// Open for writing even if s is sealed. A cut may have unsealed the segment
+	// since the caller looked it up, and spills share this file.
+	f.once.Do(func() { f.file, f.err = c.log.fs.Open(c.log.segmentPath(key, s.base), vfs.Write) })
 	if f.err != nil {
 		err := f.err
 		c.forget(id)
@@ -99,9 +126,11 @@ func (c *segCache) forgetLocked(f *segFile) {
 	}
 }
 
-// forget closes a segment, now or when its last reader is done.
+// forget discards a segment's index and closes its file, now or when the last
+// reader is done.
 func (c *segCache) forget(id segID) {
 	c.mu.Lock()
+	delete(c.kept, id)
 	f := c.open[id]
 	if f == nil {
 		c.mu.Unlock()
@@ -141,29 +170,32 @@ func (f *segFile) close() {
 	}
 }
 
-func (f *segFile) load(l *Log, s segment) error {
-	// Open for writing even if s is sealed. A cut may have unsealed the segment
-	// since the caller looked it up, and spills share this file.
-	file, err := l.fs.Open(l.segmentPath(f.id.key, s.base), vfs.Write)
-	if err != nil {
-		return err
-	}
-	f.file = file
+// loadIndex adds the entries that come before those from spills.
+func (f *segFile) loadIndex(s segment) {
+	var x index
 	if s.sealed {
-		if x, ok := readIndex(file, s); ok {
-			f.idx = x
-			return nil
+		x, _ = readIndex(f.file, s)
+	}
+	if x == nil {
+		sc := newScanner(f.file, f.id.key, s)
+		sc.reuse = true
+		f.mu.Lock()
+		if len(f.idx) > 0 {
+			sc.bytes = min(sc.bytes, f.idx[0].pos)
+		}
+		f.mu.Unlock()
+		for step := sc.step(); step.batch != nil; step = sc.step() {
+			x.add(step.batch, step.pos)
 		}
 	}
-	sc := newScanner(file, f.id.key, s)
-	sc.reuse = true
-	for {
-		step := sc.step()
-		if step.batch == nil {
-			return nil
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, e := range f.idx {
+		if len(x) == 0 || e.pos > x[len(x)-1].pos {
+			x = append(x, e)
 		}
-		f.idx.add(step.batch, step.pos)
 	}
+	f.idx = x
 }
 
 func newScanner(file vfs.File, key stream.ReplicaKey, s segment) *scanner {

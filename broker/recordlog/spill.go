@@ -118,7 +118,7 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 		n += int64(copy(buf[n:], b))
 	}
 	clear(buf[n:])
-	f, err := l.cache.get(r.key, s)
+	f, err := l.cache.getFile(r.key, s)
 	if err != nil {
 		return l.lostSegment(r, s, err)
 	}
@@ -271,6 +271,7 @@ func (l *Log) seal(r *Replica, s segment, gen uint32) error {
 	if _, err := f.file.WriteAt(idx, at); err != nil {
 		return err
 	}
+	l.cache.forget(f.id) // the file has the index now
 	return l.syncSegment(r, f, gen, true)
 }
 

@@ -346,3 +346,55 @@ func TestBusyReplicas(t *testing.T) {
 		})
 	}
 }
+
+// countingFS counts the bytes that are read from segments.
+type countingFS struct {
+	*vfs.Mem
+	read *atomic.Int64
+}
+
+type countingFile struct {
+	vfs.File
+	read *atomic.Int64
+}
+
+func (c countingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
+	f, err := c.Mem.Open(name, mode)
+	if err == nil && strings.HasSuffix(name, ".seg") {
+		f = countingFile{f, c.read}
+	}
+	return f, err
+}
+
+func (f countingFile) ReadAt(p []byte, off int64) (int, error) {
+	f.read.Add(int64(len(p)))
+	return f.File.ReadAt(p, off)
+}
+
+// TestMoreReplicasThanOpenFiles checks that the log does not read a whole segment each time it
+// opens one: never for a spill, and for readers once after a start.
+func TestMoreReplicasThanOpenFiles(t *testing.T) {
+	fs := countingFS{vfs.NewMem(), new(atomic.Int64)}
+	cfg := small(fs)
+	cfg.SegmentSize, cfg.MaxOpenFiles = 64<<20, 1
+	for start := range 2 {
+		l := open(t, cfg)
+		rs := []*Replica{create(t, l, key(1)), create(t, l, key(2))}
+		for i := range 60 {
+			add(t, rs[i%2], 1, 20_000)
+			l.flush()
+		}
+		if n := fs.read.Load(); n > 0 {
+			t.Errorf("start %d: spills of 1.2 MB read %d bytes", start, n)
+		}
+		for i := range 4 {
+			if got, err := rs[i%2].Read(20, 21, 1); err != nil || len(got) != 1 {
+				t.Fatal(len(got), err)
+			}
+			if n := fs.read.Swap(0); i >= len(rs) && n > 4*indexEvery {
+				t.Errorf("start %d: a read of one batch read %d bytes", start, n)
+			}
+		}
+		l.Close()
+	}
+}

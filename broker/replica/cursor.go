@@ -60,6 +60,9 @@ type cursor struct {
 	// may join, and is less than one tick behind. In a busy shard, a follower that is slower than
 	// the members would otherwise never reach the high watermark.
 	awaited bool
+	// mustReach is the durable end from which a follower may join after it has refused a batch.
+	// Otherwise two followers with full disks would replace each other after each handshake.
+	mustReach stream.Offset
 
 	refusedAt   time.Duration // when the metadata last refused to let it join; 0 if never
 	barredUntil time.Duration
@@ -103,7 +106,7 @@ func (c *cursor) overdue(now time.Duration) bool {
 // follower must have caught up in the current process of its node (I11). If the metadata has
 // refused it, the leader waits before it proposes the follower again.
 func (c *cursor) mayJoin(now time.Duration) bool {
-	return c.eligible && c.state == pushing && c.acked && c.incarnation == c.registered &&
+	return c.eligible && c.state == pushing && c.acked && c.durable >= c.mustReach && c.incarnation == c.registered &&
 		(c.refusedAt == 0 || now-c.refusedAt >= repeatAfter)
 }
 
@@ -231,7 +234,8 @@ func (r *Replica) HandleNack(from stream.NodeID, m *pb.Nack) {
 	c.stopPushing()
 	c.state, c.acked, c.sendHand, c.sendCut = handshaking, false, false, false
 	c.handAt = r.env.Elapsed()
-	if slices.Contains(r.lead.inSync, c.replica) {
+	c.mustReach = min(expected+1, r.log.End())
+	if expected >= r.hw {
 		c.doublings = 0 // writes may wait for this follower, and it is alive
 	}
 	r.needTick()

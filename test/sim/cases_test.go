@@ -547,3 +547,22 @@ func TestSlowerFollowerJoins(t *testing.T) {
 		t.Errorf("the replica has not joined: %+v", leader.only().Status())
 	}
 }
+
+// TestFullFollowersDoNotReplaceEachOther: both followers have all committed records, and refuse
+// the next batch. The in-sync set must stay as it is until either of them has room.
+func TestFullFollowersDoNotReplaceEachOther(t *testing.T) {
+	defer report(t)
+	for _, freed := range []int{1, 2} {
+		w := newWorld(1, Options{Nodes: 3, Shards: 1})
+		w.wait(time.Second)
+		w.nodes[1].disk.full, w.nodes[2].disk.full = true, true
+		w.putAt(w.nodes[0], w.nodes[0].only(), func() {})
+		if w.wait(20 * time.Second); w.changes > restChanges {
+			t.Errorf("%d changes of the in-sync set", w.changes)
+		}
+		w.nodes[freed].disk.full = false
+		if w.wait(2 * time.Second); w.Counts.Acked != 1 {
+			t.Errorf("n%d has room, but the put is not acknowledged", freed)
+		}
+	}
+}

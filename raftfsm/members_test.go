@@ -644,3 +644,28 @@ func TestReadsDoNotWaitBehindANudge(t *testing.T) {
 		c.stopAll()
 	})
 }
+
+// One of two voters dies just before it loses its vote. A read that waits for this voter must
+// not block all later reads.
+func TestReadWhileAVoterLeaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 2)
+		c.open(0)
+		c.open(1)
+		defer c.stopAll()
+		lead := c.leader()
+		other := 1 - c.index(lead)
+		c.stop(other)
+		defer c.open(other) // so that the leader can close if the test fails
+		time.AfterFunc(time.Millisecond, func() {
+			if err := lead.DemoteServer(t.Context(), c.server(other).ID); err != nil {
+				t.Error(err)
+			}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := lead.ReadIndex(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+}

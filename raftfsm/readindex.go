@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -80,7 +81,7 @@ func (n *Node) verifiedIndex() (uint64, error) {
 	// VerifyLeader also counts replies to earlier calls, and those followers may
 	// have a new leader by now. Repeat until a majority has answered a new call.
 	for confirmed := false; !confirmed; confirmed = n.followedSince(term, asked) {
-		err := n.await(n.raft.VerifyLeader())
+		err := n.askFollowers()
 		if err == nil && n.raft.CurrentTerm() != term {
 			err = raft.ErrLeadershipLost
 		}
@@ -104,6 +105,23 @@ func (n *Node) verifiedIndex() (uint64, error) {
 		case <-n.done:
 			return 0, errClosed(op)
 		}
+	}
+}
+
+// askFollowers makes raft call its followers, and waits for a majority for at most
+// raftTimeout. Raft fixes the size of that majority when it starts. If a dead voter
+// loses its vote meanwhile, raft may never answer. So nil confirms nothing: the
+// caller must check followedSince.
+func (n *Node) askFollowers() error {
+	future, answered := n.raft.VerifyLeader(), make(chan error, 1)
+	go func() { answered <- future.Error() }() // may leak: see await
+	select {
+	case err := <-answered:
+		return err
+	case <-n.stopped:
+		return raft.ErrRaftShutdown
+	case <-time.After(raftTimeout):
+		return nil
 	}
 }
 

@@ -97,10 +97,7 @@ func (p *planner) spread() {
 // awaitsBroker reports whether a broker is down that will probably return soon. Until then,
 // its shards can't move, and it can't get its share.
 func (p *planner) awaitsBroker() bool {
-	return slices.ContainsFunc(p.state.Brokers(), func(b *pb.Broker) bool {
-		down := b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_STOPPING
-		return down && !b.Draining && !p.givenUp[b.NodeId]
-	})
+	return slices.ContainsFunc(p.state.Brokers(), func(b *pb.Broker) bool { return expectedBack(b) && !p.givenUp[b.NodeId] })
 }
 
 // full reports whether a broker is live and its disk is full. Its replicas can't catch up.

@@ -371,9 +371,9 @@ func (w *planWorld) randomEvent(rt *rapid.T, node string, created *int) {
 	case "rebalance":
 		w.apply(rebalance())
 	case "create":
-		if len(loads(w.state)) > 0 && *created < 3 {
+		if *created < 3 {
 			*created++
-			w.create(fmt.Sprint("s", *created), rapid.IntRange(1, 6).Draw(rt, "shards"))
+			w.try(w.creation(fmt.Sprint("s", *created), rapid.IntRange(1, 6).Draw(rt, "shards")))
 		}
 	case "reshard":
 		c := &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{

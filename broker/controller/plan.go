@@ -339,6 +339,8 @@ func (p *planner) replaceUnformed(shard *pb.Shard) {
 	}
 	switch {
 	case stuck == nil:
+	case len(shard.Replicas) <= int(shard.MinInSync) && stuck.State != pb.ReplicaState_REPLICA_STATE_SUSPECT:
+		p.incomplete = append(p.incomplete, shard) // it must not form on a single disk (I1)
 	case usable > 0:
 		p.unformedDrops = append(p.unformedDrops, change(shard, stuck.Id))
 	default:

@@ -63,9 +63,14 @@ func (w *planWorld) fence(node string) {
 }
 
 func (w *planWorld) create(name string, shards int) uint64 {
+	return w.apply(w.creation(name, shards)).StreamId
+}
+
+// creation returns a CreateStream with its placement.
+func (w *planWorld) creation(name string, shards int) *pb.Command {
 	c := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: name, ShardCount: uint32(shards)}}}
 	stampCommand(w.state, w.nowMs, c)
-	return w.apply(c).StreamId
+	return c
 }
 
 // runBrokers does what brokers do: they create their new replicas, and the replicas that
@@ -519,6 +524,25 @@ func TestStreamFormsWithoutADeadBroker(t *testing.T) {
 		w.settle()
 		w.check()
 	}
+}
+
+// TestNewShardsNeedTwoBrokers_I1 leaves one live broker of three, while one stream is being
+// created and before another. Neither may take puts that only one disk would have.
+func TestNewShardsNeedTwoBrokers_I1(t *testing.T) {
+	w := newPlanWorld(t, "a", "b", "c")
+	w.create("before", 1)
+	w.fence("b")
+	w.fence("c")
+	w.try(w.creation("after", 1))
+	w.settle()
+	for _, s := range w.state.Streams() {
+		if shard := w.state.Shard(s.Id, 0); shard.MinInSync < 2 {
+			t.Errorf("%s: %v", s.Name, shard)
+		}
+	}
+	w.register("d")
+	w.settle()
+	w.check()
 }
 
 func TestOnlyReplicaOfANewShardMovesFromADeadBroker(t *testing.T) {

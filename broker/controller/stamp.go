@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"slices"
 	"time"
 
 	"shardstream/broker/link"
@@ -47,9 +48,14 @@ func stampCommand(state *metadata.State, nowMs int64, c *pb.Command) {
 	}
 }
 
-// placeShards returns the brokers that get the replicas of each new shard.
+// placeShards returns the brokers that get the replicas of each new shard. It returns nil
+// if only one of several brokers is live, and the metadata then refuses the command. Otherwise
+// the shards would acknowledge records that only one disk has (I1).
 func placeShards(state *metadata.State, shards int) []*pb.ReplicaNodes {
 	brokers := loads(state)
+	if len(brokers) < 2 && slices.ContainsFunc(state.Brokers(), expectedBack) {
+		return nil
+	}
 	var nodes []*pb.ReplicaNodes
 	for _, chosen := range placement.Assign(shards, min(defaultReplicationFactor, len(brokers)), brokers) {
 		ids := make([]string, len(chosen))
@@ -59,6 +65,11 @@ func placeShards(state *metadata.State, shards int) []*pb.ReplicaNodes {
 		nodes = append(nodes, &pb.ReplicaNodes{NodeIds: ids})
 	}
 	return nodes
+}
+
+// expectedBack reports whether a broker is down or stopping, and no operator has drained it.
+func expectedBack(b *pb.Broker) bool {
+	return !b.Draining && (b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_STOPPING)
 }
 
 // loads returns the live brokers with their counts of replicas and leaderships.

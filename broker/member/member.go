@@ -129,12 +129,15 @@ type Group struct {
 	logger     *slog.Logger
 	list       *memberlist.Memberlist
 	self       string                // gossip name
+	address    string                // gossip address; memberlist forgets it 30 s after Leave
 	seedsTried chan struct{}         // see SeedsTried
 	foreign    atomic.Pointer[error] // see Foreign
 	stop       context.CancelFunc
 	wg         sync.WaitGroup
 	close      func() error
 
+	// memberlist calls this package while it holds its own lock. To avoid a deadlock,
+	// never call memberlist while holding mu.
 	mu      sync.Mutex
 	facts   Facts
 	left    bool
@@ -172,6 +175,7 @@ func Open(cfg Config) (*Group, error) {
 		cancel()
 		return nil, errors.Join(stream.Errorf(stream.Unavailable, "member.Open", "%w", err), conf.Transport.Shutdown())
 	}
+	g.address = g.list.LocalNode().Address()
 	g.wg.Go(func() { g.seek(ctx) })
 	return g, nil
 }
@@ -209,12 +213,9 @@ func (g *Group) memberlistConfig(ctx context.Context) (*memberlist.Config, error
 
 // Self returns this node's own member.
 func (g *Group) Self() Member {
-	// memberlist calls this package while it holds its own lock. To avoid a deadlock,
-	// never call memberlist while holding g.mu.
-	address := g.list.LocalNode().Address()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return Member{Facts: g.facts, Gossip: address, Started: g.cfg.Started, State: Alive}
+	return Member{Facts: g.facts, Gossip: g.address, Started: g.cfg.Started, State: Alive}
 }
 
 // Members returns all nodes that this process has ever seen, including this one, sorted

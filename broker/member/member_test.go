@@ -117,6 +117,7 @@ func startThree(t *testing.T, n *memnet.Network) (a, b, c *Group) {
 	}
 	return a, b, c
 }
+
 func TestCloseAndLeave(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		a, b, c := startThree(t, n)
@@ -129,6 +130,7 @@ func TestCloseAndLeave(t *testing.T) {
 			t.Fatal(err)
 		}
 		await(t, a, "a=alive b=left c=dead")
+		time.Sleep(2 * time.Minute) // a slow stop: b's memberlist forgets b, which must not panic
 	})
 }
 

@@ -77,7 +77,6 @@ func (g *Group) seek(ctx context.Context) {
 // whether another node is alive; problems has an error for each seed that failed.
 func (g *Group) seekOnce(ctx context.Context) (foundOthers bool, problems map[string]error) {
 	problems = make(map[string]error)
-	self := g.list.LocalNode().Address()
 	for _, seed := range g.cfg.Seeds {
 		addresses, err := g.resolve(ctx, seed)
 		if err != nil {
@@ -88,7 +87,7 @@ func (g *Group) seekOnce(ctx context.Context) (foundOthers bool, problems map[st
 			if ctx.Err() != nil {
 				return foundOthers, problems
 			}
-			if address == self || g.isAlive(address) {
+			if address == g.address || g.isAlive(address) {
 				continue
 			}
 			if _, err := g.list.Join([]string{address}); err != nil {

@@ -437,6 +437,8 @@ func (b *Broker) serveGRPC(l net.Listener) {
 		grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),
 		// If a peer's machine is gone, nothing else closes its connections.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+		// Even Stop waits for a connection that has sent nothing yet, by default for 2 minutes.
+		grpc.ConnectionTimeout(5*time.Second),
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 			if info.FullMethod != pb.Controller_Promise_FullMethodName && info.FullMethod != pb.Controller_Recall_FullMethodName {
 				if err := b.admit(ctx); err != nil {

@@ -804,6 +804,26 @@ func TestBubbleCrashLoopIsReplaced(t *testing.T) {
 	}, func(c *bubbleCluster) { c.replaceAfter = patience })
 }
 
+// TestBubbleSilentConnectionDelaysNoStop stops a broker that has connections on which nothing
+// was ever sent, as a port scanner or a machine that loses power leaves them.
+func TestBubbleSilentConnectionDelaysNoStop(t *testing.T) {
+	inBubbleCluster(t, 2, func(c *bubbleCluster) {
+		n := c.follower()
+		for _, port := range []string{":7070", ":7071"} {
+			if _, err := c.net.dialer(bubbleClientMachine)(c.t.Context(), n.machine+port); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Second)
+		began := time.Now()
+		n.opening() // ends the process, and leaves the network as it is
+		n.process.Wait()
+		if took := time.Since(began); took > 10*time.Second {
+			t.Errorf("the stop took %v", took)
+		}
+	})
+}
+
 // TestBubbleRaftLeaderIsFenced lets a raft leader commit a command that fences itself. That
 // can happen if its successor proposed the command, and the old leader then leads raft again.
 func TestBubbleRaftLeaderIsFenced(t *testing.T) {

@@ -258,13 +258,18 @@ func TestBubbleRemovalBesideADeadVoter(t *testing.T) {
 	}, spares(2))
 }
 
-// TestBubbleRemovalRightAfterTheDrain removes a voter without replicas before its first beat
-// after the drain. The metadata must still survive the death of another voter.
+// TestBubbleRemovalRightAfterTheDrain removes a voter without replicas while its drain is
+// being committed, and again before its next beat. The metadata must still survive the death
+// of another voter.
 func TestBubbleRemovalRightAfterTheDrain(t *testing.T) {
 	inBubbleCluster(t, 4, func(c *bubbleCluster) {
 		time.Sleep(100 * time.Millisecond) // for the first beats
 		n := c.follower()
-		c.mustPropose(drainCommand(n.name))
+		var draining sync.WaitGroup
+		draining.Go(func() { c.mustPropose(drainCommand(n.name)) })
+		synctest.Wait()
+		c.propose(removeCommand(n.name))
+		draining.Wait()
 		synctest.Wait()
 		n.remove()
 		if servers := c.raftServers(); strings.Contains(servers, "[n4]") {

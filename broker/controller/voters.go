@@ -232,7 +232,7 @@ func (c *controller) remove(ctx context.Context, cmd *pb.Command) (*pb.CommandRe
 		}
 	}
 	if _, result := state.Apply(state.Index()+1, cmd); result.Error != pb.ErrorKind_ERROR_KIND_NONE && (b != nil || len(unregistered) == 0) {
-		return c.control.Meta.Propose(ctx, cmd) // the metadata refuses, and the result says why
+		return result, nil // if it were proposed, a newer state could accept it without the check below
 	}
 	c.mu.Lock()
 	waits := placement.RemovalWaits(c.voters.members(time.Now(), c.control.Node, state.Broker, servers), stream.NodeID(node))

@@ -936,3 +936,24 @@ func TestUnreadableEndOfTheJournal_I13(t *testing.T) {
 		}
 	}
 }
+
+// TestTornFrameStaysRemoved_I13 destroys the frame that replaced a torn one. Recovery must report
+// its record, and must not replay the torn frame instead.
+func TestTornFrameStaysRemoved_I13(t *testing.T) {
+	cfg := small(vfs.NewMem())
+	l := open(t, cfg)
+	r, other := create(t, l, key(1)), create(t, l, key(2))
+	add(t, r, 1, 500)
+	left, torn, pos := unfinishedWrite(t, r)
+	if err := left.Flip(torn, pos*8); err != nil {
+		t.Fatal(err)
+	}
+	cfg.FS, cfg.idleFrame = left, time.Hour
+	l = open(t, cfg)
+	add(t, l.Replica(other.key), 1, 500)
+	add(t, l.Replica(r.key), 1, 500)
+	left.BreakBlock(path.Join("/data/journal", journalName(2)), 0)
+	if other = crashed(t, l, cfg).Replica(other.key); !other.Damaged() {
+		t.Errorf("the log ends at %d, and nothing is damaged", other.End())
+	}
+}

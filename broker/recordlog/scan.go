@@ -148,6 +148,9 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 			i, pos, h, ok = c.file, c.pos, c.h, true
 		}
 		ok = ok && (!chained || h.prev == prev)
+		if after, found := s.cands[next+1]; found && after.h.prev != h.crc {
+			ok = false // an earlier recovery removed this frame, and its replacement is lost
+		}
 		var fr *scannedFrame
 		if ok {
 			fr = s.read(i, pos, h)

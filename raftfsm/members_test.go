@@ -656,7 +656,6 @@ func TestReadWhileAVoterLeaves(t *testing.T) {
 		lead := c.leader()
 		other := 1 - c.index(lead)
 		c.stop(other)
-		defer c.open(other) // so that the leader can close if the test fails
 		time.AfterFunc(time.Millisecond, func() {
 			if err := lead.DemoteServer(t.Context(), c.server(other).ID); err != nil {
 				t.Error(err)
@@ -666,6 +665,7 @@ func TestReadWhileAVoterLeaves(t *testing.T) {
 		defer cancel()
 		if _, err := lead.ReadIndex(ctx); err != nil {
 			t.Error(err)
+			_ = lead.failure.shutdown() // otherwise Close waits for the read
 		}
 	})
 }

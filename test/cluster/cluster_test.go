@@ -1,13 +1,27 @@
+// Package cluster tests clusters of real brokers and a gateway on loopback. It kills, pauses and
+// restarts them while writers without retries put. Then it compares the stored records with the
+// acknowledgements.
+//
+// The tests control the processes only through the command line, the network and files. No test
+// depends on the speed of the machine: durations are printed, but have no limits.
 package cluster
 
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+
+	"shardstream/test/proctest"
 )
+
+// program is the path of the shardstream program, which TestMain builds.
+var program string
+
+func TestMain(m *testing.M) { os.Exit(proctest.Run(&program, m.Run)) }
 
 // broker is a node: its process and its ports.
 type broker struct {
@@ -152,7 +166,7 @@ func (c *cluster) status(t *testing.T) (status, error) {
 func (c *cluster) awaitHealthy(t *testing.T) status {
 	t.Helper()
 	var s status
-	eventually(t, func() (err error) {
+	proctest.Eventually(t, func() (err error) {
 		if s, err = c.status(t); err == nil && !s.Healthy {
 			err = fmt.Errorf("not healthy: %+v", s.Findings)
 		}
@@ -164,7 +178,7 @@ func (c *cluster) awaitHealthy(t *testing.T) status {
 // awaitFinding waits until `cluster status` has a finding with these texts.
 func (c *cluster) awaitFinding(t *testing.T, what, do string) {
 	t.Helper()
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		s, err := c.status(t)
 		if err != nil {
 			return err

@@ -3,6 +3,7 @@ package cluster
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -49,7 +50,7 @@ func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 	l.writable(t.Context(), t, keys, "before", time.Now())
 
 	victim := c.nodes[2]
-	victim.kill(t)
+	victim.Kill(t)
 	damage(t, filepath.Join(c.dir, victim.name))
 	l.writable(t.Context(), t, keys, "without it", time.Now())
 	victim.start(t)
@@ -60,7 +61,7 @@ func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 			t.Errorf("%s has %d replicas, %d in sync, want %d", n.Node, n.Replicas, n.InSync, shards)
 		}
 	}
-	c.nodes[0].kill(t)
+	c.nodes[0].Kill(t)
 	l.writable(t.Context(), t, keys, "in its place", time.Now())
 	l.stop()
 	t.Log(l)
@@ -92,10 +93,35 @@ func TestRefusedDirectories(t *testing.T) {
 	}
 	dir := filepath.Join(c.dir, n.name)
 	refuse("is in use by another shardstream", on(dir)...)
-	n.kill(t)
+	n.Kill(t)
 	refuse(`belongs to node "node-1", not to "node-2"`, on(dir)...)
 	if err := os.Remove(filepath.Join(dir, "identity.json")); err != nil {
 		t.Fatal(err)
 	}
 	refuse("holds data but no identity.json", on(dir)...)
+}
+
+// TestForeignDirectory starts a broker that joins one cluster with the directory of a broker of
+// another cluster.
+func TestForeignDirectory(t *testing.T) {
+	t.Parallel()
+	ours, other := startCluster(t, 1), startCluster(t, 1)
+	n := other.nodes[0]
+	n.Stop(t, syscall.SIGTERM)
+	guest := ours.add(t)
+	args := ours.args(guest, 0)
+	for i, a := range args {
+		switch a {
+		case "--data-dir":
+			args[i+1] = filepath.Join(other.dir, n.name)
+		case "--node-id":
+			args[i+1] = n.name
+		}
+	}
+	ours.nodes = ours.nodes[:1]
+	_, errs, code := shardstream(t, args...)
+	if err := oneLine(withoutLog(errs), "belongs to another cluster than the nodes in --join"); code != 1 || err != nil {
+		t.Errorf("status %d, %v: %s", code, err, errs)
+	}
+	ours.awaitHealthy(t)
 }

@@ -3,9 +3,11 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/aws/smithy-go"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 const (
@@ -30,12 +33,7 @@ type samples map[string][]time.Duration
 // String returns one line per kind: the number of samples, the median, p99 and the maximum.
 func (s samples) String() string {
 	var b strings.Builder
-	kinds := make([]string, 0, len(s))
-	for k := range s {
-		kinds = append(kinds, k)
-	}
-	slices.Sort(kinds)
-	for _, k := range kinds {
+	for _, k := range slices.Sorted(maps.Keys(s)) {
 		d := slices.Sorted(slices.Values(s[k]))
 		at := func(q float64) time.Duration {
 			return d[max(0, int(math.Ceil(q*float64(len(d))))-1)].Round(time.Millisecond)
@@ -53,13 +51,13 @@ type fault struct {
 }
 
 var (
-	killed = fault{"kill -9", func(t *testing.T, n *broker) { n.kill(t) }, func(t *testing.T, n *broker) {
+	killed = fault{"kill -9", func(t *testing.T, n *broker) { n.Kill(t) }, func(t *testing.T, n *broker) {
 		n.start(t)
 		n.awaitReady(t)
 	}}
-	paused = fault{"pause", func(t *testing.T, n *broker) { n.pause(t) }, func(t *testing.T, n *broker) {
+	paused = fault{"pause", func(t *testing.T, n *broker) { n.Signal(t, syscall.SIGSTOP) }, func(t *testing.T, n *broker) {
 		time.Sleep(pauseFor) // the fault includes a longer silence
-		n.resume(t)
+		n.Signal(t, syscall.SIGCONT)
 	}}
 )
 
@@ -75,7 +73,7 @@ func TestClusterSurvivesKills(t *testing.T) {
 	h := history.New()
 	l := c.startLoad(t, stream, h, writers)
 	found := make(samples)
-	n := rounds(t, len(c.nodes))
+	n := proctest.Count(t, "SHARDSTREAM_ROUNDS", len(c.nodes))
 	for round := range n {
 		for i, f := range []fault{killed, paused} {
 			before := c.awaitHealthy(t)
@@ -101,9 +99,7 @@ func TestClusterSurvivesKills(t *testing.T) {
 	t.Logf("time until a shard takes writes again:%s", found)
 	c.check(t, stream, h)
 	for _, p := range c.nodes {
-		if code := p.stop(t); code != 0 {
-			t.Errorf("%s ends with status %d after SIGTERM", p.name, code)
-		}
+		p.Stop(t, syscall.SIGTERM)
 	}
 }
 
@@ -119,8 +115,8 @@ func TestTwoOfThreeDown(t *testing.T) {
 	l := c.startLoad(t, stream, h, 0) // no writers: the test puts itself
 	l.writable(t.Context(), t, keys, "before", time.Now())
 
-	c.nodes[0].kill(t)
-	c.nodes[1].kill(t)
+	c.nodes[0].Kill(t)
+	c.nodes[1].Kill(t)
 	for shard, key := range keys {
 		value := "into the dark " + shard
 		h.Attempt(value, value)
@@ -154,7 +150,7 @@ func TestFourthNodeJoinsAndMoves(t *testing.T) {
 		t.Helper()
 		n.start(t)
 		n.awaitReady(t)
-		eventually(t, func() error {
+		proctest.Eventually(t, func() error {
 			s, err := c.status(t)
 			if err != nil {
 				return err
@@ -171,7 +167,7 @@ func TestFourthNodeJoinsAndMoves(t *testing.T) {
 	if s, err := c.status(t); err != nil || len(s.Nodes) != 4 || s.Nodes[3].RaftRole != "nonvoter" {
 		t.Errorf("%+v, %v; want node-4 as a nonvoter", s, err)
 	}
-	n.kill(t)
+	n.Kill(t)
 	n.first = freePorts(t, 4)
 	n.ready = "http://" + hostPort(n.first+3) + "/readyz"
 	n.args = c.args(n, 0)

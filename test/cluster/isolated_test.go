@@ -15,6 +15,7 @@ import (
 
 	"shardstream/test/chaos/lab"
 	"shardstream/test/chaos/network"
+	"shardstream/test/proctest"
 )
 
 // TestIsolatedBroker cuts off each broker in turn from the other brokers, but not from the
@@ -68,7 +69,7 @@ func TestIsolatedBroker(t *testing.T) {
 						break
 					}
 					t.Logf("shard %d, after %v: %d %s", i, time.Since(begun), code, body)
-					if time.Since(begun) > maxWait {
+					if time.Since(begun) > proctest.MaxWait {
 						t.Errorf("shard %d accepts no records while a broker is cut off", i)
 						return
 					}
@@ -80,7 +81,7 @@ func TestIsolatedBroker(t *testing.T) {
 		}
 		all.Wait()
 	}
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if _, body := call("DescribeStreamSummary", `{"StreamName":"s"}`); !strings.Contains(body, "ACTIVE") {
 			return errors.New(body)
 		}
@@ -114,7 +115,7 @@ func TestIsolatedBroker(t *testing.T) {
 // another broker reports that there is none.
 func awaitNoStream(t *testing.T, log, to string) {
 	t.Helper()
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		text, err := os.ReadFile(log)
 		if err != nil {
 			return err

@@ -74,7 +74,7 @@ func TestLimitsOfManyGateways(t *testing.T) {
 	<-half
 	leader, _, _ := c.placement(t)
 	victim := c.named(leader)
-	victim.kill(t)
+	victim.Kill(t)
 	done.Wait()
 	took := time.Since(began)
 	if most := 2 * (1000 + int64(1000*took.Seconds())); accepted.Load() > most {

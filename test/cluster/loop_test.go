@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // TestScaleLoop grows a cluster from three brokers to seven and shrinks it to any three of
@@ -28,14 +28,7 @@ func TestScaleLoop(t *testing.T) {
 	if !long() && os.Getenv("SHARDSTREAM_ROUNDS") == "" {
 		t.Skip("set SHARDSTREAM_ROUNDS=20 to run 20 rounds")
 	}
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("SHARDSTREAM_SEED"); s != "" {
-		if _, err := fmt.Sscan(s, &seed); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("SHARDSTREAM_SEED=%d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(proctest.Seed(t), 0))
 	c := startCluster(t, 3, patientGateway...)
 	c.createStream(t, stream, shards)
 	h := history.New()
@@ -45,7 +38,7 @@ func TestScaleLoop(t *testing.T) {
 		c.add(t)
 	}
 	all := c.nodes // the first three are members of the cluster
-	for round := range rounds(t, 1) {
+	for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 1) {
 		began, fault := time.Now(), random.IntN(3)
 		kill := func(step int) {
 			if step != fault {
@@ -54,8 +47,8 @@ func TestScaleLoop(t *testing.T) {
 			victim, after := all[random.IntN(len(all))], time.Duration(random.IntN(2000))*time.Millisecond
 			time.Sleep(after) // kill the broker at a random moment of the step
 			t.Logf("kill -9 of %s %s after step %d has begun", victim.name, after, step)
-			if !errors.Is(victim.cmd.Process.Kill(), os.ErrProcessDone) { // it may have been removed
-				<-victim.exited
+			if !errors.Is(victim.Cmd.Process.Kill(), os.ErrProcessDone) { // it may have been removed
+				<-victim.Exited
 				victim.start(t)
 			}
 		}
@@ -88,11 +81,7 @@ func TestScaleLoop(t *testing.T) {
 		kill(2)
 		operator.Wait()
 		for _, n := range all[3:] {
-			select {
-			case <-n.exited:
-			case <-time.After(maxWait):
-				t.Fatalf("%s was removed, but did not end", n.name)
-			}
+			n.Wait(t) // a removed broker ends by itself
 		}
 		t.Logf("round %d: joined after %s, balanced after %s, removed after %s; longest time without a leader of the metadata so far: %s",
 			round+1, joined, balanced, time.Since(began), leaderless())
@@ -111,7 +100,7 @@ func TestScaleLoop(t *testing.T) {
 // refuse it while a broker is down.
 func (c *cluster) repeat(t *testing.T, args ...string) {
 	command := append(append([]string{"cluster"}, args...), "--broker", c.brokers())
-	for until := time.Now().Add(maxWait); ; time.Sleep(time.Second) {
+	for until := time.Now().Add(proctest.MaxWait); ; time.Sleep(time.Second) {
 		_, errs, code := shardstream(t, command...)
 		if code == 0 {
 			return

@@ -5,12 +5,15 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/proctest"
 )
 
 // TestManyShards measures restarts and the creation of streams in a cluster of three brokers,
@@ -38,9 +41,7 @@ func (c *cluster) timeActs(t *testing.T, size string) {
 	}
 	for _, n := range c.nodes {
 		c.timed(t, n.name+" stops", func() {
-			if code := n.stop(t); code != 0 {
-				t.Errorf("%s ended with status %d:\n%s", n.name, code, n.lastLines(5))
-			}
+			n.Stop(t, syscall.SIGTERM)
 		})
 		c.timed(t, "cluster status", func() {
 			switch s, err := c.status(t); {
@@ -63,7 +64,7 @@ func (c *cluster) createPatiently(t *testing.T, name string, shards int32) {
 	if err != nil && !strings.Contains(err.Error(), "ResourceInUse") { // an earlier attempt has created it
 		t.Fatal(err)
 	}
-	if err := kinesis.NewStreamExistsWaiter(k).Wait(t.Context(), &kinesis.DescribeStreamInput{StreamName: &name, Limit: aws.Int32(1)}, maxWait); err != nil {
+	if err := kinesis.NewStreamExistsWaiter(k).Wait(t.Context(), &kinesis.DescribeStreamInput{StreamName: &name, Limit: aws.Int32(1)}, proctest.MaxWait); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -96,7 +97,7 @@ func (c *cluster) timed(t *testing.T, what string, act func()) {
 // used returns the total processor time of the process, and its memory in bytes. Both are 0 if
 // it is not running.
 func (p *process) used() (cpu time.Duration, memory int64) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Cmd.Process.Pid))
 	if err != nil {
 		return 0, 0
 	}

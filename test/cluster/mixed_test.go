@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream"
 
 	"shardstream/gateway/kinesis"
+	"shardstream/test/proctest"
 )
 
 // m is a JSON object.
@@ -211,9 +213,7 @@ func TestTwoReleases(t *testing.T) {
 	r.compare(t)
 	r.refusesOlder(t)
 	for _, p := range []*process{r.gateway, newer, &r.nodes[0].process, &r.nodes[1].process, &r.nodes[2].process} {
-		if code := p.stop(t); code != 0 {
-			t.Errorf("%s ended with status %d after SIGTERM:\n%s", p.name, code, p.lastLines(10))
-		}
+		p.Stop(t, syscall.SIGTERM)
 	}
 }
 
@@ -260,7 +260,7 @@ func (r *rollout) scale(t *testing.T, brokers string) {
 		{"UpdateStreamWarmThroughput", m{"StreamName": "<S>", "WarmThroughputMiBps": 8}},
 		{"UpdateStreamMode", m{"StreamARN": "<ARN>", "StreamModeDetails": m{"StreamMode": "PROVISIONED"}}},
 	} {
-		eventually(t, func() error { // the call fails while a split is running
+		proctest.Eventually(t, func() error { // the call fails while a split is running
 			if status, answer := n.send(t, d, call); status != http.StatusOK {
 				return fmt.Errorf("%s: %s: %v", n.name, call.op, answer)
 			}
@@ -338,13 +338,9 @@ func (r *rollout) refusesOlder(t *testing.T) {
 	late.program, late.args = r.before, r.args(late, 0)
 	r.nodes = r.nodes[:len(r.nodes)-1]
 	late.start(t)
-	select {
-	case <-late.exited:
-	case <-time.After(maxWait):
-		t.Fatalf("%s did not end although its release is too old:\n%s", late.name, late.lastLines(10))
-	}
-	if err := oneLine(late.lastLines(1)+"\n", "start it with the release of the other brokers"); err != nil {
-		t.Errorf("%v:\n%s", err, late.lastLines(20))
+	late.Wait(t) // its release is too old
+	if err := oneLine(late.LastLines(1)+"\n", "start it with the release of the other brokers"); err != nil {
+		t.Errorf("%v:\n%s", err, late.LastLines(20))
 	}
 }
 
@@ -508,7 +504,7 @@ var harmless = regexp.MustCompile(`^(Put|Get|List|Describe|Subscribe)|Tag`)
 func (r *run) settle(t *testing.T, d *releaseGateway) {
 	t.Helper()
 	for _, stream := range []string{r.stream, r.stream + "-gone"} {
-		eventually(t, func() error {
+		proctest.Eventually(t, func() error {
 			status, answer := r.send(t, d, apiCall{"DescribeStreamSummary", m{"StreamName": stream}})
 			if status == http.StatusBadRequest && strings.Contains(fmt.Sprint(answer), "ResourceNotFoundException") {
 				return nil
@@ -527,7 +523,7 @@ func (r *run) settle(t *testing.T, d *releaseGateway) {
 			return nil
 		})
 	}
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		_, answer := r.send(t, d, apiCall{"ListStreamConsumers", m{"StreamARN": "<ARN>"}})
 		if text := fmt.Sprint(answer); strings.Contains(text, "CREATING") || strings.Contains(text, "DELETING") {
 			return errors.New(text)

@@ -8,6 +8,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // TestOnDemand makes an on-demand stream grow under load while the raft leader is killed. The next
@@ -28,30 +29,17 @@ func TestOnDemand(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	shards := func(want int) {
-		t.Helper()
-		eventually(t, func() error {
-			out, err := k.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &name})
-			if err != nil {
-				return err
-			}
-			if s := out.StreamDescriptionSummary; s.StreamStatus != types.StreamStatusActive || int(*s.OpenShardCount) != want {
-				return fmt.Errorf("the stream is %s with %d shards, want %d", s.StreamStatus, *s.OpenShardCount, want)
-			}
-			return nil
-		})
-	}
-	shards(4)
+	proctest.AwaitShards(t, k, stream, 4)
 	victim := c.named(c.awaitHealthy(t).Raft.Leader)
 	h := history.New()
 	l := c.startLoad(t, stream, h, 8)
-	victim.kill(t)
-	shards(most)
+	victim.Kill(t)
+	proctest.AwaitShards(t, k, stream, most)
 	victim.start(t)
 	victim.awaitReady(t)
 	c.awaitHealthy(t)
 	l.stop()
-	shards(4)
+	proctest.AwaitShards(t, k, stream, 4)
 	t.Log(l)
 	c.check(t, stream, h)
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // TestPlayground kills a playground, and starts it again on the same directory. No process of the
@@ -51,12 +52,12 @@ func TestPlayground(t *testing.T) {
 		}
 	}
 	if runtime.GOOS == "linux" { // other systems do not end the children
-		p.kill(t)
-	} else if code := p.stop(t); code != 0 {
-		t.Errorf("status %d", code)
+		p.Kill(t)
+	} else {
+		p.Stop(t, syscall.SIGTERM)
 	}
 	for name, pid := range pids {
-		eventually(t, func() error {
+		proctest.Eventually(t, func() error {
 			if err := syscall.Kill(pid, 0); !errors.Is(err, syscall.ESRCH) {
 				return fmt.Errorf("%s, process %d, is running after the end of the playground: %v", name, pid, err)
 			}
@@ -69,10 +70,8 @@ func TestPlayground(t *testing.T) {
 	c.awaitHealthy(t)
 	l.writable(t.Context(), t, keys, "second", time.Now())
 	c.check(t, stream, h)
-	if code := p.stop(t); code != 0 {
-		t.Errorf("status %d after SIGTERM", code)
-	}
-	if text := p.lastLines(100); !strings.Contains(text, "shardstream cluster status --watch --broker "+c.brokers()) {
+	p.Stop(t, syscall.SIGTERM)
+	if text := p.LastLines(100); !strings.Contains(text, "shardstream cluster status --watch --broker "+c.brokers()) {
 		t.Errorf("the output does not name the next command:\n%s", text)
 	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/proctest"
 )
 
 // placement returns where the first shard is, by `stream describe`.
@@ -62,8 +64,8 @@ func TestBothInSyncDisksLost(t *testing.T) {
 	}
 	leader, _, nodes := c.placement(t)
 	third := nodes[slices.IndexFunc(nodes, func(n string) bool { return n != leader })]
-	c.named(third).kill(t)
-	eventually(t, func() error {
+	c.named(third).Kill(t)
+	proctest.Eventually(t, func() error {
 		if _, inSync, _ := c.placement(t); len(inSync) != 2 || slices.Contains(inSync, third) {
 			return fmt.Errorf("in sync: %v", inSync)
 		}
@@ -73,13 +75,13 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	burnt := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == third })
-	c.named(burnt[0]).kill(t)
-	c.named(burnt[1]).kill(t)
+	c.named(burnt[0]).Kill(t)
+	c.named(burnt[1]).Kill(t)
 	c.named(third).start(t)
 	c.named(third).awaitReady(t)
 	c.awaitFinding(t, "is offline", "start any of these brokers")
 	// The shard waits for brokers that have all records and may come back.
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if out := c.operate(t, "recover"); !strings.Contains(out, "can't be recovered yet: every record is on broker") {
 			return fmt.Errorf("cluster recover says: %s", out)
 		}
@@ -126,9 +128,9 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		t.Errorf("recovered is %v", plan.Recovered)
 	}
 	if err := put(kept, kept+1); err != nil { // succeeds only when a second copy is in sync
-		eventually(t, func() error { return put(kept, kept+1) })
+		proctest.Eventually(t, func() error { return put(kept, kept+1) })
 	}
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if _, inSync, _ := c.placement(t); len(inSync) != 3 {
 			return fmt.Errorf("in sync: %v", inSync)
 		}
@@ -136,7 +138,7 @@ func TestBothInSyncDisksLost(t *testing.T) {
 	})
 	away.start(t)
 	away.awaitReady(t)
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if kept, _ := filepath.Glob(filepath.Join(c.dir, away.name, "trash", "aside-*", "*")); len(kept) == 0 {
 			return fmt.Errorf("trash/ of %s has no old copy", away.name)
 		}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -31,9 +32,7 @@ func TestReplaceDisksAndBrokers(t *testing.T) {
 		}
 	}
 	for _, n := range c.nodes {
-		if code := n.stop(t); code != 0 {
-			t.Errorf("%s ends with status %d after SIGTERM:\n%s", n.name, code, n.lastLines(10))
-		}
+		n.Stop(t, syscall.SIGTERM)
 		empty(n)
 		n.start(t)
 		n.awaitHealthyCluster(t)
@@ -49,22 +48,16 @@ func TestReplaceDisksAndBrokers(t *testing.T) {
 		done(by.name + " replaces " + old.name)
 	}
 	lost, running := c.nodes[0], c.nodes[1]
-	lost.kill(t)
+	lost.Kill(t)
 	empty(lost)
 	replace(lost, c.add(t))
 	replace(running, lost)
-	select {
-	case <-running.exited:
-	case <-time.After(maxWait):
-		t.Fatalf("%s was removed, but did not end", running.name)
-	}
+	running.Wait(t) // a removed broker ends by itself
 	c.nodes = []*broker{c.nodes[0], c.nodes[2], c.nodes[3]}
 	c.awaitHealthy(t)
 	l.noErrors(t)
 	c.check(t, stream, h)
 	for _, n := range c.nodes {
-		if code := n.stop(t); code != 0 {
-			t.Errorf("%s ends with status %d after SIGTERM:\n%s", n.name, code, n.lastLines(10))
-		}
+		n.Stop(t, syscall.SIGTERM)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/aws/smithy-go"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // TestReshard splits, merges and resizes streams while eight writers without retries put, and while
@@ -34,9 +35,7 @@ func TestReshard(t *testing.T) {
 	if long() {
 		rounds = 3 // each has its own stream, because a stream can be resized only ten times a day
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	source := rand.New(rand.NewPCG(seed, 0))
+	source := rand.New(rand.NewPCG(proctest.Seed(t), 0))
 	inPeace := 0
 	for round := range rounds {
 		t.Run(fmt.Sprintf("InPeace%d", round+1), func(t *testing.T) {
@@ -184,7 +183,7 @@ func (k *keyTimes) acknowledged(keys ...string) {
 // await waits until every key has n acknowledgements after a time.
 func (k *keyTimes) await(t *testing.T, n int, after time.Time) {
 	t.Helper()
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		if len(k.acks) != reshardWriters*(1+keysTogether) {
@@ -239,22 +238,13 @@ func (r *reshards) act(t *testing.T, what string, shards int, call func(context.
 		}
 		// Kill the broker at a random moment: before, while or after the parents are sealed.
 		time.Sleep(time.Duration(r.source.IntN(int(150 * time.Millisecond))))
-		victim.kill(t)
+		victim.Kill(t)
 	}
 	if err := <-done; err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
 	// The reshard must finish without the killed broker.
-	eventually(t, func() error {
-		out, err := r.k.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &r.stream})
-		if err != nil {
-			return err
-		}
-		if s := out.StreamDescriptionSummary; s.StreamStatus != types.StreamStatusActive || int(*s.OpenShardCount) != shards {
-			return fmt.Errorf("the stream is %s with %d shards, want %d", s.StreamStatus, *s.OpenShardCount, shards)
-		}
-		return nil
-	})
+	proctest.AwaitShards(t, r.k, r.stream, int32(shards))
 	r.open = shards
 	to := time.Now()
 	r.keys.await(t, 1, to)
@@ -423,7 +413,7 @@ func (r *reshards) at(t *testing.T, ms int64) string {
 	t.Helper()
 	instant := time.UnixMilli(ms)
 	var shards []types.Shard
-	eventually(t, func() (err error) {
+	proctest.Eventually(t, func() (err error) {
 		shards, err = r.covering(t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTimestamp, Timestamp: &instant})
 		var hole coverError
 		if errors.As(err, &hole) {
@@ -537,7 +527,7 @@ func (r *reshards) finish(t *testing.T) {
 
 	// The time of the last reshard may be up to a second late, because sequence numbers contain
 	// whole seconds, and a child's must be greater than its parent's.
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		latest := ids(r.latest(t))
 		if now := r.at(t, time.Now().Add(-margin).UnixMilli()); now != latest {
 			return fmt.Errorf("AT_TIMESTAMP returns %s, AT_LATEST %s", now, latest)
@@ -609,7 +599,7 @@ func (r *reshards) readFrom(t *testing.T, filter *types.ShardFilter) *consumer {
 	if err := c.begin(t.Context(), filter); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		idle, err := c.round(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // TestRollingRestart stops each broker with SIGTERM and starts it again, one after the other, while
@@ -27,9 +29,7 @@ func TestRollingRestart(t *testing.T) {
 		for _, n := range c.nodes {
 			c.awaitHealthy(t)
 			began := time.Now()
-			if code := n.stop(t); code != 0 {
-				t.Errorf("%s ends with status %d after SIGTERM:\n%s", n.name, code, n.lastLines(10))
-			}
+			n.Stop(t, syscall.SIGTERM)
 			stopped := time.Since(began)
 			n.start(t)
 			n.awaitReady(t)
@@ -64,9 +64,7 @@ func TestClusterFromDevDirectory(t *testing.T) {
 	h := history.New()
 	l := c.startLoad(t, stream, h, 0)
 	l.writable(t.Context(), t, keys, "dev", time.Now())
-	if code := dev.stop(t); code != 0 {
-		t.Fatalf("dev ends with status %d", code)
-	}
+	dev.Stop(t, syscall.SIGTERM)
 
 	// The directory has the node's name, which differs from the one in args.
 	first.args = slices.DeleteFunc(c.args(first, 1), func(a string) bool { return a == "--node-id" || a == first.name })
@@ -85,7 +83,7 @@ func TestClusterFromDevDirectory(t *testing.T) {
 	for range 2 {
 		n := c.grow(t)
 		ps = append(ps, &n.process)
-		eventually(t, func() error {
+		proctest.Eventually(t, func() error {
 			s, err := c.status(t)
 			if err != nil {
 				return err
@@ -102,7 +100,7 @@ func TestClusterFromDevDirectory(t *testing.T) {
 	c.awaitHealthy(t) // there are three voters now
 	l.noErrors(t)
 	// The cluster survives the loss of any broker now.
-	first.kill(t)
+	first.Kill(t)
 	l.writable(t.Context(), t, keys, "without the first", time.Now())
 	c.check(t, stream, h)
 }

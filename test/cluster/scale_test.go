@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // long reports whether the long forms of the tests should run.
@@ -39,7 +40,7 @@ func (c *cluster) grow(t *testing.T) *broker {
 // leaderships on the named brokers differ by at most one.
 func (c *cluster) awaitEven(t *testing.T, nodes ...string) {
 	t.Helper()
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		s, err := c.status(t)
 		switch {
 		case err != nil:
@@ -98,7 +99,7 @@ func TestScaleOutAndIn(t *testing.T) {
 	c.awaitEven(t, "node-1", "node-2", "node-3", "node-4", "node-5")
 
 	c.refused(t, `broker "node-1" is in use: drain it first`, "remove", "node-1")
-	c.nodes[3].kill(t)
+	c.nodes[3].Kill(t)
 	for _, node := range []string{"node-1", "node-4"} {
 		out := c.operate(t, "drain", node, "--wait", "--interval", "200ms")
 		if !strings.Contains(out, "broker "+node+" is drained") {
@@ -108,13 +109,9 @@ func TestScaleOutAndIn(t *testing.T) {
 		c.operate(t, "remove", node)
 	}
 	// The removed process must end by itself, with one line.
-	select {
-	case <-c.nodes[0].exited:
-	case <-time.After(maxWait):
-		t.Fatal("node-1 was removed, but did not end")
-	}
-	if err := oneLine(c.nodes[0].lastLines(1)+"\n", "node-1 was removed from the cluster"); err != nil {
-		t.Errorf("%v: %s", err, c.nodes[0].lastLines(3))
+	c.nodes[0].Wait(t)
+	if err := oneLine(c.nodes[0].LastLines(1)+"\n", "node-1 was removed from the cluster"); err != nil {
+		t.Errorf("%v: %s", err, c.nodes[0].LastLines(3))
 	}
 	c.nodes = []*broker{c.nodes[1], c.nodes[2], c.nodes[4]}
 	c.operate(t, "rebalance", "--wait", "--interval", "200ms")
@@ -151,9 +148,9 @@ func TestOperatorMistakes(t *testing.T) {
 	c.refused(t, `broker "node-2" is in use: drain it first`, "remove", "node-2")
 	c.refused(t, `there is no broker "node-9"`, "drain", "node-9")
 	c.refused(t, `there is no broker "node-9"`, "remove", "node-9")
-	c.nodes[1].kill(t)
+	c.nodes[1].Kill(t)
 	c.awaitFinding(t, "broker node-2", "start it")
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		_, errs, _ := shardstream(t, "cluster", "remove", "node-2", "--broker", c.brokers())
 		return oneLine(errs, `broker "node-2" still holds replicas of 6 shards: wait until it is drained`)
 	})

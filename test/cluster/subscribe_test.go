@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -16,7 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
-	"shardstream/test/plainbody"
+	"shardstream/test/proctest"
 )
 
 // TestSubscriptionsSurviveKills subscribes to each shard before the load begins. Then each node is
@@ -30,7 +29,7 @@ func TestSubscriptionsSurviveKills(t *testing.T) {
 	all := c.subscribeAll(t, stream)
 	h := history.New()
 	l := c.startLoad(t, stream, h, writers)
-	for round := range rounds(t, 1) {
+	for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 1) {
 		for i, f := range []fault{killed, killed, killed, paused} {
 			victim := c.nodes[i%len(c.nodes)]
 			c.awaitHealthy(t)
@@ -59,15 +58,9 @@ func TestSubscriptionLimitsOfManyGateways(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	c.createStream(t, stream, 1)
-	arn := c.registerConsumer(t, stream)
-	second := *c
-	port := freePorts(t, 2)
-	second.endpoint = "http://" + hostPort(port)
-	gateway := &process{
-		name: "gateway-2", log: filepath.Join(c.dir, "gateway-2.log"), ready: second.endpoint + "/_shardstream/readyz",
-		args: []string{"gateway", "--listen", hostPort(port), "--brokers", c.brokers(), "--http-listen", hostPort(port + 1)},
-	}
-	gateway.start(t)
+	arn := proctest.RegisterConsumer(t, c.client(), stream, "follower")
+	gateway, endpoint := c.startGateway(t, "gateway-2", program)
+	second := cluster{endpoint: endpoint}
 	gateway.awaitReady(t)
 	subscribe := func(c *cluster) *kinesis.SubscribeToShardEventStream {
 		t.Helper()
@@ -92,8 +85,8 @@ func TestSubscriptionLimitsOfManyGateways(t *testing.T) {
 	inUse(subscribe(&second))
 
 	leader, _, _ := c.placement(t)
-	c.named(leader).kill(t)
-	eventually(t, func() error {
+	c.named(leader).Kill(t)
+	proctest.Eventually(t, func() error {
 		_, err := c.client().PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String(stream), PartitionKey: aws.String("k"), Data: []byte("x")})
 		return err
 	})
@@ -129,41 +122,14 @@ type followers struct {
 
 // patientClient returns a client without a timeout.
 func (c *cluster) patientClient() *kinesis.Client {
-	return kinesis.New(c.client().Options(), func(o *kinesis.Options) {
-		o.HTTPClient = plainbody.Client(awshttp.NewBuildableClient())
-	})
-}
-
-// registerConsumer registers a consumer, and returns its ARN when it is ACTIVE.
-func (c *cluster) registerConsumer(t *testing.T, stream string) string {
-	t.Helper()
-	k := c.client()
-	described, err := k.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &stream})
-	if err != nil {
-		t.Fatal(err)
-	}
-	registered, err := k.RegisterStreamConsumer(t.Context(), &kinesis.RegisterStreamConsumerInput{
-		StreamARN: described.StreamDescriptionSummary.StreamARN, ConsumerName: aws.String("follower"),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	arn := registered.Consumer.ConsumerARN
-	eventually(t, func() error {
-		out, err := k.DescribeStreamConsumer(t.Context(), &kinesis.DescribeStreamConsumerInput{ConsumerARN: arn})
-		if err == nil && out.ConsumerDescription.ConsumerStatus != types.ConsumerStatusActive {
-			err = fmt.Errorf("the consumer is %s", out.ConsumerDescription.ConsumerStatus)
-		}
-		return err
-	})
-	return *arn
+	return proctest.Client(c.endpoint, awshttp.NewBuildableClient())
 }
 
 // subscribeAll registers a consumer and subscribes it to every shard. The subscriptions end with
 // the test.
 func (c *cluster) subscribeAll(t *testing.T, stream string) *followers {
 	t.Helper()
-	k, arn := c.patientClient(), c.registerConsumer(t, stream)
+	k, arn := c.patientClient(), proctest.RegisterConsumer(t, c.client(), stream, "follower")
 	listed, err := k.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &stream})
 	if err != nil {
 		t.Fatal(err)
@@ -233,7 +199,7 @@ func (f *follower) read(events *kinesis.SubscribeToShardEventStream) (next *stri
 // await waits until the subscriptions have got n records in total, and returns the records by shard.
 func (fs *followers) await(t *testing.T, n int) (reads []history.Read) {
 	t.Helper()
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		reads = nil
 		for _, f := range fs.all {
 			f.mu.Lock()

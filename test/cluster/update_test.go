@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // previousRelease returns the binary of the previous release, or skips the test.
@@ -47,7 +49,7 @@ func TestUpdateAndRollback(t *testing.T) {
 			t.Logf("%s runs %s after %s", n.name, binary, time.Since(began).Round(time.Millisecond))
 		}
 	}
-	for range rounds(t, 1) {
+	for range proctest.Count(t, "SHARDSTREAM_ROUNDS", 1) {
 		update(program, c.nodes[:2]...)
 		update(before, c.nodes[:2]...)
 	}
@@ -55,14 +57,10 @@ func TestUpdateAndRollback(t *testing.T) {
 
 	last := c.nodes[2]
 	last.restart(t, before)
-	select {
-	case <-last.exited:
-	case <-time.After(maxWait):
-		t.Fatalf("%s did not end although its release is too old:\n%s", last.name, last.lastLines(10))
-	}
+	last.Wait(t) // its release is too old
 	// The raft leader refuses the broker, or the broker first finds an entry of the new release.
-	if why := last.lastLines(1); !strings.Contains(why, "an older release") && !strings.Contains(why, "fields that this program does not know") {
-		t.Errorf("the log of %s does not say that the release is too old:\n%s", last.name, last.lastLines(20))
+	if why := last.LastLines(1); !strings.Contains(why, "an older release") && !strings.Contains(why, "fields that this program does not know") {
+		t.Errorf("the log of %s does not say that the release is too old:\n%s", last.name, last.LastLines(20))
 	}
 	last.program = program
 	last.start(t)
@@ -73,18 +71,14 @@ func TestUpdateAndRollback(t *testing.T) {
 		c.check(t, l.stream, l.history)
 	}
 	for _, p := range []*process{c.gateway, newer, &c.nodes[0].process, &c.nodes[1].process, &last.process} {
-		if code := p.stop(t); code != 0 {
-			t.Errorf("%s ends with status %d after SIGTERM:\n%s", p.name, code, p.lastLines(10))
-		}
+		p.Stop(t, syscall.SIGTERM)
 	}
 }
 
 // restart stops a broker with SIGTERM and starts it with another binary.
 func (b *broker) restart(t *testing.T, binary string) {
 	t.Helper()
-	if code := b.stop(t); code != 0 {
-		t.Errorf("%s ends with status %d after SIGTERM:\n%s", b.name, code, b.lastLines(10))
-	}
+	b.Stop(t, syscall.SIGTERM)
 	b.program = binary
 	b.start(t)
 }
@@ -93,11 +87,9 @@ func (b *broker) restart(t *testing.T, binary string) {
 // operator who has just started it.
 func (b *broker) awaitHealthyCluster(t *testing.T) {
 	t.Helper()
-	eventually(t, func() error {
-		select {
-		case <-b.exited:
-			t.Fatalf("%s ended (%s):\n%s", b.name, b.cmd.ProcessState, b.lastLines(20))
-		default:
+	proctest.Eventually(t, func() error {
+		if err := b.Err(); err != nil {
+			t.Fatal(err)
 		}
 		if out, errs, code := shardstream(t, "cluster", "status", "--broker", b.grpc()); code != 0 {
 			return fmt.Errorf("cluster status: status %d\n%s%s", code, out, errs)

@@ -14,13 +14,11 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/aws/smithy-go"
 
 	"shardstream/test/history"
-	"shardstream/test/plainbody"
 	"shardstream/test/proctest"
 )
 
@@ -29,21 +27,14 @@ import (
 func (c *cluster) client() *kinesis.Client { return clientOf(c.endpoint, aws.NopRetryer{}) }
 
 func clientOf(endpoint string, retryer aws.Retryer) *kinesis.Client {
-	return kinesis.New(kinesis.Options{
-		Region:       "us-east-1",
-		BaseEndpoint: aws.String(endpoint),
-		Credentials:  credentials.NewStaticCredentialsProvider("dev", "dev", ""),
-		Retryer:      retryer,
-		HTTPClient: plainbody.Client(awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) {
-			t.MaxIdleConnsPerHost = 64
-		}).WithTimeout(maxWait)),
-	})
+	pool := awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.MaxIdleConnsPerHost = 64 })
+	return proctest.Client(endpoint, pool.WithTimeout(proctest.MaxWait), func(o *kinesis.Options) { o.Retryer = retryer })
 }
 
 // createStream creates a stream and waits until it is ACTIVE.
 func (c *cluster) createStream(t *testing.T, name string, shards int32) {
 	t.Helper()
-	proctest.CreateStream(t, maxWait, c.client(), name, shards)
+	proctest.CreateStream(t, c.client(), name, shards)
 }
 
 // load has writers that put until stop.
@@ -215,7 +206,7 @@ func (l *load) writable(ctx context.Context, t *testing.T, keys map[string]strin
 		samples []time.Duration
 		probes  sync.WaitGroup
 	)
-	ctx, cancel := context.WithTimeout(ctx, maxWait)
+	ctx, cancel := context.WithTimeout(ctx, proctest.MaxWait)
 	defer cancel()
 	for shard, key := range keys {
 		probes.Go(func() {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"shardstream/test/proctest"
 )
 
 // step is a command on a page of the documentation, with its output.
@@ -106,7 +108,7 @@ func followPage(t *testing.T, page, delay string) bool {
 			if waits && i+1 < len(steps) && steps[i+1].line == s.line && pattern(steps[i+1].expects).MatchString(out) {
 				return false
 			}
-			if !waits || time.Since(began) > 3*maxWait {
+			if !waits || time.Since(began) > proctest.MaxWait {
 				t.Fatalf("$ %s\n%s\nwant\n%s", s.line, out, s.expects)
 			}
 		}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"shardstream/test/proctest"
 )
 
 // The Java SDKs, and so the KCL, use this form of CBOR: maps and arrays have an indefinite length,
@@ -156,7 +158,7 @@ func TestCBOR(t *testing.T) {
 	if err := cbor.Unmarshal(got.Records[1].ApproximateArrivalTimestamp.Content, &millis); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if now := time.Now().UnixMilli(); now <= millis {
 			return fmt.Errorf("the time is %d, want a later one than %d", now, millis)
 		}

@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"shardstream/test/proctest"
 )
 
 // TestBoto3 runs test/clients/python/check.py.
@@ -60,7 +62,7 @@ func nodeTool(t *testing.T) string {
 // additional environment variables.
 func runClient(t *testing.T, n *node, interpreter, script string, env ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*maxWait)
+	ctx, cancel := context.WithTimeout(t.Context(), proctest.MaxWait)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, interpreter, script)
 	cmd.Env = clientEnv(append(env, "ENDPOINT="+n.endpoint)...)

@@ -20,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // TestDiskFull fills a small file system. Puts must then fail with an error that clients retry, and
@@ -45,8 +46,8 @@ func TestDiskFull(t *testing.T) {
 	n := startIn(t, filepath.Join(dir, "data"), "--transition-delay", "0s",
 		"--journal-budget", strconv.Itoa(16<<20), "--disk-reserve", strconv.Itoa(16<<20))
 	c := client(n.endpoint, once)
-	createStream(t, c, "full", 2)
-	createStream(t, c, "small", 1)
+	proctest.CreateStream(t, c, "full", 2)
+	proctest.CreateStream(t, c, "small", 1)
 	h, small := history.New(), history.New()
 	if !putOnce(t.Context(), c, "small", small, batchOf("small", 0, 10, 100)) {
 		t.Fatal("the first put failed")
@@ -81,16 +82,14 @@ func TestDiskFull(t *testing.T) {
 	if !slices.Contains([]string{"InternalFailure", "ServiceUnavailable", "ProvisionedThroughputExceededException", "LimitExceededException"}, refused) {
 		t.Errorf("puts fail with %q, which clients don't retry", refused)
 	}
-	if !n.running() {
+	if n.Err() != nil {
 		t.Fatal("the node has ended")
 	}
 	check(t, n, "full", h)
 	check(t, n, "small", small)
 
 	// A restart after a full disk must not lose anything.
-	if status := n.stop(t, syscall.SIGTERM); status != 0 {
-		t.Errorf("SIGTERM on a full disk: status %d", status)
-	}
+	n.Stop(t, syscall.SIGTERM)
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +99,7 @@ func TestDiskFull(t *testing.T) {
 	if _, err := c.DeleteStream(t.Context(), &kinesis.DeleteStreamInput{StreamName: aws.String("full")}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if !putOnce(t.Context(), c, "small", small, batchOf("again", len(small.Check(nil)), 1, 100)) {
 			return fmt.Errorf("puts are still refused")
 		}
@@ -126,16 +125,14 @@ func filled(t *testing.T) (n *node, h *history.History) {
 	t.Helper()
 	n = startIn(t, t.TempDir(), "--transition-delay", "0s", "--journal-budget", strconv.Itoa(8<<20), "--tail-cache", strconv.Itoa(1<<20))
 	c := client(n.endpoint, once)
-	createStream(t, c, "flipped", 1)
+	proctest.CreateStream(t, c, "flipped", 1)
 	h = history.New()
 	for i := range 60 {
 		if !putOnce(t.Context(), c, "flipped", h, batchOf("k", i, 50, 10_000)) {
 			t.Fatal("a put failed")
 		}
 	}
-	if status := n.stop(t, syscall.SIGTERM); status != 0 {
-		t.Fatalf("SIGTERM: status %d", status)
-	}
+	n.Stop(t, syscall.SIGTERM)
 	return n, h
 }
 
@@ -215,7 +212,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 	n.restart(t)
 	acknowledged, _ := h.Counts()
 	var found []damage
-	eventually(t, func() error { // the scrub finds the damage in the background
+	proctest.Eventually(t, func() error { // the scrub finds the damage in the background
 		if reads, err := history.ReadAll(t.Context(), client(n.endpoint, once), "flipped"); err == nil && len(reads) == acknowledged {
 			t.Fatal("damaged records were served")
 		}
@@ -253,7 +250,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 		t.Error("the shard accepts no puts after the recovery")
 	}
 	// The recovery is durable.
-	n.kill(t)
+	n.Kill(t)
 	n.restart(t)
 	if again := mustReadAll(t, client(n.endpoint), "flipped"); len(again) != len(reads)+10 {
 		t.Errorf("after a restart, %d records were read, want %d", len(again), len(reads)+10)
@@ -283,14 +280,14 @@ func onlyLost(t *testing.T, h *history.History, reads []history.Read, lost int) 
 func TestFlippedBitInJournal(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s")
 	c := client(n.endpoint, once)
-	createStream(t, c, "flipped", 1)
+	proctest.CreateStream(t, c, "flipped", 1)
 	h := history.New()
 	for i := range 40 {
 		if !putOnce(t.Context(), c, "flipped", h, batchOf("k", i, 10, 1000)) {
 			t.Fatal("a put failed")
 		}
 	}
-	n.kill(t)
+	n.Kill(t)
 	flip(t, largest(t, n, "journal", "J-"), "k-20-7-")
 	if out, stderr, status := shardstream(t, nil, "log", "verify", n.dir); status != 1 || !strings.Contains(out, "journal") {
 		t.Errorf("log verify: status %d: %s%s; want 1 and the journal", status, out, stderr)
@@ -319,9 +316,7 @@ func TestFlippedBitInJournal(t *testing.T) {
 // line that names the store, or start with unchanged metadata if the bit was in an unused place.
 func TestFlippedBitInRaft(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s", "--stream", "one:1", "--stream", "two:2")
-	if status := n.stop(t, syscall.SIGTERM); status != 0 {
-		t.Fatalf("SIGTERM: status %d", status)
-	}
+	n.Stop(t, syscall.SIGTERM)
 	raft := filepath.Join(n.dir, "raft")
 	sound := t.TempDir()
 	if err := os.CopyFS(sound, os.DirFS(raft)); err != nil {
@@ -345,19 +340,18 @@ func TestFlippedBitInRaft(t *testing.T) {
 		if err := os.WriteFile(store, changed, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		serving := n.spawn(t, strings.TrimPrefix(n.endpoint, "http://"))
-		select {
-		case <-n.exited:
+		n.spawn(t, strings.TrimPrefix(n.endpoint, "http://"))
+		if !n.Serves(t) {
 			refused++
-			if n.status != 1 || !strings.Contains(n.text(), "raft") {
-				t.Errorf("byte %d: status %d, but the output does not name raft:\n%s", at, n.status, n.text())
+			if status := n.Wait(t); status != 1 || !strings.Contains(n.Output(), "raft") {
+				t.Errorf("byte %d: status %d, but the output does not name raft:\n%s", at, status, n.Output())
 			}
-		case <-serving:
+		} else {
 			out, err := client(n.endpoint).ListStreams(t.Context(), &kinesis.ListStreamsInput{})
 			if err != nil || !slices.Equal(out.StreamNames, []string{"one", "two"}) {
 				t.Errorf("byte %d: the node serves other metadata: %v %v", at, out, err)
 			}
-			n.kill(t)
+			n.Kill(t)
 		}
 		next := bytes.Index(text[at+1:], []byte("two"))
 		if next < 0 {
@@ -380,21 +374,17 @@ func TestFlippedBitInRaft(t *testing.T) {
 // metadata it can't tell which records it has. The second start must fail too.
 func TestLostMetadata(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s", "--stream", "lost:1")
-	if status := n.stop(t, syscall.SIGTERM); status != 0 {
-		t.Fatalf("SIGTERM: status %d", status)
-	}
+	n.Stop(t, syscall.SIGTERM)
 	if err := os.RemoveAll(filepath.Join(n.dir, "raft")); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		serving := n.spawn(t, strings.TrimPrefix(n.endpoint, "http://"))
-		select {
-		case <-serving:
+		n.spawn(t, strings.TrimPrefix(n.endpoint, "http://"))
+		if n.Serves(t) {
 			t.Fatal("the node serves without its metadata")
-		case <-n.exited:
 		}
-		if n.status != 1 || !strings.Contains(n.text(), "raft") {
-			t.Errorf("status %d, but the output does not name raft:\n%s", n.status, n.text())
+		if status := n.Wait(t); status != 1 || !strings.Contains(n.Output(), "raft") {
+			t.Errorf("status %d, but the output does not name raft:\n%s", status, n.Output())
 		}
 	}
 }

@@ -17,6 +17,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/test/proctest"
 )
 
 // holds reports whether a file below a directory contains the text.
@@ -40,7 +42,7 @@ func holds(t *testing.T, dir, text string) bool {
 // awaitStream waits until a stream is ACTIVE and has this encryption.
 func awaitStream(t *testing.T, c *kinesis.Client, name string, encryption types.EncryptionType) {
 	t.Helper()
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		out, err := c.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &name})
 		if err != nil {
 			return err
@@ -59,7 +61,7 @@ func TestEncryptionAtRest(t *testing.T) {
 	n := startIn(t, dir, "--transition-delay", "1ms", "--journal-budget", "67108864")
 	c := client(n.endpoint)
 	name, key, kms := "s", "alias/aws/kinesis", types.EncryptionTypeKms
-	createStream(t, c, name, 1)
+	proctest.CreateStream(t, c, name, 1)
 	want := ""
 	put := func(phase string, encryption types.EncryptionType) {
 		t.Helper()
@@ -124,11 +126,7 @@ func TestEncryptionAtRest(t *testing.T) {
 	mustRead("at first")
 
 	// After a kill, the records are in the journal. After a clean stop, they are in segments.
-	for _, end := range []func(){func() { n.kill(t) }, func() {
-		if status := n.stop(t, syscall.SIGTERM); status != 0 {
-			t.Fatalf("status %d", status)
-		}
-	}} {
+	for _, end := range []func(){func() { n.Kill(t) }, func() { n.Stop(t, syscall.SIGTERM) }} {
 		end()
 		for _, phase := range []string{"before", "hidden", "rotated", "after"} {
 			for _, text := range []string{phase + "-data", phase + "-partition-key"} {
@@ -151,7 +149,7 @@ func TestEncryptionAtRest(t *testing.T) {
 	}
 	refused := func(code string) {
 		t.Helper()
-		eventually(t, func() error {
+		proctest.Eventually(t, func() error {
 			_, err := c.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{StreamName: &name, KeyId: &key, EncryptionType: kms})
 			if got := codeOf(err); got != code {
 				return fmt.Errorf("starting encryption: %s, want %s", got, code)
@@ -167,13 +165,13 @@ func TestEncryptionAtRest(t *testing.T) {
 	set("pending-deletion")
 	refused("KMSInvalidStateException")
 	set("enabled")
-	eventually(t, func() error { _, err := read(); return err })
+	proctest.Eventually(t, func() error { _, err := read(); return err })
 	mustRead("enabled again")
 	aside := filepath.Join(t.TempDir(), "keyring.yaml")
 	if err := os.Rename(keyring, aside); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		var gone *types.KMSNotFoundException
 		if _, err := read(); !errors.As(err, &gone) {
 			return fmt.Errorf("without a keyring: %w", err)
@@ -183,9 +181,9 @@ func TestEncryptionAtRest(t *testing.T) {
 	if err := os.Rename(aside, keyring); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error { _, err := read(); return err })
+	proctest.Eventually(t, func() error { _, err := read(); return err })
 	mustRead("with its keyring")
-	if text := n.text(); strings.Contains(text, "hidden-data") {
+	if text := n.Output(); strings.Contains(text, "hidden-data") {
 		t.Error("the log contains data of records")
 	}
 }
@@ -245,11 +243,11 @@ func TestKeysOfAService(t *testing.T) {
 	if _, err := put(); err != nil {
 		t.Errorf("a gateway that has the data key: %v", err)
 	}
-	n.kill(t)
+	n.Kill(t)
 	n.restart(t)
 	if _, err := put(); codeOf(err) != "KMSDisabledException" {
 		t.Errorf("a gateway without the data key: %v", err)
 	}
 	service.disabled.Store(false)
-	eventually(t, func() error { _, err := put(); return err })
+	proctest.Eventually(t, func() error { _, err := put(); return err })
 }

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"syscall"
 	"testing"
@@ -18,40 +16,19 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
-
-// killRounds returns how often the node is killed. The default is small.
-func killRounds(t *testing.T) int {
-	t.Helper()
-	s := os.Getenv("SHARDSTREAM_KILL_ROUNDS")
-	if s == "" {
-		return 3
-	}
-	n, err := strconv.Atoi(s)
-	if err != nil || n < 1 {
-		t.Fatalf("SHARDSTREAM_KILL_ROUNDS=%q", s)
-	}
-	return n
-}
 
 // TestKillUnderLoad kills the node with kill -9 at random moments while writers put, and starts it
 // again. After each restart, the history must have no violations.
 func TestKillUnderLoad(t *testing.T) {
-	rounds := killRounds(t)
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("SHARDSTREAM_SEED"); s != "" {
-		var err error
-		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("SHARDSTREAM_SEED=%d", seed)
+	rounds, seed := proctest.Count(t, "SHARDSTREAM_KILL_ROUNDS", 3), proctest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 1))
 
 	// The journal is small, so that kills also hit checkpoints and the reuse of files.
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s", "--journal-budget", "16777216")
 	const name = "killed"
-	createStream(t, client(n.endpoint), name, 4)
+	proctest.CreateStream(t, client(n.endpoint), name, 4)
 	h := history.New()
 	for round := range rounds {
 		ctx, stop := context.WithCancel(t.Context())
@@ -64,7 +41,7 @@ func TestKillUnderLoad(t *testing.T) {
 		<-progress // a writer has put something
 		sleep := time.Duration(20+random.IntN(500)) * time.Millisecond
 		time.Sleep(sleep) // kill the node at a random moment
-		n.kill(t)
+		n.Kill(t)
 		stop() // requests without an answer will not get one
 		writers.Wait()
 		n.restart(t)
@@ -78,9 +55,7 @@ func TestKillUnderLoad(t *testing.T) {
 			return
 		}
 	}
-	if status := n.stop(t, syscall.SIGINT); status != 0 {
-		t.Errorf("SIGINT: status %d", status)
-	}
+	n.Stop(t, syscall.SIGINT)
 }
 
 // check reads all records twice, and compares them with each other and with the history.

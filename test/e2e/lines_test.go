@@ -10,10 +10,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"shardstream/test/proctest"
 )
 
 // realLines returns up to want lines from this machine's logs and from Go's own sources.
@@ -75,15 +76,7 @@ func keyOf(line string) string {
 // TestLinesKeepTheirOrder puts hundreds of thousands of lines into 8 shards and reads them. Each
 // partition key must have the same lines in the same order.
 func TestLinesKeepTheirOrder(t *testing.T) {
-	want := 300_000
-	if s := os.Getenv("SHARDSTREAM_LOG_LINES"); s != "" {
-		n, err := strconv.Atoi(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		want = n
-	}
-	lines := realLines(t, want)
+	lines := realLines(t, proctest.Count(t, "SHARDSTREAM_LOG_LINES", 300_000))
 	n := startIn(t, t.TempDir())
 	_, stderr, status := shardstream(t, strings.NewReader(strings.Join(lines, "\n")+"\n"),
 		"put", "lines", "--create", "8", "--key-field", "1", "--endpoint", n.endpoint)
@@ -92,7 +85,7 @@ func TestLinesKeepTheirOrder(t *testing.T) {
 	}
 	t.Log(stderr)
 	// Restart the node, so that the lines come from the disk.
-	n.kill(t)
+	n.Kill(t)
 	n.restart(t)
 	out, stderr, status := shardstream(t, nil,
 		"tail", "lines", "--from", "trim-horizon", "--no-follow", "--format", "json", "--endpoint", n.endpoint)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/test/proctest"
 )
 
 // shardMetrics returns the shard-level metrics of a scrape, by the metric's name and the last digit
@@ -88,7 +90,7 @@ func TestEnhancedMonitoring(t *testing.T) {
 	quick := func(o *kinesis.StreamNotExistsWaiterOptions) {
 		o.MinDelay, o.MaxDelay = 10*time.Millisecond, 100*time.Millisecond
 	}
-	if err := kinesis.NewStreamNotExistsWaiter(c, quick).Wait(ctx, &kinesis.DescribeStreamInput{StreamName: &stream}, maxWait); err != nil {
+	if err := kinesis.NewStreamNotExistsWaiter(c, quick).Wait(ctx, &kinesis.DescribeStreamInput{StreamName: &stream}, proctest.MaxWait); err != nil {
 		t.Fatal(err)
 	}
 	check(nil)

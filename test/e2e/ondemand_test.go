@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // scaledInSeconds are flags that shorten the times of on-demand streams from days to seconds.
@@ -46,7 +47,7 @@ func steadyLoad(t *testing.T, n *node, stream string, h *history.History) (stop 
 func awaitMore(t *testing.T, h *history.History, more int) {
 	t.Helper()
 	before, _ := h.Counts()
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if now, _ := h.Counts(); now < before+more {
 			return fmt.Errorf("%d values were acknowledged at first, and %d now", before, now)
 		}
@@ -66,13 +67,13 @@ func TestOnDemandStreamFollowsItsLoad(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	awaitActive(t, c, name, 4)
+	proctest.AwaitShards(t, c, name, 4)
 	h := history.New()
 	stop := steadyLoad(t, n, name, h)
-	awaitActive(t, c, name, most)
+	proctest.AwaitShards(t, c, name, most)
 	awaitMore(t, h, 200) // put to the last children too
 	stop()
-	awaitActive(t, c, name, 4)
+	proctest.AwaitShards(t, c, name, 4)
 
 	reads, walked, err := walk(t.Context(), c, name)
 	if err != nil {
@@ -97,11 +98,11 @@ func TestModesOfAStream(t *testing.T) {
 	n := start(t, append(scaledInSeconds, "--ephemeral", "--on-demand-max-shards", "6")...)
 	const name = "modes"
 	c := client(n.endpoint, patient)
-	createStream(t, c, name, 1)
+	proctest.CreateStream(t, c, name, 1)
 	h := history.New()
 	steadyLoad(t, n, name, h)
 	awaitMore(t, h, 500)
-	awaitActive(t, c, name, 1)
+	proctest.AwaitShards(t, c, name, 1)
 	summary, err := c.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: aws.String(name)})
 	if err != nil {
 		t.Fatal(err)
@@ -109,7 +110,7 @@ func TestModesOfAStream(t *testing.T) {
 	become := func(mode types.StreamMode) {
 		t.Helper()
 		// The call fails while the stream is UPDATING, and a split can begin at any moment.
-		eventually(t, func() error {
+		proctest.Eventually(t, func() error {
 			_, err := c.UpdateStreamMode(t.Context(), &kinesis.UpdateStreamModeInput{
 				StreamARN: summary.StreamDescriptionSummary.StreamARN, StreamModeDetails: &types.StreamModeDetails{StreamMode: mode},
 			})
@@ -117,15 +118,15 @@ func TestModesOfAStream(t *testing.T) {
 		})
 	}
 	become(types.StreamModeOnDemand)
-	awaitActive(t, c, name, 6)
+	proctest.AwaitShards(t, c, name, 6)
 	become(types.StreamModeProvisioned)
-	awaitActive(t, c, name, 6)
+	proctest.AwaitShards(t, c, name, 6)
 	if _, err := c.UpdateShardCount(t.Context(), &kinesis.UpdateShardCountInput{
 		StreamName: aws.String(name), TargetShardCount: aws.Int32(3), ScalingType: types.ScalingTypeUniformScaling,
 	}); err != nil {
 		t.Fatal(err)
 	}
-	awaitActive(t, c, name, 3)
+	proctest.AwaitShards(t, c, name, 3)
 	awaitMore(t, h, 500)
-	awaitActive(t, c, name, 3)
+	proctest.AwaitShards(t, c, name, 3)
 }

@@ -16,28 +16,22 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/ratelimit"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // patient makes the SDK retry until a node has restarted.
 func patient(o *kinesis.Options) {
 	o.Retryer = retry.NewStandard(func(o *retry.StandardOptions) {
 		o.MaxAttempts, o.MaxBackoff = 60, 200*time.Millisecond
-		o.RateLimiter = noLimit{}
+		o.RateLimiter = ratelimit.None
 	})
 }
-
-// noLimit is a rate limiter that allows all retries.
-type noLimit struct{}
-
-func (noLimit) GetToken(context.Context, uint) (func() error, error) {
-	return func() error { return nil }, nil
-}
-func (noLimit) AddTokens(uint) error { return nil }
 
 // writeSteadily puts batches until ctx ends. Each writer has its own keys. The SDK retries until the
 // outcome of a batch is known, and these retries must store nothing twice. longest gets the duration
@@ -53,7 +47,7 @@ func writeSteadily(ctx context.Context, c *kinesis.Client, stream string, h *his
 		}
 		// Do not use ctx here, because the outcome of the last batch must be known too.
 		began := time.Now()
-		done, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxWait)
+		done, cancel := context.WithTimeout(context.WithoutCancel(ctx), proctest.MaxWait)
 		stored := putOnce(done, c, stream, h, entries)
 		cancel()
 		longest.Store(max(longest.Load(), int64(time.Since(began))))
@@ -66,22 +60,6 @@ func writeSteadily(ctx context.Context, c *kinesis.Client, stream string, h *his
 		}
 	}
 	return nil
-}
-
-// awaitActive waits until a reshard has finished.
-func awaitActive(t *testing.T, c *kinesis.Client, name string, shards int32) {
-	t.Helper()
-	eventually(t, func() error {
-		out, err := c.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &name})
-		if err != nil {
-			return err
-		}
-		s := out.StreamDescriptionSummary
-		if s.StreamStatus != types.StreamStatusActive || *s.OpenShardCount != shards {
-			return fmt.Errorf("%s with %d shards", s.StreamStatus, *s.OpenShardCount)
-		}
-		return nil
-	})
 }
 
 // coversOnce checks that the shards of a filter cover the hash keys exactly once.
@@ -181,7 +159,7 @@ func TestReshardUnderLoad(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", inUpdating.String())
 	const name = "resharded"
 	c := client(n.endpoint, patient)
-	createStream(t, c, name, 4)
+	proctest.CreateStream(t, c, name, 4)
 	h := history.New()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -211,23 +189,13 @@ func TestReshardUnderLoad(t *testing.T) {
 			}
 		}
 	})
-	enough := func(more int) {
-		t.Helper()
-		before, _ := h.Counts()
-		eventually(t, func() error {
-			if now, _ := h.Counts(); now < before+more {
-				return fmt.Errorf("%d values were acknowledged at first, and %d now", before, now)
-			}
-			return nil
-		})
-	}
 	slowest := func() (d time.Duration) {
 		for w := range longest {
 			d = max(d, time.Duration(longest[w].Swap(0)))
 		}
 		return d
 	}
-	enough(200)
+	awaitMore(t, h, 200)
 	t.Logf("the longest put before the reshards: %s", slowest())
 
 	act := func(what string, shards int32, f func() error) {
@@ -235,8 +203,8 @@ func TestReshardUnderLoad(t *testing.T) {
 		if err := f(); err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
-		awaitActive(t, c, name, shards)
-		enough(200)
+		proctest.AwaitShards(t, c, name, shards)
+		awaitMore(t, h, 200)
 		t.Logf("%s: the longest put took %s", what, slowest())
 	}
 	resize := func(to int32) func() error {
@@ -265,7 +233,7 @@ func TestReshardUnderLoad(t *testing.T) {
 		err := resize(3)()
 		// Kill the node at a random moment: before, while or after the parents are sealed.
 		time.Sleep(inUpdating*3/4 + rand.N(inUpdating/2))
-		n.kill(t)
+		n.Kill(t)
 		n.restart(t)
 		return err
 	})
@@ -317,7 +285,7 @@ func TestReshardCLI(t *testing.T) {
 		}
 	}
 	run("", "split-shard", "--stream-name", "s", "--shard-to-split", "shardId-000000000000", "--new-starting-hash-key", "170141183460469231731687303715884105728")
-	awaitActive(t, c, "s", 2)
+	proctest.AwaitShards(t, c, "s", 2)
 	run("when calling the SplitShard operation: Shard shardId-000000000000 in stream s under account 000000000000 has already been merged or split, and thus is not eligible for merging or splitting.",
 		"split-shard", "--stream-name", "s", "--shard-to-split", "0", "--new-starting-hash-key", "7")
 	run("when calling the SplitShard operation: NewStartingHashKey 1 used in SplitShard() on shard shardId-000000000001 in stream s under account 000000000000 is not both greater than one plus the shard's StartingHashKey 0 and less than the shard's EndingHashKey 170141183460469231731687303715884105727.",
@@ -328,9 +296,9 @@ func TestReshardCLI(t *testing.T) {
 		"update-shard-count", "--stream-name", "s", "--target-shard-count", "5", "--scaling-type", "UNIFORM_SCALING")
 	run("2 arn:aws:kinesis:us-east-1:000000000000:stream/s s 3",
 		"update-shard-count", "--stream-name", "s", "--target-shard-count", "3", "--scaling-type", "UNIFORM_SCALING")
-	awaitActive(t, c, "s", 3)
+	proctest.AwaitShards(t, c, "s", 3)
 	run("", "merge-shards", "--stream-name", "s", "--shard-to-merge", "3", "--adjacent-shard-to-merge", "7")
-	awaitActive(t, c, "s", 2)
+	proctest.AwaitShards(t, c, "s", 2)
 	run("shardId-000000000000 None None "+
 		"shardId-000000000001 shardId-000000000000 None shardId-000000000002 shardId-000000000000 None "+
 		"shardId-000000000003 shardId-000000000001 None shardId-000000000004 shardId-000000000001 None "+

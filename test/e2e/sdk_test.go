@@ -28,12 +28,6 @@ func client(endpoint string, options ...func(*kinesis.Options)) *kinesis.Client 
 // once turns off retries, for tests that count attempts.
 func once(o *kinesis.Options) { o.Retryer = aws.NopRetryer{} }
 
-// createStream creates a stream and waits until it is ACTIVE.
-func createStream(t *testing.T, c *kinesis.Client, name string, shards int32) {
-	t.Helper()
-	proctest.CreateStream(t, maxWait, c, name, shards)
-}
-
 func mustReadAll(t *testing.T, c *kinesis.Client, stream string) []history.Read {
 	t.Helper()
 	reads, err := history.ReadAll(t.Context(), c, stream)
@@ -58,7 +52,7 @@ func TestGoSDK(t *testing.T) {
 	c := client(n.endpoint)
 	ctx := t.Context()
 	const name = "go-sdk"
-	createStream(t, c, name, 3)
+	proctest.CreateStream(t, c, name, 3)
 
 	_, err := c.CreateStream(ctx, &kinesis.CreateStreamInput{StreamName: aws.String(name), ShardCount: aws.Int32(1)})
 	var inUse *types.ResourceInUseException
@@ -125,7 +119,7 @@ func TestGoSDK(t *testing.T) {
 	if _, err := c.DeleteStream(ctx, &kinesis.DeleteStreamInput{StreamName: aws.String(name)}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		_, err := c.DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: aws.String(name)})
 		if codeOf(err) != "ResourceNotFoundException" {
 			return fmt.Errorf("after DeleteStream: %v", err)

@@ -13,6 +13,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/smithy-go"
+
+	"shardstream/test/proctest"
 )
 
 // signedKeys has three access keys: one for everything, one with a session token, and one that may
@@ -117,7 +119,7 @@ func TestSignedGoSDK(t *testing.T) {
 	mustBe("writer reads", err, "AccessDeniedException")
 
 	write("keys: []")
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if put(writer, "orders") == nil {
 			return errors.New("the removed key is still accepted")
 		}

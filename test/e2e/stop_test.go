@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"os"
 	"strings"
 	"sync"
@@ -19,9 +20,7 @@ func TestSignalsEndCleanly(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s", "--stream", "stopped:2")
 	h := history.New()
 	for i, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
-		if status := n.stop(t, signal); status != 0 {
-			t.Errorf("%v while idle: status %d", signal, status)
-		}
+		n.Stop(t, signal)
 		n.restart(t)
 
 		ctx, stop := context.WithCancel(t.Context())
@@ -34,9 +33,7 @@ func TestSignalsEndCleanly(t *testing.T) {
 			})
 		}
 		<-progress
-		if status := n.stop(t, signal); status != 0 {
-			t.Errorf("%v under load: status %d", signal, status)
-		}
+		n.Stop(t, signal)
 		stop()
 		writers.Wait()
 		n.restart(t)
@@ -74,7 +71,7 @@ func TestStartErrorsAreClear(t *testing.T) {
 			t.Errorf("%s: status %d, stderr %q; want status %d and one line with %q", c.name, status, stderr, c.status, c.want)
 		}
 	}
-	if !n.running() {
+	if n.Err() != nil {
 		t.Error("the node has ended because another one tried to use its directory")
 	}
 }
@@ -82,20 +79,10 @@ func TestStartErrorsAreClear(t *testing.T) {
 // TestEphemeralLeavesNothing checks that --ephemeral removes the data directory.
 func TestEphemeralLeavesNothing(t *testing.T) {
 	n := start(t, "--ephemeral", "--stream", "gone")
-	dir := ""
-	for line := range strings.Lines(n.text()) {
-		if rest, ok := strings.CutPrefix(line, "data:"); ok {
-			dir = strings.Fields(rest)[0]
-		}
-	}
-	eventually(t, func() error { return status200(n.endpoint + "/_shardstream/readyz") })
-	if status := n.stop(t, syscall.SIGTERM); status != 0 {
-		t.Errorf("status %d", status)
-	}
-	if dir == "" {
-		t.Skip("SKIPPED: the node ended before it printed the directory")
-	}
-	if _, err := os.Stat(dir); !os.IsNotExist(err) {
-		t.Errorf("%s still exists: %v", dir, err)
+	dir := n.Banner(t, "data")
+	n.AwaitReady(t, http.DefaultClient, n.endpoint+"/_shardstream/readyz")
+	n.Stop(t, syscall.SIGTERM)
+	if _, err := os.Stat(dir); dir == "" || !os.IsNotExist(err) {
+		t.Errorf("%q still exists: %v", dir, err)
 	}
 }

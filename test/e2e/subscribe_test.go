@@ -16,37 +16,12 @@ import (
 
 	"shardstream/test/history"
 	"shardstream/test/plainbody"
+	"shardstream/test/proctest"
 )
 
 // wholeStreams makes the SDK's HTTP client able to read an event stream to its end.
 func wholeStreams(o *kinesis.Options) {
 	o.HTTPClient = plainbody.Client(awshttp.NewBuildableClient())
-}
-
-// registerConsumer registers a consumer and waits until it is ACTIVE.
-func registerConsumer(t *testing.T, c *kinesis.Client, stream, name string) (arn string) {
-	t.Helper()
-	described, err := c.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &stream})
-	if err != nil {
-		t.Fatal(err)
-	}
-	streamARN := described.StreamDescriptionSummary.StreamARN
-	registered, err := c.RegisterStreamConsumer(t.Context(), &kinesis.RegisterStreamConsumerInput{StreamARN: streamARN, ConsumerName: &name})
-	if err != nil {
-		t.Fatal(err)
-	}
-	arn = *registered.Consumer.ConsumerARN
-	eventually(t, func() error {
-		out, err := c.DescribeStreamConsumer(t.Context(), &kinesis.DescribeStreamConsumerInput{ConsumerARN: &arn})
-		if err != nil {
-			return err
-		}
-		if status := out.ConsumerDescription.ConsumerStatus; status != types.ConsumerStatusActive {
-			return fmt.Errorf("the consumer is %s", status)
-		}
-		return nil
-	})
-	return arn
 }
 
 // follow reads a shard with subscriptions, from its oldest record on. Each subscription begins where
@@ -84,8 +59,8 @@ func TestGoSDKSubscribes(t *testing.T) {
 	n := start(t, "--ephemeral", "--transition-delay", "0s")
 	c := client(n.endpoint, wholeStreams)
 	const name = "fanout"
-	createStream(t, c, name, 1)
-	arn := registerConsumer(t, c, name, "go")
+	proctest.CreateStream(t, c, name, 1)
+	arn := proctest.RegisterConsumer(t, c, name, "go")
 	put := func(from, to int) {
 		t.Helper()
 		for i := from; i < to; i++ {
@@ -145,8 +120,8 @@ func TestGoSDKSubscribes(t *testing.T) {
 func TestSecondSubscription(t *testing.T) {
 	n := start(t, "--ephemeral", "--transition-delay", "0s")
 	c := client(n.endpoint, wholeStreams)
-	createStream(t, c, "s", 1)
-	arn := registerConsumer(t, c, "s", "c")
+	proctest.CreateStream(t, c, "s", 1)
+	arn := proctest.RegisterConsumer(t, c, "s", "c")
 	subscribe := func() *kinesis.SubscribeToShardEventStream {
 		t.Helper()
 		out, err := c.SubscribeToShard(t.Context(), &kinesis.SubscribeToShardInput{
@@ -179,7 +154,7 @@ func TestSecondSubscription(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = first.Close()
-	if log := n.text(); strings.Contains(log, "level=ERROR") {
+	if log := n.Output(); strings.Contains(log, "level=ERROR") {
 		t.Error(log)
 	}
 }

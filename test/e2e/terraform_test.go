@@ -10,6 +10,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/test/proctest"
 )
 
 // streamConfig is the configuration of an aws_kinesis_stream. Terraform's provider also reads the
@@ -44,7 +46,7 @@ func (tf *terraform) must(what string, err error) {
 func (tf *terraform) wait(what string, err error) {
 	tf.t.Helper()
 	tf.must(what, err)
-	eventually(tf.t, func() error {
+	proctest.Eventually(tf.t, func() error {
 		s, err := tf.summary()
 		if err == nil && s.StreamStatus != types.StreamStatusActive {
 			err = fmt.Errorf("%s after %s", s.StreamStatus, what)
@@ -228,7 +230,7 @@ func (tf *terraform) destroy() {
 	tf.t.Helper()
 	_, err := tf.c.DeleteStream(tf.t.Context(), &kinesis.DeleteStreamInput{StreamName: &tf.name, EnforceConsumerDeletion: aws.Bool(true)})
 	tf.must("DeleteStream", err)
-	eventually(tf.t, func() error {
+	proctest.Eventually(tf.t, func() error {
 		s, err := tf.summary()
 		if errors.As(err, new(*types.ResourceNotFoundException)) {
 			return nil
@@ -306,7 +308,7 @@ func (tf *terraform) consumer(t *testing.T) {
 		}
 		return out.ConsumerDescription, nil
 	}
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		d, err := describe()
 		if err == nil && d.ConsumerStatus != types.ConsumerStatusActive {
 			err = fmt.Errorf("the consumer is %s", d.ConsumerStatus)
@@ -324,7 +326,7 @@ func (tf *terraform) consumer(t *testing.T) {
 	if _, err := tf.c.DeregisterStreamConsumer(t.Context(), &kinesis.DeregisterStreamConsumerInput{ConsumerARN: arn}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		d, err := describe()
 		if errors.As(err, new(*types.ResourceNotFoundException)) {
 			return nil

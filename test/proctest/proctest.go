@@ -3,15 +3,18 @@ package proctest
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"testing"
 	"time"
-
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 )
+
+// MaxWait is the maximum time of each wait. It is long, so that only a program that hangs fails a
+// test, and not a slow machine.
+const MaxWait = 5 * time.Minute
 
 // Run is for TestMain. It builds the program in a temporary directory, writes its path to program,
 // and calls tests, which is usually m.Run. Then it removes the directory. It returns the exit status
@@ -33,42 +36,45 @@ func Run(program *string, tests func() int, env ...string) int {
 	return tests()
 }
 
-// Eventually calls check until it returns nil. After limit it fails the test with the last error.
-func Eventually(t *testing.T, limit time.Duration, check func() error) {
+// Eventually calls check until it returns nil. After MaxWait it fails the test with the last error.
+func Eventually(t *testing.T, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(limit)
+	deadline := time.Now().Add(MaxWait)
 	for {
 		err := check()
 		if err == nil {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("after %s: %v", limit, err)
+			t.Fatalf("after %s: %v", MaxWait, err)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-// CreateStream creates a stream and waits until it is ACTIVE, for at most limit.
-func CreateStream(t *testing.T, limit time.Duration, k *kinesis.Client, name string, shards int32) {
+// Count returns the positive number in an environment variable, or otherwise if it is not set.
+func Count(t *testing.T, variable string, otherwise int) int {
 	t.Helper()
-	if _, err := k.CreateStream(t.Context(), &kinesis.CreateStreamInput{StreamName: &name, ShardCount: &shards}); err != nil {
-		t.Fatal(err)
+	s := os.Getenv(variable)
+	if s == "" {
+		return otherwise
 	}
-	AwaitActive(t, limit, k, name)
+	n, err := strconv.Atoi(s)
+	if err != nil || n < 1 {
+		t.Fatalf("%s=%q", variable, s)
+	}
+	return n
 }
 
-// AwaitActive waits until a stream is ACTIVE, for at most limit.
-func AwaitActive(t *testing.T, limit time.Duration, k *kinesis.Client, name string) {
+// Seed prints and returns the number in SHARDSTREAM_SEED, or a random number if it is not set.
+func Seed(t *testing.T) uint64 {
 	t.Helper()
-	Eventually(t, limit, func() error {
-		out, err := k.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &name})
-		if err != nil {
-			return err
+	seed := rand.Uint64()
+	if s := os.Getenv("SHARDSTREAM_SEED"); s != "" {
+		if _, err := fmt.Sscan(s, &seed); err != nil {
+			t.Fatal(err)
 		}
-		if status := out.StreamDescriptionSummary.StreamStatus; status != types.StreamStatusActive {
-			return fmt.Errorf("stream %s is %s", name, status)
-		}
-		return nil
-	})
+	}
+	t.Logf("SHARDSTREAM_SEED=%d", seed)
+	return seed
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // application is a consumer application, which has one or more worker processes,
@@ -74,7 +75,7 @@ func (a *application) recordEvent(worker, line string) {
 // alive returns an error if a worker has exited without being told to.
 func (a *application) alive() error {
 	for name, p := range a.workers {
-		if err := p.running(); err != nil {
+		if err := p.Err(); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -110,7 +111,7 @@ func (a *application) awaitProgress(t *testing.T) {
 		before[w] = a.perWorker[w]
 	}
 	a.mu.Unlock()
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if err := a.alive(); err != nil {
 			return err
 		}
@@ -131,7 +132,7 @@ func (a *application) awaitProgress(t *testing.T) {
 func (a *application) checkAll(t *testing.T, c *kinesis.Client, stream string, l *load) {
 	t.Helper()
 	open, closed := listShards(t, c, stream)
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if err := a.alive(); err != nil {
 			return err
 		}
@@ -155,7 +156,7 @@ func (a *application) checkAll(t *testing.T, c *kinesis.Client, stream string, l
 		return nil
 	})
 	put := l.stop(t)
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if err := a.alive(); err != nil {
 			return err
 		}

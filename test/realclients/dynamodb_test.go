@@ -30,8 +30,8 @@ func startDynamo(t *testing.T, r *row) *dynamo {
 	}, "node", repository("test", "clients", "dynamodb", "serve.js"))
 	select {
 	case <-serving:
-	case <-p.exited:
-		t.Fatalf("dynalite ended with status %d:\n%s", p.status, p.tail())
+	case <-p.Exited:
+		t.Fatal(p.Err())
 	}
 	return d
 }

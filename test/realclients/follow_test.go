@@ -7,6 +7,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/proctest"
 )
 
 // follower is a consumer that is a single process.
@@ -85,7 +87,7 @@ func follow(t *testing.T, r *row, f follower) {
 		env = append(env, "DYNAMODB="+startDynamo(t, r).endpoint)
 	}
 	c := s.client(t)
-	createStream(t, c, stream, 4)
+	proctest.CreateStream(t, c, stream, 4)
 	l := startLoad(t, c, stream)
 	argv := append([]string(nil), f.argv...)
 	for i, arg := range argv {
@@ -104,13 +106,13 @@ func follow(t *testing.T, r *row, f follower) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	awaitActive(t, c, stream)
+	proctest.AwaitActive(t, c, stream)
 	if _, err := c.MergeShards(t.Context(), &kinesis.MergeShardsInput{
 		StreamName: aws.String(stream), ShardToMerge: aws.String("shardId-000000000001"), AdjacentShardToMerge: aws.String("shardId-000000000002"),
 	}); err != nil {
 		t.Fatal(err)
 	}
-	awaitActive(t, c, stream)
+	proctest.AwaitActive(t, c, stream)
 	began := time.Now()
 	a.checkAll(t, c, stream, l)
 	took := time.Since(began)

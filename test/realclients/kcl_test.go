@@ -8,6 +8,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/proctest"
 )
 
 // TestKCL runs an application with three workers on a stream of eight shards while
@@ -38,7 +40,7 @@ func runKCL(t *testing.T, r *row, module, retrieval string) {
 	s := startServer(t)
 	c := s.client(t)
 	const stream = "kcl"
-	createStream(t, c, stream, 8)
+	proctest.CreateStream(t, c, stream, 8)
 	a := newApplication()
 	if module == "kcl3" {
 		d.createLeaseTable(t, a.name)
@@ -57,7 +59,7 @@ func runKCL(t *testing.T, r *row, module, retrieval string) {
 		if err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
-		awaitActive(t, c, stream)
+		proctest.AwaitActive(t, c, stream)
 	}
 	split := func(shard, at string) {
 		t.Helper()
@@ -76,7 +78,7 @@ func runKCL(t *testing.T, r *row, module, retrieval string) {
 	split("shardId-000000000000", "1234567890")           // makes 8 and 9
 	merge("shardId-000000000002", "shardId-000000000003") // makes 10
 	killed := "w1"
-	a.workers[killed].kill(t)
+	a.workers[killed].Kill(t)
 	delete(a.workers, killed)
 	split("shardId-000000000010", "127605887595351923798765477786913079296") // makes 11 and 12
 	merge("shardId-000000000008", "shardId-000000000009")                    // makes 13
@@ -87,7 +89,7 @@ func runKCL(t *testing.T, r *row, module, retrieval string) {
 	began = time.Now()
 	a.checkAll(t, c, stream, l)
 	t.Logf("%d closed shards were read to their end, and all records processed, %s after the last split", len(closed), time.Since(began))
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		owner, checkpoint := a.leases(t, d)
 		for _, shard := range closed {
 			// The KCL deletes the lease of an ended shard after some minutes.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // TestKPL puts records with the Kinesis Producer Library (KPL), which packs many
@@ -22,7 +23,7 @@ func TestKPL(t *testing.T) {
 	s := startServer(t, "--tls")
 	const stream = "kpl"
 	c := s.client(t)
-	createStream(t, c, stream, 4)
+	proctest.CreateStream(t, c, stream, 4)
 
 	const count = 2000
 	var put []history.Read
@@ -42,7 +43,7 @@ func TestKPL(t *testing.T) {
 	a := newApplication()
 	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+d.endpoint, "STREAM="+stream, "RETRIEVAL=polling")
 	a.startWorker(t, "w1", "kcl2", env, trustStore(t, s.trust)...)
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		if n := len(a.processed()); n < count+1 { // Producer.java puts one more before the others
 			return fmt.Errorf("%d of %d records processed", n, count+1)
 		}

@@ -15,17 +15,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"shardstream/test/proctest"
 )
 
 // program is the path of the shardstream program, which TestMain builds.
 var program string
-
-// maxWait is the maximum time of each wait. It is long, because several JVMs run at
-// once on a machine that may be busy, and only a program that hangs should fail.
-const maxWait = 5 * time.Minute
 
 func TestMain(m *testing.M) {
 	if os.Getenv("SHARDSTREAM_CLIENTS") == "" {
@@ -39,12 +34,6 @@ func TestMain(m *testing.M) {
 		}
 		return status
 	}))
-}
-
-// eventually calls check until it returns nil, for at most maxWait.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	proctest.Eventually(t, maxWait, check)
 }
 
 // repository returns the absolute path of a file in this repository.

@@ -1,92 +1,60 @@
 package realclients
 
 import (
-	"bufio"
-	"fmt"
+	"errors"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"shardstream/test/proctest"
 )
 
 // process is a program that the test has started. Its standard error goes to a
 // file in .cache/clients/log.
 type process struct {
-	cmd    *exec.Cmd
-	stdin  io.WriteCloser
-	log    string
-	exited chan struct{} // closed when the process has exited and all its output was handled
-	status int           // its exit status, once exited is closed; -1 if it was killed
+	*proctest.Process
+	stdin io.WriteCloser
 }
 
 // launch starts a program, and calls line for each line that it prints, from one
-// goroutine. The program is killed at the end of the test if it still runs.
+// goroutine. If line is nil, the lines go to the log. The end of the test kills the program.
 func launch(t *testing.T, name string, env []string, line func(string), argv ...string) *process {
 	t.Helper()
-	p := &process{
-		cmd: exec.Command(argv[0], argv[1:]...), exited: make(chan struct{}),
-		log: repository(".cache", "clients", "log", strings.ReplaceAll(t.Name(), "/", "-")+"-"+name+".log"),
+	log := repository(".cache", "clients", "log", strings.ReplaceAll(t.Name(), "/", "-")+"-"+name+".log")
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Env = env
+	if line != nil {
+		cmd.Stdout = &lineWriter{line: line}
 	}
-	if err := os.MkdirAll(filepath.Dir(p.log), 0o755); err != nil {
+	stdin, err := cmd.StdinPipe()
+	if err := errors.Join(err, os.MkdirAll(filepath.Dir(log), 0o755), os.RemoveAll(log)); err != nil {
 		t.Fatal(err)
 	}
-	log, err := os.Create(p.log)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.cmd.Env, p.cmd.Stderr = env, log
-	stdout, err := p.cmd.StdoutPipe()
-	if err == nil {
-		p.stdin, err = p.cmd.StdinPipe()
-	}
-	if err == nil {
-		err = p.cmd.Start()
-	}
-	if err != nil {
-		log.Close()
-		t.Fatalf("%s: %v", name, err)
-	}
-	go func() {
-		defer close(p.exited)
-		defer log.Close()
-		lines := bufio.NewScanner(stdout)
-		lines.Buffer(nil, 2<<20)
-		for lines.Scan() {
-			line(lines.Text())
-		}
-		_, _ = io.Copy(log, stdout) // if a line was too long for the scanner: a full pipe would block the program
-		_ = p.cmd.Wait()            // the exit status says whether it failed
-		p.status = p.cmd.ProcessState.ExitCode()
-	}()
+	p := &process{proctest.Start(t, name, log, cmd), stdin}
 	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // fails if the process has exited
-		<-p.exited
 		if t.Failed() {
-			t.Logf("end of the log of %s (exit status %d):\n%s", name, p.status, p.tail())
+			t.Logf("%s ends with:\n%.2400s", log, p.LastLines(8))
 		}
 	})
 	return p
 }
 
-// kill sends SIGKILL to the process and waits until it has exited.
-func (p *process) kill(t *testing.T) {
-	t.Helper()
-	if err := p.cmd.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	<-p.exited
+// lineWriter calls line for each complete line that is written to it.
+type lineWriter struct {
+	line func(string)
+	rest string
 }
 
-// running returns nil while the process runs.
-func (p *process) running() error {
-	select {
-	case <-p.exited:
-		return fmt.Errorf("%s exited with status %d", filepath.Base(p.cmd.Path), p.status)
-	default:
-		return nil
+func (w *lineWriter) Write(b []byte) (int, error) {
+	lines := strings.Split(w.rest+string(b), "\n")
+	w.rest = lines[len(lines)-1]
+	for _, line := range lines[:len(lines)-1] {
+		w.line(line)
 	}
+	return len(b), nil
 }
 
 // finish closes the standard input of the process, which makes the programs in
@@ -100,29 +68,9 @@ func (p *process) finish(t *testing.T) {
 // await waits until the process has exited, and checks that its status is 0.
 func (p *process) await(t *testing.T) {
 	t.Helper()
-	eventually(t, func() error {
-		if p.running() == nil {
-			return fmt.Errorf("%s still runs", filepath.Base(p.cmd.Path))
-		}
-		return nil
-	})
-	if p.status != 0 {
-		t.Errorf("%s exited with status %d; its log is %s", filepath.Base(p.cmd.Path), p.status, p.log)
+	if p.Wait(t) != 0 {
+		t.Error(p.Err())
 	}
-}
-
-// tail returns the last lines of the log, shortened, and the log's path.
-func (p *process) tail() string {
-	text, err := os.ReadFile(p.log)
-	if err != nil {
-		return err.Error()
-	}
-	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-	lines = lines[max(0, len(lines)-8):]
-	for i, l := range lines {
-		lines[i] = l[:min(len(l), 300)]
-	}
-	return strings.Join(lines, "\n") + "\n(whole log: " + p.log + ")"
 }
 
 // The credentials that the server accepts.

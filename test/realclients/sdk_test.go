@@ -2,7 +2,6 @@ package realclients
 
 import (
 	"encoding/json"
-	"fmt"
 	"os"
 	"os/exec"
 	"strings"
@@ -11,6 +10,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/test/proctest"
 )
 
 // plainAndTLS calls f twice: with a server without TLS, and with one that has TLS.
@@ -61,7 +62,7 @@ func TestScripts(t *testing.T) {
 			}
 			r.version = c.version(t)
 			plainAndTLS(t, func(_ *server, env []string) {
-				launch(t, "script", env, func(string) {}, c.program, repository("test", "clients", c.script)).await(t)
+				launch(t, "script", env, nil, c.program, repository("test", "clients", c.script)).await(t)
 			})
 		})
 	}
@@ -90,7 +91,7 @@ func TestAWSCLI(t *testing.T) {
 		call("wait", "stream-exists", "--stream-name", "cli")
 		shard := call("put-record", "--stream-name", "cli", "--partition-key", "k", "--data", "from the CLI", "--query", "ShardId")
 		call("split-shard", "--stream-name", "cli", "--shard-to-split", shard, "--new-starting-hash-key", "17")
-		awaitActive(t, s.client(t), "cli")
+		proctest.AwaitActive(t, s.client(t), "cli")
 		if got := call("list-shards", "--stream-name", "cli", "--query", "length(Shards)"); got != "3" {
 			t.Errorf("the stream has %s shards after the split, want 3", got)
 		}
@@ -112,27 +113,10 @@ func TestGoSDK(t *testing.T) {
 	plainAndTLS(t, func(s *server, _ []string) {
 		c := s.client(t)
 		const stream = "go"
-		createStream(t, c, stream, 1)
-		summary, err := c.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: aws.String(stream)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		registered, err := c.RegisterStreamConsumer(t.Context(), &kinesis.RegisterStreamConsumerInput{
-			StreamARN: summary.StreamDescriptionSummary.StreamARN, ConsumerName: aws.String("go"),
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		arn := registered.Consumer.ConsumerARN
-		eventually(t, func() error {
-			d, err := c.DescribeStreamConsumer(t.Context(), &kinesis.DescribeStreamConsumerInput{ConsumerARN: arn})
-			if err == nil && d.ConsumerDescription.ConsumerStatus != types.ConsumerStatusActive {
-				err = fmt.Errorf("the consumer is %s", d.ConsumerDescription.ConsumerStatus)
-			}
-			return err
-		})
+		proctest.CreateStream(t, c, stream, 1)
+		arn := proctest.RegisterConsumer(t, c, stream, "go")
 		subscribed, err := c.SubscribeToShard(t.Context(), &kinesis.SubscribeToShardInput{
-			ConsumerARN: arn, ShardId: aws.String("shardId-000000000000"),
+			ConsumerARN: &arn, ShardId: aws.String("shardId-000000000000"),
 			StartingPosition: &types.StartingPosition{Type: types.ShardIteratorTypeTrimHorizon},
 		})
 		if err != nil {

@@ -7,21 +7,16 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
-	"sync"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-
-	"shardstream/test/proctest"
 )
 
 // server is a running `shardstream dev`.
 type server struct {
-	*process
 	endpoint string // its URL
 	trust    string // the path of its certificate; "" without TLS
 }
@@ -31,31 +26,13 @@ type server struct {
 // CREATING or UPDATING for 100 ms.
 func startServer(t *testing.T, args ...string) *server {
 	t.Helper()
-	s := &server{}
 	keys := filepath.Join(t.TempDir(), "keys.yaml")
 	if err := os.WriteFile(keys, fmt.Appendf(nil, "keys:\n  - access-key: %s\n    secret-key: %s\n", accessKey, secretKey), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	serving := make(chan struct{})
-	var once sync.Once
 	args = append([]string{program, "dev", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "100ms", "--auth", "sigv4", "--credentials", keys}, args...)
-	s.process = launch(t, "shardstream", clientEnv(), func(line string) {
-		if v, ok := strings.CutPrefix(line, "endpoint: "); ok {
-			s.endpoint = strings.TrimSpace(v)
-		}
-		if v, ok := strings.CutPrefix(line, "trust: "); ok {
-			s.trust = strings.TrimSpace(v)
-		}
-		if strings.HasPrefix(line, "Ctrl-C") {
-			once.Do(func() { close(serving) })
-		}
-	}, args...)
-	select {
-	case <-serving:
-	case <-s.exited:
-		t.Fatalf("shardstream dev exited with status %d:\n%s", s.status, s.tail())
-	}
-	return s
+	p := launch(t, "shardstream", clientEnv(), nil, args...)
+	return &server{endpoint: p.Banner(t, "endpoint"), trust: p.Banner(t, "trust")}
 }
 
 // client returns a client of the Go SDK for the server.
@@ -77,17 +54,6 @@ func (s *server) client(t *testing.T) *kinesis.Client {
 		})
 	}
 	return kinesis.New(options)
-}
-
-// createStream creates a stream and waits until it is ACTIVE.
-func createStream(t *testing.T, c *kinesis.Client, name string, shards int32) {
-	t.Helper()
-	proctest.CreateStream(t, maxWait, c, name, shards)
-}
-
-func awaitActive(t *testing.T, c *kinesis.Client, name string) {
-	t.Helper()
-	proctest.AwaitActive(t, maxWait, c, name)
 }
 
 // listShards returns the open and the closed shards of a stream.

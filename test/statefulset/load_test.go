@@ -12,13 +12,11 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/aws/smithy-go"
 
 	"shardstream/test/history"
-	"shardstream/test/plainbody"
 	"shardstream/test/proctest"
 )
 
@@ -33,18 +31,12 @@ const (
 // kinesis returns a client without retries. So it gets each error that the gateway could not avoid by
 // waiting.
 func (c *cluster) kinesis() *kinesis.Client {
-	return kinesis.New(kinesis.Options{
-		Region:       "us-east-1",
-		BaseEndpoint: aws.String("http://" + c.gateway.at.address + ":4567"),
-		Credentials:  credentials.NewStaticCredentialsProvider("dev", "dev", ""),
-		Retryer:      aws.NopRetryer{},
-		HTTPClient:   plainbody.Client(c.clients.client(maxWait)),
-	})
+	return proctest.Client("http://"+c.gateway.at.address+":4567", c.clients.client(proctest.MaxWait))
 }
 
 func (c *cluster) createStream(t *testing.T, shards int32) {
 	t.Helper()
-	proctest.CreateStream(t, maxWait, c.kinesis(), stream, shards)
+	proctest.CreateStream(t, c.kinesis(), stream, shards)
 }
 
 // load has writers that put until stop.
@@ -152,7 +144,7 @@ func (l *load) phase() string {
 // awaitRequests waits until n requests were answered since the last call of phase.
 func (l *load) awaitRequests(t *testing.T, n int) {
 	t.Helper()
-	eventually(t, func() error {
+	proctest.Eventually(t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if len(l.took) < n {

@@ -16,7 +16,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -25,10 +24,6 @@ import (
 
 // program is the path of the shardstream program, which TestMain builds.
 var program string
-
-// maxWait is the maximum time of each wait. It is long, so that only a program that hangs fails a
-// test, and not a slow machine.
-const maxWait = 2 * time.Minute
 
 func TestMain(m *testing.M) {
 	if os.Getenv("SHARDSTREAM_NETNS") == "" {
@@ -91,10 +86,4 @@ func manifestContainer(t *testing.T, file string, variables map[string]string) (
 		}
 		return args, containers[0].ReadinessProbe.HTTPGet.Path
 	}
-}
-
-// eventually calls check until it returns nil, for at most maxWait.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	proctest.Eventually(t, maxWait, check)
 }

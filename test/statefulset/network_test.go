@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,6 +20,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"shardstream/test/proctest"
 )
 
 // network has a switch and the namespaces that are connected to it. All addresses are in one /24,
@@ -42,7 +45,7 @@ const service = "shardstream-broker" // the headless Service of the manifests
 
 func ip(t *testing.T, args ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), maxWait)
+	ctx, cancel := context.WithTimeout(context.Background(), proctest.MaxWait)
 	defer cancel()
 	if out, err := exec.CommandContext(ctx, "ip", args...).CombinedOutput(); err != nil {
 		t.Fatalf("ip %s: %v: %s", strings.Join(args, " "), err, out)
@@ -96,14 +99,8 @@ func (s *namespace) etc() string { return filepath.Join("/etc/netns", s.name) }
 func (n *network) unplug(t *testing.T, s *namespace) {
 	t.Helper()
 	n.mu.Lock()
-	there := false
-	for i, other := range n.all {
-		if other == s {
-			n.all = append(n.all[:i], n.all[i+1:]...)
-			there = true
-			break
-		}
-	}
+	there := slices.Contains(n.all, s)
+	n.all = slices.DeleteFunc(n.all, func(other *namespace) bool { return other == s })
 	n.mu.Unlock()
 	if !there {
 		return

@@ -6,14 +6,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"shardstream/test/proctest"
 )
 
 // pod is a process and its namespace. When it starts again, it has a new namespace, and the same log
@@ -26,9 +26,8 @@ type pod struct {
 	net         *network
 	environment []string
 
-	at     *namespace // of the current run
-	cmd    *exec.Cmd
-	exited chan struct{} // closed when the current run has ended
+	at                *namespace // of the current run
+	*proctest.Process            // the current run
 }
 
 // start runs the pod in a new namespace, which has a new address.
@@ -38,28 +37,10 @@ func (p *pod) start(t *testing.T) {
 	args, readyPath := manifestContainer(t, p.file, map[string]string{
 		"$(POD_NAME)": p.name, "$(POD_IP)": p.at.address, "/var/lib/shardstream/data": p.disk,
 	})
-	log, err := os.OpenFile(p.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	fmt.Fprintf(log, "--- %s at %s\n", time.Now().Format(time.RFC3339Nano), p.at.address)
+	t.Logf("%s starts at %s", p.name, p.at.address)
 	cmd := p.at.command(context.Background(), args...)
-	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = append(os.Environ(), p.environment...)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	exited := make(chan struct{})
-	go func() {
-		defer close(exited)
-		_ = cmd.Wait() // ProcessState has the result
-	}()
-	p.cmd, p.exited, p.readyPath = cmd, exited, readyPath
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // usually, the process has ended already
-		<-exited
-	})
+	p.Process, p.readyPath = proctest.Start(t, p.name, p.log, cmd), readyPath
 	if p.file == "broker.yaml" {
 		p.net.publish(t, p.at) // at once, because of publishNotReadyAddresses
 	}
@@ -68,24 +49,7 @@ func (p *pod) start(t *testing.T) {
 // awaitReady waits until the pod's readiness probe succeeds.
 func (p *pod) awaitReady(t *testing.T) {
 	t.Helper()
-	client := p.at.client(5 * time.Second)
-	defer client.CloseIdleConnections()
-	eventually(t, func() error {
-		select {
-		case <-p.exited:
-			t.Fatalf("%s ended (%s):\n%s", p.name, p.cmd.ProcessState, p.lastLines(20))
-		default:
-		}
-		resp, err := client.Get("http://" + p.at.address + ":" + p.readyPort + p.readyPath)
-		if err != nil {
-			return fmt.Errorf("%s: %w", p.name, err)
-		}
-		defer resp.Body.Close()
-		if resp.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s answers %s", p.name, resp.Status)
-		}
-		return nil
-	})
+	p.AwaitReady(t, p.at.client(5*time.Second), "http://"+p.at.address+":"+p.readyPort+p.readyPath)
 }
 
 // stop deletes the pod like Kubernetes: it sends SIGTERM, and removes the address when the process has
@@ -93,18 +57,8 @@ func (p *pod) awaitReady(t *testing.T) {
 func (p *pod) stop(t *testing.T) time.Duration {
 	t.Helper()
 	started := time.Now()
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatalf("%s: %v", p.name, err)
-	}
-	select {
-	case <-p.exited:
-	case <-time.After(maxWait):
-		t.Fatalf("%s has not ended:\n%s", p.name, p.lastLines(20))
-	}
+	p.Stop(t, syscall.SIGTERM)
 	took := time.Since(started)
-	if code := p.cmd.ProcessState.ExitCode(); code != 0 {
-		t.Errorf("%s ended with status %d after SIGTERM:\n%s", p.name, code, p.lastLines(20))
-	}
 	p.net.forget(t, p.at)
 	p.net.unplug(t, p.at)
 	return took
@@ -115,21 +69,9 @@ func (p *pod) stop(t *testing.T) time.Duration {
 func (p *pod) kill(t *testing.T) {
 	t.Helper()
 	ip(t, "-n", p.at.name, "link", "set", "eth0", "down")
-	if err := p.cmd.Process.Kill(); err != nil {
-		t.Fatalf("%s: %v", p.name, err)
-	}
-	<-p.exited
+	p.Kill(t)
 	p.net.forget(t, p.at)
 	p.net.unplug(t, p.at)
-}
-
-func (p *pod) lastLines(n int) string {
-	text, err := os.ReadFile(p.log)
-	if err != nil {
-		return err.Error()
-	}
-	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
 // cluster has the pods of the manifests, and a namespace for clients.
@@ -149,7 +91,7 @@ func startCluster(t *testing.T) *cluster {
 	t.Cleanup(func() {
 		if t.Failed() {
 			for _, p := range append(c.brokers, c.gateway) {
-				t.Logf("the log of %s ends with:\n%s", p.name, p.lastLines(40))
+				t.Logf("the log of %s ends with:\n%s", p.name, p.LastLines(40))
 			}
 		}
 	})
@@ -179,8 +121,8 @@ func startCluster(t *testing.T) *cluster {
 // awaitHealthy waits until `cluster status` finds nothing wrong.
 func (c *cluster) awaitHealthy(t *testing.T) {
 	t.Helper()
-	eventually(t, func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), maxWait)
+	proctest.Eventually(t, func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), proctest.MaxWait)
 		defer cancel()
 		out, err := c.clients.command(ctx, "cluster", "status", "--json", "--broker", service+":7070").Output()
 		var s struct {

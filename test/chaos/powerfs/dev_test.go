@@ -1,7 +1,6 @@
 package powerfs
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -14,99 +13,43 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
-	"shardstream/test/plainbody"
+	"shardstream/test/proctest"
 )
-
-// maxWait is the maximum time of each wait. It is long, so that only a program that hangs
-// fails the test.
-const maxWait = 2 * time.Minute
 
 const streamName = "powerless"
 
 // dev is a run of `shardstream dev`.
 type dev struct {
-	cmd    *exec.Cmd
+	*proctest.Process
 	client *kinesis.Client
-	log    strings.Builder // stderr; read it only after the process has ended
-	ended  chan struct{}
 }
 
-// launchDev starts a process. It sends the endpoint to the channel when the process serves.
-func launchDev(t *testing.T, program, dir string) (d *dev, endpoint <-chan string) {
+// launchDev starts a process, and does not wait until it serves.
+func launchDev(t *testing.T, program, dir string) *dev {
 	t.Helper()
-	d = &dev{ended: make(chan struct{})}
-	d.cmd = exec.Command(program, "dev", "--data-dir", dir, "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0",
+	cmd := exec.Command(program, "dev", "--data-dir", dir, "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0",
 		"--transition-delay", "0s", "--journal-budget", strconv.Itoa(16<<20), "--tail-cache", strconv.Itoa(1<<20))
-	d.cmd.Stderr = &d.log
-	stdout, err := d.cmd.StdoutPipe()
-	must(t, err, d.cmd.Start())
-	served := make(chan string, 1)
-	go func() {
-		defer close(d.ended)
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			if at, ok := strings.CutPrefix(lines.Text(), "endpoint: "); ok {
-				served <- strings.TrimSpace(at)
-			}
-		}
-		_ = d.cmd.Wait() // the process was killed, or the log has its error
-	}()
-	t.Cleanup(d.kill)
-	return d, served
+	return &dev{Process: proctest.Start(t, "dev", filepath.Join(t.TempDir(), "log"), cmd)}
 }
 
 func startDev(t *testing.T, program, dir string) *dev {
 	t.Helper()
-	d, endpoint := launchDev(t, program, dir)
-	select {
-	case at := <-endpoint:
-		d.client = kinesis.New(kinesis.Options{
-			Region: "us-east-1", BaseEndpoint: aws.String(at), Retryer: aws.NopRetryer{},
-			Credentials: credentials.NewStaticCredentialsProvider("dev", "dev", ""),
-			HTTPClient:  plainbody.Client(&http.Client{Timeout: maxWait}),
-		})
-	case <-d.ended:
-		t.Fatalf("dev has ended (%s):\n%s", d.cmd.ProcessState, d.log.String())
-	case <-time.After(maxWait):
-		t.Fatalf("dev does not serve:\n%s", d.dump())
-	}
+	d := launchDev(t, program, dir)
+	d.client = proctest.Client(d.Banner(t, "endpoint"), &http.Client{Timeout: proctest.MaxWait})
 	return d
 }
 
 func (d *dev) kill() {
-	_ = d.cmd.Process.Kill() // fails if the process has ended already
-	<-d.ended
-}
-
-// dump ends a process that hangs, and returns its log with the stacks of all goroutines.
-func (d *dev) dump() string {
-	_ = d.cmd.Process.Signal(syscall.SIGQUIT) // fails if the process has ended already
-	select {
-	case <-d.ended:
-	case <-time.After(maxWait):
-		d.kill()
-	}
-	return d.log.String()
-}
-
-// createStream creates the stream of the test, and waits until it is ACTIVE.
-func (d *dev) createStream(t *testing.T) {
-	t.Helper()
-	_, err := d.client.CreateStream(t.Context(), &kinesis.CreateStreamInput{StreamName: aws.String(streamName), ShardCount: aws.Int32(4)})
-	must(t, err)
-	w := kinesis.NewStreamExistsWaiter(d.client, func(o *kinesis.StreamExistsWaiterOptions) {
-		o.MinDelay, o.MaxDelay = 10*time.Millisecond, 100*time.Millisecond
-	})
-	must(t, w.Wait(t.Context(), &kinesis.DescribeStreamInput{StreamName: aws.String(streamName)}, maxWait))
+	_ = d.Cmd.Process.Kill() // fails if a disk error has ended the process already
+	<-d.Exited
 }
 
 // put puts batches until one fails. Each writer has its own keys. A batch whose outcome is
@@ -187,7 +130,7 @@ func (d *dev) comeAndGo(ctx context.Context, s *streams) {
 		w := kinesis.NewStreamExistsWaiter(d.client, func(o *kinesis.StreamExistsWaiterOptions) {
 			o.MinDelay, o.MaxDelay = time.Millisecond, 10*time.Millisecond
 		})
-		if w.Wait(ctx, &kinesis.DescribeStreamInput{StreamName: name}, maxWait) != nil {
+		if w.Wait(ctx, &kinesis.DescribeStreamInput{StreamName: name}, proctest.MaxWait) != nil {
 			return
 		}
 		if s.next%10 == 0 {
@@ -250,7 +193,7 @@ func (d *dev) loadAndLose(t *testing.T, p *Process, h *history.History, s *strea
 	writers.Go(func() { d.comeAndGo(ctx, s) })
 	writers.Wait()
 	lose.Do(func() {
-		t.Errorf("puts fail before the power loss:\n%s", d.dump())
+		t.Errorf("puts fail before the power loss:\n%s", d.Dump())
 	})
 	must(t, p.PowerOn())
 }
@@ -271,21 +214,17 @@ func TestStartOnFailingDisk(t *testing.T) {
 	startDev(t, program, p.Path()).kill()
 	for skip := 0; ; skip++ {
 		must(t, p.Fail(Failure{Op: OpSync, Skip: skip, Count: 1}))
-		d, endpoint := launchDev(t, program, p.Path())
-		select {
-		case <-endpoint:
+		d := launchDev(t, program, p.Path())
+		if d.Serves(t) {
 			d.kill()
 			t.Logf("%d syncs failed", skip)
 			if skip < 3 {
 				t.Errorf("only %d syncs failed: this test detects nothing", skip)
 			}
 			return
-		case <-d.ended:
-			if !strings.Contains(d.log.String(), "input/output error") {
-				t.Errorf("sync %d failed, but the log has no such error:\n%s", skip, d.log.String())
-			}
-		case <-time.After(maxWait):
-			t.Fatalf("sync %d failed, and dev neither serves nor ends:\n%s", skip, d.dump())
+		}
+		if !strings.Contains(d.Output(), "input/output error") {
+			t.Errorf("sync %d failed, but the log has no such error:\n%s", skip, d.Output())
 		}
 		must(t, p.Heal())
 	}
@@ -302,18 +241,11 @@ func TestDev(t *testing.T) {
 	}
 	p := mounted(t)
 	program := buildProgram(t)
-	seed := rand.Uint64()
-	if s := os.Getenv("SHARDSTREAM_SEED"); s != "" {
-		var err error
-		seed, err = strconv.ParseUint(s, 10, 64)
-		must(t, err)
-	}
-	t.Logf("SHARDSTREAM_SEED=%d", seed)
-	random := rand.New(rand.NewPCG(seed, 3))
+	random := rand.New(rand.NewPCG(proctest.Seed(t), 3))
 
 	h, s := history.New(), newStreams()
 	d := startDev(t, program, p.Path())
-	d.createStream(t)
+	proctest.CreateStream(t, d.client, streamName, 4)
 	for round := range rounds {
 		loss := Loss{Torn: round%4 > 0, Seed: random.Uint64()}
 		// In every other round, syncs are slow, so that the power loss often hits one.

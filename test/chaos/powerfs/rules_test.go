@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"shardstream/test/proctest"
 )
 
 // script runs file operations in dir, one per line.
@@ -387,7 +389,7 @@ func TestSignal(t *testing.T) {
 // waiting returns when an operation is waiting for the disk.
 func waiting(t *testing.T, p *Process) {
 	t.Helper()
-	for deadline := time.Now().Add(maxWait); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(proctest.MaxWait); ; time.Sleep(time.Millisecond) {
 		s, err := p.Stats()
 		must(t, err)
 		if s.Waiting > 0 {

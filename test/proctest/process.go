@@ -1,0 +1,168 @@
+package proctest
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// Process is one run of a program.
+type Process struct {
+	Cmd    *exec.Cmd
+	Exited chan struct{} // closed when the process has ended and all its output is written
+
+	name, log string
+}
+
+// Start starts cmd and appends its output to the file log, except for a standard output that cmd
+// already has. The end of the test kills the process.
+func Start(t *testing.T, name, log string, cmd *exec.Cmd) *Process {
+	t.Helper()
+	f, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	cmd.Stderr = f
+	if cmd.Stdout == nil {
+		cmd.Stdout = f
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatalf("%s: %v", name, err)
+	}
+	p := &Process{Cmd: cmd, Exited: make(chan struct{}), name: name, log: log}
+	go func() {
+		defer close(p.Exited)
+		_ = cmd.Wait() // ProcessState has the result
+	}()
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill() // usually, the process has ended already
+		<-p.Exited
+	})
+	return p
+}
+
+// Err returns nil while the process runs. Afterwards it describes how the process ended.
+func (p *Process) Err() error {
+	select {
+	case <-p.Exited:
+		return fmt.Errorf("%s ended (%s):\n%s", p.name, p.Cmd.ProcessState, p.LastLines(20))
+	default:
+		return nil
+	}
+}
+
+// AwaitReady waits until the URL answers 200. It fails the test if the process ends first.
+func (p *Process) AwaitReady(t *testing.T, client *http.Client, url string) {
+	t.Helper()
+	defer client.CloseIdleConnections()
+	Eventually(t, func() error {
+		if err := p.Err(); err != nil {
+			t.Fatal(err)
+		}
+		resp, err := client.Get(url)
+		if err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("%s answers %s", p.name, resp.Status)
+		}
+		return nil
+	})
+}
+
+// Signal sends a signal. It fails the test if the process has ended.
+func (p *Process) Signal(t *testing.T, s syscall.Signal) {
+	t.Helper()
+	if err := p.Cmd.Process.Signal(s); err != nil {
+		t.Fatalf("signal %q to %s: %v\n%s", s, p.name, err, p.LastLines(20))
+	}
+}
+
+// Wait waits for the end of the process and returns its exit status, -1 if a signal ended it.
+func (p *Process) Wait(t *testing.T) int {
+	t.Helper()
+	select {
+	case <-p.Exited:
+	case <-time.After(MaxWait):
+		t.Fatalf("%s has not ended:\n%s", p.name, p.LastLines(20))
+	}
+	return p.Cmd.ProcessState.ExitCode()
+}
+
+// Kill ends the process with kill -9, and waits for its end.
+func (p *Process) Kill(t *testing.T) {
+	t.Helper()
+	p.Signal(t, syscall.SIGKILL)
+	<-p.Exited
+}
+
+// Stop ends the process with a signal, and checks that its exit status is 0.
+func (p *Process) Stop(t *testing.T, s syscall.Signal) {
+	t.Helper()
+	p.Signal(t, s)
+	if p.Wait(t) != 0 {
+		t.Errorf("after signal %q, %v", s, p.Err())
+	}
+}
+
+// Output returns the log. p may be nil, because a test can fail before it starts all processes.
+func (p *Process) Output() string {
+	if p == nil {
+		return ""
+	}
+	text, err := os.ReadFile(p.log)
+	if err != nil {
+		return err.Error()
+	}
+	return string(text)
+}
+
+// LastLines returns the last n lines of the log.
+func (p *Process) LastLines(n int) string {
+	lines := strings.Split(strings.TrimSpace(p.Output()), "\n")
+	return strings.Join(lines[max(0, len(lines)-n):], "\n")
+}
+
+// Dump ends a process that hangs, and returns its log with the stacks of all goroutines.
+func (p *Process) Dump() string {
+	_ = p.Cmd.Process.Signal(syscall.SIGQUIT) // fails if the process has ended already
+	select {
+	case <-p.Exited:
+	case <-time.After(MaxWait):
+	}
+	return p.Output()
+}
+
+// Serves waits until `shardstream dev` has printed its banner or has ended, and reports whether it
+// printed the banner. The log must not contain an earlier run.
+func (p *Process) Serves(t *testing.T) bool {
+	t.Helper()
+	for deadline := time.Now().Add(MaxWait); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+		ended := p.Err() != nil
+		if printed := strings.Contains(p.Output(), "Ctrl-C stops it"); printed || ended {
+			return printed
+		}
+	}
+	t.Fatalf("%s neither serves nor ends:\n%s", p.name, p.Dump())
+	return false
+}
+
+// Banner returns a value from the banner of `shardstream dev`, such as "endpoint", or "" if the
+// banner has no such line. It fails the test if the process ends before it serves.
+func (p *Process) Banner(t *testing.T, name string) string {
+	t.Helper()
+	if !p.Serves(t) {
+		t.Fatal(p.Err())
+	}
+	if _, rest, ok := strings.Cut("\n"+p.Output(), "\n"+name+": "); ok {
+		return strings.Fields(rest)[0]
+	}
+	return ""
+}

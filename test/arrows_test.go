@@ -68,7 +68,7 @@ var arrows = map[string][]string{
 	"test":                             {},
 	"test/bubble":                      {},
 	"test/ceiling":                     {"gateway/kinesis", "internal/bench", "internal/bench/client", "stream"},
-	"test/history":                     {},
+	"test/history":                     {"test/proctest"},
 	"test/proctest":                    {"test/plainbody"},
 	"test/sim":                         {"broker/recordlog", "broker/replica", "metadata", "proto/shardstream/v1", "stream"},
 	"test/mutants":                     {},

@@ -9,11 +9,19 @@ package cluster
 import (
 	"encoding/json"
 	"fmt"
+	"math/big"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/history"
 
 	"shardstream/test/proctest"
 )
@@ -190,4 +198,41 @@ func (c *cluster) awaitFinding(t *testing.T, what, do string) {
 		}
 		return fmt.Errorf("no finding %q with %q in %+v", what, do, s.Findings)
 	})
+}
+
+// client returns a client without retries. So it gets each error that the gateway could not avoid
+// by waiting.
+func (c *cluster) client() *kinesis.Client { return clientOf(c.endpoint, aws.NopRetryer{}) }
+
+func clientOf(endpoint string, retryer aws.Retryer) *kinesis.Client {
+	pool := awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) { t.MaxIdleConnsPerHost = 64 })
+	return proctest.Client(endpoint, pool.WithTimeout(proctest.MaxWait), func(o *kinesis.Options) { o.Retryer = retryer })
+}
+
+// createStream creates a stream and waits until it is ACTIVE.
+func (c *cluster) createStream(t *testing.T, name string, shards int32) {
+	t.Helper()
+	proctest.CreateStream(t, c.client(), name, shards)
+}
+
+// startLoad starts writers without retries.
+func (c *cluster) startLoad(t *testing.T, stream string, h *history.History, writers int) *history.Load {
+	return h.StartLoad(t, c.client(), stream, t.Name(), writers)
+}
+
+// hashKeys returns, by open shard, a hash key in its range.
+func (c *cluster) hashKeys(t *testing.T, stream string) map[string]string {
+	t.Helper()
+	out, err := c.client().ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &stream})
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys := make(map[string]string)
+	for _, s := range out.Shards {
+		if _, ok := new(big.Int).SetString(*s.HashKeyRange.StartingHashKey, 10); !ok {
+			t.Fatalf("shard %s begins at %q", *s.ShardId, *s.HashKeyRange.StartingHashKey)
+		}
+		keys[*s.ShardId] = *s.HashKeyRange.StartingHashKey
+	}
+	return keys
 }

@@ -47,12 +47,12 @@ func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 	keys := c.hashKeys(t, stream)
 	h := history.New()
 	l := c.startLoad(t, stream, h, writers)
-	l.writable(t.Context(), t, keys, "before", time.Now())
+	l.Writable(t, keys, "before", time.Now())
 
 	victim := c.nodes[2]
 	victim.Kill(t)
 	damage(t, filepath.Join(c.dir, victim.name))
-	l.writable(t.Context(), t, keys, "without it", time.Now())
+	l.Writable(t, keys, "without it", time.Now())
 	victim.start(t)
 	victim.awaitReady(t)
 	s := c.awaitHealthy(t)
@@ -62,10 +62,10 @@ func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 		}
 	}
 	c.nodes[0].Kill(t)
-	l.writable(t.Context(), t, keys, "in its place", time.Now())
-	l.stop()
-	t.Log(l)
-	c.check(t, stream, h)
+	l.Writable(t, keys, "in its place", time.Now())
+	l.Stop()
+	t.Log(l.Phase())
+	h.Verify(t, c.client(), stream)
 }
 
 // TestRefusedDirectories starts nodes on directories of other nodes or clusters. Each must fail

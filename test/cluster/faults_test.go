@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/smithy-go"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
 	"shardstream/test/proctest"
@@ -84,7 +84,7 @@ func TestClusterSurvivesKills(t *testing.T) {
 			}
 			since := time.Now()
 			f.begin(t, victim)
-			got := l.writable(t.Context(), t, keys, fmt.Sprintf("%d%s", round, f.name), since)
+			got := l.Writable(t, keys, fmt.Sprintf("%d%s", round, f.name), since)
 			found[kind] = append(found[kind], got...)
 			f.end(t, victim)
 			t.Logf("round %d: %s of %s: %d shards, the last after %s", round+1, kind, victim.name, len(got), slices.Max(append(got, 0)).Round(time.Millisecond))
@@ -94,10 +94,10 @@ func TestClusterSurvivesKills(t *testing.T) {
 		}
 	}
 	c.awaitHealthy(t)
-	l.stop()
-	t.Log(l)
+	l.Stop()
+	t.Log(l.Phase())
 	t.Logf("time until a shard takes writes again:%s", found)
-	c.check(t, stream, h)
+	h.Verify(t, c.client(), stream)
 	for _, p := range c.nodes {
 		p.Stop(t, syscall.SIGTERM)
 	}
@@ -113,14 +113,13 @@ func TestTwoOfThreeDown(t *testing.T) {
 	keys := c.hashKeys(t, stream)
 	h := history.New()
 	l := c.startLoad(t, stream, h, 0) // no writers: the test puts itself
-	l.writable(t.Context(), t, keys, "before", time.Now())
+	l.Writable(t, keys, "before", time.Now())
 
 	c.nodes[0].Kill(t)
 	c.nodes[1].Kill(t)
 	for shard, key := range keys {
 		value := "into the dark " + shard
-		h.Attempt(value, value)
-		_, err := l.k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String(stream), PartitionKey: &value, ExplicitHashKey: &key, Data: []byte(value)})
+		err := l.Put(types.PutRecordsRequestEntry{PartitionKey: &value, ExplicitHashKey: &key, Data: []byte(value)})
 		var api smithy.APIError
 		switch {
 		case err == nil:
@@ -133,10 +132,10 @@ func TestTwoOfThreeDown(t *testing.T) {
 	c.awaitFinding(t, "broker node-1 at "+c.nodes[0].grpc()+" does not answer", "start it")
 
 	c.nodes[1].start(t)
-	l.writable(t.Context(), t, keys, "one is back", time.Now())
+	l.Writable(t, keys, "one is back", time.Now())
 	c.nodes[0].start(t)
 	c.awaitHealthy(t)
-	c.check(t, stream, h)
+	h.Verify(t, c.client(), stream)
 }
 
 // TestFourthNodeJoinsAndMoves adds a node to a running cluster, and restarts it with other

@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // TestLimitsOfManyGateways writes too much to one shard through two gateways, and kills the
@@ -32,29 +33,21 @@ func TestLimitsOfManyGateways(t *testing.T) {
 	c.createStream(t, stream, 1)
 	gateways := []*kinesis.Client{c.client(), clientOf("http://"+hostPort(port), aws.NopRetryer{})}
 
-	h, name := history.New(), stream
+	h := history.New()
 	var accepted, refused atomic.Int64
 	put := func(k *kinesis.Client, writer string, n int) {
 		entries := make([]types.PutRecordsRequestEntry, 500)
 		for i := range entries {
 			key, data := fmt.Sprintf("%s-%d", writer, n), fmt.Sprintf("%s %d %d", writer, n, i)
 			entries[i] = types.PutRecordsRequestEntry{PartitionKey: &key, Data: []byte(data)}
-			h.Attempt(key, data)
 		}
-		out, err := k.PutRecords(t.Context(), &kinesis.PutRecordsInput{StreamName: &name, Records: entries})
-		if err != nil {
-			t.Logf("%s, request %d: %v", writer, n, err)
-			return
-		}
-		for i, r := range out.Records {
-			data := string(entries[i].Data)
-			switch aws.ToString(r.ErrorCode) {
-			case "":
+		for i, err := range h.PutRecords(t.Context(), k, stream, entries) {
+			switch {
+			case err == nil:
 				accepted.Add(1)
-				h.Acknowledged(data, history.Place{ShardID: *r.ShardId, SequenceNumber: *r.SequenceNumber})
-			case "ProvisionedThroughputExceededException":
+			case proctest.Code(err) == "ProvisionedThroughputExceededException":
 				refused.Add(1)
-				h.Refused(data)
+				h.Refused(string(entries[i].Data))
 			}
 		}
 	}
@@ -85,7 +78,7 @@ func TestLimitsOfManyGateways(t *testing.T) {
 	}
 	t.Logf("%d records accepted and %d refused in %v", accepted.Load(), refused.Load(), took)
 	patient := clientOf(c.endpoint, retry.NewStandard(func(o *retry.StandardOptions) { o.MaxAttempts = 20 }))
-	for _, v := range h.Check(readAllBy(t, patient, stream)) {
+	for _, v := range h.Check(history.MustReadAll(t, patient, stream)) {
 		t.Error(v)
 	}
 }

@@ -91,9 +91,9 @@ func TestScaleLoop(t *testing.T) {
 	}
 	c.nodes = all[:3]
 	c.awaitHealthy(t)
-	l.stop()
-	t.Log(l)
-	c.check(t, stream, h)
+	l.Stop()
+	t.Log(l.Phase())
+	h.Verify(t, c.client(), stream)
 }
 
 // repeat runs a command of `shardstream cluster` until it succeeds, because the cluster may

@@ -20,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream"
 
 	"shardstream/gateway/kinesis"
+	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
 
@@ -549,7 +550,7 @@ func (r *run) show(t *testing.T, d *releaseGateway) string {
 		status, answer := r.send(t, d, c)
 		fmt.Fprintln(&b, c.op, status, r.text(answer, anyTime))
 	}
-	for _, read := range readAllBy(t, clientOf(d.endpoint, aws.NopRetryer{}), r.stream) {
+	for _, read := range history.MustReadAll(t, clientOf(d.endpoint, aws.NopRetryer{}), r.stream) {
 		fmt.Fprintln(&b, read)
 	}
 	return b.String()

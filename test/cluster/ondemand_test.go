@@ -38,8 +38,8 @@ func TestOnDemand(t *testing.T) {
 	victim.start(t)
 	victim.awaitReady(t)
 	c.awaitHealthy(t)
-	l.stop()
+	l.Stop()
 	proctest.AwaitShards(t, k, stream, 4)
-	t.Log(l)
-	c.check(t, stream, h)
+	t.Log(l.Phase())
+	h.Verify(t, c.client(), stream)
 }

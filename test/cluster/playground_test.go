@@ -39,7 +39,7 @@ func TestPlayground(t *testing.T) {
 	keys := c.hashKeys(t, stream)
 	h := history.New()
 	l := c.startLoad(t, stream, h, 0)
-	l.writable(t.Context(), t, keys, "first", time.Now())
+	l.Writable(t, keys, "first", time.Now())
 
 	pids := make(map[string]int)
 	for _, name := range []string{"node-1", "node-2", "node-3", "gateway"} {
@@ -68,8 +68,8 @@ func TestPlayground(t *testing.T) {
 	p.start(t)
 	p.awaitReady(t)
 	c.awaitHealthy(t)
-	l.writable(t.Context(), t, keys, "second", time.Now())
-	c.check(t, stream, h)
+	l.Writable(t, keys, "second", time.Now())
+	h.Verify(t, c.client(), stream)
 	p.Stop(t, syscall.SIGTERM)
 	if text := p.LastLines(100); !strings.Contains(text, "shardstream cluster status --watch --broker "+c.brokers()) {
 		t.Errorf("the output does not name the next command:\n%s", text)

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
 
@@ -145,7 +146,7 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		return nil
 	})
 	var values []string
-	for _, r := range c.readAll(t, stream) {
+	for _, r := range history.MustReadAll(t, c.client(), stream) {
 		if !slices.Contains(values, r.Value) { // a put without an answer may be stored
 			values = append(values, r.Value)
 		}

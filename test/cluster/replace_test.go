@@ -55,8 +55,8 @@ func TestReplaceDisksAndBrokers(t *testing.T) {
 	running.Wait(t) // a removed broker ends by itself
 	c.nodes = []*broker{c.nodes[0], c.nodes[2], c.nodes[3]}
 	c.awaitHealthy(t)
-	l.noErrors(t)
-	c.check(t, stream, h)
+	l.NoErrors(t)
+	h.Verify(t, c.client(), stream)
 	for _, n := range c.nodes {
 		n.Stop(t, syscall.SIGTERM)
 	}

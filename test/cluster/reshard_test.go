@@ -1,10 +1,10 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/big"
 	"math/rand/v2"
 	"slices"
@@ -50,9 +50,7 @@ func TestReshard(t *testing.T) {
 			}
 			r.resize(t, 3)
 			r.finish(t)
-			if n := r.load.failed.Load(); n > 0 {
-				t.Errorf("clients got %d errors although nothing had failed", n)
-			}
+			r.load.NoErrors(t)
 			inPeace++
 		})
 	}
@@ -94,7 +92,7 @@ type reshards struct {
 	kills  bool // kill a broker during each reshard
 
 	history *history.History
-	load    *load
+	load    *history.Load
 	keys    *keyTimes
 	open    int // number of open shards
 	created time.Time
@@ -110,14 +108,13 @@ func (c *cluster) startReshards(t, nodes *testing.T, stream string, source *rand
 	t.Helper()
 	r := &reshards{c: c, nodes: nodes, k: c.client(), stream: stream, source: source, history: history.New(), open: 4}
 	c.createStream(t, stream, int32(r.open))
-	ctx, cancel := context.WithCancel(context.Background())
-	r.load = &load{k: c.client(), stream: stream, history: r.history, cancel: cancel, errors: make(map[string]int)}
+	r.load = c.startLoad(t, stream, r.history, 0)
 	r.keys = newKeyTimes()
 	for w := range reshardWriters {
 		// One writer puts one key per request, so that only the key's shard can delay it. The
 		// other one puts several keys per request, so that requests span shards.
 		for keys, pace := range map[int]time.Duration{1: 10 * time.Millisecond, keysTogether: 40 * time.Millisecond} {
-			r.load.writers.Go(func() { r.write(ctx, fmt.Sprintf("w%d-of-%d", w, keys), keys, pace) })
+			r.startWriter(fmt.Sprintf("w%d-of-%d", w, keys), keys, pace)
 		}
 	}
 
@@ -128,25 +125,18 @@ func (c *cluster) startReshards(t, nodes *testing.T, stream string, source *rand
 	r.consumer = newConsumer(r.k, stream)
 	r.readers.Go(func() { r.consume(reading, t) })
 	t.Cleanup(func() { // stop the load first, because the consumer reads to its end
-		r.load.stop()
+		r.load.Stop()
 		r.stop()
 		r.readers.Wait()
 	})
 	return r
 }
 
-// write puts numbered values under the writer's own keys, one request after the other. After a
-// request whose outcome is unknown, it uses new keys, because the records may still be stored.
-func (r *reshards) write(ctx context.Context, writer string, keys int, pace time.Duration) {
-	ticker := time.NewTicker(pace)
-	defer ticker.Stop()
+// startWriter starts a writer that puts numbered values under its own keys. After a request whose
+// outcome is unknown, it uses new keys, because the records may still be stored.
+func (r *reshards) startWriter(writer string, keys int, pace time.Duration) {
 	life := 0
-	for n := 0; ; n++ {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
+	r.load.Every(pace, func(n int) {
 		entries := make([]types.PutRecordsRequestEntry, keys)
 		slots := make([]string, keys)
 		for i := range entries {
@@ -154,12 +144,12 @@ func (r *reshards) write(ctx context.Context, writer string, keys int, pace time
 			key := fmt.Sprintf("%s-life%d", slots[i], life)
 			entries[i] = types.PutRecordsRequestEntry{PartitionKey: &key, Data: fmt.Appendf(nil, "%s number %d", key, n)}
 		}
-		if r.load.put(context.WithoutCancel(ctx), entries) {
+		if r.load.Put(entries...) == nil {
 			r.keys.acknowledged(slots...)
 		} else {
 			life++
 		}
-	}
+	})
 }
 
 // keyTimes has the times of acknowledgements by key. All keys that a writer uses one after the
@@ -402,7 +392,7 @@ func (r *reshards) list(ctx context.Context, t *testing.T) {
 			case errors.As(err, &hole):
 				t.Error(hole)
 			case err != nil:
-				failed[codeOf(err)]++
+				failed[proctest.Code(err)]++
 			}
 		}
 	}
@@ -494,8 +484,8 @@ func (r *reshards) consume(ctx context.Context, t *testing.T) {
 // with the acknowledgements.
 func (r *reshards) finish(t *testing.T) {
 	t.Helper()
-	r.load.stop()
-	t.Logf("%s: %s", r.stream, r.load)
+	r.load.Stop()
+	t.Logf("%s: %s", r.stream, r.load.Phase())
 	r.c.awaitHealthy(t)
 	r.stop()
 	r.readers.Wait()
@@ -504,10 +494,10 @@ func (r *reshards) finish(t *testing.T) {
 	}
 	t.Logf("%s: failed calls of the consumer: %v", r.stream, r.consumer.failed)
 	violations := r.history.Check(r.consumer.values())
-	report(t, "reading along", violations)
+	history.Report(t, "reading along", violations)
 
 	again := r.readFrom(t, &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon})
-	report(t, "reading afterwards", r.history.Check(again.values()))
+	history.Report(t, "reading afterwards", r.history.Check(again.values()))
 	if !slices.Equal(again.sorted(), r.consumer.sorted()) {
 		t.Errorf("two readers got different records: %d and %d", len(again.reads), len(r.consumer.reads))
 	}
@@ -523,7 +513,6 @@ func (r *reshards) finish(t *testing.T) {
 	if len(again.reads) < acknowledged || len(again.reads) > acknowledged+unknown {
 		t.Errorf("%d records were read", len(again.reads))
 	}
-	detectsFaults(t, r.history, again.values())
 
 	// The time of the last reshard may be up to a second late, because sequence numbers contain
 	// whole seconds, and a child's must be greater than its parent's.
@@ -581,17 +570,6 @@ func (r *reshards) checkSince(t *testing.T, all []arrival, since time.Time) {
 	}
 }
 
-func report(t *testing.T, who string, violations []string) {
-	t.Helper()
-	for i, v := range violations {
-		if i == 20 {
-			t.Errorf("%s: and %d more violations", who, len(violations)-i)
-			break
-		}
-		t.Errorf("%s: %s", who, v)
-	}
-}
-
 // readFrom reads a stream without writers to its end.
 func (r *reshards) readFrom(t *testing.T, filter *types.ShardFilter) *consumer {
 	t.Helper()
@@ -613,33 +591,6 @@ func (r *reshards) readFrom(t *testing.T, filter *types.ShardFilter) *consumer {
 		t.Errorf("these children have parents that never end: %v", c.children)
 	}
 	return c
-}
-
-// detectsFaults changes the reads in several ways, and checks that the history reports a violation
-// each time.
-func detectsFaults(t *testing.T, h *history.History, reads []history.Read) {
-	t.Helper()
-	last := reads[len(reads)-1]
-	var first int // index of the first record with the same key, which is usually in a parent shard
-	for first = range reads {
-		if reads[first].Key == last.Key {
-			break
-		}
-	}
-	corrupt := map[string]func([]history.Read) []history.Read{
-		"lost":            func(r []history.Read) []history.Read { return r[:len(r)-1] },
-		"twice":           func(r []history.Read) []history.Read { return append(r, last) },
-		"before an older": func(r []history.Read) []history.Read { return slices.Insert(r[:len(r)-1], first, last) },
-		"in another shard": func(r []history.Read) []history.Read {
-			r[len(r)-1].ShardID = "shardId-999999999999"
-			return r
-		},
-	}
-	for what, f := range corrupt {
-		if len(h.Check(f(slices.Clone(reads)))) == 0 {
-			t.Errorf("no violation for a record %s", what)
-		}
-	}
 }
 
 // arrival is a record and its arrival time.
@@ -708,7 +659,7 @@ func (c *consumer) round(ctx context.Context) (idle bool, err error) {
 				return false, fmt.Errorf("reading %s: %w", l.shard, err)
 			}
 			// Like a client after a failure, get a new iterator after the last record.
-			c.failed[codeOf(err)]++
+			c.failed[proctest.Code(err)]++
 			l.iterator = nil
 		}
 		idle = idle && quiet
@@ -769,15 +720,7 @@ func (c *consumer) values() []history.Read {
 
 // sorted returns the records shard by shard.
 func (c *consumer) sorted() []arrival {
-	byShard := map[string][]arrival{}
-	for _, r := range c.reads {
-		byShard[r.ShardID] = append(byShard[r.ShardID], r)
-	}
-	var all []arrival
-	for _, shard := range slices.Sorted(maps.Keys(byShard)) {
-		all = append(all, byShard[shard]...)
-	}
-	return all
+	return slices.SortedStableFunc(slices.Values(c.reads), func(a, b arrival) int { return cmp.Compare(a.ShardID, b.ShardID) })
 }
 
 // TestCoverOnce checks that coverOnce finds gaps and overlaps.

@@ -37,9 +37,8 @@ func TestRollingRestart(t *testing.T) {
 		}
 	}
 	c.awaitHealthy(t)
-	l.noErrors(t)
-	t.Log(l.latencies())
-	c.check(t, stream, h)
+	l.NoErrors(t)
+	h.Verify(t, c.client(), stream)
 }
 
 // TestClusterFromDevDirectory puts into `shardstream dev`, and then starts a broker with its directory. Two
@@ -63,7 +62,7 @@ func TestClusterFromDevDirectory(t *testing.T) {
 	keys := c.hashKeys(t, stream)
 	h := history.New()
 	l := c.startLoad(t, stream, h, 0)
-	l.writable(t.Context(), t, keys, "dev", time.Now())
+	l.Writable(t, keys, "dev", time.Now())
 	dev.Stop(t, syscall.SIGTERM)
 
 	// The directory has the node's name, which differs from the one in args.
@@ -95,12 +94,12 @@ func TestClusterFromDevDirectory(t *testing.T) {
 			}
 			return nil
 		})
-		l.writable(t.Context(), t, keys, n.name, time.Now())
+		l.Writable(t, keys, n.name, time.Now())
 	}
 	c.awaitHealthy(t) // there are three voters now
-	l.noErrors(t)
+	l.NoErrors(t)
 	// The cluster survives the loss of any broker now.
 	first.Kill(t)
-	l.writable(t.Context(), t, keys, "without the first", time.Now())
-	c.check(t, stream, h)
+	l.Writable(t, keys, "without the first", time.Now())
+	h.Verify(t, c.client(), stream)
 }

@@ -63,16 +63,6 @@ func (c *cluster) awaitEven(t *testing.T, nodes ...string) {
 	})
 }
 
-// noErrors fails the test if a client got an error.
-func (l *load) noErrors(t *testing.T) {
-	t.Helper()
-	l.stop()
-	t.Log(l)
-	if l.failed.Load() > 0 {
-		t.Error("clients got errors")
-	}
-}
-
 // TestScaleOutAndIn adds two brokers to three and rebalances. Then it drains and removes a running
 // broker and a lost one. Writers without retries put meanwhile. No client may get an error, and no
 // record may be lost. Replicas and leaderships must be even after the rebalance and at the end.
@@ -116,8 +106,8 @@ func TestScaleOutAndIn(t *testing.T) {
 	c.nodes = []*broker{c.nodes[1], c.nodes[2], c.nodes[4]}
 	c.operate(t, "rebalance", "--wait", "--interval", "200ms")
 	c.awaitEven(t, "node-2", "node-3", "node-5")
-	l.noErrors(t)
-	c.check(t, stream, h)
+	l.NoErrors(t)
+	h.Verify(t, c.client(), stream)
 }
 
 // refused runs a command of `shardstream cluster` that must fail with status 1 and one line that

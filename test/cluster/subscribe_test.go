@@ -35,19 +35,19 @@ func TestSubscriptionsSurviveKills(t *testing.T) {
 			c.awaitHealthy(t)
 			since := time.Now()
 			f.begin(t, victim)
-			l.writable(t.Context(), t, keys, fmt.Sprintf("%d%s%d", round, f.name, i), since)
+			l.Writable(t, keys, fmt.Sprintf("%d%s%d", round, f.name, i), since)
 			f.end(t, victim)
 		}
 	}
 	c.awaitHealthy(t)
-	l.stop()
-	t.Log(l)
-	stored := c.readAll(t, stream)
+	l.Stop()
+	t.Log(l.Phase())
+	stored := history.MustReadAll(t, c.client(), stream)
 	pushed := all.await(t, len(stored))
 	if !slices.Equal(pushed, stored) {
 		t.Errorf("the subscriptions got %d records, which differ from the %d stored ones", len(pushed), len(stored))
 	}
-	report(t, "the subscribers", h.Check(pushed))
+	history.Report(t, "the subscribers", h.Check(pushed))
 	acknowledged, unknown := h.Counts()
 	t.Logf("%d records acknowledged, %d of unknown outcome, %d pushed; longest silence of a subscription %s", acknowledged, unknown, len(pushed), all.silence())
 }
@@ -76,7 +76,7 @@ func TestSubscriptionLimitsOfManyGateways(t *testing.T) {
 		t.Helper()
 		for range s.Events() {
 		}
-		if err := s.Err(); codeOf(err) != "ResourceInUseException" {
+		if err := s.Err(); proctest.Code(err) != "ResourceInUseException" {
 			t.Fatalf("the stream ended with %v, want ResourceInUseException", err)
 		}
 	}

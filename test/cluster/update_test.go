@@ -34,7 +34,7 @@ func TestUpdateAndRollback(t *testing.T) {
 	c := startClusterFrom(t, before, 3, nil, patientGateway...)
 	newer, endpoint := c.startGateway(t, "newer-gateway", program, patientGateway...)
 	newer.awaitReady(t)
-	var loads []*load
+	var loads []*history.Load
 	for i, through := range []*cluster{c, {endpoint: endpoint}} {
 		name := fmt.Sprint(stream, i)
 		c.createStream(t, name, shards)
@@ -67,8 +67,8 @@ func TestUpdateAndRollback(t *testing.T) {
 	last.awaitHealthyCluster(t)
 
 	for _, l := range loads {
-		l.noErrors(t)
-		c.check(t, l.stream, l.history)
+		l.NoErrors(t)
+		l.History.Verify(t, c.client(), l.Stream)
 	}
 	for _, p := range []*process{c.gateway, newer, &c.nodes[0].process, &c.nodes[1].process, &last.process} {
 		p.Stop(t, syscall.SIGTERM)

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -52,41 +53,23 @@ func TestDiskFull(t *testing.T) {
 	if !putOnce(t.Context(), c, "small", small, batchOf("small", 0, 10, 100)) {
 		t.Fatal("the first put failed")
 	}
-	refused := ""
-	for i := 0; refused == ""; i++ {
+	var refused error
+	for i := 0; refused == nil; i++ {
 		if i == 1000 {
 			t.Fatal("the file system is not full after all puts")
 		}
-		batch := batchOf("full", i, 50, 20_000)
-		for j := range batch {
-			h.Attempt(*batch[j].PartitionKey, string(batch[j].Data))
-		}
-		out, err := c.PutRecords(t.Context(), &kinesis.PutRecordsInput{StreamName: aws.String("full"), Records: batch})
-		if err != nil {
-			refused = codeOf(err)
-			if refused == "" {
-				t.Fatalf("a put on the full disk: %v", err)
-			}
-			break
-		}
-		for j, r := range out.Records {
-			if code := aws.ToString(r.ErrorCode); code != "" {
-				refused = code
-				continue
-			}
-			h.Acknowledged(string(batch[j].Data), history.Place{ShardID: *r.ShardId, SequenceNumber: *r.SequenceNumber})
-		}
+		refused = cmp.Or(h.PutRecords(t.Context(), c, "full", batchOf("full", i, 50, 20_000))...)
 	}
 	acknowledged, _ := h.Counts()
 	t.Logf("full after %d records: %s", acknowledged, refused)
-	if !slices.Contains([]string{"InternalFailure", "ServiceUnavailable", "ProvisionedThroughputExceededException", "LimitExceededException"}, refused) {
+	if !slices.Contains([]string{"InternalFailure", "ServiceUnavailable", "ProvisionedThroughputExceededException", "LimitExceededException"}, proctest.Code(refused)) {
 		t.Errorf("puts fail with %q, which clients don't retry", refused)
 	}
 	if n.Err() != nil {
 		t.Fatal("the node has ended")
 	}
-	check(t, n, "full", h)
-	check(t, n, "small", small)
+	h.Verify(t, client(n.endpoint), "full")
+	small.Verify(t, client(n.endpoint), "small")
 
 	// A restart after a full disk must not lose anything.
 	n.Stop(t, syscall.SIGTERM)
@@ -94,7 +77,7 @@ func TestDiskFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.restart(t)
-	check(t, n, "full", h)
+	h.Verify(t, client(n.endpoint), "full")
 
 	if _, err := c.DeleteStream(t.Context(), &kinesis.DeleteStreamInput{StreamName: aws.String("full")}); err != nil {
 		t.Fatal(err)
@@ -105,7 +88,7 @@ func TestDiskFull(t *testing.T) {
 		}
 		return nil
 	})
-	check(t, n, "small", small)
+	small.Verify(t, client(n.endpoint), "small")
 }
 
 // batchOf returns records with one key. Their values contain the batch and the record's number.
@@ -241,7 +224,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 	if status != 0 || !strings.Contains(out, "Given up") {
 		t.Fatalf("cluster recover: status %d: %s%s", status, out, stderr)
 	}
-	reads := mustReadAll(t, client(n.endpoint), "flipped")
+	reads := history.MustReadAll(t, client(n.endpoint), "flipped")
 	if len(reads) != acknowledged-int(lost) {
 		t.Errorf("%d of %d records were read, but %d were given up", len(reads), acknowledged, lost)
 	}
@@ -252,7 +235,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 	// The recovery is durable.
 	n.Kill(t)
 	n.restart(t)
-	if again := mustReadAll(t, client(n.endpoint), "flipped"); len(again) != len(reads)+10 {
+	if again := history.MustReadAll(t, client(n.endpoint), "flipped"); len(again) != len(reads)+10 {
 		t.Errorf("after a restart, %d records were read, want %d", len(again), len(reads)+10)
 	}
 	if found, _ := recoverJSON(t, n); len(found) != 0 {
@@ -305,7 +288,7 @@ func TestFlippedBitInJournal(t *testing.T) {
 	for _, d := range accepted {
 		lost += int(d.Records)
 	}
-	reads := mustReadAll(t, client(n.endpoint), "flipped")
+	reads := history.MustReadAll(t, client(n.endpoint), "flipped")
 	t.Logf("%d ranges with %d records were given up, %d records were read", len(accepted), lost, len(reads))
 	if acknowledged, _ := h.Counts(); lost == 0 || len(reads)+lost != acknowledged {
 		t.Errorf("%d records were acknowledged, %d reported as lost, %d read", acknowledged, lost, len(reads))

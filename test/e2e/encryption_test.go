@@ -151,10 +151,10 @@ func TestEncryptionAtRest(t *testing.T) {
 		t.Helper()
 		proctest.Eventually(t, func() error {
 			_, err := c.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{StreamName: &name, KeyId: &key, EncryptionType: kms})
-			if got := codeOf(err); got != code {
+			if got := proctest.Code(err); got != code {
 				return fmt.Errorf("starting encryption: %s, want %s", got, code)
 			}
-			if got, err := read(); codeOf(err) != code {
+			if got, err := read(); proctest.Code(err) != code {
 				return fmt.Errorf("reading: %w, want %s; read %d bytes", err, code, len(got))
 			}
 			return nil
@@ -245,7 +245,7 @@ func TestKeysOfAService(t *testing.T) {
 	}
 	n.Kill(t)
 	n.restart(t)
-	if _, err := put(); codeOf(err) != "KMSDisabledException" {
+	if _, err := put(); proctest.Code(err) != "KMSDisabledException" {
 		t.Errorf("a gateway without the data key: %v", err)
 	}
 	service.disabled.Store(false)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -14,6 +13,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"github.com/aws/smithy-go"
 
 	"shardstream/test/history"
 	"shardstream/test/proctest"
@@ -49,31 +50,13 @@ func TestKillUnderLoad(t *testing.T) {
 		t.Logf("round %d: killed after %s; so far %d values acknowledged, %d unknown", round+1, sleep, acknowledged, unknown)
 		// Reading takes longer with each round, so later rounds are checked only sometimes.
 		if round < 5 || round%10 == 9 || round == rounds-1 {
-			check(t, n, name, h)
+			h.Verify(t, client(n.endpoint), name)
 		}
 		if t.Failed() {
 			return
 		}
 	}
 	n.Stop(t, syscall.SIGINT)
-}
-
-// check reads all records twice, and compares them with each other and with the history.
-func check(t *testing.T, n *node, stream string, h *history.History) {
-	t.Helper()
-	c := client(n.endpoint)
-	reads := mustReadAll(t, c, stream)
-	violations := h.Check(reads)
-	for i, v := range violations {
-		if i == 20 {
-			t.Errorf("and %d more violations", len(violations)-i)
-			break
-		}
-		t.Error(v)
-	}
-	if again := mustReadAll(t, c, stream); !slices.Equal(reads, again) {
-		t.Errorf("two readers got different records: %d and %d", len(reads), len(again))
-	}
 }
 
 // write puts batches until ctx ends. Each writer has its own keys. It repeats a batch until its
@@ -108,27 +91,14 @@ func write(ctx context.Context, endpoint, stream string, h *history.History, wri
 // putOnce makes one attempt and records its outcome in the history. It returns false if a record was
 // refused or the outcome is unknown.
 func putOnce(ctx context.Context, c *kinesis.Client, stream string, h *history.History, entries []types.PutRecordsRequestEntry) bool {
-	for i := range entries {
-		h.Attempt(*entries[i].PartitionKey, string(entries[i].Data))
-	}
-	out, err := c.PutRecords(ctx, &kinesis.PutRecordsInput{StreamName: &stream, Records: entries})
-	if err != nil {
-		if codeOf(err) != "" && !errors.Is(err, context.Canceled) && codeOf(err) != "InternalFailure" && codeOf(err) != "ServiceUnavailable" {
-			for i := range entries {
-				h.Refused(string(entries[i].Data))
-			}
+	errs := h.PutRecords(ctx, c, stream, entries)
+	for i, err := range errs {
+		_, wholeCall := errors.AsType[*smithy.OperationError](err)
+		if code := proctest.Code(err); wholeCall && code != "" && code != "InternalFailure" && code != "ServiceUnavailable" {
+			h.Refused(string(entries[i].Data))
 		}
-		return false
 	}
-	all := true
-	for i, r := range out.Records {
-		if aws.ToString(r.ErrorCode) == "" {
-			h.Acknowledged(string(entries[i].Data), history.Place{ShardID: *r.ShardId, SequenceNumber: *r.SequenceNumber})
-			continue
-		}
-		all = false // the outcome is unknown, because the gateway may have got a timeout
-	}
-	return all
+	return errors.Join(errs...) == nil
 }
 
 // TestBenchVerifiesUnderLoad runs `bench --verify`, which compares the stored records with the

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
 
@@ -74,7 +75,7 @@ func TestEnhancedMonitoring(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if reads := mustReadAll(t, c, stream); len(reads) != 1 {
+	if reads := history.MustReadAll(t, c, stream); len(reads) != 1 {
 		t.Errorf("read %d records", len(reads))
 	}
 	check(map[string]string{"incoming_bytes_total 0": "8", "incoming_bytes_total 1": "0", "outgoing_records_total 0": "1", "outgoing_records_total 1": "0"})

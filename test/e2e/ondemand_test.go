@@ -43,18 +43,6 @@ func steadyLoad(t *testing.T, n *node, stream string, h *history.History) (stop 
 	return stop
 }
 
-// awaitMore waits until more values are acknowledged than now.
-func awaitMore(t *testing.T, h *history.History, more int) {
-	t.Helper()
-	before, _ := h.Counts()
-	proctest.Eventually(t, func() error {
-		if now, _ := h.Counts(); now < before+more {
-			return fmt.Errorf("%d values were acknowledged at first, and %d now", before, now)
-		}
-		return nil
-	})
-}
-
 // TestOnDemandStreamFollowsItsLoad puts to an on-demand stream. The node must split its shards under
 // load, and merge them afterwards. Each record must exist once, in the order of its key.
 func TestOnDemandStreamFollowsItsLoad(t *testing.T) {
@@ -71,7 +59,7 @@ func TestOnDemandStreamFollowsItsLoad(t *testing.T) {
 	h := history.New()
 	stop := steadyLoad(t, n, name, h)
 	proctest.AwaitShards(t, c, name, most)
-	awaitMore(t, h, 200) // put to the last children too
+	h.AwaitMore(t, 200) // put to the last children too
 	stop()
 	proctest.AwaitShards(t, c, name, 4)
 
@@ -101,7 +89,7 @@ func TestModesOfAStream(t *testing.T) {
 	proctest.CreateStream(t, c, name, 1)
 	h := history.New()
 	steadyLoad(t, n, name, h)
-	awaitMore(t, h, 500)
+	h.AwaitMore(t, 500)
 	proctest.AwaitShards(t, c, name, 1)
 	summary, err := c.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: aws.String(name)})
 	if err != nil {
@@ -127,6 +115,6 @@ func TestModesOfAStream(t *testing.T) {
 		t.Fatal(err)
 	}
 	proctest.AwaitShards(t, c, name, 3)
-	awaitMore(t, h, 500)
+	h.AwaitMore(t, 500)
 	proctest.AwaitShards(t, c, name, 3)
 }

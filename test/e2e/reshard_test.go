@@ -195,7 +195,7 @@ func TestReshardUnderLoad(t *testing.T) {
 		}
 		return d
 	}
-	awaitMore(t, h, 200)
+	h.AwaitMore(t, 200)
 	t.Logf("the longest put before the reshards: %s", slowest())
 
 	act := func(what string, shards int32, f func() error) {
@@ -204,7 +204,7 @@ func TestReshardUnderLoad(t *testing.T) {
 			t.Fatalf("%s: %v", what, err)
 		}
 		proctest.AwaitShards(t, c, name, shards)
-		awaitMore(t, h, 200)
+		h.AwaitMore(t, 200)
 		t.Logf("%s: the longest put took %s", what, slowest())
 	}
 	resize := func(to int32) func() error {
@@ -246,7 +246,7 @@ func TestReshardUnderLoad(t *testing.T) {
 	}
 	acknowledged, unknown := h.Counts()
 	t.Logf("%d values acknowledged, %d unknown", acknowledged, unknown)
-	check(t, n, name, h)
+	h.Verify(t, client(n.endpoint), name)
 	reads, walked, err := walk(t.Context(), c, name)
 	if err != nil {
 		t.Fatal(err)

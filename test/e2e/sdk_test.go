@@ -10,7 +10,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
-	"github.com/aws/smithy-go"
 
 	"shardstream/test/history"
 	"shardstream/test/proctest"
@@ -27,24 +26,6 @@ func client(endpoint string, options ...func(*kinesis.Options)) *kinesis.Client 
 
 // once turns off retries, for tests that count attempts.
 func once(o *kinesis.Options) { o.Retryer = aws.NopRetryer{} }
-
-func mustReadAll(t *testing.T, c *kinesis.Client, stream string) []history.Read {
-	t.Helper()
-	reads, err := history.ReadAll(t.Context(), c, stream)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return reads
-}
-
-// codeOf returns the AWS error code of an error, "" if it has none.
-func codeOf(err error) string {
-	var api smithy.APIError
-	if errors.As(err, &api) {
-		return api.ErrorCode()
-	}
-	return ""
-}
 
 // TestGoSDK creates, uses and deletes a stream like a Go application.
 func TestGoSDK(t *testing.T) {
@@ -87,7 +68,7 @@ func TestGoSDK(t *testing.T) {
 	h.Attempt("x", "routed")
 	h.Acknowledged("routed", history.Place{ShardID: *one.ShardId, SequenceNumber: *one.SequenceNumber})
 
-	reads := mustReadAll(t, c, name)
+	reads := history.MustReadAll(t, c, name)
 	if len(reads) != 101 {
 		t.Errorf("%d records read, want 101", len(reads))
 	}
@@ -121,7 +102,7 @@ func TestGoSDK(t *testing.T) {
 	}
 	proctest.Eventually(t, func() error {
 		_, err := c.DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: aws.String(name)})
-		if codeOf(err) != "ResourceNotFoundException" {
+		if proctest.Code(err) != "ResourceNotFoundException" {
 			return fmt.Errorf("after DeleteStream: %v", err)
 		}
 		return nil

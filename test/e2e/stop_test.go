@@ -37,7 +37,7 @@ func TestSignalsEndCleanly(t *testing.T) {
 		stop()
 		writers.Wait()
 		n.restart(t)
-		check(t, n, "stopped", h)
+		h.Verify(t, client(n.endpoint), "stopped")
 	}
 }
 

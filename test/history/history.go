@@ -1,10 +1,11 @@
 // Package history records the puts of clients and their outcomes, and checks them against
-// the records that are read afterwards. Tests report each put to it.
+// the records that are read afterwards. It also has the writers and readers that the tests of
+// processes share.
 package history
 
 import (
 	"fmt"
-	"sort"
+	"slices"
 	"sync"
 )
 
@@ -127,12 +128,12 @@ func (h *History) Check(reads []Read) (violations []string) {
 			bad("%q was attempted %d times and is there %d times: %v", value, p.attempts, len(found), found)
 		}
 		for _, ack := range p.acks {
-			if !contains(found, ack) {
+			if !slices.Contains(found, ack) {
 				bad("%q was acknowledged at %s, and is read at %v", value, ack, found)
 			}
 		}
 	}
-	sort.Strings(violations)
+	slices.Sort(violations)
 	return violations
 }
 
@@ -145,13 +146,4 @@ func Less(a, b string) bool {
 		return len(a) < len(b)
 	}
 	return a < b
-}
-
-func contains(places []Place, p Place) bool {
-	for _, q := range places {
-		if p == q {
-			return true
-		}
-	}
-	return false
 }

@@ -37,6 +37,8 @@ func TestCheckFindsEachViolation(t *testing.T) {
 		{"lost", with()[1:], `"a1" was acknowledged`},
 		{"lost at the end", with(), `"twice" was acknowledged`},
 		{"other place", with(rec("61", "a", "twice")), `acknowledged at shard-0 60`},
+		{"other shard", with(Read{Place{"shard-1", "60"}, "a", "twice"}), `acknowledged at shard-0 60`},
+		{"child before parent", append([]Read{{Place{"shard-1", "40"}, "a", "unknown"}}, good...), `put later`},
 		{"stored again", with(rec("40", "a", "a3"), rec("60", "a", "twice")), `attempted 1 times and is there 2 times`},
 		{"refused but stored", with(rec("40", "a", "refused"), rec("60", "a", "twice")), `attempted 0 times`},
 		{"never put", with(rec("60", "a", "twice"), rec("70", "a", "unknown value")), `never put`},

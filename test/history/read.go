@@ -2,6 +2,8 @@ package history
 
 import (
 	"context"
+	"slices"
+	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
@@ -40,4 +42,41 @@ func ReadAll(ctx context.Context, k *kinesis.Client, stream string) ([]Read, err
 		}
 	}
 	return reads, nil
+}
+
+// MustReadAll calls ReadAll, and fails the test after an error.
+func MustReadAll(t *testing.T, k *kinesis.Client, stream string) []Read {
+	t.Helper()
+	reads, err := ReadAll(t.Context(), k, stream)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return reads
+}
+
+// Verify reads all records twice, and compares them with each other and with the history.
+func (h *History) Verify(t *testing.T, k *kinesis.Client, stream string) {
+	t.Helper()
+	reads := MustReadAll(t, k, stream)
+	Report(t, stream, h.Check(reads))
+	if again := MustReadAll(t, k, stream); !slices.Equal(reads, again) {
+		t.Errorf("two readers got different records: %d and %d", len(reads), len(again))
+	}
+	acknowledged, unknown := h.Counts()
+	t.Logf("%d records acknowledged, %d of unknown outcome, %d read", acknowledged, unknown, len(reads))
+	if acknowledged == 0 {
+		t.Error("no record was acknowledged, so this test proves nothing")
+	}
+}
+
+// Report fails the test with the first 20 violations.
+func Report(t *testing.T, who string, violations []string) {
+	t.Helper()
+	for i, v := range violations {
+		if i == 20 {
+			t.Errorf("%s: and %d more violations", who, len(violations)-i)
+			break
+		}
+		t.Errorf("%s: %s", who, v)
+	}
 }

@@ -1,6 +1,7 @@
 package proctest
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
@@ -8,6 +9,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"github.com/aws/smithy-go"
 
 	"shardstream/test/plainbody"
 )
@@ -88,4 +91,12 @@ func RegisterConsumer(t *testing.T, k *kinesis.Client, stream, name string) (arn
 		return nil
 	})
 	return arn
+}
+
+// Code returns the AWS error code of an error, "" if it has none.
+func Code(err error) string {
+	if api, ok := errors.AsType[smithy.APIError](err); ok {
+		return api.ErrorCode()
+	}
+	return ""
 }

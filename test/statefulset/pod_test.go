@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
 	"shardstream/test/proctest"
 )
 
@@ -137,4 +139,10 @@ func (c *cluster) awaitHealthy(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// kinesis returns a client without retries. So it gets each error that the gateway could not avoid by
+// waiting.
+func (c *cluster) kinesis() *kinesis.Client {
+	return proctest.Client("http://"+c.gateway.at.address+":4567", c.clients.client(proctest.MaxWait))
 }

@@ -8,6 +8,12 @@ import (
 	"time"
 
 	"shardstream/test/history"
+	"shardstream/test/proctest"
+)
+
+const (
+	stream  = "orders"
+	writers = 4
 )
 
 // TestStatefulSetLife loses a machine, whose pod then starts elsewhere. After that, an update replaces
@@ -15,18 +21,18 @@ import (
 // may get an error, and the history must have no violations.
 func TestStatefulSetLife(t *testing.T) {
 	c := startCluster(t)
-	c.createStream(t, 12)
+	proctest.CreateStream(t, c.kinesis(), stream, 12)
 	h := history.New()
-	l := c.startLoad(t, "all", h)
-	l.awaitRequests(t, 200)
-	t.Logf("before: %s", l.phase())
+	l := h.StartLoad(t, c.kinesis(), stream, "all", writers)
+	h.AwaitMore(t, 1600)
+	t.Logf("before: %s", l.Phase())
 
 	lost := c.brokers[1]
 	lost.kill(t)
 	lost.start(t)
 	lost.awaitReady(t)
 	c.awaitHealthy(t)
-	t.Logf("a machine is lost: %s", l.phase())
+	t.Logf("a machine is lost: %s", l.Phase())
 
 	// A StatefulSet begins with the highest number.
 	for _, p := range slices.Backward(c.brokers) {
@@ -34,24 +40,21 @@ func TestStatefulSetLife(t *testing.T) {
 		started := time.Now()
 		p.start(t)
 		p.awaitReady(t)
-		t.Logf("%s: stopped within %s, ready again after %s: %s", p.name, took.Round(time.Millisecond), time.Since(started).Round(time.Millisecond), l.phase())
+		t.Logf("%s: stopped within %s, ready again after %s: %s", p.name, took.Round(time.Millisecond), time.Since(started).Round(time.Millisecond), l.Phase())
 	}
 	c.awaitHealthy(t)
-	l.stop()
-	if f := l.failures(); len(f) > 0 {
-		t.Errorf("clients got errors: %v", f)
-	}
-	c.check(t, h)
+	l.NoErrors(t)
+	h.Verify(t, c.kinesis(), stream)
 }
 
 // TestAllPodsAtOnce kills all pods at the same time and starts them with new addresses. The brokers and
 // the gateway then know no valid address, and must find each other by the Service's name.
 func TestAllPodsAtOnce(t *testing.T) {
 	c := startCluster(t)
-	c.createStream(t, 6)
+	proctest.CreateStream(t, c.kinesis(), stream, 6)
 	h := history.New()
-	l := c.startLoad(t, "before", h)
-	l.awaitRequests(t, 200)
+	l := h.StartLoad(t, c.kinesis(), stream, "before", writers)
+	h.AwaitMore(t, 1600)
 	for _, p := range c.brokers {
 		p.kill(t)
 	}
@@ -64,15 +67,12 @@ func TestAllPodsAtOnce(t *testing.T) {
 	}
 	c.awaitHealthy(t)
 	healthy := time.Since(started).Round(time.Millisecond)
-	l.stop()
-	t.Logf("healthy again %s after the pods started: %s; failed meanwhile: %v", healthy, l.phase(), l.failures())
+	l.Stop()
+	t.Logf("healthy again %s after the pods started: %s", healthy, l.Phase())
 
 	// Puts must succeed without errors now.
-	after := c.startLoad(t, "after", h)
-	after.awaitRequests(t, 200)
-	after.stop()
-	if f := after.failures(); len(f) > 0 {
-		t.Errorf("clients got errors after the cluster was healthy: %v", f)
-	}
-	c.check(t, h)
+	after := h.StartLoad(t, c.kinesis(), stream, "after", writers)
+	h.AwaitMore(t, 1600)
+	after.NoErrors(t)
+	h.Verify(t, c.kinesis(), stream)
 }

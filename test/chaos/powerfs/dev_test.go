@@ -58,21 +58,14 @@ func (d *dev) put(ctx context.Context, h *history.History, writer string, source
 	for n := 0; ; n++ {
 		var entries []types.PutRecordsRequestEntry
 		for i := range 1 + source.IntN(20) {
-			e := types.PutRecordsRequestEntry{
+			entries = append(entries, types.PutRecordsRequestEntry{
 				PartitionKey: aws.String(fmt.Sprintf("%s-key-%d", writer, i%3)),
 				Data:         fmt.Appendf(nil, "%s-%d-%d-%0*d", writer, n, i, 1+source.IntN(4000), 0),
-			}
-			h.Attempt(*e.PartitionKey, string(e.Data))
-			entries = append(entries, e)
-		}
-		out, err := d.client.PutRecords(ctx, &kinesis.PutRecordsInput{StreamName: aws.String(streamName), Records: entries})
-		if err != nil {
-			return
+			})
 		}
 		stored := 0
-		for i, r := range out.Records {
-			if aws.ToString(r.ErrorCode) == "" {
-				h.Acknowledged(string(entries[i].Data), history.Place{ShardID: *r.ShardId, SequenceNumber: *r.SequenceNumber})
+		for _, err := range h.PutRecords(ctx, d.client, streamName, entries) {
+			if err == nil {
 				stored++
 			}
 		}
@@ -81,31 +74,6 @@ func (d *dev) put(ctx context.Context, h *history.History, writer string, source
 			return
 		}
 	}
-}
-
-// read reads all shards from their oldest records on.
-func (d *dev) read(t *testing.T) (reads []history.Read) {
-	t.Helper()
-	shards, err := d.client.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: aws.String(streamName)})
-	must(t, err)
-	for _, shard := range shards.Shards {
-		it, err := d.client.GetShardIterator(t.Context(), &kinesis.GetShardIteratorInput{
-			StreamName: aws.String(streamName), ShardId: shard.ShardId, ShardIteratorType: types.ShardIteratorTypeTrimHorizon,
-		})
-		must(t, err)
-		for next, end := it.ShardIterator, false; !end; {
-			out, err := d.client.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: next})
-			must(t, err)
-			for _, r := range out.Records {
-				reads = append(reads, history.Read{
-					Place: history.Place{ShardID: *shard.ShardId, SequenceNumber: *r.SequenceNumber},
-					Key:   *r.PartitionKey, Value: string(r.Data),
-				})
-			}
-			next, end = out.NextShardIterator, len(out.Records) == 0 && *out.MillisBehindLatest == 0
-		}
-	}
-	return reads
 }
 
 // streams records the calls that created and deleted streams.
@@ -252,7 +220,7 @@ func TestDev(t *testing.T) {
 		must(t, p.Slow(Syncs, time.Duration(round%2)*2*time.Millisecond))
 		d.loadAndLose(t, p, h, s, round, 1+random.Int64N(3000), loss)
 		d = startDev(t, program, p.Path())
-		for _, v := range append(h.Check(d.read(t)), d.violations(t, s)...) {
+		for _, v := range append(h.Check(history.MustReadAll(t, d.client, streamName)), d.violations(t, s)...) {
 			t.Error(v)
 		}
 		acknowledged, unknown := h.Counts()
@@ -267,7 +235,7 @@ func TestDev(t *testing.T) {
 	d.loadAndLose(t, p, h, s, rounds, 200, Loss{})
 	must(t, p.Heal())
 	d = startDev(t, program, p.Path())
-	if !slices.ContainsFunc(h.Check(d.read(t)), func(v string) bool { return strings.Contains(v, "acknowledged") }) {
+	if !slices.ContainsFunc(h.Check(history.MustReadAll(t, d.client, streamName)), func(v string) bool { return strings.Contains(v, "acknowledged") }) {
 		t.Error("no record is missing although nothing was synced: this test detects nothing")
 	}
 	d.kill()

@@ -168,6 +168,8 @@ var wireRows = []row{
 			"StreamName": "<S>", "NextToken": nil, "ShardFilter": nil, "MaxResults": nil, "StreamARN": nil, "StreamId": nil,
 			"ExclusiveStartShardId": nil, "StreamCreationTimestamp": nil, "NoSuchMember": m{"a": list{1, "x", nil, m{}}},
 		}))
+		record := m{"PartitionKey": "k", "Data": []byte{}, "Unknown": nil}
+		c.gives("PutRecords", m{"StreamName": "<S>", "Records": list{record}}, some{"FailedRecordCount": 0})
 		c.refused("DescribeStream", m{"StreamName": nil, "Unknown": "x"}, validation,
 			"1 validation error detected: Value null at 'streamName' failed to satisfy constraint: Member must not be null")
 	}},

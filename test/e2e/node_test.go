@@ -1,6 +1,5 @@
-// Package e2e tests `shardstream dev` with real clients: the AWS CLI, boto3, the Go and JS SDKs, a
-// CBOR client, and `shardstream put` and `tail`. It also kills the node, fills its disk and flips
-// bits on it.
+// Package e2e tests `shardstream dev` with real clients: the AWS CLI, boto3, the Go and JS SDKs, and
+// `shardstream put` and `tail`. It also kills the node, fills its disk and flips bits on it.
 //
 // The tests control the server only through the command line, the network and files. If a tool is
 // missing, its tests are skipped. With CI=true they fail if `make clients` installs the tool.

@@ -11,7 +11,7 @@
 //	6  hash ranges, splits, merges, filters
 //	7  capacity modes
 //
-// reference_test.go lists all rows. It also names the rows that are tested elsewhere or not at all, with
+// reference_test.go names the behaviours of the API that are tested elsewhere or not at all, with
 // the reason. Every row runs twice: with JSON over HTTP/1.1, and with the CBOR of the Java SDKs over
 // HTTP/2 without TLS. SHARDSTREAM_LONG=1 adds the other two combinations. In texts and names, <S> is the
 // row's stream, <A> the account, <R> the region, and <ARN> the stream's ARN.

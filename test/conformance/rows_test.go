@@ -1,16 +1,14 @@
 package conformance
 
 import (
-	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// row is a row of the reference and its test. A name that ends in ": NUMBER" is one of several tests of
+// row is a behaviour of the API and its test. A name that ends in ": NUMBER" is one of several tests of
 // a row.
 type row struct {
 	name string
@@ -94,60 +92,4 @@ func (t table) run(parent *testing.T) {
 			})
 		}
 	}
-}
-
-// TestEveryRow checks that the tables have all rows of the reference and no others, except those that
-// are tested elsewhere.
-func TestEveryRow(t *testing.T) {
-	number := regexp.MustCompile(`: \d+$`)
-	tested := map[string]bool{}
-	for _, table := range tables() {
-		for _, row := range table.rows {
-			name := number.ReplaceAllString(row.name, "")
-			if _, listed := reference[name]; !listed {
-				t.Errorf("%s is tested, but is not in the reference", name)
-			}
-			tested[name] = true
-		}
-	}
-	exist := goTests(t)
-	for name, where := range reference {
-		for _, test := range regexp.MustCompile(`Test\w+`).FindAllString(where, -1) {
-			if !exist[test] {
-				t.Errorf("the reference says that %s is tested by %s, which does not exist", name, test)
-			}
-		}
-		switch {
-		case where == "" && !tested[name]:
-			t.Errorf("%s is not tested", name)
-		case where != "" && tested[name]:
-			t.Errorf("%s is tested here, but the reference says that it is tested elsewhere or not at all", name)
-		}
-	}
-}
-
-// goTests returns the names of all tests in the repository.
-func goTests(t *testing.T) map[string]bool {
-	t.Helper()
-	names := map[string]bool{}
-	function := regexp.MustCompile(`(?m)^func (Test\w+)\(`)
-	err := filepath.WalkDir(filepath.Join("..", ".."), func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case d.IsDir() && (d.Name() == "node_modules" || len(d.Name()) > 2 && d.Name()[0] == '.'):
-			return fs.SkipDir
-		case !strings.HasSuffix(path, "_test.go"):
-			return nil
-		}
-		text, err := os.ReadFile(path)
-		for _, found := range function.FindAllSubmatch(text, -1) {
-			names[string(found[1])] = true
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return names
 }

@@ -46,17 +46,12 @@ type handle struct {
 
 // Stats counts operations since the start.
 type Stats struct {
-	Writes, Syncs, DirSyncs int64
 	// Failed is the number of operations that failed because of a Failure.
 	Failed int64
 	// Losses is the number of power losses.
 	Losses int64
 	// Waiting is the number of operations that wait now, because the disk is slow or hangs.
 	Waiting int64
-	// Volatile and VolatileOps are what a power loss would lose now: bytes of unsynced
-	// blocks, and unsynced changes of directories.
-	Volatile    int64
-	VolatileOps int64
 }
 
 func newDisk(backing string) (*disk, error) {
@@ -317,10 +312,6 @@ func (d *disk) knownIDs() []uint64 { return slices.Collect(maps.Keys(d.known)) }
 func (d *disk) count() Stats {
 	s := d.stats
 	s.Failed, s.Waiting = d.faults.count()
-	for _, n := range d.nodes {
-		s.Volatile += int64(len(n.content.dirty)) * blockSize
-		s.VolatileOps += int64(len(n.ops))
-	}
 	return s
 }
 

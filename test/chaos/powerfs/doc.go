@@ -33,6 +33,6 @@
 //
 // New serves a mount in this process. The process must not map files of its own mount,
 // because a page fault would block the thread that has to serve it. Start serves a mount in
-// another process, which Client controls. Killing that process is a power loss without Torn.
+// another process, which Process controls. Killing that process is a power loss without Torn.
 // Only a sync of a directory that was under way may be half done.
 package powerfs

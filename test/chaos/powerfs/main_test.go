@@ -16,7 +16,7 @@ func TestMain(m *testing.M) {
 	case "bbolt":
 		os.Exit(commitForEver(os.Args[1]))
 	case "powerfs":
-		os.Exit(Run(os.Args[1:], os.Stdout, os.Stderr))
+		os.Exit(Run(os.Args[1:]))
 	}
 	os.Exit(m.Run())
 }

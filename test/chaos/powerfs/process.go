@@ -2,68 +2,41 @@ package powerfs
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
 
-// ready is what Run prints when the mount serves.
-const ready = "mounted"
-
-// Run is the main function of `powerfs MOUNT BACKING --control SOCKET`. It serves until
-// SIGTERM, SIGINT or an unmount, and returns the exit status.
-func Run(args []string, stdout, stderr io.Writer) int {
-	flags := flag.NewFlagSet("powerfs", flag.ContinueOnError)
-	flags.SetOutput(stderr)
-	socket := flags.String("control", "", "path of the control `SOCKET`")
-	flags.Usage = func() {
-		fmt.Fprintln(stderr, "usage: powerfs MOUNT BACKING [--control SOCKET]")
-		flags.PrintDefaults()
-	}
-	var dirs []string
-	for { // flags may come after the directories
-		if err := flags.Parse(args); err != nil {
-			return 2
-		}
-		if flags.NArg() == 0 {
-			break
-		}
-		dirs, args = append(dirs, flags.Arg(0)), flags.Args()[1:]
-	}
-	if len(dirs) != 2 {
-		flags.Usage()
+// Run is the main function of `powerfs MOUNT BACKING`. It reads commands from stdin and answers
+// on stdout. It serves until SIGTERM, SIGINT or an unmount, and returns the exit status.
+func Run(args []string) int {
+	if len(args) != 2 {
+		fmt.Fprintln(os.Stderr, "usage: powerfs MOUNT BACKING")
 		return 2
 	}
-	if err := run(dirs[0], dirs[1], *socket, stdout); err != nil {
-		fmt.Fprintln(stderr, "powerfs:", err)
+	if err := run(args[0], args[1]); err != nil {
+		fmt.Fprintln(os.Stderr, "powerfs:", err)
 		return 1
 	}
 	return 0
 }
 
-func run(mountPoint, backing, socket string, stdout io.Writer) (err error) {
+func run(mountPoint, backing string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	m, err := New(mountPoint, backing)
 	if err != nil {
 		return err
 	}
-	if socket != "" {
-		c, err := Listen(m, socket)
-		if err != nil {
-			return errors.Join(err, m.Close())
-		}
-		defer func() { err = errors.Join(err, c.Close()) }()
-	}
-	fmt.Fprintln(stdout, ready)
+	go m.serveCommands(os.Stdin, os.Stdout) // ends with the process
 	select {
 	case <-ctx.Done():
 		defer time.AfterFunc(time.Minute, func() { fmt.Fprintln(os.Stderr, "powerfs: waiting for open files:", m.openFiles()) }).Stop()
@@ -73,15 +46,18 @@ func run(mountPoint, backing, socket string, stdout io.Writer) (err error) {
 	}
 }
 
-// Process is a mount that another process serves. Client has the methods that control it.
+// Process is a mount that another process serves. It has the methods of Mount. Any goroutine
+// may call them.
 type Process struct {
-	*Client
 	Dir     string // the mount point
 	Backing string
 
 	cmd    *exec.Cmd
-	socket string
 	exited chan struct{}
+
+	mu       sync.Mutex // allows one command at a time
+	commands *json.Encoder
+	answers  *json.Decoder
 }
 
 // Start mounts a file system in a new process. The main function of program must call Run.
@@ -90,37 +66,28 @@ func Start(program, mountPoint, backing string) (*Process, error) {
 	if err := Available(); err != nil {
 		return nil, err
 	}
-	// The path of a Unix socket must be short, so use a directory of its own.
-	dir, err := os.MkdirTemp("", "powerfs-")
-	if err != nil {
+	cmd := exec.Command(program, mountPoint, backing)
+	cmd.Stderr = os.Stderr
+	stdin, inErr := cmd.StdinPipe()
+	stdout, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr); err != nil {
 		return nil, err
 	}
-	p := &Process{Dir: mountPoint, Backing: backing, socket: filepath.Join(dir, "control"), exited: make(chan struct{})}
-	p.cmd = exec.Command(program, mountPoint, backing, "--control", p.socket)
-	p.cmd.Stderr = os.Stderr
-	stdout, err := p.cmd.StdoutPipe()
-	if err == nil {
-		err = p.cmd.Start()
+	if err := cmd.Start(); err != nil {
+		return nil, err
 	}
-	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(dir))
+	p := &Process{
+		Dir: mountPoint, Backing: backing, cmd: cmd, exited: make(chan struct{}),
+		commands: json.NewEncoder(stdin), answers: json.NewDecoder(stdout),
 	}
-	late := time.AfterFunc(commandTimeout, func() { _ = p.cmd.Process.Kill() })
-	output, err := io.ReadAll(io.LimitReader(stdout, int64(len(ready))))
-	late.Stop()
 	go func() {
 		defer close(p.exited)
 		_ = p.cmd.Wait() // ProcessState has the result
 	}()
-	if err == nil && string(output) == ready {
-		if p.Client, err = Dial(p.socket); err == nil {
-			return p, nil
-		}
+	if _, err := p.Stats(); err != nil { // the process answers when the mount serves
+		return nil, errors.Join(fmt.Errorf("powerfs could not mount %s: %w", mountPoint, err), p.Kill())
 	}
-	if err == nil {
-		err = fmt.Errorf("powerfs could not mount %s", mountPoint)
-	}
-	return nil, errors.Join(err, p.Kill())
+	return p, nil
 }
 
 // Path returns a path for a data directory in the mount. The directory does not exist yet.
@@ -130,9 +97,8 @@ func (p *Process) Path() string { return filepath.Join(p.Dir, "data") }
 // Close makes everything durable, and ends the process when no file of the mount is open any
 // more. After a minute, the process prints the open files on stderr.
 func (p *Process) Close() error {
-	err := errors.Join(p.Client.Close(), p.cmd.Process.Signal(syscall.SIGTERM))
+	err := p.cmd.Process.Signal(syscall.SIGTERM)
 	<-p.exited
-	err = errors.Join(err, os.RemoveAll(filepath.Dir(p.socket)))
 	if state := p.cmd.ProcessState; !state.Success() {
 		err = errors.Join(err, fmt.Errorf("powerfs: %s", strings.TrimSpace(state.String())))
 	}
@@ -142,14 +108,11 @@ func (p *Process) Close() error {
 // Kill kills the process and unmounts the file system. Unsynced data is lost. Programs that
 // have files open get errors.
 func (p *Process) Kill() error {
-	if p.Client != nil {
-		_ = p.Client.Close() // an error does not matter now
-	}
 	_ = p.cmd.Process.Kill() // fails if the process has ended already
 	<-p.exited
 	err := syscall.Unmount(p.Dir, syscall.MNT_DETACH)
 	if err == syscall.EINVAL {
 		err = nil // nothing was mounted
 	}
-	return errors.Join(err, os.RemoveAll(filepath.Dir(p.socket)))
+	return err
 }

@@ -58,7 +58,6 @@ func (s *server) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32
 		return 0, status(err)
 	}
 	d, n := s.disk, h.node
-	d.stats.Writes++
 	failed := d.faults.fail(OpWrite, n.path())
 	if failed != 0 {
 		data = data[:len(data)/2]
@@ -96,7 +95,6 @@ func (s *server) sync(id, fh uint64) fuse.Status {
 		h.node.content.drop()
 		return fuse.Status(errno)
 	}
-	d.stats.Syncs++
 	if d.lies {
 		return fuse.OK
 	}

@@ -181,7 +181,6 @@ func (s *server) FsyncDir(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if errno := d.faults.fail(OpSyncDir, h.node.path()); errno != 0 {
 		return fuse.Status(errno)
 	}
-	d.stats.DirSyncs++
 	if d.lies {
 		return fuse.OK
 	}

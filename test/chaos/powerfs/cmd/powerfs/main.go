@@ -1,6 +1,6 @@
 // Command powerfs mounts a file system that can lose power.
 //
-//	powerfs MOUNT BACKING --control SOCKET
+//	powerfs MOUNT BACKING
 package main
 
 import (
@@ -9,4 +9,4 @@ import (
 	"shardstream/test/chaos/powerfs"
 )
 
-func main() { os.Exit(powerfs.Run(os.Args[1:], os.Stdout, os.Stderr)) }
+func main() { os.Exit(powerfs.Run(os.Args[1:])) }

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"regexp"
@@ -305,9 +306,7 @@ func (c *caller) create(shards int, more ...m) {
 	c.Helper()
 	in := m{"StreamName": "<S>", "ShardCount": shards}
 	for _, more := range more {
-		for key, value := range more {
-			in[key] = value
-		}
+		maps.Copy(in, more)
 	}
 	var a answer
 	c.eventually(func() error { // other rows may have five streams in CREATING
@@ -366,9 +365,7 @@ func (c *caller) put(key, data string, more ...m) string {
 	c.Helper()
 	in := m{"StreamName": "<S>", "PartitionKey": key, "Data": []byte(data)}
 	for _, more := range more {
-		for key, value := range more {
-			in[key] = value
-		}
+		maps.Copy(in, more)
 	}
 	return c.ok("PutRecord", in)["SequenceNumber"].(string)
 }
@@ -378,9 +375,7 @@ func (c *caller) iterator(shard, kind string, more ...m) string {
 	c.Helper()
 	in := m{"StreamName": "<S>", "ShardId": shard, "ShardIteratorType": kind}
 	for _, more := range more {
-		for key, value := range more {
-			in[key] = value
-		}
+		maps.Copy(in, more)
 	}
 	return c.ok("GetShardIterator", in)["ShardIterator"].(string)
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"maps"
 	"net/http"
 )
 
@@ -27,9 +28,7 @@ type frame struct {
 
 func position(consumer, shard, kind string, more m) m {
 	at := m{"Type": kind}
-	for name, value := range more {
-		at[name] = value
-	}
+	maps.Copy(at, more)
 	return m{"ConsumerARN": consumer, "ShardId": shard, "StartingPosition": at}
 }
 

@@ -3,6 +3,7 @@ package conformance
 import (
 	"encoding/base64"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,9 +14,7 @@ import (
 // at returns the input of a GetShardIterator for shard 0.
 func at(kind string, more m) m {
 	in := m{"StreamName": "<S>", "ShardId": "shardId-000000000000", "ShardIteratorType": kind}
-	for name, value := range more {
-		in[name] = value
-	}
+	maps.Copy(in, more)
 	return in
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/md5"
 	"fmt"
+	"maps"
 	"math/big"
 	"strings"
 	"time"
@@ -15,9 +16,7 @@ import (
 // putIn returns the input of a PutRecord.
 func putIn(key string, data []byte, more m) m {
 	in := m{"StreamName": "<S>", "PartitionKey": key, "Data": data}
-	for name, value := range more {
-		in[name] = value
-	}
+	maps.Copy(in, more)
 	return in
 }
 

@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -91,9 +92,7 @@ func malformedRows() (rows []row) {
 		numbers[r.name]++
 		rows = append(rows, row{fmt.Sprintf("1.5 malformed/%s: %d", r.name, numbers[r.name]), func(c *caller) {
 			method, headers := r.method, []string(nil)
-			if method == "" {
-				method = http.MethodPost
-			}
+			method = cmp.Or(method, http.MethodPost)
 			if r.signed {
 				headers = []string{"Authorization", signature}
 			}

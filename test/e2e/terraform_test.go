@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"testing"
@@ -256,9 +257,7 @@ func TestTerraform(t *testing.T) {
 		t.Helper()
 		to := current
 		to.metrics, to.tags = slices.Clone(current.metrics), map[string]string{}
-		for k, v := range current.tags {
-			to.tags[k] = v
-		}
+		maps.Copy(to.tags, current.tags)
 		change(&to)
 		if len(to.metrics) == 0 {
 			to.metrics = nil

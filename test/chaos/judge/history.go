@@ -7,7 +7,6 @@
 package judge
 
 import (
-	"math/big"
 	"time"
 )
 
@@ -99,26 +98,5 @@ type Violation struct {
 	Text  string
 }
 
-// Less compares sequence numbers as integers.
-func Less(a, b string) bool { return compare(a, b) < 0 }
-
-func compare(a, b string) int {
-	if len(a) == len(b) {
-		switch {
-		case a < b:
-			return -1
-		case a > b:
-			return 1
-		}
-		return 0
-	}
-	x, okX := new(big.Int).SetString(a, 10)
-	y, okY := new(big.Int).SetString(b, 10)
-	if !okX || !okY { // these are no sequence numbers, so any fixed order will do
-		if a < b {
-			return -1
-		}
-		return 1
-	}
-	return x.Cmp(y)
-}
+// Less compares sequence numbers as integers. They have no leading zeros.
+func Less(a, b string) bool { return len(a) < len(b) || len(a) == len(b) && a < b }

@@ -7,6 +7,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,11 @@ import (
 	"shardstream/test/plainbody"
 )
 
+const (
+	writePace = 20 * time.Millisecond // between two requests of a writer
+	maxBatch  = 20                    // records in a PutRecords
+)
+
 // Config describes the clients.
 type Config struct {
 	Stream    string
@@ -36,8 +42,6 @@ type Config struct {
 	Endpoints []string     // of the gateways; clients use them in turn
 	HTTP      *http.Client // can reach the endpoints
 	Writers   int
-	Pace      time.Duration // between two requests of a writer; default 20 ms
-	Batch     int           // maximum number of records in a PutRecords; default 20
 	// Probe is the time between two puts of a prober; default 500 ms. There is one prober
 	// for each gateway and each initial shard. It puts to the shard's first hash key, and
 	// so measures how long that key accepts no writes.
@@ -91,22 +95,12 @@ type Load struct {
 
 // New creates the stream, waits until it is ACTIVE, and registers a consumer.
 func New(ctx context.Context, cfg Config) (*Load, error) {
-	if cfg.Pace == 0 {
-		cfg.Pace = 20 * time.Millisecond
-	}
-	if cfg.Batch == 0 {
-		cfg.Batch = 20
-	}
-	if cfg.Probe == 0 {
-		cfg.Probe = 500 * time.Millisecond
-	}
-	if cfg.Padding == 0 {
-		cfg.Padding = 200
-	}
+	cfg.Probe = cmp.Or(cfg.Probe, 500*time.Millisecond)
+	cfg.Padding = cmp.Or(cfg.Padding, 200)
 	if cfg.Limited {
 		cfg.Padding = max(cfg.Padding, 8<<10)
 	}
-	l := &Load{cfg: cfg, started: time.Now(), rec: newRecorder()}
+	l := &Load{cfg: cfg, started: time.Now(), rec: &recorder{}}
 	endless := *cfg.HTTP
 	endless.Timeout = 0
 	for _, e := range cfg.Endpoints {
@@ -253,8 +247,6 @@ type recorder struct {
 	streamOps  []judge.StreamOp
 	names      names
 }
-
-func newRecorder() *recorder { return &recorder{} }
 
 func (r *recorder) put(p ...judge.Put) {
 	r.mu.Lock()

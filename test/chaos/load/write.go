@@ -23,7 +23,7 @@ import (
 func (l *Load) write(ctx context.Context, writer int) {
 	rnd := rand.New(rand.NewPCG(l.cfg.Seed, uint64(writer)+1))
 	retries := writer%2 == 1
-	ticker := time.NewTicker(l.cfg.Pace)
+	ticker := time.NewTicker(writePace)
 	defer ticker.Stop()
 	for n := 0; ctx.Err() == nil; n++ {
 		select {
@@ -36,7 +36,7 @@ func (l *Load) write(ctx context.Context, writer int) {
 		}
 		count := 1
 		if n%2 == 1 {
-			count = 1 + rnd.IntN(l.cfg.Batch)
+			count = 1 + rnd.IntN(maxBatch)
 		}
 		entries := make([]types.PutRecordsRequestEntry, count)
 		for i := range entries {

@@ -43,7 +43,7 @@ type Network struct {
 	rules map[pair]Rule
 	noise *rand.Rand // for loss, jitter and reordering
 
-	Dropped, Passed int64 // frames, under mu
+	Dropped int64 // frames, under mu
 }
 
 type pair struct{ from, to int } // indexes of hosts

@@ -91,7 +91,6 @@ func (n *Network) passLocked(from int, to *Host, frame []byte) {
 		n.Dropped++
 		return
 	}
-	n.Passed++
 }
 
 // deliver passes frames to the host when they are due, until the host is closed.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"shardstream/internal/wait"
@@ -315,10 +316,5 @@ func (w *World) damage(ctx context.Context, do func(*powerDisk) (string, error))
 
 // mayEnd reports whether a process may have ended by itself, because its disk had a fault.
 func (w *World) mayEnd(p *lab.Process) bool {
-	for _, other := range w.ended {
-		if other == p {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(w.ended, p)
 }

@@ -36,8 +36,6 @@ type Config struct {
 	Length  time.Duration // how long the nemesis causes faults
 	Healing time.Duration // how long the cluster may take to become healthy afterwards; default 90 s
 	Probe   time.Duration // see load.Config
-	Style   *load.Style   // nil: each episode chooses one
-	Args    []string      // additional flags of the brokers
 	Tell    func(string)  // gets a line for each event; may be nil
 }
 
@@ -105,9 +103,9 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	starting, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	c := lab.Config{
-		Dir: dir, Program: cfg.Program, Brokers: cfg.Brokers, Gateways: 2, Seed: seed, Args: slices.Concat(cfg.Args, n.Args),
+		Dir: dir, Program: cfg.Program, Brokers: cfg.Brokers, Gateways: 2, Seed: seed, Args: slices.Clone(n.Args),
 	}
-	style := cfg.drawStyle(n, seed)
+	style := drawStyle(n, seed)
 	r.Load, c.Keyring = style.String(), style.Encrypted
 	if style.Limited {
 		c.Args = append(c.Args, "--shard-limits", "aws")
@@ -187,10 +185,7 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 }
 
 // drawStyle chooses how the clients of an episode behave.
-func (c Config) drawStyle(n Nemesis, seed uint64) load.Style {
-	if c.Style != nil {
-		return *c.Style
-	}
+func drawStyle(n Nemesis, seed uint64) load.Style {
 	rnd := rand.New(rand.NewPCG(seed, 3))
 	s := load.Style{Stay: rnd.IntN(2) == 0, Quiet: rnd.IntN(3) == 0}
 	if n.Needs != Previous { // the previous release may lack these features

@@ -33,7 +33,7 @@ func lifeNemeses() []Nemesis {
 				if err != nil {
 					return err
 				}
-				if err := w.up(ctx, w.Brokers[indexOf(w, b.Name):][:1]); err != nil {
+				if err := w.up(ctx, []*lab.Broker{b}); err != nil {
 					return err
 				}
 				healthy, cancel := w.within(ctx, time.Minute)
@@ -58,7 +58,7 @@ func lifeNemeses() []Nemesis {
 					return err
 				}
 				b.Use(w.cfg.Program)
-				if err := w.up(ctx, w.Brokers[indexOf(w, b.Name):][:1]); err != nil {
+				if err := w.up(ctx, []*lab.Broker{b}); err != nil {
 					return err
 				}
 				if err := w.down(ctx, w.some(1), w.span(0, time.Second)); err != nil {
@@ -96,7 +96,7 @@ func lifeNemeses() []Nemesis {
 			if err := os.RemoveAll(b.Disk.Path()); err != nil {
 				return err
 			}
-			if err := w.up(ctx, w.Brokers[indexOf(w, b.Name):][:1]); err != nil {
+			if err := w.up(ctx, []*lab.Broker{b}); err != nil {
 				return err
 			}
 			ctx, cancel := w.within(ctx, 2*time.Minute)
@@ -176,7 +176,7 @@ func lifeNemeses() []Nemesis {
 			if err := os.CopyFS(copied, os.DirFS(b.Disk.Path())); err != nil {
 				return err
 			}
-			victims := w.Brokers[indexOf(w, b.Name):][:1]
+			victims := []*lab.Broker{b}
 			if err := w.up(ctx, victims); err != nil {
 				return err
 			}
@@ -256,15 +256,6 @@ func (w *World) restore(ctx context.Context, all []*lab.Broker) error {
 	ctx, cancel := w.within(ctx, 2*time.Minute)
 	defer cancel()
 	return w.Healthy(ctx)
-}
-
-func indexOf(w *World, name string) int {
-	for i, b := range w.Brokers {
-		if b.Name == name {
-			return i
-		}
-	}
-	return -1
 }
 
 // awaitTwoCopies waits until all shards have two copies without the broker that is down. Only

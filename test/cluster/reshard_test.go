@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,7 +99,7 @@ type reshards struct {
 
 	stop     context.CancelFunc // stops the readers
 	readers  sync.WaitGroup
-	consumer *consumer
+	consumer *history.Consumer
 }
 
 // startReshards creates a stream of four shards, and starts its writers and readers.
@@ -122,7 +121,7 @@ func (c *cluster) startReshards(t, nodes *testing.T, stream string, source *rand
 	reading, stop := context.WithCancel(context.Background())
 	r.stop = stop
 	r.readers.Go(func() { r.list(reading, t) })
-	r.consumer = newConsumer(r.k, stream)
+	r.consumer = history.NewConsumer(r.k, stream)
 	r.readers.Go(func() { r.consume(reading, t) })
 	t.Cleanup(func() { // stop the load first, because the consumer reads to its end
 		r.load.Stop()
@@ -282,7 +281,7 @@ func (r *reshards) split(t *testing.T) {
 	t.Helper()
 	open := r.latest(t)
 	shard := open[r.source.IntN(len(open))]
-	first, last := hashRange(shard)
+	first, last := history.HashRange(shard)
 	middle := new(big.Int).Add(first, last)
 	middle.Rsh(middle, 1)
 	r.act(t, "split of "+*shard.ShardId, r.open+1, func(ctx context.Context) error {
@@ -327,7 +326,7 @@ func (r *reshards) covering(ctx context.Context, filter *types.ShardFilter) ([]t
 	if err != nil {
 		return nil, err
 	}
-	if wrong := coverOnce(out.Shards); wrong != "" {
+	if wrong := history.CoverOnce(out.Shards); wrong != "" {
 		text := string(filter.Type)
 		if filter.Timestamp != nil {
 			text += " " + filter.Timestamp.Format(time.StampMilli)
@@ -335,34 +334,6 @@ func (r *reshards) covering(ctx context.Context, filter *types.ShardFilter) ([]t
 		return nil, coverError(text + ": " + wrong)
 	}
 	return out.Shards, nil
-}
-
-// coverOnce sorts shards by their ranges. It describes the first gap or overlap, "" if there is
-// none.
-func coverOnce(shards []types.Shard) string {
-	slices.SortFunc(shards, func(a, b types.Shard) int {
-		first, _ := hashRange(a)
-		other, _ := hashRange(b)
-		return first.Cmp(other)
-	})
-	next := new(big.Int)
-	for _, s := range shards {
-		first, last := hashRange(s)
-		if first.Cmp(next) != 0 {
-			return fmt.Sprintf("%s begins at %s, not %s", *s.ShardId, first, next)
-		}
-		next.Add(last, big.NewInt(1))
-	}
-	if next.Cmp(new(big.Int).Lsh(big.NewInt(1), 128)) != 0 {
-		return fmt.Sprintf("nothing covers %s and what follows", next)
-	}
-	return ""
-}
-
-func hashRange(s types.Shard) (first, last *big.Int) {
-	first, _ = new(big.Int).SetString(*s.HashKeyRange.StartingHashKey, 10)
-	last, _ = new(big.Int).SetString(*s.HashKeyRange.EndingHashKey, 10)
-	return first, last
 }
 
 // list lists the shards of all filters that must cover the hash keys, until ctx ends.
@@ -455,7 +426,7 @@ func (r *reshards) changes(t *testing.T) (changes []time.Time) {
 // consume reads until ctx ends, and then reads the rest.
 func (r *reshards) consume(ctx context.Context, t *testing.T) {
 	horizon := &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}
-	if err := r.consumer.begin(context.WithoutCancel(ctx), horizon); err != nil {
+	if err := r.consumer.Begin(context.WithoutCancel(ctx), horizon); err != nil {
 		t.Error(err)
 		return
 	}
@@ -463,7 +434,7 @@ func (r *reshards) consume(ctx context.Context, t *testing.T) {
 	defer ticker.Stop()
 	for {
 		last := ctx.Err() != nil
-		idle, err := r.consumer.round(context.WithoutCancel(ctx))
+		idle, err := r.consumer.Round(context.WithoutCancel(ctx))
 		if err != nil {
 			t.Error(err)
 			return
@@ -492,26 +463,26 @@ func (r *reshards) finish(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	t.Logf("%s: failed calls of the consumer: %v", r.stream, r.consumer.failed)
-	violations := r.history.Check(r.consumer.values())
+	t.Logf("%s: failed calls of the consumer: %v", r.stream, r.consumer.Failed)
+	violations := r.history.Check(r.consumer.Values())
 	history.Report(t, "reading along", violations)
 
-	again := r.readFrom(t, &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon})
-	history.Report(t, "reading afterwards", r.history.Check(again.values()))
-	if !slices.Equal(again.sorted(), r.consumer.sorted()) {
-		t.Errorf("two readers got different records: %d and %d", len(again.reads), len(r.consumer.reads))
+	again := history.ReadFrom(t, r.k, r.stream, &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon})
+	history.Report(t, "reading afterwards", r.history.Check(again.Values()))
+	if !slices.Equal(again.Sorted(), r.consumer.Sorted()) {
+		t.Errorf("two readers got different records: %d and %d", len(again.Reads), len(r.consumer.Reads))
 	}
 	listed, err := r.k.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &r.stream})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(listed.Shards) != len(again.known) {
-		t.Errorf("read %d of %d shards", len(again.known), len(listed.Shards))
+	if len(listed.Shards) != len(again.Known) {
+		t.Errorf("read %d of %d shards", len(again.Known), len(listed.Shards))
 	}
 	acknowledged, unknown := r.history.Counts()
-	t.Logf("%s: %d records acknowledged, %d of unknown outcome, %d read from %d shards", r.stream, acknowledged, unknown, len(again.reads), len(listed.Shards))
-	if len(again.reads) < acknowledged || len(again.reads) > acknowledged+unknown {
-		t.Errorf("%d records were read", len(again.reads))
+	t.Logf("%s: %d records acknowledged, %d of unknown outcome, %d read from %d shards", r.stream, acknowledged, unknown, len(again.Reads), len(listed.Shards))
+	if len(again.Reads) < acknowledged || len(again.Reads) > acknowledged+unknown {
+		t.Errorf("%d records were read", len(again.Reads))
 	}
 
 	// The time of the last reshard may be up to a second late, because sequence numbers contain
@@ -530,7 +501,7 @@ func (r *reshards) finish(t *testing.T) {
 	t.Logf("%s: the list of shards changed %d times in %d reshards", r.stream, len(changes), r.acts)
 	for _, change := range changes {
 		for ms := -1; ms <= 1; ms++ {
-			r.checkSince(t, again.sorted(), change.Add(time.Duration(ms)*time.Millisecond))
+			r.checkSince(t, again.Sorted(), change.Add(time.Duration(ms)*time.Millisecond))
 		}
 	}
 }
@@ -541,15 +512,15 @@ func (r *reshards) finish(t *testing.T) {
 // A record's arrival time comes from the shard's leader, and the times of shards from the raft
 // leader. Still, no record may have arrived at a time when its shard was not open, because readers
 // would miss it.
-func (r *reshards) checkSince(t *testing.T, all []arrival, since time.Time) {
+func (r *reshards) checkSince(t *testing.T, all []history.Arrival, since time.Time) {
 	t.Helper()
-	got := r.readFrom(t, &types.ShardFilter{Type: types.ShardFilterTypeAtTimestamp, Timestamp: &since})
+	got := history.ReadFrom(t, r.k, r.stream, &types.ShardFilter{Type: types.ShardFilterTypeAtTimestamp, Timestamp: &since})
 	open := strings.Fields(r.at(t, since.UnixMilli()))
-	var want []arrival
+	var want []history.Arrival
 	early, late := 0, 0
 	for _, record := range all {
-		switch before := record.arrived.Before(since); {
-		case !got.known[record.ShardID]:
+		switch before := record.Arrived.Before(since); {
+		case !got.Known[record.ShardID]:
 			if !before {
 				late++
 			}
@@ -562,188 +533,10 @@ func (r *reshards) checkSince(t *testing.T, all []arrival, since time.Time) {
 		}
 		want = append(want, record)
 	}
-	if !slices.Equal(got.sorted(), want) {
-		t.Errorf("a reader from %s on gets %d records, want %d", since.Format(time.StampMilli), len(got.reads), len(want))
+	if !slices.Equal(got.Sorted(), want) {
+		t.Errorf("a reader from %s on gets %d records, want %d", since.Format(time.StampMilli), len(got.Reads), len(want))
 	}
 	if early+late > 0 {
 		t.Errorf("by their times, %d records arrived before %s in shards that were created later, and %d after it in shards that had ended", early, since.Format(time.StampMilli), late)
-	}
-}
-
-// readFrom reads a stream without writers to its end.
-func (r *reshards) readFrom(t *testing.T, filter *types.ShardFilter) *consumer {
-	t.Helper()
-	c := newConsumer(r.k, r.stream)
-	if err := c.begin(t.Context(), filter); err != nil {
-		t.Fatal(err)
-	}
-	proctest.Eventually(t, func() error {
-		idle, err := c.round(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !idle {
-			return fmt.Errorf("read %d records, failed %v", len(c.reads), c.failed)
-		}
-		return nil
-	})
-	if len(c.children) > 0 {
-		t.Errorf("these children have parents that never end: %v", c.children)
-	}
-	return c
-}
-
-// arrival is a record and its arrival time.
-type arrival struct {
-	history.Read
-	arrived time.Time
-}
-
-// consumer reads a stream like the KCL. It begins with the shards that a filter returns. When shards
-// end, it continues with their children. If it reads both parents of a child, it waits until both
-// have ended.
-type consumer struct {
-	k      *kinesis.Client
-	stream string
-
-	leases   []*lease
-	reads    []arrival       // in the order in which they were read
-	known    map[string]bool // shards that have a lease, or had one
-	ended    map[string]bool
-	children []types.ChildShard // some of their parents have not ended yet
-	failed   map[string]int     // calls, by code
-}
-
-// lease is a shard that is being read, and the reader's position in it.
-type lease struct {
-	shard    string
-	begin    kinesis.GetShardIteratorInput
-	iterator *string // nil: get a new one
-}
-
-func newConsumer(k *kinesis.Client, stream string) *consumer {
-	return &consumer{k: k, stream: stream, known: map[string]bool{}, ended: map[string]bool{}, failed: map[string]int{}}
-}
-
-// begin creates leases for the shards that the filter returns.
-func (c *consumer) begin(ctx context.Context, filter *types.ShardFilter) error {
-	first, err := c.k.ListShards(ctx, &kinesis.ListShardsInput{StreamName: &c.stream, ShardFilter: filter})
-	if err != nil {
-		return err
-	}
-	for _, s := range first.Shards {
-		at := types.ShardIteratorTypeTrimHorizon
-		if filter.Timestamp != nil {
-			at = types.ShardIteratorTypeAtTimestamp
-		}
-		c.take(*s.ShardId, at, filter.Timestamp)
-	}
-	return nil
-}
-
-func (c *consumer) take(shard string, at types.ShardIteratorType, since *time.Time) {
-	c.known[shard] = true
-	c.leases = append(c.leases, &lease{shard: shard, begin: kinesis.GetShardIteratorInput{
-		StreamName: &c.stream, ShardId: &shard, ShardIteratorType: at, Timestamp: since,
-	}})
-}
-
-// round reads once from each lease. idle is true if there was nothing to read.
-func (c *consumer) round(ctx context.Context) (idle bool, err error) {
-	idle = true
-	for _, l := range slices.Clone(c.leases) {
-		quiet, err := c.read(ctx, l)
-		if err != nil {
-			var api smithy.APIError
-			if errors.As(err, &api) && api.ErrorFault() == smithy.FaultClient && api.ErrorCode() != "ExpiredIteratorException" {
-				return false, fmt.Errorf("reading %s: %w", l.shard, err)
-			}
-			// Like a client after a failure, get a new iterator after the last record.
-			c.failed[proctest.Code(err)]++
-			l.iterator = nil
-		}
-		idle = idle && quiet
-	}
-	return idle, nil
-}
-
-func (c *consumer) read(ctx context.Context, l *lease) (quiet bool, err error) {
-	if l.iterator == nil {
-		it, err := c.k.GetShardIterator(ctx, &l.begin)
-		if err != nil {
-			return false, err
-		}
-		l.iterator = it.ShardIterator
-	}
-	out, err := c.k.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: l.iterator})
-	if err != nil {
-		return false, err
-	}
-	for _, r := range out.Records {
-		c.reads = append(c.reads, arrival{
-			history.Read{Place: history.Place{ShardID: l.shard, SequenceNumber: *r.SequenceNumber}, Key: *r.PartitionKey, Value: string(r.Data)},
-			*r.ApproximateArrivalTimestamp,
-		})
-		l.begin.ShardIteratorType, l.begin.StartingSequenceNumber, l.begin.Timestamp = types.ShardIteratorTypeAfterSequenceNumber, r.SequenceNumber, nil
-	}
-	l.iterator = out.NextShardIterator
-	if (l.iterator == nil) != (len(out.ChildShards) > 0) {
-		return false, fmt.Errorf("%s: next iterator %v, children %v", l.shard, l.iterator, out.ChildShards)
-	}
-	if l.iterator != nil {
-		return len(out.Records) == 0 && *out.MillisBehindLatest == 0, nil
-	}
-	c.leases = slices.DeleteFunc(c.leases, func(other *lease) bool { return other == l })
-	c.ended[l.shard] = true
-	c.children = slices.DeleteFunc(append(c.children, out.ChildShards...), func(child types.ChildShard) bool {
-		for _, parent := range child.ParentShards {
-			if !c.ended[parent] {
-				return false
-			}
-		}
-		if !c.known[*child.ShardId] {
-			c.take(*child.ShardId, types.ShardIteratorTypeTrimHorizon, nil)
-		}
-		return true
-	})
-	return false, nil
-}
-
-// values returns the records in the order in which they were read.
-func (c *consumer) values() []history.Read {
-	reads := make([]history.Read, len(c.reads))
-	for i, r := range c.reads {
-		reads[i] = r.Read
-	}
-	return reads
-}
-
-// sorted returns the records shard by shard.
-func (c *consumer) sorted() []arrival {
-	return slices.SortedStableFunc(slices.Values(c.reads), func(a, b arrival) int { return cmp.Compare(a.ShardID, b.ShardID) })
-}
-
-// TestCoverOnce checks that coverOnce finds gaps and overlaps.
-func TestCoverOnce(t *testing.T) {
-	const end = "340282366920938463463374607431768211455"
-	shard := func(id, first, last string) types.Shard {
-		return types.Shard{ShardId: &id, HashKeyRange: &types.HashKeyRange{StartingHashKey: &first, EndingHashKey: &last}}
-	}
-	for name, tt := range map[string]struct {
-		shards []types.Shard
-		want   string
-	}{
-		"whole, unsorted": {[]types.Shard{shard("b", "8", end), shard("a", "0", "7")}, ""},
-		"none":            {nil, "nothing covers 0"},
-		"no begin":        {[]types.Shard{shard("a", "1", end)}, "a begins at 1, not 0"},
-		"no end":          {[]types.Shard{shard("a", "0", end[:len(end)-1]+"4")}, "nothing covers " + end},
-		"a hole":          {[]types.Shard{shard("a", "0", "7"), shard("b", "9", end)}, "b begins at 9, not 8"},
-		"shared":          {[]types.Shard{shard("a", "0", "8"), shard("b", "8", end)}, "b begins at 8, not 9"},
-		"twice":           {[]types.Shard{shard("a", "0", end), shard("b", "0", end)}, "b begins at 0, not 3402"},
-		"parent and half": {[]types.Shard{shard("a", "0", end), shard("b", "8", end)}, "b begins at 8, not 3402"},
-	} {
-		if got := coverOnce(tt.shards); !strings.HasPrefix(got, tt.want) || (got == "") != (tt.want == "") {
-			t.Errorf("%s: %q, not %q", name, got, tt.want)
-		}
 	}
 }

@@ -63,18 +63,7 @@ func TestOnDemandStreamFollowsItsLoad(t *testing.T) {
 	stop()
 	proctest.AwaitShards(t, c, name, 4)
 
-	reads, walked, err := walk(t.Context(), c, name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, v := range h.Check(reads) {
-		t.Error(v)
-	}
-	acknowledged, _ := h.Counts()
-	if len(reads) != acknowledged {
-		t.Errorf("%d records for %d acknowledged values", len(reads), acknowledged)
-	}
-	t.Logf("%d records in %d shards, including closed ones", len(reads), len(walked))
+	checkAsConsumer(t, c, name, h)
 	if err := coversOnce(t.Context(), c, name, &types.ShardFilter{Type: types.ShardFilterTypeAtLatest}); err != nil {
 		t.Error(err)
 	}

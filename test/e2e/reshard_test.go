@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/big"
 	"math/rand/v2"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -68,87 +66,28 @@ func coversOnce(ctx context.Context, c *kinesis.Client, name string, filter *typ
 	if err != nil {
 		return err
 	}
-	number := func(s *string) *big.Int { n, _ := new(big.Int).SetString(*s, 10); return n }
-	slices.SortFunc(out.Shards, func(a, b types.Shard) int {
-		return number(a.HashKeyRange.StartingHashKey).Cmp(number(b.HashKeyRange.StartingHashKey))
-	})
-	next := new(big.Int)
-	for _, s := range out.Shards {
-		if number(s.HashKeyRange.StartingHashKey).Cmp(next) != 0 {
-			return fmt.Errorf("%v: %s begins at %s, want %s", filter.Type, *s.ShardId, *s.HashKeyRange.StartingHashKey, next)
-		}
-		next.Add(number(s.HashKeyRange.EndingHashKey), big.NewInt(1))
-	}
-	if next.Cmp(new(big.Int).Lsh(big.NewInt(1), 128)) != 0 {
-		return fmt.Errorf("%v: ends before %s", filter.Type, next)
+	if wrong := history.CoverOnce(out.Shards); wrong != "" {
+		return fmt.Errorf("%v: %s", filter.Type, wrong)
 	}
 	return nil
 }
 
-// walk reads a stream like the KCL. It begins with the shards at TRIM_HORIZON. When a shard ends, it
-// continues with the children, after all their parents have ended.
-func walk(ctx context.Context, c *kinesis.Client, name string) (reads []history.Read, shards []string, err error) {
-	first, err := c.ListShards(ctx, &kinesis.ListShardsInput{
-		StreamName: &name, ShardFilter: &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon},
-	})
+// checkAsConsumer reads a stream like the KCL. It must reach every shard without a failed call, and
+// get exactly the acknowledged records.
+func checkAsConsumer(t *testing.T, c *kinesis.Client, name string, h *history.History) {
+	t.Helper()
+	got := history.ReadFrom(t, c, name, &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon})
+	history.Report(t, "in the order of the KCL", h.Check(got.Values()))
+	listed, err := c.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &name})
 	if err != nil {
-		return nil, nil, err
+		t.Fatal(err)
 	}
-	var ready []string
-	known, ended := map[string]bool{}, map[string]bool{}
-	for _, s := range first.Shards {
-		ready = append(ready, *s.ShardId)
-		known[*s.ShardId] = true
+	if len(listed.Shards) != len(got.Known) || len(got.Failed) > 0 {
+		t.Errorf("read %d of %d shards; failed calls: %v", len(got.Known), len(listed.Shards), got.Failed)
 	}
-	var children []types.ChildShard // some of their parents have not ended yet
-	for len(ready) > 0 {
-		id := ready[0]
-		ready = ready[1:]
-		shards = append(shards, id)
-		it, err := c.GetShardIterator(ctx, &kinesis.GetShardIteratorInput{
-			StreamName: &name, ShardId: &id, ShardIteratorType: types.ShardIteratorTypeTrimHorizon,
-		})
-		if err != nil {
-			return nil, nil, err
-		}
-		for next := it.ShardIterator; next != nil; {
-			out, err := c.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: next, Limit: aws.Int32(500)})
-			if err != nil {
-				return nil, nil, err
-			}
-			for _, r := range out.Records {
-				reads = append(reads, history.Read{
-					Place: history.Place{ShardID: id, SequenceNumber: *r.SequenceNumber}, Key: *r.PartitionKey, Value: string(r.Data),
-				})
-			}
-			if (out.NextShardIterator == nil) != (len(out.ChildShards) > 0) {
-				return nil, nil, fmt.Errorf("%s: iterator %v, children %v", id, out.NextShardIterator, out.ChildShards)
-			}
-			next = out.NextShardIterator
-			if next == nil {
-				ended[id] = true
-				children = append(children, out.ChildShards...)
-			} else if len(out.Records) == 0 && *out.MillisBehindLatest == 0 {
-				break
-			}
-		}
-		children = slices.DeleteFunc(children, func(child types.ChildShard) bool {
-			for _, p := range child.ParentShards {
-				if !ended[p] {
-					return false
-				}
-			}
-			if !known[*child.ShardId] {
-				known[*child.ShardId] = true
-				ready = append(ready, *child.ShardId)
-			}
-			return true
-		})
+	if acknowledged, _ := h.Counts(); len(got.Reads) != acknowledged {
+		t.Errorf("%d records for %d acknowledged values", len(got.Reads), acknowledged)
 	}
-	if len(children) > 0 {
-		return nil, nil, fmt.Errorf("these children have parents that never end: %v", children)
-	}
-	return reads, shards, nil
 }
 
 // TestReshardUnderLoad splits, merges and resizes a stream while writers put and readers list shards.
@@ -244,26 +183,8 @@ func TestReshardUnderLoad(t *testing.T) {
 	for err := range failed {
 		t.Error(err)
 	}
-	acknowledged, unknown := h.Counts()
-	t.Logf("%d values acknowledged, %d unknown", acknowledged, unknown)
 	h.Verify(t, client(n.endpoint), name)
-	reads, walked, err := walk(t.Context(), c, name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, v := range h.Check(reads) {
-		t.Error("in the order of the KCL: ", v)
-	}
-	listed, err := c.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: aws.String(name)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(listed.Shards) != len(walked) {
-		t.Errorf("read %v, but there are %d shards", walked, len(listed.Shards))
-	}
-	if len(reads) != acknowledged {
-		t.Errorf("%d records for %d acknowledged values", len(reads), acknowledged)
-	}
+	checkAsConsumer(t, c, name, h)
 }
 
 // TestReshardCLI reshards with the AWS CLI, and compares its output.

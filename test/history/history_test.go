@@ -3,6 +3,8 @@ package history
 import (
 	"strings"
 	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 )
 
 // TestCheckFindsEachViolation checks one history against several lists of reads, each with
@@ -51,6 +53,31 @@ func TestCheckFindsEachViolation(t *testing.T) {
 		got := strings.Join(violations, "\n")
 		if c.want == "" && got != "" || c.want != "" && !strings.Contains(got, c.want) {
 			t.Errorf("%s: violations %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+// TestCoverOnce checks that CoverOnce finds gaps and overlaps.
+func TestCoverOnce(t *testing.T) {
+	const end = "340282366920938463463374607431768211455"
+	shard := func(id, first, last string) types.Shard {
+		return types.Shard{ShardId: &id, HashKeyRange: &types.HashKeyRange{StartingHashKey: &first, EndingHashKey: &last}}
+	}
+	for name, tt := range map[string]struct {
+		shards []types.Shard
+		want   string
+	}{
+		"whole, unsorted": {[]types.Shard{shard("b", "8", end), shard("a", "0", "7")}, ""},
+		"none":            {nil, "nothing covers 0"},
+		"no begin":        {[]types.Shard{shard("a", "1", end)}, "a begins at 1, not 0"},
+		"no end":          {[]types.Shard{shard("a", "0", end[:len(end)-1]+"4")}, "nothing covers " + end},
+		"a hole":          {[]types.Shard{shard("a", "0", "7"), shard("b", "9", end)}, "b begins at 9, not 8"},
+		"shared":          {[]types.Shard{shard("a", "0", "8"), shard("b", "8", end)}, "b begins at 8, not 9"},
+		"twice":           {[]types.Shard{shard("a", "0", end), shard("b", "0", end)}, "b begins at 0, not 3402"},
+		"parent and half": {[]types.Shard{shard("a", "0", end), shard("b", "8", end)}, "b begins at 8, not 3402"},
+	} {
+		if got := CoverOnce(tt.shards); !strings.HasPrefix(got, tt.want) || (got == "") != (tt.want == "") {
+			t.Errorf("%s: %q, not %q", name, got, tt.want)
 		}
 	}
 }

@@ -87,6 +87,7 @@ func TestBubbleCatchUpUnderLoad(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		c.ensureStream("s", 1)
 		c.awaitHealthy()
+		time.Sleep(time.Second) // until all nodes know that the shard is open
 		id := c.state().StreamByName("s").Id
 		leader := c.node(metadata.LeaderNode(c.state().Shard(id, 0)))
 		follower := c.nodes[slices.IndexFunc(c.nodes, func(n *bubbleNode) bool { return n != leader && n != c.raftLeader() })]

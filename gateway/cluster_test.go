@@ -665,14 +665,19 @@ func TestRestoredCluster(t *testing.T) {
 	e.create("before", 1)
 	restore := e.broker.backup()
 	for i := range 10 {
-		e.create(fmt.Sprint("lost-", i), 1)
+		e.create(fmt.Sprint("lost-", i), 2)
 	}
+	token := e.ok("ListShards", m{"StreamName": "lost-0", "MaxResults": 1})["NextToken"]
 	restore()
 	if got := e.ok("ListStreams", m{})["StreamNames"]; !reflect.DeepEqual(got, []any{"before"}) {
 		t.Errorf("%v", got)
 	}
 	e.ok("CreateStream", m{"StreamName": "after", "ShardCount": 1})
 	e.put("after", "k", "x")
+	// The new stream has the id that the token names.
+	if a := e.call("ListShards", m{"NextToken": token}); a.body["__type"] != "ResourceNotFoundException" {
+		t.Errorf("the token of a lost stream returns %s", a.raw)
+	}
 }
 
 // A gateway notices that the cluster was restored, even if its clients only put

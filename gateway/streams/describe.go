@@ -304,7 +304,7 @@ func nextShardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.V
 		return nil, nil, t, failure
 	}
 	v := m.ByID[t.Stream]
-	if v == nil {
+	if v == nil || v.Name != t.Name { // after a restore, another stream can have the id
 		return nil, nil, t, kinesis.StreamNotFound(t.Name, m.Cluster.AccountId)
 	}
 	return m, v, t, nil

@@ -166,6 +166,7 @@ func (x *examiner) wantedVoters() int {
 }
 
 func (x *examiner) nodes() {
+	led := x.answers[x.v.Raft().Leader]
 	for _, b := range x.v.Meta.Brokers {
 		n := x.v.Nodes[b.NodeId]
 		name, at := "broker "+b.NodeId, b.GrpcAddress
@@ -188,6 +189,10 @@ func (x *examiner) nodes() {
 		}
 		if id := x.v.Meta.Cluster.GetId(); n.Status.ClusterId != id {
 			x.find(Critical, "stop it: two brokers use one address", "%s at %s belongs to another cluster, %s", name, at, n.Status.ClusterId)
+		}
+		if led && x.live[b.NodeId] && n.Status.Raft.GetLeaderNode() == "" {
+			// A broker that is cut off never learns that it is fenced, so its metadata looks healthy.
+			x.find(Warning, "look at its network, and ask another broker with --broker", "%s does not hear the metadata's leader, so this report may be outdated", name)
 		}
 		if n.Status.DiskFull {
 			x.find(Critical, "free disk space, add brokers and rebalance, or shorten the retention of streams; then it accepts puts again", "the disk of %s is almost full (%s free): it accepts no puts", name, text.Bytes(n.Status.DiskFree))

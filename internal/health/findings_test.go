@@ -64,6 +64,9 @@ func TestFindings(t *testing.T) {
 			"warning: the clock of broker node-2 is 240h0m0s ahead of the cluster's time|synchronise",
 			"warning: the clock of broker node-3 is 5s behind the cluster's time|synchronise",
 		}, health.ShardCounts{Total: 6}},
+		{"the broker that sent the metadata is cut off", func(v *health.View) { v.Nodes["node-2"].Status.Raft.LeaderNode = "" }, []string{
+			"warning: broker node-2 does not hear the metadata's leader|ask another broker",
+		}, health.ShardCounts{Total: 6}},
 		{"killed, not noticed yet", func(v *health.View) { healthtest.Silence(v, 2) }, []string{
 			"critical: the leader of 2 shards, broker node-2, does not answer: orders/shardId-000000000001, orders/shardId-000000000004|wait some seconds",
 			"warning: voter node-2 does not answer, and the metadata can't lose another|",

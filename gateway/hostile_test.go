@@ -204,6 +204,37 @@ func TestLargeBodiesDoNotDeadlock(t *testing.T) {
 	}
 }
 
+// Bodies that wait for memory must not use up the window of their HTTP/2 connection, because
+// the bodies that hold the memory need it. The gateway lets 64 MiB wait and refuses the rest.
+func TestBodiesOfOneConnectionDoNotDeadlock(t *testing.T) {
+	const requests = 70
+	e := newEnv(t, func(c *Config, _ *fakeBroker) {
+		c.MaxBody, c.MaxInFlight, c.RequestTimeout = firstRead, firstRead, time.Minute
+	}).overH2C()
+	e.ok("ListStreams", m{}) // opens the connection
+	if err := e.g.memory.Acquire(t.Context(), e.g.memory.Size); err != nil {
+		t.Fatal(err)
+	}
+	body := []byte(strings.Repeat(" ", 1<<20) + `{}`)
+	var sending sync.WaitGroup
+	var served, refused atomic.Int32
+	for range requests {
+		sending.Go(func() {
+			if e.do(e.request("Kinesis_20131202.ListStreams", "application/x-amz-json-1.1", body)).status == http.StatusOK {
+				served.Add(1)
+			} else {
+				refused.Add(1)
+			}
+		})
+	}
+	eventually(t, "all requests have arrived", func() bool { return e.g.memory.Waiting()+int(refused.Load()) == requests })
+	e.g.memory.Release(e.g.memory.Size)
+	sending.Wait()
+	if n := served.Load(); n != 64 {
+		t.Errorf("%d requests are served, want 64", n)
+	}
+}
+
 // Clients stall while they send or receive large bodies. Other clients can
 // still put and get records.
 func TestSlowClientsLeaveRoom(t *testing.T) {

@@ -86,6 +86,9 @@ type body struct {
 	bytes []byte
 	held  int64
 	large int64
+	// window is how much of an HTTP/2 connection's window the body can use while nobody
+	// reads it. It is 0 for HTTP/1.1.
+	window int64
 }
 
 func (s *Server) releaseBody(b *body) {
@@ -131,7 +134,7 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 		// Reserve all that the body needs before it holds any memory. Otherwise large
 		// bodies could block each other.
 		n := min(bufferSize(int(length)), s.large.Size)
-		if err := s.acquire(parent, s.large, n); err != nil {
+		if err := s.acquireFor(parent, b, s.large, n); err != nil {
 			return err
 		}
 		b.large = n
@@ -210,10 +213,23 @@ func (s *Server) acquire(ctx func() context.Context, b *Budget, n int64) error {
 	return b.Acquire(waiting, n)
 }
 
+// acquireFor is acquire for a body that has unread bytes. It does not wait if the waiting
+// bodies could then use more than maxUnread.
+func (s *Server) acquireFor(ctx func() context.Context, b *body, from *Budget, n int64) error {
+	if from.TryAcquire(n) {
+		return nil
+	}
+	if !s.unread.TryAcquire(b.window) {
+		return stream.Errorf(stream.Throttled, "gateway.readBody", "too many bodies wait for memory")
+	}
+	defer s.unread.Release(b.window)
+	return s.acquire(ctx, from, n)
+}
+
 // growBody moves the body to a buffer with room for n bytes.
 func (s *Server) growBody(ctx func() context.Context, b *body, n int) error {
 	need := min(bufferSize(n), s.cfg.Memory.Size)
-	if err := s.acquire(ctx, s.cfg.Memory, need-b.held); err != nil {
+	if err := s.acquireFor(ctx, b, s.cfg.Memory, need-b.held); err != nil {
 		return err
 	}
 	b.held = need

@@ -82,6 +82,11 @@ func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request) {
 	}
 
 	var b body
+	if r.ProtoMajor == 2 {
+		if b.window = streamWindow; r.ContentLength >= 0 {
+			b.window = min(r.ContentLength, streamWindow)
+		}
+	}
 	defer s.releaseBody(&b)
 	if err := s.readBody(r.Context(), httpBody{r.Body, http.NewResponseController(w)}, r.ContentLength, &b); err != nil {
 		s.refuseBody(w, r, err, started)

@@ -31,17 +31,27 @@ type Config struct {
 	RequestTimeout, BodyGrace, HeaderTimeout, IdleTimeout time.Duration
 }
 
+// The requests of an HTTP/2 connection share its window, and net/http buffers what they have
+// not read. If bodies that wait for memory could fill the window, the bodies that hold the
+// memory would never arrive. So the window is larger than all waiting bodies may use.
+const (
+	streamWindow = 1 << 20
+	maxUnread    = 64 << 20 // of the waiting bodies of all connections
+	connWindow   = maxUnread + streamWindow
+)
+
 // Server serves HTTP/1.1 and HTTP/2 on one port.
 type Server struct {
-	cfg   Config
-	large *Budget // the part of Memory for bodies and answers above firstRead
-	http  *http.Server
-	quick quickSet
+	cfg    Config
+	large  *Budget // the part of Memory for bodies and answers above firstRead
+	unread *Budget // of maxUnread
+	http   *http.Server
+	quick  quickSet
 }
 
 // New returns a server. Start it with Serve and stop it with Shutdown.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg, large: NewBudget(largeBudget(cfg.Memory.Size, cfg.MaxBody)), quick: newQuickSet()}
+	s := &Server{cfg: cfg, large: NewBudget(largeBudget(cfg.Memory.Size, cfg.MaxBody)), unread: NewBudget(maxUnread), quick: newQuickSet()}
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	protocols.SetUnencryptedHTTP2(true)
@@ -54,7 +64,10 @@ func New(cfg Config) *Server {
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 		HTTP2: &http.HTTP2Config{
 			// The KCL opens one HTTP/2 stream per subscribed shard.
-			MaxConcurrentStreams: 5000,
+			MaxConcurrentStreams:      5000,
+			MaxReceiveBufferPerStream: streamWindow,
+			// net/http documents a maximum of 4 MiB, but accepts more. A test depends on that.
+			MaxReceiveBufferPerConnection: connWindow,
 			// Close the connection if the client stops reading.
 			WriteByteTimeout: s.cfg.BodyGrace,
 			SendPingTimeout:  time.Minute,

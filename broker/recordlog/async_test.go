@@ -576,11 +576,7 @@ func TestHighWatermarkHint(t *testing.T) {
 // op.
 func waitIdle(t *testing.T, l *Log) {
 	t.Helper()
-	waitFor(t, func() bool {
-		l.journal.mu.Lock()
-		defer l.journal.mu.Unlock()
-		return l.journal.idle
-	})
+	waitFor(t, l.journal.empty.Load)
 }
 
 func TestTailStartAndBytes(t *testing.T) {

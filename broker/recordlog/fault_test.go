@@ -483,11 +483,7 @@ func TestFlippedBits(t *testing.T) {
 	t.Parallel()
 	fs, want := writtenDir(t)
 	files := fs.Files()
-	var names []string
-	for name := range files {
-		names = append(names, name)
-	}
-	slices.Sort(names)
+	names := slices.Sorted(maps.Keys(files))
 	rng := rand.New(rand.NewPCG(1, 2))
 	perFile := 15
 	if long() {

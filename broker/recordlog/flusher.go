@@ -174,7 +174,6 @@ func (l *Log) deleteTrimmed() error {
 				l.logger.Error("can't delete a trimmed segment", slog.String("replica", r.key.String()), slog.Any("error", err))
 				continue
 			}
-			l.counters.segmentsDeleted.Add(1)
 		}
 	}
 	return nil
@@ -250,7 +249,6 @@ func (l *Log) checkpoint(keep int64) error {
 		return l.mustNotFail(err)
 	}
 	l.counters.checkpoints.Add(1)
-	l.counters.carriedBytes.Add(carried)
 	return l.mustNotFail(j.retire(m.firstFile))
 }
 

@@ -3,6 +3,7 @@ package recordlog
 import (
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"shardstream/broker/recordlog/vfs"
@@ -47,7 +48,6 @@ type journal struct {
 	durable      uint64    // frame number that Position returns
 	gate         gate
 	closing      bool
-	idle         bool          // for tests: the writer has written its empty frame and waits
 	writeBegan   time.Time     // start of the current write; zero if there is none
 	starved      chan struct{} // closed while the writer waits for disk space
 	failed       error         // the first error; all later ops fail with it (I15)
@@ -63,7 +63,7 @@ type journal struct {
 	uuid   [16]byte
 	file   vfs.File
 	seq    uint64
-	empty  bool // the last frame holds at most hints, or there is no frame yet
+	empty  atomic.Bool // the last frame holds at most hints, or there is no frame yet
 	size   int64
 	pos    int64
 	frame  uint64 // number of the last frame
@@ -245,8 +245,8 @@ func (j *journal) run() {
 		if b == nil {
 			// Only a later frame proves that the last frame was durable. Write an
 			// empty one, so that recovery does not mistake damage for a torn tail.
-			if j.empty {
-				j.waitForWork()
+			if j.empty.Load() {
+				<-j.wake
 				continue
 			}
 			idle.Reset(j.log.cfg.idleFrame)
@@ -277,24 +277,12 @@ func (j *journal) run() {
 // frame was durable. It does nothing if the file has no room.
 func (j *journal) writeLastCover() {
 	b, _ := j.take(true)
-	if j.empty || j.pos+b.size() > j.size {
+	if j.empty.Load() || j.pos+b.size() > j.size {
 		return
 	}
 	if err := j.write(b); err != nil {
 		j.fail(err)
 	}
-}
-
-func (j *journal) waitForWork() {
-	j.setIdle(true)
-	<-j.wake
-	j.setIdle(false)
-}
-
-func (j *journal) setIdle(on bool) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.idle = on
 }
 
 func (j *journal) setWriteBegan(at time.Time) {
@@ -380,11 +368,10 @@ func (j *journal) write(b *frameBuf) error {
 	j.frame++
 	j.synced, j.prev = j.frame, crc
 	j.pos += int64(len(bytes))
-	j.empty = b.hintsOnly()
+	j.empty.Store(b.hintsOnly())
 	s := &j.log.counters
 	s.frames.Add(1)
 	s.fdatasyncs.Add(1)
-	s.journalBytes.Add(int64(len(bytes)))
 	return nil
 }
 
@@ -406,7 +393,7 @@ func (j *journal) complete(b *frameBuf) {
 	defer j.mu.Unlock()
 	j.other = b
 	j.pendingBytes -= bytes
-	if !j.empty { // a disk that loses only an empty frame has lost nothing
+	if !j.empty.Load() { // a disk that loses only an empty frame has lost nothing
 		j.durable = j.frame
 	}
 	j.gate.admitted = 0 // admitted callers have appended by now, or may never append

@@ -59,9 +59,6 @@ type Config struct {
 	// ScrubInterval is the pause between two scrubs of all segments. The first
 	// scrub begins at Open. Zero disables the scrub.
 	ScrubInterval time.Duration
-	// ScrubRate limits the scrub's reads, in bytes per second. The default is 32
-	// MiB.
-	ScrubRate int64
 
 	// Logger receives messages about damage, recovery and a full disk. It may be
 	// nil.
@@ -89,7 +86,7 @@ func (c Config) Validate() error {
 	for name, v := range map[string]int64{
 		"JournalBudget": c.JournalBudget, "JournalFileSize": c.JournalFileSize, "SegmentSize": c.SegmentSize,
 		"TailCache": c.TailCache, "MaxOpenFiles": int64(c.MaxOpenFiles), "SegmentAge": int64(c.SegmentAge),
-		"ScrubInterval": int64(c.ScrubInterval), "ScrubRate": c.ScrubRate,
+		"ScrubInterval": int64(c.ScrubInterval),
 	} {
 		if v < 0 {
 			errs = append(errs, fmt.Errorf("%s is negative", name))
@@ -107,7 +104,6 @@ func (c Config) withDefaults() Config {
 	c.TailCache = cmp.Or(c.TailCache, 64<<20)
 	c.MaxOpenFiles = cmp.Or(c.MaxOpenFiles, 1024)
 	c.DiskReserve = max(0, cmp.Or(c.DiskReserve, 256<<20))
-	c.ScrubRate = cmp.Or(c.ScrubRate, 32<<20)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -211,9 +207,10 @@ func Open(cfg Config) (_ *Log, err error) {
 	}
 	l.cache = newSegCache(l, cfg.MaxOpenFiles)
 	l.journal = &journal{
-		log: l, fill: &frameBuf{}, other: &frameBuf{}, empty: true, keep: map[uint64]bool{},
+		log: l, fill: &frameBuf{}, other: &frameBuf{}, keep: map[uint64]bool{},
 		starved: make(chan struct{}), wake: make(chan struct{}, 1), freed: make(chan struct{}, 1), prepare: make(chan struct{}, 1),
 	}
+	l.journal.empty.Store(true)
 	defer func() {
 		if err != nil {
 			l.cache.closeAll()

@@ -189,7 +189,6 @@ func (l *Log) readSegment(key stream.ReplicaKey, s segment, from, limit stream.O
 			return batches, damage, nil
 		}
 		batches = append(batches, b)
-		l.counters.segmentReadBytes.Add(int64(len(b)))
 	}
 }
 

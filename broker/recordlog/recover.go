@@ -13,7 +13,6 @@ import (
 	"sort"
 	"strconv"
 	"strings"
-	"time"
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
@@ -21,10 +20,6 @@ import (
 
 // RecoveryReport describes what Open found in the journal.
 type RecoveryReport struct {
-	Frames   int // frames replayed
-	Batches  int // batches restored from the journal
-	Duration time.Duration
-
 	// These fields describe an incomplete last frame. Recovery cannot distinguish
 	// an unfinished write from damage there, so it removes and reports the frame.
 	TornFrames int
@@ -464,7 +459,6 @@ func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, 
 
 // recover rebuilds the log from its directory.
 func (l *Log) recover() error {
-	began := time.Now()
 	if err := l.mkdirDurably(l.cfg.Dir); err != nil {
 		return err
 	}
@@ -502,11 +496,7 @@ func (l *Log) recover() error {
 	if err := l.continueJournal(s); err != nil {
 		return err
 	}
-	keys := make([]stream.ReplicaKey, 0, len(s.replicas))
-	for key := range s.replicas {
-		keys = append(keys, key)
-	}
-	slices.SortFunc(keys, compareKeys)
+	keys := slices.SortedFunc(maps.Keys(s.replicas), compareKeys)
 	l.segMu.Lock()
 	defer l.segMu.Unlock()
 	for _, key := range keys {
@@ -515,7 +505,6 @@ func (l *Log) recover() error {
 			return err
 		}
 		r.pending = s.reconcile(r)
-		s.report.Batches += len(r.pending)
 	}
 	// Remove stale segment files before takeReplica spills to new ones.
 	if err := l.sweep(s); err != nil {
@@ -532,7 +521,6 @@ func (l *Log) recover() error {
 		return err
 	}
 	l.evict()
-	s.report.Duration = time.Since(began)
 	l.recovery = s.report
 	l.logRecovery()
 	return nil
@@ -607,7 +595,7 @@ func (l *Log) takeSpares() error {
 func (l *Log) continueJournal(s *state) error {
 	j := l.journal
 	j.uuid, j.frame, j.prev, j.synced, j.durable = s.manifest.uuid, s.frame, s.crc, s.frame, s.frame
-	j.empty = false // the last frame may still need an empty frame after it
+	j.empty.Store(false) // the last frame may still need an empty frame after it
 	for _, seq := range s.report.damagedFiles {
 		j.keep[seq] = true
 	}

@@ -207,7 +207,6 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 		if err := s.onFrame(fr); err != nil {
 			return 0, 0, err
 		}
-		s.report.Frames++
 		pos += int64(h.length)
 		prev, chained = h.crc, !fr.damaged
 		last, lastCRC = next, h.crc

@@ -7,6 +7,9 @@ import (
 	"shardstream/stream"
 )
 
+// scrubRate limits the scrub's reads, in bytes per second.
+const scrubRate = 32 << 20
+
 // scrubStep is the number of bytes that the scrub reads between two pauses.
 const scrubStep = 1 << 20
 
@@ -31,7 +34,7 @@ func (l *Log) scrub(stop <-chan struct{}) bool {
 	pace := time.NewTimer(0)
 	defer pace.Stop()
 	wait := func(bytes int64) bool {
-		pace.Reset(time.Duration(float64(bytes) / float64(l.cfg.ScrubRate) * float64(time.Second)))
+		pace.Reset(time.Duration(float64(bytes) / scrubRate * float64(time.Second)))
 		select {
 		case <-stop:
 			return false

@@ -138,7 +138,6 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 		return errCut
 	}
 	l.counters.spills.Add(1)
-	l.counters.spillBytes.Add(run.size)
 	l.addCached(r, last.End())
 	return nil
 }
@@ -300,7 +299,6 @@ func (l *Log) syncSegment(r *Replica, f *segFile, gen uint32, sealed bool) error
 		l.journal.fail(err)
 		return err
 	}
-	l.counters.segmentSyncs.Add(1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := len(r.segs)

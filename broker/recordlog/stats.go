@@ -4,36 +4,28 @@ import "sync/atomic"
 
 // Stats holds the log's gauges, and its counters since Open.
 type Stats struct {
-	Appends          int64
-	AppendBytes      int64
-	Throttled        int64 // appends refused because too many bytes waited for the disk
-	Frames           int64
-	Fdatasyncs       int64 // syncs of the journal
-	JournalBytes     int64 // bytes written, including heads and padding
-	Checkpoints      int64
-	CarriedBytes     int64 // bytes that checkpoints wrote to the journal again
-	Spills           int64 // writes to segments
-	SpillBytes       int64
-	SegmentSyncs     int64
-	SegmentsDeleted  int64
-	SegmentReadBytes int64
-	ScrubbedBytes    int64
-	ScrubRounds      int64
-	Damage           int64 // damaged ranges found since Open
+	Appends       int64
+	AppendBytes   int64
+	Throttled     int64 // appends refused because too many bytes waited for the disk
+	Frames        int64
+	Fdatasyncs    int64 // syncs of the journal
+	Checkpoints   int64
+	Spills        int64 // writes to segments
+	ScrubbedBytes int64
+	ScrubRounds   int64
+	Damage        int64 // damaged ranges found since Open
 
-	Replicas      int64
-	OpenSegments  int64
-	TailBytes     int64 // size of all batches in memory
-	UnspilledTail int64 // part of TailBytes that is not yet in a segment
-	JournalSize   int64 // bytes in the files that recovery would read
-	DiskFree      int64
-	DiskFull      bool
+	Replicas     int64
+	OpenSegments int64
+	TailBytes    int64 // size of all batches in memory
+	JournalSize  int64 // bytes in the files that recovery would read
+	DiskFree     int64
+	DiskFull     bool
 }
 
 type counters struct {
-	appends, appendBytes, throttled, frames, fdatasyncs, journalBytes     atomic.Int64
-	checkpoints, carriedBytes, spills, spillBytes, segmentSyncs           atomic.Int64
-	segmentsDeleted, segmentReadBytes, scrubbedBytes, scrubRounds, damage atomic.Int64
+	appends, appendBytes, throttled, frames, fdatasyncs     atomic.Int64
+	checkpoints, spills, scrubbedBytes, scrubRounds, damage atomic.Int64
 }
 
 // Stats returns the current counters and gauges.
@@ -44,12 +36,9 @@ func (l *Log) Stats() Stats {
 	l.mu.RUnlock()
 	return Stats{
 		Appends: c.appends.Load(), AppendBytes: c.appendBytes.Load(), Throttled: c.throttled.Load(),
-		Frames: c.frames.Load(), Fdatasyncs: c.fdatasyncs.Load(), JournalBytes: c.journalBytes.Load(),
-		Checkpoints: c.checkpoints.Load(), CarriedBytes: c.carriedBytes.Load(),
-		Spills: c.spills.Load(), SpillBytes: c.spillBytes.Load(), SegmentSyncs: c.segmentSyncs.Load(),
-		SegmentsDeleted: c.segmentsDeleted.Load(), SegmentReadBytes: c.segmentReadBytes.Load(),
+		Frames: c.frames.Load(), Fdatasyncs: c.fdatasyncs.Load(), Checkpoints: c.checkpoints.Load(), Spills: c.spills.Load(),
 		ScrubbedBytes: c.scrubbedBytes.Load(), ScrubRounds: c.scrubRounds.Load(), Damage: c.damage.Load(),
 		Replicas: int64(replicas), OpenSegments: int64(l.cache.size()), TailBytes: l.tailBytes.Load(),
-		UnspilledTail: l.unspilled.Load(), JournalSize: l.journal.liveBytes(), DiskFree: l.free.Load(), DiskFull: l.DiskFull(),
+		JournalSize: l.journal.liveBytes(), DiskFree: l.free.Load(), DiskFull: l.DiskFull(),
 	}
 }

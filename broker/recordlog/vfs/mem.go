@@ -266,11 +266,7 @@ func (c *crash) clone(n *memNode) *memNode {
 		set(state, n.ops[i].name, n.ops[i].from)
 	}
 	clone.children = map[string]*memNode{}
-	names := make([]string, 0, len(state))
-	for name := range state {
-		names = append(names, name)
-	}
-	slices.Sort(names) // so that the same seed gives the same result
+	names := slices.Sorted(maps.Keys(state)) // so that the same seed gives the same result
 	for _, name := range names {
 		clone.children[name] = c.clone(state[name])
 	}

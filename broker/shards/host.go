@@ -448,7 +448,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		p.stop = append(p.stop, id)
 		return
 	}
-	p.serve = append(p.serve, hosting{key, viewOf(state, shard)})
+	p.serve = append(p.serve, hosting{key, ViewOf(state, shard)})
 }
 
 // superseded returns the copies on this disk that a command has removed from the shard:
@@ -474,9 +474,9 @@ func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaK
 	return gone
 }
 
-// viewOf returns a shard's metadata for its replica. A replica whose disk is lost is not a
+// ViewOf returns a shard's metadata for its replica. A replica whose disk is lost is not a
 // member, but it can still be in the in-sync set.
-func viewOf(state *metadata.State, shard *pb.Shard) replica.View {
+func ViewOf(state *metadata.State, shard *pb.Shard) replica.View {
 	v := replica.View{
 		Version: shard.Version, Epoch: stream.Epoch(shard.Epoch), Leader: stream.ReplicaID(shard.Leader), MinInSync: int(shard.MinInSync),
 		CreatedMs: shard.CreatedMs,

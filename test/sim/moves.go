@@ -2,6 +2,7 @@ package sim
 
 import (
 	"encoding/binary"
+	"maps"
 	"slices"
 	"time"
 
@@ -99,12 +100,7 @@ func pick(w *world, m map[push]bool) (push, bool) {
 }
 
 func sortedPushes(m map[push]bool) []push {
-	keys := make([]push, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.SortFunc(keys, push.compare)
-	return keys
+	return slices.SortedFunc(maps.Keys(m), push.compare)
 }
 
 func (w *world) send() {

@@ -2,12 +2,13 @@ package sim
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/replica"
-	"shardstream/metadata"
+	"shardstream/broker/shards"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -62,12 +63,7 @@ func (n *node) start() {
 }
 
 func sortedKeys[V any](m map[stream.ReplicaKey]V) []stream.ReplicaKey {
-	keys := make([]stream.ReplicaKey, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.SortFunc(keys, func(a, b stream.ReplicaKey) int { return push{key: a}.compare(push{key: b}) })
-	return keys
+	return slices.SortedFunc(maps.Keys(m), func(a, b stream.ReplicaKey) int { return push{key: a}.compare(push{key: b}) })
 }
 
 // register registers the process in the metadata and then opens its replicas.
@@ -133,7 +129,7 @@ func (n *node) look() {
 				n.logs[key] = openLog(n.w, n.disk, key)
 				n.open(key)
 			}
-			n.replicas[key].SetView(viewOf(st, sh))
+			n.replicas[key].SetView(shards.ViewOf(st, sh))
 		}
 	}
 	// Keep closed replicas in the map: in a broker, a message can race with Close.
@@ -162,29 +158,6 @@ func (n *node) report() {
 			NodeId: string(n.id), Incarnation: n.incarnation, Replicas: refs,
 		}}})
 	}
-}
-
-func viewOf(st *metadata.State, sh *pb.Shard) replica.View {
-	v := replica.View{
-		Version: sh.Version, Epoch: stream.Epoch(sh.Epoch), Leader: stream.ReplicaID(sh.Leader), MinInSync: int(sh.MinInSync),
-		CreatedMs: sh.CreatedMs,
-		Open:      sh.State == pb.ShardState_SHARD_STATE_OPEN, Sealing: sh.State == pb.ShardState_SHARD_STATE_SEALING && !sh.Sealed,
-	}
-	if metadata.Stranded(sh) {
-		v.Stranded, v.Open, v.MinInSync = true, false, len(sh.InSync)
-	}
-	for _, id := range sh.InSync {
-		v.InSync = append(v.InSync, stream.ReplicaID(id))
-	}
-	for _, r := range sh.Replicas {
-		if r.State == pb.ReplicaState_REPLICA_STATE_LOST {
-			continue
-		}
-		v.Members = append(v.Members, replica.Member{
-			ID: stream.ReplicaID(r.Id), Node: stream.NodeID(r.NodeId), Incarnation: st.Broker(r.NodeId).GetIncarnation(), Eligible: st.MayJoin(r),
-		})
-	}
-	return v
 }
 
 // crash kills the process. A random prefix of the unsynced writes survives.

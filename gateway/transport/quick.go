@@ -21,7 +21,10 @@ import (
 // The quick path serves plain HTTP/1.1 requests, as SDKs send them, without
 // net/http. net/http spends more on a request than storing a record costs: a
 // second goroutine, a header map, and several deadlines and contexts.
-// gateway/DESIGN.md has the measurement.
+// In one run, a PutRecord needed 42 instead of 71 µs of processor time. This
+// command compares the two paths alone:
+//
+//	go test -run '^$' -bench QuickPath -benchmem ./gateway/transport
 //
 // The quick path runs inside net/http's first Read of a connection. At the
 // first request that is not plain, it hands the connection and all unread bytes

@@ -474,3 +474,24 @@ func closedByServer(t *testing.T, c net.Conn) {
 		t.Fatal("the server sent data instead of closing the connection")
 	}
 }
+
+// BenchmarkQuickPath sends small requests over one connection, with and without the quick path. The
+// times include the client's.
+func BenchmarkQuickPath(b *testing.B) {
+	quick, plain := twoServers(b)
+	request := []byte(raw("PutRecord", `{"StreamName":"s","PartitionKey":"k","Data":"eA=="}`))
+	for name, address := range map[string]string{"quick": quick, "net-http": plain} {
+		b.Run(name, func(b *testing.B) {
+			c := dial(b, address)
+			answers := bufio.NewReader(c)
+			for b.Loop() {
+				_, _ = c.Write(request) // if this fails, the read fails too
+				answer, err := http.ReadResponse(answers, nil)
+				if err != nil {
+					b.Fatal(err)
+				}
+				answer.Body.Close()
+			}
+		})
+	}
+}

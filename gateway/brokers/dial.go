@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"shardstream/stream"
@@ -30,18 +29,10 @@ const (
 	dialTimeout = 2 * time.Second
 )
 
-func dialOptions(cfg Config) []grpc.DialOption {
-	secure := insecure.NewCredentials()
-	if cfg.TLS != nil {
-		secure = credentials.NewTLS(cfg.TLS)
-	}
-	dial := cfg.Dial
-	if dial == nil {
-		dial = tcp.Dial
-	}
+func dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
-		grpc.WithTransportCredentials(secure),
-		grpc.WithContextDialer(dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(tcp.Dial),
 		grpc.WithNoProxy(),
 		grpc.WithInitialWindowSize(streamWindow),
 		grpc.WithInitialConnWindowSize(connWindow),

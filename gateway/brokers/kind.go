@@ -50,8 +50,7 @@ func KindOf(err error) stream.Kind {
 // said returns the kind that a broker or this process has put into the error, 0 if there is
 // none. An error of gRPC itself has none, because it does not show what the broker has done.
 func said(err error) stream.Kind {
-	var ours *stream.Error
-	if errors.As(err, &ours) {
+	if ours, ok := errors.AsType[*stream.Error](err); ok {
 		return ours.Kind
 	}
 	s, ok := status.FromError(err)

@@ -9,7 +9,6 @@ package brokers
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -29,13 +28,10 @@ type Config struct {
 	// the others. A DNS name stands for all of its addresses. The pool resolves it again
 	// whenever it needs the seeds.
 	Seeds  []string
-	TLS    *tls.Config  // nil for plaintext
 	Logger *slog.Logger // default: no log
 
 	// Lookup resolves a seed's name. Default: the system's resolver.
 	Lookup func(ctx context.Context, host string) ([]string, error)
-	// Dial connects to a broker. Default: tcp.Dial.
-	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
 // Pool has the connections to the brokers. It is a pb.ClusterClient whose calls go to any
@@ -99,7 +95,7 @@ func New(cfg Config) (*Pool, error) {
 		seeds: cfg.Seeds, lookup: cfg.Lookup, log: cfg.Logger,
 		data: make(map[string]*dataConn), control: make(map[string]*grpc.ClientConn), tried: make(map[string]uint64),
 	}
-	p.options = append(dialOptions(cfg), p.identify()...)
+	p.options = append(dialOptions(), p.identify()...)
 	if p.lookup == nil {
 		p.lookup = net.DefaultResolver.LookupHost
 	}

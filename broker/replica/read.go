@@ -134,7 +134,8 @@ const readStep = 1 << 20
 // Read returns whole batches from an offset up to the high watermark (I12). It returns at least
 // one batch if there is one, and stops after maxRecords records or maxBytes bytes. If the offset
 // is below the first visible one, the batches begin there. If it is above the high watermark, the
-// result has no batches. Kinds: NotLeader, and those of the log.
+// result has no batches. Read also deletes expired records (see firstVisible).
+// Kinds: NotLeader, and those of the log.
 func (r *Replica) Read(from stream.Offset, cutoff int64, maxRecords, maxBytes int) (ReadResult, error) {
 	hw, settled, err := r.serving("replica.Read")
 	if err != nil {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -89,18 +90,10 @@ func (c Config) withDefaults() (Config, error) {
 		}
 		c.DefaultNodeID = stream.NodeID(name)
 	}
-	if c.JournalBudget == 0 {
-		c.JournalBudget = 2 << 30
-	}
-	if c.TailCache == 0 {
-		c.TailCache = 64 << 20
-	}
-	if c.DiskReserve == 0 {
-		c.DiskReserve = 512 << 20
-	}
-	if c.CatchUpRate == 0 {
-		c.CatchUpRate = 64 << 20
-	}
+	c.JournalBudget = cmp.Or(c.JournalBudget, 2<<30)
+	c.TailCache = cmp.Or(c.TailCache, 64<<20)
+	c.DiskReserve = cmp.Or(c.DiskReserve, 512<<20)
+	c.CatchUpRate = cmp.Or(c.CatchUpRate, 64<<20)
 	c.OnDemand = c.OnDemand.WithDefaults()
 	if err := c.OnDemand.Validate(); err != nil {
 		return c, fmt.Errorf("on-demand-%w", err)

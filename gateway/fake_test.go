@@ -52,7 +52,6 @@ type fakeBroker struct {
 	appends  []*pb.AppendRequest // received requests, with only the batches' headers
 	reads    []*pb.ReadRequest
 	locates  []*pb.LocateRequest
-	readIdx  int
 	repeats  int // number of batches recognised as repeats
 
 	// resharding keeps a resharded stream UPDATING until the test calls finish.
@@ -317,7 +316,6 @@ func (f *fakeBroker) streamLocked(name string) *pb.Stream {
 func (f *fakeBroker) ReadIndex(context.Context, *pb.ReadIndexRequest, ...grpc.CallOption) (*pb.ReadIndexResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.readIdx++
 	for _, e := range f.lagged {
 		for w := range f.watchers {
 			w.events <- e

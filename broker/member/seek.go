@@ -164,8 +164,7 @@ func explain(address string, err error) error {
 	case strings.Contains(text, "not encrypted"), strings.Contains(text, "encrypt"), strings.Contains(text, "decrypt"):
 		return fmt.Errorf("%w: %s has another gossip key, or only one of the two nodes has one", errRefused, address)
 	}
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op
 	}
 	return errors.New(strings.Join(strings.Fields(text), " "))

@@ -68,8 +68,7 @@ type credentialsFile struct {
 func (f *credentialsFile) load() error {
 	text, err := os.ReadFile(f.path)
 	if err != nil {
-		var pathErr *fs.PathError
-		if errors.As(err, &pathErr) {
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 			err = pathErr.Err
 		}
 		return err

@@ -94,8 +94,7 @@ func readConfig(ctx *kong.Context) (map[string]any, error) {
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {
-		var pathErr *fs.PathError
-		if errors.As(err, &pathErr) {
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 			err = pathErr.Err
 		}
 		return nil, fmt.Errorf("config file %s: %w", path, err)

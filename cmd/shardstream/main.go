@@ -152,8 +152,7 @@ func failUsage(stderr io.Writer, err error, path string) int {
 
 // selectedPath returns the subcommand in which parsing failed, "" if there is none.
 func selectedPath(err error) string {
-	var parse *kong.ParseError
-	if errors.As(err, &parse) && parse.Context != nil {
+	if parse, ok := errors.AsType[*kong.ParseError](err); ok && parse.Context != nil {
 		return commandPath(parse.Context.Selected())
 	}
 	return ""

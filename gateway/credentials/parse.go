@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -96,9 +97,7 @@ func (e *entry) credential() (*Credential, error) {
 			return nil, fmt.Errorf("expires of %s must be a time such as 2027-01-01T00:00:00Z", e.AccessKey)
 		}
 	}
-	if c.user == "" {
-		c.user = e.AccessKey
-	}
+	c.user = cmp.Or(c.user, e.AccessKey)
 	if strings.HasPrefix(c.user, "arn:") {
 		if !userARNForm.MatchString(c.user) {
 			return nil, fmt.Errorf("user %q of %s is not the ARN of a user or role", c.user, e.AccessKey)

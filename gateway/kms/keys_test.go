@@ -11,6 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/goleak"
+
+	_ "shardstream/test/bubble"
+
 	"shardstream/stream"
 )
 
@@ -249,3 +253,5 @@ func BenchmarkGet(b *testing.B) {
 		}
 	}
 }
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

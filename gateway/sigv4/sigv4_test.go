@@ -2,6 +2,7 @@ package sigv4
 
 import (
 	"encoding/hex"
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -111,9 +112,7 @@ func TestOrder(t *testing.T) {
 		if authorization != "" {
 			h.Set("Authorization", authorization)
 		}
-		for name, values := range more {
-			h[name] = values
-		}
+		maps.Copy(h, more)
 		return &Request{Method: "POST", Path: "/", Query: query, Fields: sent{h, "h"}, Body: []byte("b")}
 	}
 	const all = "HMAC Credential=nobody/20000101/R/s3/end, SignedHeaders=x-amz-date, Signature=00"

@@ -99,8 +99,7 @@ func (s *Stream) status(ctx context.Context) (string, error) {
 		StreamDescriptionSummary struct{ StreamStatus string }
 	}
 	err := s.call(ctx, "DescribeStreamSummary", map[string]any{"StreamName": s.Name}, &out)
-	var api *apiError
-	if errors.As(err, &api) && api.code == "ResourceNotFoundException" {
+	if api, ok := errors.AsType[*apiError](err); ok && api.code == "ResourceNotFoundException" {
 		return "", nil
 	}
 	return out.StreamDescriptionSummary.StreamStatus, err

@@ -66,8 +66,7 @@ func fewAttempts(o *kinesis.Options) { o.RetryMaxAttempts = 3 }
 
 // errorCode returns the AWS error code in err, "" if there is none.
 func errorCode(err error) string {
-	var api smithy.APIError
-	if errors.As(err, &api) {
+	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		return api.ErrorCode()
 	}
 	return ""
@@ -76,16 +75,13 @@ func errorCode(err error) string {
 // plainError reduces an SDK error to one line: the AWS code and message, or the network's
 // error.
 func plainError(err error) error {
-	var api smithy.APIError
-	if errors.As(err, &api) {
+	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		return fmt.Errorf("%s: %s", api.ErrorCode(), api.ErrorMessage())
 	}
-	var network *net.OpError
-	if errors.As(err, &network) {
+	if network, ok := errors.AsType[*net.OpError](err); ok {
 		return fmt.Errorf("can't reach the endpoint: %w", network)
 	}
-	var op *smithy.OperationError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*smithy.OperationError](err); ok {
 		return op.Err
 	}
 	return err

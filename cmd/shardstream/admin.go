@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// newMetrics returns a registry that has the metrics of the process.
 func newMetrics() *prometheus.Registry {
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -29,8 +28,8 @@ type admin struct {
 	serving sync.WaitGroup
 }
 
-// openAdmin serves on the address of --http-listen until close, and returns nil if it
-// is "". ready returns why the process can't serve clients, nil if it can.
+// openAdmin serves the admin port in the background. It returns nil if address is "". ready returns
+// the reason why the process can't serve clients, or nil.
 func openAdmin(address string, metrics prometheus.Gatherer, ready func() error, logger *slog.Logger) (*admin, error) {
 	if address == "" {
 		return nil, nil

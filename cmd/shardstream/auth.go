@@ -14,7 +14,6 @@ import (
 	"shardstream/gateway/credentials"
 )
 
-// authFlags control who may call the Kinesis API.
 type authFlags struct {
 	Auth        string `enum:"none,sigv4" default:"none" help:"Who may call: everyone (none), or clients that sign with an access key of --credentials (sigv4)."`
 	Credentials string `placeholder:"FILE" help:"YAML file with access keys and their permissions. Changes take effect within seconds."`
@@ -49,17 +48,17 @@ func (f *authFlags) warnIfOpen(at net.Addr, logger *slog.Logger) {
 	}
 }
 
-// credentialsCheck is how often the credentials file is read again. Its modification
-// time is no sign of a change: Kubernetes replaces secrets by swapping a link.
+// credentialsCheck is how often the gateway rereads the credentials file. The modification time does
+// not show every change: Kubernetes replaces secrets by swapping a link.
 const credentialsCheck = 2 * time.Second
 
-// credentialsFile is a credentials file. Its latest valid content is in use.
+// credentialsFile holds the latest valid content of the file that --credentials names.
 type credentialsFile struct {
 	path    string
 	logger  *slog.Logger
 	current atomic.Pointer[credentials.Set]
 
-	// Only open uses these at first, and then only watch.
+	// After the first load, only the goroutine of watch uses these fields.
 	text   []byte // as last read, valid or not
 	failed string // the last error that was logged
 }
@@ -88,7 +87,6 @@ func (f *credentialsFile) load() error {
 	return nil
 }
 
-// watch reloads the file at an interval until ctx ends.
 func (f *credentialsFile) watch(ctx context.Context, every time.Duration) {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()

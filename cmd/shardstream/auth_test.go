@@ -69,7 +69,6 @@ func TestCredentialsFile(t *testing.T) {
 	}
 }
 
-// TestReadableSecrets checks the warning about a credentials file that every user can read.
 func TestReadableSecrets(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys.yaml")
 	if err := os.WriteFile(path, []byte("keys: []"), 0o600); err != nil {
@@ -85,8 +84,6 @@ func TestReadableSecrets(t *testing.T) {
 	}
 }
 
-// TestNoWarningWithAuthentication checks that there is no warning about an open port if
-// requests are authenticated.
 func TestNoWarningWithAuthentication(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys.yaml")
 	if err := os.WriteFile(path, []byte("keys: []"), 0o600); err != nil {

@@ -13,7 +13,6 @@ import (
 	"shardstream/internal/pipe"
 )
 
-// benchCmd is `shardstream bench`.
 type benchCmd struct {
 	Put       benchPut       `cmd:"" help:"PutRecord, one record per call."`
 	PutBatch  benchPutBatch  `cmd:"" help:"PutRecords, many records per call."`
@@ -37,7 +36,6 @@ Examples:
   shardstream bench subscribe --consumers 20 --shards 50 --rate 500`
 }
 
-// benchTarget are the flags for the endpoint and the stream.
 type benchTarget struct {
 	Endpoint   string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint (${default})."`
 	Region     string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"Region to sign for (${default})."`
@@ -49,7 +47,7 @@ type benchTarget struct {
 	JSON       bool   `name:"json" help:"Print the result as JSON."`
 }
 
-// benchLoad are the flags for a load. They have the fields of bench.Load, in its order.
+// benchLoad is converted to bench.Load, so both must have the same fields in the same order.
 type benchLoad struct {
 	Connections int           `short:"c" default:"4" help:"Connections, each with one request in flight (${default})."`
 	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
@@ -75,7 +73,6 @@ func (f benchLoad) check() error {
 	return nil
 }
 
-// measure opens the stream, runs a measurement on it, and prints the result.
 func (f *benchTarget) measure(e *env, run func(context.Context, *bench.Stream) (*bench.Result, error)) error {
 	if f.Shards < 1 {
 		return usagef("--shards %d: want at least 1", f.Shards)

@@ -114,7 +114,7 @@ func (c *brokerCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger)
 		if err := p.open(ctx, &c.gatewayFlags, logger); err != nil {
 			return err
 		}
-		defer p.close() // if the broker does not start
+		defer p.close() // matters only if the broker does not start
 	}
 
 	fmt.Fprintf(out, "grpc:     %s\n", cfg.GRPCListener.Addr())
@@ -179,7 +179,6 @@ func (c *brokerCmd) config(logger *slog.Logger) (broker.Config, error) {
 	return cfg, nil
 }
 
-// readKey reads a key in hex or base64.
 func readKey(path string) ([]byte, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -196,8 +195,8 @@ func readKey(path string) ([]byte, error) {
 	return key, nil
 }
 
-// advertisedAddress returns the address of the admin port for other nodes, "" if
-// the host by which they reach it is unknown.
+// advertisedAddress returns the address at which other nodes reach the admin port, or "" if the host
+// is unknown.
 func advertisedAddress(host string, a net.Addr) string {
 	t, ok := a.(*net.TCPAddr)
 	switch {
@@ -227,7 +226,6 @@ type storageFlags struct {
 	OnDemand onDemandFlags `embed:"" prefix:"on-demand-"`
 }
 
-// config returns a broker configuration that has the values of these flags.
 func (f *storageFlags) config(logger *slog.Logger) (broker.Config, error) {
 	o := f.OnDemand
 	cfg := broker.Config{
@@ -241,8 +239,8 @@ func (f *storageFlags) config(logger *slog.Logger) (broker.Config, error) {
 	return cfg, nil
 }
 
-// onDemandFlags control how on-demand streams scale. The broker that leads the
-// metadata applies its own values, so all brokers should have the same.
+// onDemandFlags control how on-demand streams scale. The raft leader applies its own values, so all
+// brokers should have the same flags.
 type onDemandFlags struct {
 	SplitRate  int64         `default:"500000" placeholder:"BYTES" help:"Bytes per second above which a shard of an on-demand stream is split. A record counts as at least 1,000 bytes. A stream gets one shard per split rate in its peak, which leaves room for twice the peak (${default})."`
 	MaxShards  int           `default:"200" placeholder:"N" help:"Maximum number of shards of an on-demand stream (${default})."`

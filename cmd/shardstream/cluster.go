@@ -15,7 +15,6 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// clusterCmd is `shardstream cluster`, for operators.
 type clusterCmd struct {
 	Status    clusterStatusCmd  `cmd:"" help:"Check the cluster, and show what is wrong and what to do."`
 	Members   clusterMembersCmd `cmd:"" help:"List the nodes by gossip and by the metadata."`
@@ -39,7 +38,8 @@ func (f *brokerFlags) look(ctx context.Context) (*health.View, error) {
 	return health.Look(ctx, f.Broker)
 }
 
-// lookAround also asks every node about itself, and about its replicas if wanted.
+// lookAround reads the metadata and asks every node for its status, which includes the node's
+// replicas if replicas is true.
 func (f *brokerFlags) lookAround(ctx context.Context, replicas bool) (*health.View, error) {
 	v, err := f.look(ctx)
 	if err == nil {
@@ -48,7 +48,6 @@ func (f *brokerFlags) lookAround(ctx context.Context, replicas bool) (*health.Vi
 	return v, err
 }
 
-// clusterMembersCmd is `shardstream cluster members`.
 type clusterMembersCmd struct {
 	brokerFlags
 	JSON bool `name:"json" help:"Print JSON."`
@@ -67,7 +66,7 @@ Examples:
 type memberRow struct {
 	Node        string `json:"node"`
 	State       string `json:"state"`  // in the metadata; empty: not registered
-	Gossip      string `json:"gossip"` // empty: gossip does not know it
+	Gossip      string `json:"gossip"` // empty: unknown to gossip
 	Zone        string `json:"zone"`
 	GRPC        string `json:"grpcAddress"`
 	GossipAt    string `json:"gossipAddress"`
@@ -139,5 +138,4 @@ func printJSON(w io.Writer, v any) error {
 	return encoder.Encode(v)
 }
 
-// printLine prints JSON in one line.
 func printLine(w io.Writer, v any) error { return json.NewEncoder(w).Encode(v) }

@@ -16,7 +16,7 @@ import (
 // actTimeout bounds one command to the cluster. It leaves time to elect a new raft leader.
 const actTimeout = 15 * time.Second
 
-// actFlags are the flags of every command that changes a cluster.
+// actFlags are the flags that drain, undrain, remove and rebalance share.
 type actFlags struct {
 	brokerFlags
 	JSON bool `name:"json" help:"Print JSON: one object on a line, with --wait one per check."`
@@ -35,7 +35,6 @@ func (f *waitFlags) check() error {
 	return nil
 }
 
-// drainCmd is `shardstream cluster drain NODE`.
 type drainCmd struct {
 	actFlags
 	waitFlags
@@ -69,7 +68,6 @@ func (c *drainCmd) Run(e *env) error {
 	return w.run(e)
 }
 
-// undrainCmd is `shardstream cluster undrain NODE`.
 type undrainCmd struct {
 	actFlags
 	Node string `arg:"" help:"The broker, by its node id."`
@@ -84,7 +82,6 @@ func (c *undrainCmd) Run(e *env) error {
 		fmt.Sprintf("broker %s is in use again", c.Node))
 }
 
-// removeCmd is `shardstream cluster remove NODE`.
 type removeCmd struct {
 	actFlags
 	Node string `arg:"" help:"The broker, by its node id."`
@@ -121,17 +118,15 @@ func (c *removeCmd) Run(e *env) error {
 	}
 }
 
-// removeTimeout is how long a removal waits until another broker has taken over a
-// vote. A new broker gets a vote within half a minute.
+// removeTimeout is how long remove waits for another broker to take over the removed broker's vote.
+// A new broker usually gets a vote within half a minute.
 const removeTimeout = 2 * time.Minute
 
-// removeEvery is the time between two attempts to remove a broker.
 const removeEvery = 500 * time.Millisecond
 
 // notYet is the refusal of a command that may succeed later.
 type notYet struct{ error }
 
-// rebalanceCmd is `shardstream cluster rebalance`.
 type rebalanceCmd struct {
 	actFlags
 	waitFlags
@@ -179,9 +174,8 @@ func (f *actFlags) simple(e *env, cmd *pb.Command, message string) error {
 	return err
 }
 
-// act sends a command through the first broker that answers, and returns the index of
-// the metadata that includes it. A refusal is an error in one line. A command names the
-// result that it wants, so applying it twice does no harm.
+// act sends cmd through the first broker that answers, and returns the metadata index at which cmd
+// took effect. Commands are idempotent, so act can safely try the next broker after a failure.
 func (f *actFlags) act(ctx context.Context, cmd *pb.Command) (index uint64, err error) {
 	var errs []error
 	for _, address := range f.Broker {
@@ -220,20 +214,19 @@ func proposeAt(ctx context.Context, address string, cmd *pb.Command) (*pb.Comman
 type moveWatch struct {
 	actFlags
 	waitFlags
-	index         uint64 // of the metadata that includes the command
+	index         uint64 // metadata index at which the command took effect
 	movement      func(*health.View) health.Movement
 	started, done string
 
 	samples []moveSample
 }
 
-// moveSample is the number of bytes that were left to copy at a time.
+// moveSample records how many bytes were left to copy.
 type moveSample struct {
 	at    time.Time
 	bytes uint64
 }
 
-// rateWindow is the time over which the rate is measured.
 const rateWindow = 30 * time.Second
 
 // run checks until the movement is done, or once without --wait.

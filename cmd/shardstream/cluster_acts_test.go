@@ -79,8 +79,8 @@ func TestSecondsLeft(t *testing.T) {
 	}
 }
 
-// TestRecoverWarnsOfMissingRecords checks the warning for a shard whose best copy has damage.
-// Followers can't copy a hole, so a shard that needs two copies takes no puts.
+// TestRecoverWarnsOfMissingRecords checks the warning for a shard whose best copy is damaged.
+// Followers can't copy a hole, so a shard that needs two copies accepts no puts.
 func TestRecoverWarnsOfMissingRecords(t *testing.T) {
 	for floor, warns := range map[uint32]bool{1: false, 2: true} {
 		v := healthtest.LostShard()
@@ -96,9 +96,8 @@ func TestRecoverWarnsOfMissingRecords(t *testing.T) {
 	}
 }
 
-// TestRecoverNamesBrokersThatItLeavesOut has a broker whose damage is unknown, and a fenced
-// one. Their copies can't be compared, and may have more records than the others, so the
-// operator must hear of them.
+// TestRecoverNamesBrokersThatItLeavesOut checks that recover names fenced brokers and brokers with
+// unknown damage. It can't compare their copies, which may have the most records.
 func TestRecoverNamesBrokersThatItLeavesOut(t *testing.T) {
 	for name, prepare := range map[string]func(*health.View, *fakeBroker){
 		"unknown damage": func(_ *health.View, f *fakeBroker) { f.unread = true },
@@ -120,8 +119,8 @@ func TestRecoverNamesBrokersThatItLeavesOut(t *testing.T) {
 	}
 }
 
-// TestRecoverNamesBrokersThatStillRead has a broker that is still reading its older files,
-// as brokers do in the background after a start.
+// TestRecoverNamesBrokersThatStillRead checks the warning about a broker that has not finished the
+// background scan of its files.
 func TestRecoverNamesBrokersThatStillRead(t *testing.T) {
 	fakes := serveView(t, healthtest.LostShard())
 	fakes["node-3"].reading = true

@@ -64,7 +64,8 @@ func (c *recoverCmd) Run(e *env) error {
 	return c.recoverNode(e, v.AskedAt)
 }
 
-// recoverNode lists the damage of a single node, asks, and accepts it.
+// recoverNode lists the damage of a single node, and gives up the damaged records if the operator
+// confirms.
 func (c *recoverCmd) recoverNode(e *env, address string) error {
 	conn, err := health.Dial(address)
 	if err != nil {
@@ -111,7 +112,7 @@ func (c *recoverCmd) recoverNode(e *env, address string) error {
 	return c.printJSON(e.stdout, report)
 }
 
-// confirm asks for the number of records, which nobody types by mistake.
+// confirm makes the operator type the number of records, so that nobody confirms by accident.
 func confirm(e *env, records uint64) error {
 	fmt.Fprintf(e.stdout, "\nThis gives up %s for good. Type %d to confirm: ", text.Plural(records, "record"), records)
 	answer := make(chan string, 1)
@@ -130,7 +131,6 @@ func confirm(e *env, records uint64) error {
 	return fmt.Errorf("not confirmed, nothing was changed")
 }
 
-// name returns who accepts the loss.
 func (c *recoverCmd) name() string {
 	if c.By != "" {
 		return c.By
@@ -161,7 +161,7 @@ type recoverReport struct {
 
 // damagedRange is one damaged range as recover and log verify print it.
 type damagedRange struct {
-	Stream   string `json:"stream,omitempty"` // its name, if known
+	Stream   string `json:"stream,omitempty"` // the stream's name, if known
 	StreamID uint64 `json:"streamId"`
 	Shard    string `json:"shard"`
 	Replica  uint64 `json:"replica"`
@@ -171,7 +171,7 @@ type damagedRange struct {
 	After    string `json:"after,omitempty"`  // arrival of the last good record before the range
 	Before   string `json:"before,omitempty"` // arrival of the first good record after the range
 	File     string `json:"file"`
-	Position int64  `json:"position"` // in the file, bytes
+	Position int64  `json:"position"` // byte offset in File
 	Reason   string `json:"reason"`
 }
 
@@ -189,7 +189,6 @@ func damagedRanges(damage []*pb.Damage) []damagedRange {
 	return ranges
 }
 
-// printRanges prints a table with indent before each line.
 func printRanges(w io.Writer, indent string, ranges []damagedRange) {
 	if len(ranges) == 0 {
 		fmt.Fprintln(w, indent+"no damage found")
@@ -214,9 +213,8 @@ type clusterRecovery struct {
 	Recovered []string       `json:"recovered"`
 }
 
-// recoverCluster examines all copies of the shards that can't recover without an
-// operator. Once the operator has accepted the loss, each shard goes on with its best
-// copy.
+// recoverCluster examines all copies of the shards that can't recover without an operator. Once the
+// operator has accepted the loss, each shard continues with its best copy.
 func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 	if c.Yes {
 		return usagef("--yes is for a single node; in a cluster say how many records may be lost, with --accept-loss")
@@ -294,7 +292,6 @@ func listDamage(ctx context.Context, address string) (*pb.ListDamageResponse, er
 	return pb.NewClusterClient(conn).ListDamage(ctx, &pb.ListDamageRequest{})
 }
 
-// printLosses prints the lost shards and their copies as text.
 func printLosses(w io.Writer, report *clusterRecovery) error {
 	if len(report.Shards) == 0 {
 		_, err := fmt.Fprintln(w, "no shard needs to be recovered: each has a leader")

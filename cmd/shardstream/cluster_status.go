@@ -15,7 +15,6 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// clusterStatusCmd is `shardstream cluster status`.
 type clusterStatusCmd struct {
 	brokerFlags
 	JSON     bool          `name:"json" help:"Print JSON, with --watch one object per line."`
@@ -203,7 +202,7 @@ func nonvoters(nodes []string) string {
 	return ", nonvoters " + strings.Join(nodes, ", ")
 }
 
-// age formats the time that has passed since a Unix time in milliseconds, in one unit.
+// age formats the time since the Unix time ms, such as "90s" or "3d".
 func age(ms int64) string {
 	if ms == 0 {
 		return "-"

@@ -26,11 +26,11 @@ type fakeBroker struct {
 	view    *health.View
 	node    string
 	silent  bool // NodeStatus hangs
-	unread  bool // its damage is unknown
-	reading bool // it has not read all of its files yet
+	unread  bool // ListDamage fails
+	reading bool // ListDamage reports an incomplete scan
 
 	proposed []*pb.Command
-	refusals int // how many of the next proposals it refuses
+	refusals int // number of proposals still to refuse
 }
 
 func (f *fakeBroker) WatchMetadata(_ *pb.WatchMetadataRequest, out grpc.ServerStreamingServer[pb.MetadataEvent]) error {
@@ -164,8 +164,8 @@ func TestBrokerWithoutCluster(t *testing.T) {
 	}
 }
 
-// TestSilentNodeDelaysNobody checks that the status appears, without the figures of a node
-// that hangs.
+// TestSilentNodeDelaysNobody checks that cluster status reports a hanging node and does not hang
+// too.
 func TestSilentNodeDelaysNobody(t *testing.T) {
 	v := healthtest.ThreeNodes(3)
 	fakes := serveView(t, v)

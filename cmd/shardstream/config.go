@@ -27,7 +27,7 @@ import (
 type configFile struct {
 	loaded bool
 	values map[string]any
-	err    error // run reports it, without the flag's name that kong would add
+	err    error // reported by run, because kong would prefix an unrelated flag's name
 }
 
 var _ kong.Resolver = (*configFile)(nil)
@@ -67,7 +67,7 @@ func section(values map[string]any, n *kong.Node) map[string]any {
 	return values
 }
 
-// flagValue converts a YAML value to the form in which the command line has it.
+// flagValue converts a YAML value to a form that kong parses like a command-line argument.
 func flagValue(v any) any {
 	switch v := v.(type) {
 	case []any:
@@ -135,7 +135,6 @@ next:
 	return unknown
 }
 
-// hasFlag reports whether the command, a parent or a subcommand has the flag.
 func hasFlag(n *kong.Node, name string) bool {
 	for p := n.Parent; p != nil; p = p.Parent {
 		if hasOwnFlag(p, name) {

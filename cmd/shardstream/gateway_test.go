@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// output collects what a command writes.
+// output collects what a command writes. It is safe for concurrent use.
 type output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -57,7 +57,8 @@ func startCommand(t *testing.T, args ...string) *started {
 	return s
 }
 
-// printed waits until the output matches the expression, and returns its group.
+// printed waits until the output matches the expression. It returns the last group, or the whole
+// match if there is no group.
 func (s *started) printed(expression string) string {
 	s.t.Helper()
 	re := regexp.MustCompile(expression)
@@ -111,8 +112,8 @@ func callKinesis(t *testing.T, endpoint, op, body string) (int, string) {
 	return resp.StatusCode, string(got)
 }
 
-// TestGatewayCommand starts a gateway before its broker, and checks that it reports when it
-// is ready and serves the broker's streams.
+// TestGatewayCommand starts a gateway before its broker, and checks that the gateway becomes ready
+// and serves the broker's streams.
 func TestGatewayCommand(t *testing.T) {
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -181,8 +182,6 @@ func TestWrongGatewayFlags(t *testing.T) {
 	}
 }
 
-// TestWarningWithoutAuthentication checks that a gateway warns if other machines can reach
-// it and it does not authenticate requests.
 func TestWarningWithoutAuthentication(t *testing.T) {
 	g := startCommand(t, "gateway", "--brokers", "127.0.0.1:1", "--listen", ":0", "--http-listen", "")
 	g.printed(`(ANYONE WHO REACHES THIS PORT)`)
@@ -226,7 +225,7 @@ func TestRenewedCertificate(t *testing.T) {
 	serial := func() string {
 		t.Helper()
 		r.mu.Lock()
-		r.lastLook = time.Time{} // the next look is due
+		r.lastLook = time.Time{} // makes the next check due
 		r.mu.Unlock()
 		c, err := r.certificate(&tls.ClientHelloInfo{})
 		if err != nil {

@@ -11,7 +11,6 @@ import (
 	"shardstream/gateway/kms"
 )
 
-// keyringCmd is `shardstream keyring`.
 type keyringCmd struct {
 	Init    keyringInitCmd    `cmd:"" help:"Create a keyring with one key."`
 	Add     keyringAddCmd     `cmd:"" help:"Add a key."`
@@ -34,7 +33,6 @@ Examples:
   aws kinesis start-stream-encryption --stream-name s --encryption-type KMS --key-id alias/orders`
 }
 
-// keyringInitCmd is `shardstream keyring init`.
 type keyringInitCmd struct {
 	File  string   `arg:"" help:"File to create."`
 	Alias []string `placeholder:"NAME" help:"Alias of the key: alias/NAME. Repeatable."`
@@ -79,7 +77,6 @@ func ensureKeyring(path string) error {
 	return nil
 }
 
-// keyringAddCmd is `shardstream keyring add`.
 type keyringAddCmd struct {
 	File  string   `arg:"" help:"The keyring."`
 	Alias []string `placeholder:"NAME" help:"Alias of the key: alias/NAME. Repeatable."`
@@ -101,7 +98,6 @@ func (c *keyringAddCmd) Run(e *env) error {
 	return nil
 }
 
-// changeKey changes one key of a keyring.
 func changeKey(path, keyID string, change func(*kms.KeyringFile, *kms.KeyringKey)) error {
 	f, err := kms.ReadKeyringFile(path)
 	if err != nil {
@@ -115,7 +111,6 @@ func changeKey(path, keyID string, change func(*kms.KeyringFile, *kms.KeyringKey
 	return f.Write(path, false)
 }
 
-// keyringRotateCmd is `shardstream keyring rotate`.
 type keyringRotateCmd struct {
 	File string `arg:"" help:"The keyring."`
 	Key  string `arg:"" help:"Id of a key, or alias/NAME."`
@@ -125,7 +120,6 @@ func (c *keyringRotateCmd) Run(*env) error {
 	return changeKey(c.File, c.Key, func(_ *kms.KeyringFile, k *kms.KeyringKey) { k.Rotate(time.Now()) })
 }
 
-// keyringStateCmd is `shardstream keyring state`.
 type keyringStateCmd struct {
 	File  string `arg:"" help:"The keyring."`
 	Key   string `arg:"" help:"Id of a key, or alias/NAME."`
@@ -136,7 +130,6 @@ func (c *keyringStateCmd) Run(*env) error {
 	return changeKey(c.File, c.Key, func(_ *kms.KeyringFile, k *kms.KeyringKey) { k.State = kms.KeyState(c.State) })
 }
 
-// keyringDefaultCmd is `shardstream keyring default`.
 type keyringDefaultCmd struct {
 	File string `arg:"" help:"The keyring."`
 	Key  string `arg:"" help:"Id of a key, or alias/NAME."`
@@ -146,7 +139,6 @@ func (c *keyringDefaultCmd) Run(*env) error {
 	return changeKey(c.File, c.Key, func(f *kms.KeyringFile, k *kms.KeyringKey) { f.Default = k.ID })
 }
 
-// keyringListCmd is `shardstream keyring list`.
 type keyringListCmd struct {
 	File string `arg:"" help:"The keyring."`
 }

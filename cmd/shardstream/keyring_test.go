@@ -9,7 +9,6 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// TestKeyring runs all keyring commands on one file.
 func TestKeyring(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keyring.yaml")
 	ok := func(args ...string) string {
@@ -51,14 +50,13 @@ func TestKeyring(t *testing.T) {
 	if after, err := os.ReadFile(path); err != nil || string(after) != string(before) {
 		t.Errorf("a refused command changed the keyring: %v", err)
 	}
-	// The file did not change. A usage error names the alias that is taken.
 	status, _, stderr := runCLI(t, "", "keyring", "add", path, "--alias", "orders")
 	if status != exitUsage || !strings.Contains(stderr, "alias orders occurs twice") {
 		t.Errorf("status %d, %q", status, stderr)
 	}
 }
 
-// TestDataKeysOfAStream checks until when an operator is told to keep a wrapping key.
+// TestDataKeysOfAStream checks the time until which an operator must keep a wrapping key.
 func TestDataKeysOfAStream(t *testing.T) {
 	const at = 1_795_507_200_000
 	var out strings.Builder

@@ -33,9 +33,9 @@ type gatewayFlags struct {
 	MaxInFlight     int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait."`
 }
 
-// keyProvider returns the provider of the keys that wrap data keys. If no flag names one,
-// it is the keyring in the file ownKeyring, which is created when first needed. If
-// ownKeyring is "" too, streams can't be encrypted.
+// keyProvider returns the provider of the keys that wrap data keys. The default is the keyring file
+// ownKeyring, which is created on first use. If there is no flag and ownKeyring is "", streams can't
+// be encrypted.
 func (f *gatewayFlags) keyProvider(ctx context.Context, ownKeyring string, logger *slog.Logger) (kms.Provider, error) {
 	switch {
 	case f.KMSKeyring != "" && f.KMSEndpoint != "":
@@ -117,8 +117,8 @@ func (p *kinesisPort) open(ctx context.Context, f *gatewayFlags, logger *slog.Lo
 	return nil
 }
 
-// start serves the API. node is the broker in this process, nil if there is none. Requests
-// for its shards need no network.
+// start serves the API in the background. node is the broker in this process, or nil. The gateway
+// calls that broker without the network.
 func (p *kinesisPort) start(node *broker.Broker, metrics prometheus.Registerer) (err error) {
 	p.config.Registerer = metrics
 	if node != nil {

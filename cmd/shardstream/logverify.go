@@ -21,7 +21,6 @@ type logCmd struct {
 	Verify logVerifyCmd `cmd:"" help:"Check a stopped node's records for damage and gaps."`
 }
 
-// logVerifyCmd is `shardstream log verify DIR`.
 type logVerifyCmd struct {
 	Dir  string `arg:"" help:"Data directory, as given to --data-dir."`
 	JSON bool   `name:"json" help:"Print JSON."`
@@ -85,9 +84,9 @@ type verifyReport struct {
 	OK        bool           `json:"ok"`
 	Replicas  int            `json:"replicas"`
 	Segments  int            `json:"segments"`
-	Batches   int64          `json:"batches"`  // in the journal alone
-	Bytes     int64          `json:"bytes"`    // of segments
-	TornTail  int64          `json:"tornTail"` // bytes of an unfinished write at the journal's end, which is no damage
+	Batches   int64          `json:"batches"`  // batches that are only in the journal
+	Bytes     int64          `json:"bytes"`    // total size of the segments
+	TornTail  int64          `json:"tornTail"` // bytes of an unfinished write at the journal's end; not damage
 	Damage    []damagedRange `json:"damage"`
 	Problems  []string       `json:"problems"`
 	Directory string         `json:"directory"`

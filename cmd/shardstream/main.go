@@ -1,5 +1,4 @@
-// Command shardstream is the project's only binary: the servers, and the clients and
-// tools that go with them.
+// Command shardstream contains the servers, clients and operator tools in one binary.
 //
 // This package turns flags, environment and a configuration file into the Config
 // structs of other packages, handles signals, and starts and stops the parts of each
@@ -28,8 +27,8 @@ const (
 	exitUsage   = 2
 )
 
-// cli is the command line. Help shows the subcommands in this order. Each flag is also
-// SHARDSTREAM_<FLAG> in the environment and a key in the file of --config. A subcommand's
+// cli is the command line. Help shows the subcommands in this order. A flag without the tag env:"-"
+// is also SHARDSTREAM_<FLAG> in the environment and a key in the file of --config. A subcommand's
 // Run method runs it, and its Help method returns what help prints below the first line.
 type cli struct {
 	ConfigFile string `name:"config" placeholder:"FILE" help:"YAML file with flags as keys: at the top for all commands, or below a command's name."`
@@ -57,8 +56,7 @@ and in a YAML file (--config FILE). A flag overrides the environment, and the en
 
 Exit status: 0 done or asked to stop, 1 failure, 2 bad usage.`
 
-// env is the part of the process that a subcommand may use. Tests set it to pipes and
-// their own context.
+// env is the part of the process that a subcommand may use, so that tests can replace it.
 type env struct {
 	ctx    context.Context // ends when the process is asked to stop
 	stdin  io.Reader
@@ -158,7 +156,7 @@ func selectedPath(err error) string {
 	return ""
 }
 
-// commandPath returns a command's name with its parents', such as "log verify".
+// commandPath returns a command's full name, such as "log verify".
 func commandPath(n *kong.Node) string {
 	path := ""
 	for ; n != nil && n.Type == kong.CommandNode; n = n.Parent {

@@ -9,7 +9,6 @@ import (
 	"testing"
 )
 
-// runCLI runs a command in this process, and returns its exit status and output.
 func runCLI(t *testing.T, stdin string, args ...string) (status int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
@@ -84,8 +83,8 @@ func TestHelpHasExamples(t *testing.T) {
 	}
 }
 
-// TestFlagOverEnvironmentOverFile gives tail a bad value for --from in several places. The
-// error names the value that tail used.
+// TestFlagOverEnvironmentOverFile gives tail a bad value for --from in several places. The error
+// names the value that took precedence.
 func TestFlagOverEnvironmentOverFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yaml")
 	write := func(text string) {

@@ -159,7 +159,8 @@ func (c *playgroundCmd) port(node, offset int) string {
 	return net.JoinHostPort(playgroundHost, strconv.Itoa(c.BasePort+10*node+offset))
 }
 
-// ports returns the addresses of all nodes with the same offset.
+// ports returns one address of each node, separated by commas. offset selects the port: 0 for gRPC,
+// 1 for raft, 2 for gossip, 3 for HTTP.
 func (c *playgroundCmd) ports(offset int) string {
 	list := make([]string, c.Nodes)
 	for i := range list {
@@ -194,7 +195,7 @@ func (c *playgroundCmd) gateway(program string) *child.Process {
 
 func (c *playgroundCmd) keyring() string { return filepath.Join(c.Dir, "keyring.yaml") }
 
-// reachable returns an address at which this machine reaches the listener of an address.
+// reachable replaces an unspecified host in a listen address with the loopback address.
 func reachable(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
@@ -203,8 +204,7 @@ func reachable(listen string) string {
 	return listen
 }
 
-// checkPorts fails if a port is in use. Without it, only the children's logs would name the
-// port.
+// checkPorts fails if a port is in use. Otherwise the error would appear only in a child's log.
 func (c *playgroundCmd) checkPorts() error {
 	var taken []string
 	try := func(address string) {

@@ -14,8 +14,8 @@ import (
 	"shardstream/internal/child"
 )
 
-// TestPlaygroundReportsAndRestarts ends a child, and checks what the playground prints and
-// that it restarts the child with --restart.
+// TestPlaygroundReportsAndRestarts checks that the playground reports a child's exit, and restarts
+// the child with --restart.
 func TestPlaygroundReportsAndRestarts(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprint(restart), func(t *testing.T) {

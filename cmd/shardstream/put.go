@@ -18,7 +18,6 @@ import (
 	"shardstream/internal/pipe"
 )
 
-// putCmd is `shardstream put STREAM`.
 type putCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name of the stream."`
 	endpointFlags
@@ -73,7 +72,6 @@ func (c *putCmd) Run(e *env) error {
 	return err
 }
 
-// endpointFlags select the Kinesis endpoint of put and tail.
 type endpointFlags struct {
 	Endpoint string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint, or 'aws' for AWS's endpoint in the region (${default})."`
 	Region   string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"AWS region to sign requests for (${default})."`
@@ -90,7 +88,6 @@ func (f endpointFlags) client(ctx context.Context) (*kinesis.Client, error) {
 	return pipe.NewClient(ctx, f.Endpoint, f.Region)
 }
 
-// keyFlags select the partition key of a line.
 type keyFlags struct {
 	PartitionKey string         `aliases:"key" placeholder:"KEY" xor:"key" help:"One key for all lines: they keep their order, in one shard."`
 	KeyField     int            `placeholder:"N" xor:"key" help:"Use the Nth field of a line as the key, counted from 1."`

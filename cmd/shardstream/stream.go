@@ -15,13 +15,11 @@ import (
 	"shardstream/stream"
 )
 
-// streamCmd is `shardstream stream`.
 type streamCmd struct {
 	List     streamListCmd     `cmd:"" help:"List the streams."`
 	Describe streamDescribeCmd `cmd:"" help:"Show a stream's shards: their brokers and offsets."`
 }
 
-// streamListCmd is `shardstream stream list`.
 type streamListCmd struct {
 	brokerFlags
 	JSON bool `name:"json" help:"Print JSON."`
@@ -89,7 +87,6 @@ func (c *streamListCmd) Run(e *env) error {
 	return table.Flush()
 }
 
-// streamDescribeCmd is `shardstream stream describe NAME`.
 type streamDescribeCmd struct {
 	brokerFlags
 	Name string `arg:"" help:"The stream."`
@@ -114,7 +111,7 @@ type shardRow struct {
 	Parents   []string     `json:"parents"`
 	Factor    uint32       `json:"replicationFactor"`
 	MinInSync uint32       `json:"minInSync"`
-	Leader    string       `json:"leader"` // a node; empty while offline
+	Leader    string       `json:"leader"` // node id; empty while the shard is offline
 	Epoch     uint32       `json:"epoch"`
 	InSync    []string     `json:"inSync"`
 	Replicas  []replicaRow `json:"replicas"`
@@ -228,14 +225,14 @@ func offset(o *uint64) string {
 	return fmt.Sprint(*o)
 }
 
-// dataKeyRow is a data key of a stream as --json prints it. An operator must keep the key
-// that wrapped it until the time in Needed.
+// dataKeyRow is a data key of a stream as --json prints it. An operator must keep the wrapping key
+// until the time in Needed.
 type dataKeyRow struct {
 	ID      uint32 `json:"id"`
 	KeyID   string `json:"keyId"` // of the wrapping key
 	Created string `json:"created"`
-	Retired string `json:"retired,omitempty"`     // absent while it is in use
-	Needed  string `json:"neededUntil,omitempty"` // when its last records expire; absent while it is in use
+	Retired string `json:"retired,omitempty"`     // absent while the key is in use
+	Needed  string `json:"neededUntil,omitempty"` // Retired plus the retention and keyMargin; absent while the key is in use
 }
 
 // keyMargin covers puts in flight and brokers that lag behind. The metadata uses the same
@@ -255,7 +252,6 @@ func dataKeyRows(s *pb.Stream) []dataKeyRow {
 	return rows
 }
 
-// printDataKeys prints the data keys, if there are any.
 func printDataKeys(w io.Writer, rows []dataKeyRow) {
 	for _, r := range rows {
 		if r.Retired == "" {

@@ -7,7 +7,6 @@ import (
 	"shardstream/internal/pipe"
 )
 
-// tailCmd is `shardstream tail STREAM`.
 type tailCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name of the stream."`
 	endpointFlags

@@ -20,7 +20,6 @@ import (
 	"time"
 )
 
-// tlsFlags are the certificate of a gateway.
 type tlsFlags struct {
 	TLSCert string `name:"tls-cert" type:"existingfile" placeholder:"FILE" help:"Serve HTTPS (HTTP/1.1 and h2) with this certificate chain, PEM. Changes take effect within a second."`
 	TLSKey  string `name:"tls-key" type:"existingfile" placeholder:"FILE" help:"The certificate's private key, PEM."`

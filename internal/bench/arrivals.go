@@ -14,8 +14,8 @@ import (
 	"shardstream/internal/wait"
 )
 
-// EndToEnd measures the time from a put to its arrival at readers that poll, one for
-// each shard. They pause for poll after an empty answer.
+// EndToEnd measures the time from a put until a polling reader gets the record. Each shard has one
+// reader, which pauses for poll after an empty answer.
 func (s *Stream) EndToEnd(ctx context.Context, l Load, poll time.Duration) (*Result, error) {
 	p := s.newPuts(l, 0)
 	a, err := startPolling(ctx, p, poll)
@@ -51,8 +51,7 @@ type arrivals struct {
 	changed chan struct{} // gets a value when count has grown
 }
 
-// arrived reads the stamp of a record, and adds the time since the record was sent to
-// latency. It reports whether the record belongs to the load.
+// arrived reports whether a record belongs to the load. If so, it adds the record's age to latency.
 func (a *arrivals) arrived(g client.Got, latency *hdrhistogram.Histogram) bool {
 	stamp, _, ours := a.puts.format.Read(g.Data)
 	if ours {
@@ -88,7 +87,7 @@ func (a *arrivals) finish(want int64) {
 	a.wg.Wait()
 }
 
-// polling has one reader per shard, which reads the records that arrive after its start.
+// polling runs one reader per shard, starting at LATEST.
 type polling struct {
 	arrivals
 	readers []*pollingReader
@@ -100,8 +99,8 @@ type pollingReader struct {
 	last    string // text of the last error
 }
 
-// startPolling returns when every reader is at the end of its shard. So the readers get all
-// records that are put afterwards.
+// startPolling returns when every reader is at the end of its shard, so the readers get all records
+// that are put afterwards.
 func startPolling(ctx context.Context, p *puts, poll time.Duration) (*polling, error) {
 	ctx, stop := context.WithCancel(ctx)
 	a := &polling{arrivals: arrivals{puts: p, stop: stop, changed: make(chan struct{}, 1)}}
@@ -137,7 +136,7 @@ func (a *polling) read(ctx context.Context, cursor *cursor, r *pollingReader, po
 		case err != nil && ctx.Err() == nil:
 			r.errors++
 			r.last = err.Error()
-			_ = wait.For(ctx, max(poll, 10*time.Millisecond)) // the loop checks ctx
+			_ = wait.For(ctx, max(poll, 10*time.Millisecond))
 		case caughtUp:
 			_ = wait.For(ctx, poll)
 		}

@@ -15,16 +15,15 @@ import (
 	"shardstream/internal/wait"
 )
 
-// Drain describes how a measurement reads the stream.
 type Drain struct {
 	Connections int // each reads a share of the shards
 	Duration    time.Duration
 	Limit       int // maximum number of records in one GetRecords
 	Records     int // number of records to put first if Open created the stream
-	Size        int // of these records' data in bytes
+	Size        int // bytes of data in each of those records
 }
 
-// Get measures GetRecords from the stream's beginning to its end.
+// Get measures GetRecords. It reads from the stream's beginning to its end, for at most d.Duration.
 func (s *Stream) Get(ctx context.Context, d Drain) (*Result, error) {
 	if s.created && d.Records > 0 {
 		p := s.newPuts(Load{Connections: 4, Duration: time.Hour, Size: d.Size, Keys: 1000}, 500)
@@ -101,7 +100,7 @@ func (r *drainReader) read(ctx context.Context, s *Stream, limit int, records, b
 					return unlessEnded(ctx, err)
 				}
 				r.errors[api.code]++
-				_ = wait.For(ctx, 200*time.Millisecond) // the loop checks ctx
+				_ = wait.For(ctx, 200*time.Millisecond)
 				continue
 			}
 			_ = r.latency.RecordValue(max(1, time.Since(start).Microseconds()))
@@ -113,7 +112,7 @@ func (r *drainReader) read(ctx context.Context, s *Stream, limit int, records, b
 	return nil
 }
 
-// unlessEnded returns err, or nil if ctx has ended, because that caused the error.
+// unlessEnded returns err, or nil if ctx has ended: a cancelled read is not a failure.
 func unlessEnded(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil

@@ -15,11 +15,10 @@ import (
 	"shardstream/internal/wait"
 )
 
-// Load describes what a measurement puts.
 type Load struct {
 	Connections int // each has one request in flight
 	Duration    time.Duration
-	Size        int     // of a record's data in bytes, at least MinSize
+	Size        int     // bytes of data per record, at least MinSize
 	Keys        int     // partition keys of each connection
 	Rate        float64 // records a second over all connections; 0: as many as possible
 	Verify      bool    // read everything back and check it
@@ -39,7 +38,7 @@ func (s *Stream) Put(ctx context.Context, l Load, batch int) (*Result, error) {
 	return p.result(ctx, mode)
 }
 
-// puts puts records over a number of connections, with one writer each.
+// puts is a running load, with one writer per connection.
 type puts struct {
 	Load
 	stream *Stream
@@ -51,7 +50,7 @@ type puts struct {
 	took    time.Duration
 	writers []*writer
 
-	acknowledged atomic.Int64 // records
+	acknowledged atomic.Int64
 }
 
 // writer is the part of a load that uses one connection. Only its goroutine may use it until
@@ -60,12 +59,12 @@ type writer struct {
 	puts     *puts
 	put      *client.Put
 	latency  *hdrhistogram.Histogram // microseconds
-	requests int64                   // those that stored at least one record
-	errors   map[string]int64        // by code: records of PutRecords, requests of PutRecord
+	requests int64                   // requests answered with status 200
+	errors   map[string]int64        // by error code: failed requests, and failed records of a PutRecords
 
 	// These fields are for Load.Verify.
-	acks []uint64          // by the record's number, the place that was acknowledged; 0: none was
-	last map[string]string // by shard, the greatest sequence number acknowledged
+	acks []uint64          // by Stamp.Seq: the result of place, or 0 if unacknowledged
+	last map[string]string // by shard: the sequence number that was acknowledged last
 	bad  []string          // descriptions of wrong acknowledgements
 }
 
@@ -87,7 +86,8 @@ func (s *Stream) newPuts(l Load, batch int) *puts {
 	return p
 }
 
-// run puts until the time is up or ctx ends, and waits for the last answers.
+// run puts until the time is up, p.most records are acknowledged or ctx ends. It waits for the last
+// answers.
 func (p *puts) run(ctx context.Context, mode string) {
 	last := int64(0)
 	defer text.Progress(p.stream.Progress, func(since time.Duration) string {
@@ -138,7 +138,7 @@ func (w *writer) run(ctx context.Context, number int) {
 		case err != nil:
 			w.errors["(connection)"]++
 			w.readAnswer(first, nil)
-			_ = wait.For(ctx, 20*time.Millisecond) // the loop checks ctx
+			_ = wait.For(ctx, 20*time.Millisecond)
 			continue
 		case status != 200:
 			code := client.ErrorCode(answer)
@@ -216,7 +216,7 @@ func (w *writer) acknowledge(seq uint64, r client.PutResult) {
 	w.last[string(r.ShardID)] = string(r.SequenceNumber)
 }
 
-// lessSequence compares sequence numbers as whole numbers. "" is less than all.
+// lessSequence reports whether a is numerically less than b. "" is less than every number.
 func lessSequence(a, b string) bool {
 	if len(a) != len(b) {
 		return len(a) < len(b)

@@ -15,22 +15,21 @@ import (
 	"shardstream/internal/text"
 )
 
-// Result is the result of a measurement.
 type Result struct {
 	Mode             string           `json:"mode"`
 	Endpoint         string           `json:"endpoint"`
 	Stream           string           `json:"stream,omitempty"`
 	Shards           int              `json:"shards,omitempty"`
 	Connections      int              `json:"connections"`
-	Size             int              `json:"size"`            // of a record's data, bytes
+	Size             int              `json:"size"`            // bytes of data per record
 	Batch            int              `json:"batch,omitempty"` // records in a PutRecords
-	Rate             float64          `json:"rate,omitempty"`  // records a second asked for
+	Rate             float64          `json:"rate,omitempty"`  // target rate in records per second
 	Seconds          float64          `json:"seconds"`
 	Requests         int64            `json:"requests"`
 	Records          int64            `json:"records"`
 	Bytes            int64            `json:"bytes"` // of data
 	RecordsPerSecond float64          `json:"recordsPerSecond"`
-	MBPerSecond      float64          `json:"mbPerSecond"` // 1,000,000 bytes
+	MBPerSecond      float64          `json:"mbPerSecond"` // 1 MB is 1,000,000 bytes
 	Latency          Latency          `json:"latency"`     // of a request
 	EndToEnd         *Arrivals        `json:"endToEnd,omitempty"`
 	Subscriptions    int              `json:"subscriptions,omitempty"`
@@ -49,7 +48,7 @@ type Latency struct {
 	Max  float64 `json:"max"`
 }
 
-// Arrivals is the time that records took from put to get.
+// Arrivals describes how many records reached the readers, and how long after their puts.
 type Arrivals struct {
 	Records int64   `json:"records"`
 	Latency Latency `json:"latency"`
@@ -74,7 +73,7 @@ func (r *Result) addErrors(errs map[string]int64) {
 	}
 }
 
-// finish computes the figures that depend on others.
+// finish computes the latency percentiles and the rates.
 func (r *Result) finish(latency *hdrhistogram.Histogram) {
 	r.Latency = summarize(latency)
 	if r.Seconds > 0 {
@@ -107,7 +106,6 @@ func (r *Result) errorList() string {
 	return strings.Join(list, ", ")
 }
 
-// Print writes the result as text or as JSON.
 func (r *Result) Print(w io.Writer, asJSON bool) error {
 	if asJSON {
 		encoder := json.NewEncoder(w)

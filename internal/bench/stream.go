@@ -19,17 +19,15 @@ import (
 	"shardstream/internal/wait"
 )
 
-// Config selects the endpoint and the stream to measure.
 type Config struct {
 	Target   *client.Target
 	Endpoint string    // for the result
 	Name     string    // of the stream
 	Shards   int       // of the stream, if Open creates it
 	Keep     bool      // Close does not delete a created stream
-	Progress io.Writer // gets a progress line if it is a terminal
+	Progress io.Writer // a terminal for the progress line; other writers get nothing
 }
 
-// Stream is the stream under load.
 type Stream struct {
 	Config
 	control *client.Conn // for the calls that are not measured
@@ -59,7 +57,7 @@ func Open(ctx context.Context, cfg Config) (*Stream, error) {
 	return s, nil
 }
 
-// Close deletes the stream if Open created it, even if ctx has ended.
+// Close deletes the stream if Open created it and Keep is false, even if ctx has ended.
 func (s *Stream) Close(ctx context.Context) {
 	if s.created && !s.Keep {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
@@ -69,8 +67,8 @@ func (s *Stream) Close(ctx context.Context) {
 	s.control.Close()
 }
 
-// await waits until the stream is ACTIVE, and creates it if it is absent. If a
-// previous run is still deleting it, await waits for that first.
+// await waits until the stream is ACTIVE or UPDATING, and creates it if it is absent. If a previous
+// run's stream is still DELETING, await waits for the deletion first.
 func (s *Stream) await(ctx context.Context) error {
 	for {
 		status, err := s.status(ctx)

@@ -53,7 +53,7 @@ type subscribers struct {
 	all       []*subscriber
 }
 
-// subscriber is one subscription. Only its goroutine uses it.
+// subscriber is one subscription. Only its goroutine may use it until the load has ended.
 type subscriber struct {
 	consumer, shard string
 	latency         *hdrhistogram.Histogram // microseconds
@@ -62,9 +62,9 @@ type subscriber struct {
 	errors          map[string]int64
 }
 
-// startSubscribers registers the consumers, and returns when all subscriptions have
-// begun. So they get all records that are put afterwards. The caller must deregister the
-// consumers, even after an error.
+// startSubscribers registers the consumers, and returns when all subscriptions have begun, so they
+// get all records that are put afterwards. The caller must deregister the consumers, even after an
+// error.
 func startSubscribers(ctx context.Context, p *puts, consumers int, http2 bool) (*subscribers, error) {
 	running, stop := context.WithCancel(ctx)
 	a := &subscribers{
@@ -92,7 +92,7 @@ func startSubscribers(ctx context.Context, p *puts, consumers int, http2 bool) (
 		}
 	}
 	ready := make(chan struct{})
-	a.wg.Go(func() { // ends with the readers at the latest
+	a.wg.Go(func() { // ends at the latest when the readers end
 		begun.Wait()
 		close(ready)
 	})
@@ -175,7 +175,7 @@ func (a *subscribers) read(ctx context.Context, r *subscriber, events *client.Ev
 				default:
 				}
 				r.errors["(subscription) "+err.Error()]++
-				_ = wait.For(ctx, time.Second) // the loop checks ctx
+				_ = wait.For(ctx, time.Second)
 			}
 			if events, err = a.subscribe(ctx, r); err == nil {
 				break

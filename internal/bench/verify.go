@@ -15,18 +15,17 @@ import (
 type Verified struct {
 	OK           bool     `json:"ok"`
 	Acknowledged int64    `json:"acknowledged"`
-	Found        int64    `json:"found"`      // of this load, each counted once
-	Unknown      int64    `json:"unknown"`    // found, but the answer to their put was lost
+	Found        int64    `json:"found"`      // distinct records of this load
+	Unknown      int64    `json:"unknown"`    // found, but not acknowledged
 	Lost         int64    `json:"lost"`       // acknowledged, but not found
 	Twice        int64    `json:"twice"`      // found more than once
-	Misplaced    int64    `json:"misplaced"`  // their shard or sequence number differs from the acknowledged one
+	Misplaced    int64    `json:"misplaced"`  // shard or sequence number differs from the acknowledgement
 	Disordered   int64    `json:"disordered"` // found after a later record of their key
 	NotRising    int64    `json:"notRising"`  // sequence number not above the previous one in the shard
-	Damaged      int64    `json:"damaged"`    // their data or key differs from what was put
+	Damaged      int64    `json:"damaged"`    // data or key differs from what was put
 	Examples     []string `json:"examples,omitempty"`
 }
 
-// String describes the outcome in one line.
 func (v *Verified) String() string {
 	s := fmt.Sprintf("%s acknowledged", text.Count(v.Acknowledged))
 	if v.OK {
@@ -48,8 +47,8 @@ type verifier struct {
 
 	mu    sync.Mutex
 	v     Verified
-	found [][]bool  // by writer and number
-	last  [][]int64 // by writer and key: the highest number found, -1 for none
+	found [][]bool  // by Stamp.Writer and Stamp.Seq
+	last  [][]int64 // by writer and key: the highest Stamp.Seq found, or -1
 }
 
 // verify reads every shard from its beginning and checks the load's records. It

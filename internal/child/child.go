@@ -24,9 +24,9 @@ const killAfter = 10 * time.Second
 
 // Process is a child process. Start can run it again after it has ended.
 type Process struct {
-	// Set once.
+	// The caller sets these fields before the first Start.
 	Name    string
-	Dir     string // contains its log and the file "pid"
+	Dir     string // contains the files "log" and "pid"
 	Program string
 	Args    []string
 	Ready   string // URL that answers 200 when the process serves
@@ -41,8 +41,8 @@ type Process struct {
 // LogPath returns the file with the output of the process.
 func (n *Process) LogPath() string { return filepath.Join(n.Dir, "log") }
 
-// Start runs the process. If it ends before Stop, Start sends n to ended, which must have
-// room for all processes that use it.
+// Start starts the process. If the process ends before Stop, n is sent to ended. The channel must
+// have room for all processes that share it.
 func (n *Process) Start(s *Spawner, ended chan<- *Process) error {
 	if err := os.MkdirAll(n.Dir, 0o755); err != nil {
 		return err
@@ -86,14 +86,14 @@ func (n *Process) PID() int {
 	return n.process.Pid
 }
 
-// Outcome describes the end of the process.
+// Outcome describes how the process ended, such as "exit status 1".
 func (n *Process) Outcome() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.state.String()
 }
 
-// Killed reports whether a signal ended the process. The log has no reason in this case.
+// Killed reports whether a signal ended the process. If so, the log does not say why.
 func (n *Process) Killed() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -183,14 +183,14 @@ func signalUnlessDone(p *os.Process, s syscall.Signal) {
 	}
 }
 
-// Spawner starts child processes that die with this one. Linux kills such children when the
-// thread that started them ends. So one goroutine, which keeps its thread, starts them all.
+// Spawner starts child processes that die with this process. Linux kills a child with Pdeathsig when
+// the thread that started it ends, so one goroutine with a locked thread starts all children.
 type Spawner struct {
 	requests chan func()
 	done     sync.WaitGroup
 }
 
-// NewSpawner returns a spawner. Close ends it.
+// NewSpawner returns a spawner that the caller must close.
 func NewSpawner() *Spawner {
 	s := &Spawner{requests: make(chan func())}
 	s.done.Go(func() {
@@ -208,7 +208,6 @@ func (s *Spawner) Close() {
 	s.done.Wait()
 }
 
-// start runs a program whose output goes to log.
 func (s *Spawner) start(program string, args []string, log *os.File) (*exec.Cmd, error) {
 	cmd := exec.Command(program, args...)
 	cmd.Stdout, cmd.Stderr = log, log

@@ -12,7 +12,6 @@ import (
 	"testing"
 )
 
-// shell returns a process that runs a script.
 func shell(t *testing.T, name, script string) *Process {
 	t.Helper()
 	return &Process{Name: name, Dir: filepath.Join(t.TempDir(), name), Program: "/bin/sh", Args: []string{"-c", script}}

@@ -1,5 +1,5 @@
-// Package durable writes small files and directory entries so that they survive a power
-// loss. After a power loss, a file has either its old content or the new one.
+// Package durable writes small files and directory entries so that they survive a power loss. After
+// a power loss, a file has either its old content or its new content.
 package durable
 
 import (

@@ -14,13 +14,13 @@ import (
 	"shardstream/stream"
 )
 
-// Severity orders findings. A cluster with notes only is healthy.
+// Severity ranks findings. A cluster that has only notes is healthy.
 type Severity string
 
 const (
 	Critical Severity = "critical" // requests fail now, or records are not safe
 	Warning  Severity = "warning"  // one more failure could become critical
-	Note     Severity = "note"     // for information
+	Note     Severity = "note"
 )
 
 // Finding is one problem and its remedy.
@@ -58,7 +58,6 @@ type CatchUp struct {
 	Total     uint64 `json:"totalBytes"`
 }
 
-// Examine finds what is wrong with a cluster.
 func Examine(v *View) *Report {
 	x := &examiner{v: v, h: &Report{}, answers: make(map[string]bool), live: make(map[string]bool), brokers: make(map[string]*pb.Broker)}
 	for _, b := range v.Meta.Brokers {
@@ -82,8 +81,8 @@ type examiner struct {
 	v       *View
 	h       *Report
 	brokers map[string]*pb.Broker
-	answers map[string]bool // by node: it answered
-	live    map[string]bool // by node: it answered and is not fenced
+	answers map[string]bool // nodes that answered
+	live    map[string]bool // nodes that answered and are not fenced
 
 	noMajority bool // the metadata can't change
 }
@@ -92,8 +91,8 @@ func (x *examiner) find(s Severity, do, what string, args ...any) {
 	x.h.Findings = append(x.h.Findings, Finding{Severity: s, What: fmt.Sprintf(what, args...), Do: do})
 }
 
-// raft checks that the metadata can change. Without that, no shard fails over, no
-// stream is created and no node joins.
+// raft checks that the metadata can change. If it can't, no shard fails over, no stream is created
+// and no node joins.
 func (x *examiner) raft() {
 	raft := x.v.Raft()
 	servers := make(map[string]int)
@@ -108,8 +107,8 @@ func (x *examiner) raft() {
 		voters = append(voters, s.NodeId)
 		switch {
 		case servers[s.NodeId] > 1:
-			// A node that lost its disk joins raft as another server (I18). This
-			// is the server of the lost disk, and it never votes again.
+			// A node that lost its disk rejoins raft as a new server (I18). s is the old server, which
+			// never votes again.
 			servers[s.NodeId]--
 			silent, lost = append(silent, s.NodeId), append(lost, s.NodeId)
 		case !x.answers[s.NodeId]:
@@ -209,8 +208,8 @@ func (x *examiner) nodes() {
 	}
 }
 
-// clockLimit is how far a broker's clock may differ from the cluster's time. Records
-// are stamped within a second of the cluster's time in any case.
+// clockLimit is the offset from the cluster's time at which a broker's clock causes a warning.
+// Arrival times stay within a second of the cluster's time regardless.
 const clockLimit = 5 * time.Second
 
 // clock reports a broker whose clock is far from the cluster's time.
@@ -244,7 +243,6 @@ func (x *examiner) limits() {
 	}
 }
 
-// draining reports how far a drain is.
 func (x *examiner) draining(node string) {
 	m := Drain(x.v, node)
 	switch {
@@ -271,9 +269,9 @@ func reason(b *pb.Broker) string {
 	return " (" + b.Reason + ")"
 }
 
-// group is a number of shards with the same problem and the same remedy.
+// group collects shards with the same problem and the same remedy.
 type group struct {
-	names []string // the names of the first three
+	names []string // of the first three shards
 	count int
 }
 
@@ -299,8 +297,8 @@ func (g *group) String() string {
 	return s
 }
 
-// shards reports problems of shards, grouped by remedy: a dead node with ten
-// thousand shards makes one line.
+// shards reports the problems of shards, grouped by remedy, so that a dead node with ten thousand
+// shards does not cause ten thousand lines.
 func (x *examiner) shards() {
 	offline, waiting, lost, stranded, under, leaderSilent := groups{}, groups{}, groups{}, groups{}, groups{}, groups{}
 	for _, name := range x.v.Meta.Names {
@@ -393,8 +391,8 @@ func (x *examiner) liveNodes() (n int) {
 // shardPlace has the nodes of a shard's in-sync set, sorted by name.
 type shardPlace struct {
 	inSync    []string
-	electable []string // those whose copy is sound
-	silent    []string // those that are not live, or whose disk is lost
+	electable []string // nodes with a sound copy
+	silent    []string // nodes that are not live or have lost their disk
 }
 
 func (x *examiner) placeOf(shard *pb.Shard) (p shardPlace) {
@@ -440,7 +438,7 @@ func (x *examiner) barred() {
 	}
 }
 
-// progress adds up the leaders' reports about replicas that are behind.
+// progress reports replicas that are catching up or damaged, and a rebalance in progress.
 func (x *examiner) progress() {
 	behind := make(map[string]*CatchUp)
 	damaged := make(map[string]int)

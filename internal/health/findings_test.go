@@ -11,7 +11,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// fence changes the metadata as the fencing of a node does.
+// fence changes the view's metadata as if the controller had fenced the node.
 func fence(v *health.View, node int) {
 	id := fmt.Sprintf("node-%d", node)
 	v.Meta.Brokers[node-1].State = pb.BrokerState_BROKER_STATE_FENCED
@@ -328,8 +328,8 @@ func TestLosses(t *testing.T) {
 	}
 }
 
-// The best copy is the one that lacks the fewest records of the shard's history,
-// whatever the reason: a short end, damage, or records of a deposed leader.
+// TestRecoveryTakesTheCopyThatLacksLeast checks that a missing record counts the same whatever the
+// cause: a short log, damage, or records of a deposed leader in its place.
 func TestRecoveryTakesTheCopyThatLacksLeast(t *testing.T) {
 	epochs := func(pairs ...uint64) (table []*pb.EpochStart) {
 		for i := 0; i < len(pairs); i += 2 {

@@ -19,10 +19,10 @@ type Movement struct {
 	UnderWay int      `json:"replicasUnderWay"`
 	Bytes    uint64   `json:"bytesLeft"`
 	Seconds  int64    `json:"secondsLeft"` // -1: unknown
-	Blocked  []string `json:"blocked"`     // why it can't finish, and what to do
+	Blocked  []string `json:"blocked"`     // obstacles to the movement, with their remedies
 }
 
-// Drain returns what a broker still holds.
+// Drain returns what the drain of a broker still has to move.
 func Drain(v *View, node string) Movement {
 	m := Movement{Seconds: -1, Blocked: []string{}}
 	leaders := v.Leaders()
@@ -78,8 +78,8 @@ func Drain(v *View, node string) Movement {
 	return m
 }
 
-// Rebalance returns what a rebalance still has to do: replicas that are being
-// copied, and those that brokers have above an even share.
+// Rebalance estimates what a rebalance still has to move, from the replicas that are being copied
+// and the replicas that brokers have above an even share.
 func Rebalance(v *View) Movement {
 	m := Movement{Seconds: -1, Blocked: []string{}, Done: v.Meta.Cluster.GetRebalancingSinceMs() == 0}
 	if m.Done {
@@ -131,7 +131,6 @@ func Rebalance(v *View) Movement {
 	return m
 }
 
-// String describes the movement in one line.
 func (m Movement) String() string {
 	parts := []string{text.Plural(m.Replicas, "replica") + " left"}
 	if m.Leaders > 0 {

@@ -10,12 +10,12 @@ import (
 	"shardstream/stream"
 )
 
-// Loss is a shard without a sound in-sync copy, and what is left of it.
+// Loss describes an offline shard and its remaining copies.
 type Loss struct {
 	Stream string `json:"stream"`
 	Shard  string `json:"shard"`
-	// Waits names brokers that are down and may have every record. While there is
-	// one, the shard is recovered only if the operator declares it gone.
+	// Waits names the brokers that are down and may have every record. The shard can't be recovered
+	// until the operator declares them all gone.
 	Waits  []string `json:"waitsFor"`
 	Copies []Copy   `json:"copies"` // the best first
 	// Known is the number of committed records that the best copy lacks. Most also counts
@@ -27,7 +27,7 @@ type Loss struct {
 	shard *pb.Shard
 }
 
-// Copy is one copy of a shard on a disk that answers.
+// Copy is a copy of a shard on a broker that answers.
 type Copy struct {
 	Node      string   `json:"node"`
 	Replica   uint64   `json:"replica"`
@@ -38,10 +38,9 @@ type Copy struct {
 	End       uint64   `json:"end"`
 	Last      string   `json:"lastArrival,omitempty"`
 	Damaged   []uint64 `json:"damaged,omitempty"` // pairs of start and end
-	Lacks     uint64   `json:"lacks"`             // records that any copy mentions
+	Lacks     uint64   `json:"lacks"`             // missing records, up to the highest End of any copy
 
-	// Shared is the end of the history that the copy has in common with the newest
-	// one. Records after it were never committed.
+	// Shared is the offset up to which this copy agrees with the copy that has the newest epoch.
 	Shared uint64 `json:"-"`
 
 	incarnation uint64
@@ -49,7 +48,6 @@ type Copy struct {
 	damage      []*pb.Damage
 }
 
-// DamagedRecords returns how many records of the copy are damaged.
 func (c *Copy) DamagedRecords() (n uint64) {
 	for _, d := range c.damage {
 		n += Records(d.GetStart(), d.GetEnd())
@@ -65,9 +63,8 @@ func Records(start, end uint64) uint64 {
 	return end - start
 }
 
-// Losses finds the shards that only an operator can bring back, and what each copy
-// of them has. damage lists the damaged ranges of each node, and gone the nodes whose
-// disks will not return.
+// Losses returns the offline shards and what each of their copies has. damage lists the damaged
+// ranges by node. gone names the nodes whose disks will not return.
 func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 	losses := []*Loss{}
 	eachShard(v, func(s *pb.Shard) {
@@ -89,20 +86,20 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 	return losses
 }
 
-// Recoverable reports whether the shard can go on with its best copy.
+// Recoverable reports whether the shard can continue with its best copy.
 func (l *Loss) Recoverable() bool { return len(l.Waits) == 0 && len(l.Copies) > 0 }
 
-// ReadOnly reports whether the recovered shard will accept no puts: followers can't
-// copy a damaged range, so it never has enough in-sync replicas.
+// ReadOnly reports whether the recovered shard will accept no puts: followers can't copy a damaged
+// range, so the shard never has enough in-sync replicas.
 func (l *Loss) ReadOnly() bool {
 	return l.Recoverable() && l.Copies[0].DamagedRecords() > 0 && l.shard.MinInSync > 1
 }
 
-// compare finds out what each copy lacks, and sorts the copies by that.
+// compare computes how many records each copy lacks, and sorts the best copy first.
 //
-// The copy with the records of the newest leader has the shard's true history as far
-// as that copy goes. A longer copy with older records has some that were never
-// committed, so it counts only up to the offset where the two differ.
+// The copy with the newest epoch has the shard's true history, as far as that copy goes. A copy with
+// an older epoch may end in uncommitted records, so it counts only up to the offset where the two
+// copies diverge.
 func (l *Loss) compare() {
 	if len(l.Copies) == 0 {
 		return
@@ -118,7 +115,7 @@ func (l *Loss) compare() {
 		l.Copies[i].Lacks = l.Copies[i].lacks(newest.Start, end)
 	}
 	slices.SortFunc(l.Copies, func(x, y Copy) int {
-		// Of equal copies the undamaged one is better: followers can't copy a hole.
+		// In a tie, less damage wins, because followers can't copy a hole.
 		return cmp.Or(cmp.Compare(x.Lacks, y.Lacks), cmp.Compare(x.DamagedRecords(), y.DamagedRecords()),
 			cmp.Compare(x.Node, y.Node), cmp.Compare(x.Replica, y.Replica))
 	})
@@ -126,8 +123,8 @@ func (l *Loss) compare() {
 	l.Known = l.Copies[0].lacks(newest.Start, l.highest(func(c *Copy) uint64 { return min(c.HW, c.Shared) }))
 }
 
-// sharedWith returns the offset up to which two copies are the same: in the newest
-// epoch that both have, the smaller of its two ends (I5).
+// sharedWith returns the offset up to which two copies agree: the lower of the offsets at which
+// their newest common epoch ends (I5).
 func (c *Copy) sharedWith(other *Copy) uint64 {
 	for _, e := range slices.Backward(c.epochs) {
 		if end := other.endOf(e.Epoch); end > 0 {

@@ -1,8 +1,6 @@
-// Package health finds out how a cluster is and what to do about it, for the
-// operators' commands.
+// Package health diagnoses a cluster and suggests remedies, for the operator commands.
 //
-// A View holds what the brokers answered. Everything else in the package is a
-// pure function of a View: the same answers give the same words.
+// A View holds what the brokers answered. The diagnosis reads the View and makes no further calls.
 package health
 
 import (
@@ -28,16 +26,15 @@ import (
 
 const (
 	connectTimeout = 3 * time.Second // the kernel answers, however busy the broker is
-	// greetTimeout bounds the wait for the first bytes on a connection, which a process
-	// sends by itself unless it hangs or is paused.
+	// greetTimeout bounds the wait for the first bytes on a connection. A gRPC server sends them
+	// unasked, unless it hangs or is paused.
 	greetTimeout = 3 * time.Second
 	nodesAtOnce  = 32
 )
 
-// MaxSilence is how long a broker may send nothing while it prepares or sends an
-// answer. There is no limit for the whole answer, since it grows with the number of
-// shards: for 100,000, a broker on a busy machine prepares it for more than 5 s. Tests
-// shorten MaxSilence.
+// MaxSilence is how long a broker may send nothing during a call. The whole call has no timeout,
+// because the answer grows with the number of shards: with 100,000 shards, a busy broker needs more
+// than 5 s to prepare it. Tests shorten MaxSilence.
 var MaxSilence = 15 * time.Second
 
 // View is the metadata as one broker has it, and what each node reports.
@@ -47,14 +44,13 @@ type View struct {
 	Nodes   map[string]*Node // by node id, all brokers in the metadata
 }
 
-// Node is what a node reports about itself.
 type Node struct {
-	Status  *pb.NodeStatusResponse // nil: it did not answer
-	Problem string                 // why it did not
+	Status  *pb.NodeStatusResponse // nil if the node did not answer
+	Problem string                 // why Status is nil
 }
 
-// Look reads the metadata from the first address that answers. It asks no node
-// about itself: see AskNodes.
+// Look reads the metadata from the first address that answers. View.Nodes stays nil until AskNodes
+// is called.
 func Look(ctx context.Context, addresses []string) (*View, error) {
 	var errs []error
 	for _, a := range addresses {
@@ -81,7 +77,7 @@ type oneLine struct{ error }
 func (e oneLine) Error() string { return strings.ReplaceAll(e.error.Error(), "\n", "; ") }
 func (e oneLine) Unwrap() error { return e.error }
 
-// Dial connects to a broker's gRPC port.
+// Dial returns a client for a broker's gRPC port. The client connects on its first call.
 func Dial(address string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address, append(more, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)))...)
@@ -96,7 +92,7 @@ var NoSilence = grpc.WithContextDialer(func(ctx context.Context, address string)
 
 type noSilenceConn struct {
 	net.Conn
-	limit time.Duration // of the next read
+	limit time.Duration // timeout of the next read
 }
 
 func (c *noSilenceConn) Read(p []byte) (int, error) {
@@ -108,7 +104,7 @@ func (c *noSilenceConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// fetchMetadata opens a watch and reads its first step, which holds everything.
+// fetchMetadata opens a watch and reads its first step, which is a complete snapshot.
 func fetchMetadata(ctx context.Context, address string) (*metadata.View, error) {
 	conn, err := Dial(address, NoSilence)
 	if err != nil {
@@ -149,7 +145,7 @@ func (v *View) Loads() (leaders, replicas, inSync map[string]int) {
 	return leaders, replicas, inSync
 }
 
-// AskNodes asks all brokers about themselves at once.
+// AskNodes fills v.Nodes with the status of each broker. It asks the brokers concurrently.
 func (v *View) AskNodes(ctx context.Context, req *pb.NodeStatusRequest) {
 	v.Nodes = make(map[string]*Node)
 	slots := make(chan struct{}, nodesAtOnce)
@@ -193,7 +189,7 @@ func askNode(ctx context.Context, address, node string, req *pb.NodeStatusReques
 	return answer, ""
 }
 
-// BrokerError describes a failed call to a broker in words for users.
+// BrokerError turns the error of a call to a broker into a message for users.
 func BrokerError(address string, err error) error {
 	return fmt.Errorf("broker %s: %s", address, reasonOf(err))
 }
@@ -264,7 +260,7 @@ func (r Raft) Role(node string) string {
 	return ""
 }
 
-// Members returns the members by gossip, as reported by the node that sees the most.
+// Members returns the longest list of gossip members that any node reported.
 func (v *View) Members() (best []*pb.Member) {
 	for _, name := range sortedKeys(v.Nodes) {
 		if m := v.Nodes[name].Status.GetMembers(); len(m) > len(best) {

@@ -20,10 +20,9 @@ import (
 	"github.com/aws/smithy-go/logging"
 )
 
-// NewClient returns an SDK client for the endpoint with a URL, or for AWS's own endpoint if
-// the URL is "". With a URL it needs no AWS configuration, because it signs with invented
-// credentials if there are none. It retries calls until their context ends, so that a
-// pipeline survives the failover or restart of a broker.
+// NewClient returns an SDK client for the URL endpoint, or for AWS if endpoint is "". With a URL,
+// the client signs with dummy credentials if none are configured. It retries calls until their
+// context ends, so that a pipeline survives a broker's failover or restart.
 func NewClient(ctx context.Context, endpoint, region string) (*kinesis.Client, error) {
 	own := endpoint != ""
 	options := []func(*config.LoadOptions) error{
@@ -60,8 +59,8 @@ func NewClient(ctx context.Context, endpoint, region string) (*kinesis.Client, e
 	}), nil
 }
 
-// fewAttempts limits the retries of a call. The first call of a command uses it, so that a
-// wrong endpoint soon leads to an error.
+// fewAttempts limits the retries of a call, so that the user soon hears of a wrong or unreachable
+// endpoint.
 func fewAttempts(o *kinesis.Options) { o.RetryMaxAttempts = 3 }
 
 // errorCode returns the AWS error code in err, "" if there is none.

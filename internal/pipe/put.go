@@ -38,10 +38,10 @@ type Put struct {
 	Batch       int                      // maximum number of records in one PutRecords
 	Concurrency int                      // number of lanes
 	GiveUpAfter time.Duration            // for one batch
-	Progress    io.Writer                // gets a progress line if it is a terminal
+	Progress    io.Writer                // a terminal for the progress line; other writers get nothing
 
 	lanes []chan types.PutRecordsRequestEntry
-	stop  context.CancelCauseFunc // stops the reading
+	stop  context.CancelCauseFunc // stops reading the input
 	began time.Time
 
 	mu    sync.Mutex
@@ -89,8 +89,8 @@ func (p *Put) AwaitStream(ctx context.Context, create int) error {
 	}
 }
 
-// Run puts every line of in, and returns when all are put or have failed. When ctx ends,
-// it stops reading and puts the lines that it has read.
+// Run puts every line of in, and returns when all are put or have failed. When ctx ends, Run stops
+// reading and still puts the lines that have reached a lane.
 func (p *Put) Run(ctx context.Context, in io.Reader) error {
 	reading, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -218,8 +218,8 @@ func (p *Put) runLane(in <-chan types.PutRecordsRequestEntry) {
 
 func entrySize(r *types.PutRecordsRequestEntry) int { return len(r.Data) + len(*r.PartitionKey) }
 
-// put puts a batch and retries the records that failed, until all are put or the time is
-// up. Only then does the lane continue, so no later record with the same key can overtake.
+// put puts a batch and retries the records that failed, until all are put or the time is up. The
+// lane waits meanwhile, so that later batches can't overtake these records.
 //
 // Kinesis may refuse one record of a key and accept a later one in the same request. No
 // client can restore the order after that, so put counts such records and the summary
@@ -257,7 +257,7 @@ func (p *Put) put(batch []types.PutRecordsRequestEntry) {
 	}
 }
 
-// failedOf returns the records that failed, in order, with the error of the last one.
+// failedOf counts the stored records, and returns the failed records in order, with the last error.
 func (p *Put) failedOf(batch []types.PutRecordsRequestEntry, results []types.PutRecordsResultEntry) (failed []types.PutRecordsRequestEntry, err error) {
 	if len(results) != len(batch) {
 		err := fmt.Errorf("%d results for %d records", len(results), len(batch))
@@ -294,7 +294,7 @@ func (p *Put) fail(records int, err error) {
 	p.add(func(n *putCounts) { n.failed += int64(records); n.lastErr = err })
 }
 
-// abort stops the reading, because later records would fail for the same reason.
+// abort stops reading the input and makes all later batches fail with err.
 func (p *Put) abort(err error) {
 	p.mu.Lock()
 	if p.cause == nil {
@@ -331,7 +331,6 @@ func (p *Put) progress(time.Duration) string {
 	return s
 }
 
-// Summary returns a line that describes what was put.
 func (p *Put) Summary() string {
 	n, took := p.counts(), time.Since(p.began)
 	s := fmt.Sprintf("%s (%s) put into %s in %s, %s/s", text.Plural(n.put, "record"), text.Bytes(n.bytes), p.Stream,
@@ -348,7 +347,7 @@ func (p *Put) Summary() string {
 	return s
 }
 
-// lane returns the number of the lane, below n, that has the key.
+// lane maps a partition key to one of n lanes.
 func lane(key string, n int) int {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(key))

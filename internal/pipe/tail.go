@@ -21,8 +21,8 @@ import (
 
 // Position is where Tail starts to read a shard.
 type Position struct {
-	kind types.ShardIteratorType // LATEST, TRIM_HORIZON or AT_TIMESTAMP
-	at   time.Time               // for AT_TIMESTAMP
+	kind types.ShardIteratorType
+	at   time.Time // for AT_TIMESTAMP
 }
 
 // TrimHorizon is before the oldest record, and Latest after the newest one.
@@ -46,7 +46,7 @@ type Tail struct {
 	Count        int64         // stop after this number of records; 0: no limit
 	PollInterval time.Duration // pause after an empty answer
 	Limit        int32         // maximum number of records in one GetRecords
-	Log          io.Writer     // gets warnings and, if it is a terminal, a first line
+	Log          io.Writer     // gets warnings, and a start message if it is a terminal
 
 	readers sync.WaitGroup
 
@@ -59,7 +59,6 @@ type Tail struct {
 	warned  time.Time
 }
 
-// tailShard is a shard and the progress of its reader.
 type tailShard struct {
 	shard   types.Shard
 	started bool
@@ -69,7 +68,8 @@ type tailShard struct {
 // errDone ends a tail that has printed Count records.
 var errDone = errors.New("done")
 
-// Run prints records to w until ctx ends, or until Count or NoFollow ends it.
+// Run prints records to w until ctx ends, Count records are printed, or, with NoFollow, all readers
+// have caught up.
 func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -102,7 +102,6 @@ func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// list returns all shards of the stream.
 func (t *Tail) list(ctx context.Context, options ...func(*kinesis.Options)) ([]types.Shard, error) {
 	var shards []types.Shard
 	in := &kinesis.ListShardsInput{StreamName: &t.Stream}
@@ -166,7 +165,7 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 	s.ended = true
 	t.learnLocked(shards)
 	if from.kind == types.ShardIteratorTypeLatest {
-		// A child gets its first record after the tail has started.
+		// All records of a child arrived after the tail started, so read the child from its beginning.
 		from = TrimHorizon
 	}
 	t.startReadersLocked(ctx, from)
@@ -194,7 +193,7 @@ func (t *Tail) readShard(ctx context.Context, id string, from Position) (ended b
 				"UnrecognizedClientException", "InvalidSignatureException", "MissingAuthenticationTokenException":
 				return false, t.plain(ctx, err)
 			}
-			// The shard is throttled or the server is down. Both are temporary.
+			// Treat all other errors as temporary, such as throttling or a server that is down.
 			t.warn(ctx, id, err)
 			backoff = min(max(2*backoff, t.PollInterval), 5*time.Second)
 			if wait.For(ctx, backoff) != nil {
@@ -258,8 +257,8 @@ func (t *Tail) warn(ctx context.Context, id string, err error) {
 	}
 }
 
-// tailRecord is a record as --format json prints it. Data has the record's data if that is
-// valid UTF-8. Otherwise DataBase64 has it.
+// tailRecord is a record as --format json prints it. Valid UTF-8 goes into Data, anything else into
+// DataBase64.
 type tailRecord struct {
 	PartitionKey   string    `json:"partitionKey"`
 	SequenceNumber string    `json:"sequenceNumber"`

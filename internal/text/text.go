@@ -47,7 +47,6 @@ func Bytes[N integer](n N) string {
 	return fmt.Sprintf("%.1f %s", v, units[i])
 }
 
-// PerSecond returns the rate of n in d.
 func PerSecond(n int64, d time.Duration) int64 { return int64(float64(n) / max(d.Seconds(), 1e-9)) }
 
 // Time formats Unix milliseconds, and 0 as "".
@@ -58,9 +57,9 @@ func Time(ms int64) string {
 	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
-// Progress draws the text that line returns twice a second, until stop is called. Then it
-// erases the text. line gets the time since its previous call. If w is not a terminal,
-// Progress prints nothing, so that logs stay readable.
+// Progress calls line twice a second and draws the result on w. line gets the time since its
+// previous call. stop erases the text. If w is not a terminal, Progress prints nothing, so that logs
+// stay readable.
 func Progress(w io.Writer, line func(since time.Duration) string) (stop func()) {
 	if !IsTerminal(w) {
 		return func() {}
@@ -88,7 +87,6 @@ func Progress(w io.Writer, line func(since time.Duration) string) (stop func()) 
 	}
 }
 
-// IsTerminal reports whether w is a terminal.
 func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {

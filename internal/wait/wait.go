@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// For waits for d. If ctx ends first, For returns its error at once.
+// For waits for d. If ctx ends first, For returns ctx.Err() at once.
 func For(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():

@@ -26,7 +26,6 @@ type Conn struct {
 // NewConn returns a connection that is not open yet.
 func (t *Target) NewConn() *Conn { return &Conn{target: t, in: make([]byte, 64<<10)} }
 
-// Close closes the connection, if it is open.
 func (c *Conn) Close() {
 	if c.net != nil {
 		_ = c.net.Close()
@@ -124,7 +123,7 @@ func (c *Conn) readResponse() (status int, body []byte, keep bool, err error) {
 	return h.status, c.in[start : start+h.length], h.keep, nil
 }
 
-// fill reads until c.in has want bytes. It already has have bytes.
+// fill reads from the connection into c.in[have:want].
 func (c *Conn) fill(have, want int) error {
 	if want <= have {
 		return nil

@@ -17,7 +17,7 @@ type EventClient struct {
 	http   *http.Client
 }
 
-// NewEventClient returns a client. Close ends its connections.
+// NewEventClient returns a client that the caller must close.
 func (t *Target) NewEventClient(http2 bool) *EventClient {
 	tr := &http.Transport{Protocols: new(http.Protocols), TLSClientConfig: t.tls.Clone(), DisableCompression: true}
 	tr.Protocols.SetHTTP1(!http2)
@@ -29,7 +29,6 @@ func (t *Target) NewEventClient(http2 bool) *EventClient {
 	return &EventClient{t, &http.Client{Transport: tr}}
 }
 
-// Close closes idle connections.
 func (c *EventClient) Close() { c.http.CloseIdleConnections() }
 
 // Events is an open SubscribeToShard.
@@ -66,14 +65,13 @@ func (c *EventClient) Subscribe(ctx context.Context, body []byte) (*Events, erro
 	return &Events{body: resp.Body, r: bufio.NewReaderSize(resp.Body, 4<<10)}, nil
 }
 
-// Close ends the stream.
-func (e *Events) Close() { _ = e.body.Close() } // an error changes nothing for the caller
+func (e *Events) Close() { _ = e.body.Close() }
 
 // maxEvent is the maximum size of an event in bytes.
 const maxEvent = 20 << 20
 
-// Next returns the payload of the next event, which is valid until the next call. It
-// returns io.EOF when the stream ends normally, and an error for an exception in it.
+// Next returns the payload of the next event, which is valid until the next call. It returns io.EOF
+// when the stream ends normally, and an error if the server sends an exception.
 func (e *Events) Next() ([]byte, error) {
 	for {
 		var prelude [12]byte

@@ -14,7 +14,7 @@ type Stamp struct {
 	Writer uint32
 	Key    uint16 // which of the writer's partition keys the record has
 	Seq    uint64 // counts the writer's records from 0
-	Nanos  int64  // when it was sent, on the clock of the measuring process
+	Nanos  int64  // send time, in ns since the load began
 }
 
 // StampSize is the size of a stamp, and so of the smallest record, in bytes. It is a
@@ -70,13 +70,12 @@ func (f *Format) Read(data []byte) (s Stamp, damaged, ok bool) {
 	return s, !bytes.Equal(data[stampBase64:], f.tail), s.Run == f.Run
 }
 
-// PartitionKey returns one of a writer's partition keys. It always has 14 characters.
+// PartitionKey returns one of a writer's partition keys. The key always has 14 characters.
 func PartitionKey(writer uint32, key uint16) string { return fmt.Sprintf("w%05d-k%06d", writer, key) }
 
 const partitionKeySize = 14
 
-// Put is a prebuilt PutRecord or PutRecords. Next gives its records new stamps before it is
-// sent again.
+// Put is a prebuilt PutRecord or PutRecords request. Call Next before each send.
 type Put struct {
 	*Request
 	format  *Format
@@ -87,7 +86,6 @@ type Put struct {
 	nextSeq uint64
 }
 
-// NewPutRecord builds a PutRecord of one record.
 func (t *Target) NewPutRecord(f *Format, streamName string, writer uint32, keys int) *Put {
 	p := newPut(f, writer, keys)
 	body := fmt.Appendf(nil, `{"StreamName":%q,`, streamName)
@@ -96,7 +94,6 @@ func (t *Target) NewPutRecord(f *Format, streamName string, writer uint32, keys 
 	return p
 }
 
-// NewPutRecords builds a PutRecords of count records.
 func (t *Target) NewPutRecords(f *Format, streamName string, writer uint32, keys, count int) *Put {
 	p := newPut(f, writer, keys)
 	body := fmt.Appendf(nil, `{"StreamName":%q,"Records":[`, streamName)

@@ -44,7 +44,6 @@ func ScanPutRecords(body []byte, yield func(PutResult)) bool {
 	})
 }
 
-// ScanPutRecord returns the result of a PutRecord answer.
 func ScanPutRecord(body []byte) (PutResult, bool) {
 	s := scanner{b: body}
 	r, ok := s.putResult()
@@ -72,7 +71,7 @@ type Got struct {
 	Data, PartitionKey, SequenceNumber []byte
 }
 
-// GotRecords holds the other members of a GetRecords answer or an event.
+// GotRecords holds the members of a GetRecords answer or an event other than the records.
 type GotRecords struct {
 	Next         []byte // iterator or sequence number to continue from; empty at the end of a closed shard
 	BehindMillis int64
@@ -141,7 +140,7 @@ func (s *scanner) take(c byte) bool {
 	return true
 }
 
-// object calls member for each member, which must read its value.
+// object reads an object and calls member with each key. member must read the value.
 func (s *scanner) object(member func(key []byte) bool) bool {
 	if !s.take('{') {
 		return false
@@ -163,7 +162,7 @@ func (s *scanner) object(member func(key []byte) bool) bool {
 	}
 }
 
-// array calls element for each element, which must read it.
+// array reads an array and calls element to read each element.
 func (s *scanner) array(element func() bool) bool {
 	if !s.take('[') {
 		return false

@@ -24,18 +24,16 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 )
 
-// Target is an endpoint to measure.
 type Target struct {
 	url     *url.URL
 	address string // host and port to dial
 	tls     *tls.Config
 
-	// For signatures; unset if the endpoint checks none.
+	// These fields are unset until Sign is called.
 	region      string
 	credentials aws.CredentialsProvider
 }
 
-// NewTarget returns the target with this http or https URL.
 func NewTarget(endpoint string) (*Target, error) {
 	u, err := url.Parse(endpoint)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
@@ -74,7 +72,6 @@ type Request struct {
 // Body returns the request's body, which the caller may change in place.
 func (r *Request) Body() []byte { return r.wire[r.body:] }
 
-// NewRequest returns a request for an operation with this JSON body.
 func (t *Target) NewRequest(op string, body []byte) *Request {
 	r := &Request{op: op}
 	r.wire = t.appendHeader(nil, op, len(body))

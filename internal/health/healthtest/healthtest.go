@@ -47,7 +47,7 @@ func ThreeNodes(shards int) *health.View {
 	return v
 }
 
-// Silence makes the view say that nodes did not answer.
+// Silence marks the nodes with the given numbers as unreachable.
 func Silence(v *health.View, nodes ...int) {
 	for _, i := range nodes {
 		v.Nodes[fmt.Sprintf("node-%d", i)] = &health.Node{Problem: "connection refused"}
@@ -64,8 +64,7 @@ func LostShard() *health.View {
 	copyOf := func(id uint64, epoch uint32, hw, end uint64) *pb.ReplicaStatus {
 		return &pb.ReplicaStatus{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: id}, LastEpoch: epoch, HighWatermark: hw, DurableEnd: end, End: end}
 	}
-	// node-1 has a longer copy that follows an older leader and that the metadata
-	// does not list any more.
+	// node-1 has a longer copy from an older epoch, which the metadata no longer lists.
 	v.Nodes["node-1"].Status.OnDisk = []*pb.ReplicaStatus{copyOf(77, 2, 50, 90)}
 	v.Nodes["node-3"].Status.Replicas = []*pb.ReplicaStatus{copyOf(3, 3, 60, 80)}
 	return v

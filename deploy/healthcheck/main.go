@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// requestTimeout is the timeout of the request. It is shorter than the one in compose.yaml, so that
-// healthcheck can print the reason before Docker kills it.
+// requestTimeout is shorter than the timeout in compose.yaml, so that healthcheck can print the
+// reason before Docker kills it.
 const requestTimeout = 4 * time.Second
 
 func main() {
@@ -32,7 +32,7 @@ func main() {
 	}
 }
 
-// check returns nil if the server answers 200, otherwise an error with its answer.
+// check returns an error unless url answers 200.
 func check(ctx context.Context, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

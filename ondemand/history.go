@@ -12,14 +12,14 @@ type Peak struct {
 	Shards int     // shards that the demand needed; see packed
 }
 
-// History holds the measured load of one stream. Its size depends only on the number
-// of shards.
+// History holds the measured load of one stream. Its size is bounded by the number of shards and by
+// windowParts.
 type History struct {
-	peaks  []Peak // one for each part of the window, the oldest first
+	peaks  []Peak // at most one for each part of the window, the oldest first
 	shards map[uint32]*load
 }
 
-// NewHistory returns a history that begins with the stored peaks of an earlier one.
+// NewHistory returns a history that begins with the peaks that a previous controller stored.
 func NewHistory(peaks []Peak) *History {
 	return &History{peaks: slices.Clone(peaks), shards: make(map[uint32]*load)}
 }
@@ -41,12 +41,12 @@ type load struct {
 	n      int                // number of intervals so far; recent[(n-1)%sustained] is the newest
 	atMs   int64              // end of the newest interval, Unix ms
 
-	// quietSinceMs is since when all intervals were quiet: at or below a quarter of the
-	// split rate. It is 0 if the newest was not.
+	// quietSinceMs is the start of the current run of quiet intervals, whose demand is at most a
+	// quarter of the split rate. It is 0 if the newest interval was not quiet.
 	quietSinceMs int64
 }
 
-// Measure adds a measurement of a shard.
+// Measure adds w to the shard's current interval, and closes the interval once it covers r.Interval.
 func (h *History) Measure(r Rules, shard uint32, w Written, nowMs int64) {
 	l := h.shards[shard]
 	if l == nil {
@@ -69,11 +69,9 @@ func (h *History) Measure(r Rules, shard uint32, w Written, nowMs int64) {
 	l.now = Written{}
 }
 
-// newest returns the demand in the last interval.
 func (l *load) newest() float64 { return l.recent[(l.n+sustained-1)%sustained] }
 
-// average returns the average demand in the last sustained intervals, or in all if
-// there were fewer.
+// average returns the average demand of the intervals in l.recent.
 func (l *load) average() float64 {
 	sum := 0.0
 	for _, d := range l.recent {
@@ -82,7 +80,7 @@ func (l *load) average() float64 {
 	return sum / float64(min(l.n, sustained))
 }
 
-// forgetExcept deletes the loads of all other shards.
+// forgetExcept deletes the loads of all but the given shards.
 func (h *History) forgetExcept(shards []Shard) {
 	keep := make(map[uint32]*load, len(shards))
 	for _, s := range shards {
@@ -129,9 +127,9 @@ func (h *History) peak() (p Peak) {
 	return p
 }
 
-// DuePeak returns the newest peak. due reports whether the caller should store it for the
-// next controller, because it belongs to a later part than the newest stored peak, or needs
-// more shards. The caller can delete peaks that begin before forgetMs.
+// DuePeak returns the newest peak. due reports whether the caller should store that peak for the
+// next controller: the peak is not zero, and belongs to a different part or needs more shards than
+// the stored peak. The caller can delete peaks that begin before forgetMs.
 func (h *History) DuePeak(r Rules, stored Peak, nowMs int64) (p Peak, forgetMs int64, due bool) {
 	if len(h.peaks) == 0 {
 		return p, 0, false

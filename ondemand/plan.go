@@ -53,7 +53,6 @@ func (h *History) Look(r Rules, shards []Shard, need Need, nowMs int64) Plan {
 	return Plan{Merges: l.merges(len(shards) - max(MinShards, wanted, peak.Shards))}
 }
 
-// look holds the values that one call of Look works with.
 type look struct {
 	rules  Rules
 	nowMs  int64
@@ -85,8 +84,8 @@ func (l *look) packed() int {
 	return packs
 }
 
-// splits returns at most room shards to split: those above the split rate, and as many
-// others as the stream needs to reach the wanted number of shards.
+// splits returns at most room shards to split: the divisible shards above the split rate, and as
+// many others as the stream needs to reach the wanted number of shards.
 func (l *look) splits(wanted, room int) []uint32 {
 	var hot, others []int
 	for i, load := range l.loads {
@@ -119,9 +118,9 @@ func (l *look) divisible(i int) bool {
 	return l.width(i).Hi > 0 && !l.alone(i)
 }
 
-// alone reports whether the last Tries splits have failed to spread a shard's demand:
-// the shard has nearly all of the demand in its origin's range. If another shard lies
-// only partly in that range, alone assumes that its demand is even.
+// alone reports whether the last Tries splits have failed to spread a shard's demand: the shard has
+// nearly all of the demand in its origin's range. If another shard lies only partly in that range,
+// alone assumes that that shard's demand is spread evenly.
 func (l *look) alone(i int) bool {
 	s := l.shards[i]
 	if !s.HasOrigin {

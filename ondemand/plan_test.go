@@ -123,7 +123,7 @@ func TestConstantLoadSettles(t *testing.T) {
 					most = max(most, d)
 				}
 			}
-			// Several keys that four splits do not separate count as one.
+			// Keys that Tries splits do not separate count as a single key.
 			if d := load.on(o.Keys); d > 1.001 && most < 0.25 {
 				t.Fatalf("load %v: %v has %v of it: %v", load, o.Shard, d, s)
 			}
@@ -155,8 +155,8 @@ func TestBusyKey(t *testing.T) {
 	}
 }
 
-// TestNightsAndWeekends checks that a stream keeps its shards through nights and
-// weekends. They are merged when the stream has been quiet for longer than the window.
+// TestNightsAndWeekends checks that a stream keeps its shards through nights and weekends. The
+// shards are merged when the stream has been quiet for longer than the window.
 func TestNightsAndWeekends(t *testing.T) {
 	s, grown := newSim(t, Rules{Interval: 5 * time.Minute}, MinShards), 0
 	day := func(peak float64, busy uint64) {
@@ -175,7 +175,7 @@ func TestNightsAndWeekends(t *testing.T) {
 			grown = s.splits
 		}
 	}
-	// Merges may only undo splits that were made for the busy key without success.
+	// Merges may only undo the splits that failed to spread the busy key.
 	if s.splits != grown || s.merges > Tries || s.last > 7*24*time.Hour || len(s.open) < 22 {
 		t.Errorf("after ten weeks, %d splits on the first day: %v", grown, s)
 	}

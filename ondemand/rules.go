@@ -8,8 +8,8 @@
 //
 // # The rules
 //
-// Demand is what clients write in a second: bytes of data and partition keys, and at
-// least 1,000 for each record. It is the average of an interval, one minute by default.
+// Demand is what clients write in a second: bytes of data and partition keys, and at least 1,000 for
+// each record. It is averaged over an interval, one minute by default.
 //
 //   - A stream has one shard for each 500 KB/s (the split rate) of its highest demand in
 //     the last 30 days (the window). A shard can take twice that: 1 MB/s and 1,000
@@ -25,14 +25,12 @@
 //   - Nothing happens until each shard of the stream has a recent measurement. So the
 //     next decision after a reshard uses the load of the new shards.
 //
-// Demand can be uneven, and then the total demand says too little. So a peak also has
-// the number of shards that would have been left if adjacent shards had been merged up
-// to half the split rate. A stream that has a busy range on one day of the week
-// therefore keeps the shards of that range.
+// The total hides uneven demand, so a peak also records the number of shards that would have been
+// left if adjacent shards had been merged up to half the split rate. A stream that has a busy range
+// on one day of the week therefore keeps the shards of that range.
 //
-// Two shards that are merged have at most half the split rate together. Their demand
-// must double before the new shard is split again, so shards are not split and merged
-// in turns.
+// Two shards that are merged have at most half the split rate together. Their demand must double
+// before the new shard is split again, so shards are not split and merged back and forth.
 package ondemand
 
 import (
@@ -48,20 +46,18 @@ const (
 	// shard is not split again.
 	Tries = 4
 
-	// recordBytes is how many bytes a smaller record counts for.
+	// recordBytes is the minimum number of bytes that a record adds to the demand.
 	recordBytes = 1000
 	// sustained is the number of intervals over which a shard's demand is averaged.
 	sustained = 5
-	// windowParts is the number of parts of the window. A history has one peak for each.
+	// windowParts is the number of parts of the window. A history has one peak per part.
 	windowParts = 30
 	// stale is the number of intervals after which a measurement is too old to use.
 	stale = 3
-	// aloneShare: if a shard has at least this share of a range's demand, it counts as
-	// having all of it.
+	// aloneShare is the share of a range's demand at which a shard counts as having all of it.
 	aloneShare = 0.9
 )
 
-// Rules holds the parameters of the rules.
 type Rules struct {
 	SplitRate  int64         // demand that needs one shard, in bytes per second; default 500,000
 	MaxShards  int           // largest number of shards of a stream; default 200
@@ -87,7 +83,6 @@ func set[T comparable](field *T, value T) {
 	}
 }
 
-// MaxStreamShards is the largest value of Rules.MaxShards.
 const MaxStreamShards = 10_000
 
 // Validate returns an error for the first invalid field. The error begins with the name
@@ -108,10 +103,10 @@ func (r Rules) Validate() error {
 	return nil
 }
 
-// shardsFor returns how many shards a demand needs: one for each split rate.
+// shardsFor returns how many shards a demand in bytes per second needs.
 func (r Rules) shardsFor(demand float64) int {
 	return int(math.Ceil(demand / float64(r.SplitRate)))
 }
 
-// part returns the length of one of the windowParts.
+// part returns the length of one part of the window.
 func (r Rules) part() time.Duration { return max(r.PeakWindow/windowParts, time.Millisecond) }

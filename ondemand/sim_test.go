@@ -42,7 +42,7 @@ func (s spread) on(r stream.HashRange) float64 {
 
 type simShard struct {
 	Shard
-	parent *simShard // the shard whose split created this one, nil if there was none
+	parent *simShard // the shard that was split; nil for an initial or merged shard
 }
 
 // sim simulates a stream under a load. Reshards take no time.
@@ -86,8 +86,8 @@ func (s *sim) add(keys stream.HashRange, parent *simShard) {
 	s.open = append(s.open, o)
 }
 
-// interval advances the time by one interval under a load, carries out the plan that
-// follows, and returns it.
+// interval advances the time by one interval under a load. It carries out the resulting plan and
+// returns that plan.
 func (s *sim) interval(load spread) Plan {
 	s.now += s.rules.Interval
 	for _, o := range s.open {

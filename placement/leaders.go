@@ -8,14 +8,12 @@ import (
 	"shardstream/stream"
 )
 
-// Shard is an existing shard.
 type Shard struct {
 	ID       stream.ShardID
 	Factor   int       // how many replicas the shard should have
 	Replicas []Replica // in the order of Assign: the first is the preferred leader
 }
 
-// Replica is one copy of a shard.
 type Replica struct {
 	Node   stream.NodeID
 	Zone   string // of the broker; only Repair reads it
@@ -23,8 +21,8 @@ type Replica struct {
 	// Able means that the replica may become leader now: it is in sync and not
 	// damaged, and its broker is healthy and not being drained.
 	Able bool
-	// Lost means that the replica needs a replacement: its data is lost or damaged,
-	// or its broker is dead or leaves the cluster.
+	// Lost means that the replica needs a replacement: its data is lost or damaged, or its broker is
+	// dead or is leaving the cluster.
 	Lost bool
 }
 
@@ -34,13 +32,13 @@ type Move struct {
 	To    stream.NodeID
 }
 
-// PreferredLeaders returns the moves that restore the preferred leaderships. The
-// leader of a shard should be its first able replica. If a broker would then have at
-// least two leaderships more than another broker that could take one over, directly
-// or through other shards, PreferredLeaders evens them out.
+// PreferredLeaders returns the moves that restore the preferred leaderships. The leader of a shard
+// should be its first able replica. If a broker would then lead at least two more shards than
+// another broker, PreferredLeaders shifts leaderships between the two where it can, directly or
+// through other brokers.
 //
-// Which replica should lead a shard does not depend on which one leads it now. So after
-// the moves, a second call returns none.
+// The choice does not depend on the current leaders, so a second call after the moves returns
+// nothing.
 func PreferredLeaders(shards []Shard) []Move {
 	byID := func(x, y Shard) int { return compareIDs(x.ID, y.ID) }
 	if !slices.IsSortedFunc(shards, byID) {

@@ -118,7 +118,7 @@ func TestPreferredLeadersProperties(t *testing.T) {
 		if more := PreferredLeaders(shards); len(more) > 0 {
 			t.Fatalf("after %v, a second call returns %v", moves, more)
 		}
-		// No broker has two leaderships more than another that could take one over.
+		// No leader leads two more shards than a broker that could take over from it.
 		for _, sh := range shards {
 			for _, from := range sh.Replicas {
 				for _, to := range sh.Replicas {

@@ -1,6 +1,6 @@
-// Package placement decides which brokers have the replicas and the leaderships of
-// shards, and which brokers vote in the metadata's raft. Its functions are pure: the
-// result depends only on the arguments, and not on their order.
+// Package placement decides which brokers have the replicas and the leaderships of shards, and which
+// brokers vote in the metadata's raft. Its functions are pure: the result depends only on the
+// arguments, and not on the order of the shards, brokers or members.
 //
 // The controller carries the decisions out. A broker never gets two replicas of the
 // same shard.
@@ -29,9 +29,9 @@ type Broker struct {
 // evens out the brokers' counts of replicas, and then their counts of leaderships. If a
 // broker fails, different brokers take over its leaderships.
 //
-// If the counts are even before, the counts of replicas in a zone differ by at most one
-// afterwards. So do the counts of leaderships in the cluster, if all zones have the same
-// size.
+// If the counts are equal before the call, the replica counts of the brokers in a zone differ by at
+// most one afterwards. If all zones have the same size, this also holds for the leadership counts of
+// all brokers.
 func Assign(shards, rf int, brokers []Broker) [][]stream.NodeID {
 	a := assigner{brokers: slices.Clone(brokers), pairs: make(map[pair]int)}
 	slices.SortFunc(a.brokers, func(x, y Broker) int { return cmp.Compare(x.Node, y.Node) })
@@ -90,7 +90,7 @@ func (a *assigner) before(x, y Broker, inZone map[string]int) bool {
 		cmp.Compare(x.Node, y.Node)) < 0
 }
 
-// choose makes the broker with the fewest leaderships so far the leader of each shard.
+// choose picks each shard's leader: of the shard's brokers, the broker that leads the fewest so far.
 func (a *assigner) choose() {
 	for _, picked := range a.picks {
 		leader := slices.MinFunc(picked, func(x, y int) int {
@@ -101,8 +101,8 @@ func (a *assigner) choose() {
 	}
 }
 
-// even calls relieve for each broker until no leadership moves any more. This ends,
-// because each move lowers the sum of the squares of the brokers' leaderships.
+// even calls relieve for each broker until no leadership moves any more. The loop ends, because each
+// move lowers the sum of the squares of the brokers' leaderships.
 func (a *assigner) even() {
 	a.led = make([][]int, len(a.brokers))
 	for shard, leader := range a.leaders {
@@ -165,9 +165,8 @@ func (a *assigner) follow(path []step) {
 	}
 }
 
-// order returns a shard's nodes with the leader first. The second node takes over if the
-// leader fails. So order chooses the one that is second for the fewest shards of this
-// leader.
+// order returns a shard's nodes with the leader first. The second node takes over if the leader
+// fails, so order chooses the node that is second for the fewest shards of this leader.
 func (a *assigner) order(shard int) []stream.NodeID {
 	leader := a.leaders[shard]
 	rest := slices.DeleteFunc(slices.Clone(a.picks[shard]), func(b int) bool { return b == leader })

@@ -16,13 +16,13 @@ type Place struct {
 // Limits bounds the new replicas that Repair and Spread return.
 type Limits struct {
 	Total     int // new replicas in one call
-	PerBroker int // replicas that a broker copies at a time, also those of earlier calls
+	PerBroker int // replicas that a broker copies at a time, including those of earlier calls
 }
 
-// Repair returns new replicas for shards that have fewer than their factor, not
-// counting lost ones. Each call adds at most one replica to a shard. The shards that
-// lack most come first. brokers are those that may get replicas; underway has the
-// number of replicas that each broker is still copying.
+// Repair returns new replicas for shards that have fewer than Factor replicas, not counting lost
+// replicas. Each call adds at most one replica to a shard. The shards that lack most come first.
+// brokers lists the brokers that may get replicas, and underway has the number of replicas that each
+// broker is still copying.
 //
 // A new replica goes to the zone that has the fewest replicas of the shard, and there
 // to the broker with the fewest replicas. If all brokers of that zone are busy, the
@@ -50,7 +50,6 @@ func Repair(shards []Shard, brokers []Broker, underway map[stream.NodeID]int, li
 	return places
 }
 
-// missing returns how many replicas the shard lacks.
 func (s Shard) missing() int {
 	present := 0
 	for _, r := range s.Replicas {

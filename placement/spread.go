@@ -11,14 +11,14 @@ import (
 // for each shard that should move. Once the new replica is in sync, the controller drops
 // the shard's replica on the fullest broker.
 //
-// Zones come first: a replica leaves a zone that has at least two more replicas of the
-// shard than another zone. Then replicas move from a broker to one that has at least two
-// fewer, unless that would make the zones less even. If the shards allow it, the counts
-// in each zone finally differ by at most one.
+// Zones come first: a replica leaves a zone that has at least two more replicas of the shard than
+// another zone. Then replicas move from a broker to another broker that has at least two fewer,
+// unless that would make the zones less even. If the shards allow it, the counts in each zone
+// finally differ by at most one.
 //
-// shards are all shards of the cluster. Only those with exactly Factor replicas, all of
-// them able, move. If a shard has one replica too many, Spread does not count the one that
-// the controller will drop. underway and limits are as for Repair.
+// shards are all shards of the cluster. A shard moves only if it has exactly Factor replicas and all
+// are able. If a shard has one replica too many, Spread does not count the replica that the
+// controller will drop. underway and limits are as for Repair.
 func Spread(shards []Shard, brokers []Broker, underway map[stream.NodeID]int, limits Limits) []Place {
 	s := newSpreader(shards, brokers, underway, limits.PerBroker)
 	for _, add := range []func() bool{s.addZoneMove, s.addCountMove} {
@@ -35,7 +35,6 @@ type spreader struct {
 	places []Place
 }
 
-// candidate is a shard that may move.
 type candidate struct {
 	Shard
 	on     []int          // positions of the brokers that have a replica
@@ -95,8 +94,8 @@ func (s *spreader) fullest(c candidate) int {
 	})
 }
 
-// addZoneMove adds one move that spreads a shard over the zones more evenly, and reports
-// whether there was one.
+// addZoneMove adds one move that spreads a shard over the zones more evenly, and reports whether it
+// found such a move.
 func (s *spreader) addZoneMove() bool {
 	for i := range s.shards {
 		c := &s.shards[i]
@@ -113,9 +112,9 @@ func (s *spreader) addZoneMove() bool {
 	return false
 }
 
-// emptiest returns the broker that should get the shard, -1 if there is none. It
-// considers brokers that don't have the shard, are not busy and satisfy ok. In the
-// zone with the fewest replicas of the shard, it chooses the broker with the fewest.
+// emptiest returns the broker that should get the shard, -1 if there is none. It considers brokers
+// that don't have the shard, are not busy and satisfy ok. In the zone with the fewest replicas of
+// the shard, it chooses the broker with the fewest replicas in total.
 func (s *spreader) emptiest(c *candidate, ok func(Broker) bool) int {
 	best := -1
 	for i, b := range s.brokers {
@@ -129,8 +128,8 @@ func (s *spreader) emptiest(c *candidate, ok func(Broker) bool) int {
 	return best
 }
 
-// addCountMove adds one move from a full broker to the emptiest broker that can take a
-// replica, and reports whether there was one.
+// addCountMove adds one move to the emptiest broker that can take a replica from a broker with at
+// least two more. It reports whether it found such a move.
 func (s *spreader) addCountMove() bool {
 	order := make([]int, len(s.brokers))
 	for i := range order {

@@ -31,10 +31,9 @@ type VoterChange struct {
 	Waits                   string // the step that waits, and its reason; "" if none waits
 }
 
-// WantedVoters returns how many brokers should vote. The number is odd: with an even
-// number, the cluster survives no more failures than with one voter less. Brokers that are
-// being drained count only while fewer than three others stay, because the operator may
-// cancel the drain.
+// WantedVoters returns how many brokers should vote. The number is odd, because four voters survive
+// no more failures than three. Brokers that are being drained count only while fewer than three
+// others stay, because the operator may cancel the drain.
 func WantedVoters(staying, draining int) int {
 	n := staying
 	if n < 3 {
@@ -140,9 +139,9 @@ func names(nodes []string) string {
 	return strings.Join(slices.Compact(nodes), ", ")
 }
 
-// Voters returns the next change towards enough voters, spread over the zones, without
-// dead and draining ones. A dead or draining voter keeps its vote until another member
-// has been promoted, because fewer voters would survive fewer failures.
+// Voters returns the next change towards the wanted voters: enough of them, spread over the zones,
+// and none dead or draining. Unless there are too many voters, a dead or draining voter keeps its
+// vote until another member has been promoted, because fewer voters would survive fewer failures.
 func Voters(members []Member) VoterChange {
 	members = slices.SortedFunc(slices.Values(members), func(x, y Member) int { return cmp.Compare(x.ID, y.ID) })
 	v := sortVoters(members)
@@ -180,7 +179,7 @@ func Voters(members []Member) VoterChange {
 	return VoterChange{Promote: promote, Waits: waits}
 }
 
-// without returns the members as they are after one of them has lost its vote.
+// without returns a copy of members in which the member id has no vote.
 func without(members []Member, id string) []Member {
 	after := slices.Clone(members)
 	for i := range after {
@@ -190,8 +189,8 @@ func without(members []Member, id string) []Member {
 }
 
 type voters struct {
-	staying, leaving, dead []Member       // these vote
-	waiting                []Member       // these may get a vote
+	staying, leaving, dead []Member       // current voters
+	waiting                []Member       // nonvoters that may get a vote
 	inZone                 map[string]int // number of staying voters in each zone
 	wanted                 int            // number of voters that the cluster should have
 }
@@ -221,9 +220,9 @@ func (v voters) hasSuccessor() bool {
 	return slices.ContainsFunc(v.staying, func(m Member) bool { return m.Alive })
 }
 
-// next returns the member to promote, from the zone with the fewest voters, or "". It
-// does not begin to enlarge an odd number of voters if only one more member can get a
-// vote, because the number would then stay even.
+// next returns the member to promote, from the zone with the fewest voters, or "". If the number of
+// voters is odd, all of them stay, and there is only one candidate, next returns "", because a
+// promotion would leave the number even.
 func (v voters) next() string {
 	if len(v.waiting) == 0 || len(v.dead)+len(v.leaving) == 0 && v.all()%2 == 1 && len(v.waiting) == 1 {
 		return ""
@@ -231,9 +230,9 @@ func (v voters) next() string {
 	return slices.MinFunc(v.waiting, func(x, y Member) int { return cmp.Compare(v.inZone[x.Zone], v.inZone[y.Zone]) }).ID
 }
 
-// surplus returns the voter that should lose its vote: a dead one, or else one that
-// leaves, or else one from the zone with the most voters. The raft leader loses its vote
-// only if it leaves, and after all others that leave.
+// surplus returns the voter that should lose its vote. It prefers a dead voter, then a leaving
+// voter, then a voter from the zone with the most voters. It returns the raft leader only if that is
+// the last leaving voter.
 func (v voters) surplus() Member {
 	if len(v.dead) > 0 {
 		return v.dead[len(v.dead)-1]

@@ -44,13 +44,12 @@ func TestVotersTable(t *testing.T) {
 	}
 }
 
-// simNode is a broker of voterSim.
 type simNode struct {
 	zone              string
 	up                bool
 	since             int // time of the last change of up
 	draining, removed bool
-	disk              int // number of the current disk: 0 for the first, 1 after a replacement
+	disk              int // 0 for the first disk; increases with each replacement
 }
 
 // simServer is a raft server: a node with one of its disks.
@@ -147,8 +146,8 @@ func (w *voterSim) members() (all []Member) {
 	return all
 }
 
-// step advances the time and makes the next change of the voters. It reports whether
-// there was one.
+// step advances the time and makes the next change of the voters. It reports whether anything
+// changed.
 func (w *voterSim) step() bool {
 	w.now++
 	if w.elect(); w.leader == "" {
@@ -207,7 +206,7 @@ func (w *voterSim) act() {
 		}
 		return
 	case what == "join" && w.leader != "" && (n == nil || n.removed):
-		// The new node may have the name of a removed one that raft still has.
+		// The new node may reuse the name of a removed node that is still in raft's configuration.
 		disk := 0
 		if n != nil {
 			disk = n.disk + 1
@@ -223,8 +222,8 @@ func (w *voterSim) act() {
 	case what == "drain" || what == "undrain":
 		n.draining = what == "drain"
 	case what == "remove" && w.leader != "" && (n.draining || !n.up) && len(w.nodes) > 1 && RemovalWaits(w.members(), stream.NodeID(name)) == "":
-		// The operator stops the node and deletes its disk at once. The cluster first
-		// removes those servers of its previous disks that don't vote.
+		// The operator stops the node and deletes its disk at once. The cluster first removes the
+		// nonvoting servers of the node's previous disks.
 		w.servers = slices.DeleteFunc(w.servers, func(s simServer) bool { return s.node == name && s.disk != n.disk && !s.voter })
 		n.removed = true
 		set(false)

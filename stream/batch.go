@@ -44,8 +44,8 @@ const (
 	BatchHeaderSize  = 88
 	RecordHeaderSize = 9
 
-	// MaxBatchSize is the largest size of a batch: a PutRecords of 10 MiB and its
-	// headers. Readers refuse a greater length before they allocate memory for it.
+	// MaxBatchSize is the largest size of a batch in bytes. It leaves room for a PutRecords of 10 MiB
+	// and its headers. Readers refuse a greater length before they allocate memory.
 	MaxBatchSize = 12 << 20
 
 	// FlagExplicitHash marks a record routed by an explicit hash key.
@@ -57,8 +57,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Batch is an encoded record batch. The methods that read fields require a
-// batch that CheckBatch has accepted.
+// Batch is an encoded record batch. Its accessors check nothing, so bytes from a disk or the network
+// must first pass CheckBatch or CheckUnstamped.
 type Batch []byte
 
 // NewBatch appends an unstamped batch header to dst. The caller adds the records
@@ -88,7 +88,6 @@ func (b Batch) AppendRecordHeader(key []byte, ordinal uint16, explicitHash bool,
 	return append(append(b, h[:]...), key...)
 }
 
-// AppendRecord appends a whole record.
 func (b Batch) AppendRecord(r Record) Batch {
 	return append(b.AppendRecordHeader(r.PartitionKey, r.Ordinal, r.ExplicitHash, len(r.Data)), r.Data...)
 }
@@ -111,13 +110,11 @@ func (b Batch) Stamp(epoch Epoch, base Offset, arrivalMs int64) {
 // Len returns the length in the header: the size of the whole batch in bytes.
 func (b Batch) Len() int { return int(binary.LittleEndian.Uint32(b[4:])) }
 
-// CRC returns the stored checksum.
 func (b Batch) CRC() uint32 { return binary.LittleEndian.Uint32(b[8:]) }
 
 // Attempt returns the SDK's attempt number, 0 if the SDK sent none.
 func (b Batch) Attempt() uint16 { return binary.LittleEndian.Uint16(b[14:]) }
 
-// Shard returns the shard that the batch belongs to.
 func (b Batch) Shard() ShardID {
 	return ShardID{StreamID(binary.LittleEndian.Uint64(b[16:])), binary.LittleEndian.Uint32(b[24:])}
 }
@@ -134,7 +131,6 @@ func (b Batch) End() Offset { return b.Base() + Offset(b.Count()) }
 // Arrival returns the arrival time that all records share, in Unix milliseconds.
 func (b Batch) Arrival() int64 { return int64(binary.LittleEndian.Uint64(b[40:])) }
 
-// Count returns the number of records.
 func (b Batch) Count() int { return int(binary.LittleEndian.Uint32(b[48:])) }
 
 // RequestID returns the gateway's id of the request that contained the records.
@@ -152,9 +148,8 @@ type Record struct {
 	ExplicitHash bool   // routed by an explicit hash key
 }
 
-// Records returns the records in order, with their offsets. CheckBatch must have
-// accepted the batch. Records panics if the batch is encrypted: an empty result
-// would lose the records.
+// Records returns the records in order, with their offsets. It panics if the batch is encrypted,
+// because an empty result would silently lose the records.
 func (b Batch) Records() func(yield func(Offset, Record) bool) {
 	if b.Encrypted() {
 		panic("stream: Records called on an encrypted batch")

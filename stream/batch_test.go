@@ -23,7 +23,6 @@ func anyRecord() *rapid.Generator[Record] {
 	})
 }
 
-// id returns an id of 16 equal bytes.
 func id(b byte) (v [16]byte) {
 	for i := range v {
 		v[i] = b
@@ -197,7 +196,7 @@ func FuzzBatch(f *testing.F) {
 		} else if !errors.Is(err, Corrupt) {
 			t.Fatal(err)
 		}
-		// The fuzzer cannot guess a checksum. Add it, to reach the checks of records.
+		// The fuzzer cannot guess a checksum, so add the checksum to reach checkRecords.
 		if len(in) >= BatchHeaderSize {
 			stamped := Batch(slices.Clone(in))
 			stamped.Stamp(stamped.Epoch(), stamped.Base(), stamped.Arrival())

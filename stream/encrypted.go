@@ -22,10 +22,9 @@ import (
 // neither partition keys nor the sizes of single records. If the shard has limits,
 // the gateway also sends those sizes to the leader, which does not store them.
 //
-// The AEAD authenticates the ordinals, and all fields of the header from the
-// version on except those that the leader stamps. So a batch cannot pass for one of
-// another stream, shard, request or data key. Nothing authenticates its epoch,
-// offset and arrival time.
+// The AEAD authenticates the ordinals, and all fields of the header from the version on except those
+// that the leader stamps. Decrypt therefore detects a changed stream, shard, request or data key.
+// Nothing authenticates the epoch, offset and arrival time.
 const (
 	encryptedNonce = 24
 	encryptedTag   = 16
@@ -46,9 +45,9 @@ func NewEncryptedBatch(dst []byte, shard ShardID, request, invocation [16]byte, 
 	return slices.Grow(b, n)[:len(b)+n]
 }
 
-// Encrypt encrypts the count records of a batch that NewEncryptedBatch began, and
-// completes its header. The AEAD must have nonces of 24 bytes, which are random, and
-// tags of 16. Encrypt works in place if b has capacity for the tag.
+// Encrypt encrypts the count records of a batch that NewEncryptedBatch began, and completes its
+// header. The AEAD must accept random 24-byte nonces and produce 16-byte tags. Encrypt works in
+// place if b has capacity for the tag.
 func (b Batch) Encrypt(aead cipher.AEAD, count int) Batch {
 	from := BatchHeaderSize + 2*count + encryptedNonce
 	rest := b[from:]
@@ -68,9 +67,9 @@ func (b Batch) Encrypt(aead cipher.AEAD, count int) Batch {
 	return b
 }
 
-// Decrypt appends the decrypted batch to dst, which must not overlap b, and returns
-// it. The result is for reading only: CheckBatch and CheckUnstamped refuse it.
-// Errors have Kind Corrupt: the batch is damaged, or the key is the wrong one.
+// Decrypt appends the decrypted batch to dst, which must not overlap b, and returns that batch. The
+// result is for reading only: CheckBatch and CheckUnstamped refuse it. Errors have Kind Corrupt: the
+// batch is damaged, or the key is wrong.
 func (b Batch) Decrypt(dst []byte, aead cipher.AEAD) (Batch, error) {
 	const op = "stream.Decrypt"
 	count := b.Count()
@@ -99,7 +98,6 @@ func (b Batch) bound() []byte {
 	return append(data, ordinals...)
 }
 
-// Encrypted reports whether the records are encrypted.
 func (b Batch) Encrypted() bool { return b[13]&FlagEncrypted != 0 }
 
 // DataKey returns the number of the stream's data key that encrypted the records,

@@ -79,8 +79,8 @@ func TestEncryptedBatchRoundTrip(t *testing.T) {
 	})
 }
 
-// TestDecryptDetectsEachFlippedBit flips each bit of an encrypted batch. Decrypt must
-// accept only changes of the fields that the leader stamps.
+// TestDecryptDetectsEachFlippedBit flips each bit of an encrypted batch. Only changes of the fields
+// that the leader stamps may go undetected.
 func TestDecryptDetectsEachFlippedBit(t *testing.T) {
 	aead := wideGCM(t, 7)
 	b := buildEncrypted(aead, ShardID{1, 2}, 5, []Record{{PartitionKey: []byte("key"), Data: []byte("secret"), Ordinal: 4}, {Data: []byte{0}, ExplicitHash: true}})

@@ -5,11 +5,10 @@ import (
 	"fmt"
 )
 
-// Kind is the reason of an error, from a closed list. Nodes send each other the
-// numbers, so they never change.
+// Kind classifies an error. The numeric values are part of the wire format and must never change.
 type Kind uint8
 
-// The kinds. If a kind is retryable, the same call may succeed later.
+// If a kind is retryable, the same call may succeed later.
 const (
 	Internal      Kind = 1  // a bug or an unexpected failure; clients do not see its text
 	NotFound      Kind = 2  // stream, shard or replica does not exist
@@ -20,10 +19,10 @@ const (
 	NotLeader     Kind = 7  // retryable: ask the leader
 	Offline       Kind = 8  // retryable: the shard has no leader that may serve
 	Throttled     Kind = 9  // retryable: a rate is exceeded, or a queue is full
-	DiskFull      Kind = 10 // retryable: less disk space than the reserve is free
+	DiskFull      Kind = 10 // retryable: free disk space is below the reserve
 	Unavailable   Kind = 11 // retryable: stopping, starting, or no majority
 	Corrupt       Kind = 12 // data is damaged, such as a batch with a wrong checksum
-	Stale         Kind = 13 // a compare-and-set met another version or epoch
+	Stale         Kind = 13 // a compare-and-set found a different version or epoch
 	Gap           Kind = 14 // a batch does not begin at the log's end
 	Timeout       Kind = 15 // retryable: the outcome is unknown
 )
@@ -80,7 +79,6 @@ func (e *Error) Error() string {
 	return s
 }
 
-// Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
 // Is reports whether target is the error's kind, as in

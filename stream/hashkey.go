@@ -34,7 +34,6 @@ func (k HashKey) Compare(o HashKey) int {
 	return 1
 }
 
-// Less reports whether k < o.
 func (k HashKey) Less(o HashKey) bool { return k.Compare(o) < 0 }
 
 // Add returns k+o modulo 2^128.
@@ -63,7 +62,7 @@ func (k HashKey) mul64(m uint64) HashKey {
 	return HashKey{hi + k.Hi*m, lo}
 }
 
-// divmod64 returns the quotient and remainder of k by d, which must not be 0.
+// divmod64 returns the quotient and remainder of k/d. d must not be 0.
 func (k HashKey) divmod64(d uint64) (HashKey, uint64) {
 	hi, r := k.Hi/d, k.Hi%d
 	lo, r := bits.Div64(r, k.Lo, d)
@@ -113,12 +112,10 @@ func ParseHashKey[T string | []byte](s T) (k HashKey, ok bool) {
 	return k, true
 }
 
-// Contains reports whether k lies in the range.
 func (r HashRange) Contains(k HashKey) bool { return !k.Less(r.Start) && !r.End.Less(k) }
 
-// UniformRanges returns the hash ranges of a new stream with n shards, which must be
-// at least 1. With w = floor(2^128/n), shard i has [i*w, (i+1)*w-1], and the last
-// shard ends at 2^128-1.
+// UniformRanges returns the hash ranges of a new stream with n shards. n must be at least 1. With w
+// = floor(2^128/n), shard i has [i*w, (i+1)*w-1], and the last shard ends at 2^128-1.
 func UniformRanges(n int) []HashRange {
 	// 2^128 does not fit in a HashKey, so divide 2^128-1. If the remainder is n-1,
 	// floor(2^128/n) is one more than the quotient.

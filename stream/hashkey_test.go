@@ -17,7 +17,7 @@ func (k HashKey) big() *big.Int {
 	return n.Lsh(n, 64).Or(n, new(big.Int).SetUint64(k.Lo))
 }
 
-// anyHashKey often draws words at which carries happen.
+// anyHashKey returns a generator that favours values near a carry.
 func anyHashKey() *rapid.Generator[HashKey] {
 	word := rapid.OneOf(rapid.Uint64(), rapid.SampledFrom([]uint64{0, 1, 1<<63 - 1, 1 << 63, 1<<64 - 1}))
 	return rapid.Custom(func(t *rapid.T) HashKey { return HashKey{word.Draw(t, "hi"), word.Draw(t, "lo")} })
@@ -94,7 +94,7 @@ func TestParseHashKey(t *testing.T) {
 }
 
 func TestHashPartitionKey(t *testing.T) {
-	// Recorded from AWS, with the shard that got the record in a new stream of three.
+	// These cases were recorded from AWS, on a new stream with three shards.
 	three := UniformRanges(3)
 	for _, c := range []struct {
 		key, hash string

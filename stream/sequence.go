@@ -16,17 +16,17 @@ import (
 //	 8  shard's number
 //	 1  version, "2"
 //
-// In decimal, it always has 56 digits. So the numbers of a shard have the same order
-// as strings and as integers.
+// In decimal, it always has 56 digits, so the numbers of a shard have the same order as strings and
+// as integers.
 //
 // The counter is the record's offset plus one. It comes before the arrival second,
 // so it alone determines the order in a shard. Counter 0 is the shard's start, and
 // MaxCounter its end.
 type SequenceNumber struct {
-	Created int64  // creation time of the shard, epoch seconds
+	Created int64  // creation time of the shard, Unix seconds
 	Shard   uint32 // number of the shard
 	Counter uint64 // offset + 1
-	Arrival int64  // arrival time of the record, epoch seconds
+	Arrival int64  // arrival time of the record, Unix seconds
 	// Behind means that the number lies between two records: after the record with
 	// this counter and before the next one, whatever Arrival is.
 	Behind bool
@@ -43,7 +43,7 @@ func StartSequence(shard uint32, created int64) SequenceNumber {
 	return SequenceNumber{Created: created, Shard: shard, Arrival: created}
 }
 
-// EndSequence returns the EndingSequenceNumber of a shard that was closed at a second.
+// EndSequence returns the EndingSequenceNumber of a closed shard. Both times are Unix seconds.
 func EndSequence(shard uint32, created, closed int64) SequenceNumber {
 	return SequenceNumber{Created: created, Shard: shard, Counter: MaxCounter, Arrival: closed}
 }
@@ -53,8 +53,8 @@ func RecordSequence(shard uint32, created int64, o Offset, arrival int64) Sequen
 	return SequenceNumber{Created: created, Shard: shard, Counter: uint64(o) + 1, Arrival: arrival}
 }
 
-// ContinuationSequence returns a number between the record before next and the record
-// at next. second is the current time; a later second makes the number greater.
+// ContinuationSequence returns a number between the record before next and the record at next.
+// second is the current Unix time; a later second makes the number greater.
 func ContinuationSequence(shard uint32, created int64, next Offset, second int64) SequenceNumber {
 	return SequenceNumber{Created: created, Shard: shard, Counter: uint64(next), Arrival: second, Behind: true}
 }

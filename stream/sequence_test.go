@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// spell builds a sequence number digit by digit, independently of Append.
+// spell builds a sequence number from hexadecimal fields, independently of Append.
 func spell(t rapid.TB, created int64, nibble, counter uint64, zero, arrival int64, shard uint32, version int) string {
 	t.Helper()
 	hex := fmt.Sprintf("2%09x%x%016x%02x%09x%08x%x", created, nibble, counter, zero, arrival, shard, version)
@@ -216,7 +216,7 @@ func FuzzSequence(f *testing.F) {
 		if p.Version != 2 {
 			return
 		}
-		// String loses only the nibble, and the bits of the Behind byte except one.
+		// String drops only bits that ParseSequence does not return, so a second parse must agree.
 		again, err := ParseSequence(p.String())
 		if err != nil || again != p {
 			t.Fatalf("%s: %+v, then %+v, %v", s, p, again, err)

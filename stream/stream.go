@@ -1,5 +1,5 @@
-// Package stream defines the types that all other packages share: ids, offsets,
-// hash keys, sequence numbers, record batches and error kinds.
+// Package stream defines the types that brokers and gateways share: ids, offsets, hash keys,
+// sequence numbers, record batches and error kinds.
 //
 // It has no I/O, clocks or goroutines, and imports only the standard library.
 // Each concept has its own type, so the compiler refuses an offset where an

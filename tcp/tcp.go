@@ -1,4 +1,4 @@
-// Package tcp dials brokers so that the kernel soon closes a dead connection.
+// Package tcp dials brokers so that the kernel quickly closes a dead connection.
 package tcp
 
 import (
@@ -10,17 +10,15 @@ import (
 const (
 	dialTimeout = 2 * time.Second
 
-	// deadAfter is how long a connection survives if the other machine answers no
-	// packet. Without this limit, a connection could stay silent for long after a
-	// broken link works again, because the kernel doubles the time between
-	// retransmissions.
+	// deadAfter is how long a connection survives if the other machine answers no packet. Without this
+	// limit, a connection could stay silent long after a broken link works again, because the kernel
+	// doubles the time between retransmissions.
 	deadAfter = 3 * time.Second
 )
 
-// Dial connects to an address. The kernel closes the connection if the other
-// machine does not answer. If only the other process is paused, the connection
-// stays, because that machine's kernel answers. Unlike gRPC's pings, this does not
-// depend on the server's settings.
+// Dial connects to an address. The kernel closes the connection if the other machine does not
+// answer. If only the other process is paused, the connection stays open, because that machine's
+// kernel answers. Unlike gRPC's pings, this detection does not depend on the server's settings.
 func Dial(ctx context.Context, address string) (net.Conn, error) {
 	d := net.Dialer{
 		Timeout:         dialTimeout,

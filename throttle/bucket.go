@@ -8,20 +8,20 @@ package throttle
 
 import "time"
 
-// Rate is a sustained rate, and the amount that may pass at once after a pause.
-// Neither exceeds 1 GiB.
+// Rate is a sustained rate, and the amount that may pass at once after a pause. Neither may exceed
+// 1<<30.
 type Rate struct {
 	PerSecond int64
 	Burst     int64
 }
 
-// Bucket is a token bucket. The zero value is full. Callers pass times of a
-// monotonic clock; a time before the latest one counts as the latest.
+// Bucket is a token bucket. The zero value is full. Callers pass times of a monotonic clock; a time
+// that goes backwards counts as the latest time seen.
 //
 // A counter that restarts each second would be worse: it would let twice the rate pass
 // around the start of a second.
 type Bucket struct {
-	debt int64 // what the bucket lacks, in billionths; decreases by PerSecond each nanosecond
+	debt int64 // missing tokens, in billionths; decreases by PerSecond each nanosecond
 	at   time.Duration
 }
 
@@ -41,8 +41,7 @@ func (b *Bucket) refill(r Rate, now time.Duration) {
 	b.debt -= int64(elapsed) * r.PerSecond
 }
 
-// Take takes n from the bucket and reports whether it had them. If not, it takes
-// nothing.
+// Take takes n tokens if the bucket has that many, and reports whether it did.
 func (b *Bucket) Take(r Rate, now time.Duration, n int64) bool {
 	b.refill(r, now)
 	if b.debt+n*billion > r.Burst*billion {
@@ -52,7 +51,7 @@ func (b *Bucket) Take(r Rate, now time.Duration, n int64) bool {
 	return true
 }
 
-// Overdraw takes n from the bucket, even if it has fewer.
+// Overdraw takes n tokens, even if the bucket has fewer.
 func (b *Bucket) Overdraw(r Rate, now time.Duration, n int64) {
 	b.refill(r, now)
 	b.debt += n * billion
@@ -74,7 +73,6 @@ func (b *Bucket) Delay(r Rate, now time.Duration, n int64) time.Duration {
 	return time.Duration((over + r.PerSecond - 1) / r.PerSecond)
 }
 
-// Full reports whether the bucket is full.
 func (b *Bucket) Full(r Rate, now time.Duration) bool {
 	b.refill(r, now)
 	return b.debt == 0

@@ -10,8 +10,8 @@ var (
 	// WriteRecords and WriteBytes limit puts.
 	WriteRecords = Rate{PerSecond: 1000, Burst: 1000}
 	WriteBytes   = Rate{PerSecond: 1 << 20, Burst: 1 << 20}
-	// LargeBytes limits puts too. Its burst is ten times larger, but only records
-	// larger than LargeRecord can use that; see writes.
+	// LargeBytes limits puts too. Its burst is ten times that of WriteBytes, but only records larger
+	// than LargeRecord can use the extra burst; see writes.
 	LargeBytes = Rate{PerSecond: 1 << 20, Burst: 10 << 20}
 
 	// ReadCalls and ReadBytes limit GetRecords.
@@ -25,7 +25,7 @@ var (
 	FanOutBytes = Rate{PerSecond: 2 << 20, Burst: 2 << 20}
 )
 
-// LargeRecord is the size of the largest record that WriteBytes can admit.
+// LargeRecord is the size in bytes of the largest record that WriteBytes can admit.
 const LargeRecord = 1 << 20
 
 // Shard holds how much of a shard's limits is used. The zero value is idle.
@@ -70,10 +70,9 @@ func (s *Shard) Write(now time.Duration, sizes iter.Seq[int]) (pass int, all boo
 	return pass, true
 }
 
-// reads lets a call return more bytes than the bucket has. It then refuses all calls
-// until the bucket is full again. So after two calls that return 1 MiB each, it
-// refuses calls for a second, and after one that returns 10 MiB, for five seconds.
-// Kinesis does the same.
+// reads lets a call return more bytes than the bucket has. Once the bucket is empty, all calls are
+// refused until it is full again: for one second after a read of 2 MiB, and for five seconds after a
+// read of 10 MiB. Kinesis does the same.
 type reads struct {
 	calls, bytes Bucket
 	shut         bool // refuse calls until bytes is full
@@ -84,13 +83,13 @@ func (r *reads) isShut(now time.Duration) bool {
 	return r.shut
 }
 
-// Read reports whether a GetRecords may read, and charges the call.
+// Read reports whether a GetRecords may read, and if so charges the call.
 func (s *Shard) Read(now time.Duration) bool {
 	return !s.reads.isShut(now) && s.reads.calls.Take(ReadCalls, now, 1)
 }
 
-// Give reports whether a GetRecords may return the bytes that it read, and charges
-// them. It may not if a concurrent call has used up the limit since Read.
+// Give reports whether a GetRecords may return the bytes that it read, and if so charges them. Give
+// refuses if a concurrent call has used up the limit since Read.
 func (s *Shard) Give(now time.Duration, bytes int) bool {
 	if s.reads.isShut(now) {
 		return false
@@ -100,12 +99,12 @@ func (s *Shard) Give(now time.Duration, bytes int) bool {
 	return true
 }
 
-// Iterator reports whether a GetShardIterator passes, and charges it.
+// Iterator reports whether a GetShardIterator passes, and if so charges the call.
 func (s *Shard) Iterator(now time.Duration) bool {
 	return s.iterators.Take(IteratorCalls, now, 1)
 }
 
-// Idle reports whether all buckets are full. The shard then behaves like a new one.
+// Idle reports whether all buckets are full. The shard then behaves like the zero value.
 func (s *Shard) Idle(now time.Duration) bool {
 	w, r := &s.writes, &s.reads
 	return w.records.Full(WriteRecords, now) && w.bytes.Full(WriteBytes, now) && w.large.Full(LargeBytes, now) &&

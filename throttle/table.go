@@ -11,9 +11,8 @@ type Idler[V any] interface {
 // minSweep is the smallest number of calls of At between two sweeps.
 const minSweep = 1024
 
-// Table maps keys to states. It deletes idle states from time to time, so it does not
-// grow with the number of keys that it has ever seen. It is not safe for concurrent
-// use.
+// Table maps keys to states. It deletes idle states from time to time, to free the memory of keys
+// that are no longer used. It is not safe for concurrent use.
 type Table[K comparable, V any, P Idler[V]] struct {
 	states map[K]P
 	calls  int // calls of At since the last sweep
@@ -41,5 +40,4 @@ func (t *Table[K, V, P]) At(key K, now time.Duration) P {
 	return s
 }
 
-// Len returns the number of states in the table.
 func (t *Table[K, V, P]) Len() int { return len(t.states) }

@@ -292,7 +292,7 @@ func TestFanOut(t *testing.T) {
 		{0, 0, mib},
 		{0, 0, mib - 1},
 		{0, 0, mib},
-		// 3 MiB - 1 are used. The next push waits until less than 2 MiB are.
+		// 3 MiB - 1 bytes are used. The next push waits until the use drops below 2 MiB.
 		{0, 500 * time.Millisecond, 0},
 		{500 * time.Millisecond, 0, 2 * mib},
 	} {

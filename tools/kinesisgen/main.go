@@ -3,10 +3,9 @@
 //
 //	go run ./kinesisgen MODEL.json ../gateway/kinesis
 //
-// It takes facts from the model (names, types, bounds, required members) and
-// never its prose. Where the observed behaviour of the service differs from the
-// model, overrides.go says so. It is not a general generator: anything the
-// model begins to use that it does not know stops it.
+// It takes facts from the model (names, types, bounds, required members) and never its prose.
+// overrides.go corrects the model where the service behaves differently. kinesisgen is not a general
+// generator: it panics on a shape type that it does not know.
 package main
 
 import (
@@ -198,9 +197,8 @@ func (m *model) types() []byte {
 	return b.Bytes()
 }
 
-// goType returns the Go type of a member. Scalars that may be absent are
-// pointers; in requests that is all of them, for what is required can be
-// missing all the same.
+// goType returns the Go type of a member. A scalar is a pointer unless it is always present. In
+// requests all scalars are pointers, because a client can omit even a required member.
 func (m *model) goType(name string, present bool) string {
 	star := "*"
 	if present {
@@ -302,8 +300,7 @@ func quoted(ss []string) string {
 	return strings.Join(q, ", ")
 }
 
-// constName makes AT_SEQUENCE_NUMBER into AtSequenceNumber, and leaves names
-// that are in mixed case already.
+// constName converts AT_SEQUENCE_NUMBER to AtSequenceNumber. It keeps "KMS" and mixed-case names.
 func constName(v string) string {
 	if v == "KMS" || v != strings.ToUpper(v) {
 		return v

@@ -5,21 +5,21 @@ import (
 	"slices"
 )
 
-// What the service does differently from its model.
+// This file corrects the model where the service behaves differently.
 
 // maxShards is the bound on shard counts that the service checks and the model
 // leaves out.
 const maxShards = 100000
 
-// printedEnums gives the order in which the service prints the values, where
-// that is known and not the model's.
+// printedEnums lists enum values in the order in which the service prints them, if that order is
+// known to differ from the model's.
 var printedEnums = map[string][]string{
 	"ShardIteratorType": {"AFTER_SEQUENCE_NUMBER", "LATEST", "AT_TIMESTAMP", "AT_SEQUENCE_NUMBER", "TRIM_HORIZON"},
 }
 
-// printedOrders gives the order of constraint errors across members where that
-// is known. Members that a list leaves out follow in the model's order. The
-// order inside a PutRecords entry is that of PutRecord.
+// printedOrders lists members in the order in which the service reports their constraint errors.
+// Members that a list leaves out follow in the model's order. The order inside a PutRecords entry is
+// that of PutRecord.
 var printedOrders = map[string][]string{
 	"CreateStreamInput":      {"ShardCount", "StreamName"},
 	"GetShardIteratorInput":  {"ShardId", "ShardIteratorType", "StartingSequenceNumber", "StreamName"},
@@ -40,7 +40,7 @@ func (m *model) override() error {
 		s.Enum = values
 	}
 
-	// Both operations that take a wanted number of shards bound it.
+	// The service limits the shard count of CreateStream and UpdateShardCount.
 	bounded := *m.Shapes["PositiveIntegerObject"]
 	bounded.Max = new(int64(maxShards))
 	m.Shapes["ShardCount"] = &bounded
@@ -57,14 +57,14 @@ func (m *model) override() error {
 	event := m.Shapes["SubscribeToShardEvent"]
 	event.Required = slices.DeleteFunc(event.Required, func(r string) bool { return r == "ContinuationSequenceNumber" })
 
-	// The event stream travels in frames behind the output, not in it.
+	// The event stream follows the output in separate frames.
 	out := m.Shapes["SubscribeToShardOutput"]
 	out.Members, out.Required = nil, nil
 	return nil
 }
 
-// checkOrder returns the indexes of a structure's members in the order in which
-// they are checked, nil if that is the model's.
+// checkOrder returns the indexes of a structure's members in validation order, or nil if the model's
+// order applies.
 func checkOrder(name string, s *shape) []int {
 	known := printedOrders[name]
 	if known == nil {

@@ -19,11 +19,11 @@ import (
 	"shardstream/test/chaos/run"
 )
 
-// short are the nemeses of the test, one of each kind.
+// short lists the nemeses that TestShort runs.
 var short = []string{"clock-restart-all", "isolate-from-brokers", "power-slow", "rot", "reshard-kill", "everything"}
 
-// TestShort runs one episode per nemesis. It prints its random seed. SHARDSTREAM_SEED repeats
-// a run, and SHARDSTREAM_KEEP names a directory for the logs and data of failed episodes.
+// TestShort runs one episode for each nemesis in short. It prints its random seed. SHARDSTREAM_SEED
+// repeats a run, and SHARDSTREAM_KEEP names a directory for the logs and data of failed episodes.
 func TestShort(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root for network namespaces and mounts")

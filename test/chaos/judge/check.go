@@ -7,30 +7,29 @@ import (
 	"sort"
 )
 
-// The checks. A Violation names one of them.
+// These constants name the checks, for Violation.Check.
 const (
 	Lost       = "lost"        // an acknowledged record is not at its place
-	Invented   = "invented"    // a record was never put, was refused, or has another key
+	Invented   = "invented"    // a record was never put, was refused, or has the wrong key
 	Duplicated = "duplicated"  // a record was put once and stored several times
-	Unordered  = "order"       // sequence numbers or arrival times of a shard decrease
-	Divergent  = "divergent"   // a reader got something else than the final records, or missed one
+	Unordered  = "order"       // sequence numbers of a shard do not increase, or arrival times decrease
+	Divergent  = "divergent"   // a reader skipped a record, or got one that differs from the final reading
 	RealTime   = "real time"   // a put is stored before an earlier one, or was read before it began
 	KeyOrder   = "key order"   // a put is stored before an earlier one of the same key, across reshards
-	Stale      = "stale"       // a reader missed a record that was acknowledged before it asked
-	Incomplete = "incomplete"  // the history lacks a final reading of a shard, so nothing can be checked
+	Stale      = "stale"       // a read ignored a record that was acknowledged before the reader asked
+	Incomplete = "incomplete"  // the history can't be checked, for example because a final reading is missing
 	ParentLast = "parent last" // a child shard got records before its parent ended
-	Arrival    = "arrival"     // a record's arrival time differs much from the time of its put
+	Arrival    = "arrival"     // a record's arrival time is more than arrivalSlack from its put
 )
 
-// arrivalSlack is how far an arrival time may differ from real time, in ms. Brokers keep it
-// within one second of the cluster's time, which is the median of their clocks.
+// arrivalSlack is how far an arrival time may differ from real time, in ms. Brokers keep arrival
+// times within one second of the cluster's time, which is the median of their clocks.
 const arrivalSlack = 3000
 
-// maxPerCheck is the maximum number of violations that are reported for each check.
 const maxPerCheck = 20
 
-// Check returns the violations in a history, at most 20 for each check, and the total number
-// for each check.
+// Check returns the violations in a history, at most maxPerCheck for each check, and the total
+// number for each check.
 func (h *History) Check() (found []Violation, counts map[string]int) {
 	c := &checker{h: h, counts: make(map[string]int)}
 	c.index()
@@ -100,8 +99,8 @@ func (c *checker) index() {
 	}
 }
 
-// finals collects the final readings. It checks that they are in order, and that every
-// record in them was put once.
+// finals collects the final readings. It checks that they are in order, and that each record in them
+// was put, was not refused, and is stored only once.
 func (c *checker) finals() {
 	c.logs = make(map[string][]Record)
 	c.at = make(map[Place]int)
@@ -215,7 +214,7 @@ func (c *checker) ackedBefore(shard string, at Time) int {
 	return list[i-1].upTo
 }
 
-// readings compares each reading with the final records: it must begin at the right place,
+// readings compares each reading with the final records. A reading must begin at the right place,
 // have no gap, and include all records that were acknowledged before the reader asked.
 func (c *checker) readings() {
 	for _, r := range c.h.Readings {
@@ -281,8 +280,8 @@ func (c *checker) begin(r Reading, log []Record, name string) int {
 	return -1
 }
 
-// realTime checks acknowledged puts of a shard that did not overlap: the later one must have
-// the higher index.
+// realTime checks that if two acknowledged puts to a shard did not overlap, the later put has the
+// higher index.
 func (c *checker) realTime() {
 	for shard, list := range c.acked {
 		byCall := slices.Clone(list)
@@ -295,8 +294,8 @@ func (c *checker) realTime() {
 	}
 }
 
-// keyOrder checks puts of one key, in all shards: a put that began after another one was
-// acknowledged must be stored after it.
+// keyOrder checks the order of each key across shards: if put B began after put A was acknowledged,
+// B must be stored after A.
 func (c *checker) keyOrder() {
 	byKey := make(map[string][]*Put)
 	for i := range c.h.Puts {
@@ -323,7 +322,8 @@ func (c *checker) keyOrder() {
 	}
 }
 
-// before compares two places of one key. Its shards are parent, child, grandchild and so on.
+// before reports whether a comes before b. Both must be places of the same key, so that their shards
+// are in one line of descent.
 func (c *checker) before(a, b Place) bool {
 	if a.Shard != b.Shard {
 		return c.depth[a.Shard] < c.depth[b.Shard]

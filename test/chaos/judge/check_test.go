@@ -18,7 +18,7 @@ func sound(seed uint64) *History {
 	h := &History{StartedMs: 1, Shards: []Shard{{ID: "s0"}, {ID: "s1", Parents: []string{"s0"}}, {ID: "s2", Parents: []string{"s0"}}}}
 	logs := map[string][]Record{"s0": {}, "s1": {}, "s2": {}}
 	now := Time(time.Second)
-	arrival := int64(1000) // StartedMs + now
+	arrival := int64(1000) // about StartedMs + now, in ms
 	for n := range 120 {   // enough that both children get records
 		key := fmt.Sprintf("k%d", rnd.IntN(4))
 		shard := "s0"
@@ -68,7 +68,6 @@ func TestSoundHistories(t *testing.T) {
 	})
 }
 
-// reading returns a reader's reading of a shard.
 func (h *History) reading(reader, shard string) *Reading {
 	for i := range h.Readings {
 		if h.Readings[i].Reader == reader && h.Readings[i].Shard == shard {
@@ -78,7 +77,7 @@ func (h *History) reading(reader, shard string) *Reading {
 	panic(reader + shard)
 }
 
-// acked returns the n-th acknowledged put of a shard.
+// acked returns the n-th acknowledged put of a shard, counted from 0.
 func (h *History) acked(shard string, n int) *Put {
 	for i := range h.Puts {
 		if p := &h.Puts[i]; p.Outcome == Acknowledged && p.Place.Shard == shard {
@@ -99,8 +98,8 @@ func (h *History) everywhere(shard string, change func([]Record) []Record) {
 	}
 }
 
-// TestPlantedFaults adds one fault to a history without violations. The check for that fault
-// must find it.
+// TestPlantedFaults adds one fault to a history without violations. The check for that fault must
+// report a violation.
 func TestPlantedFaults(t *testing.T) {
 	faults := []struct {
 		name, check string

@@ -16,14 +16,12 @@ type Time = time.Duration
 // Outcome is the result of a put, as far as its client knows it.
 type Outcome int
 
-// The outcomes.
 const (
 	Unknown      Outcome = iota // no answer, or an unclear one: the record is stored once or not at all
 	Acknowledged                // the record is at Place
 	Refused                     // the record is certainly not stored
 )
 
-// Place is the position of a record.
 type Place struct{ Shard, Sequence string }
 
 // Put is an application's put of one record.
@@ -63,14 +61,13 @@ type Reading struct {
 	TimestampMs   int64  // for AtTimestamp
 	Started       Time   // when the reader asked for the position
 	Records       []Record
-	// CaughtUp has an entry for each answer that there were no further records.
-	CaughtUp []CaughtUp
-	// Final marks the reading of a whole shard after the run. There is one for each
-	// shard, and the judge compares everything else with it.
+	CaughtUp      []CaughtUp
+	// Final marks the reading of a whole shard after the run. Each shard has one final reading, and
+	// the judge compares everything else with it.
 	Final bool
 }
 
-// CaughtUp is an answer that there were no further records.
+// CaughtUp records that the server reported no further records.
 type CaughtUp struct {
 	Asked   Time // when the reader sent the request
 	Records int  // number of records that the reader had after the answer
@@ -94,9 +91,9 @@ type History struct {
 
 // Violation is a broken promise.
 type Violation struct {
-	Check string // one of the constants above
+	Check string // name of the check, such as Lost
 	Text  string
 }
 
-// Less compares sequence numbers as integers. They have no leading zeros.
+// Less reports whether sequence number a is numerically less than b. Neither may have leading zeros.
 func Less(a, b string) bool { return len(a) < len(b) || len(a) == len(b) && a < b }

@@ -10,7 +10,6 @@ import (
 // StreamCall is an API call that creates, deletes or describes a stream.
 type StreamCall int
 
-// The calls.
 const (
 	CreateStream StreamCall = iota
 	DeleteStream
@@ -20,7 +19,6 @@ const (
 // StreamAnswer is the answer to a StreamCall.
 type StreamAnswer int
 
-// The answers.
 const (
 	NoAnswer   StreamAnswer = iota // unknown: the call may have taken effect, or may do so later
 	Done                           // the stream was created or deleted
@@ -38,12 +36,10 @@ type StreamOp struct {
 	Called, Returned Time
 }
 
-// Linearizable is the check of these calls. Each call must have one moment between its start
-// and its answer, such that the answers fit if the calls happen one after the other at these
-// moments.
+// Linearizable names the check that CheckStreams makes: each call must appear to take effect at a
+// single moment between its start and its answer.
 const Linearizable = "linearizable"
 
-// nameState is the state of a stream's name.
 type nameState int
 
 const (
@@ -111,8 +107,8 @@ func step(s nameState, op StreamOp) []any {
 	return nil
 }
 
-// CheckStreams returns "" if the calls are linearizable, otherwise a description of the
-// calls that are not. It gives up after the time within, and returns that as text too.
+// CheckStreams returns "" if the calls are linearizable, otherwise a description of the calls that
+// are not. If the check takes longer than within, the result reports the timeout.
 func CheckStreams(ops []StreamOp, within time.Duration) string {
 	var last Time
 	for _, op := range ops {

@@ -1,8 +1,8 @@
 //go:build linux
 
-// Package lab runs clusters of real processes on a network and on disks that tests can
-// break. Each broker and gateway has its own host, and the clients have one together. The
-// package controls the cluster only through the command line and the network.
+// Package lab runs clusters of real processes on a network and on disks that tests can break. Each
+// broker and gateway has its own host, and the clients share a host. The package controls the
+// cluster only through the command line and the network.
 package lab
 
 import (
@@ -25,7 +25,6 @@ import (
 	"shardstream/test/chaos/network"
 )
 
-// Config has the settings of a lab.
 type Config struct {
 	Dir      string // for logs and data; must exist
 	Program  string // the binary under test
@@ -38,17 +37,16 @@ type Config struct {
 	Env  func(node string) []string
 	// Keyring gives the gateways a keyring, so that they can encrypt streams.
 	Keyring bool
-	// Disks returns a broker's disk. If it is nil, the disk is a plain directory.
+	// Disks returns a broker's disk. If Disks is nil, the disk is a plain directory.
 	Disks func(node, backing string) (Disk, error)
 }
 
-// Disk is the place of a broker's data.
+// Disk holds a broker's data directory.
 type Disk interface {
 	Path() string // the data directory
 	Close() error // called after the broker has ended
 }
 
-// Broker is a node of the cluster.
 type Broker struct {
 	*Process
 	Disk Disk
@@ -79,7 +77,7 @@ const (
 	apiPort    = "4567"
 )
 
-// New starts a cluster, and returns when it is healthy. Close ends it.
+// New starts a cluster and waits until it is healthy. The caller must close the lab.
 func New(ctx context.Context, cfg Config) (*Lab, error) {
 	l := &Lab{Network: network.New(cfg.Seed), cfg: cfg}
 	err := l.build(ctx)
@@ -126,7 +124,7 @@ func (l *Lab) build(ctx context.Context) error {
 	return l.Healthy(ctx)
 }
 
-// addBroker prepares a broker with a new name. It does not start it.
+// addBroker prepares a broker with a new name, without starting it.
 func (l *Lab) addBroker() (*Broker, error) {
 	l.made++
 	name := fmt.Sprintf("node-%d", l.made)
@@ -280,7 +278,6 @@ type Status struct {
 	Findings []struct{ Severity, What, Do string }
 }
 
-// Status returns the state of the cluster.
 func (l *Lab) Status(ctx context.Context) (Status, error) {
 	var s Status
 	out, err := l.Cluster(ctx, "status", "--json") // fails if the cluster is not healthy

@@ -18,7 +18,7 @@ import (
 	"shardstream/test/chaos/network"
 )
 
-// Process is a broker or gateway on a host. It can run several times, one after the other.
+// Process is a broker or gateway on a host. It can be started again after it has ended.
 type Process struct {
 	Name string
 	Host *network.Host
@@ -33,9 +33,9 @@ type Process struct {
 	mu      sync.Mutex
 	cmd     *exec.Cmd
 	exited  chan struct{} // closed when the current run has ended
-	running bool          // false after Kill or Stop, so that the end is no crash
+	running bool          // Kill and Stop clear this first, so that the exit does not count as a crash
 	paused  bool
-	crashes []string // unexpected ends
+	crashes []string // unexpected exits
 }
 
 // Start starts the process, which must not be running.
@@ -123,7 +123,6 @@ func (p *Process) end(s syscall.Signal) {
 // Pause freezes the process until Resume.
 func (p *Process) Pause() { p.pause(true, syscall.SIGSTOP) }
 
-// Resume ends a Pause.
 func (p *Process) Resume() { p.pause(false, syscall.SIGCONT) }
 
 func (p *Process) pause(on bool, s syscall.Signal) {
@@ -135,7 +134,7 @@ func (p *Process) pause(on bool, s syscall.Signal) {
 	}
 }
 
-// Running reports whether the process runs.
+// Running reports whether the process is alive, even if it is paused.
 func (p *Process) Running() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -149,7 +148,7 @@ func (p *Process) Active() bool {
 	return p.running && !p.paused
 }
 
-// Crashes returns the unexpected ends since its last call.
+// Crashes returns the unexpected exits since the previous call.
 func (p *Process) Crashes() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,7 +157,6 @@ func (p *Process) Crashes() []string {
 	return c
 }
 
-// LastLines returns the last n lines of the log.
 func (p *Process) LastLines(n int) string {
 	text, err := os.ReadFile(p.Log)
 	if err != nil {
@@ -193,7 +191,7 @@ func (p *Process) Ready(ctx context.Context) error {
 // fatal is an error after which poll gives up.
 type fatal struct{ error }
 
-// poll calls check until it succeeds, fails for good, or ctx ends. Each call has 15 seconds.
+// poll calls check until check returns nil or a fatal error, or ctx ends.
 func poll(ctx context.Context, check func(context.Context) error) error {
 	for {
 		one, cancel := context.WithTimeout(ctx, 15*time.Second)

@@ -31,27 +31,25 @@ import (
 )
 
 const (
-	writePace = 20 * time.Millisecond // between two requests of a writer
-	maxBatch  = 20                    // records in a PutRecords
+	writePace = 20 * time.Millisecond // time between two requests of a writer
+	maxBatch  = 20                    // maximum number of records in a PutRecords
 )
 
-// Config describes the clients.
 type Config struct {
 	Stream    string
 	Shards    int32
 	Endpoints []string     // of the gateways; clients use them in turn
 	HTTP      *http.Client // can reach the endpoints
 	Writers   int
-	// Probe is the time between two puts of a prober; default 500 ms. There is one prober
-	// for each gateway and each initial shard. It puts to the shard's first hash key, and
-	// so measures how long that key accepts no writes.
+	// Probe is the time between two puts of a prober; default 500 ms. There is one prober for each
+	// gateway and each initial shard. A prober puts to the shard's first hash key, and so measures how
+	// long that key accepts no writes.
 	Probe   time.Duration
 	Padding int // maximum number of bytes that are added to a record's data; default 200
 	Seed    uint64
 	Style
 }
 
-// Style describes how the clients behave.
 type Style struct {
 	// Stay makes each writer use only one gateway, instead of all in turn.
 	Stay bool
@@ -84,9 +82,9 @@ type Load struct {
 	rec     *recorder
 	paused  atomic.Bool
 	clients []*kinesis.Client // one per gateway, without retries
-	retries []*kinesis.Client // the same with the SDK's retries
+	retries []*kinesis.Client // one per gateway, with the SDK's retries
 
-	subscribers []*kinesis.Client // the same without a timeout, for subscriptions
+	subscribers []*kinesis.Client // one per gateway, without retries or timeout
 	consumer    *string           // ARN; nil if the program has no consumers
 
 	stopWriting, stopReading context.CancelFunc
@@ -146,7 +144,6 @@ func (l *Load) awaitActive(ctx context.Context) error {
 	}
 }
 
-// Start starts all clients.
 func (l *Load) Start(ctx context.Context) {
 	writing, stopWriting := context.WithCancel(ctx)
 	reading, stopReading := context.WithCancel(ctx)
@@ -180,7 +177,6 @@ func (l *Load) StopWriting() {
 	l.writers.Wait()
 }
 
-// Stop stops all clients.
 func (l *Load) Stop() {
 	l.StopWriting()
 	l.stopReading()
@@ -196,8 +192,8 @@ func (l *Load) Now() judge.Time { return time.Since(l.started) }
 // Started returns the wall clock's time at the start of the history.
 func (l *Load) Started() time.Time { return l.started }
 
-// Complaints returns errors that no client should ever get. Whatever is broken, the server
-// may answer with a 5xx or not at all, but must not blame the client.
+// Complaints returns and clears the errors that no client should ever get. Whatever is broken, the
+// server may answer with a 5xx or not at all, but must not blame the client.
 func (l *Load) Complaints() []string { return l.rec.takeComplaints() }
 
 // History returns what the clients have done and got. After Finish, it includes the final

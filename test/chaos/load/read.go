@@ -22,8 +22,8 @@ import (
 // ends, it returns the child shards.
 type follower func(ctx context.Context, reader, shard string) (children []string)
 
-// followAll reads all shards of the stream. Like the KCL, it starts with a child shard when
-// its parents are read to the end.
+// followAll reads all shards of the stream. It starts a child shard as soon as one of the child's
+// parents has been read to the end.
 func (l *Load) followAll(ctx context.Context, reader string, follow follower) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -50,7 +50,7 @@ func (l *Load) followAll(ctx context.Context, reader string, follow follower) {
 	}
 }
 
-// pollShard is a follower that calls GetRecords.
+// pollShard implements follower with GetRecords.
 func (l *Load) pollShard(ctx context.Context, reader, shard string) []string {
 	r := judge.Reading{Reader: reader, Shard: shard, From: judge.TrimHorizon}
 	defer func() { l.rec.reading(r) }()
@@ -69,12 +69,13 @@ func (l *Load) pollShard(ctx context.Context, reader, shard string) []string {
 type position struct {
 	l        *Load
 	r        *judge.Reading
-	n        int // number of calls, which determines the gateway
+	n        int // increases with each step, and selects the gateway
 	iterator *string
 	last     string // sequence number of the last record
 }
 
-// step makes one call. After an error, the next call continues after the last record.
+// step makes one GetRecords call, and first gets an iterator if necessary. After an error, the next
+// step continues after the last record.
 func (p *position) step(ctx context.Context) (ended bool, children []string) {
 	p.n++
 	k := p.l.client(p.n)
@@ -156,7 +157,7 @@ func (l *Load) readFailed(ctx context.Context, what string, err error) {
 	}
 }
 
-// glance makes short readings. For each, it chooses a shard, a position and a length.
+// glance makes short readings at random shards and positions until ctx ends.
 func (l *Load) glance(ctx context.Context) {
 	rnd := rand.New(rand.NewPCG(l.cfg.Seed, 0x61a9ce))
 	var shards []types.Shard
@@ -178,8 +179,8 @@ func (l *Load) glance(ctx context.Context) {
 				continue
 			}
 		case judge.AtTimestamp:
-			// The cluster must accept a time that it has returned, even if its clocks
-			// now show an earlier one.
+			// The cluster must accept a time that it has returned, even if its clocks now show an earlier
+			// time.
 			if r.TimestampMs = arrivals[shard]; r.TimestampMs == 0 {
 				continue
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 )
 
-// Reshard splits a shard, merges two, or changes the number of shards. The stream then has
-// from `from` to `to` open shards. Reshard returns when it is ACTIVE again.
+// Reshard makes a random split, merge or UpdateShardCount that keeps the number of open shards in
+// [from, to]. If the call is accepted, Reshard waits until the stream is ACTIVE again.
 func (l *Load) Reshard(ctx context.Context, rnd *rand.Rand, from, to int) error {
 	gateway := rnd.IntN(len(l.clients))
 	if l.cfg.Quiet {

@@ -84,7 +84,7 @@ func (r *recorder) name(i int) string {
 	return fmt.Sprintf("made-%d-%d", i, r.names.lives[i])
 }
 
-// rename gives a slot a new name, unless another maker has already replaced the old one.
+// rename gives a slot a new name, unless another maker has already replaced the name old.
 func (r *recorder) rename(i int, old string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -99,7 +99,7 @@ func (r *recorder) streamOp(op judge.StreamOp) {
 	r.streamOps = append(r.streamOps, op)
 }
 
-// StreamOps returns all calls about streams.
+// StreamOps returns the calls that makeStreams recorded.
 func (l *Load) StreamOps() []judge.StreamOp {
 	l.rec.mu.Lock()
 	defer l.rec.mu.Unlock()

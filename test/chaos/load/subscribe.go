@@ -15,11 +15,10 @@ import (
 	"shardstream/test/chaos/judge"
 )
 
-// silence is how long a subscription may send no event before its client ends it. Java's SDK
-// waits as long.
+// silence is how long a subscription may send no event before its client ends it. Java's SDK has the
+// same timeout.
 const silence = 10 * time.Second
 
-// register registers the consumer that subscribes.
 func (l *Load) register(ctx context.Context) error {
 	d, err := l.clients[0].DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: &l.cfg.Stream})
 	if err != nil {
@@ -39,8 +38,8 @@ func (l *Load) register(ctx context.Context) error {
 	return nil
 }
 
-// subscribeShard is a follower that calls SubscribeToShard. When a subscription ends, the
-// next one starts at its continuation number.
+// subscribeShard implements follower with SubscribeToShard. Each subscription resumes at the
+// continuation number of the previous subscription.
 func (l *Load) subscribeShard(ctx context.Context, reader, shard string) []string {
 	p := &position{l: l, r: &judge.Reading{Reader: reader, Shard: shard, From: judge.TrimHorizon}}
 	defer func() { l.rec.reading(*p.r) }()
@@ -55,7 +54,7 @@ func (l *Load) subscribeShard(ctx context.Context, reader, shard string) []strin
 	return nil
 }
 
-// subscription makes one call, and reads its events. It moves from after each event.
+// subscription calls SubscribeToShard once and reads the events. It advances *from after each event.
 func (l *Load) subscription(ctx context.Context, k *kinesis.Client, p *position, from **types.StartingPosition) (ended bool, children []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -76,8 +75,8 @@ func (l *Load) subscription(ctx context.Context, k *kinesis.Client, p *position,
 			continue
 		}
 		p.take(event.Value.Records)
-		// Only the first event is compared with the acknowledgements: it is unknown when
-		// the server made the later ones.
+		// Compare only the first event with the acknowledgements, because the client can't know when the
+		// server made later events.
 		if first && aws.ToInt64(event.Value.MillisBehindLatest) == 0 {
 			p.r.CaughtUp = append(p.r.CaughtUp, judge.CaughtUp{Asked: asked, Records: len(p.r.Records)})
 		}

@@ -18,8 +18,8 @@ import (
 	"shardstream/test/chaos/judge"
 )
 
-// write puts one request after the other. Half of the writers use the SDK's retries. If a
-// request of those fails, the outcome is unknown.
+// write sends one put request at a time until ctx ends. Writers with odd numbers use the SDK's
+// retries, so the outcome of their failed requests is always unknown.
 func (l *Load) write(ctx context.Context, writer int) {
 	rnd := rand.New(rand.NewPCG(l.cfg.Seed, uint64(writer)+1))
 	retries := writer%2 == 1
@@ -46,7 +46,7 @@ func (l *Load) write(ctx context.Context, writer int) {
 		}
 		gateway := writer + n
 		if l.cfg.Stay {
-			gateway = writer / 2 // writer would give all writers with retries the same gateway
+			gateway = writer / 2 // without the division, all writers with retries would share a gateway
 		}
 		k := l.client(gateway)
 		if retries {
@@ -107,14 +107,14 @@ func (l *Load) putAll(ctx context.Context, k *kinesis.Client, entries []types.Pu
 // throttled is the error code of a record that exceeds a shard's limits.
 const throttled = "ProvisionedThroughputExceededException"
 
-// ProbeKey returns the partition key of the prober for a hash key and a gateway. A prober
-// puts one record after the other.
+// ProbeKey returns the partition key of the prober for a hash key and a gateway. A prober has one
+// put in flight at a time.
 func ProbeKey(hashKey string, gateway int) string {
 	return fmt.Sprintf("probe-of-%s-by-gateway-%d", hashKey, gateway+1)
 }
 
-// ProbedThrough returns the gateway of the prober that has a partition key. is is false if no
-// prober has it.
+// ProbedThrough returns the gateway that ProbeKey encoded in key, and reports whether key belongs to
+// a prober.
 func ProbedThrough(key string) (gateway int, is bool) {
 	_, number, is := strings.Cut(key, "-by-gateway-")
 	gateway, err := strconv.Atoi(number)
@@ -142,8 +142,7 @@ func (l *Load) probe(ctx context.Context, gateway int, hashKey string) {
 	}
 }
 
-// shortened returns the data as histories keep it. Of long data, that is the beginning and a
-// hash of all of it.
+// shortened returns data as histories store it. Long data becomes a prefix and a hash.
 func shortened(data []byte) string {
 	const most = 64
 	if len(data) <= most {
@@ -153,8 +152,8 @@ func shortened(data []byte) string {
 	return string(data[:most-16]) + hex.EncodeToString(sum[:8])
 }
 
-// Writable returns when a put to every open shard has succeeded. If ctx ends first, the error
-// names the shards that accepted none.
+// Writable waits until a put to every open shard succeeds. If ctx ends first, the error names the
+// shards that failed in the last round.
 func (l *Load) Writable(ctx context.Context) error {
 	for n := 0; ; n++ {
 		missing, err := l.notWritable(ctx, n)
@@ -168,7 +167,7 @@ func (l *Load) Writable(ctx context.Context) error {
 	}
 }
 
-// notWritable puts a record to every open shard, and returns the shards that refused it.
+// notWritable puts a record to every open shard, and returns the shards whose put failed.
 func (l *Load) notWritable(ctx context.Context, n int) (missing []string, last error) {
 	shards, err := l.allShards(ctx, l.client(n))
 	if err != nil {

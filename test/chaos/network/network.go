@@ -1,9 +1,9 @@
 //go:build linux
 
-// Package network is a network that tests can break. Each host is a network namespace. A
-// switch in this process connects them. It can cut, delay, lose and reorder frames, with one
-// rule for each direction between two hosts. It needs root and /dev/net/tun. When the process
-// ends, nothing is left.
+// Package network is a network that tests can break. Each host is a network namespace. A switch in
+// this process connects the hosts, and can cut, delay, lose and reorder frames, with one rule for
+// each direction between two hosts. The package needs root and /dev/net/tun. It leaves nothing
+// behind when the process ends.
 package network
 
 import (
@@ -34,7 +34,7 @@ type Rule struct {
 	Rate    int // bytes per second; 0: no limit
 }
 
-// Network is a number of hosts and the switch that connects them.
+// Network is a set of hosts and the switch that connects them.
 type Network struct {
 	subnet byte // hosts are 10.231.subnet.1 and so on
 
@@ -43,7 +43,7 @@ type Network struct {
 	rules map[pair]Rule
 	noise *rand.Rand // for loss, jitter and reordering
 
-	Dropped int64 // frames, under mu
+	Dropped int64 // number of dropped frames; guarded by mu
 }
 
 type pair struct{ from, to int } // indexes of hosts
@@ -186,7 +186,6 @@ func (h *Host) Inside(f func() error) error {
 	})
 }
 
-// Start starts a process on the host.
 func (h *Host) Start(c *exec.Cmd) error { return h.Inside(c.Start) }
 
 // Dial connects from the host to an address of the network. The address must be numeric, so
@@ -199,7 +198,6 @@ func (h *Host) Dial(ctx context.Context, network, address string) (c net.Conn, e
 	return c, err
 }
 
-// Set sets the rule for frames from one host to another.
 func (n *Network) Set(from, to *Host, r Rule) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -216,7 +214,7 @@ func (n *Network) Both(a, b *Host, r Rule) {
 	n.Set(b, a, r)
 }
 
-// Connected reports whether frames pass between two hosts in both directions.
+// Connected reports whether the link between two hosts is uncut in both directions.
 func (n *Network) Connected(a, b *Host) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// world has two hosts. The second one has an echo server.
+// world has two hosts, with an echo server on b.
 type world struct {
 	*Network
 	a, b *Host

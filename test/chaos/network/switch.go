@@ -106,13 +106,13 @@ func (h *Host) deliver() {
 	}
 }
 
-// queue has the frames on their way to one host, in the order of their arrival.
+// queue holds the frames on their way to one host, ordered by delivery time.
 type queue struct {
 	mu     sync.Mutex
 	frames arrivals
 	bytes  int
 	number uint64
-	last   map[int]time.Time // by sender: arrival of its last frame that was not reordered
+	last   map[int]time.Time // by sender: delivery time of the last frame that was not reordered
 	closed bool
 	wake   chan struct{} // gets a value when the first frame has changed or the queue is closed
 }
@@ -127,7 +127,7 @@ type arrival struct {
 	frame  []byte
 }
 
-// put adds a copy of a frame. It returns false if there is no room.
+// put adds a copy of a frame. It returns false if the frame would exceed maxQueued or maxWait.
 func (q *queue) put(from int, frame []byte, delay time.Duration, r Rule) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// Beat is the length of a beat.
+	// Beat is the pause in each beat, and the time by which a counted beat advances the clock.
 	Beat = 200 * time.Millisecond
 	// late is the longest duration of a beat that counts. On an idle machine, a beat takes
 	// about 10 ms longer than Beat.
 	late = 250 * time.Millisecond
-	// stretch is how many times longer than asked a timeout can last.
+	// stretch limits the real duration of a timeout, as a multiple of the requested duration.
 	stretch = 5
 )
 
@@ -38,8 +38,8 @@ type Clock struct {
 	counted, of int // beats that count, and all beats
 }
 
-// Start starts a clock that writes to a file in dir. It calls each after every beat that
-// counts.
+// Start starts a clock that writes to a file in dir. The clock calls the function each after every
+// beat that counts.
 func Start(dir string, each func(at time.Time)) (*Clock, error) {
 	f, err := os.Create(filepath.Join(dir, "pace"))
 	if err != nil {
@@ -73,7 +73,6 @@ func (c *Clock) run(ctx context.Context) {
 	}
 }
 
-// Stop stops the clock.
 func (c *Clock) Stop() error {
 	c.stop()
 	<-c.done
@@ -87,8 +86,8 @@ func (c *Clock) Share() float64 {
 	return float64(c.counted) / float64(max(1, c.of))
 }
 
-// WithTimeout returns a context that ends when the clock has advanced by d. If the clock
-// stands still, the context ends after five times that duration.
+// WithTimeout returns a context that ends when the clock has advanced by d. However slow the clock
+// is, the context ends after stretch*d of real time.
 func (c *Clock) WithTimeout(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	end := c.count() + int(d/Beat)

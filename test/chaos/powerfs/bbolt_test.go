@@ -16,9 +16,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// TestBbolt cuts the power under a process that commits to a bbolt database, which it has
-// mapped. After each restart, the database is intact and has all reported commits. On a disk
-// that ignores syncs, commits must be missing, otherwise this test detects nothing.
+// TestBbolt cuts the power under a process that commits to a memory-mapped bbolt database. After
+// each restart, the database must be intact and have all reported commits. On a disk that ignores
+// syncs, commits must be missing, otherwise this test detects nothing.
 func TestBbolt(t *testing.T) {
 	const rounds = 15
 	p := mounted(t)
@@ -46,8 +46,8 @@ func TestBbolt(t *testing.T) {
 	}
 }
 
-// commits runs the process until it has reported count commits, and then cuts the power. It
-// returns the number of commits at the start, and the number that the process reported.
+// commits runs commitForEver in a child process, and cuts the power after count further commits. It
+// returns the first and the last commit count that the child printed.
 func commits(t *testing.T, p *Process, count int, loss Loss) (has, reported uint64, err error) {
 	t.Helper()
 	self, err := os.Executable()
@@ -104,7 +104,7 @@ func commit(name string, reports io.Writer) error {
 		if err != nil {
 			return err
 		}
-		// Commit n writes key n. So there must be the keys from 1 to the last one.
+		// Commit n writes key n, so the keys must run from 1 without a gap.
 		return b.ForEach(func(k, v []byte) error {
 			if n++; binary.BigEndian.Uint64(k) != n || len(v) != valueSize(n) || v[0] != byte(n) {
 				return fmt.Errorf("key %x with %d bytes, want key %d", k, len(v), n)

@@ -15,7 +15,7 @@ const (
 	runSize = 1 << 20
 )
 
-// blocks has blocks for reuse. They contain arbitrary bytes.
+// blocks is a pool of blocks. They are not zeroed.
 var blocks = sync.Pool{New: func() any { return new([blockSize]byte) }}
 
 // medium is a file's part of the platter.
@@ -25,15 +25,15 @@ type medium interface {
 	Truncate(size int64) error
 }
 
-// content is the content of a file: the bytes on the platter, and above them the blocks that
-// were written since the last sync.
+// content is a file's bytes on the platter, overlaid with the blocks that were written since the
+// last sync.
 //
-// Invariants: floor <= min(size, synced). All bytes of dirty blocks at or after size are
-// zero. No dirty block begins at or after size.
+// Invariants: floor <= min(size, synced). All bytes of dirty blocks at or after size are zero. No
+// dirty block begins at or after size.
 type content struct {
 	size   int64 // as programs see it
 	synced int64 // size of the file on the platter
-	floor  int64 // the platter's bytes from here on were truncated, but the platter still has them
+	floor  int64 // the platter's bytes from this offset on are stale, after an unsynced truncation
 	dirty  map[int64]*[blockSize]byte
 }
 
@@ -63,7 +63,8 @@ func readAt(m medium, p []byte, off int64) error {
 	return err
 }
 
-// read returns the number of bytes read. It is smaller than len(p) only at the end.
+// read returns the number of bytes read, which is less than len(p) only at the file's end or after
+// an error.
 func (c *content) read(m medium, p []byte, off int64) (int, error) {
 	n := int(max(0, min(int64(len(p)), c.size-off)))
 	p = p[:n]
@@ -156,8 +157,8 @@ func (c *content) flush(m medium) error {
 	return nil
 }
 
-// drop removes all dirty blocks. After a failed sync, this loses them: the kernel considers
-// them clean, and never writes them again.
+// drop removes all dirty blocks. After a failed sync, this imitates Linux, which marks the pages
+// clean and never writes them.
 func (c *content) drop() {
 	for _, block := range c.dirty {
 		blocks.Put(block)

@@ -9,7 +9,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-// memory is a medium in memory.
 type memory struct{ data []byte }
 
 func (m *memory) ReadAt(p []byte, off int64) (int, error) {
@@ -40,7 +39,7 @@ func (m *memory) grow(size int64) {
 	}
 }
 
-// written returns the file's bytes after a write or a truncation.
+// written returns a copy of old with p written at off.
 func written(old, p []byte, off int) []byte {
 	data := bytes.Clone(old)
 	if more := off + len(p) - len(data); more > 0 {
@@ -54,8 +53,8 @@ func truncated(old []byte, size int) []byte {
 	return append(bytes.Clone(old[:min(size, len(old))]), make([]byte, max(0, size-len(old)))...)
 }
 
-// torn checks what is left of a file after a torn power loss. now is its content before the
-// power loss, and synced its content at the last sync. It returns "" if got is allowed.
+// torn checks what is left of a file after a torn power loss. now is its content before the power
+// loss, and synced its content at the last sync. torn returns "" if got is allowed.
 func torn(got, now, synced []byte) string {
 	if len(got) != len(now) && len(got) != len(synced) {
 		return "the size is neither the old one nor the new one"

@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// command is a call to the process that serves a mount. Only the fields that the call needs are
-// set. The process returns an answer. Both are JSON.
+// command is a JSON request to the process that serves a mount. Do selects which fields matter.
 type command struct {
 	Do      string
 	Loss    Loss          `json:",omitzero"`
@@ -65,7 +64,7 @@ func (m *Mount) execute(o command) (a answer) {
 	return a
 }
 
-// serveCommands executes commands one after the other, until they end or are invalid.
+// serveCommands executes commands in order, until reading a command or writing an answer fails.
 func (m *Mount) serveCommands(commands io.Reader, answers io.Writer) {
 	in, out := json.NewDecoder(commands), json.NewEncoder(answers)
 	for {
@@ -101,48 +100,36 @@ func (p *Process) only(o command) error {
 	return err
 }
 
-// PowerLoss calls Mount.PowerLoss.
 func (p *Process) PowerLoss(loss Loss) error { return p.only(command{Do: "power-loss", Loss: loss}) }
 
-// PowerOn calls Mount.PowerOn.
 func (p *Process) PowerOn() error { return p.only(command{Do: "power-on"}) }
 
-// Slow calls Mount.Slow.
 func (p *Process) Slow(scope Scope, delay time.Duration) error {
 	return p.only(command{Do: "slow", Scope: scope, Delay: delay})
 }
 
-// Hang calls Mount.Hang.
 func (p *Process) Hang(scope Scope) error { return p.only(command{Do: "hang", Scope: scope}) }
 
-// Unhang calls Mount.Unhang.
 func (p *Process) Unhang() error { return p.only(command{Do: "unhang"}) }
 
-// Full calls Mount.Full.
 func (p *Process) Full(left int64) error { return p.only(command{Do: "full", Left: left}) }
 
-// Lie calls Mount.Lie.
 func (p *Process) Lie(on bool) error { return p.only(command{Do: "lie", On: on}) }
 
-// Fail calls Mount.Fail.
 func (p *Process) Fail(f Failure) error { return p.only(command{Do: "fail", Failure: f}) }
 
-// Heal calls Mount.Heal.
 func (p *Process) Heal() error { return p.only(command{Do: "heal"}) }
 
-// FlipBit calls Mount.FlipBit.
 func (p *Process) FlipBit(pattern string, seed uint64) (Flip, error) {
 	a, err := p.do(command{Do: "flip", Pattern: pattern, Seed: seed})
 	return a.Flip, err
 }
 
-// CutFile calls Mount.CutFile.
 func (p *Process) CutFile(pattern string, seed uint64) (Cut, error) {
 	a, err := p.do(command{Do: "cut", Pattern: pattern, Seed: seed})
 	return a.Cut, err
 }
 
-// Stats calls Mount.Stats.
 func (p *Process) Stats() (Stats, error) {
 	a, err := p.do(command{Do: "stats"})
 	return a.Stats, err

@@ -7,7 +7,6 @@ import (
 	"strings"
 )
 
-// Flip describes a flipped bit.
 type Flip struct {
 	Path   string // below the mount
 	Offset int64
@@ -17,7 +16,7 @@ type Flip struct {
 // Cut describes a file that was shortened durably.
 type Cut struct {
 	Path     string
-	Old, New int64 // sizes
+	Old, New int64 // sizes in bytes
 }
 
 // pick returns a random file that matches the pattern and has durable bytes.

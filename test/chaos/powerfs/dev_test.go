@@ -52,7 +52,7 @@ func (d *dev) kill() {
 	<-d.Exited
 }
 
-// put puts batches until one fails. Each writer has its own keys. A batch whose outcome is
+// put puts batches until a record fails. Each writer has its own keys. A batch whose outcome is
 // unknown is not retried.
 func (d *dev) put(ctx context.Context, h *history.History, writer string, source *rand.Rand, acknowledged func(int)) {
 	for n := 0; ; n++ {
@@ -85,7 +85,7 @@ type streams struct {
 
 func newStreams() *streams { return &streams{created: map[string]bool{}, deleted: map[string]bool{}} }
 
-// comeAndGo creates streams, and deletes most of them, until a call fails. So the power loss
+// comeAndGo creates streams, and deletes most of them, until a call fails, so that the power loss
 // also affects the metadata.
 func (d *dev) comeAndGo(ctx context.Context, s *streams) {
 	for ; ; s.next++ {
@@ -175,8 +175,8 @@ func buildProgram(t *testing.T) string {
 	return program
 }
 
-// TestStartOnFailingDisk lets the first, second, third ... sync of a start fail. Each time,
-// the process must end and name the error (I15). When no sync is left to fail, it serves.
+// TestStartOnFailingDisk fails each sync of a start in turn. Each time, the process must exit and
+// name the error (I15). The test ends with the first start that succeeds.
 func TestStartOnFailingDisk(t *testing.T) {
 	p, program := mounted(t), buildProgram(t)
 	startDev(t, program, p.Path()).kill()
@@ -216,7 +216,7 @@ func TestDev(t *testing.T) {
 	proctest.CreateStream(t, d.client, streamName, 4)
 	for round := range rounds {
 		loss := Loss{Torn: round%4 > 0, Seed: random.Uint64()}
-		// In every other round, syncs are slow, so that the power loss often hits one.
+		// In every other round, syncs are slow, so that the power loss often interrupts a sync.
 		must(t, p.Slow(Syncs, time.Duration(round%2)*2*time.Millisecond))
 		d.loadAndLose(t, p, h, s, round, 1+random.Int64N(3000), loss)
 		d = startDev(t, program, p.Path())

@@ -21,7 +21,7 @@ type disk struct {
 	platter platter
 	faults  *faults
 
-	// mu guards the fields below, and all nodes. Lock it before that of faults.
+	// mu guards the fields below, and all nodes. Lock it before faults.mu.
 	mu     sync.Mutex
 	on     bool             // false: no power
 	boot   uint64           // number of power losses
@@ -31,7 +31,7 @@ type disk struct {
 	open   map[uint64]*handle
 	nextFH uint64
 
-	used  int64 // total size of all files that have a name
+	used  int64 // total bytes of all files that have a name
 	room  int64 // maximum of used; negative: no limit
 	lies  bool  // syncs do nothing and report success
 	stats Stats
@@ -41,10 +41,9 @@ type disk struct {
 type handle struct {
 	node    *node
 	flags   uint32          // of open(2)
-	entries []fuse.DirEntry // of a directory, when a program began to read it
+	entries []fuse.DirEntry // snapshot of a directory, taken when a program begins to read it
 }
 
-// Stats counts operations since the start.
 type Stats struct {
 	// Failed is the number of operations that failed because of a Failure.
 	Failed int64
@@ -94,7 +93,6 @@ func (d *disk) newNode(mode uint32) *node {
 	return n
 }
 
-// create creates a file or directory.
 func (d *disk) create(dir *node, name string, mode uint32) (*node, error) {
 	n := d.newNode(mode)
 	if err := d.platter.create(n); err != nil {
@@ -105,7 +103,6 @@ func (d *disk) create(dir *node, name string, mode uint32) (*node, error) {
 	return n, nil
 }
 
-// remove removes a name from a directory.
 func (d *disk) remove(dir *node, name string) {
 	n := dir.children[name]
 	change(dir, name, nil)
@@ -115,7 +112,7 @@ func (d *disk) remove(dir *node, name string) {
 	d.release(n)
 }
 
-// rename moves a node. A node that already has the new name loses it.
+// rename moves a node, and replaces any node that has the new name.
 func (d *disk) rename(from *node, name string, to *node, newName string) {
 	old := to.children[newName]
 	if old == from.children[name] {
@@ -143,7 +140,8 @@ func (d *disk) backing(n *node) (*os.File, error) {
 	return n.backing, nil
 }
 
-// release closes the node's file and deletes the node if nothing needs them any more.
+// release closes the node's backing file if no program has the node open, and deletes the node if
+// nothing refers to it.
 func (d *disk) release(n *node) {
 	if n.opens == 0 && n.backing != nil {
 		_ = n.backing.Close() // nothing is buffered
@@ -165,7 +163,7 @@ func (d *disk) release(n *node) {
 	_ = d.platter.remove(n)
 }
 
-// forget ends an operation that has become durable or is obsolete.
+// forget drops the references of an operation that has become durable or obsolete.
 func (d *disk) forget(op *dirOp) {
 	if op.twin != nil {
 		op.twin.twin = nil
@@ -308,14 +306,12 @@ func (d *disk) tear(rng *rand.Rand) error {
 
 func (d *disk) knownIDs() []uint64 { return slices.Collect(maps.Keys(d.known)) }
 
-// count returns the current statistics.
 func (d *disk) count() Stats {
 	s := d.stats
 	s.Failed, s.Waiting = d.faults.count()
 	return s
 }
 
-// powerOn ends the time without power.
 func (d *disk) powerOn() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

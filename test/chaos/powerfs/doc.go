@@ -7,7 +7,7 @@
 //   - Bytes and the size of a file become durable with its fsync or fdatasync, or with a
 //     write to a file that was opened with O_SYNC or O_DSYNC.
 //   - Creations, renames and removals in a directory become durable only with the fsync of
-//     that directory. For a rename to another directory, the fsync of either one is enough.
+//     that directory. For a rename to another directory, the fsync of either directory is enough.
 //
 // PowerLoss drops everything that is in memory. With Torn, a random part of it reaches the
 // platter first. The rules are those of vfs.Mem, with which the record log is
@@ -20,8 +20,9 @@
 //     split. After a rename to another directory, the file may be in both or in neither.
 //     This is worse than on ext4, but file systems may do it.
 //
-// After PowerLoss, all operations fail with EIO until PowerOn. Files that were open fail for
-// ever. So the crash of a machine is: PowerLoss, kill -9 of the processes, PowerOn, start.
+// After PowerLoss, all operations fail with EIO until PowerOn. Files that were open fail for ever.
+// To simulate the crash of a machine, call PowerLoss, kill the processes, call PowerOn, and start
+// them again.
 //
 // A sync that fails because of Fail loses the data that it should have written. Readers can
 // still see that data in the kernel's cache, and the next sync succeeds without it.

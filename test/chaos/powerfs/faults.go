@@ -9,10 +9,9 @@ import (
 	"time"
 )
 
-// Op is a kind of operation.
 type Op string
 
-// The operations. OpSync is fsync and fdatasync of a file, OpSyncDir fsync of a directory.
+// OpSync is fsync or fdatasync of a file. OpSyncDir is fsync of a directory.
 const (
 	OpLookup   Op = "lookup"
 	OpAttr     Op = "attr"
@@ -36,7 +35,7 @@ var ops = []Op{
 // Scope selects the operations that are slow or hang.
 type Scope string
 
-// The scopes are syncs of files and directories, and all operations.
+// Syncs covers the syncs of both files and directories.
 const (
 	Syncs Scope = "syncs"
 	All   Scope = "all"
@@ -44,7 +43,7 @@ const (
 
 func (s Scope) has(op Op) bool { return s == All || s == Syncs && (op == OpSync || op == OpSyncDir) }
 
-// Failure makes operations fail.
+// Failure selects the operations that Mount.Fail makes fail.
 type Failure struct {
 	Op Op
 	// Errno is the error of these operations; 0: EIO.
@@ -52,7 +51,7 @@ type Failure struct {
 	// Pattern selects paths by their last parts, such as "J-*.log" or "journal/*". ""
 	// matches every path.
 	Pattern string
-	// Skip is the number of operations that still succeed.
+	// Skip is the number of matching operations that succeed before the first failure.
 	Skip int
 	// Count is the number of operations that fail; 0: all. If a read-ahead fails, the
 	// kernel reads again, so a program often does not notice a single failed read.
@@ -138,7 +137,7 @@ func (f *faults) wait(op Op, gone func() bool) {
 	}
 }
 
-// fail returns the error with which the operation must fail, 0 if it must not.
+// fail returns the error to inject into the operation, or 0.
 func (f *faults) fail(op Op, name string) syscall.Errno {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -161,14 +160,13 @@ func (f *faults) fail(op Op, name string) syscall.Errno {
 	return 0
 }
 
-// count returns the number of operations that have failed, and of those that wait.
 func (f *faults) count() (failed, waiting int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.failed, f.waiting
 }
 
-// glob is path.Match for a valid pattern.
+// glob reports whether name matches pattern, which must be valid.
 func glob(pattern, name string) bool {
 	ok, _ := path.Match(pattern, name)
 	return ok

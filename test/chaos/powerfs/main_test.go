@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// roleVar selects another program for this test binary. A process that serves a mount or maps
-// its files must not be the test's own.
+// roleVar makes the test binary act as a helper program. The tests serve a mount and map its files
+// in separate processes; see the package comment.
 const roleVar = "SHARDSTREAM_POWERFS_ROLE"
 
 func TestMain(m *testing.M) {
@@ -63,7 +63,6 @@ func syncDir(t testing.TB, dir string) {
 	must(t, syncPath(dir))
 }
 
-// syncPath calls fsync on a file or directory.
 func syncPath(name string) error {
 	f, err := os.Open(name)
 	if err != nil {

@@ -172,13 +172,11 @@ func (m *model) rename(*rapid.T) {
 	}
 }
 
-// seenFile is a file as a reader gets it.
 type seenFile struct {
 	data  []byte
 	inode uint64
 }
 
-// look reads all files.
 func (m *model) look() map[string]map[string]seenFile {
 	seen := map[string]map[string]seenFile{}
 	for name := range m.dirs {

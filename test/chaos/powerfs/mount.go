@@ -24,13 +24,13 @@ type Mount struct {
 	disk   *disk
 	server *fuse.Server
 	served chan struct{}  // closed when the mount is gone
-	behind sync.WaitGroup // calls of invalidate
+	behind sync.WaitGroup // goroutines of invalidate
 }
 
 // Loss describes what a power loss leaves.
 type Loss struct {
-	// Torn lets a random part of the unsynced data survive. Seed determines which.
-	// Without Torn, all unsynced data is lost.
+	// Torn lets a random part of the unsynced data survive. Seed selects that part. Without Torn, all
+	// unsynced data is lost.
 	Torn bool
 	Seed uint64
 }
@@ -53,7 +53,7 @@ func New(mountPoint, backing string) (*Mount, error) {
 	m.server, err = fuse.NewServer(newServer(d), mountPoint, &fuse.MountOptions{
 		FsName: "powerfs", Name: "powerfs", DirectMountStrict: true, AllowOther: true,
 		MaxWrite: maxWrite, ExplicitDataCacheControl: true, DisableReadDirPlus: true, DisableXAttrs: true,
-		Logger: log.New(io.Discard, "", 0), // otherwise it logs each interrupted request
+		Logger: log.New(io.Discard, "", 0), // otherwise go-fuse logs each interrupted request
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("mounting %s: %w", mountPoint, err), d.close())
@@ -97,7 +97,6 @@ func (m *Mount) Close() error {
 	return m.disk.close()
 }
 
-// openFiles returns the paths of all open files.
 func (m *Mount) openFiles() []string {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
@@ -108,10 +107,11 @@ func (m *Mount) openFiles() []string {
 	return paths
 }
 
-// Gone is closed when the file system is unmounted and no file of it is open.
+// Gone returns a channel that is closed once the file system is unmounted and has no open files.
 func (m *Mount) Gone() <-chan struct{} { return m.served }
 
-// PowerLoss drops all unsynced data. From now on, all operations fail with EIO.
+// PowerLoss drops the unsynced data, or a random part of it with loss.Torn. All operations then fail
+// with EIO until PowerOn.
 func (m *Mount) PowerLoss(loss Loss) error {
 	known, err := m.disk.lose(loss)
 	m.disk.faults.set(func() {}) // wake waiting operations, so that they fail
@@ -137,8 +137,7 @@ func (m *Mount) Slow(scope Scope, delay time.Duration) error {
 	return nil
 }
 
-// Hang blocks operations of the scope until Unhang or a power loss. Unlike on a real disk,
-// the kill of a process also ends its operations.
+// Hang blocks operations of the scope until Unhang, Heal or a power loss.
 func (m *Mount) Hang(scope Scope) error {
 	if scope != Syncs && scope != All {
 		return fmt.Errorf("there is no scope %q", scope)
@@ -153,8 +152,8 @@ func (m *Mount) Unhang() error {
 	return nil
 }
 
-// Full lets all files together grow by left bytes and no more. A negative number removes the
-// limit. A write that does not fit is done in part. The next one fails with ENOSPC.
+// Full lets all files together grow by left bytes and no more. A negative number removes the limit.
+// A write that does not fit is cut short, and the next write fails with ENOSPC.
 func (m *Mount) Full(left int64) error {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
@@ -227,7 +226,6 @@ func (m *Mount) CutFile(pattern string, seed uint64) (Cut, error) {
 	return cut, err
 }
 
-// Stats returns the statistics.
 func (m *Mount) Stats() (Stats, error) {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
@@ -241,8 +239,8 @@ func (m *Mount) dropCaches() {
 	m.invalidate(ids...)
 }
 
-// invalidate removes files from the kernel's cache. This must wait for reads of these files.
-// If reads hang, invalidate returns at once, and the rest happens when they continue.
+// invalidate removes files from the kernel's cache. The kernel first waits for pending reads of the
+// files, so if reads hang, invalidate returns at once and finishes in the background.
 func (m *Mount) invalidate(ids ...uint64) {
 	done := make(chan struct{})
 	m.behind.Go(func() {

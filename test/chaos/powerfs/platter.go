@@ -64,7 +64,7 @@ func (p platter) chmod(n *node) error {
 // remove deletes the file or directory of a node that has no name.
 func (p platter) remove(n *node) error { return os.Remove(p.loose(n)) }
 
-// set changes the node that has a name on the platter. nil removes the name.
+// set points a name on the platter to n. A nil n removes the name.
 func (p platter) set(dir *node, name string, n *node) error {
 	old := dir.durable[name]
 	if old == n {

@@ -46,8 +46,8 @@ func run(mountPoint, backing string) error {
 	}
 }
 
-// Process is a mount that another process serves. It has the methods of Mount. Any goroutine
-// may call them.
+// Process controls a mount that another process serves. Its fault methods and Stats call the methods
+// of Mount with the same names. It is safe for concurrent use.
 type Process struct {
 	Dir     string // the mount point
 	Backing string
@@ -90,8 +90,8 @@ func Start(program, mountPoint, backing string) (*Process, error) {
 	return p, nil
 }
 
-// Path returns a path for a data directory in the mount. The directory does not exist yet.
-// Its owner must create it durably.
+// Path returns a path for a data directory in the mount. The caller must create the directory and
+// sync its parent.
 func (p *Process) Path() string { return filepath.Join(p.Dir, "data") }
 
 // Close makes everything durable, and ends the process when no file of the mount is open any

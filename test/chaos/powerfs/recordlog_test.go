@@ -13,7 +13,6 @@ import (
 	"shardstream/stream"
 )
 
-// replicaKey returns the key of the n-th replica of a test.
 func replicaKey(n int) stream.ReplicaKey {
 	return stream.ReplicaKey{Shard: stream.ShardID{Stream: 7, Number: uint32(n)}, Replica: stream.ReplicaID(100 + n)}
 }
@@ -39,8 +38,8 @@ func batch(r *recordlog.Replica, base stream.Offset) stream.Batch {
 
 const replicas = 5
 
-// record appends to all replicas, and cuts the power after count batches. It returns the
-// replicas' ends up to which batches were acknowledged.
+// record appends to all replicas, and cuts the power after count batches. It returns the end offset
+// of each replica's acknowledged batches.
 func record(t *testing.T, p *Process, l *recordlog.Log, epoch stream.Epoch, count int64, loss Loss) (ends [replicas]stream.Offset) {
 	t.Helper()
 	var adoptions []recordlog.Adoption
@@ -107,9 +106,9 @@ func missing(l *recordlog.Log, ends [replicas]stream.Offset) error {
 	return nil
 }
 
-// TestRecordLog cuts the power under a record log. After each restart, all acknowledged
-// batches must exist. On a disk that ignores syncs, some must be missing, otherwise this test
-// detects nothing.
+// TestRecordLog cuts the power under a record log. After each restart, all acknowledged batches must
+// exist. On a disk that ignores syncs, some batches must be missing, otherwise this test detects
+// nothing.
 func TestRecordLog(t *testing.T) {
 	const rounds = 12
 	p := mounted(t)

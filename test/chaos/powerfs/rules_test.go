@@ -252,7 +252,7 @@ func TestFailedSync(t *testing.T) {
 	}
 }
 
-// TestFaults makes each kind of operation fail for some files, and checks that only these
+// TestFaults makes several kinds of operation fail for some files, and checks that only these
 // operations fail.
 func TestFaults(t *testing.T) {
 	p := mounted(t)
@@ -330,8 +330,8 @@ func TestFull(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(p.Dir, "b"), make([]byte, 100), 0o644))
 }
 
-// TestHang checks that operations on a disk that hangs or is slow continue when that ends,
-// and fail when the power is cut.
+// TestHang checks that a delayed sync continues when the fault ends, and fails when the power is
+// cut.
 func TestHang(t *testing.T) {
 	p := mounted(t)
 	script(t, p.Dir, "write a 1\nsync .")
@@ -363,7 +363,7 @@ func TestHang(t *testing.T) {
 	}
 }
 
-// TestSignal checks that a signal does not end a sync.
+// TestSignal checks that a signal does not interrupt a sync.
 func TestSignal(t *testing.T) {
 	p := mounted(t)
 	script(t, p.Dir, "write a 1")
@@ -386,7 +386,7 @@ func TestSignal(t *testing.T) {
 	}
 }
 
-// waiting returns when an operation is waiting for the disk.
+// waiting blocks until an operation is waiting for the disk.
 func waiting(t *testing.T, p *Process) {
 	t.Helper()
 	for deadline := time.Now().Add(proctest.MaxWait); ; time.Sleep(time.Millisecond) {

@@ -11,7 +11,7 @@ import (
 // and calls the disk.
 //
 // The kernel must not cache names, because a power loss can change them all. It may cache the
-// content of files. When something else than the kernel changes a file, Mount invalidates it.
+// content of files. If a fault changes a file, Mount invalidates the cached content.
 type server struct {
 	fuse.RawFileSystem // returns ENOSYS for all other requests
 	disk               *disk
@@ -23,7 +23,6 @@ func newServer(d *disk) *server {
 
 func (s *server) String() string { return "powerfs" }
 
-// status converts an error to the status for the kernel.
 func status(err error) fuse.Status {
 	var errno syscall.Errno
 	switch {
@@ -110,7 +109,7 @@ func (s *server) checkName(op Op, dir *node, name string) error {
 	return nil
 }
 
-// enterHandle calls enter for an open file or directory. It returns EIO if that was opened
+// enterHandle calls enter for an open file or directory. It returns EIO if the handle was opened
 // before a power loss.
 func (s *server) enterHandle(op Op, id, fh uint64) (*handle, error) {
 	_, err := s.enter(op, id)
@@ -141,7 +140,7 @@ func (s *server) closed(fh uint64) {
 	d := s.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if h := d.open[fh]; h != nil { // nil if it was opened before a power loss
+	if h := d.open[fh]; h != nil { // nil if the handle was opened before a power loss
 		delete(d.open, fh)
 		h.node.opens--
 		d.release(h.node)
@@ -187,7 +186,7 @@ func (s *server) Forget(id, count uint64) {
 	defer d.mu.Unlock()
 	n := d.known[id]
 	if n == nil || id == rootID {
-		return // the node is from before a power loss, or the kernel always knows it
+		return // the node is the root, or from before a power loss
 	}
 	if n.lookups -= min(count, n.lookups); n.lookups == 0 {
 		delete(d.known, id)

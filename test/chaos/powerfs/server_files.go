@@ -8,8 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file handles requests for open files.
-
 func (s *server) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	n, err := s.enterNode(OpOpen, in.NodeId)
 	if err != nil {
@@ -27,7 +25,7 @@ func (s *server) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fus
 
 func (s *server) Release(_ <-chan struct{}, in *fuse.ReleaseIn) { s.closed(in.Fh) }
 
-// Flush is called by close(2). It makes nothing durable.
+// Flush handles close(2), which makes nothing durable.
 func (s *server) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.OK }
 
 func (s *server) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
@@ -51,7 +49,7 @@ func (s *server) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Read
 	return fuse.ReadResultData(buf[:n]), fuse.OK
 }
 
-// Write writes half of the data if it must fail, and as much as fits if the disk is full.
+// Write writes half of the data if a Failure applies, and as much as fits if the disk is full.
 func (s *server) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	h, err := s.enterHandle(OpWrite, in.NodeId, in.Fh)
 	if err != nil {
@@ -155,7 +153,7 @@ func (d *disk) truncate(n *node, size int64) syscall.Errno {
 	return 0
 }
 
-// grown updates the disk's usage and the node's time after a change of its size.
+// grown updates the disk's usage and the node's mtime after a write or a truncation.
 func (d *disk) grown(n *node, before int64) {
 	if n.names > 0 {
 		d.used += n.content.size - before

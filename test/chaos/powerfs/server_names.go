@@ -9,8 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file handles requests for names and directories.
-
 func (s *server) make(id uint64, name string, mode uint32, out *fuse.EntryOut) (*node, error) {
 	dir, err := s.enterName(OpCreate, id, name)
 	if err != nil {
@@ -154,8 +152,8 @@ func (s *server) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryL
 	return fuse.OK
 }
 
-// list returns a copy of the entries of a directory. It does not change while a program reads
-// it.
+// list returns a snapshot of a directory's entries, so that offsets stay valid while a program
+// reads.
 func (n *node) list() []fuse.DirEntry {
 	up := n
 	if n.parent != nil {

@@ -61,7 +61,7 @@ func (n *node) path() string {
 	return strings.Join(parts, "/")
 }
 
-// change changes the node that has a name in a directory. nil removes the name.
+// change points a name in a directory to a node, and records the dirOp. A nil node removes the name.
 func change(dir *node, name string, to *node) *dirOp {
 	if old := dir.children[name]; old != nil {
 		old.names--
@@ -80,8 +80,7 @@ func change(dir *node, name string, to *node) *dirOp {
 	return op
 }
 
-// rename moves a node. The caller has checked that the node may replace the one that has the
-// new name.
+// rename moves a node. If the new name is taken, the caller must have checked replaceable.
 func rename(from *node, name string, to *node, newName string) {
 	n := from.children[name]
 	arrival := change(to, newName, n)
@@ -94,7 +93,7 @@ func rename(from *node, name string, to *node, newName string) {
 	}
 }
 
-// replaceable returns an error if a node must not replace another one.
+// replaceable returns 0 if a rename may replace old with by, and the error otherwise.
 func replaceable(old, by *node) syscall.Errno {
 	switch {
 	case old.isDir() && !by.isDir():

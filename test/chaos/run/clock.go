@@ -15,12 +15,12 @@ import (
 	"shardstream/test/mutants"
 )
 
-// clockVariable names a file that has the error of a node's clock in ms.
+// clockVariable is the environment variable that names a file with a node's clock offset in ms.
 const clockVariable = "SHARDSTREAM_TEST_CLOCK"
 
 func clockFile(dir, node string) string { return filepath.Join(dir, "clock-"+node) }
 
-// SetClocks is the program with a clock that setClock can change.
+// SetClocks edits the program so that setClock can shift its clock.
 var SetClocks = mutants.Mutant{Name: "clocks", Edits: []mutants.Edit{
 	{"broker/link/clock.go", "import (\n", "import (\n\t\"os\"\n\t\"strconv\"\n"},
 	{
@@ -33,7 +33,7 @@ var SetClocks = mutants.Mutant{Name: "clocks", Edits: []mutants.Edit{
 	},
 }}
 
-// setClock makes a broker's clock wrong by off. 0 corrects it.
+// setClock sets the offset of a broker's clock from real time.
 func (w *World) setClock(b *lab.Broker, off time.Duration) error {
 	w.Events.Add("clock off by "+off.String(), b.Name)
 	w.noteClock(b.Name, off)
@@ -45,9 +45,9 @@ func (w *World) setClock(b *lab.Broker, off time.Duration) error {
 	return os.Rename(name+".new", name)
 }
 
-// restartWrong kills the brokers in restarted and late. It starts those in restarted one
-// after the other, while the clocks of those in wrong are off by days. Then it corrects the
-// clocks and starts the rest.
+// restartWrong kills the brokers in restarted and late, and shifts the clocks of the brokers in
+// wrong by days. It starts the brokers in restarted one by one and tries a reshard. Then it corrects
+// the clocks and starts the remaining brokers.
 func (w *World) restartWrong(ctx context.Context, wrong, restarted, late []*lab.Broker) error {
 	const day = 24 * time.Hour
 	off := w.span(2*day, 20*day)
@@ -64,7 +64,7 @@ func (w *World) restartWrong(ctx context.Context, wrong, restarted, late []*lab.
 		if err := w.start([]*lab.Broker{b}); err != nil {
 			return err
 		}
-		wait.For(ctx, w.span(0, 2*time.Second)) // so the first one is likely to become raft leader
+		wait.For(ctx, w.span(0, 2*time.Second)) // makes the first broker the likely raft leader
 	}
 	wait.For(ctx, w.span(2*time.Second, 6*time.Second))
 	w.reshardWithin(ctx, 5*time.Second)

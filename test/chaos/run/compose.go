@@ -42,7 +42,6 @@ func together(first, second []Nemesis) Nemesis {
 	}
 }
 
-// without returns all nemeses except those with these names.
 func without(all []Nemesis, names ...string) []Nemesis {
 	return slices.DeleteFunc(slices.Clone(all), func(n Nemesis) bool { return slices.Contains(names, n.Name) })
 }

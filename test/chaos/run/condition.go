@@ -35,8 +35,9 @@ func newCondition(l *lab.Lab, dir string) (*condition, error) {
 	return c, err
 }
 
-// beat records the gateways through which all shards should accept writes now. These gateways
-// reach a majority of the brokers, and their disks are good.
+// beat records the gateways through which all shards should accept writes now: those that reach a
+// majority of the brokers, not counting impaired brokers. It records nothing while the writers
+// pause.
 func (c *condition) beat(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,14 +62,13 @@ func (c *condition) recovered() {
 	clear(c.impaired)
 }
 
-// setIdle records whether the writers are paused.
 func (c *condition) setIdle(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.idle = on
 }
 
-// noteClock records the error of a broker's clock.
+// noteClock records the offset of a broker's clock from real time.
 func (c *condition) noteClock(node string, off time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -25,7 +25,7 @@ type powerDisk struct {
 func (d *powerDisk) Path() string { return d.path }
 func (d *powerDisk) Close() error { return d.Kill() }
 
-// powerDisks returns a function that creates disks for a lab. program is that of powerfs.
+// powerDisks returns a function that creates disks for a lab. program is the powerfs binary.
 func powerDisks(program string) func(node, backing string) (lab.Disk, error) {
 	return func(node, backing string) (lab.Disk, error) {
 		mount, platter := filepath.Join(backing, "mount"), filepath.Join(backing, "platter")
@@ -71,7 +71,7 @@ func (w *World) powerOff(victims []*lab.Broker, torn bool) error {
 		w.Events.Add(what, b.Name)
 		seed := w.Rand.Uint64()
 		go func() {
-			// Cut the disk's power first, because what the process still writes is lost too.
+			// Cut the power before the kill, so that the process's last writes are lost too.
 			err := disk(b).PowerLoss(powerfs.Loss{Torn: torn, Seed: seed})
 			b.Kill()
 			failed <- err
@@ -84,7 +84,7 @@ func (w *World) powerOff(victims []*lab.Broker, torn bool) error {
 	return errors.Join(errs...)
 }
 
-// powerOn starts brokers that lost power. Their disks have no faults any more.
+// powerOn restores the brokers' power, heals their disks, and waits until the brokers serve again.
 func (w *World) powerOn(ctx context.Context, victims []*lab.Broker) error {
 	for _, b := range victims {
 		if err := errors.Join(disk(b).PowerOn(), disk(b).Heal()); err != nil {
@@ -94,7 +94,7 @@ func (w *World) powerOn(ctx context.Context, victims []*lab.Broker) error {
 	return w.up(ctx, victims)
 }
 
-// powerNemeses are power losses and full disks at bad moments.
+// powerNemeses returns nemeses that combine a disk fault with a reshard or a second fault.
 func powerNemeses() []Nemesis {
 	return []Nemesis{
 		{Name: "power-slow", Needs: Disks, What: "all brokers lose power during a reshard, while one or two have slow syncs; those two start first", Strike: func(ctx context.Context, w *World) error {
@@ -258,7 +258,7 @@ func diskNemeses() []Nemesis {
 	}
 }
 
-// file chooses the kind of files to damage.
+// file returns a random pattern of files to damage.
 func (w *World) file() string {
 	return []string{"journal/*", "shards/*/*/*", "raft/*"}[w.Rand.IntN(3)]
 }
@@ -290,8 +290,8 @@ func (w *World) restartEnded(ctx context.Context, b *lab.Broker) error {
 	return w.up(ctx, []*lab.Broker{b})
 }
 
-// damage kills a broker, damages its files and starts it again. The cluster must become
-// healthy without help.
+// damage kills a broker, damages one of its files and starts the broker again. The cluster must
+// become healthy without help.
 func (w *World) damage(ctx context.Context, do func(*powerDisk) (string, error)) error {
 	b := w.anyBroker()
 	w.Events.Add("kill -9", b.Name)

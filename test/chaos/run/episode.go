@@ -23,9 +23,8 @@ import (
 	"shardstream/test/chaos/load"
 )
 
-// Config has the settings of episodes.
 type Config struct {
-	Dir     string // for logs and data, with one directory per episode; those of good episodes are removed
+	Dir     string // gets one directory per episode, kept only after a failure or a long stall
 	Program string // the binary to test
 	Clocks  string // the binary with SetClocks; "" if there is none
 	Before  string // the binary of the previous release; "" if there is none
@@ -39,7 +38,6 @@ type Config struct {
 	Tell    func(string)  // gets a line for each event; may be nil
 }
 
-// Result is the result of an episode.
 type Result struct {
 	Nemesis, What string
 	Seed          uint64
@@ -58,7 +56,7 @@ type Result struct {
 	Problems      []string // such as: the cluster did not heal, or a process ended by itself
 	LongestGap    time.Duration
 	LongestStall  time.Duration   // longest time without writes while a majority of the brokers could serve
-	Pace          float64         // share of the time in which this machine kept up
+	Pace          float64         // share of the pace clock's beats that were on time
 	Failovers     []time.Duration // for each shard of a killed or paused leader: the time until it accepted writes again
 	Events        []Event
 	Timeline      []Second
@@ -147,7 +145,7 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	clients.Start(ctx)
 	w.strike(ctx, cfg, n, r)
 	w.settle(ctx, clients, n, r)
-	_ = condition.pace.Stop() // an error of its file does not matter
+	_ = condition.pace.Stop() // an error from closing the clock's file does not matter
 	r.Events, r.Took = events.All(), time.Since(started)
 	r.Started = clients.Started()
 	for i := range r.Events { // convert to the time of the history
@@ -296,7 +294,7 @@ func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Re
 	}
 }
 
-// reshardable returns when a reshard has succeeded.
+// reshardable retries a reshard until it succeeds or ctx ends.
 func (w *World) reshardable(ctx context.Context) error {
 	for {
 		err := w.Reshard(ctx)

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// Event is something that was done to the cluster.
+// Event is an entry in an episode's time line, such as a fault or its end.
 type Event struct {
 	At         time.Duration // since the episode's start
 	What, Whom string
 	Led        []string // for a kill or pause: shards that the broker led
 }
 
-// Events are the events of an episode. Any goroutine may call its methods.
+// Events collects an episode's time line. It is safe for concurrent use.
 type Events struct {
 	started time.Time
 	tell    func(string) // gets each event as it happens; may be nil
@@ -33,7 +33,6 @@ func (e *Events) Add(what, whom string, led ...string) {
 	}
 }
 
-// All returns the events so far.
 func (e *Events) All() []Event {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -17,8 +17,8 @@ import (
 	"shardstream/test/chaos/network"
 )
 
-// lifeNemeses are mostly not faults, but things that operators do: restarts, updates,
-// reshards, and changes of brokers and disks.
+// lifeNemeses returns nemeses that imitate operators: restarts, upgrades, reshards, and replacements
+// of brokers and disks.
 func lifeNemeses() []Nemesis {
 	return []Nemesis{
 		{Name: "rolling-restart", What: "each broker in turn is stopped with SIGTERM and started again", Strike: func(ctx context.Context, w *World) error {
@@ -258,8 +258,8 @@ func (w *World) restore(ctx context.Context, all []*lab.Broker) error {
 	return w.Healthy(ctx)
 }
 
-// awaitTwoCopies waits until all shards have two copies without the broker that is down. Only
-// then may its disk be damaged, because the cluster survives the loss of only one disk.
+// awaitTwoCopies waits until all shards have two copies without the broker that is down. Call it
+// before damaging that broker's disk, because the cluster survives the loss of only one disk.
 func (w *World) awaitTwoCopies(ctx context.Context, down string) error {
 	ctx, cancel := w.within(ctx, time.Minute)
 	defer cancel()
@@ -278,8 +278,8 @@ func (w *World) awaitTwoCopies(ctx context.Context, down string) error {
 // tooFew is a part of the error for a drain that would leave too few running brokers.
 const tooFew = "brokers that are up, and there are shards that need"
 
-// replaceBroker adds a broker, and drains and removes another one. It calls meanwhile when
-// the drain begins, and the function that meanwhile returns when the drain has ended.
+// replaceBroker adds a broker, and drains and removes an old broker. It calls meanwhile before the
+// drain, and finish after the drain.
 func (w *World) replaceBroker(ctx context.Context, meanwhile func(old *lab.Broker) (finish func())) error {
 	ctx, cancel := w.within(ctx, 3*time.Minute)
 	defer cancel()

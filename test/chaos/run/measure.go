@@ -18,9 +18,9 @@ const (
 	// maxStall is how long a hash key may accept no writes through a gateway that reaches
 	// a majority of the brokers. Most failovers take 1 to 4 s.
 	maxStall = 10 * time.Second
-	// hungDisk is added if disks hang, because a broker needs that long to notice it.
+	// hungDisk is the time that a broker needs to notice a hung disk. It is a value for Nemesis.Stall.
 	hungDisk = 10 * time.Second
-	// longStall is the length of a stall from which on the logs of good episodes are kept.
+	// longStall is the shortest stall for which the logs of a passing episode are kept.
 	longStall = 7 * time.Second
 )
 
@@ -33,7 +33,7 @@ func (r *Result) findStall(h *judge.History, writable [][]time.Time, started tim
 		i, _ := slices.BinarySearchFunc(writable[gateway], started.Add(at), time.Time.Compare)
 		return i
 	}
-	since := make(map[string]judge.Time) // by prober: time of its last answer
+	since := make(map[string]judge.Time) // by prober: when its last put with a known outcome returned
 	text := ""
 	for _, p := range h.Puts { // the puts of a prober are in order
 		gateway, is := load.ProbedThrough(p.Key)

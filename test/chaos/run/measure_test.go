@@ -11,7 +11,6 @@ import (
 	"shardstream/test/chaos/pace"
 )
 
-// TestFindStall checks which times without writes count as a stall.
 func TestFindStall(t *testing.T) {
 	started := time.Now()
 	// Shards should accept writes through the second gateway, except from 40 s to 70 s. The

@@ -21,22 +21,20 @@ type Nemesis struct {
 	// Strike causes the fault once and heals it before it returns, even if ctx ends. It
 	// returns an error if something could not be healed.
 	Strike func(ctx context.Context, w *World) error
-	// Needs is what the nemesis needs, "" for nothing.
-	Needs Need
-	// Padding is that of load.Config. Args are additional flags of the brokers.
+	Needs  Need
+	// Padding sets load.Config.Padding. Args are additional flags of the brokers.
 	Padding int
 	Args    []string
 	// Stall is added to maxStall.
 	Stall time.Duration
-	// Check runs at the end of the episode, if it is set. It returns what the nemesis
-	// should have caused but did not, "" if all is as expected.
+	// Check runs at the end of the episode, if it is set. It returns a description of a problem, or
+	// "".
 	Check func(ctx context.Context, w *World) string
 }
 
 // Need is something that only some configurations have.
 type Need string
 
-// The needs.
 const (
 	Disks    Need = "disks"    // disks with faults, by powerfs
 	Clocks   Need = "clocks"   // a binary with SetClocks
@@ -69,7 +67,7 @@ func (w *World) span(from, to time.Duration) time.Duration {
 
 func (w *World) anyBroker() *lab.Broker { return w.Brokers[w.Rand.IntN(len(w.Brokers))] }
 
-// some returns n brokers, in random order.
+// some returns n distinct random brokers.
 func (w *World) some(n int) []*lab.Broker {
 	var list []*lab.Broker
 	for _, i := range w.Rand.Perm(len(w.Brokers))[:n] {
@@ -80,7 +78,7 @@ func (w *World) some(n int) []*lab.Broker {
 
 func (w *World) minority() int { return (len(w.Brokers) - 1) / 2 }
 
-// raftLeader returns the raft leader, or any broker if it is unknown.
+// raftLeader returns the raft leader, or a random broker if the leader is unknown.
 func (w *World) raftLeader(ctx context.Context) *lab.Broker {
 	if b := w.RaftLeader(ctx); b != nil {
 		return b
@@ -246,7 +244,7 @@ func (w *World) freeze(ctx context.Context, victims []*lab.Broker, length time.D
 	return nil
 }
 
-// linkNemeses break a link for so long that the cluster must work without it.
+// linkNemeses returns nemeses that cut links for so long that the cluster must work without them.
 func linkNemeses() []Nemesis {
 	cut := network.Rule{Cut: true}
 	return []Nemesis{
@@ -283,8 +281,8 @@ func linkNemeses() []Nemesis {
 	}
 }
 
-// reshardWithin tries to reshard the stream. It ignores an error, because a fault may prevent
-// the reshard.
+// reshardWithin tries to reshard the stream. It only logs an error, because a fault may prevent the
+// reshard.
 func (w *World) reshardWithin(ctx context.Context, d time.Duration) {
 	ctx, cancel := w.pace.WithTimeout(ctx, d)
 	defer cancel()
@@ -383,7 +381,6 @@ func networkNemeses() []Nemesis {
 	}
 }
 
-// all returns all hosts.
 func (w *World) all() []*network.Host {
 	list := []*network.Host{w.Clients}
 	for _, b := range w.Brokers {
@@ -395,7 +392,7 @@ func (w *World) all() []*network.Host {
 	return list
 }
 
-// broken applies rules to the network, and heals it after some seconds.
+// broken calls do to break the network, and heals the network after a random time.
 func (w *World) broken(ctx context.Context, what, whom string, do func()) error {
 	w.Events.Add(what, whom)
 	do()

@@ -7,11 +7,11 @@ import "shardstream/test/mutants"
 // Saboteur is a build that breaks a promise when a fault occurs.
 type Saboteur struct {
 	mutants.Mutant
-	Nemeses []string // the ones that must detect it; they run in turn
+	Nemeses []string // run in turn until one of them detects the saboteur
 }
 
-// All returns the saboteurs that a chaos run must detect. It has none for rules that matter
-// only in a rare order of events: test/sim covers those.
+// All returns the saboteurs that a chaos run must detect. Rules that matter only in a rare order of
+// events have no saboteur, because test/sim covers them.
 func All() []Saboteur {
 	return []Saboteur{
 		{mutants.Mutant{

@@ -165,7 +165,8 @@ func (o options) run(ctx context.Context) (failed bool, err error) {
 	return failed, nil
 }
 
-// choose returns the nemeses of --nemesis. It returns nil after it has printed the list.
+// choose returns the nemeses that --nemesis names. For "list", it prints all nemeses and returns
+// nil.
 func (o options) choose() ([]run.Nemesis, error) {
 	all := run.Nemeses()
 	if o.nemeses == "" {
@@ -219,7 +220,6 @@ func (o options) write(results []*run.Result) error {
 	return errors.Join(report.HTML(f, fmt.Sprintf("Shardstream under faults, seed %d", o.seed), results), f.Close())
 }
 
-// buildMutant builds the program with the edits of a mutant.
 func (o options) buildMutant(ctx context.Context, m mutants.Mutant) (string, error) {
 	dir := filepath.Join(o.dir, m.Name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -19,8 +19,8 @@ import (
 // maxUndetected is how long a saboteur may stay undetected.
 const maxUndetected = 15 * time.Minute
 
-// sabotage runs the nemeses of each saboteur until one detects it. failed is true if a
-// saboteur stays undetected.
+// sabotage runs the nemeses of each saboteur until an episode fails. failed is true if a saboteur
+// stays undetected.
 func (o options) sabotage(ctx context.Context, cfg run.Config) (failed bool, err error) {
 	var table strings.Builder
 	table.WriteString("| saboteur | missing rule | detected by | check | after | episodes |\n| --- | --- | --- | --- | ---: | ---: |\n")

@@ -34,8 +34,8 @@ import (
 	"shardstream/stream"
 )
 
-// The quotas of a new cluster, which DescribeLimits shows. They are high enough for normal
-// use, and stop a runaway loop.
+// These are the defaults of a new cluster. The quotas, which DescribeLimits shows, are high enough
+// for normal use but stop a runaway loop.
 const (
 	defaultShardLimit    = 100_000
 	defaultOnDemandLimit = 1_000
@@ -67,15 +67,15 @@ type Broker struct {
 	session  *link.Session
 
 	watchdog *watchdog
-	stopping atomic.Bool   // set when Close begins; beats report it
+	stopping atomic.Bool   // set when the hand-over begins; beats report it
 	ready    chan struct{} // closed when the node serves
 	opened   time.Time     // when ready was closed
-	caughtUp atomic.Bool   // see CaughtUp
+	caughtUp atomic.Bool
 	stop     context.CancelFunc
 	abort    context.CancelCauseFunc // ends a start that is still running
 	stopped  chan struct{}           // closed when the node stops serving
 	running  sync.WaitGroup
-	failed   chan error // capacity 1; has the first fatal error
+	failed   chan error // capacity 1; holds the first fatal error
 }
 
 // Open starts a node. It returns when the node serves all shards that it should serve. ctx
@@ -153,8 +153,8 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 
 func (b *Broker) raftDir() string { return filepath.Join(b.cfg.DataDir, "raft") }
 
-// findPlace returns raft's configuration. On a node with peers, it first waits until the
-// node's cluster is known, which can take long.
+// findPlace returns raft's configuration. On a node with peers, it first waits until the node's
+// cluster is known, which can take a long time.
 func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
 	c := raftfsm.Config{
 		Dir: b.raftDir(), NodeID: string(b.identity.NodeID), DiskID: b.identity.DiskID, Logger: b.cfg.Logger, OnFatal: b.fail,
@@ -183,8 +183,8 @@ func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
 	return c, nil
 }
 
-// contactPeers starts gossip and gRPC, and asks the peers whether this disk is an old copy.
-// If it is, or if its metadata is damaged, the node continues as a new disk.
+// contactPeers starts gossip and gRPC, and asks the peers whether this disk is an old copy. If the
+// disk is old or its metadata is damaged, and other voters exist, the node continues as a new disk.
 func (b *Broker) contactPeers(ctx context.Context) (err error) {
 	registered, damage := loadIncarnation(b.cfg.DataDir)
 	if damage != nil && !errors.Is(damage, stream.Corrupt) {
@@ -227,7 +227,7 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 	case !resumes || b.identity.ClusterID == "":
 		return nil
 	case neverRegistered && !b.recalls.hasOtherVoters(string(b.identity.NodeID)):
-		return nil // the others can only remember a previous disk
+		return nil // the peers can remember only a previous disk
 	}
 	var copied bool
 	if b.recalls.hasOtherVoters(string(b.identity.NodeID)) {
@@ -260,9 +260,8 @@ func (g *promiseGate) Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.
 	return g.Load().Promise(ctx, req)
 }
 
-// openStores opens the record log and the metadata. A lone node opens them at the same
-// time, because both read their files and the start should not take longer than necessary.
-// A node with peers must contact its peers in between.
+// openStores opens the record log and the metadata. A lone node opens them concurrently, to start
+// faster. A node with peers must contact its peers in between.
 func (b *Broker) openStores(ctx context.Context) (raftConfig raftfsm.Config, err error) {
 	if b.cfg.Lone {
 		if raftConfig, err = b.findPlace(ctx); err != nil {
@@ -351,7 +350,6 @@ func (b *Broker) grpcAddressOf(node string) string {
 	return b.meta.State().Broker(node).GetGrpcAddress()
 }
 
-// addresses returns this node's addresses for the metadata.
 func (b *Broker) addresses() (grpcAddress, raftAddress, gossipAddress string) {
 	if b.group == nil {
 		if b.cfg.GRPCListener != nil {
@@ -363,7 +361,6 @@ func (b *Broker) addresses() (grpcAddress, raftAddress, gossipAddress string) {
 	return self.GRPC, self.Raft, self.Gossip
 }
 
-// openShards starts to serve this node's shards.
 func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) error {
 	b.watchdog = &watchdog{fail: b.fail, stalledFor: func() time.Duration { return max(b.records.Stalled(), b.meta.StoreStalled()) }}
 	cfg := shards.Config{
@@ -395,7 +392,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	return nil
 }
 
-// serve starts everything else that runs until Close.
+// serve starts the background goroutines and marks the node ready.
 func (b *Broker) serve(running context.Context) {
 	if b.group != nil {
 		b.running.Go(func() { b.session.Run(running) })
@@ -465,8 +462,8 @@ func (b *Broker) serveGRPC(l net.Listener) {
 	})
 }
 
-// clusterHeader has the id of the cluster that a gateway calls. Older gateways do not send
-// it. gateway/brokers/identify.go has the same name.
+// clusterHeader carries the id of the cluster that a gateway calls. Older gateways do not send it.
+// It must match the header in gateway/brokers/identify.go.
 const clusterHeader = "shardstream-cluster"
 
 // admit refuses calls while the node is starting, and calls for another cluster that had a
@@ -483,8 +480,8 @@ func (b *Broker) admit(ctx context.Context) error {
 	return nil
 }
 
-// fail records an error after which the process must end (I15). Only the first one counts.
-// It also ends a start that is still running.
+// fail records an error after which the process must end (I15). Only the first error counts. fail
+// also aborts a start that is still running.
 func (b *Broker) fail(err error) {
 	select {
 	case b.failed <- err:
@@ -534,10 +531,8 @@ func (b *Broker) EnsureStream(ctx context.Context, name string, shards uint32) e
 	}
 }
 
-// Close ends the node: it gives its leaderships away, then no new requests, then
-// the goroutines, the metadata, and last the record log with everything that
-// was accepted. It gives the first error met. ctx bounds the wait for others and
-// for requests in flight.
+// Close hands over the node's leaderships and stops the node. ctx limits the wait for other nodes
+// and for running calls.
 func (b *Broker) Close(ctx context.Context) error {
 	b.handOver(ctx)
 	return b.shutDown(ctx)
@@ -547,13 +542,13 @@ func (b *Broker) Close(ctx context.Context) error {
 const drainTimeout = 3 * time.Second
 
 const (
-	// handOverPatience is how long a node that is stopping waits for an answer of the raft
-	// leader.
+	// handOverPatience is how long a node that is stopping waits for the raft leader to answer.
 	handOverPatience = 2 * time.Second
 	handOverLook     = 25 * time.Millisecond
 )
 
-// handOver waits until other nodes lead the shards of this node, if there are other nodes.
+// handOver waits until other nodes have taken over this node's shards, and then transfers the raft
+// leadership. It stops waiting if the raft leader is silent, the node fails, or ctx ends.
 func (b *Broker) handOver(ctx context.Context) {
 	if b.session == nil {
 		return
@@ -561,7 +556,7 @@ func (b *Broker) handOver(ctx context.Context) {
 	b.stopping.Store(true)
 	ticker := time.NewTicker(handOverLook)
 	defer ticker.Stop()
-	var judged *metadata.State // the last state that stillNeeded has checked, because each check looks at all shards
+	var judged *metadata.State // the last state checked; each check scans all shards
 	for {
 		state, changed := b.meta.Watch()
 		if b.session.SinceAnswered() > handOverPatience || state != judged && !b.stillNeeded(state) {
@@ -600,9 +595,8 @@ func (b *Broker) stillNeeded(state *metadata.State) bool {
 	return needed(state, b.identity.NodeID)
 }
 
-// needed reports whether a shard needs the node. That is so if the node leads the shard, or
-// if too few replicas would be in sync without the node although a replica on a live node
-// can still join them.
+// needed reports whether the node leads a shard, or whether a shard would have too few in-sync
+// replicas without the node while another live replica can still catch up.
 func needed(state *metadata.State, node stream.NodeID) bool {
 	for _, s := range state.Streams() {
 		for _, shard := range state.Shards(s.Id) {
@@ -622,7 +616,7 @@ func couldJoin(state *metadata.State, shard *pb.Shard) bool {
 	})
 }
 
-// shutDown ends whatever was started, also after a start that failed half-way.
+// shutDown stops all parts that have started. It also cleans up after a failed Open.
 func (b *Broker) shutDown(ctx context.Context) error {
 	close(b.stopped)
 	b.stop() // also ends the streams from other brokers, for which GracefulStop waits
@@ -632,7 +626,7 @@ func (b *Broker) shutDown(ctx context.Context) error {
 		b.leaveGossip(ctx)
 	}()
 	if b.grpc != nil {
-		// Connections of peers that are gone without a word would hold it up.
+		// A connection to a vanished peer would block GracefulStop.
 		ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 		defer cancel()
 		drained := make(chan struct{})
@@ -657,8 +651,8 @@ func (b *Broker) shutDown(ctx context.Context) error {
 	return b.release(left)
 }
 
-// leaveGossip tells the other nodes that this one stops on purpose, which takes more than
-// half a second.
+// leaveGossip tells the other nodes that this node stops on purpose, which takes more than half a
+// second.
 func (b *Broker) leaveGossip(ctx context.Context) {
 	if b.group == nil {
 		return
@@ -670,8 +664,7 @@ func (b *Broker) leaveGossip(ctx context.Context) {
 	}
 }
 
-// release closes what is open, in the reverse order of opening. It keeps gossip open
-// until left is closed.
+// release closes the stores, gossip and the lock. It keeps gossip open until left is closed.
 func (b *Broker) release(left <-chan struct{}) error {
 	var errs []error
 	if b.meta != nil {
@@ -690,13 +683,13 @@ func (b *Broker) release(left <-chan struct{}) error {
 	return errors.Join(errs...)
 }
 
-// catchUpLimit is how long a node that was restarted may delay a rolling restart, because a
-// slow disk must not delay it for ever.
+// catchUpLimit is how long a restarted node may delay a rolling restart. A slow disk must not block
+// the restart forever.
 const catchUpLimit = 10 * time.Minute
 
-// CaughtUp returns nil when the next node can be restarted, even with an empty disk: this
-// node's replicas have caught up since its start, and the metadata has all its voters. From
-// then on, it always returns nil.
+// CaughtUp returns nil when the next node can be restarted, even with an empty disk: this node's
+// replicas have caught up since its start, and the metadata has all its voters. From then on, or
+// after catchUpLimit, it always returns nil.
 func (b *Broker) CaughtUp() error {
 	if b.caughtUp.Load() {
 		return nil
@@ -713,13 +706,12 @@ func (b *Broker) CaughtUp() error {
 	return nil
 }
 
-// replacesVoter reports whether raft is still replacing the vote of a previous disk of this
-// node. That disk first loses its vote, which leaves an even number of voters. Then this
-// server or another one gets a vote.
+// replacesVoter reports whether raft is still replacing the vote of a previous disk of this node.
+// That disk first loses its vote, which leaves an even number of voters. Then this server or
+// another one gets a vote.
 //
-// If this server votes and the number is even, another broker's vote is missing. That
-// broker may be down for long, so this is no reason to wait. But with only two voters, no
-// broker may be restarted.
+// If this server votes and the number is even, another broker's vote is missing. That broker may be down
+// for a long time, so this is no reason to wait. But with only two voters, no broker may be restarted.
 func replacesVoter(servers []raftfsm.Server, self string) bool {
 	voters, votes := 0, false
 	for _, s := range servers {

@@ -25,7 +25,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")) // Node.await in raftfsm explains why
+	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")) // Node.await in raftfsm explains this leak
 }
 
 func open(t *testing.T, dir string) *Broker {
@@ -78,7 +78,6 @@ func put(t *testing.T, b *Broker, s *pb.Stream, shard uint32, data ...string) *p
 	}
 }
 
-// awaitServed waits until the node serves all shards of a stream that it leads.
 func awaitServed(t *testing.T, b *Broker, s *pb.Stream) {
 	t.Helper()
 	if err := b.host.AwaitServed(t.Context(), s.Id); err != nil {
@@ -208,8 +207,8 @@ func TestOutsideCallersCannotProposeBrokersCommands(t *testing.T) {
 	}
 }
 
-// Damage in the journal takes a shard offline. When an operator has accepted the loss, the
-// shard is served again without the damaged range (I13, I14).
+// TestDamagedShardIsOfflineUntilItsLossIsAccepted_I13 checks that damage in the journal takes a shard
+// offline. Once an operator accepts the loss, the shard serves its other records again (I13, I14).
 func TestDamagedShardIsOfflineUntilItsLossIsAccepted_I13(t *testing.T) {
 	dir := t.TempDir()
 	b := open(t, dir)
@@ -258,9 +257,9 @@ func TestDamagedShardIsOfflineUntilItsLossIsAccepted_I13(t *testing.T) {
 	}
 }
 
-// TestEncryptedBatches_I22 checks that a broker stores encrypted batches unchanged and
-// recognises their repeats, although each attempt is encrypted to other bytes. The broker
-// must refuse a batch if the metadata does not have its data key.
+// TestEncryptedBatches_I22 checks that a broker stores encrypted batches unchanged and recognises
+// their repeats, although each attempt has a different ciphertext. The broker must refuse a batch
+// if the metadata does not have its data key.
 func TestEncryptedBatches_I22(t *testing.T) {
 	block, err := aes.NewCipher(make([]byte, 32))
 	if err != nil {
@@ -310,7 +309,7 @@ func TestEncryptedBatches_I22(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if stream.Kind(found.Error) == stream.Unavailable { // the node still restores the requests from its log
+		if stream.Kind(found.Error) == stream.Unavailable { // the node is still restoring the requests from its log
 			time.Sleep(time.Millisecond)
 			continue
 		}
@@ -338,7 +337,7 @@ func TestEncryptedBatches_I22(t *testing.T) {
 	}
 }
 
-// flip changes one bit of the first place in the journal that has the text.
+// flip flips one bit in the first occurrence of text in the journal.
 func flip(t *testing.T, dir, text string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "journal", "*.log"))
@@ -389,8 +388,8 @@ func TestNodeFollowsTheMetadataBelowItsDiskReserve(t *testing.T) {
 	}
 }
 
-// TestReadersSkipALossAtTheEnd accepts the loss of a shard's last record. A reader at its
-// offset must get to the end.
+// TestReadersSkipALossAtTheEnd accepts the loss of a shard's last record. A reader at that record's
+// offset must reach the shard's end.
 func TestReadersSkipALossAtTheEnd(t *testing.T) {
 	dir := t.TempDir()
 	b := open(t, dir)

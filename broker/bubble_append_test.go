@@ -34,8 +34,8 @@ func (n *bubbleNode) appendTo(request byte, shards ...*pb.Shard) (kinds []stream
 	return kinds
 }
 
-// TestBubbleRepeatOnAFullDisk_I22 checks that a node that refuses new records still
-// acknowledges those that it has. Otherwise the client would put them again.
+// TestBubbleRepeatOnAFullDisk_I22 checks that a node that refuses new records still acknowledges
+// repeats of stored records. Otherwise the client would put them again.
 func TestBubbleRepeatOnAFullDisk_I22(t *testing.T) {
 	inBubbleCluster(t, 1, func(c *bubbleCluster) {
 		c.ensureStream("s", 2)

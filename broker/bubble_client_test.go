@@ -17,8 +17,7 @@ import (
 const (
 	// bubbleClientMachine is the machine of all writers and readers.
 	bubbleClientMachine = "10.0.1.1"
-	// bubblePace is the pause between two calls of a writer or reader, and slowPace while
-	// no fault is expected.
+	// bubblePace is the normal pause between two calls of a writer or reader.
 	bubblePace = 10 * time.Millisecond
 	slowPace   = 250 * time.Millisecond
 	// bubbleCall limits one call, like a gateway's timeout.
@@ -42,7 +41,7 @@ type bubbleLoad struct {
 	stop    context.CancelFunc
 }
 
-// bubbleShard has what the clients of a shard have written and read.
+// bubbleShard records what the clients of a shard have written and read.
 type bubbleShard struct {
 	number uint32
 
@@ -56,7 +55,7 @@ type bubbleShard struct {
 // bubblePut is a value that was put at least once.
 type bubblePut struct {
 	writer      string
-	number      int // of the put; a writer makes one after another
+	number      int // position among the writer's puts
 	begun       time.Time
 	mustSucceed bool // the writer repeats the put until it is acknowledged
 }
@@ -86,7 +85,6 @@ func (c *bubbleCluster) load(shards uint32) *bubbleLoad {
 	return l
 }
 
-// pace pauses between two calls.
 func (l *bubbleLoad) pace() {
 	switch {
 	case l.idle.Load():
@@ -126,7 +124,6 @@ func (l *bubbleLoad) leader(shard uint32) string {
 	return ""
 }
 
-// data returns a client of a node.
 func (l *bubbleLoad) data(ctx context.Context, node string) (pb.DataClient, error) {
 	n := l.c.node(node)
 	if n == nil {
@@ -187,10 +184,9 @@ func (l *bubbleLoad) write(s *bubbleShard) {
 	}
 }
 
-// writeThrough puts values only through one node, like a gateway that reaches no other. It
-// writes to the shards that this node leads according to its own metadata, until ctx ends.
-// It also reads these shards. It returns the reads that succeeded although they began after
-// readable.
+// writeThrough puts values only through one node, like a gateway that reaches no other node. It
+// writes to the shards that this node leads according to its own metadata, until ctx ends. It also
+// reads these shards. It returns the reads that succeeded although they began after readable.
 func (l *bubbleLoad) writeThrough(ctx context.Context, n *bubbleNode, readable time.Time) (stale []string) {
 	b := n.broker()
 	for number := 0; ctx.Err() == nil; number++ {
@@ -238,7 +234,6 @@ func (l *bubbleLoad) put(s *bubbleShard, value string, request [16]byte, again b
 	return offset, ok && err == nil
 }
 
-// pollReads reads the shard again and again.
 func (l *bubbleLoad) pollReads(s *bubbleShard) {
 	for l.ctx.Err() == nil {
 		s.mu.Lock()
@@ -294,9 +289,9 @@ func (l *bubbleLoad) followTailOnce(s *bubbleShard) {
 	}
 }
 
-// checkHighWatermarks asks each node for the end of each shard, like a gateway that does not
-// know the current leader. If a node answers, its high watermark must include every record that
-// was acknowledged more than link.ReadLease ago, or the answer must have Settling set (I12).
+// checkHighWatermarks asks each node for the end of each shard, like a gateway that does not know
+// the current leader. If a node answers, its high watermark must include every record that was
+// acknowledged more than link.ReadLease ago, or the answer must have Settling set (I12).
 func (l *bubbleLoad) checkHighWatermarks() {
 	for l.ctx.Err() == nil {
 		for _, n := range l.c.nodes {
@@ -388,8 +383,8 @@ func (l *bubbleLoad) awaitWrites(fault time.Time) map[uint32]time.Duration {
 	return took
 }
 
-// finish stops the writers when their last puts are acknowledged. It returns what is wrong
-// with the stored records. Puts without an acknowledgement within patience are wrong too.
+// finish stops the writers when their last puts are acknowledged. It returns all violations,
+// including puts that are not acknowledged within patience.
 func (l *bubbleLoad) finish(patience time.Duration) (violations []string) {
 	l.writing.Store(false)
 	over := time.Now().Add(patience)
@@ -400,7 +395,6 @@ func (l *bubbleLoad) finish(patience time.Duration) (violations []string) {
 	return violations
 }
 
-// end stops all writers and readers at once.
 func (l *bubbleLoad) end() {
 	l.stop()
 	l.running.Wait()
@@ -476,7 +470,6 @@ func (l *bubbleLoad) check(s *bubbleShard, over time.Time) (violations []string)
 	return violations
 }
 
-// acknowledged returns the number of acknowledged records.
 func (l *bubbleLoad) acknowledged() (n int) {
 	for _, s := range l.shards {
 		s.mu.Lock()
@@ -486,7 +479,7 @@ func (l *bubbleLoad) acknowledged() (n int) {
 	return n
 }
 
-// differentCopies returns the replicas whose records differ from those of the shard's first
+// differentCopies describes the replicas whose records differ from those of the shard's first
 // replica. There must be none when the cluster is healthy and the writers have ended.
 func (l *bubbleLoad) differentCopies() (differences []string) {
 	for _, shard := range l.c.state().Shards(l.stream.Id) {

@@ -11,20 +11,19 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// wrongBy is by how much the clocks are wrong in these tests. It is longer than the retention.
+// wrongBy is the clock offset in these tests. It exceeds the retention period.
 const wrongBy = 10 * 24 * time.Hour
 
-// setClock sets by how much the machine's clock is ahead.
+// setClock sets how far the machine's clock is ahead.
 func (n *bubbleNode) setClock(ahead time.Duration) { n.clockAhead.Store(int64(ahead)) }
 
-// killAll kills all processes at the same time.
 func (c *bubbleCluster) killAll() {
 	for _, n := range c.nodes {
 		n.kill()
 	}
 }
 
-// downFor kills all processes and waits.
+// downFor kills all processes and waits for d, plus a minute in which idle clients wake up.
 func (c *bubbleCluster) downFor(d time.Duration) {
 	c.killAll()
 	for _, l := range c.loads {
@@ -49,9 +48,9 @@ func (c *bubbleCluster) restartFrom(i int, stagger time.Duration) {
 	}
 }
 
-// A wrong clock must not delete records, whichever clock is wrong and in whatever order the
-// nodes start. Afterwards, the cluster's time must be right, and new streams must be
-// created and split as quickly as before (I17).
+// TestBubbleWrongClock_I17 checks that a wrong clock deletes no records, whichever clock is wrong
+// and in whatever order the nodes start. Afterwards, the cluster's time must be right, and new
+// streams must be created and split as quickly as before (I17).
 func TestBubbleWrongClock_I17(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -151,8 +150,9 @@ func TestBubbleWrongClock_I17(t *testing.T) {
 	}
 }
 
-// One of three brokers is down, and another one is fenced but still votes, as during its
-// start or its stop. The wrong clock of the third must not become the cluster's time.
+// TestBubbleOneClockIsNoMajority_I17 kills one of three brokers. A second broker is fenced but
+// still votes, as during its start or its stop. The wrong clock of the third must not become the
+// cluster's time.
 func TestBubbleOneClockIsNoMajority_I17(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		time.Sleep(time.Second) // until the nodes agree on the time
@@ -161,7 +161,7 @@ func TestBubbleOneClockIsNoMajority_I17(t *testing.T) {
 		others := slices.DeleteFunc(slices.Clone(c.nodes), func(n *bubbleNode) bool { return n == leader })
 		others[0].kill()
 		time.Sleep(5 * time.Second)
-		others[1].broker().stop() // ends its beats, but not raft
+		others[1].broker().stop() // stops the broker's beats, but not raft
 		time.Sleep(2 * time.Second)
 		if ahead := leader.broker().clock.AgreedMs() - time.Now().UnixMilli(); ahead > 100 {
 			t.Errorf("the cluster's time is ahead by %v", time.Duration(ahead)*time.Millisecond)
@@ -169,8 +169,8 @@ func TestBubbleOneClockIsNoMajority_I17(t *testing.T) {
 	})
 }
 
-// All nodes restart with wrong clocks after a request was stored. A repeat of the request must
-// not be stored, neither at once nor when the cluster's time has followed the clocks (I22).
+// TestBubbleRepeatAfterWrongClocks_I22 stores a request and restarts all nodes with wrong clocks.
+// No node may store a repeat, even after the cluster's time has followed the clocks.
 func TestBubbleRepeatAfterWrongClocks_I22(t *testing.T) {
 	for nodes, quick := range map[int]bool{1: true, 3: false} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
@@ -204,10 +204,10 @@ func TestBubbleRepeatAfterWrongClocks_I22(t *testing.T) {
 	}
 }
 
-// refreshEvery is how often the controller updates the time in the metadata.
+// refreshEvery is how often an idle controller updates the time in the metadata.
 const refreshEvery = metadata.MaxStep * 2 / 3
 
-// In a cluster without any changes, time must still count as lived (I17).
+// TestBubbleIdleTimeIsLived_I17 checks that the metadata does not record idle time as a gap.
 func TestBubbleIdleTimeIsLived_I17(t *testing.T) {
 	for nodes, d := range map[int]time.Duration{1: 24 * time.Hour, 3: refreshEvery + time.Minute} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
@@ -226,8 +226,8 @@ func TestBubbleIdleTimeIsLived_I17(t *testing.T) {
 	}
 }
 
-// Without a raft leader, the cluster's time must go on at all nodes, because records get
-// it, and gateways check the time of signatures with it.
+// TestBubbleTimeGoesOnWithoutRaftLeader_I17 checks that the cluster's time advances on isolated
+// nodes. Arrival times and signature checks depend on that time.
 func TestBubbleTimeGoesOnWithoutRaftLeader_I17(t *testing.T) {
 	longUnless(t, false)
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
@@ -248,7 +248,6 @@ func TestBubbleTimeGoesOnWithoutRaftLeader_I17(t *testing.T) {
 	})
 }
 
-// checkTime checks the time in the metadata and at all nodes.
 func (c *bubbleCluster) checkTime() {
 	c.t.Helper()
 	now := time.Now().UnixMilli()
@@ -258,7 +257,6 @@ func (c *bubbleCluster) checkTime() {
 	c.checkClocks()
 }
 
-// checkClocks checks the cluster's time at each node.
 func (c *bubbleCluster) checkClocks() {
 	c.t.Helper()
 	now := time.Now().UnixMilli()
@@ -269,8 +267,8 @@ func (c *bubbleCluster) checkClocks() {
 	}
 }
 
-// checkCreateAndSplit creates a stream and splits its shard. Both must only take seconds,
-// and the stream's creation time must be right.
+// checkCreateAndSplit creates a stream and splits its shard. Both must finish within seconds, and
+// the stream's creation time must be right.
 func (c *bubbleCluster) checkCreateAndSplit(name string) {
 	c.t.Helper()
 	began := time.Now()

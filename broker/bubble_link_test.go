@@ -12,9 +12,9 @@ import (
 	"shardstream/stream"
 )
 
-// TestBubbleLinkDown cuts the link between two brokers. Both still reach the third, which
-// leads raft, so all three are live. Shards whose leader is one of the two must continue
-// without the other one. There are no writes that could show the fault.
+// TestBubbleLinkDown cuts the link between two brokers. Both still reach the third, which leads
+// raft, so all three are live. A shard led by either broker must continue without the other,
+// although no writes reveal the fault.
 func TestBubbleLinkDown(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
@@ -62,8 +62,8 @@ func resharding(state *metadata.State, id uint64) bool {
 	return state.Stream(id).GetStatus() != pb.StreamStatus_STREAM_STATUS_ACTIVE
 }
 
-// TestBubbleStartAfterALongStop checks that a node starts quickly after it was down for
-// about a minute. The raft leader may have tried to call it just before.
+// TestBubbleStartAfterALongStop checks that a node starts quickly after it was down for about a
+// minute. The raft leader may have tried to dial the node just before the start.
 func TestBubbleStartAfterALongStop(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		for stop := 51 * time.Second; stop < time.Minute; stop += 3 * time.Second {
@@ -80,8 +80,8 @@ func TestBubbleStartAfterALongStop(t *testing.T) {
 	})
 }
 
-// TestBubbleCatchUpUnderLoad restarts a follower while clients write twice as fast as the
-// catch-up rate. It must catch up, and copy the records that it has missed at that rate.
+// TestBubbleCatchUpUnderLoad restarts a follower while clients write twice as fast as the catch-up
+// rate. The follower must catch up, and copy the records that it has missed at that rate.
 func TestBubbleCatchUpUnderLoad(t *testing.T) {
 	const rate, missed = 1 << 20, 12 << 20
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
@@ -114,7 +114,7 @@ func TestBubbleCatchUpUnderLoad(t *testing.T) {
 			put()
 			time.Sleep(time.Second / 8)
 		}
-		// The rate does not limit the first burst, and the batches in the leader's memory.
+		// The rate limits neither the first burst nor the batches in the leader's memory.
 		if took := time.Since(began); took < 2*time.Second {
 			c.t.Errorf("the follower has caught up after only %v", took)
 		}

@@ -98,7 +98,6 @@ func (n *bubbleNet) drop(machine string, why error) {
 	}
 }
 
-// listen opens a port on a machine.
 func (n *bubbleNet) listen(machine string, port int) *bubblePort {
 	p := &bubblePort{
 		net: n, machine: machine, at: &net.TCPAddr{IP: net.ParseIP(machine), Port: port},
@@ -156,7 +155,6 @@ func (n *bubbleNet) dialer(machine string) link.Dialer {
 	}
 }
 
-// bubblePort is a listener.
 type bubblePort struct {
 	net     *bubbleNet
 	machine string
@@ -224,7 +222,7 @@ func newBubblePipe(n *bubbleNet, from, to string) *bubblePipe {
 	return &bubblePipe{net: n, from: from, to: to, changed: make(chan struct{})}
 }
 
-// changeLocked wakes everybody who waits for a change of the pipe.
+// changeLocked wakes all goroutines that wait for a change of the pipe.
 func (p *bubblePipe) changeLocked() {
 	close(p.changed)
 	p.changed = make(chan struct{})

@@ -29,11 +29,11 @@ import (
 const (
 	afterKill    = time.Second
 	afterSilence = 2 * time.Second
-	// Additional time if the node was the raft leader.
+	// These times are added if the failed node was the raft leader.
 	raftKill    = 700 * time.Millisecond
 	raftSilence = 2500 * time.Millisecond
-	// The others notice a node that can send but not receive only when that node has heard
-	// nothing from raft for one or two of raft's timeouts.
+	// Peers notice a node that can send but not receive only when that node has heard nothing from
+	// raft for one or two of raft's timeouts.
 	afterDeafness = 3 * time.Second
 	// After a restart, the cluster must be healthy within this time.
 	afterRestart = 3 * time.Second
@@ -82,10 +82,9 @@ func longUnless(t *testing.T, quick bool) {
 	}
 }
 
-// victims has the two kinds of nodes that can fail.
 var victims = []struct {
 	name   string
-	leads  bool // whether it is the raft leader
+	leads  bool // whether the node is the raft leader
 	choose func(*bubbleCluster) *bubbleNode
 }{
 	{"of a raft follower", false, (*bubbleCluster).follower},
@@ -212,8 +211,7 @@ func TestBubblePartition(t *testing.T) {
 					n.partition(way.to, way.from, true)
 					ctx, cancel := context.WithCancel(context.Background())
 					stale := make(chan []string)
-					// The node may answer reads for this time after its last answered beat
-					// or ping.
+					// The node may answer reads for ReadLease after its last answered beat or ping.
 					go func() { stale <- l.writeThrough(ctx, n, fault.Add(link.ReadLease+link.BeatEvery)) }()
 					l.expectWritesWithin(fault, bound)
 					time.Sleep(3 * time.Second)
@@ -250,7 +248,7 @@ func TestBubblePause(t *testing.T) {
 	}
 }
 
-// If a disk hangs, the node gives away its leaderships, and its process ends later (I15).
+// TestBubbleDiskHangs_I15 checks that a node whose disk hangs gives up its leaderships and later exits.
 func TestBubbleDiskHangs_I15(t *testing.T) {
 	for _, v := range victims {
 		t.Run(v.name, func(t *testing.T) {
@@ -282,7 +280,7 @@ func TestBubbleDiskHangs_I15(t *testing.T) {
 	}
 }
 
-// After a failed fsync, the process ends, but the other nodes continue (I15).
+// TestBubbleSyncFails_I15 checks that a node exits after a failed fsync, and that its peers continue.
 func TestBubbleSyncFails_I15(t *testing.T) {
 	for _, v := range victims {
 		t.Run(v.name, func(t *testing.T) {
@@ -310,7 +308,8 @@ func TestBubbleSyncFails_I15(t *testing.T) {
 	}
 }
 
-// If a node is down for longer than ReplaceAfter, the fourth node gets its replicas.
+// TestBubbleReplacement keeps a node down for longer than ReplaceAfter. Other nodes must take over
+// its replicas.
 func TestBubbleReplacement(t *testing.T) {
 	longUnless(t, false)
 	inLoadedCluster(t, 4, func(c *bubbleCluster, l *bubbleLoad) {
@@ -329,8 +328,8 @@ func TestBubbleReplacement(t *testing.T) {
 	}, func(c *bubbleCluster) { c.replaceAfter = 5 * time.Second })
 }
 
-// TestBubbleShortOutageIsNoAbsence stops all nodes for longer than ReplaceAfter, but too
-// briefly for a gap. The node that stopped first starts last, and must keep its replicas.
+// TestBubbleShortOutageIsNoAbsence stops all nodes for longer than ReplaceAfter, but too briefly for the
+// metadata to record a time gap. The node that stopped first starts last, and must keep its replicas.
 func TestBubbleShortOutageIsNoAbsence(t *testing.T) {
 	inBubbleCluster(t, 4, func(c *bubbleCluster) {
 		c.ensureStream("s", 4)
@@ -351,10 +350,10 @@ func TestBubbleShortOutageIsNoAbsence(t *testing.T) {
 
 var errKilledThere = errors.New("killed at this step")
 
-// restartInSteps restarts the node again and again. It kills the first start at its first
-// durable step, the next one at its second step, and so on, until a start has no more steps.
-// After each kill, the next start must succeed. prepare runs before each restart, while the
-// node is up. It returns a function that may change the disk when the node is down.
+// restartInSteps restarts the node repeatedly. It kills the first start at its first durable step,
+// the next one at its second step, and so on, until a start has no more steps. After each kill, the
+// next start must succeed. prepare runs before each restart, while the node is up. prepare returns
+// a function that may change the disk when the node is down.
 func (n *bubbleNode) restartInSteps(prepare func() (change func()), check func()) {
 	defer onDurableStep.Store(nil)
 	for last := 1; ; last++ {
@@ -505,9 +504,9 @@ func TestBubbleNoLeaderDuringRegistration(t *testing.T) {
 	})
 }
 
-// TestBubbleKilledWhileStartingAnew_I18 restores a data directory from an old copy, which
-// the node turns into a new disk in several steps. The process is killed at each of them.
-// The copy has the current incarnation, so only the journal's position shows that it is old.
+// TestBubbleKilledWhileStartingAnew_I18 restores a data directory from an old copy, which the node
+// turns into a new disk in several steps. The process is killed at each step. The copy has the
+// current incarnation, so only the journal's position shows that the copy is old.
 func TestBubbleKilledWhileStartingAnew_I18(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		l := c.load(2)
@@ -517,7 +516,7 @@ func TestBubbleKilledWhileStartingAnew_I18(t *testing.T) {
 		n.restartInSteps(func() func() {
 			synctest.Wait() // so that no file changes while it is copied
 			restore := n.copyData()
-			time.Sleep(2*recallEvery + time.Second) // until the others know the journal's new position
+			time.Sleep(2*recallEvery + time.Second) // until the peers know the journal's new position
 			return restore
 		}, func() { c.awaitHealthy() })
 		for _, v := range l.finish(time.Minute) {
@@ -562,7 +561,7 @@ func TestBubbleNoRoomToRemember(t *testing.T) {
 }
 
 // TestBubbleVoterWithoutItsRaftDirectory_I18 deletes a voter's raft directory. The node has
-// forgotten its votes and what it acknowledged, so it must become another raft server.
+// forgotten its votes and what it acknowledged, so it must become a new raft server.
 func TestBubbleVoterWithoutItsRaftDirectory_I18(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		c.load(2).slow.Store(true)
@@ -578,8 +577,8 @@ func TestBubbleVoterWithoutItsRaftDirectory_I18(t *testing.T) {
 	})
 }
 
-// TestBubbleRaftDirectoryFromACopy_I18 restores only a voter's raft directory, from a copy
-// that is older than the voter's last start. The node must become another raft server.
+// TestBubbleRaftDirectoryFromACopy_I18 restores only a voter's raft directory, from a copy that is
+// older than the voter's last start. The node must become a new raft server.
 func TestBubbleRaftDirectoryFromACopy_I18(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		c.load(2).slow.Store(true)
@@ -679,7 +678,7 @@ func testPreviousOnlyVoter(t *testing.T, noPeers bool) {
 		c.awaitHealthy()
 		c.await("one voter is left", func() bool { return strings.Contains(c.raftServers(), "[") })
 		only := c.raftLeader()
-		time.Sleep(recallEvery + time.Second) // until it has saved that it is the only voter
+		time.Sleep(recallEvery + time.Second) // until the node has saved that it is the only voter
 		only.kill()
 		only.process.Wait()
 		restore := only.copyData()
@@ -702,9 +701,8 @@ func testPreviousOnlyVoter(t *testing.T, noPeers bool) {
 	}, spares(1))
 }
 
-// TestBubbleDamagedCopyAtTheFloor_I13 reports all replicas of followers as damaged. The
-// shards have no third replica, so a damaged replica stays in the in-sync set until its
-// node has a new one.
+// TestBubbleDamagedCopyAtTheFloor_I13 reports all replicas of followers as damaged. The shards have
+// no third replica, so a damaged replica stays in the in-sync set until its node has a new replica.
 func TestBubbleDamagedCopyAtTheFloor_I13(t *testing.T) {
 	inLoadedCluster(t, 2, func(c *bubbleCluster, l *bubbleLoad) {
 		state := c.state()
@@ -804,8 +802,8 @@ func TestBubbleCrashLoopIsReplaced(t *testing.T) {
 	}, func(c *bubbleCluster) { c.replaceAfter = patience })
 }
 
-// TestBubbleSilentConnectionDelaysNoStop stops a broker that has connections on which nothing
-// was ever sent, as a port scanner or a machine that loses power leaves them.
+// TestBubbleSilentConnectionDelaysNoStop stops a broker with connections that never sent a byte.
+// Port scanners and power cuts leave such connections.
 func TestBubbleSilentConnectionDelaysNoStop(t *testing.T) {
 	inBubbleCluster(t, 2, func(c *bubbleCluster) {
 		n := c.follower()
@@ -824,7 +822,7 @@ func TestBubbleSilentConnectionDelaysNoStop(t *testing.T) {
 	})
 }
 
-// TestBubbleRaftLeaderIsFenced lets a raft leader commit a command that fences itself. That
+// TestBubbleRaftLeaderIsFenced lets a raft leader commit a command that fences its own node. That
 // can happen if its successor proposed the command, and the old leader then leads raft again.
 func TestBubbleRaftLeaderIsFenced(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
@@ -839,7 +837,7 @@ func TestBubbleRaftLeaderIsFenced(t *testing.T) {
 	})
 }
 
-// TestBubbleWatchersLearnOfACut cuts a broker off from the others. It must continue to send
+// TestBubbleWatchersLearnOfACut cuts a broker off from the others. The broker must continue to send
 // heartbeats, and set Leaderless in them until it hears from the raft leader again.
 func TestBubbleWatchersLearnOfACut(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {

@@ -73,8 +73,8 @@ func removeCommand(node string) *pb.Command {
 	return &pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: node}}}
 }
 
-// remove waits until the broker is drained, and removes it like `shardstream cluster
-// remove`. It returns what the command waited for.
+// remove waits until the broker is drained, and removes it like `shardstream cluster remove`. It
+// returns the reasons for which the removal had to wait.
 func (n *bubbleNode) remove() (waited []string) {
 	n.cluster.t.Helper()
 	n.cluster.await(n.name+" has no replicas", func() bool { return !holdsReplicas(n.cluster.state(), n.name) })
@@ -157,7 +157,7 @@ func TestBubbleScaleOutAndInInAHurry(t *testing.T) {
 				time.Sleep(down)
 				victim.restart()
 				if victim.outside.Load() {
-					victim.expectErrors() // because it was removed
+					victim.expectErrors() // because the node was removed
 				}
 			})
 			for _, n := range all[3:] {
@@ -183,9 +183,8 @@ func TestBubbleScaleOutAndInInAHurry(t *testing.T) {
 	}, spares(4))
 }
 
-// TestBubbleRemovedVotersEnd removes three of six brokers, 100 ms apart. They are voters,
-// and one of them is the raft leader. Their processes must end when raft has no server of
-// them any more, and not before.
+// TestBubbleRemovedVotersEnd removes three of six brokers, 100 ms apart. They are voters, and one of
+// them is the raft leader. Their processes must end once raft has removed their servers, and not before.
 func TestBubbleRemovedVotersEnd(t *testing.T) {
 	inBubbleCluster(t, 6, func(c *bubbleCluster) {
 		c.await("five voters", func() bool { return strings.Count(c.raftServers(), "[") == 1 })
@@ -221,8 +220,8 @@ func TestBubbleRemovedVotersEnd(t *testing.T) {
 	})
 }
 
-// TestBubbleOnlyVoterIsRemoved removes the only voter of two brokers. The other one must
-// get a vote first.
+// TestBubbleOnlyVoterIsRemoved removes the only voter of two brokers. The other broker must get a
+// vote first.
 func TestBubbleOnlyVoterIsRemoved(t *testing.T) {
 	inBubbleCluster(t, 2, func(c *bubbleCluster) {
 		only, other := c.raftLeader(), c.follower()
@@ -237,9 +236,8 @@ func TestBubbleOnlyVoterIsRemoved(t *testing.T) {
 	})
 }
 
-// TestBubbleRemovalBesideADeadVoter removes a voter while another one is dead and two new
-// brokers have just joined. The removed voter must keep its vote until the new brokers have
-// theirs.
+// TestBubbleRemovalBesideADeadVoter removes a voter while another voter is dead and two new brokers
+// have just joined. The removed voter must keep its vote until the new brokers have theirs.
 func TestBubbleRemovalBesideADeadVoter(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		leader := c.raftLeader()
@@ -263,7 +261,7 @@ func TestBubbleRemovalBesideADeadVoter(t *testing.T) {
 // of another voter.
 func TestBubbleRemovalRightAfterTheDrain(t *testing.T) {
 	inBubbleCluster(t, 4, func(c *bubbleCluster) {
-		time.Sleep(100 * time.Millisecond) // for the first beats
+		time.Sleep(100 * time.Millisecond) // wait for the first beats
 		n := c.follower()
 		var draining sync.WaitGroup
 		draining.Go(func() { c.mustPropose(drainCommand(n.name)) })
@@ -278,8 +276,8 @@ func TestBubbleRemovalRightAfterTheDrain(t *testing.T) {
 	})
 }
 
-// TestBubbleRemovedBrokerReturns lets a removed broker join again with an empty disk. With
-// its old disk, its process must end with an error that says so.
+// TestBubbleRemovedBrokerReturns lets a removed broker join again with an empty disk. With its old
+// disk, its process must end with an error that asks for an empty disk.
 func TestBubbleRemovedBrokerReturns(t *testing.T) {
 	inBubbleCluster(t, 4, func(c *bubbleCluster) {
 		c.awaitHealthy()
@@ -322,9 +320,9 @@ func TestBubbleRemovedBrokersReturnInAHurry(t *testing.T) {
 	}, spares(3))
 }
 
-// TestBubbleDisksAreReplacedInAHurry replaces the disks of all brokers, one after the
-// other. It continues with the next broker as soon as CaughtUp allows that. The metadata
-// must not lose its majority.
+// TestBubbleDisksAreReplacedInAHurry replaces the disks of all brokers, one after the other. It
+// continues with the next broker as soon as CaughtUp returns nil. The metadata must not lose its
+// majority.
 func TestBubbleDisksAreReplacedInAHurry(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		for _, n := range c.nodes {
@@ -359,8 +357,8 @@ func TestBubbleReturnAfterVotersWereReplaced(t *testing.T) {
 	}, spares(2))
 }
 
-// TestBubbleUnregisteredServerIsRemoved removes a broker that was lost after it joined raft
-// and before it registered. Only raft knows it.
+// TestBubbleUnregisteredServerIsRemoved removes a broker that was lost after it joined raft and
+// before it registered. Only raft knows this broker.
 func TestBubbleUnregisteredServerIsRemoved(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

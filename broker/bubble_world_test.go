@@ -48,7 +48,7 @@ type bubbleNode struct {
 	name       string
 	machine    string // IP
 	dir        string
-	clockAhead atomic.Int64 // by how much the machine's clock is wrong, in ns
+	clockAhead atomic.Int64 // how far the machine's clock is ahead, in ns
 	outside    atomic.Bool  // the node has not joined the cluster, or was removed from it
 
 	mu      sync.Mutex
@@ -63,10 +63,10 @@ type bubbleNode struct {
 // bubbleTimeout is how long a test waits for an event, in fake time.
 const bubbleTimeout = 10 * time.Minute
 
-// underRaceDetector has the tests of whole clusters that always run with the race detector.
+// underRaceDetector lists the cluster tests that run with the race detector even without
+// SHARDSTREAM_LONG.
 var underRaceDetector = []string{"TestBubbleKill/of_the_raft_leader,_3_nodes", "TestBubblePartition/of_the_raft_leader,_both_ways"}
 
-// inBubbleCluster runs f with a cluster of the given number of nodes.
 func inBubbleCluster(t *testing.T, nodes int, f func(c *bubbleCluster), options ...func(*bubbleCluster)) {
 	if !strings.Contains(t.Name(), "Bubble") {
 		t.Fatal("the name must contain Bubble, by which `make test` finds these tests")
@@ -105,7 +105,7 @@ func inBubbleCluster(t *testing.T, nodes int, f func(c *bubbleCluster), options 
 	})
 }
 
-// makeDirs creates a directory and its parents.
+// makeDirs durably creates a directory and its parents.
 func makeDirs(t *testing.T, disk *vfs.Mem, dir string) {
 	t.Helper()
 	if dir == "/" {
@@ -139,7 +139,6 @@ func (c *bubbleCluster) end() {
 	time.Sleep(time.Minute) // memberlist's Shutdown does not wait for a running probe
 }
 
-// config returns the configuration of a new process on the machine.
 func (n *bubbleNode) config() Config {
 	c := n.cluster
 	var seeds []string
@@ -161,7 +160,7 @@ func (n *bubbleNode) config() Config {
 	return cfg
 }
 
-// expectErrors allows the node to log errors from now on.
+// expectErrors allows the node's current process to log errors.
 func (n *bubbleNode) expectErrors() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -226,13 +225,12 @@ func (n *bubbleNode) start() {
 			n.cluster.net.endProcess(n.machine)
 			n.cutGossip(true)
 		}
-		_ = b.shutDown(ctx) // ctx has ended, so it waits for nothing
+		_ = b.shutDown(ctx) // after a kill, ctx is done, so this waits for no calls
 		n.setRunning(nil, nil)
 	})
 }
 
-// setRunning sets the broker that serves. If err is not nil, the process has ended because
-// of it.
+// setRunning sets the broker that serves. A non-nil err records why the process ended.
 func (n *bubbleNode) setRunning(b *Broker, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -262,8 +260,8 @@ func (n *bubbleNode) kill() {
 	n.abandon(func(disk *vfs.Mem) *vfs.Mem { return disk.Clone() })
 }
 
-// cutPower ends everything on the machine, without a message to the others. The disk loses
-// data that was not synced. If keep is set, it keeps a part of it that depends on the seed.
+// cutPower stops the machine without notice to its peers. The disk loses unsynced data. If keep is
+// set, a part of that data survives, chosen by seed.
 func (n *bubbleNode) cutPower(seed uint64, keep bool) {
 	n.expectErrors()
 	n.cluster.net.powerOff(n.machine)
@@ -322,7 +320,6 @@ func (n *bubbleNode) restartAsNewServer(before string) {
 	n.cluster.awaitHealthy()
 }
 
-// awaitUp waits until the node serves.
 func (n *bubbleNode) awaitUp() {
 	n.cluster.t.Helper()
 	n.cluster.await(n.name+" is up", func() bool {
@@ -375,12 +372,12 @@ func (c *bubbleCluster) await(what string, holds func() bool) time.Duration {
 		if time.Since(from) > bubbleTimeout {
 			c.t.Fatalf("not within %v: %s", bubbleTimeout, what)
 		}
-		time.Sleep(time.Millisecond) // of fake time
+		time.Sleep(time.Millisecond)
 	}
 	return time.Since(from)
 }
 
-// state returns the newest metadata of all nodes.
+// state returns the newest metadata that any running node has.
 func (c *bubbleCluster) state() *metadata.State {
 	newest := metadata.NewState()
 	for _, n := range c.nodes {
@@ -465,7 +462,6 @@ func (c *bubbleCluster) healthy() bool {
 	return true
 }
 
-// ensureStream creates a stream if it does not exist.
 func (c *bubbleCluster) ensureStream(name string, shards uint32) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), bubbleTimeout)

@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	// heartbeat is the time between two events of a watch. If a gateway gets nothing for
-	// 300 ms, it watches another broker (gateway/mirror/watch.go).
+	// heartbeat is the interval between a watch's heartbeat events. It must stay well below the
+	// silence after which a gateway switches to another broker (mirror.Config.Silence).
 	heartbeat = 100 * time.Millisecond
-	// leaderlessAfter is how long the raft leader may be silent before watchers learn that
-	// this broker may be cut off. Most elections of a raft leader take less. Watchers go to
-	// another broker then, and read all metadata again.
+	// leaderlessAfter is how long the raft leader may be silent before watchers learn that this
+	// broker may be cut off. Most elections of a raft leader take less time. Watchers then switch
+	// to another broker and reread all metadata.
 	leaderlessAfter = 2 * time.Second
 )
 
@@ -41,7 +41,7 @@ type clusterService struct {
 	answered    func() time.Duration
 	incarnation uint64
 	stopped     <-chan struct{} // closed when the broker stops, which ends all watches
-	watches     sync.WaitGroup  // of a gateway in this process
+	watches     sync.WaitGroup  // running watches of a gateway in this process
 
 	version   string
 	startedMs int64
@@ -52,8 +52,8 @@ type clusterService struct {
 	votersWait func() string
 }
 
-// Propose applies a command of a gateway or an operator. It refuses commands that only
-// brokers may propose.
+// Propose applies a command from a gateway or an operator. It refuses commands that only brokers
+// may propose.
 func (s *clusterService) Propose(ctx context.Context, req *pb.ProposeRequest) (*pb.ProposeResponse, error) {
 	c := req.GetCommand()
 	if !controller.ForCallers(c) {
@@ -66,9 +66,9 @@ func (s *clusterService) Propose(ctx context.Context, req *pb.ProposeRequest) (*
 	return &pb.ProposeResponse{Result: result}, nil
 }
 
-// lastEvents is how many events a watch still sends once the broker stops. They are
-// enough for the new leaders of some 5,000 shards. With more, a gateway reads for seconds,
-// and the stop must not wait for that.
+// lastEvents is how many events a watch still sends once the broker stops. These events suffice for
+// the new leaders of about 5,000 shards. More events would keep a gateway reading for seconds, and
+// the stop must not wait so long.
 const lastEvents = 2
 
 // WatchMetadata sends all metadata, then each change, and heartbeats between them. Each
@@ -108,7 +108,7 @@ func (s *clusterService) WatchMetadata(_ *pb.WatchMetadataRequest, out grpc.Serv
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-s.stopped:
-			stopping = true // but first send a change that is already there
+			stopping = true // but first send any pending change
 		case <-changed:
 		case <-ticker.C:
 			if err := send(&pb.MetadataEvent{Index: seen.Index()}); err != nil {
@@ -118,7 +118,6 @@ func (s *clusterService) WatchMetadata(_ *pb.WatchMetadataRequest, out grpc.Serv
 	}
 }
 
-// leaderless reports whether the raft leader has been silent for longer than leaderlessAfter.
 func (s *clusterService) leaderless() bool {
 	return s.answered != nil && s.answered() > leaderlessAfter
 }
@@ -155,9 +154,9 @@ func damageMessage(state *metadata.State, d recordlog.Damage) *pb.Damage {
 	return m
 }
 
-// AcceptDamage gives up damaged ranges for an operator. It writes that decision to the
-// metadata. Then the host removes the ranges from the log and serves the shard again. If
-// the node crashes in between, it does so after its restart.
+// AcceptDamage records in the metadata that an operator accepts the loss of damaged ranges. Then
+// the host removes the ranges from the log and serves the shard again. If the node crashes in
+// between, the host finishes after the restart.
 func (s *clusterService) AcceptDamage(ctx context.Context, req *pb.AcceptDamageRequest) (*pb.AcceptDamageResponse, error) {
 	const op = "broker.AcceptDamage"
 	known := make(map[recordlog.Damage]bool)
@@ -280,7 +279,6 @@ func (p pipeClient) Recv() (*pb.MetadataEvent, error) {
 	}
 }
 
-// NodeStatus returns the state of this node and of its replicas.
 func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
 	stats := s.records.Stats()
 	response := &pb.NodeStatusResponse{

@@ -19,8 +19,8 @@ import (
 	"shardstream/tcp"
 )
 
-// Config is the configuration of a Broker. Only DataDir is required. Unless Lone is set,
-// the listeners for gRPC, raft and gossip are required too.
+// Config configures a Broker. Only DataDir is required. Unless Lone is set, the listeners for gRPC,
+// raft and gossip are required too.
 type Config struct {
 	DataDir string
 	// NodeID is the node's id. If it is empty, the node keeps the id in its data directory.
@@ -29,8 +29,8 @@ type Config struct {
 	DefaultNodeID stream.NodeID
 	Zone          string
 
-	// Lone makes this node a cluster of its own. It is the only raft voter, nobody can join
-	// it, and only gRPC may have a listener.
+	// Lone makes this node a cluster of its own. It is the only raft voter, nobody can join it, and
+	// it does not listen for raft or gossip.
 	Lone bool
 
 	// GRPCListener serves Data and Cluster to other processes. Without it, only this
@@ -45,8 +45,8 @@ type Config struct {
 	Advertise   string
 	HTTPAddress string // HOST:PORT of the admin port, for other nodes; empty if there is none
 
-	// Join has gossip addresses of other nodes, HOST:PORT. The node tries all addresses of
-	// a DNS name, and resolves the name again until a node answers.
+	// Join lists gossip addresses of other nodes, HOST:PORT. The node tries all addresses of a DNS
+	// name, and resolves the name again until a node answers.
 	Join []string
 	// BootstrapExpect is how many nodes form a new cluster together if there is none. With
 	// 0, this node only joins an existing cluster.
@@ -64,19 +64,19 @@ type Config struct {
 
 	JournalBudget int64         // bytes of journal before a checkpoint; default 2 GiB
 	TailCache     int64         // bytes of recent batches in memory; default 64 MiB
-	DiskReserve   int64         // if less disk space is free, the node refuses puts; default 512 MiB
+	DiskReserve   int64         // the node refuses puts if fewer bytes are free; default 512 MiB
 	CatchUpRate   int64         // bytes per second for replicas that are behind; default 64 MiB
 	ScrubInterval time.Duration // how often the node reads and verifies all segments; 0 is never
 
-	Version    string // of the program; for status output
+	Version    string // the program's version, for status output
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 
 	// Only tests set these fields.
-	dial      link.Dialer          // of gRPC and raft, to other brokers
+	dial      link.Dialer          // connects gRPC and raft to other brokers
 	gossip    func(*member.Config) // changes the configuration of gossip
-	recordsFS vfs.FS               // of the record log, which is below DataDir
-	wall      func() int64         // Unix ms
+	recordsFS vfs.FS               // the record log's file system
+	wall      func() int64         // returns the wall clock in Unix ms
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -107,7 +107,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// validateCluster returns all mistakes in the fields of a node with peers.
+// validateCluster checks the fields that only a node with peers needs.
 func (c Config) validateCluster() error {
 	var errs []error
 	if c.GRPCListener == nil || c.RaftListener == nil || c.GossipBind == "" {

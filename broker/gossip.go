@@ -51,8 +51,8 @@ func startGossip(cfg Config, c *link.Conns, id *identity, hasRaft bool) (*member
 // lookupAdvertised is how long a DNS lookup of this node's own name may take.
 const lookupAdvertised = 5 * time.Second
 
-// advertised returns the host that other nodes get. Gossip needs an IP instead of a name.
-// If ip is nil, gossip chooses one itself.
+// advertised returns the host at which other nodes reach this node, and its IP for gossip, which
+// cannot use names. If ip is nil, gossip chooses an IP itself.
 func advertised(cfg Config) (host string, ip net.IP, err error) {
 	if cfg.Advertise == "" {
 		if a, ok := cfg.GRPCListener.Addr().(*net.TCPAddr); ok && !a.IP.IsUnspecified() {
@@ -105,7 +105,6 @@ func addressOf(members func() []member.Member) func(serverID string) (string, bo
 	}
 }
 
-// memberMessages returns the members for NodeStatus.
 func memberMessages(members []member.Member) []*pb.Member {
 	list := make([]*pb.Member, len(members))
 	for i, m := range members {
@@ -114,13 +113,11 @@ func memberMessages(members []member.Member) []*pb.Member {
 	return list
 }
 
-// removedCheckEvery is how often a node checks whether it was removed from the cluster.
 const removedCheckEvery = time.Second
 
-// endWhenRemoved ends the process when this node was removed from the cluster and raft has
-// no server of it any more. Until then, raft may need its vote. Raft does not tell a server
-// that it was removed. So when the node's own metadata says so, or when the node knows no
-// raft leader, it asks the other nodes.
+// endWhenRemoved fails the broker once this node has been removed from both the cluster and raft.
+// Until then, raft may need its vote. Raft does not notify a removed server, so the node asks its
+// peers whenever its metadata marks it as gone or it knows no raft leader.
 func (b *Broker) endWhenRemoved(ctx context.Context, group *member.Group) {
 	for link.Pause(ctx, removedCheckEvery) {
 		gone := b.meta.State().Broker(string(b.identity.NodeID)).GetState() == pb.BrokerState_BROKER_STATE_GONE
@@ -137,8 +134,8 @@ func (b *Broker) endWhenRemoved(ctx context.Context, group *member.Group) {
 	}
 }
 
-// endInForeignCluster ends the process if --join only leads to nodes of another cluster
-// than that of the data directory. Either the directory or --join is wrong.
+// endInForeignCluster fails the broker if --join leads only to nodes of a different cluster. In
+// that case, either the data directory or --join is wrong.
 func (b *Broker) endInForeignCluster(group *member.Group) {
 	select {
 	case <-group.SeedsTried():

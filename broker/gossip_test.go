@@ -7,8 +7,8 @@ import (
 	"shardstream/raftfsm"
 )
 
-// A raft server's id has the node's name and its disk, separated by a slash. The name may
-// contain a slash too.
+// TestRaftServersAreFoundByGossip uses a node name with a slash, because a slash also separates the
+// node from the disk in a raft server's id.
 func TestRaftServersAreFoundByGossip(t *testing.T) {
 	members := []member.Member{
 		{Facts: member.Facts{NodeID: "rack", DiskID: "0123456789", Raft: "a:1"}},

@@ -28,8 +28,8 @@ type identity struct {
 	DiskID        string        `json:"disk_id"`
 	FormatVersion int           `json:"format_version"`
 	Checksum      string        `json:"checksum"` // CRC32C of the fields above
-	// Renewed means that the disk has a new id, but raft/ and incarnation.json still belong
-	// to the previous one. The node must remove them before it does anything else.
+	// Renewed means that the disk has a new id, but raft/ and incarnation.json still belong to the
+	// previous id. The node must remove them before it does anything else.
 	Renewed bool `json:"renewed,omitempty"`
 }
 
@@ -107,11 +107,10 @@ func (id *identity) setCluster(dir, cluster string) error {
 	return nil
 }
 
-// makeDirDurably creates a directory and its parents like os.MkdirAll, and syncs the
-// parents, so that a power loss does not remove the directory with everything in it. It
-// also syncs the parent of an existing directory, because the process that created it may
-// have been killed before it could. It ignores a parent that this process may not sync,
-// because such a directory is not ours.
+// makeDirDurably creates a directory and its parents like os.MkdirAll, and syncs the parents, so
+// that a power loss does not remove the directory with everything in it. It also syncs the parent
+// of an existing directory, because the process that created it may have been killed before the
+// sync. In that case it ignores a parent that it cannot sync, because such a parent is not ours.
 func makeDirDurably(dir string) error {
 	parent := filepath.Dir(dir)
 	err := os.Mkdir(dir, 0o755)
@@ -136,8 +135,8 @@ func makeDirDurably(dir string) error {
 	return durable.SyncDir(parent)
 }
 
-// onDurableStep is called before and after each change that a start makes to the files of
-// the data directory. Tests use it to kill a node at each of these steps.
+// onDurableStep runs before and after each writeFileDurably, and after raft/ moves to the trash.
+// Tests use it to kill a node at these steps.
 var onDurableStep atomic.Pointer[func(path string) error]
 
 func durableStep(path string) error {
@@ -147,7 +146,6 @@ func durableStep(path string) error {
 	return nil
 }
 
-// writeFileDurably creates or replaces a file of the data directory.
 func writeFileDurably(path string, content []byte) error {
 	if err := durableStep(path); err != nil {
 		return err

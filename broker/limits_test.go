@@ -104,8 +104,8 @@ func TestRepeatsPassTheLimits_I22(t *testing.T) {
 	mustThrottle(t, send(t, b, s, 3, 9, 2, 500, 10, false), 400)
 	mustStore(t, send(t, b, s, 3, 9, 2, 400, 10, true), 600)
 
-	// The SDK retries after the leader has admitted a part, but before the part arrives.
-	// The whole retry is stored.
+	// The SDK retries after the leader has admitted a part, but before the part arrives. The leader
+	// stores the whole retry.
 	mustStore(t, send(t, b, s, 4, 0, 0, 600, 10, false), 1000)
 	mustThrottle(t, send(t, b, s, 5, 8, 1, 500, 10, false), 400)
 	*now += time.Second
@@ -194,8 +194,8 @@ func TestIteratorsAreLimited(t *testing.T) {
 	}
 }
 
-// TestSubscriptionsAreLimited checks that records of a subscription are delayed, and that
-// nothing is refused.
+// TestSubscriptionsAreLimited checks that the limit delays a subscription's records instead of
+// refusing the call.
 func TestSubscriptionsAreLimited(t *testing.T) {
 	b, s, now := limited(t)
 	const size = 128 << 10
@@ -220,7 +220,7 @@ func TestSubscriptionsAreLimited(t *testing.T) {
 		}
 	}
 	r := subscribed("a")
-	// An event has up to 256 KiB, and the last one may exceed the limit.
+	// An event has up to 256 KiB, and the last event may exceed the limit.
 	for _, want := range []int{2 << 20 / size, 0} {
 		if n := upTo(r); n < want || n > want+1 {
 			t.Fatalf("%d records, want %d", n, want)
@@ -230,7 +230,7 @@ func TestSubscriptionsAreLimited(t *testing.T) {
 		t.Errorf("another consumer gets only %d records", n)
 	}
 	all := startTail(t, b.Data(), s)
-	all.records(48) // there is no limit without a subscription
+	all.records(48) // a Tail call without a subscription has no limit
 	total := 16
 	for range 3 {
 		*now += time.Second

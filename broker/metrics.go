@@ -9,7 +9,6 @@ import (
 	"shardstream/raftfsm"
 )
 
-// scrape has the state from which the metrics are computed.
 type scrape struct {
 	b      *Broker
 	log    recordlog.Stats
@@ -70,7 +69,6 @@ func toInt(b bool) int {
 	return 0
 }
 
-// shardCounts has sums over all shards of the cluster.
 type shardCounts struct{ leaderless, belowFloor, under, fenced, epochs int }
 
 func countShards(state *metadata.State) (f shardCounts) {

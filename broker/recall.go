@@ -32,8 +32,8 @@ import (
 
 const (
 	recallFile = "peers.json"
-	// recallEvery is how often a node updates what it remembers. A copy of a data directory
-	// that was made after the last update is not recognised.
+	// recallEvery is how often a node saves its peers' journal positions. A copy of a data
+	// directory that was made after the last update is not recognised.
 	recallEvery   = controller.NoteEvery
 	recallTimeout = time.Second
 	recallPause   = 250 * time.Millisecond
@@ -80,14 +80,14 @@ func loadRecalls(dir string) (*recalls, error) {
 	return r, nil
 }
 
-// get returns what this node remembers of another one, or the zero value.
+// get returns what this node remembers of a peer, or the zero value.
 func (r *recalls) get(node string) recalled {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.nodes[node]
 }
 
-// answer returns what this node remembers of another node's disk, when that node asks for it.
+// answer serves a peer's Recall request. It fails while this node's own memory is damaged.
 func (r *recalls) answer(node string) (*pb.RecallResponse, error) {
 	if r.damaged.Load() {
 		return nil, stream.Errorf(stream.Unavailable, "broker.Recall", "what this node remembers is damaged")
@@ -96,7 +96,7 @@ func (r *recalls) answer(node string) (*pb.RecallResponse, error) {
 	return &pb.RecallResponse{Incarnation: known.Incarnation, DiskId: known.DiskID, JournalFrame: known.Frame}, nil
 }
 
-// voters returns the nodes that voted in raft at the last update.
+// voters returns the nodes that were raft voters at the last update.
 func (r *recalls) voters() (nodes []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -108,7 +108,6 @@ func (r *recalls) voters() (nodes []string) {
 	return nodes
 }
 
-// hasOtherVoters reports whether a node other than self was a voter.
 func (r *recalls) hasOtherVoters(self string) bool {
 	for _, v := range r.voters() {
 		if v != self {
@@ -134,7 +133,7 @@ func fromMetadata(state *metadata.State, servers []raftfsm.Server) map[string]re
 	return now
 }
 
-// hasNews reports whether more than journal frames has changed. Such changes are saved at
+// hasNews reports whether anything but the journal frames has changed. Such changes are saved at
 // once, because the next start only asks voters that it remembers.
 func (r *recalls) hasNews(now map[string]recalled) bool {
 	r.mu.Lock()
@@ -168,7 +167,6 @@ func (r *recalls) learn(now map[string]recalled) error {
 	return nil
 }
 
-// run updates what this node remembers, until ctx ends.
 func (r *recalls) run(ctx context.Context, meta *raftfsm.Node, fail func(error)) {
 	ticker := time.NewTicker(recallEvery)
 	defer ticker.Stop()
@@ -225,10 +223,10 @@ func (b *Broker) recall(ctx context.Context, m member.Member) *pb.RecallResponse
 	return answer
 }
 
-// askPeers finds out whether this disk is an old copy. The raft leader's answer decides. If
-// there is no raft leader, because the whole cluster is starting, answers of a majority of
-// the voters are enough, since raft needs them too. This node counts as one of them, unless
-// its metadata is damaged.
+// askPeers reports whether this disk is an old copy. The raft leader's answer decides. If there is
+// no raft leader, because the whole cluster is starting, answers from a majority of the voters are
+// enough, since raft needs that majority too. This node counts towards the majority if it is a
+// voter, unless its metadata is damaged.
 func (b *Broker) askPeers(ctx context.Context, group *member.Group, mark incarnationMark, damaged bool) (copied bool, err error) {
 	voters := b.recalls.voters()
 	self := string(b.identity.NodeID)
@@ -285,14 +283,14 @@ const (
 	electionWait = 10 * time.Second
 )
 
-// askAnybody finds out whether this disk is an old copy, if this node knows no other voter.
-// If a raft leader answers, other brokers have become voters since, and this node can join
-// as a new disk. If none answers, this node may have the only vote. It must not start from
-// the copy then: raft would reuse the indexes of entries that other brokers have applied,
-// and their metadata would differ from this node's.
+// askAnybody reports whether this disk is an old copy, for a node that knows no other voter. If a
+// raft leader remembers a newer incarnation, other brokers have become voters since, and this node
+// can join as a new disk. If only other brokers remember one, this node may have the only vote. It
+// must not start from the copy then: raft would reuse the indexes of entries that other brokers
+// have applied, and their metadata would differ from this node's.
 //
-// Only the incarnation counts here. If the journal's end is missing, the metadata is still
-// right, and the node's registration reports its replicas as lost.
+// Only the incarnation counts here. If the journal's end is missing, the metadata is still right,
+// and the node's registration reports its replicas as lost.
 func (b *Broker) askAnybody(ctx context.Context, group *member.Group, mark incarnationMark) (copied bool, err error) {
 	limit := time.NewTimer(seedsWait)
 	defer limit.Stop()
@@ -332,9 +330,9 @@ func (b *Broker) askAnybody(ctx context.Context, group *member.Group, mark incar
 	}
 }
 
-// startAnew gives this disk a new id and removes its raft state. The records stay until
-// their shards have enough other copies. When the new id is saved, a crash does not matter
-// any more, because the next start calls finishRenewal.
+// startAnew gives this disk a new id and removes its raft state. The records stay until their
+// shards have enough other copies. Once the new id is saved, a crash is harmless, because the next
+// start calls finishRenewal.
 func (b *Broker) startAnew() error {
 	renewed := b.identity
 	renewed.DiskID, renewed.Renewed = uuid.NewString(), true

@@ -34,9 +34,8 @@ func TestOldCopiesOfADiskAreRecognised_I8_I18(t *testing.T) {
 	}
 }
 
-// TestDamagedNodesDoNotAnswer checks that a node with damaged metadata does not answer what
-// it remembers. Otherwise, two such nodes could take each other for the majority that has
-// everything.
+// TestDamagedNodesDoNotAnswer checks that a node with damaged metadata refuses Recall. Otherwise,
+// two such nodes could form a majority although neither has the metadata.
 func TestDamagedNodesDoNotAnswer(t *testing.T) {
 	r, err := loadRecalls(t.TempDir())
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"shardstream/stream"
 )
 
-// initCluster creates the metadata of a new cluster. All its founders try that. The first
-// succeeds, and the others find the cluster that it created.
+// initCluster creates the metadata of a new cluster. All founders try. The first succeeds, and the
+// others find the cluster that it created.
 func (b *Broker) initCluster(ctx context.Context) error {
 	tokenKey := make([]byte, 32) // encrypts iterators and page tokens
 	rand.Read(tokenKey)          // never fails
@@ -39,7 +39,7 @@ func (b *Broker) initCluster(ctx context.Context) error {
 		}}})
 		switch {
 		case lacksLeader(ctx, b.logger, err):
-			continue // if the command was applied, the next attempt is refused
+			continue // if the command was applied, the metadata refuses the retry
 		case err != nil:
 			return fmt.Errorf("can't form the cluster: %w", err)
 		case result.Error != pb.ErrorKind_ERROR_KIND_NONE && result.Error != pb.ErrorKind_ERROR_KIND_ALREADY_EXISTS:
@@ -65,10 +65,10 @@ func (b *Broker) register(ctx context.Context) (incarnation uint64, err error) {
 	})
 }
 
-// registerBroker registers a broker. dir is its data directory, and frame is the last frame
-// of its journal. If an attempt gets no answer, it may still be applied later. So each
-// attempt names the incarnation that it replaces. Only one attempt can then succeed, and
-// none of them looks like the registration of an older disk.
+// registerBroker registers the broker whose data directory is dir and whose journal ends at frame.
+// If an attempt gets no answer, it may still be applied later. So each attempt names the
+// incarnation that it replaces. Only one attempt can then succeed, and none of them looks like the
+// registration of an older disk.
 func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, dir string, frame uint64, broker *pb.Broker) (incarnation uint64, err error) {
 	mark, err := loadIncarnation(dir)
 	if err != nil {
@@ -76,8 +76,8 @@ func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, d
 	}
 	for {
 		if !link.AllHave(c.Meta.State(), metadata.FeatureExpected) {
-			// During an update, the metadata does not check ExpectedIncarnation. This command
-			// changes nothing, because it names no incarnation. But when it is applied, all
+			// During a rolling upgrade, the metadata does not check ExpectedIncarnation. This
+			// command changes nothing, because it names no incarnation. But when it is applied, all
 			// earlier attempts are applied too, and Newest returns their result.
 			_, err := c.Propose(ctx, &pb.Command{Op: &pb.Command_StopBroker{StopBroker: &pb.StopBroker{NodeId: broker.NodeId}}})
 			if lacksLeader(ctx, logger, err) {
@@ -105,7 +105,7 @@ func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, d
 		}}})
 		switch {
 		case lacksLeader(ctx, logger, err):
-			continue // it may have been applied, or may be applied later
+			continue // the command may have been applied, or may be applied later
 		case err != nil:
 			return 0, err
 		case result.Error == pb.ErrorKind(stream.Stale):
@@ -113,10 +113,10 @@ func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, d
 		case result.Error != pb.ErrorKind_ERROR_KIND_NONE:
 			return 0, errors.New(result.Detail)
 		}
-		// Wait until this node's metadata has the registration, because it still shows the
-		// replicas as the previous process left them. It must also be in raft/ before the
-		// incarnation is confirmed: if raft/ lacks a confirmed incarnation, the next start
-		// takes it for an old copy.
+		// Wait until this node's metadata has the registration, because until then the metadata
+		// shows the replicas as the previous process left them. The registration must also be in
+		// raft/ before the incarnation is confirmed: if raft/ lacks a confirmed incarnation, the
+		// next start treats raft/ as an old copy.
 		if _, err := c.Await(ctx, result.Index); err != nil {
 			return 0, err
 		}
@@ -125,8 +125,8 @@ func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, d
 	}
 }
 
-// lacksLeader reports whether a call failed because there is no raft leader, and logs that.
-// The start then repeats the call.
+// lacksLeader reports whether a call failed because there is no raft leader, and logs a warning if
+// so. The start then repeats the call.
 func lacksLeader(ctx context.Context, logger *slog.Logger, err error) bool {
 	if ctx.Err() != nil || !errors.Is(err, stream.Timeout) && !errors.Is(err, stream.Unavailable) && !errors.Is(err, stream.NotLeader) {
 		return false
@@ -137,13 +137,13 @@ func lacksLeader(ctx context.Context, logger *slog.Logger, err error) bool {
 
 const incarnationFile = "incarnation.json"
 
-// incarnationMark has the incarnations of this disk's last registrations. If the metadata
-// has another one, the disk was emptied, replaced or restored from an old copy, and the
-// metadata considers all its replicas lost (I8, I11). An attempt is saved before it is
-// made, because the process may crash after the registration.
+// incarnationMark records the incarnations of this disk's last registrations. If the metadata has a
+// different incarnation, the disk was emptied, replaced or restored from an old copy, and the
+// metadata considers all its replicas lost (I8, I11). The node saves each attempt beforehand,
+// because the process may crash after the registration.
 type incarnationMark struct {
-	Confirmed uint64 `json:"confirmed"` // by the last registration whose outcome is known
-	Attempted uint64 `json:"attempted"` // what the newest registration gets if it succeeds
+	Confirmed uint64 `json:"confirmed"` // incarnation of the last registration known to have succeeded
+	Attempted uint64 `json:"attempted"` // incarnation that the newest registration gets if it succeeds
 }
 
 // loadIncarnation reads the mark. It returns the zero mark if the disk was never registered.
@@ -173,8 +173,8 @@ func (m incarnationMark) save(dir string) error {
 	return nil
 }
 
-// claim returns the incarnation that this disk claims to have had last: the one that the
-// metadata knows, if it may be this disk's, and otherwise the last confirmed one.
+// claim returns the incarnation that this disk reports as its last: known, if this disk attempted
+// that incarnation, and otherwise m.Confirmed.
 func (m incarnationMark) claim(known uint64) uint64 {
 	if known == m.Attempted {
 		return known

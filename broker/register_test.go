@@ -19,7 +19,7 @@ type soleLeader struct {
 	link.Metadata
 	state   *metadata.State
 	changed chan struct{}
-	before  func(*pb.Command) error // called before a command is applied; an error prevents that
+	before  func(*pb.Command) error // runs before each proposal; an error keeps the command from being applied
 }
 
 func (r *soleLeader) IsLeader() bool                            { return true }
@@ -41,8 +41,8 @@ func (r *soleLeader) apply(c *pb.Command) (result *pb.CommandResult) {
 	return result
 }
 
-// TestRegistrationWhoseAnswerIsLost_I8 applies a registration without an answer at different
-// times. The disk must not be declared lost, and the process must get the newest incarnation.
+// TestRegistrationWhoseAnswerIsLost_I8 loses the answer to a registration, and varies when the command
+// is applied. The disk must not be declared lost, and the process must get the newest incarnation.
 func TestRegistrationWhoseAnswerIsLost_I8(t *testing.T) {
 	// These are the times at which the first attempt is applied.
 	const (
@@ -59,7 +59,7 @@ func TestRegistrationWhoseAnswerIsLost_I8(t *testing.T) {
 			}
 			t.Run(name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					when := when // never, once the command has been applied
+					when := when // becomes never once the command has been applied
 					r := &soleLeader{state: metadata.NewState(), changed: make(chan struct{})}
 					dir := t.TempDir()
 					c := &link.Control{Node: "a", ClusterID: func() string { return "c" }, Meta: r, Clock: link.NewClock()}
@@ -162,7 +162,7 @@ func TestIncarnationMarkIsSaved(t *testing.T) {
 // lateLeader shows new metadata only after a delay.
 type lateLeader struct {
 	soleLeader
-	old   *metadata.State // the metadata that it shows before until
+	old   *metadata.State // the metadata that Watch returns during the delay
 	until time.Time
 }
 
@@ -178,9 +178,9 @@ func (r *lateLeader) Watch() (*metadata.State, <-chan struct{}) {
 	return r.old, changed
 }
 
-// registerBroker must not return before the node's own metadata has the registration. Until
-// then, all replicas of the node look in sync, and CaughtUp would allow the restart of the
-// next broker.
+// TestRegisteredNodeSeesItsRegistration checks that registerBroker waits until the node's own
+// metadata has the registration. Until then, all replicas of the node look in sync, and CaughtUp
+// would allow the restart of the next broker.
 func TestRegisteredNodeSeesItsRegistration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &lateLeader{soleLeader: soleLeader{state: metadata.NewState()}}

@@ -21,7 +21,6 @@ import (
 	"shardstream/stream"
 )
 
-// tailClient reads the events of a Tail call.
 type tailClient struct {
 	t      *testing.T
 	stream grpc.ServerStreamingClient[pb.TailEvent]
@@ -51,7 +50,6 @@ func (r *tailClient) event() *pb.TailEvent {
 	return e
 }
 
-// records reads n records and returns their data.
 func (r *tailClient) records(n int) string {
 	r.t.Helper()
 	var all []string
@@ -122,9 +120,8 @@ func inProcessAndGRPC(t *testing.T, f func(t *testing.T, b *Broker, data pb.Data
 	})
 }
 
-// TestCallsForAnotherCluster calls a broker at an address that a broker of another cluster
-// had before. The broker must refuse the call, because streams of both clusters can have
-// the same ids.
+// TestCallsForAnotherCluster calls a broker with another cluster's id, as happens when an address is
+// reused. The broker must refuse the call, because streams of both clusters can have the same ids.
 func TestCallsForAnotherCluster(t *testing.T) {
 	inProcessAndGRPC(t, func(t *testing.T, b *Broker, data pb.DataClient, _ func()) {
 		s := streamNamed(t, b, "s", 1)
@@ -283,7 +280,7 @@ func TestSubscriptionsAtTheLeader(t *testing.T) {
 		if k := refusedTail(t, data, s, as(3, "c")); k != stream.LimitExceeded {
 			t.Fatal(k)
 		}
-		// A subscription that continues from another gateway replaces an older one.
+		// A subscription that continues from another gateway replaces an older subscription.
 		younger := startTail(t, data, s, func(r *pb.TailRequest) { as(4, "c")(r); r.Subscription.Resumed = true })
 		younger.event()
 		if k := first.kind(); k != stream.WrongState {

@@ -13,17 +13,17 @@ const (
 	// stallNoticed is how long a call to the disk may take before the node reports a stall
 	// and gives away its leaderships.
 	stallNoticed = time.Second
-	// stallFatal is how long a call to the disk may take before the process ends. Then the
-	// other nodes know for certain that this one is down.
+	// stallFatal is how long a call to the disk may take before the process ends. Then the other
+	// nodes know for certain that this node is down.
 	stallFatal    = 10 * time.Second
 	watchdogEvery = 250 * time.Millisecond
 )
 
-// watchdog measures how long calls to the disk take. A disk that hangs returns no error, so
-// only time shows it.
+// watchdog measures how long calls to the disk take. A disk that hangs returns no error, so only
+// the elapsed time reveals the fault.
 //
-// If the process was paused, its calls look as old as the pause. So the watchdog only
-// counts time in which it was running itself.
+// If the process was paused, its calls look as old as the pause. So the watchdog only counts time
+// in which it was running itself.
 type watchdog struct {
 	stalledFor func() time.Duration // the age of the oldest call that has not returned
 	fail       func(error)

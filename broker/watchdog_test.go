@@ -9,7 +9,7 @@ func TestWatchdogIgnoresPausesOfTheProcess(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		paused          time.Duration // how long the process is paused during a call
-		hangs           time.Duration // how long the disk hangs after that
+		hangs           time.Duration // how long the disk hangs after the pause
 		stalled, failed bool
 	}{
 		{"a fast disk", 0, 0, false, false},

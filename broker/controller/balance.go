@@ -8,10 +8,10 @@ import (
 	"shardstream/stream"
 )
 
-// balance moves leaderships to the preferred leaders of shards that need no other change.
-// Each move gives the shard a new epoch, which delays its puts for a moment. So balance
-// runs only now and then, and only moves leaderships to brokers that have been up for some
-// time.
+// balance moves leaderships to the preferred leaders of shards that need no other change. Each move
+// gives the shard a new epoch, which delays its puts for a moment. So, except during a rebalance,
+// balance runs at most every balanceEvery, and only moves leaderships to brokers that have been up
+// for some time.
 func (p *planner) balance() {
 	if !p.view.balance {
 		return
@@ -27,7 +27,7 @@ func (p *planner) balance() {
 			leads := r.Id == shard.Leader
 			replicas = append(replicas, placement.Replica{
 				Node: stream.NodeID(r.NodeId), Leader: leads, Lost: !p.stays(r),
-				// A broker keeps its leaderships even if no others may move to it.
+				// A broker keeps its leaderships even if it is not eligible for more.
 				Able: p.healthy(shard, r) && !p.unfit(r.NodeId) && (leads || p.view.eligible[r.NodeId] || p.rebalancing()),
 			})
 		}
@@ -43,14 +43,14 @@ func (p *planner) balance() {
 	}
 }
 
-// rebalancing reports whether an operator has asked for a rebalance. Leaderships are
-// always balanced. Replicas only move during a rebalance, because that copies data, and
-// the operator may prefer to do it at night.
+// rebalancing reports whether an operator has asked for a rebalance. Leaderships are always
+// balanced. Replicas are balanced only on request, because moving them copies data, and the
+// operator may prefer the night for that.
 func (p *planner) rebalancing() bool { return p.state.Cluster().GetRebalancingSinceMs() != 0 }
 
-// spread moves replicas from full brokers to emptier ones during a rebalance. It only
-// adds replicas; dropSurplus drops the old ones when the new ones are in sync. If nothing
-// is left to do, spread ends the rebalance.
+// spread moves replicas to brokers that have fewer replicas during a rebalance. It only adds
+// replicas; dropSurplus drops the old ones when the new ones are in sync. If nothing is left to do,
+// spread ends the rebalance.
 func (p *planner) spread() {
 	if !p.rebalancing() {
 		return
@@ -74,7 +74,7 @@ func (p *planner) spread() {
 	}
 	brokers, underway := p.targets()
 	for _, b := range p.state.Brokers() {
-		if node := stream.NodeID(b.NodeId); p.full(b.NodeId) { // it counts as busy, so it only gives replicas away
+		if node := stream.NodeID(b.NodeId); p.full(b.NodeId) { // a full broker counts as busy, so it only gives replicas away
 			brokers, underway[node] = append(brokers, placement.Broker{Node: node, Zone: b.Zone}), addsPerNode
 		}
 	}
@@ -105,7 +105,7 @@ func (p *planner) full(node string) bool {
 	return p.view.health[node].Full && p.brokers[node].GetState() == pb.BrokerState_BROKER_STATE_LIVE
 }
 
-// copying returns how many replicas on live brokers are catching up.
+// copying returns how many replicas on live brokers are catching up, except those on full disks.
 func (p *planner) copying() (n int) {
 	for node, replicas := range p.catchingUp {
 		if !p.full(node) {

@@ -85,8 +85,8 @@ func TestRebalanceMovesLeaders(t *testing.T) {
 	w.checkEven("a", "b", "c", "d")
 }
 
-// TestRebalanceIsNotEndedByThePreviousOne checks that the end of a rebalance does not end
-// a new one, which an operator has started after adding a broker.
+// TestRebalanceIsNotEndedByThePreviousOne checks that the end of a rebalance does not end the next
+// rebalance, which an operator has started after adding a broker.
 func TestRebalanceIsNotEndedByThePreviousOne(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c")
 	w.create("s", 40)
@@ -118,7 +118,7 @@ func TestRebalanceWaitsForCopies(t *testing.T) {
 	w.checkEven("a", "b", "c", "d")
 }
 
-// TestRebalanceOutlastsARestart restarts an old or the new broker during a rebalance.
+// TestRebalanceOutlastsARestart restarts an existing or a newly added broker during a rebalance.
 func TestRebalanceOutlastsARestart(t *testing.T) {
 	for _, node := range []string{"a", "d"} {
 		w := newPlanWorld(t, "a", "b", "c")
@@ -145,7 +145,7 @@ func TestRebalanceRelievesFullDisks(t *testing.T) {
 		for _, node := range full {
 			w.view.health[node] = link.Health{Full: true}
 		}
-		w.register("a") // takes it out of the in-sync sets
+		w.register("a") // removes node a from the in-sync sets
 		w.register("d")
 		w.apply(rebalance())
 		w.settle()
@@ -155,8 +155,8 @@ func TestRebalanceRelievesFullDisks(t *testing.T) {
 	}
 }
 
-// TestRebalanceEndsWhenItFillsADisk adds a broker whose disk is too small for its share. The
-// broker must not drop its unfinished copies and begin them again for ever.
+// TestRebalanceEndsWhenItFillsADisk adds a broker whose disk is too small for its share. The broker
+// must not drop its unfinished copies and restart them forever.
 func TestRebalanceEndsWhenItFillsADisk(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c")
 	w.create("s", 40)

@@ -6,8 +6,6 @@ import (
 	"shardstream/stream"
 )
 
-// These functions return the commands that the controller proposes.
-
 func stopCommand(b *pb.Broker) *pb.Command {
 	return &pb.Command{Op: &pb.Command_StopBroker{StopBroker: &pb.StopBroker{NodeId: b.NodeId, Incarnation: b.Incarnation}}}
 }
@@ -52,8 +50,8 @@ func ForCallers(c *pb.Command) bool {
 	return false
 }
 
-// checkProposal returns an error if a broker may not propose a command. It may pass on
-// commands of callers, and propose commands about itself.
+// checkProposal returns an error if a broker may not propose a command. A broker may forward
+// callers' commands, and propose InitCluster, AcceptLoss and commands about itself.
 func (c *controller) checkProposal(node string, cmd *pb.Command) error {
 	const op = "broker.Submit"
 	about := ""
@@ -75,7 +73,7 @@ func (c *controller) checkProposal(node string, cmd *pb.Command) error {
 		about = o.StopBroker.GetNodeId()
 	case *pb.Command_AcceptLoss: // an operator accepts damage on the broker's disk
 		return nil
-	case *pb.Command_InitCluster: // any founder may propose it
+	case *pb.Command_InitCluster: // any founder may propose this command
 		if id := c.control.ClusterID(); o.InitCluster.GetClusterId() != id {
 			return stream.Errorf(stream.Invalid, op, "this is cluster %s, not %s", id, o.InitCluster.GetClusterId())
 		}

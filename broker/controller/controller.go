@@ -23,11 +23,11 @@ import (
 const (
 	// idle is the time until the next plan if no change is due.
 	idle = time.Hour
-	// balanceEvery is the shortest time between two moves of leaderships that only
-	// balance the cluster.
+	// balanceEvery is the shortest time between two rounds of leadership balancing, except during a
+	// rebalance.
 	balanceEvery = 5 * time.Second
-	// planPause is the length of the pause after a plan, as a multiple of the time that the
-	// plan took. So planning uses at most a twentieth of one core.
+	// planPause is the length of the pause after a plan, as a multiple of the time that the plan
+	// took. So each kind of plan uses at most a twentieth of one core.
 	planPause = 20
 	// probesAtOnce is how many brokers the controller probes at the same time.
 	probesAtOnce = 16
@@ -35,7 +35,6 @@ const (
 	retryAfter = 100 * time.Millisecond
 )
 
-// Config has the settings of a controller.
 type Config struct {
 	// ReplaceAfter is how long a broker must be away before its replicas are copied to
 	// other brokers. Default 10 min.
@@ -43,7 +42,7 @@ type Config struct {
 	OnDemand     ondemand.Rules
 	// Holds reports whether this node's disk has replicas of a stream.
 	Holds func(stream uint64) bool
-	// Lag returns this node's scheduling lag. Nil means that there is none.
+	// Lag returns this node's scheduling lag. Nil means that the node has no lag.
 	Lag    func() time.Duration
 	Logger *slog.Logger
 
@@ -62,7 +61,7 @@ type controller struct {
 	term           uint64
 	previousLeader string        // node that led raft before, "" if none is known
 	done           chan struct{} // closed when run ends
-	wakes          chan struct{} // capacity 1; an element makes run look at everything again
+	wakes          chan struct{} // capacity 1; wakes run
 	probes         chan struct{} // has one element per running probe
 	scaler         *scaler
 
@@ -74,26 +73,26 @@ type controller struct {
 	sessions       map[string]uint64 // number of each node's newest session
 	lastSession    uint64            // number of the newest session
 	frames         frameKeeper
-	healthChanged  bool // a broker has reported another health since the last plan
+	healthChanged  bool // a broker's health has changed since the last plan
 	voters         voterKeeper
 
 	votersLock chan struct{}          // capacity 1: held while a voter changes or a broker is removed
 	votersWait atomic.Pointer[string] // why the next change of the voters waits; "" or nil if none waits
 
-	// Only run uses these fields.
+	// The goroutine of run owns these fields.
 	tasks       sync.WaitGroup
 	urgent      schedule
 	full        schedule
 	changing    changing      // used by the goroutine of the urgent plan while it runs
 	balancedAt  time.Time     // when a plan last balanced leaderships
 	voting      chan struct{} // closed when the running change of the voters ends; nil if none runs
-	scaling     chan struct{} // closed when the running look at on-demand streams ends; nil if none runs
+	scaling     chan struct{} // closed when the running scale goroutine ends; nil if none runs
 	nextScale   time.Time
 	refreshedAt time.Time // when the metadata's time was refreshed last
 }
 
-// schedule decides when the next plan of one kind is due: when the state has changed, or
-// when a time has come for which the last plan waits.
+// schedule decides when the next plan of one kind is due: when the state has changed, or at a time
+// that the last plan has set.
 type schedule struct {
 	planned   *metadata.State  // state of the last plan
 	again     bool             // plan again, even for the same state
@@ -114,14 +113,14 @@ func (s *schedule) dueAt(state *metadata.State) time.Time {
 	return s.restUntil
 }
 
-// begin makes a plan and carries it out in its own goroutine.
+// begin runs carryOut in a new goroutine, which sends the outcome to s.planning.
 func (s *schedule) begin(c *controller, carryOut func() planOutcome) {
 	out := make(chan planOutcome, 1)
 	s.planning, s.again = out, false
 	c.tasks.Go(func() { out <- carryOut() })
 }
 
-// end schedules the next plan after one was carried out.
+// end records a plan's outcome and schedules the next plan.
 func (s *schedule) end(now time.Time, out planOutcome) {
 	s.planning = nil
 	s.planned, s.next = out.state, now.Add(out.next)
@@ -131,12 +130,11 @@ func (s *schedule) end(now time.Time, out planOutcome) {
 	}
 }
 
-// planOutcome is the result of making a plan and carrying it out.
 type planOutcome struct {
-	state    *metadata.State // state for which the plan was made
-	next     time.Duration   // time until the next plan, if the state does not change
-	took     time.Duration   // how long it took to make the plan
-	balanced bool            // the plan moved leaderships to balance them
+	state    *metadata.State
+	next     time.Duration // time until the next plan, if the state does not change
+	took     time.Duration // how long it took to make the plan
+	balanced bool          // the plan moved leaderships to balance them
 	failed   bool
 }
 
@@ -162,7 +160,7 @@ func (c *controller) run(ctx context.Context) {
 	}()
 	level := slog.LevelInfo
 	if c.servers == nil {
-		level = slog.LevelDebug // a node without others always leads, so this is no news
+		level = slog.LevelDebug // a lone node always leads
 	}
 	c.cfg.Logger.Log(ctx, level, "this node is the raft leader and controls the cluster", "term", c.term, "previous", c.previousLeader)
 	defer c.cfg.Logger.Log(ctx, level, "this node no longer controls the cluster", "term", c.term)
@@ -214,7 +212,6 @@ func (c *controller) untilNextLook(now time.Time, state *metadata.State) time.Du
 	return max(next, time.Millisecond)
 }
 
-// wake makes run look at everything again.
 func (c *controller) wake() {
 	select {
 	case c.wakes <- struct{}{}:
@@ -261,7 +258,7 @@ func (c *controller) updateBrokersLocked(now time.Time, state *metadata.State) {
 			counted[b.NodeId] = true
 		}
 	}
-	// Fenced brokers can keep raft alive. The clock of the only other one must not decide alone.
+	// Fenced brokers can keep raft alive. The clock of the only unfenced broker must not decide alone.
 	c.clocksExpected = max(len(counted), c.countVoters())
 	c.clocks.keep(counted)
 }
@@ -285,8 +282,8 @@ func (c *controller) proposeDecision(ctx context.Context, d decision, cmd *pb.Co
 	c.wake()
 }
 
-// plan starts the urgent plan and the full plan if they are due. Clients and stopping
-// brokers wait for the urgent plan, so its cost does not grow with the cluster.
+// plan starts the urgent plan and the full plan if they are due. Clients and stopping brokers wait
+// for the urgent plan, so its cost must not grow with the cluster.
 func (c *controller) plan(ctx context.Context, now time.Time, state *metadata.State) {
 	c.mu.Lock()
 	if c.healthChanged {

@@ -189,8 +189,8 @@ func TestStreamBecomesActive(t *testing.T) {
 	})
 }
 
-// TestRefusedChangeDelaysNoOther checks that the controller continues with the other
-// commands of a plan when one is refused.
+// TestRefusedChangeDelaysNoOther checks that the controller continues with the other commands of a
+// plan when one command is refused.
 func TestRefusedChangeDelaysNoOther(t *testing.T) {
 	inControlWorld(t, func(w *controlWorld) {
 		pass(time.Second)
@@ -212,8 +212,8 @@ func TestRefusedChangeDelaysNoOther(t *testing.T) {
 	})
 }
 
-// TestOutdatedPlacementIsRepeated changes the metadata after the raft leader has placed
-// new shards, and before the command is applied. The caller must not notice that.
+// TestOutdatedPlacementIsRepeated changes the metadata after the raft leader has placed new shards,
+// and before the command is applied. The caller must still succeed.
 func TestOutdatedPlacementIsRepeated(t *testing.T) {
 	create := func(limit uint32) *pb.Command {
 		return &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: "new", ShardCount: 1, CreatingLimit: limit}}}
@@ -248,7 +248,7 @@ func TestOutdatedPlacementIsRepeated(t *testing.T) {
 func (w *controlWorld) create(name string, delay time.Duration) (id uint64) {
 	w.t.Helper()
 	create := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: name, ShardCount: 2, TransitionAfterMs: time.Now().Add(delay).UnixMilli()}}}
-	result, err := w.nodes["c"].control.Propose(w.ctx, create) // c forwards it to the raft leader
+	result, err := w.nodes["c"].control.Propose(w.ctx, create) // c forwards the command to the raft leader
 	if err != nil || result.Error != 0 {
 		w.t.Fatal(result, err)
 	}
@@ -367,10 +367,10 @@ func deleteCommand(name string) *pb.Command {
 	return &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: name}}}
 }
 
-// TestUnknownOutcomesAreNotRepeated checks that Propose does not repeat a command that
-// may have been applied, unless a second one changes nothing.
+// TestUnknownOutcomesAreNotRepeated checks that Propose does not repeat a command that may have
+// been applied, unless the command is idempotent.
 func TestUnknownOutcomesAreNotRepeated(t *testing.T) {
-	for _, at := range []string{"a", "b"} { // a is the raft leader; b forwards to it
+	for _, at := range []string{"a", "b"} { // a is the raft leader; b forwards to a
 		for _, c := range []struct {
 			name    string
 			command func() *pb.Command
@@ -409,9 +409,8 @@ func TestUnknownOutcomesAreNotRepeated(t *testing.T) {
 	}
 }
 
-// TestUnreachableRaftLeaderDelaysOnlyUntilTheNext checks that proposals continue at the
-// next raft leader if the previous one is dead or frozen, although the metadata still
-// names it. A command that could not be sent is safe to repeat.
+// TestUnreachableRaftLeaderDelaysOnlyUntilTheNext checks that proposals continue at the next raft
+// leader if the known leader is dead or frozen. A command that could not be sent is safe to repeat.
 func TestUnreachableRaftLeaderDelaysOnlyUntilTheNext(t *testing.T) {
 	for _, frozen := range []bool{false, true} {
 		inControlWorld(t, func(w *controlWorld) {

@@ -11,14 +11,14 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// On a machine with 16 busy processes on two cores, a live broker can be silent for
-// 0.6 s and more. So a broker that reports a high scheduling lag may be silent for
-// longer, and the detector subtracts its own lag from each silence.
+// On a machine with 16 busy processes on two cores, a live broker can be silent for 0.6 s or more.
+// So a broker that reports a high scheduling lag may be silent for longer, and the detector
+// subtracts its own lag from each silence.
 const (
 	tickEvery    = 25 * time.Millisecond
 	silenceLimit = 600 * time.Millisecond  // longest silence of a broker that reports no lag
 	lagFactor    = 4                       // the limit grows by this multiple of the reported lag
-	silenceMax   = 2500 * time.Millisecond // the limit never exceeds this
+	silenceMax   = 2500 * time.Millisecond // upper bound of the limit
 	// fenceWindow is the time within which the detector fences at most half of the
 	// brokers. If more fall silent together, this node is probably cut off itself.
 	fenceWindow = silenceMax
@@ -45,12 +45,12 @@ const (
 	probeSilent                       // no answer in time, which proves nothing
 )
 
-// detector decides which brokers are dead. It is a pure value: it does no I/O and has
-// no goroutine and no clock. The controller passes it the beats, calls tick, and carries
-// out the verdict. It is not safe for concurrent use.
+// detector decides which brokers are dead. It does no I/O and has no goroutine and no clock. The
+// controller passes it the beats, calls tick, and carries out the verdict. It is not safe for
+// concurrent use.
 //
-// The detector may be wrong. Epochs and in-sync sets keep records safe if a broker that
-// it declares dead is alive.
+// The detector may be wrong. Epochs and in-sync sets keep records safe if a broker that it declares
+// dead is alive.
 type detector struct {
 	self  string
 	nodes map[string]*watched
@@ -64,9 +64,9 @@ type detector struct {
 type watched struct {
 	incarnation uint64
 	state       pb.BrokerState
-	since       time.Time // time of the last change of alive() or incarnation
+	since       time.Time // when alive() or the incarnation last changed
 
-	lastBeat    time.Time     // before the first beat: when the detector got to know the broker
+	lastBeat    time.Time     // time of the last beat; before the first beat, when the watch began
 	lagAtBeat   time.Duration // totalLag at lastBeat
 	beats       int           // number of beats since the last change of alive() or incarnation
 	reportedLag time.Duration // lag that the last beat reported
@@ -84,13 +84,12 @@ type watched struct {
 
 	fencedAt   time.Time
 	returns    int       // number of recent returns
-	eligibleAt time.Time // from then on, leaderships may move to the broker
+	eligibleAt time.Time // when leaderships may begin to move to the broker
 	// awayAt is when the broker went away. A return counts only once the broker is
 	// eligible again, so a process that crashes soon after each start stays away.
 	awayAt time.Time
 }
 
-// beat is a sign of life of a broker.
 type beat struct {
 	node        string
 	incarnation uint64
@@ -98,15 +97,15 @@ type beat struct {
 	health      link.Health
 }
 
-// decision is to fence or to readmit a broker.
+// decision names a broker to fence or readmit.
 type decision struct {
 	node        string
 	incarnation uint64
 	reason      string // why the broker is fenced; "" if it is readmitted
 }
 
-// probe asks the controller to call a broker. beats is the number of beats at that time:
-// if it has changed, the result is outdated.
+// probe asks the controller to call a broker. beats is the number of beats at that time: if more
+// beats arrive, the result is outdated.
 type probe struct {
 	node        string
 	incarnation uint64
@@ -126,8 +125,8 @@ func newDetector(self string, now time.Time) *detector {
 	return &detector{self: self, nodes: make(map[string]*watched), lastTick: now}
 }
 
-// totalLag returns the sum of all delays of ticks so far, including that of the next tick
-// if it is late.
+// totalLag returns the sum of all delays of ticks so far, including the current delay of an overdue
+// tick.
 func (d *detector) totalLag(now time.Time) time.Duration {
 	return d.lag + max(0, now.Sub(d.lastTick)-tickEvery)
 }
@@ -187,7 +186,6 @@ func (d *detector) updateOne(now time.Time, unchanged func(*pb.Broker) time.Dura
 			w.fencedAt = now
 		}
 	case !old.alive() || old.incarnation != b.Incarnation:
-		// The broker has returned.
 		w.lastBeat, w.lagAtBeat = now, d.totalLag(now)
 		w.eligibleAt = now.Add(min(returnDelay<<min(w.returns, 10), returnDelayMax))
 		w.returns++
@@ -218,9 +216,8 @@ func (d *detector) beat(now time.Time, b beat) bool {
 	return true
 }
 
-// connectionBroken asks for a probe, because a broker's session has ended and the broker
-// has not opened another one. If its process is dead, the probe shows that within
-// milliseconds.
+// connectionBroken asks for a probe, because a broker's session has ended and the broker has not
+// opened a new session. If the broker's process is dead, the probe finds out within milliseconds.
 func (d *detector) connectionBroken(node string, incarnation uint64) {
 	if w := d.nodes[node]; w != nil && w.incarnation == incarnation && w.alive() && node != d.self {
 		w.probeDue = true
@@ -259,7 +256,7 @@ func (d *detector) tick(now time.Time) verdict {
 		w := d.nodes[node]
 		switch {
 		case w.state == pb.BrokerState_BROKER_STATE_FENCED:
-			// This can be the detector's own node, if the previous controller fenced it.
+			// The fenced broker can be the detector's own node, if the previous controller fenced it.
 			recent := d.silence(w, now) < silenceLimit
 			if w.beats >= returnBeats && recent && !w.health.Stalled && !w.pending {
 				w.pending = true
@@ -314,10 +311,9 @@ func (d *detector) judge(w *watched, now time.Time) string {
 	return fmt.Sprintf("no beat for %v; its limit is %v", silent.Round(time.Millisecond), w.limit())
 }
 
-// atMostHalf returns as many of the dead brokers as may be fenced now, so that at most
-// half of all brokers are fenced within fenceWindow. It prefers brokers whose death is
-// certain, and then those that have been silent for longest. The next tick decides about
-// the others again.
+// atMostHalf returns as many of the dead brokers as may be fenced now, so that at most half of all
+// brokers are fenced within fenceWindow. It prefers brokers whose death is certain, and then those
+// that have been silent longest. The next tick decides about the others again.
 func (d *detector) atMostHalf(now time.Time, dead []decision) []decision {
 	if len(dead) == 0 {
 		return nil
@@ -354,7 +350,7 @@ func (d *detector) eligibleForLeaderships(node string, now time.Time) bool {
 		!w.overdue && !now.Before(w.eligibleAt)
 }
 
-// settled reports whether the broker has been up for long enough after its last return.
+// settled reports whether the broker is alive and its return delay has passed.
 func (w *watched) settled(now time.Time) bool { return w.alive() && !now.Before(w.eligibleAt) }
 
 // away returns for how long the broker has been away, including short returns. It returns

@@ -12,7 +12,6 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// detectorWorld has a detector, a simulated clock, and the brokers of the metadata.
 type detectorWorld struct {
 	t          testing.TB
 	d          *detector
@@ -20,7 +19,7 @@ type detectorWorld struct {
 	now        time.Time
 	brokers    []*pb.Broker
 	silent     map[string]bool
-	fenced     []string // in this order
+	fenced     []string // in the order of fencing
 	probed     []string
 	last       probe
 	readmitted []string
@@ -45,7 +44,6 @@ func (w *detectorWorld) watch(previousLeader string) {
 	w.d.update(w.now, unchanged, w.brokers, previousLeader)
 }
 
-// set changes a broker's state in the metadata.
 func (w *detectorWorld) set(node string, state pb.BrokerState, incarnation uint64) {
 	for i, b := range w.brokers {
 		if b.NodeId == node {
@@ -262,7 +260,7 @@ func TestCertainlyDeadNodesAreFencedFirst(t *testing.T) {
 	w := newDetectorWorld(t, 3, "")
 	w.run(time.Second)
 	w.silent["b"], w.silent["c"] = true, true
-	w.run(silenceLimit) // now both are at their limit, and were probed
+	w.run(silenceLimit) // b and c are now at their limit, and were probed
 	w.d.probeResult(w.last, probeRefused)
 	w.run(2 * tickEvery)
 	if !slices.Equal(w.fenced, []string{"c"}) {
@@ -385,8 +383,8 @@ func TestOldReturnsAreForgotten(t *testing.T) {
 	}
 }
 
-// TestRareRestartsDontDelayLeaderships checks that leaderships return after each restart
-// as soon as after the first, if there is enough time between the restarts.
+// TestRareRestartsDontDelayLeaderships checks that the return delay does not grow if restarts are
+// at least forgetAfter apart.
 func TestRareRestartsDontDelayLeaderships(t *testing.T) {
 	for name, fences := range map[string]bool{"fenced in between": true, "back at once": false} {
 		t.Run(name, func(t *testing.T) {
@@ -425,9 +423,9 @@ func TestUnhealthyNodeGetsNoLeaderships(t *testing.T) {
 	}
 }
 
-// TestDelayedDetector_Property delays the detector at random. It must fence no node whose
-// beats arrive within the limit. It must fence a silent node after the limit plus the
-// time for which the detector was delayed.
+// TestDelayedDetector_Property delays the detector at random. The detector must fence no node whose
+// beats arrive within the limit. It must fence a silent node after the limit plus the time for
+// which the detector was delayed.
 func TestDelayedDetector_Property(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newDetectorWorld(t, 3, "")
@@ -436,16 +434,15 @@ func TestDelayedDetector_Property(t *testing.T) {
 		dies := w.start.Add(time.Duration(rapid.IntRange(0, 3000).Draw(rt, "diesMs")) * time.Millisecond)
 		const life = 6 * time.Second
 
-		// readLate is by how many ticks the detector may be late to read a beat that has
-		// arrived. One tick is always harmless. More are harmless only if the beats leave
-		// that much room below the limit.
+		// readLate is how many ticks late the detector may read a beat that has arrived. One tick is
+		// always harmless. More are harmless only if the beats leave that much room below the limit.
 		readLate := rapid.SampledFrom([]int{1, 3}).Draw(rt, "readLate")
 		slack := time.Duration(readLate-1) * 2 * tickEvery
 
-		// arrivals has the times at which b's beats arrive. The first one arrives at once.
+		// arrivals has the times at which b's beats arrive. The first beat arrives at once.
 		arrivals := []time.Time{w.start}
 		for {
-			gap := limit - slack // the longest gap finds the most
+			gap := limit - slack // the longest gap finds the most bugs
 			if rapid.Bool().Draw(rt, "sooner") {
 				gap = time.Duration(rapid.Int64Range(int64(time.Millisecond), int64(gap)).Draw(rt, "gap"))
 			}
@@ -512,8 +509,8 @@ func ago(times []time.Time, start time.Time) (text string) {
 	return text
 }
 
-// TestFencedRaftLeaderIsReadmitted checks that the detector readmits its own node. The
-// previous raft leader can have fenced it just before it lost the leadership.
+// TestFencedRaftLeaderIsReadmitted checks that the detector readmits its own node. The previous
+// raft leader may have fenced that node just before losing the leadership.
 func TestFencedRaftLeaderIsReadmitted(t *testing.T) {
 	w := newDetectorWorld(t, 3, "")
 	w.set("a", pb.BrokerState_BROKER_STATE_FENCED, 1)

@@ -13,12 +13,11 @@ import (
 // brokers have made durable.
 const NoteEvery = 10 * time.Second
 
-// frameKeeper has the newest durable journal frame of each broker. The metadata stores
-// these numbers. If a broker then starts with fewer frames, its disk was restored from a
-// backup (I18).
+// frameKeeper tracks the newest durable journal frame of each broker. The metadata stores these
+// numbers. If a broker then starts with fewer frames, its disk was restored from a backup (I18).
 type frameKeeper struct {
 	latest map[string]*pb.FrameNote // the newest frame of each node
-	next   time.Time                // no notes before this time
+	next   time.Time                // take returns nil before this time
 }
 
 func (k *frameKeeper) update(node string, incarnation, frame uint64) {
@@ -31,8 +30,7 @@ func (k *frameKeeper) update(node string, incarnation, frame uint64) {
 	k.latest[node] = &pb.FrameNote{NodeId: node, Incarnation: incarnation, Frame: frame}
 }
 
-// take returns what the metadata should store now, or nil. It returns something at most
-// every NoteEvery.
+// take returns the frames that the metadata lacks, at most once per NoteEvery. Otherwise it returns nil.
 func (k *frameKeeper) take(now time.Time, state *metadata.State) *pb.NoteFrames {
 	if now.Before(k.next) {
 		return nil
@@ -51,9 +49,8 @@ func (k *frameKeeper) take(now time.Time, state *metadata.State) *pb.NoteFrames 
 }
 
 const (
-	// refreshEvery is the longest time between two commands while the cluster runs. After
-	// metadata.MaxStep without a command, the time would count as a gap, and an election
-	// may come first.
+	// refreshEvery is how old the metadata's time may get before the controller refreshes it. After
+	// metadata.MaxStep without a command, the time counts as a gap; the margin allows for an election.
 	refreshEvery = metadata.MaxStep * 2 / 3
 	// refreshPause is the shortest time between two refreshes.
 	refreshPause = time.Second
@@ -83,7 +80,7 @@ func (c *controller) noteFrames(ctx context.Context, now time.Time, state *metad
 	c.tasks.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, link.ProposeTimeout)
 		defer cancel()
-		// If this fails, the next command stores the newer frames.
+		// If this proposal fails, the next NoteFrames stores newer frames.
 		_, _ = c.control.Here.Propose(ctx, &pb.Command{Op: &pb.Command_NoteFrames{NoteFrames: notes}})
 	})
 }

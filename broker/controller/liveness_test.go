@@ -41,7 +41,7 @@ func (w *planWorld) rest() {
 	w.t.Fatalf("the plans do not end: %v", w.plan().commands)
 }
 
-// restart registers a node again, with its disk or with an empty one.
+// restart registers a node again, with its disk or with an empty disk.
 func (w *planWorld) restart(node string, emptied bool) {
 	if !emptied {
 		w.register(node)
@@ -53,7 +53,6 @@ func (w *planWorld) restart(node string, emptied bool) {
 	}}})
 }
 
-// damage marks a node's replica of a shard as damaged.
 func (w *planWorld) damage(shard *pb.Shard, node string) {
 	for _, r := range shard.GetReplicas() {
 		if r.NodeId == node {
@@ -65,8 +64,8 @@ func (w *planWorld) damage(shard *pb.Shard, node string) {
 	}
 }
 
-// recover does what an operator does for offline shards: each shard continues with the
-// first replica that the metadata accepts. Every other replica has a hole.
+// recover does what an operator does for offline shards: each shard continues with the first
+// replica that the metadata accepts. Replicas with an odd id have a hole.
 func (w *planWorld) recover() {
 	for _, s := range w.state.Streams() {
 		for _, shard := range w.state.Shards(s.Id) {
@@ -91,7 +90,7 @@ func TestRecoveredShardGetsReplicasOnNewBrokers(t *testing.T) {
 	id := w.create("s", 1)
 	w.settle()
 	w.damage(w.state.Shard(id, 0), "a")
-	w.fence("b") // it never returns
+	w.fence("b") // b never returns
 	w.recover()
 	if shard := w.state.Shard(id, 0); metadata.LeaderNode(shard) != "a" || len(shard.Replicas) != 1 {
 		t.Fatal(shard)
@@ -137,9 +136,8 @@ func TestRebalanceEndsWhileShardsAreOffline(t *testing.T) {
 	}
 }
 
-// TestRepairContinuesWhileShardsAreOffline checks that new replicas of offline shards
-// don't count as being copied. They can't catch up, so they would block their broker for
-// ever.
+// TestRepairContinuesWhileShardsAreOffline checks that new replicas of offline shards don't count
+// as being copied. They can't catch up, so they would block their broker forever.
 func TestRepairContinuesWhileShardsAreOffline(t *testing.T) {
 	w := newPlanWorld(t, "a")
 	w.create("lost", 2*addsPerNode)
@@ -160,8 +158,8 @@ func TestRepairContinuesWhileShardsAreOffline(t *testing.T) {
 	}
 }
 
-// giveUpRange damages all replicas of a stream's shards. It then recovers each shard with
-// the replica on a node, which has a hole.
+// giveUpRange damages all replicas of a stream's shards. It then recovers each shard with the
+// replica on node, which leaves a hole.
 func (w *planWorld) giveUpRange(id uint64, node string) {
 	for _, shard := range w.state.Shards(id) {
 		for _, r := range shard.Replicas {
@@ -245,7 +243,7 @@ func TestBrokerLeavesBesideShardsWithHoles(t *testing.T) {
 	}
 }
 
-// rapidTB makes Fatal fail the rapid test case, so that rapid can shrink it.
+// rapidTB makes Fatal fail the rapid test case, so that rapid can shrink the case.
 type rapidTB struct {
 	testing.TB
 	rt *rapid.T
@@ -285,7 +283,7 @@ func TestPlansEnd_Property(t *testing.T) {
 		if holes {
 			return // a broker that has the only replica of a shard can't leave
 		}
-		// One broker fails and does not return, and another one is drained.
+		// One broker fails and does not return, and a second broker is drained.
 		w.fence("a1")
 		w.drain("b2")
 		w.settle()

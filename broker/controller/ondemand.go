@@ -98,7 +98,6 @@ func newestPeak(st *pb.Stream) (newest ondemand.Peak) {
 }
 
 // look returns the reshards that are due, and the peaks that the metadata should store.
-// Both are nil if there are none.
 func (s *scaler) look(state *metadata.State, nowMs int64) (reshards []*pb.Reshard, notes *pb.NoteDemand) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,7 +161,6 @@ func reshardOf(id uint64, plan ondemand.Plan) *pb.Reshard {
 	return re
 }
 
-// openShards returns the open shards of a stream, as package ondemand needs them.
 func openShards(shards []*pb.Shard) []ondemand.Shard {
 	var open []ondemand.Shard
 	for _, shard := range shards {
@@ -178,8 +176,8 @@ func openShards(shards []*pb.Shard) []ondemand.Shard {
 	return open
 }
 
-// splitAncestor returns the shard from which n splits in a row created another shard. It
-// returns nil if there were fewer splits, or a merge in between.
+// splitAncestor returns the shard's ancestor n splits back. It returns nil if there were fewer
+// splits, or a merge in between.
 func splitAncestor(shards []*pb.Shard, shard *pb.Shard, n int) *pb.Shard {
 	for range n {
 		if len(shard.Parents) != 1 {
@@ -190,8 +188,9 @@ func splitAncestor(shards []*pb.Shard, shard *pb.Shard, n int) *pb.Shard {
 	return shard
 }
 
-// scale starts a goroutine that looks at the on-demand streams and proposes the reshards
-// that are due. It does nothing if such a goroutine still runs, or started a moment ago.
+// scale starts a goroutine that looks at the on-demand streams and proposes the reshards that are
+// due. It does nothing if such a goroutine still runs or started recently, or if a broker lacks
+// FeatureOnDemand.
 func (c *controller) scale(ctx context.Context, now time.Time, state *metadata.State) {
 	if c.scaling != nil || now.Before(c.nextScale) {
 		return
@@ -206,7 +205,7 @@ func (c *controller) scale(ctx context.Context, now time.Time, state *metadata.S
 		defer close(done)
 		reshards, notes := c.scaler.look(state, c.control.Clock.ClusterMs())
 		if notes != nil {
-			// If this fails, the peaks are due again.
+			// If this proposal fails, the peaks become due again.
 			_ = c.proposePlanned(ctx, &pb.Command{Op: &pb.Command_NoteDemand{NoteDemand: notes}})
 		}
 		for _, re := range reshards {
@@ -228,7 +227,7 @@ func (c *controller) reshardOnDemand(ctx context.Context, name string, re *pb.Re
 	}
 }
 
-// ReportLoads receives a node's report about the shards that it leads.
+// ReportLoads receives the write loads of the on-demand shards that a node leads.
 func (s *Service) ReportLoads(_ context.Context, report *pb.LoadReport) (*pb.LoadReportAnswer, error) {
 	const op = "broker.ReportLoads"
 	if err := s.sameCluster(op, report.ClusterId); err != nil {

@@ -22,11 +22,11 @@ type onDemandWorld struct {
 	notes  int // number of commands that store demand peaks
 
 	splits, merges int
-	hotFor         map[uint32]time.Duration // by shard: for how long it has been above the split rate
+	hotFor         map[uint32]time.Duration // by shard: how long the load has been above the split rate
 	hottest        time.Duration            // longest value of hotFor so far, without the busy key's shards
 }
 
-// onDemandLoad is a load in bytes per second: one part on all keys evenly, one on busyKey.
+// onDemandLoad is a load in bytes per second: one part on all keys evenly, one part on busyKey.
 type onDemandLoad struct{ even, key float64 }
 
 var busyKey = stream.HashKey{Hi: 5 << 60, Lo: 5}
@@ -131,9 +131,9 @@ func (w *onDemandWorld) day(at time.Duration) onDemandLoad {
 	return l
 }
 
-// TestDayOfOnDemandLoad checks that the shards follow the load of a day, and are never
-// merged meanwhile. A second day and another controller change nothing. When the window
-// is over, the stream has four shards again.
+// TestDayOfOnDemandLoad checks that the shards follow the load of a day, and are never merged
+// meanwhile. A second day and a new controller change nothing. When the window is over, the stream
+// has four shards again.
 func TestDayOfOnDemandLoad(t *testing.T) {
 	w := newOnDemandWorld(t)
 	const step = 20 * time.Second
@@ -189,8 +189,8 @@ func TestDayOfOnDemandLoad(t *testing.T) {
 	t.Logf("quiet from the third day on: %d shards after %v, %d splits, %d merges, %d notes", len(w.open()), w.since(), w.splits, w.merges, w.notes)
 }
 
-// TestOnDemandAfterTheTimeWasAhead checks that a peak counts for the usual 30 days, even
-// if the cluster's time was a year ahead by mistake when the stream had it.
+// TestOnDemandAfterTheTimeWasAhead checks that a peak counts for the usual 30 days, even if the
+// cluster's time was a year ahead by mistake during the peak.
 func TestOnDemandAfterTheTimeWasAhead(t *testing.T) {
 	w := newOnDemandWorld(t)
 	const year = 365 * 24 * 3_600_000 // ms
@@ -244,8 +244,8 @@ func TestOnDemandWithinTheQuota(t *testing.T) {
 	}
 }
 
-// TestPeaksAreStoredTogether checks that one command stores the peaks of all streams, and
-// that the next one follows at least five minutes later.
+// TestPeaksAreStoredTogether checks that one command stores the peaks of all streams, and that the
+// next command follows at least five minutes later.
 func TestPeaksAreStoredTogether(t *testing.T) {
 	w := newOnDemandWorld(t)
 	w.onDemand("views")
@@ -298,7 +298,7 @@ func inOnDemandCluster(t *testing.T, f func(w *controlWorld, id uint64), first .
 	}, first...)
 }
 
-// report reports the same load in bytes per second for each shard, for some minutes.
+// report reports the same load in bytes per second for each shard, for the given number of minutes.
 func (w *controlWorld) report(id uint64, bytes uint64, minutes int) {
 	w.t.Helper()
 	for range 6 * minutes {
@@ -332,8 +332,8 @@ func TestLoadsReachTheController(t *testing.T) {
 	})
 }
 
-// TestOlderBrokersPreventScaling checks that nothing is scaled while a broker runs a
-// version that does not know the commands. It would stop at them.
+// TestOlderBrokersPreventScaling checks that nothing is scaled while a broker runs a version that
+// does not know the commands. The commands would stop that broker.
 func TestOlderBrokersPreventScaling(t *testing.T) {
 	register := &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
 		Broker: &pb.Broker{NodeId: "old", DiskId: "disk of old", FeatureLevel: metadata.FeatureIncarnation},

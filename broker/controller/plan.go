@@ -13,8 +13,8 @@ import (
 
 const (
 	defaultReplaceAfter = 10 * time.Minute
-	// addsPerNode is how many replicas a broker copies at the same time. Another limit
-	// bounds the bytes; this one keeps a new broker from opening all its replicas at once.
+	// addsPerNode is how many replicas a broker copies at the same time. Another limit bounds the
+	// bytes; this limit keeps a new broker from opening all its replicas at once.
 	addsPerNode = 16
 	// itemsPerCommand bounds the size of a raft entry: an item has about 30 bytes.
 	itemsPerCommand = 20_000
@@ -27,8 +27,8 @@ type planView struct {
 	replaceAfter time.Duration
 	eligible     map[string]bool // leaderships may move to these brokers to balance the cluster
 	health       map[string]link.Health
-	// away is for how long brokers have been away. Short returns don't end an absence.
-	// So a broker that crashes soon after each start can be away and LIVE.
+	// away is how long each broker has been away. Short returns don't end an absence. So a broker
+	// that crashes soon after each start can be away and LIVE.
 	away   map[string]time.Duration
 	holds  func(stream uint64) bool // reports whether this node's disk has replicas of a stream
 	inRaft map[string]bool          // brokers that have a raft server
@@ -36,20 +36,18 @@ type planView struct {
 	balance bool
 }
 
-// planned is the result of a plan.
 type planned struct {
 	commands []*pb.Command
 	next     time.Duration // time until the next plan, if the state does not change
-	balances bool          // some commands only balance leaderships
+	balances bool          // the plan moves leaderships to balance them
 }
 
-// fullPlan compares the metadata with what it should be, and returns the commands that
-// lead there. There is one command for each kind of change, however many shards it
-// concerns. fullPlan is pure.
+// fullPlan compares the metadata with what it should be, and returns the commands that close the
+// difference. Shard changes of one kind share a command, up to itemsPerCommand. fullPlan is pure.
 //
-// A plan can be outdated when its commands are applied. That is harmless: each item has
-// the version of its shard, and the metadata refuses it if the shard has changed. For the
-// same reason, no shard is in two commands of a plan.
+// A plan can be outdated when its commands are applied. That is harmless: each item has the version
+// of its shard, and the metadata refuses the item if the shard has changed. For the same reason, no
+// shard is in two commands of a plan.
 func fullPlan(state *metadata.State, view planView) planned {
 	p := newPlanner(state, view)
 	p.beginStops()
@@ -93,7 +91,7 @@ type planner struct {
 	view    planView
 	brokers map[string]*pb.Broker
 	live    int             // number of live brokers
-	givenUp map[string]bool // brokers that have been away for too long: others must take over their replicas
+	givenUp map[string]bool // brokers away for too long, whose replicas must be replaced
 	next    time.Duration   // time until the next plan, if the state does not change
 
 	touched    map[string]bool // brokers whose shards an urgent command changes
@@ -103,7 +101,7 @@ type planner struct {
 	incomplete []*pb.Shard     // shards that need another replica
 	steady     []*pb.Shard     // shards that need no change
 
-	// The changes, in the order of their commands.
+	// These are the planned changes, in the order of their commands.
 	urgent        []*pb.Command
 	moves         []*pb.ReplicaChange
 	unformedDrops []*pb.ReplicaChange // replicas of shards that wait for their first replicas
@@ -124,8 +122,7 @@ func (p *planner) commands() []*pb.Command {
 	return inParts(all, p.balanceMoves, moveCommand)
 }
 
-// inParts appends a command with all items. If there are more than itemsPerCommand, it
-// appends several commands.
+// inParts appends the items to all, in commands of at most itemsPerCommand items.
 func inParts[T any](all []*pb.Command, items []T, command func([]T) *pb.Command) []*pb.Command {
 	for part := range slices.Chunk(items, itemsPerCommand) {
 		all = append(all, command(part))
@@ -144,7 +141,7 @@ func (p *planner) dueOrSchedule(ms int64) bool {
 	return false
 }
 
-// beginStops moves leaderships away from brokers that have said that they are stopping.
+// beginStops moves leaderships away from brokers that report that they are stopping.
 func (p *planner) beginStops() {
 	for _, b := range p.state.Brokers() {
 		up := b.State == pb.BrokerState_BROKER_STATE_LIVE || b.State == pb.BrokerState_BROKER_STATE_DRAINING
@@ -154,8 +151,8 @@ func (p *planner) beginStops() {
 	}
 }
 
-// repeatStops repeats the commands for stopping and fenced brokers that left something
-// behind which can go now.
+// repeatStops repeats the commands for stopping and fenced brokers whose remaining leaderships or
+// in-sync memberships can end now.
 func (p *planner) repeatStops() {
 	stopAgain, fenceAgain := p.leftovers()
 	for _, b := range p.state.Brokers() {
@@ -226,18 +223,18 @@ func (p *planner) successor(shard *pb.Shard, unfit func(node string) bool) uint6
 
 func inSync(shard *pb.Shard, r *pb.Replica) bool { return slices.Contains(shard.InSync, r.Id) }
 
-// stream plans the next step of a stream. CREATING ends when the first replicas of all
-// shards are on their disks.
+// stream plans the next step of a stream. CREATING can end once the first replicas of all shards
+// are on their disks.
 //
-// DELETING tells the brokers to delete their replicas (I16). It ends when this node has
-// deleted its own, and does not wait for the others, because clients may need the stream's
-// name again. A broker that is down deletes its replicas when it returns.
+// DELETING tells the brokers to delete their replicas (I16). It can end once this node has deleted
+// its replicas. It does not wait for other brokers, because clients may need the stream's name
+// again. A broker that is down deletes its replicas when it returns.
 func (p *planner) stream(s *pb.Stream) {
 	if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 		switch {
 		case !p.dueOrSchedule(s.TransitionAfterMs):
 		case p.view.holds(s.Id):
-			p.next = min(p.next, retryAfter) // look again soon
+			p.next = min(p.next, retryAfter)
 		default:
 			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_RemoveStream{RemoveStream: &pb.RemoveStream{StreamId: s.Id}}})
 		}
@@ -269,7 +266,7 @@ func (p *planner) consumers(s *pb.Stream) {
 	}
 }
 
-// canCatchUp reports whether a new replica of a shard can become in sync. It needs a
+// canCatchUp reports whether a new replica of a shard can become in sync. The replica needs a
 // leader to copy from, and followers can't copy past a hole in the leader's log.
 func canCatchUp(state *metadata.State, shard *pb.Shard) bool {
 	return shard.Leader != 0 && !state.HasHole(shard)
@@ -279,7 +276,6 @@ func allFormed(shards []*pb.Shard) bool {
 	return !slices.ContainsFunc(shards, func(s *pb.Shard) bool { return !metadata.IsFormed(s) })
 }
 
-// countReplicas sets replicas and catchingUp.
 func (p *planner) countReplicas() {
 	for _, s := range p.changeable {
 		for _, shard := range p.state.Shards(s.Id) {
@@ -295,7 +291,7 @@ func (p *planner) countReplicas() {
 	}
 }
 
-// shard plans at most one change of a shard: the most urgent one.
+// shard plans only the most urgent change that a shard needs.
 func (p *planner) shard(shard *pb.Shard) {
 	if shard.State == pb.ShardState_SHARD_STATE_EXPIRED || len(p.touched) > 0 && slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return p.touched[r.NodeId] }) {
 		return
@@ -316,8 +312,8 @@ func (p *planner) shard(shard *pb.Shard) {
 	}
 }
 
-// replaceUnformed replaces a replica of a new shard, because the shard waits for its first
-// replicas and this one can't be created: its broker is down, or its disk is damaged.
+// replaceUnformed drops or replaces a replica that keeps a new shard from forming, because the
+// replica is damaged or its broker is down.
 func (p *planner) replaceUnformed(shard *pb.Shard) {
 	var stuck *pb.Replica
 	usable := 0
@@ -340,7 +336,7 @@ func (p *planner) replaceUnformed(shard *pb.Shard) {
 	switch {
 	case stuck == nil:
 	case len(shard.Replicas) <= int(shard.MinInSync) && stuck.State != pb.ReplicaState_REPLICA_STATE_SUSPECT:
-		p.incomplete = append(p.incomplete, shard) // it must not form on a single disk (I1)
+		p.incomplete = append(p.incomplete, shard) // the shard must not form on a single disk (I1)
 	case usable > 0:
 		p.unformedDrops = append(p.unformedDrops, change(shard, stuck.Id))
 	default:
@@ -352,7 +348,7 @@ func change(shard *pb.Shard, replica uint64) *pb.ReplicaChange {
 	return &pb.ReplicaChange{StreamId: shard.StreamId, Shard: shard.Number, Version: shard.Version, ReplicaId: replica}
 }
 
-// moveLeader moves the shard's leadership if its broker is unfit, and reports whether it
+// moveLeader moves the shard's leadership if the leader's broker is unfit, and reports whether it
 // did. The new leader need not be eligible: any fit broker is better.
 func (p *planner) moveLeader(shard *pb.Shard) bool {
 	if !p.unfit(metadata.LeaderNode(shard)) {
@@ -373,8 +369,8 @@ func (p *planner) unfit(node string) bool {
 	return h.Stalled || h.Full || p.brokers[node].GetState() == pb.BrokerState_BROKER_STATE_DRAINING || p.givenUp[node]
 }
 
-// raiseFactor raises the shard's replication factor when brokers have joined: to three, or
-// to the number of brokers if there are fewer. The factor never falls by itself.
+// raiseFactor raises the shard's replication factor when brokers have joined: to three, or to the
+// number of live brokers if there are fewer. The factor never falls by itself.
 func (p *planner) raiseFactor(shard *pb.Shard) bool {
 	want := uint32(min(defaultReplicationFactor, p.live))
 	// When an operator has recovered a shard, its in-sync set can be smaller than
@@ -389,8 +385,8 @@ func (p *planner) raiseFactor(shard *pb.Shard) bool {
 	return true
 }
 
-// stays reports whether a replica needs no replacement: it is undamaged, and its broker is
-// up or will probably return soon.
+// stays reports whether a replica needs no replacement: it is neither damaged nor leaving, and its
+// broker is not drained, removed or given up.
 func (p *planner) stays(r *pb.Replica) bool {
 	switch r.State {
 	case pb.ReplicaState_REPLICA_STATE_LOST, pb.ReplicaState_REPLICA_STATE_LEAVING, pb.ReplicaState_REPLICA_STATE_SUSPECT:
@@ -422,17 +418,16 @@ func (p *planner) giveUpBrokers() {
 	}
 }
 
-// unchanged returns for how long a broker has been in its state. It ignores the time in
-// which the whole cluster was down. So after a power cut, brokers that start a little later
-// than the others keep their replicas.
+// unchanged returns how long a broker has been in its state. It ignores the metadata's gaps, in
+// which the whole cluster was down. So after a power cut, brokers that start a little later than
+// the others keep their replicas.
 func unchanged(state *metadata.State, b *pb.Broker, nowMs int64) time.Duration {
 	return metadata.Lived(state.Cluster(), b.ChangedMs, nowMs)
 }
 
-// staysIn reports whether a replica of this shard needs no replacement. If the shard has
-// a replica on a broker that is being drained, it also needs replacements for those on
-// brokers that are down. Otherwise the drain would have to wait until these brokers are
-// given up.
+// staysIn reports whether a replica of this shard needs no replacement. If the shard has a replica
+// on a broker that is being drained, the shard also needs replacements for replicas on brokers that
+// are down. Otherwise the drain would have to wait until these brokers are given up.
 func (p *planner) staysIn(shard *pb.Shard, r *pb.Replica) bool {
 	return p.stays(r) && (p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE ||
 		!slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return p.brokers[r.NodeId].GetDraining() }))
@@ -455,10 +450,10 @@ func (p *planner) stayingReplicas(shard *pb.Shard) int {
 	return n
 }
 
-// dropSurplus drops a replica if the shard has enough others, and reports whether it did.
-// It chooses one that will not return, or else one that is behind, or else one on the
-// fullest broker. If the shard has a hole, so that new replicas can't catch up, it only
-// drops replicas that will not return.
+// dropSurplus drops a replica if the shard has enough others, and reports whether it did. It prefers a
+// replica that will not return, then a lagging replica, then the most crowded zone, then the broker with
+// the most replicas. If it chooses the leader, it only moves the leadership. If the shard has a hole, so
+// that new replicas can't catch up, it only drops replicas that will not return.
 func (p *planner) dropSurplus(shard *pb.Shard) bool {
 	present, hole := 0, p.state.HasHole(shard)
 	for _, r := range shard.Replicas {
@@ -504,9 +499,9 @@ func (p *planner) dropSurplus(shard *pb.Shard) bool {
 	case worst == nil, p.healthy(shard, worst) && present == factor, hole && p.stays(worst):
 		return false
 	case p.rebalancing() && p.stays(worst) && !p.healthy(shard, worst) && (!p.full(worst.NodeId) || isNewest(shard, worst)):
-		return false // a rebalance has added this replica to replace another one
+		return false // a rebalance has added this replica as a replacement
 	}
-	if worst.Id == shard.Leader { // the next plan drops it
+	if worst.Id == shard.Leader { // the next plan drops the replica
 		to := p.successor(shard, p.unfit)
 		if to != 0 {
 			p.moves = append(p.moves, change(shard, to))
@@ -518,7 +513,7 @@ func (p *planner) dropSurplus(shard *pb.Shard) bool {
 	return true
 }
 
-// isNewest reports whether a replica is the one that the shard got last.
+// isNewest reports whether r is the shard's most recently added replica.
 func isNewest(shard *pb.Shard, r *pb.Replica) bool {
 	return !slices.ContainsFunc(shard.Replicas, func(other *pb.Replica) bool { return other.Id > r.Id })
 }

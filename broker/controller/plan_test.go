@@ -12,7 +12,7 @@ import (
 	"shardstream/stream"
 )
 
-// planWorld has the metadata of a cluster, and simulates the brokers that follow it.
+// planWorld holds the metadata of a cluster, and simulates the brokers that act on the metadata.
 type planWorld struct {
 	t     testing.TB
 	state *metadata.State
@@ -218,8 +218,7 @@ func kindOfCommand(c *pb.Command) string {
 	return fmt.Sprintf("%T", c.Op)[len("*shardstreamv1.Command_"):]
 }
 
-// check checks that all shards have as many replicas in sync as they should, each on
-// another node.
+// check checks that all shards have as many replicas in sync as they should, each on a different node.
 func (w *planWorld) check() {
 	w.t.Helper()
 	live := 0
@@ -305,7 +304,7 @@ func TestDeletedStreamIsRemovedWhenThisDiskHasDeletedIt_I16(t *testing.T) {
 	}
 }
 
-// TestNewBrokersRaiseReplication adds two brokers to a single one. All 2,000 shards get
+// TestNewBrokersRaiseReplication adds two brokers to a cluster of one broker. All 2,000 shards get
 // three replicas, and one command raises all their factors.
 func TestNewBrokersRaiseReplication(t *testing.T) {
 	w := newPlanWorld(t, "a")
@@ -351,13 +350,13 @@ func TestDeadBrokerIsReplacedWhenItStaysAway(t *testing.T) {
 			t.Fatalf("still on the dead broker: %v", shard)
 		}
 	}
-	w.register("b") // it returns, and no shard needs it
+	w.register("b") // b returns, and no shard needs it
 	w.settle()
 	w.check()
 }
 
-// TestReadmittedBrokerIsNotFencedByAnEarlierPlan readmits a broker after a plan that
-// removes it from in-sync sets. When the plan is carried out, the broker must stay live.
+// TestReadmittedBrokerIsNotFencedByAnEarlierPlan readmits a broker after the controller has planned
+// to remove the broker from in-sync sets. When the plan is carried out, the broker must stay live.
 func TestReadmittedBrokerIsNotFencedByAnEarlierPlan(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c")
 	id := w.create("s", 1)
@@ -526,8 +525,8 @@ func TestStreamFormsWithoutADeadBroker(t *testing.T) {
 	}
 }
 
-// TestNewShardsNeedTwoBrokers_I1 leaves one live broker of three, while one stream is being
-// created and before another. Neither may take puts that only one disk would have.
+// TestNewShardsNeedTwoBrokers_I1 leaves one live broker of three, while one stream is being created and
+// before a second stream is created. Neither stream may take puts that only one disk would have.
 func TestNewShardsNeedTwoBrokers_I1(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c")
 	w.create("before", 1)
@@ -626,7 +625,7 @@ func TestRepairKeepsZones(t *testing.T) {
 	w.settle()
 	w.fence("c2")
 	w.nowMs += defaultReplaceAfter.Milliseconds()
-	w.fence("a1") // it restarts during the repair, and its replicas still count for their zone
+	w.fence("a1") // a1 restarts during the repair, and its replicas still count for their zone
 	w.settle()
 	w.register("a1")
 	w.settle()
@@ -694,14 +693,14 @@ func TestUrgentPlanCostsWhatChanges(t *testing.T) {
 	looksAt("a broker stops")
 }
 
-// TestDamageIsRepairedFromAReplica_I13 has only three nodes. So the new replica must be
-// on the same node as the damaged one.
+// TestDamageIsRepairedFromAReplica_I13 uses only three nodes. So the new replica must be on the
+// same node as the damaged replica.
 func TestDamageIsRepairedFromAReplica_I13(t *testing.T) {
 	w := newPlanWorld(t, "n1", "n2", "n3")
 	id := w.create("s", 1)
 	w.settle()
 	shard := w.state.Shard(id, 0)
-	for i, r := range shard.Replicas { // the first one is the leader
+	for i, r := range shard.Replicas { // the first replica is the leader
 		if i == 2 {
 			break
 		}
@@ -748,8 +747,8 @@ func TestDamageAtMinInSyncIsRepaired_I13(t *testing.T) {
 	}
 }
 
-// TestSecondDamageAtMinInSyncIsRepaired_I13 also damages the new replica before it has
-// caught up. Only its broker can take the next one.
+// TestSecondDamageAtMinInSyncIsRepaired_I13 also damages the new replica before it has caught up.
+// Only the same broker can host the next replacement.
 func TestSecondDamageAtMinInSyncIsRepaired_I13(t *testing.T) {
 	w := newPlanWorld(t, "a", "b")
 	id := w.create("s", 1)

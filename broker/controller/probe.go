@@ -28,11 +28,10 @@ func (c *controller) probe(ctx context.Context, p probe) {
 	c.wake()
 }
 
-// probePause is how long call waits between two attempts.
 const probePause = 10 * time.Millisecond
 
-// probeLimit returns how long a probe may take. It is longer if this machine is overloaded.
-// Then the overload may have caused the election, and the previous raft leader is alive.
+// probeLimit returns how long a probe may take. The limit grows if this machine is overloaded,
+// because the overload may have caused the election while the previous raft leader is alive.
 func (c *controller) probeLimit() time.Duration {
 	if c.cfg.Lag == nil {
 		return probeTimeout
@@ -40,8 +39,8 @@ func (c *controller) probeLimit() time.Duration {
 	return min(probeTimeout+lagFactor*c.cfg.Lag(), silenceMax)
 }
 
-// call finds out whether a broker's process is alive. If a connection breaks, it tries
-// again, because the kernel can close a dying process's connections before its listener.
+// call finds out whether a broker's process is alive. If a connection breaks, call tries again,
+// because the kernel can close a dying process's connections before its listener.
 func (c *controller) call(ctx context.Context, node string) probeOutcome {
 	ctx, cancel := context.WithTimeout(ctx, c.probeLimit())
 	defer cancel()
@@ -67,8 +66,8 @@ func (c *controller) callOnce(ctx context.Context, address string) probeOutcome 
 		return probeSilent
 	}
 	defer end()
-	// The kernel accepts connections even for a frozen process, so only an answer proves
-	// that the process is alive. An error is an answer too.
+	// The kernel accepts connections even for a frozen process, so only an answer proves that the
+	// process is alive. An error from the server is an answer too.
 	_, err = healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	switch status.Code(err) {
 	case codes.DeadlineExceeded, codes.Unavailable, codes.Canceled:

@@ -19,7 +19,7 @@ func (p *planner) repair() {
 		s := placement.Shard{ID: idOf(shard), Factor: neededReplicas(shard)}
 		for _, r := range shard.Replicas {
 			if r.State == pb.ReplicaState_REPLICA_STATE_LOST {
-				continue // the broker has lost this replica, and can get a new one
+				continue // the broker has lost this replica, and can get a new replica
 			}
 			lost := !p.staysIn(shard, r)
 			if !metadata.IsFormed(shard) {
@@ -54,12 +54,12 @@ func idOf(shard *pb.Shard) stream.ShardID {
 	return stream.ShardID{Stream: stream.StreamID(shard.StreamId), Number: shard.Number}
 }
 
-// replaceSuspect drops a damaged replica, if the shard has others, and reports whether it
-// did. A later plan adds a new replica, which copies the records from the others (I13).
+// replaceSuspect drops a damaged follower and reports whether it did. A later plan adds a new
+// replica, which copies the records from the leader (I13).
 //
-// If the in-sync set would become too small, the metadata instead replaces the replica with
-// a new one on the same broker. Brokers of older versions can't do that. The damaged
-// replica stays on the disk until the shard has enough replicas again.
+// If the in-sync set would become too small, the metadata instead replaces the replica with a new
+// replica on the same broker. Brokers of older versions can't do that. The damaged replica stays on
+// the disk until the shard has enough replicas again.
 func (p *planner) replaceSuspect(shard *pb.Shard) bool {
 	for _, r := range shard.Replicas {
 		if r.State != pb.ReplicaState_REPLICA_STATE_SUSPECT || r.Id == shard.Leader || len(shard.Replicas) == 1 {

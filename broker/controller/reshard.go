@@ -8,20 +8,18 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// goneFor is how long the metadata remembers a removed broker. If the name is used again
-// within that time, its incarnations continue to increase. So a node that has been down,
-// and that remembers the previous disk, does not take the new disk for an older one.
+// goneFor is how long the metadata remembers a removed broker. If the name is used again within
+// that time, its incarnations continue to increase. So a node that has been down, and that
+// remembers the previous disk, does not mistake the new disk for an old copy.
 const goneFor = 30 * 24 * time.Hour
 
-// reshard plans the next step of a stream's reshard, or else the expiry of its closed
-// shards. It reports whether a command changes the stream's shards, so that no other
-// command of this plan may.
+// reshard plans the next step of a stream's reshard, or else the expiry of its closed shards. It reports
+// whether a command changes the stream's shards; no other command of this plan may then change them.
 //
-// The controller only starts the sealing of the parents. Their leaders then propose the
-// seals, and writes wait until the last one. So any delay must come before this step: the
-// time that the caller of the API has asked for, and the rest of the second in which a
-// parent was created. The children need a later second, because their sequence numbers
-// begin with it.
+// The controller only starts the sealing of the parents. Their leaders then propose the seals, and
+// writes wait until the last seal. So any delay must come before this step: the time that the
+// caller of the API has asked for, and the rest of the second in which a parent was created. The
+// children need a later second, because their sequence numbers begin with their creation second.
 func (p *planner) reshard(s *pb.Stream) bool {
 	re := s.Reshard
 	if re != nil && p.state.Shard(s.Id, re.Parents[0]).GetState() == pb.ShardState_SHARD_STATE_OPEN &&
@@ -84,9 +82,8 @@ func (p *planner) expire(s *pb.Stream) bool {
 	return true
 }
 
-// forgetBrokers deletes brokers from the metadata that left the cluster long ago. It
-// keeps those that still have a raft server, so that the controller knows which servers
-// to remove.
+// forgetBrokers deletes brokers from the metadata that left the cluster long ago. It keeps brokers
+// that still have a raft server, so that the controller knows which servers to remove.
 func (p *planner) forgetBrokers() {
 	for _, b := range p.state.Brokers() {
 		if b.State == pb.BrokerState_BROKER_STATE_GONE && !p.view.inRaft[b.NodeId] && p.dueOrSchedule(b.ChangedMs+goneFor.Milliseconds()) {

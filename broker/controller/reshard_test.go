@@ -95,9 +95,8 @@ func TestReshardIsSealedWhenDueAndChildrenCanLead(t *testing.T) {
 	}
 }
 
-// TestReshardWaitsForTheNextSecond checks that a shard is not split in the second of its
-// creation. Its children need a later second, because their sequence numbers begin with
-// it.
+// TestReshardWaitsForTheNextSecond checks that a shard is not split in the second of its creation. Its
+// children need a later second, because their sequence numbers begin with their creation second.
 func TestReshardWaitsForTheNextSecond(t *testing.T) {
 	w := newPlanWorld(t, "a")
 	w.nowMs += 300
@@ -159,8 +158,8 @@ func TestClosedShardsExpire_I17(t *testing.T) {
 	}
 }
 
-// TestDrain checks that a draining broker first loses its leaderships, all at once. Then
-// it loses its replicas, a few at a time, each after another one is in sync.
+// TestDrain checks that a draining broker first loses its leaderships, all at once. Then it loses
+// its replicas, a few at a time, each after its replacement is in sync.
 func TestDrain(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c", "d")
 	w.create("s", 100)
@@ -221,9 +220,8 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// TestNewDiskUnderARemovedName_I18 adds a broker with the name of a removed one. A node
-// that was down meanwhile remembers the previous disk, and must not take the new disk for
-// an older one.
+// TestNewDiskUnderARemovedName_I18 adds a broker with the name of a removed broker. A node that was
+// down meanwhile remembers the previous disk, and must not mistake the new disk for an old copy.
 func TestNewDiskUnderARemovedName_I18(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c", "d")
 	register := func(disk string) *pb.Broker {
@@ -243,8 +241,8 @@ func TestNewDiskUnderARemovedName_I18(t *testing.T) {
 	}
 }
 
-// TestDrainOfADeadBroker checks that others copy the replicas of a dead broker at once if
-// it is drained.
+// TestDrainOfADeadBroker checks that other brokers copy the replicas of a dead broker at once if an
+// operator drains that broker.
 func TestDrainOfADeadBroker(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c", "d")
 	w.create("s", 20)
@@ -262,9 +260,8 @@ func TestDrainOfADeadBroker(t *testing.T) {
 	}
 }
 
-// TestDrainBesideADeadBroker drains one broker while another one is down. The drain must
-// not wait until the dead broker is given up, and each shard keeps at least two replicas
-// in sync.
+// TestDrainBesideADeadBroker drains one broker while another broker is down. The drain must not
+// wait until the dead broker is given up, and each shard keeps at least two replicas in sync.
 func TestDrainBesideADeadBroker(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c")
 	id := w.create("s", 4)
@@ -289,8 +286,8 @@ func TestDrainBesideADeadBroker(t *testing.T) {
 	w.check()
 }
 
-// TestBrokerThatCantStayUpIsReplaced checks that others copy the replicas of a broker
-// whose process crashes soon after each start, although the broker is live now.
+// TestBrokerThatCantStayUpIsReplaced checks that other brokers copy the replicas of a broker whose
+// process crashes soon after each start, although the broker is live now.
 func TestBrokerThatCantStayUpIsReplaced(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c", "d")
 	w.create("s", 20)
@@ -352,9 +349,9 @@ func TestRaftLeaderStampsReshards(t *testing.T) {
 	}
 }
 
-// TestReshardWaitsForParentsThatCantCommit checks that no parent is sealed while another
-// one can't be, because min-in-sync keeps a dead broker in its in-sync set. Otherwise
-// writes would wait for that broker.
+// TestReshardWaitsForParentsThatCantCommit checks that no parent is sealed while another parent
+// can't commit, because min-in-sync keeps a dead broker in its in-sync set. Otherwise writes would
+// wait for that broker.
 func TestReshardWaitsForParentsThatCantCommit(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c", "d", "e")
 	id := w.create("s", 5)

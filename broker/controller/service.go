@@ -31,14 +31,14 @@ type promiser interface {
 	Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.PromiseResponse, error)
 }
 
-// Service answers the calls of other brokers. It runs on every broker. Calls that only
-// the raft leader may answer return NotLeader on all other brokers. They also do so on a
-// new raft leader, until its state has all entries that were committed before.
+// Service answers the calls of other brokers. It runs on every broker. Calls that only the raft
+// leader may answer return NotLeader on all other brokers. A new raft leader also returns NotLeader
+// until it has applied all earlier commits.
 type Service struct {
 	pb.UnimplementedControllerServer
 	Control  *link.Control
 	Servers  raftServers
-	Founding promiser // nil if this node already belongs to a cluster
+	Founding promiser // nil on a lone node
 	// Remembered returns what this node remembers about another node's disk. It is nil if
 	// this node has no peers.
 	Remembered func(node string) (*pb.RecallResponse, error)
@@ -66,7 +66,6 @@ func (s *Service) leading(op string) (*controller, error) {
 	return nil, stream.Errorf(stream.NotLeader, op, "this node does not lead raft")
 }
 
-// sameCluster returns an error if a caller belongs to another cluster.
 func (s *Service) sameCluster(op, theirs string) error {
 	if ours := s.Control.ClusterID(); theirs != ours {
 		return stream.Errorf(stream.Invalid, op, "this is cluster %s, the call is for cluster %s", ours, theirs)
@@ -135,8 +134,8 @@ func (s *Service) Session(calls grpc.BidiStreamingServer[pb.Beat, pb.BeatAnswer]
 	}
 }
 
-// Beat answers a beat of the raft leader itself. It first lets raft confirm that this node
-// still leads, because the node may have been frozen.
+// Beat answers the raft leader's own beat. It first lets raft confirm that this node still leads,
+// because the node may have been frozen.
 func (s *Service) Beat(ctx context.Context, b *pb.Beat) (*pb.BeatAnswer, error) {
 	if _, err := s.Control.Meta.ReadIndex(ctx); err != nil {
 		return nil, err
@@ -190,12 +189,12 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 	return c.remove(ctx, cmd)
 }
 
-// placeAttempts is how often proposeShards places the shards of one command.
+// placeAttempts limits how many times proposeShards places the shards of one command.
 const placeAttempts = 3
 
-// proposeShards proposes a command that creates shards. Another command can come between
-// the placement and this one, and stop a broker or end a limit. The metadata then refuses
-// the placement as Stale, and proposeShards places the shards again.
+// proposeShards proposes a command that creates shards. Another command can come between the
+// placement and the commit, and stop a broker or free a quota. The metadata then refuses the
+// placement as Stale, and proposeShards places the shards again.
 func (s *Service) proposeShards(ctx context.Context, cmd *pb.Command) (*pb.CommandResult, error) {
 	for attempt := 1; ; attempt++ {
 		stampCommand(s.Control.Meta.State(), s.Control.Clock.AgreedMs(), cmd)
@@ -206,8 +205,8 @@ func (s *Service) proposeShards(ctx context.Context, cmd *pb.Command) (*pb.Comma
 	}
 }
 
-// VotersWait returns which change of the voters waits, and for what. It returns "" if none
-// waits, or if this node is not the raft leader.
+// VotersWait returns why the next change of the voters must wait. It returns "" if no change waits,
+// or if this node is not the raft leader.
 func (s *Service) VotersWait() string {
 	if c := s.current.Load(); c != nil {
 		if waits := c.votersWait.Load(); waits != nil {
@@ -217,7 +216,7 @@ func (s *Service) VotersWait() string {
 	return ""
 }
 
-// Join adds a node to raft without a vote. The controller promotes it later if it needs
+// Join adds a node to raft without a vote. The controller promotes the node later if raft needs
 // another voter.
 func (s *Service) Join(ctx context.Context, req *pb.JoinRequest) (*pb.JoinResponse, error) {
 	const op = "broker.Join"
@@ -228,8 +227,8 @@ func (s *Service) Join(ctx context.Context, req *pb.JoinRequest) (*pb.JoinRespon
 	}
 	c, err := s.leading(op)
 	if err != nil {
-		// If the raft leader has the caller's node id, the caller can't reach it: it would
-		// call itself. So any node tells the caller that the name is taken.
+		// If the raft leader has the caller's node id, the caller would dial itself instead of the
+		// leader. So any node tells the caller that the name is taken.
 		if leader := s.Control.Meta.Status().LeaderID; leader != "" && raftfsm.NodeOf(leader) == req.NodeId && len(req.DiskId) >= 8 &&
 			leader != raftfsm.ServerID(req.NodeId, req.DiskId) {
 			return nil, nameTaken(req.NodeId)
@@ -283,7 +282,7 @@ func nameTaken(node string) error {
 		"another node with the id %s is alive: start this node with another --node-id, or stop the other one", node)
 }
 
-// Promise binds this node to a founding list, unless it already belongs to a cluster.
+// Promise passes a request for a founding promise to Founding. A lone node refuses.
 func (s *Service) Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.PromiseResponse, error) {
 	if s.Founding == nil {
 		return &pb.PromiseResponse{Detail: "this node already belongs to cluster " + s.Control.ClusterID()}, nil
@@ -327,7 +326,7 @@ func (s *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 		return nil, err
 	}
 	if c := s.current.Load(); c != nil && c.servers != nil {
-		verify, cancel := context.WithTimeout(ctx, link.VerifyTimeout) // if this fails, the caller gets what this node remembers
+		verify, cancel := context.WithTimeout(ctx, link.VerifyTimeout) // on failure, the caller gets what this node remembers
 		state, err := c.control.Newest(verify)
 		cancel()
 		if err == nil && c.control.Meta.IsLeader() {

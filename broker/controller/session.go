@@ -25,8 +25,7 @@ func (c *controller) open(node string, incarnation uint64) *brokerSession {
 	return &brokerSession{controller: c, node: node, incarnation: incarnation, number: c.lastSession}
 }
 
-// ended tells the detector that a session has ended, unless the node has already begun
-// another one.
+// ended tells the detector that a session has ended, unless the node has already begun a new session.
 func (s *brokerSession) ended() {
 	if s == nil {
 		return
@@ -44,7 +43,6 @@ func (s *brokerSession) ended() {
 	}
 }
 
-// answerBeat passes a beat to the detector and returns the answer.
 func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, error) {
 	const op = "broker.Session"
 	state := c.control.Meta.State()

@@ -18,9 +18,9 @@ const (
 	maxTransitionDelay = time.Minute
 )
 
-// stampCommand adds what only the raft leader can decide: the time, and the brokers of
-// new shards. Applying a command must give the same result on all nodes, so it can't
-// decide this.
+// stampCommand adds what only the raft leader can decide: the time, and the brokers of new shards.
+// Applying a command must produce the same result on all nodes, so the state machine can't choose
+// these values.
 func stampCommand(state *metadata.State, nowMs int64, c *pb.Command) {
 	c.TimeMs, c.TimeMayJump = nowMs, link.AllWillHave(state, c, metadata.FeatureGaps)
 	link.ClearUnknown(state, c)
@@ -28,7 +28,7 @@ func stampCommand(state *metadata.State, nowMs int64, c *pb.Command) {
 	switch op := c.GetOp().(type) {
 	case *pb.Command_CreateStream:
 		op.CreateStream.Placement = nil
-		if !state.RefusesStream(c) { // a placement can have megabytes, and would stay in raft's log
+		if !state.RefusesStream(c) { // a placement can take megabytes, and would stay in raft's log
 			op.CreateStream.Placement = placeShards(state, int(op.CreateStream.ShardCount))
 		}
 		op.CreateStream.TransitionAfterMs = min(op.CreateStream.TransitionAfterMs, latest)
@@ -48,9 +48,9 @@ func stampCommand(state *metadata.State, nowMs int64, c *pb.Command) {
 	}
 }
 
-// placeShards returns the brokers that get the replicas of each new shard. It returns nil
-// if only one of several brokers is live, and the metadata then refuses the command. Otherwise
-// the shards would acknowledge records that only one disk has (I1).
+// placeShards returns the brokers that get the replicas of each new shard. It returns nil if fewer
+// than two brokers are live and another is expected back. The metadata then refuses the command.
+// Otherwise the shards would acknowledge records that only one disk has (I1).
 func placeShards(state *metadata.State, shards int) []*pb.ReplicaNodes {
 	brokers := loads(state)
 	if len(brokers) < 2 && slices.ContainsFunc(state.Brokers(), expectedBack) {
@@ -72,7 +72,7 @@ func expectedBack(b *pb.Broker) bool {
 	return !b.Draining && (b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_STOPPING)
 }
 
-// loads returns the live brokers with their counts of replicas and leaderships.
+// loads returns the live brokers with their counts of replicas and preferred leaderships.
 func loads(state *metadata.State) []placement.Broker {
 	at := make(map[string]int)
 	var live []placement.Broker

@@ -146,9 +146,9 @@ func fill(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 	}
 }
 
-// TestTimeMayJumpWhenAllKnowGaps checks that commands may make gaps as soon as all
-// brokers know them. That includes the registration of the last broker. So if the whole
-// cluster was down for long and is updated, no records expire because of that time.
+// TestTimeMayJumpWhenAllKnowGaps checks that commands may record time gaps as soon as all brokers
+// have FeatureGaps. That includes the registration of the last broker. So if the whole cluster was
+// down for a long time and is updated, no records expire because of that time.
 func TestTimeMayJumpWhenAllKnowGaps(t *testing.T) {
 	register := func(node string, level uint32) *pb.Command {
 		return &pb.Command{TimeMs: 1, Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{

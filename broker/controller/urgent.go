@@ -8,9 +8,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// urgentPlan is the part of fullPlan for which somebody waits: the commands for stopping
-// brokers, and the next step of streams that are being created, changed or deleted. It only
-// looks at the shards of these streams, so its cost does not grow with the cluster.
+// urgentPlan returns the part of fullPlan that callers wait for: the commands for stopping brokers,
+// and the next step of streams that are being created, changed or deleted. It only looks at the
+// shards of these streams, so its cost does not grow with the cluster.
 func urgentPlan(state *metadata.State, view planView, changing []uint64) planned {
 	p := newPlanner(state, view)
 	p.beginStops()
@@ -20,8 +20,8 @@ func urgentPlan(state *metadata.State, view planView, changing []uint64) planned
 	return planned{commands: p.commands(), next: p.next}
 }
 
-// changing has the ids of the streams that are being created, changed or deleted, or that
-// have a consumer which is being created or deleted.
+// changing tracks the ids of the streams that are being created, changed or deleted, or that have a
+// consumer which is being created or deleted.
 type changing struct {
 	seen    *metadata.State
 	streams map[uint64]bool

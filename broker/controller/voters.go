@@ -23,12 +23,12 @@ const (
 	voterSwapPatience = 2 * time.Second
 	// voterPause is the shortest time between two changes of the voters.
 	voterPause = time.Second
-	// voterTimeout is how long a change may take.
+	// voterTimeout limits one change of the voters.
 	voterTimeout = 10 * time.Second
 )
 
-// voterKeeper remembers since when nodes have been alive or silent. From that, package
-// placement decides which node should vote.
+// voterKeeper remembers how long each node has been alive or silent. Package placement uses these
+// times to decide which nodes should vote.
 type voterKeeper struct {
 	since map[string]aliveSince
 }
@@ -60,13 +60,12 @@ func (k voterKeeper) has(node string, alive bool, now time.Time, patience time.D
 	return known && s.alive == alive && now.Sub(s.at) >= patience
 }
 
-// members returns raft's servers, as package placement needs them. self is the raft
-// leader.
+// members returns raft's servers, as package placement needs them. self is the raft leader.
 //
-// A node whose disk was replaced has two servers for a while (I18). The metadata has the
-// disk that the node registered last. A server with another disk belongs to the previous
-// disk, or to a new disk that has joined and not registered yet. If the node is alive, it
-// runs on its registered disk, so the other server belongs to the previous one.
+// A node whose disk was replaced has two servers for a while (I18). The metadata has the disk that
+// the node registered last. A server with another disk belongs to the previous disk, or to a new
+// disk that has joined and not registered yet. If the node is alive, it runs on its registered
+// disk, so the other server belongs to the previous disk.
 func (k voterKeeper) members(now time.Time, self string, broker func(node string) *pb.Broker, servers []raftfsm.Server) []placement.Member {
 	registered := func(s raftfsm.Server) bool {
 		b := broker(s.NodeID)
@@ -123,7 +122,6 @@ func (c *controller) observeVoters(now time.Time, state *metadata.State, servers
 	c.voters.observe(now, alive)
 }
 
-// nextVoters returns the next change of the voters.
 func (c *controller) nextVoters(now time.Time, state *metadata.State) placement.VoterChange {
 	servers := c.servers.Servers()
 	c.mu.Lock()
@@ -157,8 +155,8 @@ func (c *controller) keepVoters(ctx context.Context, now time.Time, state *metad
 	})
 }
 
-// changeVoters makes the next change of the voters. It decides again which one, because
-// only the lock ensures that no broker is removed meanwhile.
+// changeVoters makes the next change of the voters. It chooses the change again, because only the
+// lock ensures that no broker is removed meanwhile.
 func (c *controller) changeVoters(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, voterTimeout)
 	defer cancel()
@@ -224,7 +222,7 @@ func (c *controller) remove(ctx context.Context, cmd *pb.Command) (*pb.CommandRe
 	node, state, servers := cmd.GetRemoveBroker().NodeId, c.control.Meta.State(), c.servers.Servers()
 	b := state.Broker(node)
 	// Only raft knows the servers of previous disks, and of a broker that joined but never
-	// registered. If a previous disk still has a vote, changeVoters removes it.
+	// registered. If a previous disk still has a vote, changeVoters removes its server.
 	var unregistered []string
 	for _, s := range servers {
 		if s.NodeID == node && (b == nil || !s.Voter && s.ID != raftfsm.ServerID(node, b.DiskId)) {
@@ -232,7 +230,7 @@ func (c *controller) remove(ctx context.Context, cmd *pb.Command) (*pb.CommandRe
 		}
 	}
 	if _, result := state.Apply(state.Index()+1, cmd); result.Error != pb.ErrorKind_ERROR_KIND_NONE && (b != nil || len(unregistered) == 0) {
-		return result, nil // if it were proposed, a newer state could accept it without the check below
+		return result, nil // a newer state could accept a proposal without the check below
 	}
 	c.mu.Lock()
 	waits := placement.RemovalWaits(c.voters.members(time.Now(), c.control.Node, state.Broker, servers), stream.NodeID(node))

@@ -14,8 +14,8 @@ import (
 	"shardstream/raftfsm"
 )
 
-// voterWorld has a voterKeeper and a raft configuration that follows it. A node's name is a
-// letter and its zone.
+// voterWorld has a voterKeeper and a raft configuration that follows it. A node's name is a letter
+// followed by the node's zone.
 type voterWorld struct {
 	keeper  voterKeeper
 	now     time.Time
@@ -31,7 +31,6 @@ func newVoterWorld() *voterWorld {
 
 func diskOf(node string, n int) string { return fmt.Sprintf("%08d-%s", n, node) }
 
-// add adds a live node with a raft server.
 func (w *voterWorld) add(node string, voter bool) {
 	w.brokers[node] = &pb.Broker{NodeId: node, DiskId: diskOf(node, 1), Zone: node[1:], State: stateLive}
 	w.well[node] = true

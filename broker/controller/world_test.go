@@ -29,7 +29,7 @@ type fakeRaft struct {
 	state   *metadata.State
 	changed chan struct{}
 	leader  string
-	ready   time.Time // when the leader has all entries that were committed before
+	ready   time.Time // when the new leader has applied all earlier commits
 	term    uint64
 	// before and after are called before and after a command is applied, if they are set.
 	// An error fails the proposal.
@@ -41,7 +41,7 @@ func newFakeRaft() *fakeRaft {
 	return &fakeRaft{state: metadata.NewState(), changed: make(chan struct{})}
 }
 
-// becomesReady is the time between the appointment of a leader and ready.
+// becomesReady is how long a newly appointed leader takes to become ready.
 const becomesReady = 30 * time.Millisecond
 
 func (r *fakeRaft) appoint(node string) {
@@ -200,8 +200,8 @@ type controlNode struct {
 	superseded error
 }
 
-// freeze stops the process or continues it, as SIGSTOP and SIGCONT do. Its connections stay
-// open, but it sends no beats and answers none.
+// freeze simulates SIGSTOP or SIGCONT. A frozen node sends no beats and does not answer on new
+// connections. Its connections stay open.
 func (n *controlNode) freeze(on bool) {
 	n.mu.Lock()
 	n.frozen = on
@@ -303,7 +303,6 @@ func (n *controlNode) suspected() int {
 	return n.suspects
 }
 
-// waitThawed blocks while the node is frozen.
 func (n *controlNode) waitThawed() {
 	for {
 		n.mu.Lock()

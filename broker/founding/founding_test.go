@@ -34,8 +34,8 @@ type formWorld struct {
 	writes int                 // durable writes of all nodes so far
 	crash  func(write int, id stream.NodeID) (crash, written bool)
 
-	// dieAfterCall is the probability that a node dies after it has answered a call. At
-	// most 30 nodes die so.
+	// dieAfterCall is the probability that a node dies after it has answered a call. At most 30
+	// nodes die this way.
 	dieAfterCall float64
 	diedSo       int
 	loseDisk     float64 // probability that a crash costs the disk; only before a cluster is formed
@@ -53,7 +53,7 @@ type formNode struct {
 	disk    formDisk
 	facts   member.Facts
 	told    []toldFacts                     // everything that the node ever published, by time
-	delay   map[stream.NodeID]time.Duration // by which this node gets the facts of another one
+	delay   map[stream.NodeID]time.Duration // how late this node receives each other node's facts
 	running *Node
 	die     context.CancelFunc
 	changed chan struct{}
@@ -156,7 +156,7 @@ func (n *formNode) live(ctx context.Context, die context.CancelFunc) error {
 	w.mu.Lock()
 	n.admits = true
 	w.mu.Unlock()
-	// Raft brings the first command only if the cluster was formed.
+	// Raft delivers the first command only if the cluster was formed.
 	for {
 		w.mu.Lock()
 		_, formed := w.formed[at.ClusterID]
@@ -466,9 +466,9 @@ func TestFormingAfterALostDisk(t *testing.T) {
 	}
 }
 
-// TestLostFounderFreesNobodyFromAFoundedCluster asks a node whether it has something of a
-// cluster whose founder has lost its disk after it formed the cluster. If the node has
-// something, nobody may leave the list, because a second cluster could result.
+// TestLostFounderFreesNobodyFromAFoundedCluster asks a node whether it has state of a cluster whose
+// founder has lost its disk after it formed the cluster. If the node has such state, no node may
+// leave the list, because a second cluster could result.
 func TestLostFounderFreesNobodyFromAFoundedCluster(t *testing.T) {
 	list := foundingList("x", "a", "b", "c")
 	for _, c := range []struct {
@@ -490,7 +490,7 @@ func TestLostFounderFreesNobodyFromAFoundedCluster(t *testing.T) {
 	}
 }
 
-// foundingList returns a list of nodes with disks d-ID.
+// foundingList returns a promise in which each node's disk id is "d-" plus its node id.
 func foundingList(cluster string, ids ...string) *promise {
 	p := &promise{ClusterID: cluster}
 	for _, id := range ids {

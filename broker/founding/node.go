@@ -1,5 +1,5 @@
-// Package founding finds the cluster that a node belongs to. If there is none, nodes form a
-// new one together, exactly once.
+// Package founding finds the cluster that a node belongs to. If there is none, nodes form a new
+// cluster together, exactly once.
 package founding
 
 import (
@@ -45,17 +45,16 @@ const (
 	callTimeout = 2 * time.Second
 	remindEvery = 30 * time.Second // how often Find repeats a log line while it waits
 	callsAtOnce = 16
-	// idTakenLimit is how long this node keeps asking a cluster that refuses it because
-	// another living node has the same id. At first, that may be this node's own previous
-	// process, whose end the cluster has not noticed yet.
+	// idTakenLimit is how long this node keeps asking a cluster that refuses it because another
+	// live node has the same id. At first, the other node may be this node's own previous process,
+	// whose end the cluster has not noticed yet.
 	idTakenLimit = 5 * time.Second
 )
 
-// Node finds the cluster that this node belongs to, or forms one with others by the rules
-// of rules.go. It lives as long as the broker, because other nodes may still ask for its
-// promise.
+// Node finds the cluster that this node belongs to, or forms a cluster with other nodes by the rules of
+// rules.go. It lives as long as the broker, because other nodes may still ask for its promise.
 type Node struct {
-	// Set once.
+	// These fields are set once, except that tellGossip updates self under mu.
 	self   member.Facts
 	gossip Gossip
 	peers  peers
@@ -63,12 +62,12 @@ type Node struct {
 	logger *slog.Logger
 	wake   chan struct{} // capacity 1; Promise sends a value when it has changed the promise
 
-	// idTakenSince is when a cluster first refused this node because a living node has the
-	// same id; zero if it does not. Only Find uses it.
+	// idTakenSince is when a cluster first refused this node because a live node has the same id;
+	// zero if the last attempt met no such refusal. Only Find uses it.
 	idTakenSince time.Time
 
 	mu      sync.Mutex
-	cluster string // the node's cluster; empty if it never had one
+	cluster string // empty if the node never had a cluster
 	hasRaft bool   // the disk has raft state
 	promise *promise
 	forming bool // this node forms the cluster of its list, and can't give up the list any more
@@ -82,11 +81,10 @@ type Place struct {
 	Bootstrap []*pb.Founder
 }
 
-// Config is the configuration of a Node.
 type Config struct {
 	Self    member.Facts
 	Dir     string // the data directory
-	Cluster string // empty if the node never had one
+	Cluster string // empty if the node never had a cluster
 	HasRaft bool   // the disk has raft state
 	Gossip  Gossip
 	Conns   *link.Conns
@@ -208,8 +206,8 @@ func (f *Node) perform(ctx context.Context, step step, members []member.Member) 
 	return nil, "", nil
 }
 
-// resume returns the cluster of the raft state on the disk. The cluster id is missing if
-// the process crashed after it wrote raft's first configuration; then it is the promise's.
+// resume returns the cluster of the raft state on the disk. The cluster id is missing if the process
+// crashed after it wrote raft's first configuration; resume then takes the id from the promise.
 func (f *Node) resume() (*Place, string, error) {
 	f.mu.Lock()
 	cluster := f.cluster
@@ -232,7 +230,6 @@ func (f *Node) Formed(cluster string) error {
 	return errors.Join(f.formed(cluster), f.tellGossip())
 }
 
-// formed saves the cluster id.
 func (f *Node) formed(cluster string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -246,7 +243,7 @@ func (f *Node) formed(cluster string) error {
 	return nil
 }
 
-// Joined removes the promise. The caller has got the cluster's first command from raft.
+// Joined removes the promise. The caller has received the cluster's first command from raft.
 func (f *Node) Joined() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -266,7 +263,7 @@ func (f *Node) abandon() error {
 	return f.clearPromiseLocked()
 }
 
-// join asks the nodes of a cluster to admit this node. Only the raft leader can do so.
+// join asks the nodes of a cluster to admit this node. Only the raft leader can admit nodes.
 func (f *Node) join(ctx context.Context, cluster string, members []member.Member) (*Place, string, error) {
 	req := &pb.JoinRequest{NodeId: string(f.self.NodeID), DiskId: f.self.DiskID, RaftAddress: f.self.Raft, FeatureLevel: link.FeatureLevel}
 	f.mu.Lock()
@@ -314,8 +311,8 @@ func (f *Node) join(ctx context.Context, cluster string, members []member.Member
 	return nil, why, nil
 }
 
-// found binds this node to its list if necessary, and asks the other nodes for their
-// promises. When it has all, this node may form the cluster.
+// found binds this node to its list if necessary, and asks the other nodes for their promises. Once
+// all have promised, this node may form the cluster.
 func (f *Node) found(ctx context.Context, list []*pb.Founder, members []member.Member) (*Place, string, error) {
 	p, err := f.bind(list)
 	if err != nil || p == nil {
@@ -336,8 +333,8 @@ func (f *Node) found(ctx context.Context, list []*pb.Founder, members []member.M
 	return &Place{ClusterID: p.ClusterID, Bootstrap: p.voters()}, "", nil
 }
 
-// bind returns this node's own list. If the node is not bound to any, bind saves the given
-// one. It returns nil if the node has become bound to another node's list.
+// bind returns this node's own list. If the node is not bound yet, bind saves the given list. It
+// returns nil if the node has become bound to another node's list.
 func (f *Node) bind(list []*pb.Founder) (*promise, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -397,15 +394,14 @@ func (f *Node) askAll(ctx context.Context, p *promise, members []member.Member, 
 // promised accepts a node that is bound to the list and has no cluster.
 func promised(answer *pb.PromiseResponse, err error) bool { return err == nil && answer.Promised }
 
-// unfounded accepts a node that has nothing of the list's cluster. Stale means that the
-// node has another disk now.
+// unfounded accepts a node that has no state of the list's cluster. Stale means that the node has
+// another disk now.
 func unfounded(answer *pb.PromiseResponse, err error) bool {
 	return errors.Is(err, stream.Stale) || err == nil && (answer.Promised || answer.Outside)
 }
 
-// askFounder removes the promise if the cluster of the list will never be formed, because
-// its founder has given up the list or lost its disk. If the promise must stay, why has the
-// reason for the log; it can be empty.
+// askFounder removes the promise if the cluster of the list will never be formed, because its founder
+// has given up the list or lost its disk. If the promise must stay, why may hold a reason for the log.
 func (f *Node) askFounder(ctx context.Context, members []member.Member) (why string, err error) {
 	f.mu.Lock()
 	p := f.promise
@@ -439,7 +435,6 @@ func (f *Node) askFounder(ctx context.Context, members []member.Member) (why str
 	return "", f.clearPromiseLocked()
 }
 
-// clearPromiseLocked removes the promise. f.mu is held.
 func (f *Node) clearPromiseLocked() error {
 	if err := f.store.ClearPromise(); err != nil {
 		return fmt.Errorf("can't remove the founding list: %w", err)
@@ -448,9 +443,8 @@ func (f *Node) clearPromiseLocked() error {
 	return nil
 }
 
-// Promise answers a founder that asks for this node's promise, or another node on the list
-// that asks whether this founder has given up the list. If the answer is a new promise, it
-// is durable before Promise returns.
+// Promise answers a founder that asks for this node's promise, or another node on the list that
+// asks whether this founder has given up the list. A new promise is durable before Promise returns.
 func (f *Node) Promise(_ context.Context, req *pb.PromiseRequest) (*pb.PromiseResponse, error) {
 	asked := &promise{ClusterID: req.GetClusterId(), Founders: req.GetFounders()}
 	members, _ := f.gossip.Watch()

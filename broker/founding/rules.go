@@ -34,7 +34,7 @@ import (
 // promise is the founding list that a node is bound to.
 type promise struct {
 	ClusterID string        // chosen by the founder
-	Founders  []*pb.Founder // by node id; the first is the founder
+	Founders  []*pb.Founder // sorted by node id; the first is the founder
 }
 
 func (p *promise) founder() *pb.Founder { return p.Founders[0] }
@@ -65,7 +65,6 @@ func (p *promise) votes(id stream.NodeID) bool {
 	return slices.ContainsFunc(p.voters(), func(f *pb.Founder) bool { return f.NodeId == string(id) })
 }
 
-// valid returns an error if the list is malformed.
 func (p *promise) valid() error {
 	if p.ClusterID == "" || len(p.Founders) == 0 {
 		return fmt.Errorf("a founding list has a cluster id and nodes")
@@ -84,10 +83,10 @@ func (p *promise) valid() error {
 // view is what a node knows when it decides its next step.
 type view struct {
 	self       member.Facts
-	cluster    string          // the node's cluster; empty if it never had one
-	hasRaft    bool            // its disk has raft state
+	cluster    string          // empty if the node never had a cluster
+	hasRaft    bool            // the disk has raft state
 	promise    *promise        // nil if the node is bound to no list
-	members    []member.Member // by node id; may include this node
+	members    []member.Member // sorted by node id; may include this node
 	seedsTried bool            // all seeds have been tried once
 	stable     bool            // the members have not changed for settleTime
 }
@@ -100,12 +99,11 @@ const (
 	stepJoin                  // ask the cluster's raft leader for admission
 	stepVote                  // start as a voter of the new cluster; its raft leader connects to this node
 	stepFound                 // ask all nodes on the list for their promise, then form the cluster
-	stepAbandon               // give up this node's own list for ever
+	stepAbandon               // give up this node's own list forever
 	stepAwait                 // wait for the founder, and ask whether it has given up the list
 	stepBroken                // stop, because an operator must act
 )
 
-// step is what a node does next.
 type step struct {
 	action  action
 	cluster string        // for stepJoin and stepVote
@@ -167,8 +165,8 @@ func (v view) stepWithPromise(formed string) step {
 			case f != nil && m.DiskID != f.DiskId:
 				return step{action: stepAbandon, why: fmt.Sprintf("node %s has come back with another disk", m.NodeID)}
 			case m.Founding != "" && m.Founding != p.ClusterID && m.Founder < v.self.NodeID:
-				// The two lists may share a node although neither founder is on the
-				// other's list. So one of them must give way, which is always safe.
+				// The two lists may share a node although neither founder is on the other's list.
+				// So one founder must give way, which is always safe.
 				return step{action: stepAbandon, why: fmt.Sprintf("node %s is already founding a cluster", m.Founder)}
 			}
 		}
@@ -219,8 +217,8 @@ func (v view) stepWithoutPromise() step {
 	return step{action: stepFound, list: list, why: "founding a cluster of " + names(list)}
 }
 
-// clustersSeen returns the cluster that living members have, empty if they have none. If
-// they have several clusters, it returns a message for the operator instead.
+// clustersSeen returns the cluster that live members belong to, or "". If they belong to several
+// clusters, it returns a message for the operator instead.
 func clustersSeen(members []member.Member) (cluster, conflict string) {
 	var first member.Member
 	for _, m := range members {
@@ -235,11 +233,11 @@ func clustersSeen(members []member.Member) (cluster, conflict string) {
 	return first.ClusterID, ""
 }
 
-// answerTo returns this node's answer to a request for its promise. If keep is not nil, the
-// node must save it as its promise before it answers. forming is Node.forming.
+// answerTo returns this node's answer to a request for its promise. If keep is not nil, the node
+// must save keep as its promise before it answers. forming is Node.forming.
 func answerTo(v view, forming bool, asked *promise) (answer *pb.PromiseResponse, keep *promise, err error) {
 	const op = "broker.Promise"
-	// Raft state without a cluster id may be that of the asked cluster.
+	// Raft state without a cluster id may belong to the cluster in the request.
 	outside := v.cluster != asked.ClusterID && (v.cluster != "" || !v.hasRaft)
 	no := func(format string, args ...any) (*pb.PromiseResponse, *promise, error) {
 		return &pb.PromiseResponse{Detail: fmt.Sprintf(format, args...), Outside: outside}, nil, nil

@@ -17,29 +17,27 @@ const (
 	exactFor   = 30 * time.Second
 )
 
-// Clock returns the cluster's time.
+// Clock keeps the cluster's time.
 //
-// The raft leader reports the agreed time, which is the median of all brokers' clocks. On a
-// lone node, it is the node's own clock. The agreed time can be wrong, and it can jump. So
-// a
-// node follows a jump only when the metadata has it: the raft leader stamps commands with
-// the agreed time, and the metadata stores a jump as a gap (metadata/time.go). Until then,
-// the node's time continues by its monotonic clock (I17). That can last for days, because a
-// node that has lost the raft leader may still serve shards, and new records must not look
-// older than they are.
+// The raft leader reports the agreed time, which is the median of all brokers' clocks. On a lone
+// node, the agreed time is the node's own clock. The agreed time can be wrong, and it can jump. So
+// a node follows a jump only when the metadata records it: the raft leader stamps commands with the
+// agreed time, and the metadata stores a jump as a gap (metadata/time.go). Until then, the node's
+// time continues by its monotonic clock (I17). That can last for days, because a node that has lost
+// the raft leader may still serve shards, and new records must not look older than they are.
 type Clock struct {
 	Wall  func() int64         // this node's clock, Unix ms
 	Since func() time.Duration // a clock that never jumps
 	Lone  bool                 // there is no other broker
-	// Metadata returns the time in the metadata (Unix ms, 0 if it has none yet), and whether
-	// the metadata stores jumps. It does not until all brokers are updated. Its time is then
-	// also refreshed too rarely, so the node follows the agreed time.
+	// Metadata returns the time in the metadata (Unix ms, 0 if it has none yet), and whether the
+	// metadata stores jumps. Until all brokers are upgraded, the metadata stores no jumps and its
+	// time is refreshed too rarely, so the node follows the agreed time.
 	Metadata func() (ms int64, storesJumps bool)
 
 	mu       sync.Mutex
 	known    bool          // whether the raft leader has reported the agreed time
 	agreedMs int64         // the agreed time at agreedAt
-	agreedAt time.Duration // by Since
+	agreedAt time.Duration // a reading of Since
 	// ahead is the cluster's time minus Since, in ms, without jumps that the metadata does
 	// not have.
 	ahead  int64
@@ -55,8 +53,8 @@ func NewClock() *Clock {
 	}
 }
 
-// observe stores the agreed time from an answer of the raft leader. sent is when the
-// question was sent, by Since. clusterMs is 0 if the raft leader does not know the time.
+// observe stores the agreed time from the raft leader's answer to a beat. sent is the reading of
+// Since when the beat left. clusterMs is 0 if the raft leader does not know the time.
 func (c *Clock) observe(clusterMs int64, sent time.Duration) {
 	if clusterMs == 0 {
 		return
@@ -71,12 +69,10 @@ func (c *Clock) observe(clusterMs int64, sent time.Duration) {
 	c.known, c.agreedMs, c.agreedAt = true, clusterMs, sent+trip/2
 }
 
-// ClusterMs returns the cluster's time now, Unix ms. Only the stamps of commands use
-// AgreedMs instead.
+// ClusterMs returns the cluster's current time in Unix ms.
 func (c *Clock) ClusterMs() int64 { return c.ClusterMsBy(c.Metadata()) }
 
-// ClusterMsBy returns the cluster's time now for a caller that uses the metadata of the
-// given time.
+// ClusterMsBy returns ClusterMs for a particular metadata state. The arguments come from TimeOf.
 func (c *Clock) ClusterMsBy(metadataMs int64, storesJumps bool) int64 {
 	agreed, continued := c.times(metadataMs)
 	if storesJumps {
@@ -85,9 +81,9 @@ func (c *Clock) ClusterMsBy(metadataMs int64, storesJumps bool) int64 {
 	return agreed
 }
 
-// ExpiryMs returns the time that decides which records have expired, for a caller that uses
-// the metadata of the given time. It is at most metadata.MaxStep ahead of that metadata,
-// because the next command may show that the time between them is a gap.
+// ExpiryMs returns the time that decides which records have expired, in Unix ms. If the metadata
+// stores jumps, the result is at most metadata.MaxStep ahead of metadataMs, because the next
+// command may show that the time in between is a gap.
 func (c *Clock) ExpiryMs(metadataMs int64, storesJumps bool) int64 {
 	now := c.ClusterMsBy(metadataMs, storesJumps)
 	if storesJumps {
@@ -96,7 +92,7 @@ func (c *Clock) ExpiryMs(metadataMs int64, storesJumps bool) int64 {
 	return now
 }
 
-// AgreedMs returns the agreed time. Only the raft leader may use it, to stamp commands.
+// AgreedMs returns the agreed time in Unix ms. Only the raft leader may use it, to stamp commands.
 func (c *Clock) AgreedMs() int64 {
 	metadataMs, _ := c.Metadata()
 	agreed, _ := c.times(metadataMs)
@@ -145,7 +141,7 @@ func (c *Clock) ArrivalMs() int64 {
 	return max(cluster-clockSlack.Milliseconds(), min(wall, cluster+clockSlack.Milliseconds()))
 }
 
-// Skew returns by how much this node's clock is ahead of the cluster's.
+// Skew returns how far this node's clock is ahead of the cluster's.
 func (c *Clock) Skew() time.Duration {
 	return time.Duration(c.Wall()-c.ClusterMs()) * time.Millisecond
 }

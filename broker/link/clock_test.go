@@ -32,8 +32,8 @@ const (
 	testYear = 365 * 24 * testHour
 )
 
-// A node that has just started does not know the agreed time yet. It must not use its own
-// clock instead (I17).
+// TestTimeContinuesFromMetadataUntilLeaderReportsIt_I17 checks that a node does not use its own
+// clock while it waits for the agreed time after a start.
 func TestTimeContinuesFromMetadataUntilLeaderReportsIt_I17(t *testing.T) {
 	for _, wrong := range []int64{-testYear, 0, testYear} {
 		f := newFakeClock()
@@ -52,8 +52,8 @@ func TestTimeContinuesFromMetadataUntilLeaderReportsIt_I17(t *testing.T) {
 	}
 }
 
-// After an outage, new records must not look older than they are, even before the nodes
-// agree on the time. But a clock that is wrong by days must not count (I20).
+// TestArrivalsAfterAnOutage_I20 checks that after an outage, new records do not look older than they
+// are, even before the nodes agree on the time. But a clock that is wrong by days must not count (I20).
 func TestArrivalsAfterAnOutage_I20(t *testing.T) {
 	for _, c := range []struct{ outage, want time.Duration }{
 		{0, 0},
@@ -70,8 +70,8 @@ func TestArrivalsAfterAnOutage_I20(t *testing.T) {
 	}
 }
 
-// After an outage of days, the agreed time may be the first time that a node hears. It must
-// not follow that jump before the metadata does.
+// TestAgreedTimeAfterLongOutage_I17 reports the agreed time to a node that was down for days. The
+// node must not follow the jump before the metadata does.
 func TestAgreedTimeAfterLongOutage_I17(t *testing.T) {
 	f := newFakeClock()
 	f.noted = f.ms
@@ -82,8 +82,8 @@ func TestAgreedTimeAfterLongOutage_I17(t *testing.T) {
 	}
 }
 
-// A node follows the agreed time only when the metadata has it, as time that the cluster
-// has lived or as a gap (I17).
+// TestAgreedTimeCountsWhenTheMetadataHasIt_I17 checks that a node follows a forward jump of the
+// agreed time only after the metadata has recorded the jump.
 func TestAgreedTimeCountsWhenTheMetadataHasIt_I17(t *testing.T) {
 	for _, lone := range []bool{false, true} {
 		f := newFakeClock()
@@ -119,9 +119,9 @@ func TestAgreedTimeCountsWhenTheMetadataHasIt_I17(t *testing.T) {
 	}
 }
 
-// A raft leader of an older release does not refresh the metadata's time in an idle
-// cluster. An updated broker's time must go on anyway. Otherwise, new records could get an
-// arrival time in the past and expire at once.
+// TestTimeGoesOnWithOlderLeader_I17 simulates a raft leader of an older release, which does not
+// refresh the metadata's time in an idle cluster. An updated broker's time must advance anyway.
+// Otherwise, new records could get an arrival time in the past and expire at once.
 func TestTimeGoesOnWithOlderLeader_I17(t *testing.T) {
 	f := newFakeClock()
 	f.noted = f.ms
@@ -133,9 +133,10 @@ func TestTimeGoesOnWithOlderLeader_I17(t *testing.T) {
 	}
 }
 
-// A broker can serve shards for days without the raft leader, if their whole in-sync sets
-// are on its side of a partition. If its time stood still, its records would expire too
-// early, and gateways would refuse requests because of their date.
+// TestTimeGoesOnWithoutTheRaftLeader_I17 checks that an isolated broker's time advances. A broker
+// can serve shards for days without the raft leader, if their whole in-sync sets are on its side of
+// a partition. If its time stood still, its records would expire too early, and gateways would
+// refuse requests because of their date.
 func TestTimeGoesOnWithoutTheRaftLeader_I17(t *testing.T) {
 	f := newFakeClock()
 	f.noted = f.ms
@@ -148,7 +149,8 @@ func TestTimeGoesOnWithoutTheRaftLeader_I17(t *testing.T) {
 	}
 }
 
-// A wrong clock moves arrival times by at most a second.
+// TestWrongClockIsHeldToTheClusters_I20 checks that a wrong clock moves arrival times by at most a
+// second.
 func TestWrongClockIsHeldToTheClusters_I20(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	for _, jump := range []time.Duration{-year, -time.Hour, -1500 * time.Millisecond, -300 * time.Millisecond, 0, 300 * time.Millisecond, 1500 * time.Millisecond, time.Hour, year} {

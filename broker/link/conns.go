@@ -28,9 +28,8 @@ const (
 // Dialer opens a connection to another broker. Tests replace it.
 type Dialer func(ctx context.Context, address string) (net.Conn, error)
 
-// Conns has the connections of this node to other brokers. For commands and questions about
-// the metadata, it keeps one connection to each broker. Beats and records use separate
-// connections.
+// Conns holds this node's connections to other brokers. For commands and metadata queries, it keeps
+// one connection to each broker. Beats and records use separate connections.
 type Conns struct {
 	dial Dialer
 
@@ -48,9 +47,9 @@ func NewConns(dial Dialer) *Conns {
 	return &Conns{dial: dial, byNode: make(map[string]*nodeConn)}
 }
 
-// To returns the connection to a node when it is ready for calls. An error has Kind
-// Unavailable, which tells the caller that nothing was sent. It comes early enough to try
-// another node before the caller's deadline.
+// To returns the connection to a node when it is ready for calls. An error has Kind Unavailable,
+// which tells the caller that nothing was sent. To waits at most dialTimeout, so that the caller
+// has time to try another node.
 func (c *Conns) To(ctx context.Context, node, address string) (*grpc.ClientConn, error) {
 	const op = "broker.connect"
 	if address == "" {
@@ -113,8 +112,8 @@ func (c *Conns) Close() {
 
 // Open returns a new connection, which dials when it is first used. The caller closes it.
 //
-// Open sets both window sizes, because gRPC would leave the other one at 64 KiB. Its
-// retries are quick, because a broker that restarts is back within a second.
+// Open sets both window sizes, because gRPC would leave an unset window at 64 KiB. The connection
+// redials quickly, because a broker that restarts is back within a second.
 func (c *Conns) Open(address string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -128,8 +127,8 @@ func (c *Conns) Open(address string) (*grpc.ClientConn, error) {
 	)
 }
 
-// DialOnce connects once. Unlike other gRPC connections, this one never dials again, so the
-// caller learns the result of this attempt. The caller calls end.
+// DialOnce connects once. The connection never redials, so the caller learns the result of this
+// attempt. The caller must call end.
 func (c *Conns) DialOnce(ctx context.Context, address string) (conn *grpc.ClientConn, end func(), err error) {
 	raw, err := c.dial(ctx, address)
 	if err != nil {
@@ -148,6 +147,6 @@ func (c *Conns) DialOnce(ctx context.Context, address string) (conn *grpc.Client
 	}
 	return conn, func() {
 		_ = conn.Close()
-		_ = raw.Close() // in case gRPC never used it
+		_ = raw.Close() // in case gRPC never used raw
 	}, nil
 }

@@ -1,5 +1,5 @@
-// Package link connects a node to the raft leader and to other brokers. It sends beats,
-// commands and questions about the metadata, and keeps the cluster's time.
+// Package link connects a node to the raft leader and to other brokers. It sends beats, commands
+// and metadata queries, and keeps the cluster's time.
 package link
 
 import (
@@ -37,11 +37,11 @@ type Controller interface {
 	ReportLoads(context.Context, *pb.LoadReport) (*pb.LoadReportAnswer, error)
 }
 
-// Control sends commands and questions about the metadata to the raft leader. If there is
-// none, it waits. If this node is the raft leader, it calls the controller in this process.
+// Control sends commands and metadata queries to the raft leader. If there is no leader, Control
+// waits. If this node is the raft leader, Control calls the controller in this process.
 //
-// It sends a command again only if the first attempt was not applied, or if the command may
-// be applied twice.
+// Control resends a command only if the first attempt was not applied, or if the command may be
+// applied twice.
 type Control struct {
 	Node      string // this node's id
 	ClusterID func() string
@@ -50,7 +50,7 @@ type Control struct {
 	Conns     *Conns
 	// Address returns a node's gRPC address, empty if it is not known.
 	Address func(node string) string
-	Here    Controller // in this process
+	Here    Controller
 }
 
 const (
@@ -110,7 +110,7 @@ func (c *Control) Newest(ctx context.Context) (*metadata.State, error) {
 	return c.Await(ctx, index)
 }
 
-// Await waits until this node's metadata has an index, and returns it.
+// Await returns this node's metadata once it has reached index.
 func (c *Control) Await(ctx context.Context, index uint64) (*metadata.State, error) {
 	for {
 		state, changed := c.Meta.Watch()
@@ -125,7 +125,6 @@ func (c *Control) Await(ctx context.Context, index uint64) (*metadata.State, err
 	}
 }
 
-// ReportLoads sends a report to the raft leader.
 func (c *Control) ReportLoads(ctx context.Context, report *pb.LoadReport) error {
 	return c.atLeader(ctx, false, func(ctx context.Context, leader string) error {
 		if leader == c.Node {
@@ -151,9 +150,8 @@ func withProposeTimeout(ctx context.Context) (context.Context, context.CancelFun
 	return context.WithTimeout(ctx, ProposeTimeout)
 }
 
-// atLeader calls f with the raft leader until f succeeds, ctx ends, or f returns an error
-// after which it must not run again. If repeat is false, this includes errors that leave
-// the outcome open.
+// atLeader calls f with the raft leader until f succeeds, ctx ends, or f returns an error after which it
+// must not run again. If repeat is false, this includes errors that leave the outcome unknown.
 func (c *Control) atLeader(ctx context.Context, repeat bool, f func(ctx context.Context, leader string) error) error {
 	for {
 		err := c.tryLeader(ctx, repeat, f)
@@ -165,7 +163,7 @@ func (c *Control) atLeader(ctx context.Context, repeat bool, f func(ctx context.
 		default:
 			return err
 		}
-		// Random pauses, so that the brokers do not all ask a new leader at the same time.
+		// The pause is random, so that the brokers do not all ask a new leader at the same time.
 		pause := time.NewTimer(retryPause/2 + rand.N(retryPause))
 		select {
 		case <-ctx.Done():
@@ -211,9 +209,9 @@ func (c *Control) submit(ctx context.Context, leader string, cmd *pb.Command) (*
 	return response.Result, nil
 }
 
-// forwardedKey marks a question that another broker has forwarded. The receiver does not
-// forward it again. Otherwise, two brokers that take each other for the raft leader would
-// send it back and forth.
+// forwardedKey marks a ReadIndex call that another broker has forwarded. The receiver does not
+// forward it again. Otherwise, two brokers that mistake each other for the raft leader would send
+// the call back and forth.
 const forwardedKey = "shardstream-forwarded"
 
 func wasForwarded(ctx context.Context) bool {
@@ -234,10 +232,9 @@ func (c *Control) askIndex(ctx context.Context, leader string) (uint64, error) {
 	return response.Index, nil
 }
 
-// repeatable reports whether a command may be applied twice. Such a command names the
-// incarnation or version for which it was made, so the second time changes nothing.
-// RegisterBroker is not repeatable, because the metadata would take the second one for that
-// of an older disk.
+// repeatable reports whether a command may be applied twice. Most such commands name the incarnation or
+// version for which they were made, so a repeat changes nothing. RegisterBroker is not repeatable,
+// because the metadata would mistake the repeat for the registration of an older disk.
 func repeatable(cmd *pb.Command) bool {
 	switch cmd.GetOp().(type) {
 	case *pb.Command_ReplicasCreated, *pb.Command_MarkSuspect, *pb.Command_FenceBroker, *pb.Command_UnfenceBroker,

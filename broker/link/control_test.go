@@ -15,7 +15,7 @@ import (
 	"shardstream/stream"
 )
 
-// followerOf is the metadata of a node that follows another raft leader.
+// followerOf is the metadata of a node that is a raft follower.
 type followerOf struct {
 	Metadata
 	leading string
@@ -38,8 +38,8 @@ func (o olderLeader) Submit(_ context.Context, r *pb.SubmitRequest) (*pb.SubmitR
 	return &pb.SubmitResponse{Result: &pb.CommandResult{}}, nil
 }
 
-// The first broker that is updated registers at a raft leader of the older release, which
-// refuses a command that has a field it does not know.
+// TestOlderLeaderGetsNoNewerField registers the first upgraded broker with a raft leader of the
+// older release, which refuses a command that has a field it does not know.
 func TestOlderLeaderGetsNoNewerField(t *testing.T) {
 	meta := &followerOf{leading: "b", state: metadata.NewState()}
 	for i, c := range []*pb.Command{

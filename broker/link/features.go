@@ -9,10 +9,9 @@ import (
 	"shardstream/stream"
 )
 
-// During an update, brokers of two releases work together. An older broker stops for good
-// at a command that it does not know, and misapplies a command that has a field it does not
-// know. So nobody proposes such a command until all brokers have registered with the
-// feature level that it needs.
+// During a rolling upgrade, brokers of two releases work together. An older broker stops for good at a
+// command that it does not know, and misapplies a command that has a field it does not know. So nobody
+// proposes such a command until all brokers have registered with the feature level that it needs.
 
 // FeatureLevel is the feature level of this release. Package metadata lists the levels.
 const FeatureLevel = metadata.FeatureGaps
@@ -33,8 +32,8 @@ func AllHave(state *metadata.State, level uint32) bool {
 	return true
 }
 
-// AllWillHave reports whether all brokers will have a feature level when a command is
-// applied. The command may register the last broker that gets it.
+// AllWillHave reports whether all brokers will have a feature level when a command is applied. The
+// command may register the last broker to reach that level.
 func AllWillHave(state *metadata.State, c *pb.Command, level uint32) bool {
 	joins := c.GetRegisterBroker().GetBroker()
 	for _, b := range state.Brokers() {

@@ -19,20 +19,21 @@ import (
 const (
 	// BeatEvery is how often a node sends a beat to the raft leader.
 	BeatEvery = 50 * time.Millisecond
-	// answerTimeout is how long a session continues without an answer. It is long, so that
-	// a raft leader that is only slow keeps its sessions.
+	// answerTimeout is how long a session continues without an answer. The timeout is long, so that
+	// a slow raft leader keeps its sessions.
 	answerTimeout = 2 * time.Second
 	// suspectAfter is the number of refused dials in a row after which a node considers the
 	// raft leader dead.
 	suspectAfter = 2
-	// maxAhead is how many answers wait for the metadata. They cover the read lease.
+	// maxAhead limits the answers that wait for this node's metadata to catch up. That many beats
+	// span one read lease.
 	maxAhead = int(ReadLease / BeatEvery)
 	// VerifyTimeout limits how long the raft leader takes to verify that it still leads.
 	VerifyTimeout = 300 * time.Millisecond
 )
 
-// ReadLease is how long a shard's leader may answer reads after a proof that it still
-// leads. It only limits how old an answer can be: a leader that was replaced cannot commit.
+// ReadLease is how long a shard's leader may answer reads after a proof that it still leads. The
+// lease only limits how old an answer can be: a leader that was replaced cannot commit.
 const ReadLease = 400 * time.Millisecond
 
 // Health is the state of a node that its beats report.
@@ -42,14 +43,13 @@ type Health struct {
 	Stopping bool // an operator has asked the node to stop
 }
 
-// SessionConfig is the configuration of a Session. Its functions must be safe for
-// concurrent use. They must not wait for records or their locks, because a busy node must
-// still send beats.
+// SessionConfig configures a Session. Its functions must be safe for concurrent use. They must not
+// wait for records or their locks, because a busy node must still send beats.
 type SessionConfig struct {
 	Control     *Control
 	Incarnation uint64
 	Health      func() Health
-	// Frame returns the journal's last durable frame; nil if there is no journal.
+	// Frame returns the journal's last durable frame. The field may be nil.
 	Frame func() uint64
 	// LeaderSuspect is called when nothing listens at the raft leader's address.
 	LeaderSuspect func()
@@ -76,16 +76,15 @@ type Session struct {
 	ahead []sentAnswer
 }
 
-// sentAnswer is an answer to a beat.
 type sentAnswer struct {
 	sent  time.Time // when the beat was sent
-	index uint64    // of the raft leader's metadata
+	index uint64    // index of the raft leader's metadata
 }
 
 func NewSession(cfg SessionConfig) *Session { return &Session{cfg: cfg, control: cfg.Control} }
 
-// SinceAnswered returns how long ago the last answered beat was sent. It returns an hour if
-// no beat was answered.
+// SinceAnswered returns how long ago this node sent the last beat whose answer counts (see
+// answered). It returns an hour if there is no such beat.
 func (s *Session) SinceAnswered() time.Duration {
 	if at := s.answered.Load(); at != nil {
 		return time.Since(*at)
@@ -93,7 +92,7 @@ func (s *Session) SinceAnswered() time.Duration {
 	return time.Hour
 }
 
-// Lag returns by how much this process runs late because the CPU is busy.
+// Lag returns this process's recent scheduling delay, which grows when the CPU is busy.
 func (s *Session) Lag() time.Duration { return time.Duration(s.pulse.reported.Load()) }
 
 // Run keeps a session with the raft leader until ctx ends.
@@ -139,8 +138,8 @@ func (s *Session) beatLocally(ctx context.Context) {
 	}
 }
 
-// connect opens a session with the raft leader. It returns when the session breaks or the
-// node no longer leads raft.
+// connect opens a session with the raft leader. It returns when the session breaks or the raft
+// leader changes.
 func (s *Session) connect(ctx context.Context, leader string) error {
 	address := s.control.Address(leader)
 	if address == "" {
@@ -187,7 +186,6 @@ func (b *sentBeats) get(number uint64) (sentBeat, bool) {
 	return s, s.number == number
 }
 
-// exchange sends beats and handles their answers.
 func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leader string, calls grpc.BidiStreamingClient[pb.Beat, pb.BeatAnswer]) error {
 	var sent sentBeats
 	broken := make(chan struct{})
@@ -244,8 +242,8 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 	}
 }
 
-// checkSuperseded ends this process if a session ended because another process has
-// registered as this node. It returns err.
+// checkSuperseded calls Superseded if a session ended because another process has registered as
+// this node. It returns err.
 func (s *Session) checkSuperseded(err error) error {
 	if errors.Is(err, stream.Stale) {
 		s.cfg.Superseded(err)
@@ -317,7 +315,7 @@ func (p *pulse) wait(ctx context.Context, broken <-chan struct{}) pulseEnd {
 	}
 }
 
-// Pause waits for d or until ctx ends. It reports whether ctx still runs.
+// Pause waits for d or until ctx ends. It reports whether ctx is still active.
 func Pause(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -328,11 +326,10 @@ func Pause(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// lagWindow is the number of beats over which the lag is measured. They take 5 s.
+// lagWindow is the number of beats over which the lag is measured. These beats span 5 s.
 const lagWindow = 100
 
-// lagMeter measures how late a goroutine wakes up. It is late if the CPU is busy. It is not
-// safe for concurrent use.
+// lagMeter measures how late a goroutine wakes up. It is not safe for concurrent use.
 type lagMeter struct {
 	late [lagWindow]time.Duration // a ring
 	n    int                      // number of values that were added
@@ -343,7 +340,6 @@ func (m *lagMeter) add(late time.Duration) {
 	m.n++
 }
 
-// p99 returns the 99th percentile of the window.
 func (m *lagMeter) p99() time.Duration {
 	n := min(m.n, lagWindow)
 	if n == 0 {

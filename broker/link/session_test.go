@@ -9,16 +9,16 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// While a node's metadata is older than the raft leader's, the node may have lost shards
-// without knowing it: because it was fenced, or because it is stopping. It must not answer
-// reads then (I12).
+// TestAnswersAheadOfTheMetadataDoNotCount_I12 checks that an answer renews the read lease only once
+// the node's metadata has caught up. Until then, a fenced or stopping node may have lost shards
+// without knowing it.
 func TestAnswersAheadOfTheMetadataDoNotCount_I12(t *testing.T) {
 	meta := &followerOf{}
 	s := NewSession(SessionConfig{Control: &Control{Meta: meta, Clock: NewClock()}, Logger: slog.New(slog.DiscardHandler)})
 	began := time.Now()
 	for i, c := range []struct {
 		answer, index uint64
-		last          int // index of the last answer that counts
+		last          int // position in this table of the last answer that counts
 	}{
 		{answer: 5, index: 5, last: 0},
 		{answer: 7, index: 5, last: 0},
@@ -34,13 +34,12 @@ func TestAnswersAheadOfTheMetadataDoNotCount_I12(t *testing.T) {
 	}
 }
 
-// On a busy cluster, a node's metadata can be behind for as long as commands keep coming.
-// The node must still know when its beats were answered. Otherwise, its records never
-// expire.
+// TestAnswersCountWhileTheMetadataIsBehind keeps a node's metadata behind, as in a busy cluster.
+// The node must still know when its beats were answered. Otherwise, its records never expire.
 func TestAnswersCountWhileTheMetadataIsBehind(t *testing.T) {
 	meta := &followerOf{}
 	s := NewSession(SessionConfig{Control: &Control{Meta: meta, Clock: NewClock()}, Logger: slog.New(slog.DiscardHandler)})
-	const behind = 2 * maxAhead // by how many answers the metadata is behind
+	const behind = 2 * maxAhead // the metadata's lag, in answers
 	const limit = time.Duration(3*behind) * BeatEvery
 	began := time.Now()
 	for i := range 10 * behind {

@@ -15,8 +15,8 @@ import (
 // errorDomain marks a gRPC status that has a stream.Kind.
 const errorDomain = "shardstream"
 
-// codeOf has the gRPC code of each Kind. Several kinds may share a code, because the
-// status's ErrorInfo has the Kind itself.
+// codeOf maps each Kind to a gRPC code. Several kinds may share a code, because the status's
+// ErrorInfo has the Kind itself.
 var codeOf = map[stream.Kind]codes.Code{
 	stream.Internal:      codes.Internal,
 	stream.NotFound:      codes.NotFound,
@@ -35,7 +35,8 @@ var codeOf = map[stream.Kind]codes.Code{
 	stream.Timeout:       codes.DeadlineExceeded,
 }
 
-// ToStatus converts an error to a gRPC status.
+// ToStatus converts an error to a gRPC status that carries its Kind. A cancellation gets no Kind,
+// and an existing status passes unchanged.
 func ToStatus(err error) error {
 	if err == nil {
 		return nil
@@ -60,9 +61,9 @@ func ToStatus(err error) error {
 // Answer converts the error of a service's method with ToStatus.
 func Answer[T any](out T, err error) (T, error) { return out, ToStatus(err) }
 
-// FromStatus converts the error of a call to another broker to an error with a Kind. A
-// status without a Kind comes from gRPC itself, which cannot know whether the call had an
-// effect. Its Kind is Timeout, which means that the outcome is unknown.
+// FromStatus converts the error of a call to another broker to an error with a Kind. A status
+// without a Kind comes from gRPC itself, which cannot know whether the call had an effect. Such a
+// status usually gets Kind Timeout, which means that the outcome is unknown.
 func FromStatus(op string, err error) error {
 	if err == nil {
 		return nil
@@ -80,7 +81,7 @@ func FromStatus(op string, err error) error {
 			}
 		}
 	}
-	if s.Code() == codes.Unimplemented { // from an older broker, so nothing happened
+	if s.Code() == codes.Unimplemented { // an older broker lacks the method, so the call had no effect
 		return stream.Errorf(stream.Unavailable, op, "%s", s.Message())
 	}
 	return stream.Errorf(stream.Timeout, op, "%s: %s", s.Code(), s.Message())

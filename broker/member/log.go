@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// translator writes memberlist's log lines to this program's log. Most get level debug,
-// because this package logs joins, deaths and refusals itself. A line that results from
-// an operator's mistake becomes a warning with advice, at most one a minute.
+// translator writes memberlist's log lines to this program's log. Most lines get the debug level,
+// because this package logs joins, deaths and refusals itself. A line that results from an
+// operator's mistake becomes a warning with advice, at most once a minute for each kind of mistake.
 type translator struct {
 	logger *slog.Logger
 
 	mu   sync.Mutex
-	last map[string]time.Time // when each advice was last logged
+	last map[string]time.Time // when each piece of advice was last logged
 }
 
-// advices maps lines of memberlist to advice for the operator.
+// advices maps memberlist's log lines to advice for the operator.
 var advices = []struct {
 	seen   *regexp.Regexp
 	advice string
@@ -41,7 +41,7 @@ var advices = []struct {
 	},
 }
 
-// Write logs one line of memberlist, "[LEVEL] memberlist: text".
+// Write logs one memberlist line, which has the form "[LEVEL] memberlist: text".
 func (t *translator) Write(line []byte) (int, error) {
 	text := strings.TrimSpace(string(line))
 	for _, a := range advices {
@@ -58,7 +58,7 @@ func (t *translator) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// due reports whether to log an advice now, and records that it was logged.
+// due reports whether the advice may be logged now, and if so records the time.
 func (t *translator) due(advice string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,12 +1,11 @@
-// Package member finds the other nodes by gossip, with hashicorp/memberlist, and learns
-// their addresses, zones and clusters.
+// Package member finds the other nodes by gossip, with hashicorp/memberlist, and learns their
+// addresses, zones and clusters.
 //
-// It is not a failure detector. If a machine has too little CPU time, gossip declares
-// living nodes dead. So nobody may fence, move or delete anything because of a member's
-// State.
+// Gossip is not a failure detector. If a machine has too little CPU time, gossip declares live
+// nodes dead. So nobody may fence, move or delete anything because of a member's State.
 //
-// Each node id has one member, even if several of its processes were seen. Members of
-// another cluster are refused.
+// Each node id has one member, even if several of its processes were seen. Members of another
+// cluster are refused.
 package member
 
 import (
@@ -34,7 +33,6 @@ import (
 // State is a member's state according to gossip. It is not a reason to fence the member.
 type State string
 
-// The states.
 const (
 	Alive State = "alive"
 	Dead  State = "dead" // does not answer
@@ -46,13 +44,13 @@ type Facts struct {
 	NodeID    stream.NodeID
 	DiskID    string
 	Zone      string
-	ClusterID string // the node's current or last cluster; empty if it never had one
+	ClusterID string // the node's current or last cluster; empty if it never had a cluster
 	GRPC      string // HOST:PORT
 	Raft      string // HOST:PORT
 	HTTP      string // HOST:PORT of the admin port; empty if there is none
-	// Founding is the id of the cluster that the node has promised to form with
-	// others, and Founder the node that will create it. Both are empty if there is no
-	// such promise, or if the cluster already exists.
+	// Founding is the id of the cluster that the node has promised to form with others, and Founder
+	// is the node that will create that cluster. Both are empty if there is no such promise, or if
+	// the cluster already exists.
 	Founding string
 	Founder  stream.NodeID
 	Expect   int // value of --bootstrap-expect
@@ -66,8 +64,7 @@ type Member struct {
 	State   State
 }
 
-// Config is the configuration of a Group. Facts.NodeID is required, and either Bind or
-// Transport.
+// Config configures a Group. It needs Facts.NodeID, and either Bind or Transport.
 type Config struct {
 	Facts Facts
 	// Started is the start time of this process in Unix ms; default now. memberlist
@@ -146,7 +143,7 @@ type Group struct {
 	refused map[string]time.Time // when a refusal was last logged, by gossip name
 }
 
-// Open starts to listen, and to join the seeds in the background.
+// Open starts listening, and joins the seeds in the background.
 func Open(cfg Config) (*Group, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -180,8 +177,8 @@ func Open(cfg Config) (*Group, error) {
 	return g, nil
 }
 
-// memberlistConfig returns memberlist's configuration, with its timers for a LAN.
-// Shorter timers would declare living nodes dead more often, and nobody waits for them.
+// memberlistConfig returns memberlist's configuration, with its timers for a LAN. Shorter timers
+// would declare live nodes dead more often, and failover does not depend on these timers.
 func (g *Group) memberlistConfig(ctx context.Context) (*memberlist.Config, error) {
 	conf := memberlist.DefaultLANConfig()
 	conf.Name = g.self
@@ -211,16 +208,15 @@ func (g *Group) memberlistConfig(ctx context.Context) (*memberlist.Config, error
 	return conf, nil
 }
 
-// Self returns this node's own member.
 func (g *Group) Self() Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return Member{Facts: g.facts, Gossip: g.address, Started: g.cfg.Started, State: Alive}
 }
 
-// Members returns all nodes that this process has ever seen, including this one, sorted
-// by node id. If several processes of a node were seen, Members returns the newest of
-// those that are alive, or the newest if none is.
+// Members returns all nodes that this process has ever seen, including this node, sorted by node
+// id. If several processes of a node were seen, Members returns the newest live process, or else
+// the newest stopped process.
 func (g *Group) Members() []Member {
 	members, _ := g.Watch()
 	return members
@@ -256,8 +252,8 @@ func supersedes(a, b Member) bool {
 	return a.Started > b.Started
 }
 
-// UpdateFacts changes this node's facts and sends them to the other nodes. It waits for
-// at most a second until they are sent. Nodes that miss them get them later.
+// UpdateFacts changes this node's facts and sends them to the other nodes. It waits for at most a
+// second for the broadcast. Nodes that miss the broadcast get the facts later.
 func (g *Group) UpdateFacts(change func(*Facts)) error {
 	g.mu.Lock()
 	facts := g.facts
@@ -290,18 +286,18 @@ func (g *Group) Leave(ctx context.Context) error {
 	return nil
 }
 
-// Close stops gossip on this node. If Leave was not called before, the other nodes will
-// consider this one dead.
+// Close stops gossip on this node. If Leave was not called before, the other nodes will consider
+// this node dead.
 func (g *Group) Close() error { return g.close() }
 
 func (g *Group) shutdown() error {
-	g.stop() // first, because it ends the dial that seek may be waiting for
+	g.stop() // first, to end a dial that seek may be waiting for
 	g.wg.Wait()
 	return g.list.Shutdown()
 }
 
-// note updates the member of a process. memberlist calls it while it holds its own lock,
-// so note must neither block nor call memberlist.
+// note records a process's facts and state. memberlist holds its own lock during the call, so note
+// must neither block nor call memberlist.
 func (g *Group) note(n *memberlist.Node, alive bool) {
 	facts, started, leaving, err := decodeFacts(n.Meta)
 	if err != nil {
@@ -451,12 +447,12 @@ func (e events) NotifyUpdate(n *memberlist.Node) { e.note(n, true) }
 
 func (e events) NotifyLeave(n *memberlist.Node) { e.note(n, false) }
 
-// NotifyAlive refuses nodes of another cluster. NotifyMerge is not enough, because a
-// node without a cluster may pass them on.
+// NotifyAlive refuses nodes of another cluster. NotifyMerge is not enough, because a node without a
+// cluster may gossip about such nodes.
 func (a alive) NotifyAlive(n *memberlist.Node) error { return a.admit(n) }
 
-// NotifyMerge refuses to exchange members with a node that knows living nodes of another
-// cluster. Dead ones do not matter: a node without a cluster may know those of several.
+// NotifyMerge refuses to exchange members with a node that knows live nodes of another cluster.
+// Dead nodes do not matter: a node without a cluster may know nodes of several clusters.
 func (m merge) NotifyMerge(peers []*memberlist.Node) error {
 	for _, n := range peers {
 		if n.State != memberlist.StateAlive && n.State != memberlist.StateSuspect {
@@ -469,8 +465,7 @@ func (m merge) NotifyMerge(peers []*memberlist.Node) error {
 	return nil
 }
 
-// listenError wraps an error of listening at an address, with advice if another process
-// uses the port.
+// listenError wraps a listen error, with advice if another process uses the port.
 func listenError(bind string, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) || strings.Contains(err.Error(), "address already in use") {
 		return stream.Errorf(stream.Unavailable, "member.Open", "--gossip-listen %s: another process listens there: stop it, or choose another port", bind)

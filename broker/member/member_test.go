@@ -165,7 +165,7 @@ func TestRestartWithAnotherAddress(t *testing.T) {
 			}
 		}
 		await(t, b, "a=alive b=alive")
-		// When a notices that the old process is dead, it must keep the new one.
+		// When node a notices that the old process is dead, it must keep the new process.
 		time.Sleep(2 * time.Minute)
 		if !moved() {
 			t.Errorf("a sees %+v", a.Members())

@@ -15,9 +15,9 @@ import (
 const (
 	firstPause = 100 * time.Millisecond
 	lastPause  = 5 * time.Second
-	// rejoinEvery is how often a node that has found others tries the seeds again. After
-	// a long partition, two parts of a cluster have forgotten each other, and only the
-	// seeds connect them again.
+	// rejoinEvery is how often, on average, a node that has found others tries the seeds again.
+	// After a long partition, two parts of a cluster have forgotten each other, and only the seeds
+	// connect them again.
 	rejoinEvery   = 15 * time.Second
 	lookupTimeout = 3 * time.Second
 	// warnEvery is the minimum time between two warnings about the same seed.
@@ -133,7 +133,7 @@ func (g *Group) resolve(ctx context.Context, seed string) ([]string, error) {
 	return addresses, nil
 }
 
-// isAlive reports whether a living member has this gossip address.
+// isAlive reports whether a live member has this gossip address.
 func (g *Group) isAlive(address string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -151,7 +151,7 @@ var (
 	errForeign  = fmt.Errorf("%w: another cluster", errRefused)
 )
 
-// explain returns an error that an operator understands for an error of memberlist.
+// explain rewrites a memberlist join error for operators.
 func explain(address string, err error) error {
 	text := err.Error()
 	switch {

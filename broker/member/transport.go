@@ -59,8 +59,8 @@ func listen(ctx context.Context, bind string, logger *log.Logger) (transport, er
 	return t, nil
 }
 
-// ip returns the address to advertise: the bound one, or the machine's private address
-// if the transport listens on all addresses.
+// ip returns the address to advertise: the bound address, or the machine's private address if the
+// transport listens on all addresses.
 func (t transport) ip() (net.IP, error) {
 	if t.bind != nil && !t.bind.IsUnspecified() {
 		return t.bind, nil
@@ -68,8 +68,8 @@ func (t transport) ip() (net.IP, error) {
 	return PrivateIP()
 }
 
-// PrivateIP returns the machine's private address. Nodes on other machines reach this
-// one there by default.
+// PrivateIP returns the machine's private address. A node that listens on all addresses advertises
+// this address by default.
 func PrivateIP() (net.IP, error) {
 	text, err := sockaddr.GetPrivateIP()
 	if err == nil && text == "" {
@@ -95,7 +95,7 @@ func (t transport) DialAddressTimeout(a memberlist.Address, timeout time.Duratio
 	return t.DialTimeout(a.Addr, timeout)
 }
 
-// dialled is a connection that the end of transport.ctx closes.
+// dialled is a connection that closes when transport.ctx ends.
 type dialled struct {
 	net.Conn
 	stop func() bool // detaches the connection from the context

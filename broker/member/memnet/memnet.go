@@ -22,7 +22,7 @@ type Network struct {
 	cut map[[2]string]bool    // by sender and receiver
 }
 
-// Transport returns a new transport that has an address, IP:PORT, until Shutdown.
+// Transport returns a new transport that occupies address (IP:PORT) until Shutdown.
 func (n *Network) Transport(address string) *Transport {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil || net.ParseIP(host) == nil {
@@ -52,8 +52,8 @@ func (n *Network) Cut(from, to string, broken bool) {
 	n.cut[[2]string{from, to}] = broken
 }
 
-// route returns the transport at an address, nil if there is none. reached reports
-// whether the link to it works; if both is set, also the link back.
+// route returns the transport at an address, nil if there is none. reached reports whether the link
+// to that address works, in both directions if both is set.
 func (n *Network) route(from, to string, both bool) (t *Transport, reached bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -76,7 +76,6 @@ func (addr) Network() string { return "memnet" }
 
 func (a addr) String() string { return string(a) }
 
-// FinalAdvertiseAddr returns the transport's own address.
 func (t *Transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	a, err := net.ResolveTCPAddr("tcp", t.address)
 	if err != nil {
@@ -98,12 +97,10 @@ func (t *Transport) WriteTo(b []byte, to string) (time.Time, error) {
 	return now, nil
 }
 
-// WriteToAddress calls WriteTo.
 func (t *Transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	return t.WriteTo(b, to.Addr)
 }
 
-// PacketCh returns the channel of incoming packets.
 func (t *Transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
 // DialTimeout connects to an address. If nobody listens there, it fails at once. If the
@@ -126,12 +123,10 @@ func (t *Transport) DialTimeout(to string, timeout time.Duration) (net.Conn, err
 	}
 }
 
-// DialAddressTimeout calls DialTimeout.
 func (t *Transport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	return t.DialTimeout(to.Addr, timeout)
 }
 
-// StreamCh returns the channel of incoming connections.
 func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
 
 // Shutdown releases the address.

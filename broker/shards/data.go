@@ -40,7 +40,7 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 	for _, b := range req.Batches {
 		size += len(b.Batch)
 	}
-	refusal := s.Host.records.Admit(ctx, size) // the only place that waits for a busy disk
+	refusal := s.Host.records.Admit(ctx, size) // the only call here that blocks on a busy disk
 	for i, b := range req.Batches {
 		if err := s.appendOne(a, i, b, refusal); err != nil {
 			a.end(i, err)
@@ -73,7 +73,7 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 // appendCall collects the outcomes of one Append.
 type appendCall struct {
 	results []appendResult
-	pending atomic.Int32 // batches without an outcome, and 1 until all are passed on
+	pending atomic.Int32 // batches without an outcome, plus 1 until Append has submitted them all
 	done    chan struct{}
 }
 
@@ -130,7 +130,7 @@ func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error)
 	if err != nil {
 		return err
 	}
-	// These writes do not race with the callback, which only writes Error and Detail.
+	// These writes do not race with the callback, which writes other fields.
 	a.results[i].BaseOffset, a.results[i].ArrivalMs = uint64(base), arrival
 	if h.stream.onDemand.Load() && b.Epoch() != 0 { // a repeat has no epoch, and does not count
 		h.written.add(size, records)
@@ -138,8 +138,8 @@ func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error)
 	return nil
 }
 
-// hasDataKey reports whether the metadata has the batch's data key. After a restore of the
-// cluster, gateways may use a data key for a moment that was lost.
+// hasDataKey reports whether the metadata has the batch's data key. After a restore of the cluster,
+// gateways may briefly use a data key that the restore has lost.
 func (s *Data) hasDataKey(b stream.Batch) bool {
 	if !b.Encrypted() {
 		return true
@@ -148,7 +148,7 @@ func (s *Data) hasDataKey(b stream.Batch) bool {
 	return slices.ContainsFunc(of.GetDataKeys(), func(k *pb.DataKey) bool { return k.GetId() == b.DataKey() })
 }
 
-// Read returns whole batches, from the one that contains the offset.
+// Read returns whole batches, starting with the batch that contains the offset.
 func (s *Data) Read(_ context.Context, req *pb.ReadRequest) (*pb.ReadResponse, error) {
 	r, err := s.read(shardOf(req.Shard), stream.Offset(req.Offset),
 		min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), link.MaxReadBytes))
@@ -217,8 +217,8 @@ func (s *Data) locate(req *pb.LocateRequest) (stream.Offset, error) {
 	return 0, stream.Errorf(stream.Invalid, "broker.Locate", "unknown position %d", req.Position)
 }
 
-// FindRepeat returns which records of a request a shard has stored. If req.Retried is set,
-// it returns the invocations of which the shard has stored a retry.
+// FindRepeat returns which records of a request a shard has stored. If req.Retried is set, it
+// returns the invocations for which the shard has stored a retry.
 func (s *Data) FindRepeat(_ context.Context, req *pb.FindRepeatRequest) (*pb.FindRepeatResponse, error) {
 	response := &pb.FindRepeatResponse{}
 	if req.Retried {

@@ -15,7 +15,7 @@ import (
 	"shardstream/stream"
 )
 
-// inSyncTimeout limits one proposal of in-sync sets. Leaders repeat theirs.
+// inSyncTimeout limits each proposal that proposeOne sends. Failed proposals are repeated.
 const inSyncTimeout = 2 * time.Second
 
 // env implements replica.Env for the replicas of this node.
@@ -34,8 +34,8 @@ type env struct {
 	ticking map[*replica.Replica]struct{} // replicas that need ticks
 	changes map[*replica.Replica]*pb.InSyncChange
 	seals   map[*replica.Replica]*pb.Seal
-	// Replicas of this node that must be reported to the metadata, by id: damaged ones, and
-	// new ones that are on the disk now.
+	// suspect and created hold the damaged and the newly created replicas that this node must still
+	// report, by replica id.
 	suspect, created map[uint64]*pb.ReplicaRef
 }
 
@@ -99,7 +99,7 @@ func (e *env) Alarm(r *replica.Replica, suspect stream.ReplicaID, what string) {
 	e.logger.Error("a replica has lost or changed records; check its disk", "shard", r.Key().Shard, "replica", suspect, "what", what)
 }
 
-// wake sends a signal, unless the channel already has one. Its capacity is 1.
+// wake signals c, a channel of capacity 1, without blocking.
 func wake(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -107,8 +107,7 @@ func wake(c chan struct{}) {
 	}
 }
 
-// tick calls Tick of the replicas that need it, until ctx ends. If there are none, no timer
-// runs.
+// tick ticks the replicas that have asked for ticks, until ctx ends. An idle node runs no timer.
 func (e *env) tick(ctx context.Context) {
 	for {
 		select {
@@ -122,8 +121,7 @@ func (e *env) tick(ctx context.Context) {
 	}
 }
 
-// tickAll calls Tick of the replicas until none needs it any more. It returns false if ctx
-// ends.
+// tickAll ticks the replicas until none needs more ticks. It returns false if ctx ends.
 func (e *env) tickAll(ctx context.Context) bool {
 	ticker := time.NewTicker(replica.TickEvery)
 	defer ticker.Stop()
@@ -222,7 +220,7 @@ func (e *env) proposeReplicas(ctx context.Context) bool {
 	return true
 }
 
-// removeReported removes reports that the raft leader has accepted.
+// removeReported removes reports that the raft leader has answered.
 func (e *env) removeReported(waiting map[uint64]*pb.ReplicaRef, done []*pb.ReplicaRef) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -233,7 +231,8 @@ func (e *env) removeReported(waiting map[uint64]*pb.ReplicaRef, done []*pb.Repli
 	}
 }
 
-// proposeOne sends a command. It returns false if the raft leader has not answered.
+// proposeOne sends a command. It returns false if the call fails, and true even if the metadata
+// refuses the command.
 func (e *env) proposeOne(ctx context.Context, c *pb.Command, failed string, shards int) bool {
 	proposing, cancel := context.WithTimeout(ctx, inSyncTimeout)
 	defer cancel()

@@ -21,12 +21,11 @@ import (
 	"shardstream/stream"
 )
 
-// Host makes the replicas on this node match the metadata. One goroutine (run) compares the
-// two, does what is missing, and compares again. So a lost wake-up or a failed step only
-// causes a delay.
+// Host makes the replicas on this node match the metadata. One goroutine (run) compares the two,
+// does what is missing, and compares again. So a lost wake-up or a failed step only causes a delay.
 //
-// Host never deletes a replica only because the metadata does not mention it (I16). A
-// command must have deleted its stream, expired its shard, or removed it from the shard.
+// Host never deletes a replica only because the metadata does not mention it (I16). A command must
+// have deleted its stream, expired its shard, or removed the replica from the shard.
 type Host struct {
 	// Set once.
 	node        stream.NodeID
@@ -38,12 +37,12 @@ type Host struct {
 	clock       *link.Clock
 	logger      *slog.Logger
 	wakeRestore chan struct{}        // capacity 1; has a value if unrestored has replicas
-	Memory      *replica.Memory      // of requests, to recognise repeats (I22)
+	Memory      *replica.Memory      // memory for the requests by which replicas recognise repeats (I22)
 	Limits      *Limits              // nil if shards have no limits
 	answered    func() time.Duration // see Config.Answered
 	wakeDamage  chan struct{}        // capacity 1; has a value if there is new damage
 
-	mu         sync.RWMutex // guards the fields below
+	mu         sync.RWMutex // guards shards, streams and unrestored
 	shards     map[stream.ShardID]*hosted
 	streams    map[stream.StreamID]*hostedStream
 	unrestored []*hosted // for restoreRequests
@@ -59,7 +58,7 @@ type hosted struct {
 	*replica.Replica
 	stream        *hostedStream
 	written       writeCount
-	subscriptions subscriptions // to the shard; used while this node leads it
+	subscriptions subscriptions // used while this node leads the shard
 }
 
 // hostedStream is shared by all shards of a stream.
@@ -67,14 +66,13 @@ type hostedStream struct {
 	onDemand atomic.Bool
 }
 
-// cutoff returns the arrival time before which a shard's records have expired, by the
-// cluster's time (I17). Time and gaps must come from the same metadata. The time stands
-// still while the raft leader does not answer this node, because the stream's retention may
-// have been increased since.
+// cutoff returns the arrival time (Unix ms) before which a shard's records have expired, by the
+// cluster's time (I17). Time and gaps must come from the same metadata. The time stands still while the
+// raft leader does not answer this node, because the stream's retention may have been increased since.
 func (h *Host) cutoff(s *hosted) int64 {
 	var silent time.Duration
 	if h.answered != nil {
-		silent = h.answered() // call it first, so that the metadata is at least as new as that answer
+		silent = h.answered() // first, so that the metadata is at least as new as the raft leader's answer
 	}
 	state := h.meta.State()
 	of := state.Stream(uint64(s.Key().Shard.Stream))
@@ -84,7 +82,6 @@ func (h *Host) cutoff(s *hosted) int64 {
 	return metadata.ExpiredBefore(state.Cluster(), of, h.clock.ExpiryMs(link.TimeOf(state))-silent.Milliseconds())
 }
 
-// Config is the configuration of a Host.
 type Config struct {
 	Control     *link.Control
 	Incarnation uint64
@@ -97,9 +94,9 @@ type Config struct {
 	Logger      *slog.Logger
 }
 
-// Open serves the replicas that the metadata assigns to this node. It returns when this
-// node leads all shards that it should lead. Replication ends with running. Then the caller
-// calls Wait, even if Open returned an error.
+// Open serves the replicas that the metadata assigns to this node. It returns when this node leads
+// all shards that it should lead. Replication ends when the context running ends. The caller must
+// then call Wait, even if Open returned an error.
 func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 	ctl, node := cfg.Control, stream.NodeID(cfg.Control.Node)
 	e := newEnv(node, cfg.Incarnation, ctl.Clock, ctl, cfg.Logger)
@@ -148,7 +145,7 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 	return h
 }
 
-// replicaOf returns this node's replica of a shard, nil if it has none.
+// replicaOf returns the replica of a shard that this node serves, or nil.
 func (h *Host) replicaOf(streamID uint64, number uint32) *replica.Replica {
 	if s := h.shard(stream.ShardID{Stream: stream.StreamID(streamID), Number: number}); s != nil {
 		return s.Replica
@@ -179,13 +176,13 @@ func (h *Host) serving(id stream.ShardID) (*hosted, error) {
 	return s, nil
 }
 
-// requestMemory limits the memory for requests, by which the node recognises repeats. A
-// metric counts requests that were forgotten early.
+// requestMemory limits the bytes that the node uses to recognise repeats. A metric counts requests
+// that were forgotten early.
 const requestMemory = 64 << 20
 
-// reading returns a shard if this node may answer reads of it. This node must lead it, and
-// must have proof from the last 400 ms (link.ReadLease) that it still does: an answer of
-// the raft leader to a beat, or confirmations from all replicas that could be elected.
+// reading returns a shard if this node may answer reads. The node must lead the shard. Unless it is
+// a lone node, it also needs proof from the last 400 ms (link.ReadLease) that it still leads: the
+// raft leader's answer to a beat, or confirmations from all replicas that could be elected.
 func (h *Host) reading(id stream.ShardID) (*hosted, error) {
 	s, err := h.serving(id)
 	if err != nil || h.answered == nil || h.answered() < link.ReadLease {
@@ -197,7 +194,7 @@ func (h *Host) reading(id stream.ShardID) (*hosted, error) {
 	return s, nil
 }
 
-// awaitLeading waits until no replica prepares to lead any more.
+// awaitLeading waits until no replica is still preparing to lead.
 func (h *Host) awaitLeading(ctx context.Context) error {
 	preparing := func() (any bool) {
 		h.each(func(s *hosted) { any = any || s.Preparing() })
@@ -211,8 +208,8 @@ func (h *Host) awaitLeading(ctx context.Context) error {
 	return nil
 }
 
-// AwaitServed waits until this node serves all shards of a stream that it leads. It learns
-// of a new leadership a moment after the metadata has it.
+// AwaitServed waits until this node serves all shards of a stream that it leads. The host learns of
+// a new leadership a moment after the metadata records it.
 func (h *Host) AwaitServed(ctx context.Context, id uint64) error {
 	unserved := func(shard *pb.Shard) bool {
 		mine, s := metadata.ReplicaOn(shard, h.node), h.shard(stream.ShardID{Stream: stream.StreamID(id), Number: shard.Number})
@@ -231,13 +228,12 @@ func (h *Host) peerUp(node stream.NodeID) {
 	h.each(func(s *hosted) { s.PeerUp(node) })
 }
 
-// retryDelay is the pause after a failed step. A change of the metadata ends it early.
+// retryDelay is the pause after a failed step. A change of the metadata ends the pause early.
 const retryDelay = 100 * time.Millisecond
 
 // stuckReminder is how often the log repeats why a step keeps failing.
 const stuckReminder = 10 * time.Second
 
-// run reconciles until ctx ends.
 func (h *Host) run(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -267,7 +263,7 @@ func (h *Host) findChanges(state *metadata.State) {
 		if len(e.Brokers) > 0 {
 			h.env.peers.update(state)
 			if !sameBrokers(h.seen, state) {
-				// A change of a broker decides which replicas may join an in-sync set.
+				// A broker's state and incarnation decide which replicas may join an in-sync set.
 				h.each(func(s *hosted) { h.pending[s.Key().Shard] = struct{}{} })
 			}
 		}
@@ -289,7 +285,6 @@ func (h *Host) findChanges(state *metadata.State) {
 	h.seen = state
 }
 
-// logTimeJump logs a jump of the cluster's time.
 func (h *Host) logTimeJump(old, now *metadata.State) {
 	if old == nil {
 		return
@@ -303,7 +298,7 @@ func (h *Host) logTimeJump(old, now *metadata.State) {
 	}
 }
 
-// sameBrokers reports whether no broker has another incarnation or state.
+// sameBrokers reports whether old and now have the same brokers, incarnations and broker states.
 func sameBrokers(old, now *metadata.State) bool {
 	return old != nil && slices.EqualFunc(old.Brokers(), now.Brokers(), func(a, b *pb.Broker) bool {
 		return a.NodeId == b.NodeId && a.State == b.State && a.Incarnation == b.Incarnation
@@ -333,8 +328,8 @@ func (h *Host) checkDamaged() {
 	}
 }
 
-// plan has the steps that the pending shards need. Each list is done at once, so a thousand
-// shards cost one sync and one raft entry.
+// plan lists the steps that the pending shards need. The host executes each list as one batch, so a
+// thousand shards cost one sync and one raft entry.
 type plan struct {
 	create  []stream.ReplicaKey
 	report  []*pb.ReplicaRef // replicas to report to the metadata as created
@@ -397,7 +392,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		}
 		return
 	}
-	if shard.State == pb.ShardState_SHARD_STATE_EXPIRED { // by a command, so the data may go (I16)
+	if shard.State == pb.ShardState_SHARD_STATE_EXPIRED { // a command expired the shard, so the data may go (I16)
 		p.stop = append(p.stop, id)
 		p.drop = append(p.drop, h.onDisk(id)...)
 		return
@@ -514,7 +509,7 @@ func (h *Host) onDisk(id stream.ShardID) (keys []stream.ReplicaKey) {
 	return keys
 }
 
-// Holds reports whether this node's disk has anything of a stream.
+// Holds reports whether this node's disk has a replica of a stream.
 func (h *Host) Holds(id uint64) bool {
 	rest := h.replicasFrom(stream.ShardID{Stream: stream.StreamID(id)})
 	return len(rest) > 0 && rest[0].Key().Shard.Stream == stream.StreamID(id)
@@ -530,10 +525,9 @@ func (h *Host) replicasFrom(id stream.ShardID) []*recordlog.Replica {
 	return all[i:]
 }
 
-// execute does the steps of a plan. Their order keeps the invariants: a replica is on the
-// disk before it is reported, and a damaged replica is not served. If a step fails, the
-// other shards' steps still run. Nothing here waits for the raft leader, because this node
-// could not follow other changes meanwhile.
+// execute runs the steps of a plan. Their order keeps the invariants: a replica is on the disk before it
+// is reported, and a damaged replica is not served. If a step fails, the other shards' steps still run.
+// Nothing here waits for the raft leader, because this node could not follow other changes meanwhile.
 func (h *Host) execute(ctx context.Context, p *plan) error {
 	var failed []error
 	for _, id := range p.stop {
@@ -571,18 +565,17 @@ func (h *Host) execute(ctx context.Context, p *plan) error {
 	return errors.Join(failed...)
 }
 
-// KeyOf returns the key of a replica in a message.
 func KeyOf(r *pb.ReplicaRef) stream.ReplicaKey {
 	return stream.ReplicaKey{Shard: stream.ShardID{Stream: stream.StreamID(r.StreamId), Number: r.Shard}, Replica: stream.ReplicaID(r.ReplicaId)}
 }
 
-// serve returns a served replica. If it is not served yet, serve begins with it.
+// serve returns the hosted replica for key, and starts to host it if necessary.
 func (h *Host) serve(key stream.ReplicaKey) *hosted {
 	if s := h.shard(key.Shard); s != nil {
 		if s.Key() == key {
 			return s
 		}
-		h.stopServing(key.Shard) // it is an older copy, whose disk was lost
+		h.stopServing(key.Shard) // the metadata has replaced the hosted replica
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -621,7 +614,7 @@ func (h *Host) restoreRequests(ctx context.Context) {
 				return
 			}
 			if h.shard(s.Key().Shard) != s {
-				continue // it is not served any more
+				continue // the host no longer serves this replica
 			}
 			if err := s.Restore(); err != nil {
 				h.logger.Warn("can't read from a shard's log which requests it has stored; will retry, and refuse possible repeats until then", "shard", s.Key().Shard, "error", err)
@@ -652,7 +645,7 @@ func accepted(shard *pb.Shard, d recordlog.Damage) bool {
 	return false
 }
 
-// each calls f for each shard that has a replica on this node.
+// each calls f for each shard that this node hosts. It holds no lock while f runs.
 func (h *Host) each(f func(*hosted)) {
 	h.mu.RLock()
 	all := make([]*hosted, 0, len(h.shards))
@@ -688,8 +681,8 @@ func (h *Host) Remaining() (bytes uint64) {
 	return bytes
 }
 
-// trimEvery is how often expired records are removed from the logs. Reads never return
-// them, in any case.
+// trimEvery is how often leaders trim expired records from their logs. Reads never return expired
+// records, even before a trim.
 const trimEvery = time.Minute
 
 // expire removes expired records of the shards that this node leads, until ctx ends.

@@ -93,8 +93,8 @@ func (h *Host) createStream(t *testing.T, c *pb.CreateStream) uint64 {
 	return id
 }
 
-// TestFailedStepHoldsUpNoOtherShard checks that a node serves a replica although it cannot
-// create another one.
+// TestFailedStepHoldsUpNoOtherShard checks that a node serves a replica although it cannot create
+// another replica.
 func TestFailedStepHoldsUpNoOtherShard(t *testing.T) {
 	h := loneHost(t)
 	id := h.createStream(t, &pb.CreateStream{Name: "old", ShardCount: 1})
@@ -231,9 +231,9 @@ func TestClosedTailsLeaveNoWatches(t *testing.T) {
 	}
 }
 
-// TestNothingExpiresWithoutTheRaftLeader_I17 checks that a shard's leader that is cut off
-// from the raft leader does not expire records. It may have missed an increase of the
-// retention, and when it leads again, its followers trim their logs as it did.
+// TestNothingExpiresWithoutTheRaftLeader_I17 checks that a shard's leader that is cut off from the
+// raft leader does not expire records. The leader may have missed an increase of the retention, and
+// when it leads again, its followers trim their logs to match.
 func TestNothingExpiresWithoutTheRaftLeader_I17(t *testing.T) {
 	h := loneHost(t)
 	shard := h.shard(stream.ShardID{Stream: stream.StreamID(h.createStream(t, &pb.CreateStream{Name: "s", ShardCount: 1}))})
@@ -247,7 +247,7 @@ func TestNothingExpiresWithoutTheRaftLeader_I17(t *testing.T) {
 }
 
 func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")) // Node.await in raftfsm explains why
+	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")) // Node.await in raftfsm explains this leak
 }
 
 func TestReplicasOfMissingStreamsAreKeptForADay_I16(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"shardstream/throttle"
 )
 
-// Limits applies Kinesis's limits to the shards that this node leads. Only the leader knows
-// how much of a limit is used, so all gateways together have the same limits as one. The
+// Limits applies Kinesis's limits to the shards that this node leads. Only the leader knows how
+// much of a limit is used, so all gateways together have the same limits as a single gateway. The
 // next leader starts with unused limits.
 type Limits struct {
 	elapsed func() time.Duration // a monotonic clock; set once
@@ -22,8 +22,8 @@ type Limits struct {
 
 func NewLimits(elapsed func() time.Duration) *Limits { return &Limits{elapsed: elapsed} }
 
-// admit returns how many leading records of a batch fit the limits now, given the records'
-// sizes. If all fit, it charges them.
+// admit returns how many leading records of a batch fit the limits now, given the records' sizes.
+// It charges the records only if all fit.
 func (l *Limits) admit(id stream.ShardID, sizes iter.Seq[int]) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,8 +58,7 @@ func (l *Limits) check(op string, id stream.ShardID, pass func(*throttle.Shard, 
 	return nil
 }
 
-// fanOutLimit is how fast one subscription may read a shard. Each consumer has its own. A
-// nil fanOutLimit has no limit.
+// fanOutLimit limits how fast one subscription may read a shard. A nil fanOutLimit has no limit.
 type fanOutLimit struct {
 	elapsed func() time.Duration
 	used    throttle.FanOut
@@ -113,8 +112,8 @@ func recordSizes(b stream.Batch, sent []uint32) (iter.Seq[int], error) {
 // dataBytes returns the size of all data and partition keys of a batch.
 func dataBytes(b stream.Batch) int { return b.RecordBytes() - b.Count()*stream.RecordHeaderSize }
 
-// sizesOf returns the size of each record of a batch. Only the total size of encrypted
-// records is known, so each of them gets an equal part of it.
+// sizesOf returns the size of each record of a batch. Only the total size of encrypted records is
+// known, so each encrypted record counts with an equal share.
 func sizesOf(b stream.Batch) iter.Seq[int] {
 	if !b.Encrypted() {
 		return func(yield func(int) bool) {

@@ -18,8 +18,8 @@ func (w *writeCount) add(bytes, records int) {
 	w.records.Add(uint64(records))
 }
 
-// loadReporter reports to the controller what clients write to the on-demand shards that
-// this node leads. If a report can't be sent, the next one contains its loads.
+// loadReporter reports to the controller what clients write to the on-demand shards that this node
+// leads. If a report can't be sent, the next report contains its loads.
 type loadReporter struct {
 	cluster, node string
 	incarnation   uint64
@@ -33,7 +33,6 @@ type loadReporter struct {
 	unsentSince time.Duration
 }
 
-// run sends a report at each interval, until ctx ends.
 func (r *loadReporter) run(ctx context.Context) {
 	r.unsent, r.unsentSince = make(map[stream.ShardID]*pb.ShardLoad), r.since()
 	for link.Pause(ctx, r.every) {
@@ -57,7 +56,7 @@ func (r *loadReporter) report(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(r.every, link.ProposeTimeout))
 	defer cancel()
 	if err := r.send(ctx, report); err != nil {
-		return // there is no raft leader, or it runs an older release
+		return // for example, there is no raft leader, or it runs an older release
 	}
 	clear(r.unsent)
 	r.unsentSince = now

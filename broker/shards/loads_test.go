@@ -13,9 +13,8 @@ import (
 	"shardstream/stream"
 )
 
-// TestLoadsAreReported checks that each write to an on-demand stream is reported once. If a
-// report fails, the next one contains its loads. Repeats and writes to provisioned streams
-// do not count.
+// TestLoadsAreReported checks that each write to an on-demand stream is reported once. If a report
+// fails, the next report contains its loads. Repeats and writes to provisioned streams do not count.
 func TestLoadsAreReported(t *testing.T) {
 	h := loneHost(t)
 	data := (&Data{Host: h}).Client()

@@ -27,21 +27,20 @@ const (
 	catchUpBurst = 4 << 20
 	// maxCredit limits the deferred bytes that catch-up may save up (see peer.deferred).
 	maxCredit = 64 << 20
-	// markDelay is how long a high watermark waits for a batch that it can be sent with.
+	// markDelay is how long a high watermark waits for a batch to carry it.
 	markDelay = 5 * time.Millisecond
-	// pingEvery is how often a stream pings the other node. The answer comes after all
-	// answers that were pending there.
-	pingEvery = 100 * time.Millisecond
-	// openTimeout limits the opening of a stream.
+	// pingEvery is how often the Tail stream pings the other node. The answer comes after all
+	// answers that were pending on that node.
+	pingEvery   = 100 * time.Millisecond
 	openTimeout = 2 * time.Second
 
 	reconnectFirst = 20 * time.Millisecond
 	reconnectMost  = 500 * time.Millisecond
 )
 
-// peers has the streams to and from all other brokers. One stream per direction and lane
-// serves all shards. Its queue has only references to replicas with pending messages. A
-// message is made when the stream has room for it, so a slow peer costs no memory.
+// peers manages the streams to and from all other brokers. One stream per direction and lane serves
+// all shards. Its queue holds only references to replicas with pending messages. A replica builds a
+// message only when the stream has room for it, so a slow peer costs no memory.
 type peers struct {
 	// Set once.
 	self        stream.NodeID
@@ -63,21 +62,21 @@ type peers struct {
 // peer is another broker.
 type peer struct {
 	node    stream.NodeID
-	pushes  [2]*ready // by lane: leaders here with messages for followers there
-	marks   [2]*ready // by lane: leaders here with a new high watermark for followers there
-	answers *ready    // followers here with answers for leaders there
-	// confirmed is when the last ping was sent that was answered, by peers.elapsed. At that
-	// time, no follower there had adopted a newer epoch without telling this node.
+	pushes  [2]*ready // by lane: local leaders with messages for the peer
+	marks   [2]*ready // by lane: local leaders with a new high watermark for the peer
+	answers *ready    // local followers with answers for the peer
+	// confirmed is when this node sent the last answered ping, by peers.elapsed. At that time, no
+	// follower on the peer had adopted a newer epoch without telling this node.
 	confirmed atomic.Int64
-	// deferred counts the bytes of new batches for followers there that are catching up.
-	// Catch-up may send as many in addition to its rate. Otherwise it would never end while
-	// clients write faster than that rate.
+	// deferred counts the bytes of new batches for the peer's followers that are catching up.
+	// Catch-up may send that many bytes in addition to its rate. Otherwise catch-up would never end
+	// while clients write faster than that rate.
 	deferred atomic.Int64
 
 	mu         sync.Mutex
-	address    string             // empty if the broker was removed from the cluster
+	address    string             // empty if the broker is unknown or was removed
 	changed    chan struct{}      // closed when address changes
-	inbound    context.CancelFunc // ends the stream from there that gets our answers
+	inbound    context.CancelFunc // ends the peer's stream that carries this node's answers
 	maintained bool               // maintain runs for this peer
 }
 
@@ -89,7 +88,7 @@ func newPeers(ctx context.Context, self stream.NodeID, clusterID string, incarna
 	}
 }
 
-// wait waits for all goroutines. They end with ctx.
+// wait waits for all goroutines. They end with p.ctx.
 func (p *peers) wait() { p.running.Wait() }
 
 // peer returns the peer of a node, and adds it if it is new.
@@ -133,7 +132,7 @@ func (p *peers) update(state *metadata.State) {
 	}
 }
 
-// setAddress sets the peer's address, and reports whether it is the first one.
+// setAddress sets the peer's address, and reports whether the peer has never had an address before.
 func (q *peer) setAddress(address string) (first bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -246,7 +245,7 @@ func (p *peers) openStream(ctx context.Context, cancel context.CancelCauseFunc, 
 	return out, nil
 }
 
-// push sends the messages of leaders here to followers there.
+// push sends the local leaders' messages on one lane to a peer.
 func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]) error {
 	ticker := time.NewTicker(pingEvery)
 	defer ticker.Stop()
@@ -308,7 +307,7 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 	}
 }
 
-// takeAnswers passes the followers' answers to the leaders here.
+// takeAnswers passes the followers' answers to the local leaders.
 func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]) error {
 	for {
 		f, err := in.Recv()
@@ -333,7 +332,7 @@ func (p *peers) confirmed(node stream.NodeID, within time.Duration) bool {
 	return at > 0 && p.elapsed()-time.Duration(at) < within
 }
 
-// ready is a queue of replicas with pending messages. It has each replica at most once.
+// ready is a queue of replicas with pending messages. It holds each replica at most once.
 type ready struct {
 	wake chan struct{} // capacity 1; has a value if a replica was added
 

@@ -25,7 +25,7 @@ import (
 // answerStream is a stream from another node. It counts the answers that are sent on it.
 type answerStream struct {
 	grpc.BidiStreamingServer[pb.PushFrame, pb.AnswerFrame]
-	hangs chan struct{} // if not nil, Send waits until it is closed
+	hangs chan struct{} // if not nil, Send waits until this channel is closed
 	nacks atomic.Int32
 }
 
@@ -37,8 +37,8 @@ func (s *answerStream) Send(f *pb.AnswerFrame) error {
 	return nil
 }
 
-// TestAnswersLeaveOnTheNewestStream checks that a stream takes no answers from the queue
-// after another one has replaced it, because they would be lost.
+// TestAnswersLeaveOnTheNewestStream checks that a stream takes no answers from the queue after a
+// newer stream has replaced it, because those answers would be lost.
 func TestAnswersLeaveOnTheNewestStream(t *testing.T) {
 	records, err := recordlog.Open(recordlog.Config{Dir: t.TempDir(), DiskReserve: -1})
 	if err != nil {
@@ -147,8 +147,8 @@ func TestRemovedBrokerIsNotDialled(t *testing.T) {
 	})
 }
 
-// TestSilentBrokerIsLoggedOnce has a broker that answers no packet. Each attempt to connect
-// to it takes about a second, which must not count as a working stream.
+// TestSilentBrokerIsLoggedOnce dials a broker that answers no packet. Each attempt takes about a
+// second, which must not count as a working stream.
 func TestSilentBrokerIsLoggedOnce(t *testing.T) {
 	state := applied(t, nil, registration("a", "a"), registration("b", "b"))
 	synctest.Test(t, func(t *testing.T) {
@@ -205,9 +205,8 @@ func (s *sizedStream) Send(f *pb.AnswerFrame) error {
 	return nil
 }
 
-// TestAnswersKeepToTheSizeOfAMessage has many followers that answer at once, each with all
-// epochs of its log. That happens after a connection breaks. One message cannot hold all
-// answers.
+// TestAnswersKeepToTheSizeOfAMessage lets many followers answer at once, each with all epochs of
+// its log. That happens after a connection breaks. One message cannot hold all answers.
 func TestAnswersKeepToTheSizeOfAMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newEnv("n1", 1, link.NewClock(), nil, slog.New(slog.DiscardHandler))
@@ -243,8 +242,8 @@ func (busyLog) Adopt(_ stream.Epoch, done func(error)) error {
 	return nil
 }
 
-// busyLink is a stream to another node, on which a message takes 10 ms. By then, there
-// is always another one to send.
+// busyLink is a stream to another node, on which a message takes 10 ms. By then, there is always
+// another message to send.
 type busyLink struct {
 	grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]
 	ctx    context.Context
@@ -261,8 +260,8 @@ func (s *busyLink) Send(f *pb.PushFrame) error {
 	return s.ctx.Err()
 }
 
-// TestBusyStreamPings: while there is no raft leader, a node may answer reads only if
-// others answer its pings (I12).
+// TestBusyStreamPings_I12 checks that a stream that always has messages still sends pings. Without
+// a raft leader, a node may answer reads only if its peers answer pings.
 func TestBusyStreamPings_I12(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newEnv("n1", 1, link.NewClock(), nil, slog.New(slog.DiscardHandler))

@@ -20,9 +20,8 @@ type Replication struct {
 	Host *Host
 }
 
-// Push serves one stream of another node until it breaks. Answers are sent only on the
-// stream for new batches. That is enough, because they are cumulative and name their
-// session.
+// Push serves one stream from another node until the stream breaks. Answers are sent only on the
+// stream for new batches. That is enough, because answers are cumulative and name their session.
 func (s *Replication) Push(in grpc.BidiStreamingServer[pb.PushFrame, pb.AnswerFrame]) error {
 	first, err := in.Recv()
 	if err != nil {
@@ -79,9 +78,8 @@ func (s *Replication) check(h *pb.PushHello) error {
 	return nil
 }
 
-// replaceInbound registers the stream on which this node answers a peer, and ends the
-// previous one. The previous stream may notice that late, but it takes no more answers from
-// the queue.
+// replaceInbound registers the stream on which this node answers a peer, and ends the previous
+// stream. That stream may notice its end late, but it takes no more answers from the queue.
 func (q *peer) replaceInbound(cancel context.CancelFunc) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -100,7 +98,7 @@ type inbound struct {
 	pinged  chan struct{} // capacity 1; has a value if ping must be answered
 }
 
-// deliver passes messages from another node to the replicas here.
+// deliver passes messages from another node to the local replicas.
 func deliver[M interface {
 	GetStreamId() uint64
 	GetShard() uint32
@@ -112,7 +110,7 @@ func deliver[M interface {
 	}
 }
 
-// receive passes the messages of a stream to the replicas here.
+// receive passes the messages of a stream to the local replicas.
 func (i *inbound) receive(ctx context.Context) error {
 	host, from := i.service.Host, i.peer.node
 	for {
@@ -130,8 +128,8 @@ func (i *inbound) receive(ctx context.Context) error {
 			if r == nil {
 				continue
 			}
-			// If the journal is full, this stream waits, and so does the sender. If it
-			// takes too long, HandleAppend refuses the batch, and the leader learns of it.
+			// If the journal is full, this stream waits, and so does the sender. If the log then
+			// refuses the batch, HandleAppend tells the leader.
 			if err := i.service.Host.records.Admit(ctx, len(m.Batch)); err != nil && ctx.Err() != nil {
 				return ctx.Err()
 			}
@@ -179,8 +177,8 @@ func (i *inbound) answer(ctx context.Context) {
 	}
 }
 
-// fill adds answers to a frame, as many as fit into one message. all reports whether none
-// are left. ok is false if a newer stream has replaced this one.
+// fill adds answers to a frame, as many as fit into one message. all reports whether none are left.
+// ok is false if a newer stream has replaced this stream.
 func (i *inbound) fill(ctx context.Context, f *pb.AnswerFrame) (all, ok bool) {
 	i.peer.mu.Lock() // replaceInbound may be replacing this stream
 	defer i.peer.mu.Unlock()

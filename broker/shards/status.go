@@ -33,8 +33,8 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 	return served, others
 }
 
-// copyStatus returns the status of a copy that this node does not serve. Its high watermark
-// is the last one that was written to the disk.
+// copyStatus returns the status of a copy that this node does not serve. Its high watermark is the
+// last value written to the disk.
 func copyStatus(log *recordlog.Replica) *pb.ReplicaStatus {
 	m := &pb.ReplicaStatus{
 		Replica: refOf(log.Key()), Epoch: uint32(log.Epoch()), Start: uint64(log.Start()), HighWatermark: uint64(log.HW()),
@@ -80,7 +80,7 @@ func replicaStatus(records *recordlog.Log, h *hosted) *pb.ReplicaStatus {
 			ReplicaId: uint64(f.Replica), NodeId: string(f.Node), DurableEnd: uint64(f.DurableEnd), Attached: f.Attached, CatchingUp: f.CatchingUp,
 			BarredMs: f.Barred.Milliseconds(),
 		}
-		// This assumes that all records of a shard have the same size.
+		// The estimate assumes that all records of a shard have the same size.
 		if total := st.End - st.Start; f.DurableEnd < st.End && total > 0 {
 			fs.TotalBytes = m.Bytes
 			fs.RemainingBytes = uint64(float64(fs.TotalBytes) * float64(st.End-max(f.DurableEnd, st.Start)) / float64(total))

@@ -15,13 +15,13 @@ import (
 	"shardstream/stream"
 )
 
-// Limits of an event. Events are small, because a client that does not read keeps one or
+// These constants limit events. Events are small, because a client that does not read keeps one or
 // two of them in memory, here and at its gateway.
 const (
 	maxTailRecords = 10_000
 	maxTailBytes   = 256 << 10
-	// tailPace is the minimum time between two events. Records that are committed meanwhile
-	// share the next event. The first event after a pause is sent at once.
+	// tailPace is the minimum time between two events for a reader that has caught up. Records that
+	// are committed meanwhile share the next event. The first event after a pause is sent at once.
 	tailPace = 5 * time.Millisecond
 )
 
@@ -32,7 +32,7 @@ type tailReader struct {
 	host          *Host
 	stopped       <-chan struct{} // closed when the broker stops
 	shard         stream.ShardID
-	maxSilence    time.Duration // after which an event without records is due; 0 if never
+	maxSilence    time.Duration // time after which an empty event is due; 0 for never
 	sub           *pb.Subscription
 	subscriptions *subscriptions
 	subscription  *subscription // nil if the caller has no subscription
@@ -82,8 +82,8 @@ func (t *tailReader) close() {
 	}
 }
 
-// replaced returns a channel that is closed when another subscription has replaced this
-// one. Without a subscription, it is nil.
+// replaced returns a channel that is closed when another subscription has replaced the reader's
+// subscription. Without a subscription, the channel is nil.
 func (t *tailReader) replaced() <-chan struct{} {
 	if t.subscription == nil {
 		return nil
@@ -91,10 +91,10 @@ func (t *tailReader) replaced() <-chan struct{} {
 	return t.subscription.replaced
 }
 
-// next waits for the next event and returns it. An event has new records, tells the end of
-// the shard, or shows that there was nothing new for maxSilence. After the end, next
-// returns io.EOF. Kinds: those of a read; WrongState if another subscription of the
-// consumer has replaced this one; Unavailable if the broker is stopping.
+// next waits for the next event and returns it. An event has new records, marks the end of the shard, or
+// shows that there was nothing new for maxSilence. The first event is immediate and may be empty. After
+// the end, next returns io.EOF. Kinds: those of a read; WrongState if another subscription of the
+// consumer has replaced this subscription; Unavailable if the broker is stopping.
 func (t *tailReader) next(ctx context.Context) (*pb.TailEvent, error) {
 	if t.ended {
 		return nil, io.EOF
@@ -178,9 +178,9 @@ func (t *tailReader) waitForShare(ctx context.Context) (*pb.TailEvent, error) {
 	return nil, t.sleep(ctx, d)
 }
 
-// read returns an event with at most the given number of records. If there is nothing new,
-// it returns an empty event if always is set, and otherwise nil. Then watch signals new
-// records.
+// read returns an event with whole batches, and stops once it has the given number of records. If
+// there is nothing new, it arms t.watch and returns nil, or an empty event if always is set or the
+// shard has ended.
 func (t *tailReader) read(always bool, records int) (*pb.TailEvent, error) {
 	h, err := t.host.reading(t.shard)
 	if err != nil {
@@ -213,7 +213,7 @@ func (t *tailReader) read(always bool, records int) (*pb.TailEvent, error) {
 		t.limit.add(r.Batches, t.from)
 		t.from = r.Batches[n-1].End()
 	} else if records > 0 {
-		t.from = r.HighWatermark // there is only a hole that an operator has given up
+		t.from = r.HighWatermark // the skipped records have expired, or an operator has given them up
 	}
 	t.caughtUp = t.from >= r.HighWatermark
 	t.ended = t.atEnd()
@@ -222,13 +222,12 @@ func (t *tailReader) read(always bool, records int) (*pb.TailEvent, error) {
 	return e, nil
 }
 
-// atEnd reports whether the shard is closed and has no records from here on (I21).
+// atEnd reports whether the shard is closed and has no records at or after t.from (I21).
 func (t *tailReader) atEnd() bool {
 	s := t.host.meta.State().Shard(uint64(t.shard.Stream), t.shard.Number)
 	return s.GetState() == pb.ShardState_SHARD_STATE_CLOSED && t.from >= stream.Offset(s.FinalOffset)
 }
 
-// Tail sends the events of a shard to the caller.
 func (s *Data) Tail(req *pb.TailRequest, out grpc.ServerStreamingServer[pb.TailEvent]) error {
 	t, err := s.openTail(req)
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 
 const (
 	takeoverAfter = 5 * time.Second
-	// After a pause, a consumer may make two calls at once. So the second call gets the error
-	// that another one has just subscribed, and not that it calls too often.
+	// After a pause, a consumer may make two calls at once. So the second call fails with
+	// AlreadyExists instead of LimitExceeded.
 	callEvery = time.Second
 	callBurst = 2
 )
@@ -33,31 +33,29 @@ type consumerID struct {
 	createdS int64
 }
 
-// subscriptions has the state of all consumers of a shard.
+// subscriptions holds the state of all consumers of a shard.
 type subscriptions struct {
 	mu         sync.Mutex
 	byConsumer map[consumerID]*consumerState
 }
 
-// consumerState has a consumer's last calls and its subscription. subscriptions.mu guards
-// it.
+// consumerState holds a consumer's last calls and its subscription. subscriptions.mu guards it.
 type consumerState struct {
 	running *subscription // nil if there is none
 	// These fields describe the last successful call, even if its subscription has ended.
 	succeeded bool // false if there was none
 	id        [16]byte
 	startedAt time.Duration // by a monotonic clock
-	burstAt   time.Duration // when callBurst calls are allowed at once again
+	burstAt   time.Duration // when a full burst of calls is allowed again
 }
 
-// subscription is a consumer's subscription to a shard, as long as it runs.
 type subscription struct {
 	replaced chan struct{} // closed when another subscription has replaced this one
 }
 
-// start starts or resumes a consumer's subscription, which replaces a running one. Kinds:
-// LimitExceeded, AlreadyExists, and WrongState if a subscription is resumed after another
-// has replaced it.
+// start starts or resumes a consumer's subscription, which replaces any running subscription.
+// Kinds: Invalid, LimitExceeded, AlreadyExists, and WrongState if a subscription is resumed after
+// another has replaced it.
 func (s *subscriptions) start(sub *pb.Subscription, now time.Duration) (*subscription, error) {
 	const op = "broker.subscribe"
 	if len(sub.Id) != 16 {
@@ -73,7 +71,7 @@ func (s *subscriptions) start(sub *pb.Subscription, now time.Duration) (*subscri
 	begun := now - time.Duration(sub.AgeMs)*time.Millisecond
 	switch {
 	case t.succeeded && t.id == id:
-		begun = t.startedAt // it is the same subscription on another connection
+		begun = t.startedAt // the same subscription continues on another connection
 	case sub.Resumed && t.succeeded && t.startedAt > begun:
 		return nil, errReplaced
 	case sub.Resumed:
@@ -117,14 +115,14 @@ func (s *subscriptions) addLocked(key consumerID, now time.Duration) *consumerSt
 	return t
 }
 
-// end removes a subscription that has ended. If it never sent an event, its call did not
-// succeed.
+// end removes a subscription that has ended. served reports whether the subscription sent an event;
+// if not, its call counts as failed.
 func (s *subscriptions) end(sub *pb.Subscription, h *subscription, served bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.byConsumer[consumerID{sub.Consumer, sub.ConsumerCreatedS}]
 	if t == nil || t.running != h {
-		return // another subscription has replaced it
+		return // another subscription has replaced h
 	}
 	t.running = nil
 	if !served {

@@ -24,13 +24,14 @@ const pushWindow = 4 << 20
 type cursor struct {
 	replica stream.ReplicaID
 	node    stream.NodeID
-	// From the metadata: whether the follower may join the in-sync set, and the current
-	// incarnation of its node.
+	// eligible and registered come from the metadata: whether the follower may join the in-sync
+	// set, and its node's current incarnation.
 	eligible   bool
 	registered uint64
 
 	state cursorState
-	// From the follower's last HandReply. It may be of an earlier process than registered.
+	// session and incarnation come from the follower's last HandReply. incarnation may be older
+	// than registered.
 	session, incarnation uint64
 
 	sendHand, sendCut bool // the next Fill sends the message
@@ -38,14 +39,14 @@ type cursor struct {
 	restart           bool // see reconcile
 
 	lane     Lane
-	next     stream.Offset // of the next batch to send; while cutting, also of the cut
+	next     stream.Offset // offset of the next batch to send; while cutting, also of the cut
 	hole     stream.Offset // if above next, the leader's log lacks the records from next to here
 	inFlight []sent        // sent, but not acknowledged
-	bytes    int64         // of these batches
-	// A read from the disk runs without the lock. If generation has changed since, its batches
-	// must not be sent.
+	bytes    int64         // total size of inFlight
+	// A read from the disk runs without the lock. If generation changes during the read, the leader
+	// discards the batches.
 	generation uint64
-	// The high watermark and the log start that the follower got last.
+	// hwSent and startSent are the last high watermark and log start sent to the follower.
 	hwSent, startSent stream.Offset
 
 	// durable is the last durable end that the follower has acknowledged. It counts only if
@@ -54,7 +55,7 @@ type cursor struct {
 	durable, highest stream.Offset
 	acked            bool
 	progressAt       time.Duration // when durable increased, or the leader last waited for nothing
-	doublings        int           // how often repeatAfter and lostAfter have doubled for it
+	doublings        int           // how often repeatAfter and lostAfter have doubled for this follower
 
 	// awaited makes the high watermark wait for this follower until the next Tick. The follower
 	// may join, and is less than one tick behind. In a busy shard, a follower that is slower than
@@ -64,13 +65,12 @@ type cursor struct {
 	// Otherwise two followers with full disks would replace each other after each handshake.
 	mustReach stream.Offset
 
-	refusedAt   time.Duration // when the metadata last refused to let it join; 0 if never
+	refusedAt   time.Duration // when the metadata last refused to add this follower; 0 if never
 	barredUntil time.Duration
-	barredFor   time.Duration // the last time
+	barredFor   time.Duration // length of the last bar
 	barredAt    time.Duration
 }
 
-// sent is a batch that was sent to a follower.
 type sent struct {
 	end   stream.Offset
 	bytes int64
@@ -104,13 +104,13 @@ func (c *cursor) overdue(now time.Duration) bool {
 
 // mayJoin reports whether the metadata would probably let the follower join the in-sync set. The
 // follower must have caught up in the current process of its node (I11). If the metadata has
-// refused it, the leader waits before it proposes the follower again.
+// refused a proposal, the leader waits before it proposes the follower again.
 func (c *cursor) mayJoin(now time.Duration) bool {
 	return c.eligible && c.state == pushing && c.acked && c.durable >= c.mustReach && c.incarnation == c.registered &&
 		(c.refusedAt == 0 || now-c.refusedAt >= repeatAfter)
 }
 
-// bar marks a follower that was evicted for stalling as barred for a while.
+// bar delays the return of a follower that was evicted for stalling. See barFirst.
 func (c *cursor) bar(now time.Duration) {
 	if now-c.barredAt > barMemory {
 		c.barredFor = 0
@@ -119,21 +119,21 @@ func (c *cursor) bar(now time.Duration) {
 	c.barredAt, c.barredUntil = now, now+c.barredFor
 }
 
-// HandleReply handles a follower's answer to a Hand. It compares the two logs, and sends the
-// offset at which the follower must cut its own.
+// HandleReply handles a follower's answer to a Hand. It compares the two logs, and sends the offset
+// at which the follower must cut its log.
 func (r *Replica) HandleReply(from stream.NodeID, m *pb.HandReply) {
 	r.mu.Lock()
 	defer r.unlock()
 	c := r.cursorFor(from, m.Epoch, m.Replica)
 	if c == nil || m.Incarnation < c.incarnation || m.Incarnation == c.incarnation && m.Session <= c.session {
-		return // it answers an earlier handshake, and comes from an old stream
+		return // the reply belongs to an earlier epoch or handshake
 	}
 	l := r.lead
 	c.stopPushing()
 	c.acked = false
 	if m.Incarnation > c.incarnation {
-		// The process that stalled has ended. If the new one stayed barred, the next restart of a
-		// rolling update would stop writes.
+		// The process that stalled has ended. If the new process stayed barred, the next restart of
+		// a rolling update would stop writes.
 		c.barredUntil = 0
 	}
 	c.session, c.incarnation = m.Session, m.Incarnation
@@ -168,13 +168,12 @@ func (r *Replica) cursorFor(from stream.NodeID, epoch uint32, replica uint64) *c
 	return nil
 }
 
-// HandleAck handles a follower's acknowledgement of its durable end.
 func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	r.mu.Lock()
 	defer r.unlock()
 	c := r.cursorFor(from, m.Epoch, m.Replica)
 	if c == nil || c.state == handshaking || c.session != m.Session || c.incarnation != m.Incarnation {
-		return // it is from another handshake, or from an earlier process of the node (I7, I11)
+		return // the ack is from another handshake, or from an earlier process (I7, I11)
 	}
 	durable := stream.Offset(m.DurableEnd)
 	now := r.env.Elapsed()
@@ -209,7 +208,6 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	r.needTick()
 }
 
-// HandleNack handles a follower's refusal of a message.
 func (r *Replica) HandleNack(from stream.NodeID, m *pb.Nack) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -236,7 +234,7 @@ func (r *Replica) HandleNack(from stream.NodeID, m *pb.Nack) {
 	c.handAt = r.env.Elapsed()
 	c.mustReach = min(expected+1, r.log.End())
 	if expected >= r.hw {
-		c.doublings = 0 // writes may wait for this follower, and it is alive
+		c.doublings = 0 // writes may be waiting for this follower, which is alive
 	}
 	r.needTick()
 }
@@ -333,7 +331,7 @@ func (r *Replica) fillAppends(c *cursor, f *pb.PushFrame, budget int) (used int,
 }
 
 // readFor reads the next batches for a follower. To read from the disk, it releases the lock. It
-// returns false if the read fails, or if other batches must be sent by then.
+// returns false if the read fails, or if the cursor or the leadership has changed meanwhile.
 func (r *Replica) readFor(c *cursor, end stream.Offset, room int) ([]stream.Batch, bool) {
 	if c.lane == Tail {
 		batches, err := r.log.Read(c.next, end, room)

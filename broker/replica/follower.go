@@ -23,7 +23,6 @@ type upstream struct {
 	nacks []nackTo // for any node, not only the leader's
 }
 
-// nackTo is a refusal for a node.
 type nackTo struct {
 	node stream.NodeID
 	nack *pb.Nack
@@ -38,8 +37,8 @@ func (u *upstream) detach() {
 	*u = upstream{session: u.session, nacks: u.nacks}
 }
 
-// refuse tells a leader's node why this replica has refused a message. A closed replica refuses
-// nothing: its epoch is higher than any other, and would make the leader step down.
+// refuse tells a leader's node why this replica has refused a message. A closed replica sends no
+// refusal: its epoch is higher than any other, and would make the leader step down.
 func (r *Replica) refuse(to stream.NodeID, epoch stream.Epoch, session uint64, kind stream.Kind, detail string) {
 	if r.epoch == closed {
 		return
@@ -89,8 +88,8 @@ func (r *Replica) HandleHand(from stream.NodeID, m *pb.Hand) {
 }
 
 // deposeLeader tells the previous leader, if it is on another node, that there is a newer epoch.
-// Without that, it could take this node's answers to its pings as proof that it still leads, and
-// go on to answer reads.
+// Otherwise that leader could take this node's answers to its pings as proof that it still leads,
+// and keep answering reads.
 func (r *Replica) deposeLeader(previous upstream, epoch stream.Epoch) {
 	if previous.node != "" && previous.node != r.up.node {
 		r.refuse(previous.node, epoch, previous.session, stream.Stale, "another leader was elected")
@@ -141,8 +140,8 @@ func (r *Replica) HandleCut(from stream.NodeID, m *pb.Cut) {
 		r.role = idle
 		r.up.detach()
 	default:
-		// Even if there is nothing to cut, done must wait for the cut of an earlier session. While
-		// that is not durable, a crash would bring the old records back.
+		// Even if there is nothing to cut, done must wait for the cut of an earlier session. Until
+		// that cut is durable, a crash would bring the old records back.
 		r.up.cutting = true
 		r.repeats.cut(to)
 		err = r.log.CutAsync(to, done)
@@ -172,7 +171,7 @@ func (r *Replica) HandleAppend(from stream.NodeID, m *pb.AppendBatch) {
 	case b.Base() > end:
 		r.refuse(from, r.epoch, m.Session, stream.Gap, "")
 		return
-	case b.Base() < end: // it was sent twice, so the acknowledgement may be lost
+	case b.Base() < end: // a duplicate batch, so the acknowledgement may have been lost
 		r.up.ackDue = true
 		r.env.AnswerReady(from, r)
 	case m.PrevEpoch != 0 && r.log.EpochOf(end) != stream.Epoch(m.PrevEpoch) && end > r.log.Start():
@@ -181,7 +180,7 @@ func (r *Replica) HandleAppend(from stream.NodeID, m *pb.AppendBatch) {
 	default:
 		if err := r.log.Append(b, r.onDurable); err != nil { // Append verifies the checksum (I14)
 			r.refuse(from, r.epoch, m.Session, stream.KindOf(err), err.Error())
-			break // a full disk needs the log's start most, to delete expired records
+			break // still apply the log's start, which frees space on a full disk
 		}
 		if b.Arrival() >= r.env.Recent() {
 			r.repeats.add(b, r.env.Elapsed())

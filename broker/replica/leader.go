@@ -9,7 +9,7 @@ import (
 	"shardstream/stream"
 )
 
-// Limits and timeouts of a leader. Wrong values can make writes slow, but can't lose records.
+// These are a leader's limits and timeouts. Wrong values can make writes slow, but can't lose records.
 const (
 	// stallLimit is how long a member of the in-sync set may make no durable
 	// progress while the leader waits for it.
@@ -19,21 +19,21 @@ const (
 	// may be waiting to be read.
 	TickEvery = 100 * time.Millisecond
 	// repeatAfter is the time until the leader repeats a proposal or a handshake that got no
-	// answer, and until it proposes a replica again that was refused.
+	// answer, and until it proposes a refused replica again.
 	repeatAfter = 500 * time.Millisecond
 	// lostAfter is the time until batches that a follower does not acknowledge count as lost.
 	lostAfter = 2 * time.Second
-	// mostDoublings limits how often these two times double for a follower that does not answer
-	// in time. Without doubling, a slow link or disk would get the same batches again for ever.
+	// mostDoublings limits how often repeatAfter and lostAfter double for a follower that does not
+	// answer in time. Without doubling, a slow link or disk would get the same batches forever.
 	mostDoublings = 4
-	// A replica that was evicted for stalling is barred: for a while, it joins again only if
-	// writes need it. That time is barFirst at first, and doubles with each eviction up to
-	// barMost. After barMemory without an eviction, it starts at barFirst again.
+	// A replica that was evicted for stalling is barred: for a while, it joins again only if writes
+	// need it. The bar first lasts barFirst, and doubles with each eviction up to barMost. After
+	// barMemory without an eviction, the bar starts at barFirst again.
 	barFirst  = 10 * time.Second
 	barMost   = 5 * time.Minute
 	barMemory = 10 * time.Minute
-	// maxUncommitted limits the bytes of a shard's batches that are not committed yet. If there
-	// are none, one batch of any size is accepted.
+	// maxUncommitted limits the bytes of a shard's batches that are not committed yet. If nothing
+	// is uncommitted, the leader accepts a batch of any size.
 	maxUncommitted = 16 << 20
 )
 
@@ -42,10 +42,10 @@ type leadership struct {
 	epochStart stream.Offset // the log's end at the election
 	version    uint64        // the shard's version that inSync is from
 	inSync     []stream.ReplicaID
-	// commitSet has the replicas that must have a batch before it is committed. While a change
-	// is pending, it is the union of the old and the new in-sync set. It becomes smaller only
-	// when the leader reads the outcome from the metadata. A refusal is not enough, because an
-	// earlier attempt of the same proposal may have succeeded (I3).
+	// commitSet holds the replicas that must have a batch before it is committed. While a change is
+	// pending, it is the union of the old and the new in-sync set. It becomes smaller only when the
+	// leader reads the outcome from the metadata. A refusal is not enough, because an earlier
+	// attempt of the same proposal may have succeeded (I3).
 	commitSet  []stream.ReplicaID
 	pending    *pb.InSyncChange // proposed, with an unknown outcome; nil if there is none
 	proposedAt time.Duration
@@ -82,7 +82,6 @@ func (r *Replica) takeOver() {
 	r.needTick()
 }
 
-// errStranded is the error of puts to a stranded shard.
 func errStranded(op string, shard stream.ShardID) error {
 	return stream.Errorf(stream.Unavailable, op, "shard %s accepts no records: it has a single replica, which has a hole", shard)
 }
@@ -122,7 +121,8 @@ func (l *leadership) setView(r *Replica, v View) {
 			c.shakeHands(r)
 		}
 		if m.Eligible && !c.eligible && c.state == handshaking {
-			// Its node may have ignored the handshake because it had not created the replica yet.
+			// The follower's node may have ignored the handshake because it had not created the
+			// replica yet.
 			c.doublings = 0
 			c.shakeHands(r)
 		}
@@ -150,7 +150,7 @@ func (l *leadership) cursorOf(id stream.ReplicaID) *cursor {
 	return nil
 }
 
-// await calls a put's callback when the high watermark has reached the put's end.
+// await arranges for a put's callback to run once the high watermark has reached the put's end.
 func (l *leadership) await(r *Replica, w *waiter) {
 	l.uncommitted += w.bytes
 	switch {
@@ -182,7 +182,7 @@ func (l *leadership) fail(r *Replica, err error) {
 	l.first, l.last, l.uncommitted = nil, nil, 0
 }
 
-// needTick makes Env call Tick, if it does not yet.
+// needTick makes Env call Tick, if this replica leads and is not ticking yet.
 func (r *Replica) needTick() {
 	if r.ticking || r.lead == nil {
 		return
@@ -196,8 +196,8 @@ func (r *Replica) needTick() {
 	r.env.NeedTick(r)
 }
 
-// commitPoint returns the smallest durable end in the commit set. It returns false if a
-// replica has not acknowledged its log in this epoch.
+// commitPoint returns the smallest durable end in the commit set. It returns false if the in-sync
+// set is below MinInSync, or if a member has not acknowledged its log since its last handshake.
 func (r *Replica) commitPoint() (stream.Offset, bool) {
 	l := r.lead
 	if len(l.inSync) < r.view.MinInSync {
@@ -214,7 +214,8 @@ func (r *Replica) commitPoint() (stream.Offset, bool) {
 	})
 }
 
-// advance moves the high watermark to the commit point, and acknowledges the puts below it.
+// advance moves the high watermark to the commit point, but not past an awaited follower. It
+// acknowledges the committed puts, and proposes the seal if one is due.
 func (r *Replica) advance() {
 	l := r.lead
 	hw, known := r.commitPoint()
@@ -251,24 +252,22 @@ func (r *Replica) advance() {
 	r.seal()
 }
 
-// AppendOptions are the options of an Append.
 type AppendOptions struct {
 	Repeat bool // the gateway has sent some of these records before
-	// Part is set if the batch has only the first records of an earlier one, whose other
-	// records exceeded the shard's limits.
+	// Part is set if the batch has only the first records of an earlier batch, whose other records
+	// exceeded the shard's limits.
 	Part bool
-	// Admit applies the shard's limits. It returns how many leading records of a new batch fit
-	// them, and counts the records if all fit. Append calls it under the replica's lock, and
-	// not for a repeat. If it is nil, there are no limits.
+	// Admit applies the shard's limits. It returns how many leading records of a new batch fit, and
+	// charges the records if all fit. Append calls it under the replica's lock, and not for a
+	// repeat. If it is nil, there are no limits.
 	Admit func(stream.Batch) int
 	// Refusal is the error for a new batch if the node's disk is full or busy. A repeat needs no
 	// room on the disk, and its client would put the records again after an error (I22).
 	Refusal error
 }
 
-// Admitted is wrapped in the Throttled error of an Append if the batch exceeds the shard's
-// limits. Its value is how many leading records fit. The caller can send these again as a
-// Part.
+// Admitted is wrapped in the Throttled error of an Append if the batch exceeds the shard's limits.
+// Its value is how many leading records fit. The caller can resend those records as a Part.
 type Admitted int
 
 func (n Admitted) Error() string { return fmt.Sprintf("only the first %d fit the limits", int(n)) }
@@ -277,18 +276,18 @@ func errThrottled(op string, shard stream.ShardID, n int, b stream.Batch) error 
 	return stream.Errorf(stream.Throttled, op, "%d records for shard %s: %w", b.Count(), shard, Admitted(n))
 }
 
-// Append sets the batch's offset, arrival time, epoch and checksum, and gives it to the log
-// and to the followers. It returns the offset of the first record and the arrival time (Unix
-// ms). Append calls done(nil) when the batch is committed, or done with an error when this
-// replica can't commit it any more. If Append returns an error, it does not call done. The
-// bytes belong to the log from the call on.
+// Append sets the batch's offset, arrival time, epoch and checksum, and passes the batch to the log
+// and to the followers. It returns the offset of the first record and the arrival time (Unix ms).
+// Append calls done(nil) when the batch is committed, or done with an error when this replica can't
+// commit it any more. If Append returns an error, it does not call done. The bytes belong to the
+// log from the call on.
 //
-// Append does not store a repeat of a batch that is in the log. It returns the place of the
-// first attempt, and calls done when that is committed (I22).
+// Append does not store a repeat of a batch that is in the log. It returns the place of the first
+// attempt, and calls done when that attempt is committed (I22).
 //
 // Kinds: NotLeader; Throttled if too many bytes are uncommitted, or if the batch exceeds the
-// shard's limits (see Admitted); Unavailable if the shard accepts no records now, or if the
-// batch may be a repeat of one that Restore has not read yet; and those of the log.
+// shard's limits (see Admitted); Unavailable if the shard accepts no records now, or if the batch
+// may be a repeat of a batch that Restore has not read yet; and those of the log.
 func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (stream.Offset, int64, error) {
 	const op = "replica.Append"
 	r.mu.Lock()
@@ -353,8 +352,8 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	return base, arrival, nil
 }
 
-// PeerUp begins new handshakes with the followers on a node. The caller has opened new streams
-// to it, and messages on the previous ones may be lost.
+// PeerUp begins new handshakes with the followers on a node. The caller has opened new streams to
+// the node, and messages on the previous streams may be lost.
 func (r *Replica) PeerUp(node stream.NodeID) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -386,8 +385,8 @@ func (r *Replica) changeInSync() {
 		stalls := (!c.acked || c.durable < end) && awake-c.progressAt >= stallLimit
 		others = append(others, candidate{
 			id: c.replica, member: member, down: !c.eligible, stalled: member && stalls && waiting,
-			// It has all committed records, and all that the leader had at its election. Some of
-			// those may be committed without the leader knowing it (I9).
+			// A ready follower has all committed records, and all records that the leader had at its
+			// election. Some of these records may be committed without the leader knowing it (I9).
 			ready:  !member && c.mayJoin(now) && !stalls && c.durable >= r.hw && c.durable >= l.epochStart,
 			barred: now < c.barredUntil,
 		})
@@ -422,13 +421,13 @@ func (r *Replica) changeInSync() {
 	r.env.ProposeInSync(r, p)
 }
 
-// seal proposes the end of a shard that is being closed, when all its records are committed.
-// The shard stays SEALING until it is closed. So later leaders accept no records either, and
-// none can follow after the proposed end (I21).
+// seal proposes the end of a shard that is being closed, when all its records are committed. The
+// shard stays SEALING until it is closed. So later leaders accept no records either, and no record
+// can follow the proposed end (I21).
 //
-// It is not enough that the high watermark is at the log's end. A member without a handshake
-// in this epoch may have more records, which are not committed and not cut yet. If it were
-// elected later, it would commit them after the shard's end.
+// It is not enough that the high watermark is at the log's end. A member without a handshake in
+// this epoch may have more records, which are not committed and not cut yet. If it were elected
+// later, it would commit them after the shard's end.
 func (r *Replica) seal() {
 	if !r.view.Sealing || r.lead.version != r.view.Version {
 		return
@@ -439,8 +438,8 @@ func (r *Replica) seal() {
 	}
 }
 
-// Tick does what is due after some time: it repeats proposals and handshakes, and proposes
-// changes of the in-sync set. The caller calls it every TickEvery until it returns false.
+// Tick repeats overdue proposals and handshakes, and proposes changes of the in-sync set. The
+// caller must call Tick every TickEvery until it returns false.
 func (r *Replica) Tick() bool {
 	r.mu.Lock()
 	defer r.unlock()
@@ -467,7 +466,7 @@ func (r *Replica) Tick() bool {
 			c.doublings = min(c.doublings+1, mostDoublings)
 			c.shakeHands(r)
 		} else if c.state == pushing && len(c.inFlight) == 0 && c.next < end {
-			r.env.PushReady(c.node, c.lane, r) // the last read for it has failed
+			r.env.PushReady(c.node, c.lane, r) // the last read for this follower may have failed
 		}
 		member := slices.Contains(l.inSync, c.replica)
 		c.awaited = !member && l.pending == nil && c.mayJoin(now) && now >= c.barredUntil && l.tickedHW <= c.durable && c.durable < r.hw

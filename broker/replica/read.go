@@ -2,9 +2,9 @@ package replica
 
 import "shardstream/stream"
 
-// serving returns the high watermark if this replica leads. settled reports whether it is at
-// least as high as that of all previous leaders. That is certain when the leader has committed
-// all records that it had at its election (I12).
+// serving returns the high watermark if this replica leads. settled reports whether the high
+// watermark is at least as high as that of all previous leaders. That is certain when the leader
+// has committed all records that it had at its election (I12).
 func (r *Replica) serving(op string) (hw stream.Offset, settled bool, err error) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -27,8 +27,8 @@ func (r *Replica) Unopposed(confirmed func(stream.NodeID) bool) bool {
 		return false
 	}
 	for _, id := range r.lead.commitSet {
-		// This replica has no cursor, and neither have replicas that have lost their disks. Those
-		// can't be elected.
+		// This replica has no cursor, and neither have replicas that have lost their disks. Lost
+		// replicas can't be elected.
 		if c := r.lead.cursorOf(id); c != nil && !(c.acked && confirmed(c.node)) {
 			return false
 		}
@@ -61,8 +61,8 @@ func (r *Replica) Start(cutoff int64) (stream.Offset, error) {
 }
 
 // Expire deletes the committed records that arrived before the cutoff (Unix ms). Only the leader
-// does that; its followers then get the log's start from it. In any role, the replica forgets old
-// requests, because they use the memory that all shards share.
+// deletes; its followers then get the log's start from the leader. In any role, the replica forgets
+// old requests, because they use the memory that all shards share.
 func (r *Replica) Expire(cutoff int64) {
 	r.mu.Lock()
 	r.repeats.expire(r.env.Elapsed())
@@ -72,8 +72,8 @@ func (r *Replica) Expire(cutoff int64) {
 	}
 }
 
-// sendStart sends the log's start to the followers. It usually goes with the batches, but an idle
-// shard has none.
+// sendStart sends the log's start to the followers. The start usually travels with the batches, but
+// an idle shard has none.
 func (r *Replica) sendStart(start stream.Offset) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -87,9 +87,9 @@ func (r *Replica) sendStart(start stream.Offset) {
 	}
 }
 
-// firstVisible returns the offset after the committed records that arrived before the cutoff. It
-// deletes these records, but leaves those that a follower needs to Expire. Otherwise frequent
-// reads would move the log's start during each handshake, and a new replica could never begin.
+// firstVisible returns the offset after the committed records that arrived before the cutoff. It deletes
+// these records, but only Expire deletes records that a follower still needs. Otherwise frequent reads
+// would move the log's start during each handshake, and a new replica could never begin.
 func (r *Replica) firstVisible(cutoff int64, hw stream.Offset) stream.Offset {
 	needed := r.firstNeeded(hw)
 	start := r.log.TrimBefore(cutoff, needed)
@@ -116,14 +116,13 @@ func (r *Replica) firstNeeded(hw stream.Offset) stream.Offset {
 	return needed
 }
 
-// ReadResult is the result of a Read.
 type ReadResult struct {
 	Batches       []stream.Batch
 	Start         stream.Offset // the first visible offset; if there are no Batches, the reader can continue here
 	HighWatermark stream.Offset
 	LastArrival   int64 // arrival time of the newest record, Unix ms; 0 if there never was one
 	// Settling reports that the leader is new, and that there may be committed records after
-	// HighWatermark. A reader there has not necessarily read everything.
+	// HighWatermark. A reader at HighWatermark has not necessarily read everything.
 	Settling bool
 }
 
@@ -131,11 +130,11 @@ type ReadResult struct {
 // megabytes.
 const readStep = 1 << 20
 
-// Read returns whole batches from an offset up to the high watermark (I12). It returns at least
-// one batch if there is one, and stops after maxRecords records or maxBytes bytes. If the offset
-// is below the first visible one, the batches begin there. If it is above the high watermark, the
-// result has no batches. Read also deletes expired records (see firstVisible).
-// Kinds: NotLeader, and those of the log.
+// Read returns whole batches from an offset up to the high watermark (I12). It returns at least one
+// batch if one exists and maxRecords is positive, and stops after maxRecords records or maxBytes bytes.
+// If the offset is below the first visible offset, the batches begin there. If the offset is at or above
+// the high watermark, the result has no batches. Read also deletes expired records (see
+// firstVisible). Kinds: NotLeader, and those of the log.
 func (r *Replica) Read(from stream.Offset, cutoff int64, maxRecords, maxBytes int) (ReadResult, error) {
 	hw, settled, err := r.serving("replica.Read")
 	if err != nil {

@@ -10,16 +10,16 @@ import (
 	"shardstream/stream"
 )
 
-// rememberedSize is about how much memory one remembered batch uses, bytes.
+// rememberedSize is the approximate size of one remembered batch, in bytes.
 const rememberedSize = 128
 
 // Memory limits how many batches all replicas of a node remember to recognise repeats (I22). Each
-// replica may always use an equal share of it. Without that, a busy shard would make the others
-// forget their batches.
+// replica may use an equal share of Limit, even if others exceed their shares. Otherwise a busy
+// shard would make the others forget their batches.
 type Memory struct {
 	Limit   int64        // bytes, 0 for no limit; twice as much may be used while the shares change
 	used    atomic.Int64 // remembered batches
-	sharers atomic.Int64 // replicas that remember at least one
+	sharers atomic.Int64 // replicas that remember at least one batch
 	early   atomic.Int64 // see Early
 	answers atomic.Int64 // see Answers
 }
@@ -42,7 +42,7 @@ func (m *Memory) full(batches int) bool {
 	return int64(batches) >= m.Limit/rememberedSize/m.sharers.Load() || m.Used() >= 2*m.Limit
 }
 
-// newest removes the oldest batches from a list that uses twice the limit.
+// newest trims a list to the newest batches that fit Limit, once the list uses twice as much.
 func (m *Memory) newest(list []remembered) []remembered {
 	most := int(m.Limit / rememberedSize)
 	if most == 0 || len(list) < 2*most {
@@ -58,10 +58,10 @@ type remembered struct {
 	request, invocation [16]byte
 	base, end           stream.Offset
 	arrival             int64
-	since               time.Duration // when it was added, by Env.Elapsed
-	length              uint32        // of its records before encryption, bytes
+	since               time.Duration // when the table got the batch, by Env.Elapsed
+	length              uint32        // bytes of the records before encryption
 	attempt             uint16        // see stream.Batch.Attempt
-	ordinal             uint16        // of its first record
+	ordinal             uint16        // ordinal of the first record
 }
 
 // repeats is a table of the batches that the log got in the last minutes, by the ids of their
@@ -73,20 +73,21 @@ type repeats struct {
 	first  uint64            // number of list[0]
 	byID   map[uint64]uint64 // hash of an id -> number of the newest batch that has it
 	peak   int               // the greatest length of list since rebuild
-	// The table lacks the batches below this offset until Restore has read them from the log. It
-	// is 0 if the table is complete.
+	// The table lacks the batches below this offset until Restore has read them from the log. The
+	// offset is 0 if the table is complete.
 	from stream.Offset
 }
 
-// hashID returns a hash of an id. It uses both halves, because the ids of some clients differ only
-// in one.
+// hashID returns a hash of an id. It uses both halves, because the ids of some clients differ in
+// only one half.
 func hashID(id [16]byte) uint64 {
 	return bits.RotateLeft64(binary.LittleEndian.Uint64(id[:8])*0x9E3779B97F4A7C15, 29) ^ binary.LittleEndian.Uint64(id[8:])
 }
 
 func requestKey(id [16]byte) uint64 { return hashID(id) }
 
-// invocationKey returns another key than requestKey for the same id.
+// invocationKey returns a key that differs from requestKey(id), so that both kinds of id can share
+// one map.
 func invocationKey(id [16]byte) uint64 { return ^hashID(id) }
 
 func describe(b stream.Batch) remembered {
@@ -101,9 +102,9 @@ func describe(b stream.Batch) remembered {
 	return s
 }
 
-// find returns the batch that b repeats, and how many of b's leading records that batch has. It
-// returns 0 if b is no repeat. The SDK's invocation id counts only if one of the two is marked as
-// a retry. Otherwise a client that sends the same id with all requests would lose records.
+// find returns the batch that b repeats, and how many of b's leading records that batch has. It returns
+// 0 if b is not a repeat. The SDK's invocation id counts only if one of the two batches is marked as a
+// retry. Otherwise a client that sends the same id with all requests would lose records.
 func (t *repeats) find(b stream.Batch, part bool) (remembered, int) {
 	if len(t.list) == 0 {
 		return remembered{}, 0
@@ -134,11 +135,11 @@ func (t *repeats) at(m map[uint64]uint64, key uint64) (remembered, bool) {
 }
 
 // commonRecords returns how many of b's leading records the remembered batch s has, if they have
-// the same request. Usually it has all. But if the records exceeded the shard's limits, one of the
-// two batches has only the leading ones.
+// the same request. Usually s has them all. But if the records exceeded the shard's limits, one of
+// the two batches has only the leading records.
 //
-// It compares numbers and lengths, not contents: an encrypted record has other bytes in each
-// attempt. Encryption may also have been switched on or off between the two attempts.
+// commonRecords compares counts and lengths, not contents: an encrypted record has different bytes
+// in each attempt. Encryption may also have been switched on or off between the two attempts.
 func (s remembered) commonRecords(b stream.Batch, part bool) int {
 	if s.ordinal != describe(b).ordinal {
 		return 0
@@ -174,7 +175,7 @@ func beginsWith(b stream.Batch, n, bytes int) bool {
 // add adds a batch that was appended to the log.
 func (t *repeats) add(b stream.Batch, now time.Duration) { t.push(describe(b), now) }
 
-// addRefusal notes that a retry of the SDK exceeded the shard's limits. The table has it as a
+// addRefusal notes that an SDK retry exceeded the shard's limits. The table stores the refusal as a
 // batch without records at the log's end.
 func (t *repeats) addRefusal(b stream.Batch, end stream.Offset, now time.Duration) {
 	if b.Attempt() > 1 {
@@ -183,7 +184,7 @@ func (t *repeats) addRefusal(b stream.Batch, end stream.Offset, now time.Duratio
 }
 
 // overtaken reports whether a later attempt of the same invocation was refused. The SDK no longer
-// waits for this one, and has told its caller that the records are not stored.
+// waits for b, and has told its caller that the records are not stored.
 func (t *repeats) overtaken(b stream.Batch) bool {
 	s, ok := t.at(t.byID, invocationKey(b.InvocationID()))
 	return ok && s.invocation == b.InvocationID() && s.refused() && b.Attempt() < s.attempt
@@ -300,8 +301,8 @@ func (t *repeats) restore(old []remembered, now time.Duration) {
 	t.from = 0
 }
 
-// findRequest returns the stored batch of a request. In contrast to find, the caller does not know
-// which of its records this shard got.
+// findRequest returns the stored batch of a request. Unlike find, it matches only ids, because the
+// caller does not know which of the request's records went to this shard.
 func (t *repeats) findRequest(request, invocation [16]byte, attempt uint16) (remembered, bool) {
 	if request != [16]byte{} {
 		if s, ok := t.at(t.byID, requestKey(request)); ok && s.request == request {
@@ -335,7 +336,7 @@ func (r *Replica) FindRepeat(request, invocation [16]byte, attempt uint16) (stre
 	return batches[0], nil
 }
 
-// Retried returns the ids of the SDK invocations of which the shard has stored a retry, 16 bytes
+// Retried returns the ids of the SDK invocations for which the shard has stored a retry, 16 bytes
 // each. Kinds: NotLeader; Unavailable before Restore has ended.
 func (r *Replica) Retried() (ids []byte, err error) {
 	const op = "replica.Retried"
@@ -377,7 +378,7 @@ func (r *Replica) findCommitted(op string, request, invocation [16]byte, attempt
 }
 
 // Restore reads the batches of the last minutes that the log had when the process started, to
-// recognise their repeats. Until it has ended, a leader refuses possible repeats with Kind
+// recognise their repeats. Until Restore succeeds, a leader refuses possible repeats with Kind
 // Unavailable. Restore waits for the disk.
 func (r *Replica) Restore() error {
 	r.mu.Lock()

@@ -15,7 +15,7 @@ import (
 	"shardstream/stream"
 )
 
-// batchOf returns a batch with equal records. Ids of 0 are missing.
+// batchOf returns a batch with equal records. An id of 0 means no id.
 func batchOf(request, invocation byte, attempt uint16, base stream.Offset, arrival int64, count int) stream.Batch {
 	var req, inv [16]byte
 	if request != 0 {
@@ -172,8 +172,8 @@ func TestFullMemoryForgetsTheOldestRequests(t *testing.T) {
 	}
 }
 
-// TestBusyShardLeavesMemoryToOthers_I22 checks that a shard keeps its share of the memory beside
-// a shard that has filled it.
+// TestBusyShardLeavesMemoryToOthers_I22 checks that a shard keeps its share of the memory although
+// another shard has used up the limit.
 func TestBusyShardLeavesMemoryToOthers_I22(t *testing.T) {
 	memory := &Memory{Limit: 1000 * rememberedSize}
 	busy, quiet := repeats{memory: memory}, repeats{memory: memory}
@@ -245,8 +245,8 @@ func TestIdleShardForgetsRequests_I22(t *testing.T) {
 	}
 }
 
-// TestForgottenRequestsFreeTheirMemory has shards that are busy one after the other. Memory does
-// not count their forgotten requests, so the heap must not keep room for them.
+// TestForgottenRequestsFreeTheirMemory makes shards busy one after the other. Memory does not count
+// their forgotten requests, so the heap must not keep room for them.
 func TestForgottenRequestsFreeTheirMemory(t *testing.T) {
 	heap := func() int64 {
 		var m runtime.MemStats
@@ -283,7 +283,6 @@ func (e *stillEnv) Now() int64             { return 0 }
 func (e *stillEnv) Recent() int64          { return 0 }
 func (e *stillEnv) Elapsed() time.Duration { return e.elapsed }
 
-// emptyLog is a log without records.
 type emptyLog struct{ Log }
 
 func (emptyLog) Epoch() stream.Epoch  { return 0 }
@@ -291,8 +290,8 @@ func (emptyLog) End() stream.Offset   { return 0 }
 func (emptyLog) Start() stream.Offset { return 0 }
 func (emptyLog) HW() stream.Offset    { return 0 }
 
-// TestOvertakenAttempts_I22 checks which attempts are refused after the second attempt of an SDK
-// exceeded the limits. The first attempt is: the SDK has told its caller that nothing is stored.
+// TestOvertakenAttempts_I22 throttles an SDK's second attempt. The table must then refuse only a
+// late first attempt, because the SDK has told its caller that nothing is stored.
 func TestOvertakenAttempts_I22(t *testing.T) {
 	table := repeats{memory: &Memory{}}
 	table.add(batchOf(9, 9, 1, 0, 0, 3), 0)

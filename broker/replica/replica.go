@@ -1,13 +1,14 @@
-// Package replica replicates a shard. A Replica is one copy of a shard on one node. As a
-// leader, it handles puts, reads and its followers' answers. As a follower, it handles its
-// leader's messages. DESIGN.md describes the protocol.
+// Package replica replicates a shard. A Replica is one copy of a shard on one node. As a leader, it
+// handles puts, reads and its followers' answers. As a follower, it handles its leader's messages.
+// DESIGN.md describes the protocol.
 //
-// A Replica has no disk, network, clock or goroutine of its own. The caller provides the
-// record log (Log) and the node (Env). Methods never wait for another node, and wait for the
-// disk only to read records. The metadata decides which replica leads; SetView passes that on.
+// A Replica has no disk, network, clock or goroutine of its own. The caller provides the record log
+// (Log) and the node (Env). Methods never wait for another node, and wait for the disk only to read
+// records. The metadata decides which replica leads; SetView delivers that decision.
 //
-// The package keeps this invariant: all committed records are on the disks of all replicas in
-// the in-sync set of the metadata (I2, I3). So the metadata can elect any of them without asking it.
+// The package keeps this invariant: all committed records are on the disks of all replicas in the
+// in-sync set of the metadata (I2, I3). So the metadata can elect any in-sync replica without
+// comparing logs.
 package replica
 
 import (
@@ -41,9 +42,9 @@ type Log interface {
 	LastArrival() int64
 	EpochTable() []recordlog.EpochStart
 	EpochOf(stream.Offset) stream.Epoch // of the record before the offset; 0 if there is none
-	HW() stream.Offset                  // the high watermark; after a restart, perhaps an older one
+	HW() stream.Offset                  // the high watermark; may be too low after a process restart
 	SetHW(stream.Offset)
-	TailStart() stream.Offset // Read finds batches from this offset on in memory
+	TailStart() stream.Offset // batches from this offset on are in memory
 	Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error)
 	FindTime(ms int64) (stream.Offset, error)
 	// TrimBefore moves the log's start to the first batch that arrived at or after ms, but not
@@ -65,7 +66,7 @@ const (
 // Env is the node of a replica. Replicas call it while they hold their lock, so its methods
 // must not wait, and must not call the replica.
 type Env interface {
-	// Now returns the time for the arrival times of batches, Unix ms.
+	// Now returns the arrival time for new batches, in Unix ms.
 	Now() int64
 	// Recent returns the oldest arrival time, Unix ms, of batches that clients may still
 	// repeat. The cluster has been up for stream.RepeatWindow since then.
@@ -83,21 +84,21 @@ type Env interface {
 	Deferred(to stream.NodeID, bytes int)
 	// AnswerReady asks for a call of FillAnswer, which has answers for a node.
 	AnswerReady(to stream.NodeID, r *Replica)
-	// ProposeInSync proposes a change of the in-sync set to the raft leader. The replica reads
-	// the outcome from the metadata, and repeats the proposal until there is one.
+	// ProposeInSync proposes a change of the in-sync set to the raft leader. The replica reads the
+	// outcome from the metadata, and repeats the proposal until the outcome is known.
 	ProposeInSync(r *Replica, c *pb.InSyncChange)
 	// ProposeSeal proposes to the raft leader that a shard ends at the offset final. All its
 	// records are committed, and it accepts no more. The replica repeats the proposal until the
 	// metadata has it. lastArrival is the arrival time of the last record, Unix ms.
 	ProposeSeal(r *Replica, epoch stream.Epoch, version uint64, final stream.Offset, lastArrival int64)
-	// NeedTick asks for a call of Tick every TickEvery, until one returns false.
+	// NeedTick asks for a call of Tick every TickEvery, until Tick returns false.
 	NeedTick(r *Replica)
 	// Alarm reports a state that the protocol excludes: a disk has lost data, or a program is
 	// wrong. An operator must examine the suspect replica.
 	Alarm(r *Replica, suspect stream.ReplicaID, what string)
 }
 
-// View has the metadata of a shard.
+// View is the part of a shard's metadata that a replica needs.
 type View struct {
 	Version   uint64
 	Epoch     stream.Epoch
@@ -114,13 +115,13 @@ type View struct {
 	Stranded bool
 }
 
-// Member has the metadata of one of the shard's replicas.
+// Member describes one of the shard's replicas.
 type Member struct {
 	ID       stream.ReplicaID
 	Node     stream.NodeID
 	Eligible bool // may join the in-sync set (metadata.State.MayJoin)
-	// Incarnation of the node's current process. The replica may join only if it has caught up
-	// in this process (I11).
+	// Incarnation identifies the node's current process. The replica may join only if it has caught
+	// up in this process (I11).
 	Incarnation uint64
 }
 
@@ -130,7 +131,7 @@ const (
 	idle      role = iota
 	preparing      // was elected; its epoch is not durable yet
 	leading
-	following // a leader has begun a handshake with it
+	following // a leader has begun a handshake with this replica
 )
 
 // Replica is this node's copy of a shard. Its methods may be called concurrently.
@@ -146,13 +147,13 @@ type Replica struct {
 	mu       sync.Mutex // guards the fields below
 	view     View
 	role     role
-	epoch    stream.Epoch // the adopted epoch, or the one that is being adopted
+	epoch    stream.Epoch // the adopted epoch, or the epoch being adopted
 	adopting bool         // epoch is not durable yet
 	// hw is the high watermark as far as this replica knows it. All records below it are
 	// committed (I12). It never decreases in a process.
 	hw      stream.Offset
 	ticking bool     // Env calls Tick
-	done    *waiter  // puts with a known outcome; unlock calls them
+	done    *waiter  // puts with a known outcome; unlock runs their callbacks
 	watches []*Watch // wait for a change
 	woken   []*Watch // unlock wakes them
 
@@ -167,14 +168,13 @@ func New(key stream.ReplicaKey, node stream.NodeID, incarnation uint64, log Log,
 	r := &Replica{key: key, node: node, incarnation: incarnation, log: log, env: env, epoch: log.Epoch()}
 	r.repeats = repeats{memory: memory, from: log.End()}
 	r.hw = max(log.HW(), log.Start())
-	// The same process may have closed this replica before. Session numbers must be higher
-	// than those from then.
+	// The same process may have closed this replica before. Session numbers must be higher than
+	// those of the closed instance.
 	r.up.session = uint64(env.Elapsed())
 	r.onDurable = r.durable
 	return r
 }
 
-// Key returns the replica's key.
 func (r *Replica) Key() stream.ReplicaKey { return r.key }
 
 // unlock releases the lock. Then it wakes watches and calls the callbacks of puts, which must
@@ -196,7 +196,7 @@ func (r *Replica) unlock() {
 	}
 }
 
-// SetView passes on the metadata of the shard. An older version than the last one is ignored.
+// SetView applies the shard's metadata. It ignores a view that is older than the current view.
 func (r *Replica) SetView(v View) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -224,7 +224,7 @@ func (r *Replica) SetView(v View) {
 	}
 }
 
-// adopt makes an epoch durable. Only then does the replica lead or follow in it (I6).
+// adopt makes an epoch durable. The replica must not lead or follow in that epoch any earlier (I6).
 func (r *Replica) adopt(epoch stream.Epoch) {
 	r.epoch, r.adopting = epoch, true
 	err := r.log.Adopt(epoch, func(err error) {
@@ -266,8 +266,8 @@ func (r *Replica) Close() {
 	r.mu.Lock()
 	defer r.unlock()
 	if r.role == following {
-		// The leader must not count this node's answers to pings for this replica any more. If
-		// the node opens it again and it is elected, it does not know which leader to depose (I12).
+		// The leader must not count this node's answers to pings for this replica any more. If the node
+		// reopens the replica and the replica is elected, it does not know which leader to depose (I12).
 		r.refuse(r.up.node, r.epoch, r.up.session, stream.Unavailable, "the replica is closed")
 	}
 	r.stepDown("the replica is closed")
@@ -302,7 +302,6 @@ func (r *Replica) Preparing() bool {
 	return r.role == preparing
 }
 
-// Leading reports whether the replica leads its shard.
 func (r *Replica) Leading() bool {
 	r.mu.Lock()
 	defer r.unlock()
@@ -335,12 +334,11 @@ type FollowerStatus struct {
 	Attached   bool // has acknowledged its log since the last handshake began
 	CatchingUp bool // gets old batches, from the leader's disk
 	DurableEnd stream.Offset
-	// Barred is how much longer the follower may join the in-sync set only if writes need it.
-	// It was evicted for stalling.
+	// Barred is how much longer the follower may join the in-sync set only if writes need it. The
+	// follower was evicted for stalling.
 	Barred time.Duration
 }
 
-// Status returns the replica's status.
 func (r *Replica) Status() Status {
 	r.mu.Lock()
 	defer r.unlock()

@@ -7,7 +7,7 @@ import (
 	"shardstream/stream"
 )
 
-// The rules of the protocol as functions without state.
+// This file has the protocol's rules as stateless functions.
 
 // commitPoint returns the smallest durable end in a set of replicas. All records below it
 // are committed. It returns false if one of the ends is not known.
@@ -30,7 +30,7 @@ func commitPoint(set []stream.ReplicaID, durableEnd func(stream.ReplicaID) (stre
 // own.
 type logSummary struct {
 	start, end stream.Offset
-	epochs     []recordlog.EpochStart // has at least those of the batches in [start, end), oldest first
+	epochs     []recordlog.EpochStart // at least the epochs of the batches in [start, end), oldest first
 }
 
 // endOf returns the offset after an epoch's last record, and false if the log does not have
@@ -48,10 +48,9 @@ func (t logSummary) endOf(epoch stream.Epoch) (stream.Offset, bool) {
 	return t.end, true
 }
 
-// agreement returns the offset up to which two logs are equal: where the highest epoch that
-// both have ends in the log in which it is shorter. An epoch and an offset identify one
-// record for ever (I4), so everything before that record is equal too (I5). It returns false
-// if the logs have no common epoch.
+// agreement returns the offset up to which two logs are equal: the earlier of the two ends of their
+// highest common epoch. An epoch and an offset identify one record forever (I4), so everything
+// before that record is equal too (I5). It returns false if the logs have no common epoch.
 func agreement(a, b logSummary) (stream.Offset, bool) {
 	for i := len(b.epochs) - 1; i >= 0; i-- {
 		epoch := b.epochs[i].Epoch
@@ -78,7 +77,7 @@ func reconcile(leader, follower logSummary, inSync bool) (to stream.Offset, rest
 	case follower.start >= leader.start && follower.start <= leader.end:
 		return follower.start, false, true
 	case inSync && follower.start < leader.start && leader.start <= follower.end:
-		// An in-sync replica has all committed records, also those below the leader's start.
+		// An in-sync replica has all committed records, including those below the leader's start.
 		return leader.start, false, true
 	case inSync:
 		return 0, false, false
@@ -91,7 +90,6 @@ func without(set []stream.ReplicaID, id stream.ReplicaID) []stream.ReplicaID {
 	return slices.DeleteFunc(slices.Clone(set), func(m stream.ReplicaID) bool { return m == id })
 }
 
-// union returns all members of both sets.
 func union(a, b []stream.ReplicaID) []stream.ReplicaID {
 	u := slices.Clone(a)
 	for _, id := range b {
@@ -107,17 +105,17 @@ type candidate struct {
 	id      stream.ReplicaID
 	member  bool // is in the in-sync set
 	down    bool // may not join now: it is damaged, or its broker is dead or stopping
-	stalled bool // is a member, and made no durable progress for too long although the leader waits for it
+	stalled bool // a member that the leader waits for, without durable progress for too long
 	ready   bool // may join: it has all committed records, and all that the leader had at its election
 	barred  bool // was evicted for stalling, and may join only if writes need it
 }
 
 // nextInSync returns the next change of the in-sync set, if one is due. The set never becomes
-// smaller than min-in-sync (I1). At that size, it replaces a stalled member by a ready replica
-// in one step. If there is none, the member stays, and writes wait for it.
+// smaller than min-in-sync (I1). At that size, the change replaces a stalled member with a ready
+// replica in one step. If no replica is ready, the member stays, and writes wait for it.
 //
-// A barred replica would probably slow down writes again. So it joins only if the set has
-// fewer than min-in-sync healthy members.
+// A barred replica would probably slow down writes again. So it joins only if the set has fewer
+// than min-in-sync healthy members.
 func nextInSync(inSync []stream.ReplicaID, minInSync int, others []candidate) (set []stream.ReplicaID, added stream.ReplicaID, change bool) {
 	var stalled, ready, barred stream.ReplicaID
 	healthy := len(inSync)

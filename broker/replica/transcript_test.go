@@ -53,7 +53,7 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// play runs the commands of a transcript, and returns it with the replicas' new output.
+// play runs the commands of a transcript, and returns the transcript with the replicas' new output.
 func play(t *testing.T, text string) string {
 	s := &stage{t: t, nodes: make(map[stream.NodeID]*machine), view: View{MinInSync: 2, Open: true}}
 	for i, name := range []stream.NodeID{"a", "b", "c"} {

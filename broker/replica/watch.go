@@ -11,7 +11,6 @@ type Watch struct {
 	place int // index in Replica.watches plus one, or 0 if it is not there; guarded by the replica's mu
 }
 
-// NewWatch returns a Watch that does not wait for a replica yet.
 func NewWatch() *Watch { return &Watch{C: make(chan struct{}, 1)} }
 
 // Await reports whether the shard has committed records from an offset on. If not, w.C gets a

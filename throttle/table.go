@@ -21,7 +21,8 @@ type Table[K comparable, V any, P Idler[V]] struct {
 // At returns the state of a key, and creates it if necessary. The state is valid until
 // the next call.
 func (t *Table[K, V, P]) At(key K, now time.Duration) P {
-	if t.calls++; t.calls > max(minSweep, len(t.states)) {
+	// Each call can add a state, so the calls might never reach the whole length.
+	if t.calls++; t.calls > max(minSweep, len(t.states)/2) {
 		t.calls = 0
 		for k, s := range t.states {
 			if s.Idle(now) {

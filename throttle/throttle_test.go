@@ -336,3 +336,14 @@ func BenchmarkWrite500(b *testing.B) {
 		s.Write(time.Duration(i)*time.Second, slices.Values(put))
 	}
 }
+
+func TestTableSweepsWhenAllKeysAreNew(t *testing.T) {
+	var table Table[int, Shard, *Shard]
+	for k := range 10 * minSweep {
+		now := time.Duration(k) * 100 * time.Millisecond
+		table.At(k, now).Iterator(now)
+	}
+	if n := table.Len(); n > 2*minSweep {
+		t.Errorf("%d states are left", n)
+	}
+}

@@ -176,7 +176,7 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 func (t *Tail) readShard(ctx context.Context, id string, from Position) (ended bool, err error) {
 	var iterator *string
 	last := "" // sequence number of the last record printed
-	backoff := time.Duration(0)
+	began, backoff := time.Now(), time.Duration(0)
 	for {
 		if iterator == nil {
 			if iterator, err = t.iterator(ctx, id, from, last); err != nil {
@@ -187,6 +187,9 @@ func (t *Tail) readShard(ctx context.Context, id string, from Position) (ended b
 		if err != nil {
 			switch errorCode(err) {
 			case "ExpiredIteratorException":
+				if from == Latest {
+					from = At(began) // a new LATEST would skip the records that arrived meanwhile
+				}
 				iterator = nil
 				continue
 			case "ResourceNotFoundException", "InvalidArgumentException", "ValidationException", "AccessDeniedException",

@@ -51,7 +51,6 @@ func (e *env) as(accessKey string) *env {
 	return &o
 }
 
-// signing holds the parameters of a signature.
 type signing struct {
 	access, secret, token string
 	at                    time.Time
@@ -225,7 +224,8 @@ func TestAuthentication(t *testing.T) {
 	}
 }
 
-// With SigningRegion set, the gateway refuses signatures for other regions.
+// TestSigningRegion checks that with SigningRegion set, the gateway refuses signatures for other
+// regions.
 func TestSigningRegion(t *testing.T) {
 	e := newSignedEnv(t, func(c *Config, _ *fakeBroker) { c.SigningRegion = "us-east-1" })
 	const text = "Credential should be scoped to a valid region, not 'eu-west-1'. "
@@ -259,8 +259,8 @@ func (l *logText) String() string {
 	return string(l.text)
 }
 
-// For a wrong signature, the log shows the canonical request without the
-// session token.
+// TestMismatchIsLoggedWithoutTokens checks that for a wrong signature, the log shows the canonical
+// request without the session token.
 func TestMismatchIsLoggedWithoutTokens(t *testing.T) {
 	for _, query := range []bool{false, true} {
 		log := &logText{}
@@ -283,8 +283,8 @@ func TestMismatchIsLoggedWithoutTokens(t *testing.T) {
 	}
 }
 
-// Anyone can get syntax errors. Only authorized callers get type and constraint
-// errors.
+// TestOrderOfChecks checks that anyone can get syntax errors. Only authorized callers get type and
+// constraint errors.
 func TestOrderOfChecks(t *testing.T) {
 	e := newSignedEnv(t)
 	e.create("orders", 1)
@@ -324,7 +324,7 @@ func TestOrderOfChecks(t *testing.T) {
 	}
 }
 
-// A change of the credentials applies to the next request.
+// TestCredentialsChange checks that a change of the credentials applies to the next request.
 func TestCredentialsChange(t *testing.T) {
 	var now atomic.Pointer[credentials.Set]
 	set := func(text string) {

@@ -32,8 +32,8 @@ func newAuthorizingEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env 
 	return e
 }
 
-// Every operation must deny a key that lacks rights to the action or to the
-// stream. The denial must name the right resource.
+// TestEveryOperationIsAuthorized checks that every operation denies a key without rights to the
+// action or the stream, and names the right resource.
 func TestEveryOperationIsAuthorized(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	iterator := e.iterator("orders", shard0, "TRIM_HORIZON", nil)
@@ -104,7 +104,8 @@ func TestEveryOperationIsAuthorized(t *testing.T) {
 	}
 }
 
-// If a request names several resources, the caller needs rights to all of them.
+// TestNamesThatDisagree checks that if a request names several resources, the caller needs rights to
+// all of them.
 func TestNamesThatDisagree(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	other := strings.Replace(ordersARN, "orders", "other", 1)
@@ -137,8 +138,8 @@ func TestNamesThatDisagree(t *testing.T) {
 	}
 }
 
-// If a body repeats a member, authorization and the operation must use the same
-// value.
+// TestDuplicateMembers checks that authorization and the operation use the same value of a repeated
+// member.
 func TestDuplicateMembers(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	for _, body := range []string{
@@ -154,8 +155,8 @@ func TestDuplicateMembers(t *testing.T) {
 	}
 }
 
-// A stream's policy can grant rights that a key's lists lack, and deny rights
-// that the lists grant.
+// TestResourcePolicies checks that a stream's policy can grant rights that a key's lists lack, and
+// deny rights that the lists grant.
 func TestResourcePolicies(t *testing.T) {
 	const everyone, nothing, other = `"*"`, `{"AWS":"arn:aws:iam::123456789012:user/nothing"}`, `{"AWS":"arn:aws:iam::222222222222:role/other"}`
 	const ours, theirs = `{"AWS":"123456789012"}`, `{"AWS":"222222222222"}`
@@ -209,8 +210,8 @@ func TestResourcePolicies(t *testing.T) {
 	}
 }
 
-// A consumer's policy covers only the consumer. A stream's policy covers only
-// the stream and its iterators.
+// TestPolicyOfConsumer checks that a consumer's policy covers only the consumer. A stream's policy
+// covers only the stream and its iterators.
 func TestPolicyOfConsumer(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	iterator := e.iterator("orders", shard0, "TRIM_HORIZON", nil)

@@ -71,8 +71,8 @@ func testIssuedTimes(t *testing.T) {
 	}
 }
 
-// The cluster's time is an hour ahead and then corrected. Times that the
-// cluster issued meanwhile stay valid. Other future times are invalid.
+// TestTimeThatWasAhead runs the leader's clock an hour ahead and then corrects it. Times issued
+// meanwhile stay valid, but other future times do not.
 func TestTimeThatWasAhead(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 2)

@@ -45,10 +45,8 @@ type fakeNode struct {
 	// leaderless makes the node's watches report that there is no raft leader.
 	leaderless bool
 	opened     int // the value of cluster.watches when this node last opened a watch
-	// appending is called before an Append, if set.
-	appending func(context.Context, *pb.AppendRequest) error
-	// reading is called before a Read, if set.
-	reading func(context.Context)
+	appending  func(context.Context, *pb.AppendRequest) error
+	reading    func(context.Context)
 	// proposing is called before a Propose, if set. Its error fails the Propose.
 	proposing func() error
 }
@@ -289,8 +287,8 @@ func putX(ce *clusterEnv) <-chan answer {
 	return got
 }
 
-// When the metadata names another leader, the gateway cancels a hanging Append
-// and repeats it there with the same request id.
+// TestLeaderMovesDuringAppend checks that when the metadata names another leader, the gateway cancels
+// a hanging Append and repeats it there with the same request id.
 func TestLeaderMovesDuringAppend(t *testing.T) {
 	for _, stored := range []bool{false, true} {
 		ce := newCluster(t, 2, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Hour })
@@ -323,8 +321,8 @@ func TestLeaderMovesDuringAppend(t *testing.T) {
 	}
 }
 
-// When the metadata names another leader, the gateway cancels a hanging Read
-// and repeats it there.
+// TestReadLeavesAHangingLeader checks that when the metadata names another leader, the gateway
+// cancels a hanging Read and repeats it there.
 func TestReadLeavesAHangingLeader(t *testing.T) {
 	ce := newCluster(t, 2, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Hour })
 	id := ce.create("s", 1)
@@ -343,7 +341,8 @@ func TestReadLeavesAHangingLeader(t *testing.T) {
 	}
 }
 
-// If the leader dies during an Append, the put succeeds at the next leader.
+// TestBrokerDiesDuringAppend checks that if the leader dies during an Append, the put succeeds at the
+// next leader.
 func TestBrokerDiesDuringAppend(t *testing.T) {
 	ce := newCluster(t, 3, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Hour })
 	id := ce.create("s", 1)
@@ -365,7 +364,7 @@ func TestBrokerDiesDuringAppend(t *testing.T) {
 	ce.stored("x")
 }
 
-// If the watched broker goes silent, the gateway watches another broker.
+// TestSilentWatch checks that if the watched broker goes silent, the gateway watches another broker.
 func TestSilentWatch(t *testing.T) {
 	ce := newCluster(t, 3)
 	ce.create("s", 1)
@@ -377,8 +376,8 @@ func TestSilentWatch(t *testing.T) {
 	}
 }
 
-// A partitioned broker still sends heartbeats. The gateway leaves it when it
-// fails to reach an index that another broker has reported.
+// TestWatchOfACutOffBroker checks that the gateway leaves a partitioned broker that sends heartbeats
+// but never reaches an index that another broker has reported.
 func TestWatchOfACutOffBroker(t *testing.T) {
 	ce := newCluster(t, 3, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Hour })
 	ce.create("s", 1)
@@ -397,8 +396,8 @@ func TestWatchOfACutOffBroker(t *testing.T) {
 	}
 }
 
-// Puts never call ReadIndex. A gateway that only serves puts must leave a
-// partitioned broker when that broker reports no raft leader.
+// TestPutsLeaveACutOffBroker checks that the gateway leaves a broker that reports no raft leader.
+// These puts do not call ReadIndex, so nothing else reveals the partition.
 func TestPutsLeaveACutOffBroker(t *testing.T) {
 	ce := newCluster(t, 3, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Hour })
 	id := ce.create("s", 1)
@@ -425,8 +424,8 @@ func TestPutsLeaveACutOffBroker(t *testing.T) {
 	}
 }
 
-// A stream is deleted and created again before the gateway notices. Calls by
-// name must reach the new stream, although the old leader answers NotFound.
+// TestCreatedAgain deletes and recreates a stream before the gateway notices. Calls by name must
+// reach the new stream, although the old leader answers NotFound.
 func TestCreatedAgain(t *testing.T) {
 	for op, in := range map[string]m{
 		"PutRecord":        {"StreamName": "s", "PartitionKey": "k", "Data": []byte("1")},
@@ -473,8 +472,8 @@ func (f *fakeBroker) createAgain(id uint64) {
 	f.onRead = gone
 }
 
-// An operator replaces the cluster during a call. In the new cluster, one
-// stream has the old stream's id and another has its name.
+// TestReplacedCluster replaces the cluster during a call. In the new cluster, one stream has the old
+// stream's id and another has its name.
 func TestReplacedCluster(t *testing.T) {
 	replaced := func(t *testing.T) (e *env, iterator string) {
 		e = newEnv(t)
@@ -523,7 +522,7 @@ func (f *fakeBroker) replaceLocked(id uint64, names ...string) {
 	f.shown(f.publishLocked(all))
 }
 
-// The gateway still follows the metadata if every broker reports no raft
+// TestNoRaftLeader checks that the gateway still follows the metadata if every broker reports no raft
 // leader.
 func TestNoRaftLeader(t *testing.T) {
 	ce := newCluster(t, 3)
@@ -535,8 +534,8 @@ func TestNoRaftLeader(t *testing.T) {
 	ce.watched()
 }
 
-// The gateway ignores a lagging broker's metadata until that broker has caught
-// up.
+// TestMetadataNeverGoesBack checks that the gateway ignores a lagging broker's metadata until that
+// broker has caught up.
 func TestMetadataNeverGoesBack(t *testing.T) {
 	ce := newCluster(t, 1)
 	ce.create("s", 1)
@@ -575,8 +574,8 @@ func TestMetadataNeverGoesBack(t *testing.T) {
 	ce.stored("x")
 }
 
-// While all brokers are down, calls fail with an error that SDKs retry. Calls
-// succeed again when the brokers return.
+// TestAllBrokersDown checks that while all brokers are down, calls fail with an error that SDKs
+// retry. Calls succeed again when the brokers return.
 func TestAllBrokersDown(t *testing.T) {
 	ce := newCluster(t, 2, func(c *Config, _ *fakeBroker) { c.RequestTimeout = 500 * time.Millisecond })
 	ce.create("s", 1)
@@ -613,8 +612,8 @@ func TestAllBrokersDown(t *testing.T) {
 	ce.stored("x z")
 }
 
-// The gateway sends a command to a second broker only if the first reports that
-// it proposed nothing.
+// TestProposals checks that the gateway sends a command to a second broker only if the first reports
+// that it proposed nothing.
 func TestProposals(t *testing.T) {
 	for _, c := range []struct {
 		refusal error
@@ -649,7 +648,7 @@ func TestProposals(t *testing.T) {
 	}
 }
 
-// The gateway reopens a broken watch and misses no change.
+// TestBrokenWatch checks that the gateway reopens a broken watch and misses no change.
 func TestBrokenWatch(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -658,8 +657,8 @@ func TestBrokenWatch(t *testing.T) {
 	e.put("t", "a", "x")
 }
 
-// An operator restores the brokers from a backup. A running gateway must go
-// back to the restored metadata.
+// TestRestoredCluster restores the brokers from a backup. A running gateway must go back to the
+// restored metadata.
 func TestRestoredCluster(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.WatchSilence = 50 * time.Millisecond })
 	e.create("before", 1)
@@ -680,8 +679,8 @@ func TestRestoredCluster(t *testing.T) {
 	}
 }
 
-// A gateway notices that the cluster was restored, even if its clients only put
-// records.
+// TestRestoredClusterIsSeenByPuts checks that a gateway notices that the cluster was restored, even
+// if its clients only put records.
 func TestRestoredClusterIsSeenByPuts(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.WatchSilence = 50 * time.Millisecond })
 	restore := e.broker.backup()

@@ -87,8 +87,8 @@ func typesOf(out map[string]any) string {
 	return strings.Join(all, " ")
 }
 
-// The test starts encryption, changes the key, stops and starts again. Each
-// record keeps its own EncryptionType, even within one answer.
+// TestEachRecordKeepsItsType starts encryption, changes the key, stops and starts again. Each record
+// keeps its own EncryptionType, even within one answer.
 func TestEachRecordKeepsItsType(t *testing.T) {
 	e := newEnv(t, withProvider(&testProvider{}))
 	id := e.create("s", 1)
@@ -170,8 +170,8 @@ func TestEachRecordKeepsItsType(t *testing.T) {
 	}
 }
 
-// The key service's refusals reach the client for starts, puts and reads. Calls
-// succeed again when the service allows the key.
+// TestKeyServiceRefusals checks that the key service's refusals reach the client for starts, puts and
+// reads. Calls succeed again when the service allows the key.
 func TestKeyServiceRefusals(t *testing.T) {
 	p := &testProvider{}
 	e := newEnv(t, withProvider(p))
@@ -219,8 +219,8 @@ func TestKeyServiceRefusals(t *testing.T) {
 	e.call("GetRecords", m{"ShardIterator": second}).mustBe(t, 500, "InternalFailure", "")
 }
 
-// The gateway checks the request in AWS's order, before it calls the key
-// service.
+// TestStartEncryptionChecks checks that the gateway validates a request in AWS's order, before it
+// calls the key service.
 func TestStartEncryptionChecks(t *testing.T) {
 	p := &testProvider{}
 	e := newEnv(t, withProvider(p))
@@ -241,12 +241,12 @@ func TestStartEncryptionChecks(t *testing.T) {
 	if n := p.made.Load(); n != 0 {
 		t.Errorf("%d data keys were made", n)
 	}
-	// Both operations also accept an ARN.
 	e.ok("StartStreamEncryption", m{"StreamARN": "arn:aws:kinesis:us-east-1:123456789012:stream/s", "EncryptionType": "KMS", "KeyId": "k"})
 	e.ok("StopStreamEncryption", m{"StreamARN": "arn:aws:kinesis:us-east-1:123456789012:stream/s", "EncryptionType": "KMS", "KeyId": "k"})
 }
 
-// Without a key service, the error names the flags that the operator must set.
+// TestEncryptionWithoutAProvider checks that without a key service, the error names the flags that
+// the operator must set.
 func TestEncryptionWithoutAProvider(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -284,8 +284,8 @@ func (d dying) Append(ctx context.Context, in *pb.AppendRequest, o ...grpc.CallO
 	return out, err
 }
 
-// After a lost answer, the gateway repeats the batch at the next leader, with
-// the same ids and a new nonce. The shard stores the records once (I22).
+// TestEncryptedRetry checks that after a lost answer, the gateway repeats the batch at the next
+// leader, with the same ids and a new nonce. The shard stores the records once (I22).
 func TestEncryptedRetry(t *testing.T) {
 	var broker *fakeBroker
 	var nodes []string
@@ -322,8 +322,8 @@ func TestEncryptedRetry(t *testing.T) {
 	}
 }
 
-// A closed parent recognises a repeated request even though the batch is
-// encrypted.
+// TestEncryptedRetryAcrossAReshard checks that a closed parent recognises a repeated request even
+// though the batch is encrypted.
 func TestEncryptedRetryAcrossAReshard(t *testing.T) {
 	e := newEnv(t, withProvider(&testProvider{}))
 	id := e.create("s", 1)
@@ -348,7 +348,7 @@ func TestEncryptedRetryAcrossAReshard(t *testing.T) {
 	}
 }
 
-// A read meets a data key that this gateway's metadata does not have yet.
+// TestDataKeyInNewerMetadata reads a batch whose data key is not yet in this gateway's metadata.
 func TestDataKeyInNewerMetadata(t *testing.T) {
 	p := &testProvider{}
 	e := newEnv(t, withProvider(p))
@@ -369,7 +369,8 @@ func TestDataKeyInNewerMetadata(t *testing.T) {
 	}
 }
 
-// The gateway unwraps a data key once per kms.KeyLife, not once per put.
+// TestPutsAskForAKeyOnce checks that the gateway unwraps a data key once per kms.KeyLife, not once
+// per put.
 func TestPutsAskForAKeyOnce(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	e := newEnv(t, withProvider(&testProvider{}), func(c *Config, _ *fakeBroker) { c.Registerer = registry })
@@ -403,8 +404,8 @@ func TestPutsAskForAKeyOnce(t *testing.T) {
 	calls("generate ok 1, unwrap ok 2")
 }
 
-// Events contain decrypted records with their EncryptionType. A refusal by the
-// key service ends the subscription.
+// TestSubscriptionsDecrypt checks that events contain decrypted records with their EncryptionType. A
+// refusal by the key service ends the subscription.
 func TestSubscriptionsDecrypt(t *testing.T) {
 	p := &testProvider{}
 	e := newEnv(t, withProvider(p))
@@ -447,8 +448,8 @@ func TestSubscriptionsDecrypt(t *testing.T) {
 	s.mustFail("KMSDisabledException", "k is disabled.")
 }
 
-// After a restore, a new data key reuses the id of a key that the gateway has
-// cached. The gateway must use the new key.
+// TestDataKeyOfARestoredCluster checks that the gateway uses a new data key that, after a restore,
+// has the id of a cached key.
 func TestDataKeyOfARestoredCluster(t *testing.T) {
 	provider := &testProvider{}
 	e := newEnv(t, withProvider(provider), func(c *Config, _ *fakeBroker) { c.WatchSilence = 50 * time.Millisecond })

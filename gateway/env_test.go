@@ -120,7 +120,6 @@ func (e *env) overH2C() *env {
 	return &o
 }
 
-// answer is an HTTP response from the gateway.
 type answer struct {
 	status int
 	header http.Header

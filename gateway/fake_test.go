@@ -270,7 +270,6 @@ func (f *fakeBroker) addNode(id string) {
 	f.publishLocked(&pb.MetadataEvent{Brokers: f.nodes})
 }
 
-// activate sets a CREATING stream to ACTIVE.
 func (f *fakeBroker) activate(id uint64) {
 	defer f.settle()
 	f.mu.Lock()
@@ -715,7 +714,6 @@ func (f *fakeBroker) reshardLocked(c *pb.Reshard) (*pb.CommandResult, *pb.Metada
 	return &pb.CommandResult{Current: uint64(len(open))}, e
 }
 
-// seal sets the parents of a reshard to SEALING.
 func (f *fakeBroker) seal(id uint64) {
 	for _, n := range f.stream(id).Reshard.Parents {
 		f.editShard(id, n, func(s *pb.Shard) { s.State = pb.ShardState_SHARD_STATE_SEALING })
@@ -833,7 +831,6 @@ func (d fakeData) Tail(ctx context.Context, in *pb.TailRequest, _ ...grpc.CallOp
 	return t, nil
 }
 
-// wakeTailsLocked makes all tails check for changes.
 func (f *fakeBroker) wakeTailsLocked() {
 	for t := range f.tailing {
 		select {

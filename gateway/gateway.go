@@ -23,7 +23,6 @@ import (
 	"shardstream/stream"
 )
 
-// Config has the settings of a gateway.
 type Config = operation.Config
 
 // families returns the operations that a gateway serves. To add a family of

@@ -305,7 +305,7 @@ func TestGetRecordsSize(t *testing.T) {
 	}
 }
 
-// A trimmed position moves to the oldest remaining record.
+// TestTrimmedPosition checks that a trimmed position moves to the oldest remaining record.
 func TestTrimmedPosition(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -325,8 +325,8 @@ func TestTrimmedPosition(t *testing.T) {
 	}
 }
 
-// A position above a new leader's high watermark gets an empty answer and does
-// not move (I12). MillisBehindLatest must not be 0.
+// TestAboveHighWatermark checks that a position above a new leader's high watermark gets an empty
+// answer and does not move (I12). MillisBehindLatest must not be 0.
 func TestAboveHighWatermark(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -348,7 +348,7 @@ func TestAboveHighWatermark(t *testing.T) {
 	}
 }
 
-// The last answer of a closed shard has ChildShards and no iterator.
+// TestEndOfShard checks that the last answer of a closed shard has ChildShards and no iterator.
 func TestEndOfShard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
@@ -406,8 +406,8 @@ func TestEndOfShard(t *testing.T) {
 	e.refused("GetShardIterator", m{"StreamName": "s", "ShardId": "1", "ShardIteratorType": "LATEST"}, rnf, gone)
 }
 
-// Readers must reach a shard's end even if its last records are in a hole.
-// Otherwise the KCL never starts on the children.
+// TestEndOfShardInHole checks that readers reach a shard's end even if its last records are in a
+// hole. Otherwise the KCL never starts on the children.
 func TestEndOfShardInHole(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
@@ -427,7 +427,8 @@ func TestEndOfShardInHole(t *testing.T) {
 	}
 }
 
-// The gateway verifies each batch's checksum before serving it (I14).
+// TestDamagedBatchIsNotServed checks that the gateway verifies each batch's checksum before serving
+// it (I14).
 func TestDamagedBatchIsNotServed(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -466,8 +467,8 @@ func TestReadFailures(t *testing.T) {
 	}
 }
 
-// After a restore, a new stream reuses the id of a lost stream. The lost
-// stream's iterators must not read the new stream.
+// TestIteratorOfAnotherStream checks that a lost stream's iterators cannot read a new stream that
+// reuses the id after a restore.
 func TestIteratorOfAnotherStream(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.WatchSilence = 50 * time.Millisecond })
 	restore := e.broker.backup()

@@ -32,7 +32,6 @@ import (
 // firstRead equals transport's firstRead: the largest initial buffer of a body.
 const firstRead = 3 << 19
 
-// dial opens a bare connection to the gateway.
 func (e *env) dial() net.Conn {
 	e.t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(e.url, "http://"))
@@ -43,7 +42,6 @@ func (e *env) dial() net.Conn {
 	return c
 }
 
-// closedByServer waits until the server has closed the connection.
 func closedByServer(t *testing.T, c net.Conn) {
 	t.Helper()
 	// The long deadline only turns a hang into a failure.
@@ -55,9 +53,8 @@ func closedByServer(t *testing.T, c net.Conn) {
 	}
 }
 
-// Clients stall before or inside a header, the HTTP/2 preface or a body, and
-// occupy all connections. The gateway serves the next client after they time
-// out.
+// TestHalfOpenConnections occupies all connections with stalled clients. The gateway must time them
+// out and serve the next client.
 func TestHalfOpenConnections(t *testing.T) {
 	starts := []string{
 		"",
@@ -94,7 +91,7 @@ func TestHalfOpenConnections(t *testing.T) {
 	e.allReleased()
 }
 
-// The gateway disconnects a client that trickles its header or its body.
+// TestSlowloris checks that the gateway disconnects a client that trickles its header or its body.
 func TestSlowloris(t *testing.T) {
 	for name, start := range map[string]string{
 		"header":       "POST / HTTP/1.1\r\nHost: x\r\nX: ",
@@ -128,7 +125,8 @@ func TestSlowloris(t *testing.T) {
 	}
 }
 
-// The gateway frees an answer's memory if the client never reads the answer.
+// TestClientThatNeverReads checks that the gateway frees an answer's memory if the client never reads
+// the answer.
 func TestClientThatNeverReads(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.BodyGrace, c.BodyRate = 500*time.Millisecond, 1<<30 })
 	e.broker.fill(t, e.create("s", 1), 10)
@@ -145,8 +143,8 @@ func TestClientThatNeverReads(t *testing.T) {
 	e.allReleased()
 }
 
-// A request that declares a huge body but sends little holds only firstRead
-// bytes.
+// TestDeclaredLengthHoldsLittleMemory checks that a request that declares a huge body but sends
+// little holds only firstRead bytes.
 func TestDeclaredLengthHoldsLittleMemory(t *testing.T) {
 	const clients = 10
 	e := newEnv(t)
@@ -165,9 +163,9 @@ func TestDeclaredLengthHoldsLittleMemory(t *testing.T) {
 	}
 }
 
-// Concurrent large bodies exceed the memory budget, and must not deadlock.
-// Bodies with a Content-Length wait for memory. Chunked bodies already hold
-// memory when they need more, so the gateway may refuse some.
+// TestLargeBodiesDoNotDeadlock sends concurrent bodies that exceed the memory budget. Bodies with a
+// Content-Length wait for memory. Chunked bodies already hold memory when they need more, so the
+// gateway may refuse some.
 func TestLargeBodiesDoNotDeadlock(t *testing.T) {
 	const clients = 8
 	for _, framing := range []struct {
@@ -204,8 +202,9 @@ func TestLargeBodiesDoNotDeadlock(t *testing.T) {
 	}
 }
 
-// Bodies that wait for memory must not use up the window of their HTTP/2 connection, because
-// the bodies that hold the memory need it. The gateway lets 64 MiB wait and refuses the rest.
+// TestBodiesOfOneConnectionDoNotDeadlock checks that bodies that wait for memory do not fill their
+// HTTP/2 connection's window. The bodies that hold the memory need that window. The gateway lets 64
+// MiB wait and refuses the rest.
 func TestBodiesOfOneConnectionDoNotDeadlock(t *testing.T) {
 	const requests = 70
 	e := newEnv(t, func(c *Config, _ *fakeBroker) {
@@ -235,8 +234,7 @@ func TestBodiesOfOneConnectionDoNotDeadlock(t *testing.T) {
 	}
 }
 
-// Clients stall while they send or receive large bodies. Other clients can
-// still put and get records.
+// TestSlowClientsLeaveRoom checks that puts and gets work while other clients stall on large bodies.
 func TestSlowClientsLeaveRoom(t *testing.T) {
 	const clients = 10
 	head := "POST / HTTP/1.1\r\nHost: x\r\nX-Amz-Target: Kinesis_20131202.%s\r\nContent-Type: application/x-amz-json-1.1\r\n"
@@ -287,8 +285,8 @@ func TestSlowClientsLeaveRoom(t *testing.T) {
 	}
 }
 
-// Many consumers catch up while no memory is free for answers. The records that
-// they have read must fit the Reads budget.
+// TestReadsShareMemory lets many consumers catch up while no memory is free for answers. The records
+// that they have read must fit the Reads budget.
 func TestReadsShareMemory(t *testing.T) {
 	const clients = 50
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.MaxInFlight, c.RequestTimeout = 16<<20, time.Minute })
@@ -322,7 +320,8 @@ func TestReadsShareMemory(t *testing.T) {
 	}
 }
 
-// Reads that hang at a broker must not use the memory that puts need.
+// TestReadsThatHangDelayNoPuts checks that reads that hang at a broker do not use the memory that
+// puts need.
 func TestReadsThatHangDelayNoPuts(t *testing.T) {
 	const clients = 20
 	hanging, goOn := atomic.Int32{}, make(chan struct{})
@@ -366,8 +365,8 @@ func (d hangingReads) Read(ctx context.Context, in *pb.ReadRequest, o ...grpc.Ca
 	}
 }
 
-// Reads that wait for a leader release their memory, because reads of other
-// shards need it.
+// TestReadsWithoutALeaderHoldNoMemory checks that reads that wait for a leader release their memory,
+// because reads of other shards need it.
 func TestReadsWithoutALeaderHoldNoMemory(t *testing.T) {
 	const clients = 20 // more reads than fit in the budget at once
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.MaxInFlight, c.RequestTimeout = 16<<20, time.Minute })
@@ -400,8 +399,8 @@ func TestReadsWithoutALeaderHoldNoMemory(t *testing.T) {
 	consumers.Wait()
 }
 
-// Unknown stream names, operations, services and regions must not create metric
-// series or map entries. With SHARDSTREAM_LONG, the test uses a million names.
+// TestDistinctNamesCostNothing checks that unknown stream names, operations, services and regions
+// create no metric series or map entries. With SHARDSTREAM_LONG, the test uses a million names.
 func TestDistinctNamesCostNothing(t *testing.T) {
 	count := 5_000
 	if os.Getenv("SHARDSTREAM_LONG") != "" {
@@ -462,7 +461,8 @@ func TestDistinctNamesCostNothing(t *testing.T) {
 	}
 }
 
-// A body that times out gets no answer. A 400 would stop the SDK from retrying.
+// TestStalledBodyGetsNoAnswer checks that a body that times out gets no answer. A 400 would stop the
+// SDK from retrying.
 func TestStalledBodyGetsNoAnswer(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) {
 		c.BodyGrace, c.BodyRate = 50*time.Millisecond, 1<<20

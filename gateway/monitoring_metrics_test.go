@@ -61,7 +61,7 @@ func mustShow(t *testing.T, got, want map[string]float64) {
 	}
 }
 
-// Shard-level metrics exist only while they are enabled.
+// TestShardMetrics checks that shard-level metrics exist only while they are enabled.
 func TestShardMetrics(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.Registerer = registry })
@@ -140,7 +140,8 @@ func TestShardMetrics(t *testing.T) {
 	check(map[string]float64{})
 }
 
-// The gateway exports the equivalents of CloudWatch's stream-level metrics.
+// TestStreamMetrics checks that the gateway exports the equivalents of CloudWatch's stream-level
+// metrics.
 func TestStreamMetrics(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.Registerer = registry })

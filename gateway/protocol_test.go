@@ -27,8 +27,6 @@ const (
 	signed   = "AWS4-HMAC-SHA256 Credential=AKID/20261124/eu-west-2/kinesis/aws4_request, SignedHeaders=host, Signature=00"
 )
 
-// TestMalformedRequests checks AWS's answers to malformed requests, over
-// HTTP/1.1 and HTTP/2.
 func TestMalformedRequests(t *testing.T) {
 	const (
 		deniedXML  = "<AccessDeniedException>\n  <Message>Unable to determine service/operation name to be authorized</Message>\n</AccessDeniedException>\n"
@@ -171,7 +169,6 @@ func TestHeadersOfAnswers(t *testing.T) {
 	}
 }
 
-// Operations without an output return an empty body.
 func TestEmptyOutputs(t *testing.T) {
 	e := newEnv(t)
 	a := e.call("CreateStream", m{"StreamName": "s", "ShardCount": 1})
@@ -255,7 +252,7 @@ func TestBodyTooLarge(t *testing.T) {
 	e.allReleased()
 }
 
-// As on AWS, a SerializationException has "Message" instead of "message".
+// TestTypeErrors checks that a type error has "Message" instead of "message", as on AWS.
 func TestTypeErrors(t *testing.T) {
 	e := newEnv(t)
 	for _, c := range []struct{ op, in, message string }{

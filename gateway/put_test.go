@@ -43,7 +43,6 @@ func TestPutRecordAnswer(t *testing.T) {
 			t.Errorf("%s: %v %+v %v", key, out, n, err)
 		}
 	}
-	// Sequence numbers increase within a shard.
 	first, second := e.put("s", "a", "1")["SequenceNumber"].(string), e.put("s", "a", "2")["SequenceNumber"].(string)
 	if first >= second {
 		t.Errorf("%s, then %s", first, second)
@@ -155,8 +154,8 @@ func TestPutLimits(t *testing.T) {
 	}
 }
 
-// The stream's record limit has just risen, and the gateway's metadata lags.
-// The gateway must still accept a larger record.
+// TestPutAfterTheLimitWasRaised checks that a gateway with stale metadata accepts a record that fits
+// the new limit.
 func TestPutAfterTheLimitWasRaised(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -169,8 +168,8 @@ func TestPutAfterTheLimitWasRaised(t *testing.T) {
 	e.ok("PutRecord", m{"StreamName": "s", "PartitionKey": "key", "Data": make([]byte, 2<<20-3)})
 }
 
-// The scanner and the exact decoder must give a put the same answer. An unknown
-// member forces the exact decoder.
+// TestScannedPutsMatchTheExactDecoder sends each put twice, once with an unknown member that forces
+// the exact decoder.
 func TestScannedPutsMatchTheExactDecoder(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -230,7 +229,6 @@ func TestSequenceNumberForOrdering(t *testing.T) {
 	}
 }
 
-// TestPutFailures checks the error that a client sees for each kind of failure.
 func TestPutFailures(t *testing.T) {
 	for _, c := range []struct {
 		kind           stream.Kind
@@ -277,7 +275,7 @@ func TestPutFailures(t *testing.T) {
 	}
 }
 
-// PutRecords returns 200 even if all records fail.
+// TestPutAllFailed checks that PutRecords returns 200 even if all records fail.
 func TestPutAllFailed(t *testing.T) {
 	e := newEnv(t, func(_ *Config, f *fakeBroker) {
 		f.onAppend = func(string, stream.ShardID) (stream.Kind, error) { return 0, errors.New("wire cut") }
@@ -290,8 +288,8 @@ func TestPutAllFailed(t *testing.T) {
 	e.call("PutRecord", m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("x")}).mustBe(t, 500, "InternalFailure", "")
 }
 
-// After NotLeader, the gateway repeats a put at the next leader, with the same
-// request id and ordinals (I22).
+// TestPutFollowsTheLeader checks that after NotLeader, the gateway repeats a put at the next leader,
+// with the same request id and ordinals (I22).
 func TestPutFollowsTheLeader(t *testing.T) {
 	var e *env
 	var once sync.Once
@@ -343,7 +341,7 @@ func TestPutFollowsTheLeader(t *testing.T) {
 	}
 }
 
-// A put waits for an offline shard, but only for OfflineWait.
+// TestPutWaitsForALeader checks that a put waits for an offline shard, but only for OfflineWait.
 func TestPutWaitsForALeader(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.OfflineWait = 20 * time.Millisecond })
 	id := e.create("s", 1)
@@ -374,7 +372,8 @@ func TestPutWaitsForALeader(t *testing.T) {
 	}
 }
 
-// OfflineWait restarts with each outage, so a put survives two short outages.
+// TestPutWaitsForTwoFailovers checks that OfflineWait restarts with each outage, so a put survives
+// two short outages.
 func TestPutWaitsForTwoFailovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeBroker(time.Now)
@@ -420,7 +419,8 @@ func TestPutWaitsForTwoFailovers(t *testing.T) {
 	})
 }
 
-// If the leader keeps answering NotLeader, the put fails after RequestTimeout.
+// TestPutGivesUpInTime checks that if the leader keeps answering NotLeader, the put fails after
+// RequestTimeout.
 func TestPutGivesUpInTime(t *testing.T) {
 	e := newEnv(t, func(c *Config, f *fakeBroker) {
 		c.RequestTimeout = 500 * time.Millisecond
@@ -434,8 +434,8 @@ func TestPutGivesUpInTime(t *testing.T) {
 	}
 }
 
-// The gateway stops repeating a put after RepeatWindow. The leader would store
-// a later repeat twice.
+// TestPutsAreRepeatedOnlyWithinTheWindow_I22 checks that the gateway stops repeating a put after
+// RepeatWindow. The leader would store a later repeat twice.
 func TestPutsAreRepeatedOnlyWithinTheWindow_I22(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeBroker(time.Now)
@@ -468,8 +468,8 @@ func TestPutsAreRepeatedOnlyWithinTheWindow_I22(t *testing.T) {
 	})
 }
 
-// A leader is unavailable for a second while unrelated metadata keeps changing.
-// The gateway must not resend the put after each change.
+// TestPutsAreNotRepeatedForEachChange checks that unrelated metadata changes do not make the gateway
+// resend a put to an unavailable leader.
 func TestPutsAreNotRepeatedForEachChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeBroker(time.Now)
@@ -501,8 +501,8 @@ func TestPutsAreNotRepeatedForEachChange(t *testing.T) {
 	})
 }
 
-// If a lagging leader does not know the shard yet, the gateway retries instead
-// of reporting a missing stream.
+// TestPutToALeaderThatLags checks that if a lagging leader does not know the shard yet, the gateway
+// retries instead of reporting a missing stream.
 func TestPutToALeaderThatLags(t *testing.T) {
 	asked := 0
 	e := newEnv(t, func(_ *Config, f *fakeBroker) {
@@ -517,7 +517,8 @@ func TestPutToALeaderThatLags(t *testing.T) {
 	e.put("s", "a", "x")
 }
 
-// If the stream is deleted while a put waits, the put gets ResourceNotFound.
+// TestPutToDeletedStream checks that if the stream is deleted while a put waits, the put gets
+// ResourceNotFound.
 func TestPutToDeletedStream(t *testing.T) {
 	e := newEnv(t, func(c *Config, f *fakeBroker) { c.RequestTimeout, c.OfflineWait = time.Hour, time.Hour })
 	id := e.create("s", 1)
@@ -540,8 +541,8 @@ func (d lossy) Append(ctx context.Context, in *pb.AppendRequest, o ...grpc.CallO
 	return out, err
 }
 
-// If an Append's answer is lost, the gateway repeats the batch and the leader
-// stores it once (I22).
+// TestUnknownOutcome checks that if an Append's answer is lost, the gateway repeats the batch and the
+// leader stores it once (I22).
 func TestUnknownOutcome(t *testing.T) {
 	for _, kind := range []string{"JSON", "CBOR"} {
 		t.Run(kind, func(t *testing.T) {
@@ -571,9 +572,8 @@ func TestUnknownOutcome(t *testing.T) {
 	}
 }
 
-// A batch carries the request id, the invocation id and the attempt. The
-// invocation id depends on the body, because some clients reuse one id for all
-// puts (I22).
+// TestPutIdentities checks that a batch carries the request id, the invocation id and the attempt.
+// The invocation id depends on the body, because some clients reuse one id for all puts (I22).
 func TestPutIdentities(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -604,7 +604,7 @@ func TestPutIdentities(t *testing.T) {
 	}
 }
 
-// A put calls Append once per node, in parallel.
+// TestPutsToSeveralNodes checks that a put calls Append once per node, in parallel.
 func TestPutsToSeveralNodes(t *testing.T) {
 	var arrived sync.WaitGroup
 	arrived.Add(2)
@@ -635,7 +635,7 @@ func TestPutsToSeveralNodes(t *testing.T) {
 	}
 }
 
-// Concurrent puts must not mix their records through pooled state.
+// TestConcurrentPuts checks that puts do not mix their records through pooled state.
 func TestConcurrentPuts(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 8)

@@ -126,7 +126,6 @@ func (l *modelLog) SetHW(stream.Offset)                   {}
 func (l *modelLog) EpochTable() []recordlog.EpochStart    { return nil }
 func (l *modelLog) FindTime(int64) (stream.Offset, error) { return 0, nil }
 
-// modelEnv implements replica.Env for the model's leaders.
 type modelEnv struct {
 	replica.Env // nil, because a leader without followers never calls the other methods
 
@@ -175,7 +174,6 @@ func (w *modelWorld) draw(n int) int {
 	return w.random.IntN(n)
 }
 
-// pause sleeps for a random time below most.
 func (w *modelWorld) pause(most time.Duration) { time.Sleep(time.Duration(w.draw(int(most)))) }
 
 // lead starts a new leader for a shard, whose log contains batches.
@@ -350,7 +348,7 @@ func (d modelData) travel(ctx context.Context) error {
 }
 
 func (d modelData) Append(ctx context.Context, in *pb.AppendRequest, _ ...grpc.CallOption) (*pb.AppendResponse, error) {
-	if in.Batches[0].Part { // let reshards and retries come between a refusal and the admitted part
+	if in.Batches[0].Part { // let reshards and retries run between a refusal and the admitted part
 		d.world.pause(time.Second)
 	}
 	if err := d.travel(ctx); err != nil {

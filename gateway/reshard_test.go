@@ -66,7 +66,7 @@ func (e *env) shows(name, status, all, latest string, open int) {
 	}
 }
 
-// Lists show the old shards until all parents of a reshard are closed.
+// TestReshardShows checks that lists show the old shards until all parents of a reshard are closed.
 func TestReshardShows(t *testing.T) {
 	e := newEnv(t, func(c *Config, f *fakeBroker) {
 		c.TransitionDelay = time.Minute
@@ -205,8 +205,8 @@ func TestReshardRefusals(t *testing.T) {
 		"1 validation error detected: Value '0' at 'targetShardCount' failed to satisfy constraint: Member must have value greater than or equal to 1")
 }
 
-// The passing shards of an UpdateShardCount have no replicas, so the gateway
-// reads them without calling a broker.
+// TestPassingShards checks that the gateway reads the passing shards of an UpdateShardCount
+// without a broker, because they have no replicas.
 func TestPassingShards(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
@@ -239,8 +239,8 @@ func TestPassingShards(t *testing.T) {
 	}
 }
 
-// For any timestamp, the listed shards cover the hash space exactly once. That
-// must hold across reshards and expiry, and if the gateway's clock lags.
+// TestShardListsCoverOnce checks that for any timestamp, the listed shards cover the hash space
+// exactly once. That must hold across reshards and expiry, and if the gateway's clock lags.
 func TestShardListsCoverOnce(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
@@ -316,8 +316,8 @@ func TestShardListsCoverOnce(t *testing.T) {
 	a.mustBe(t, 400, rnf, "Shard shardId-000000000000 in stream s under account 123456789012 does not exist")
 }
 
-// An iterator from a gateway with newer metadata must work, even if this
-// gateway does not know the shard yet.
+// TestIteratorOfUnknownShard checks that an iterator from a gateway with newer metadata works before
+// this gateway knows the shard.
 func TestIteratorOfUnknownShard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -337,7 +337,6 @@ func TestIteratorOfUnknownShard(t *testing.T) {
 	}
 }
 
-// logged returns the data in a shard's log.
 func (f *fakeBroker) logged(id uint64, number uint32) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -382,7 +381,7 @@ func splitHalf(f *fakeBroker, id uint64) {
 	f.publishLocked(e)
 }
 
-// Records for a sealing shard wait, and then go to its children.
+// TestPutWaitsForChildren checks that records for a sealing shard wait, and then go to its children.
 func TestPutWaitsForChildren(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	e := newEnv(t, func(c *Config, f *fakeBroker) {
@@ -416,7 +415,6 @@ func TestPutWaitsForChildren(t *testing.T) {
 	}
 }
 
-// retries returns the sum of the gateway's retry counters.
 func retries(t *testing.T, r *prometheus.Registry) (n float64) {
 	t.Helper()
 	families, err := r.Gather()
@@ -445,8 +443,8 @@ func (e *env) retried(r *prometheus.Registry, n float64) {
 	}
 }
 
-// The leader learns of a seal before the gateway does. Records that the leader
-// refused go to the children without a FindRepeat.
+// TestLeaderSealsBeforeTheGatewayKnows checks that records that a sealing leader refused go to the
+// children without a FindRepeat.
 func TestLeaderSealsBeforeTheGatewayKnows(t *testing.T) {
 	e := newEnv(t, func(_ *Config, f *fakeBroker) { f.resharding = true })
 	id := e.create("s", 1)
@@ -477,7 +475,7 @@ func TestLeaderSealsBeforeTheGatewayKnows(t *testing.T) {
 	}
 }
 
-// An Append's answer is lost, and then the shard splits. The children get the
+// TestLostAnswerAndSplit loses an Append's answer and then splits the shard. The children get the
 // records only if the parent has not stored them (I22).
 func TestLostAnswerAndSplit(t *testing.T) {
 	for _, stored := range []bool{true, false} {
@@ -524,7 +522,7 @@ func TestLostAnswerAndSplit(t *testing.T) {
 	}
 }
 
-// An Append's answer is lost, and then two shards merge. Only one parent has
+// TestLostAnswerAndMerge loses an Append's answer and then merges two shards. Only one parent has
 // stored its records.
 func TestLostAnswerAndMerge(t *testing.T) {
 	e := newEnv(t)
@@ -547,8 +545,8 @@ func TestLostAnswerAndMerge(t *testing.T) {
 	e.logs(id, "a c", "", "b d")
 }
 
-// If a parent cannot answer FindRepeat, its records fail instead of going to a
-// child. The request's records for other shards succeed.
+// TestSilentParent checks that if a parent cannot answer FindRepeat, its records fail instead of
+// going to a child. The request's records for other shards succeed.
 func TestSilentParent(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.RequestTimeout = 500 * time.Millisecond })
 	id := e.create("s", 2)
@@ -568,8 +566,8 @@ func TestSilentParent(t *testing.T) {
 	e.logs(id, "a", "b", "", "")
 }
 
-// An SDK's retry after two reshards gets the first attempt's results. An hour
-// later, the gateway no longer asks the closed shards.
+// TestSDKRetryAfterReshard checks that an SDK's retry after two reshards gets the first attempt's
+// results. An hour later, the gateway no longer asks the closed shards.
 func TestSDKRetryAfterReshard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -610,7 +608,8 @@ func TestSDKRetryAfterReshard(t *testing.T) {
 	}
 }
 
-// A PutRecord whose answer is lost before a split is stored once.
+// TestPutRecordAcrossReshard checks that a PutRecord whose answer is lost before a split is stored
+// once.
 func TestPutRecordAcrossReshard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -631,8 +630,8 @@ func TestPutRecordAcrossReshard(t *testing.T) {
 	}
 }
 
-// A record with invalid data fails the whole request, even if that record's
-// shard is sealing.
+// TestRefusedPutStoresNothing checks that a record with invalid data fails the whole request, even if
+// that record's shard is sealing.
 func TestRefusedPutStoresNothing(t *testing.T) {
 	e := newEnv(t, func(c *Config, f *fakeBroker) {
 		f.resharding = true
@@ -650,8 +649,8 @@ func TestRefusedPutStoresNothing(t *testing.T) {
 	e.logs(id, "", "")
 }
 
-// The scanner misses the escapes in a long record, so the exact decoder takes
-// over. The gateway must still ask the parent about the retry.
+// TestRetryWithEscapesAfterReshard_I22 checks that the gateway still asks the parent about a retry
+// when the scanner misses a long record's escapes and the exact decoder takes over.
 func TestRetryWithEscapesAfterReshard_I22(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
@@ -673,8 +672,8 @@ func TestRetryWithEscapesAfterReshard_I22(t *testing.T) {
 	}
 }
 
-// An SDK's abandoned first attempt arrives after the second attempt is stored
-// and the shard has split. The children must not store the records again.
+// TestLateFirstAttempt_I22 delivers an SDK's abandoned first attempt after the second attempt is
+// stored and the shard has split. The children must not store the records again.
 func TestLateFirstAttempt_I22(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -693,8 +692,8 @@ func TestLateFirstAttempt_I22(t *testing.T) {
 	e.logs(id, "a b", "", "")
 }
 
-// A closed shard that does not answer delays first attempts only for
-// OfflineWait.
+// TestFirstAttemptsWithoutParent checks that a closed shard that does not answer delays first
+// attempts only for OfflineWait.
 func TestFirstAttemptsWithoutParent(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.OfflineWait = 20 * time.Millisecond })
 	id := e.create("s", 1)
@@ -710,8 +709,8 @@ func TestFirstAttemptsWithoutParent(t *testing.T) {
 	}
 }
 
-// After 60 quick splits and merges, 2^60 paths lead from the last shard to the
-// first. A put must not follow each path.
+// TestPutAfterManyReshards checks that a put does not follow each of the 2^60 paths that 60 splits
+// and merges create between two shards.
 func TestPutAfterManyReshards(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)

@@ -15,7 +15,6 @@ import (
 	"shardstream/stream"
 )
 
-// These constants abbreviate AWS's error codes.
 const (
 	rnf = "ResourceNotFoundException"
 	riu = "ResourceInUseException"
@@ -130,8 +129,6 @@ func TestDescribeStreamPages(t *testing.T) {
 		"Could not find shard shardId-x in stream s under account 123456789012.")
 }
 
-// TestAddressing names a stream by name, by ARN, by both, and by another
-// account's ARN.
 func TestAddressing(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)

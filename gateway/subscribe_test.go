@@ -51,7 +51,6 @@ func subscribeBody(arn, shard, kind string, more m) m {
 	return m{"ConsumerARN": arn, "ShardId": shard, "StartingPosition": position}
 }
 
-// events reads one SubscribeToShard.
 type events struct {
 	t    testing.TB
 	resp *http.Response
@@ -224,7 +223,6 @@ func TestSubscribeToShard(t *testing.T) {
 	}, func(c *Config, _ *fakeBroker) { c.SubscriptionBeat = time.Hour })
 }
 
-// Events are JSON even if the request is CBOR.
 func TestSubscribeInCBOR(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -281,9 +279,8 @@ func TestStartingPositions(t *testing.T) {
 	})
 }
 
-// A continuation number resumes right after its event, with AT_ and
-// AFTER_SEQUENCE_NUMBER, in subscriptions and iterators. It increases with time
-// and with each record.
+// TestContinuation checks that a continuation number resumes right after its event, with AT_ and
+// AFTER_SEQUENCE_NUMBER, in subscriptions and iterators. It increases with time and with each record.
 func TestContinuation(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
@@ -380,7 +377,8 @@ func TestSubscribeRefused(t *testing.T) {
 		"1 validation error detected: Value 'NOW' at 'startingPosition.type' failed to satisfy constraint: Member must satisfy enum value set: [AFTER_SEQUENCE_NUMBER, LATEST, AT_TIMESTAMP, AT_SEQUENCE_NUMBER, TRIM_HORIZON]")
 }
 
-// The gateway converts the leader's refusals of a subscription to AWS's errors.
+// TestSubscriptionRuleErrors checks that the gateway converts the leader's refusals of a subscription
+// to AWS's errors.
 func TestSubscriptionRuleErrors(t *testing.T) {
 	const text = "Another active subscription exists for this consumer: 123456789012:s:shardId-000000000000:c"
 	overAll(t, func(t *testing.T, e *env) {
@@ -412,7 +410,8 @@ func TestSubscriptionRuleErrors(t *testing.T) {
 	})
 }
 
-// An idle subscription sends empty events, even if the leader is silent.
+// TestIdleSubscriptionSendsEvents checks that an idle subscription sends empty events, even if the
+// leader is silent.
 func TestIdleSubscriptionSendsEvents(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		overAll(t, func(t *testing.T, e *env) {
@@ -433,8 +432,8 @@ func TestIdleSubscriptionSendsEvents(t *testing.T) {
 	}
 }
 
-// If the leader is silent, the gateway opens a new Tail that resumes the same
-// subscription.
+// TestSilentLeaderIsAskedAgain checks that if the leader is silent, the gateway opens a new Tail that
+// resumes the same subscription.
 func TestSilentLeaderIsAskedAgain(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
@@ -466,8 +465,8 @@ func TestSilentLeaderIsAskedAgain(t *testing.T) {
 	s.stop()
 }
 
-// A closed shard delivers its records, and then an empty event that names the
-// children.
+// TestSubscriptionReachesTheEndOfItsShard checks that a closed shard delivers its records, and then
+// an empty event that names the children.
 func TestSubscriptionReachesTheEndOfItsShard(t *testing.T) {
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 2)
@@ -527,8 +526,7 @@ func TestSubscriptionReachesTheEndOfItsShard(t *testing.T) {
 	})
 }
 
-// The leader reports the shard's end before the metadata does. The last event
-// must wait for the metadata.
+// TestLastEventWaitsForTheMetadata lets the leader report the shard's end before the metadata does.
 func TestLastEventWaitsForTheMetadata(t *testing.T) {
 	e := newEnv(t, quickly, func(_ *Config, f *fakeBroker) { f.resharding = true })
 	id := e.create("s", 1)
@@ -602,8 +600,8 @@ func TestSubscriptionEndsCleanly(t *testing.T) {
 	})
 }
 
-// The gateway closes the Tail when the client disconnects, even if no event is
-// due.
+// TestSubscriberDisconnects checks that the gateway closes the Tail when the client disconnects, even
+// if no event is due.
 func TestSubscriberDisconnects(t *testing.T) {
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 1)
@@ -625,8 +623,8 @@ func (e *env) awaitTails(n int) {
 	}
 }
 
-// The gateway disconnects a subscriber that stops reading, once the network
-// buffers are full.
+// TestSlowSubscriberIsCutOff checks that the gateway disconnects a subscriber that stops reading,
+// once the network buffers are full.
 func TestSlowSubscriberIsCutOff(t *testing.T) {
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 1)
@@ -642,7 +640,8 @@ func TestSlowSubscriberIsCutOff(t *testing.T) {
 	})
 }
 
-// The gateway splits a large batch into events of at most 1 MiB, in order.
+// TestLargeBatchIsSplitIntoEvents checks that the gateway splits a large batch into events of at most
+// 1 MiB, in order.
 func TestLargeBatchIsSplitIntoEvents(t *testing.T) {
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 1)
@@ -682,8 +681,8 @@ func TestLargeBatchIsSplitIntoEvents(t *testing.T) {
 	}, func(c *Config, _ *fakeBroker) { c.SubscriptionBeat = time.Hour })
 }
 
-// While the event budget is exhausted, a subscription sends empty events. It
-// delivers the records when memory is free.
+// TestSubscribersWaitForRoom checks that while the event budget is exhausted, a subscription sends
+// empty events. It delivers the records when memory is free.
 func TestSubscribersWaitForRoom(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
@@ -704,7 +703,6 @@ func TestSubscribersWaitForRoom(t *testing.T) {
 	s.stop()
 }
 
-// An exhausted LargeEvents budget does not delay smaller events.
 func TestLargeEventsTakeNoRoomFromOthers(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
@@ -733,7 +731,6 @@ func TestLargeEventsTakeNoRoomFromOthers(t *testing.T) {
 	s.stop()
 }
 
-// A subscription delivers no record above the high watermark.
 func TestNothingAboveTheHighWatermark_I12(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
@@ -754,7 +751,6 @@ func TestNothingAboveTheHighWatermark_I12(t *testing.T) {
 	s.stop()
 }
 
-// A damaged batch ends the subscription with an error.
 func TestDamagedBatchIsNotDelivered_I14(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -769,7 +765,8 @@ func TestDamagedBatchIsNotDelivered_I14(t *testing.T) {
 	}
 }
 
-// A subscription resumes at the next leader, from its current offset.
+// TestSubscriptionOutlivesItsLeader checks that a subscription resumes at the next leader, from its
+// current offset.
 func TestSubscriptionOutlivesItsLeader(t *testing.T) {
 	for _, how := range []string{"moved", "killed"} {
 		t.Run(how, func(t *testing.T) {
@@ -806,8 +803,8 @@ func TestSubscriptionOutlivesItsLeader(t *testing.T) {
 	}
 }
 
-// A subscription to an offline shard sends empty events, and fails after
-// OfflineWait.
+// TestSubscriptionToAnOfflineShard checks that a subscription to an offline shard sends empty events,
+// and fails after OfflineWait.
 func TestSubscriptionToAnOfflineShard(t *testing.T) {
 	e := newEnv(t, quickly, func(c *Config, _ *fakeBroker) { c.OfflineWait = 200 * time.Millisecond })
 	id := e.create("s", 1)
@@ -856,7 +853,7 @@ func TestSubscriptionMetrics(t *testing.T) {
 	}
 }
 
-// Older Java SDKs start HTTP/2 over TLS with the preface, without ALPN.
+// TestSubscribeWithoutALPN starts HTTP/2 over TLS with only the preface, as older Java SDKs do.
 func TestSubscribeWithoutALPN(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)

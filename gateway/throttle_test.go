@@ -42,8 +42,8 @@ func TestPutRecordThrottled(t *testing.T) {
 	e.put("s", "a", "x")
 }
 
-// A throttled shard stores its leading records and fails the rest. The results
-// keep the request's order.
+// TestPutRecordsThrottledInPart checks that a throttled shard stores its leading records and fails
+// the rest. The results keep the request's order.
 func TestPutRecordsThrottledInPart(t *testing.T) {
 	keys := []string{"b", "a", "b", "f", "a", "b", "e"} // shards 1 0 1 1 0 1 2
 	for name, call := range map[string]func(*env, string, m) answer{
@@ -96,8 +96,8 @@ func TestPutRecordsThrottledInPart(t *testing.T) {
 	}
 }
 
-// If other puts keep using the shard's capacity first, the gateway gives up
-// after three smaller attempts.
+// TestPutGivesUpAfterRepeatedThrottling checks that if other puts keep using the shard's capacity
+// first, the gateway gives up after three smaller attempts.
 func TestPutGivesUpAfterRepeatedThrottling(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -118,8 +118,8 @@ func TestPutGivesUpAfterRepeatedThrottling(t *testing.T) {
 	}
 }
 
-// If the admitted part of a batch gets NotLeader, the gateway repeats that
-// part.
+// TestAdmittedRecordsFollowTheLeader checks that if the admitted part of a batch gets NotLeader, the
+// gateway repeats that part.
 func TestAdmittedRecordsFollowTheLeader(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
@@ -154,8 +154,8 @@ func TestReadsThrottled(t *testing.T) {
 	e.refused("GetShardIterator", m{"StreamName": "s", "ShardId": "1", "ShardIteratorType": "LATEST"}, exceeded, rateText(1))
 }
 
-// With shard limits, every GetShardIterator reaches the leader, which counts
-// it. Without limits, a sequence number needs no call to the leader.
+// TestIteratorsAreCounted checks that with shard limits, every GetShardIterator reaches the leader,
+// which counts it. Without limits, a sequence number needs no call to the leader.
 func TestIteratorsAreCounted(t *testing.T) {
 	for _, limits := range []bool{false, true} {
 		e := newEnv(t, func(_ *Config, f *fakeBroker) { f.nodes[0].ShardLimits = limits })
@@ -187,9 +187,9 @@ func TestIteratorsAreCounted(t *testing.T) {
 	}
 }
 
-// A leader may admit records because it has stored them for another attempt of
-// the SDK. After a split, the gateway must ask that leader before it sends them
-// to the children (I22).
+// TestAdmittedRecordsMeetAReshard checks that after a split, the gateway asks the parent before it
+// sends admitted records to the children (I22). The parent may have admitted the records because it
+// stored them for another attempt of the SDK.
 func TestAdmittedRecordsMeetAReshard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
@@ -214,8 +214,9 @@ func TestAdmittedRecordsMeetAReshard(t *testing.T) {
 	}
 }
 
-// TestRefusedRecordsMeetAMerge_I19 merges a shard that has refused a record with one whose
-// records still wait. If the child got only "a c", it would take "a b" of a retry for these.
+// TestRefusedRecordsMeetAMerge_I19 merges a shard that has refused a record with a shard whose
+// records still wait. If the child got only "a c", it would mistake a retry's "a b" for those two
+// records.
 func TestRefusedRecordsMeetAMerge_I19(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
@@ -344,7 +345,8 @@ func TestNoCallRatesByDefault(t *testing.T) {
 	}
 }
 
-// A ListShards with only a token counts against the rate of the token's stream.
+// TestPagesOfShardsCountForTheirStream checks that a ListShards with only a token counts against the
+// rate of the token's stream.
 func TestPagesOfShardsCountForTheirStream(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.AccountLimits = true })
 	e.create("s", 2)

@@ -10,10 +10,9 @@ import (
 
 const lookupTimeout = 2 * time.Second
 
-// candidates returns the addresses to try, in order. Unless another is set, the broker of
-// the current metadata watch comes first. Then come the brokers in the metadata, and the
-// seeds if none of those has answered. The one that was tried longest ago comes first,
-// and otherwise the order is random, so that gateways spread over the brokers.
+// candidates returns the addresses to try: the brokers in the metadata, plus the seeds if those
+// brokers do not answer. The watched broker comes first, unless the parameter another is true. The
+// rest follow, least recently tried first. Ties are random, so that gateways spread over the brokers.
 func (p *Pool) candidates(ctx context.Context, another bool) []string {
 	p.mu.Lock()
 	members, fruitless := p.members, p.fruitless
@@ -46,14 +45,14 @@ func (p *Pool) candidates(ctx context.Context, another bool) []string {
 	return list
 }
 
-// resolve returns all addresses of the seeds. If it cannot resolve a name, it returns the
-// name itself. A dial to it then fails with the reason.
+// resolve returns all addresses of the seeds. A name that does not resolve stays in the list, so that
+// dialing it reports the reason.
 func (p *Pool) resolve(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var list []string
 	for _, s := range p.seeds {
-		host, port, _ := net.SplitHostPort(s) // New has checked them
+		host, port, _ := net.SplitHostPort(s) // New has validated the seeds
 		hosts := []string{host}
 		if net.ParseIP(host) == nil {
 			found, err := p.lookup(ctx, host)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// If a broker does not answer a read in time, eachBroker asks the next one. The
-	// timeout doubles after each round over all brokers, because all may be slow.
+	// If a broker does not answer a read in time, eachBroker asks the next broker. The timeout
+	// doubles after each round over all brokers, because all may be slow.
 	minAttempt = 500 * time.Millisecond
 	maxAttempt = 4 * time.Second
 
@@ -22,13 +22,12 @@ const (
 	// next broker.
 	connectTimeout = 500 * time.Millisecond
 
-	// Pause between two rounds.
+	// These limits bound the backoff between rounds over all brokers.
 	minPause = 10 * time.Millisecond
 	maxPause = 200 * time.Millisecond
 )
 
-// mayAsk reports whether a read that failed with this kind may succeed at another broker,
-// or at the same one later.
+// mayAsk reports whether a read that failed with this kind may succeed at another broker, or later.
 func mayAsk(k stream.Kind) bool {
 	switch k {
 	case stream.NotLeader, stream.Unavailable, stream.Timeout, stream.Offline, stream.Stale:
@@ -37,8 +36,8 @@ func mayAsk(k stream.Kind) bool {
 	return false
 }
 
-// eachBroker calls f for one broker after the other until f returns true for done or ctx
-// ends. It returns the last error. The context of f ends when f returns.
+// eachBroker calls f for each broker in turn, until f reports done or ctx ends, and returns the last
+// attempt's error. The context that f gets ends when f returns.
 func (p *Pool) eachBroker(ctx context.Context, f func(ctx context.Context, c *grpc.ClientConn) (done bool, err error)) error {
 	patience, pause := minAttempt, minPause
 	last := error(stream.Errorf(stream.Unavailable, "brokers", "no broker is known"))
@@ -99,8 +98,7 @@ func awaitReady(ctx context.Context, c *grpc.ClientConn) error {
 	}
 }
 
-// ReadIndex asks one broker after the other until one answers. It may ask several, because
-// reads change nothing.
+// ReadIndex tries each broker in turn until it gets an answer. Repeating a read is safe.
 func (p *Pool) ReadIndex(ctx context.Context, in *pb.ReadIndexRequest, o ...grpc.CallOption) (out *pb.ReadIndexResponse, err error) {
 	err = p.eachBroker(ctx, func(ctx context.Context, c *grpc.ClientConn) (bool, error) {
 		var err error
@@ -154,7 +152,7 @@ type watch struct {
 	grpc.ServerStreamingClient[pb.MetadataEvent]
 	pool    *Pool
 	address string
-	cluster string // id that calls must have after the current change; "" if they have it
+	cluster string // the cluster id that calls use once the current change is complete, or ""
 	more    bool   // the next event belongs to the same change
 }
 
@@ -182,19 +180,16 @@ func (w *watch) Recv() (*pb.MetadataEvent, error) {
 	return e, nil
 }
 
-// The calls below are about one particular broker. Only operators make them.
+// The calls below need one particular broker, so the pool refuses them.
 
-// NodeStatus returns an error.
 func (p *Pool) NodeStatus(context.Context, *pb.NodeStatusRequest, ...grpc.CallOption) (*pb.NodeStatusResponse, error) {
 	return nil, errOneBroker
 }
 
-// ListDamage returns an error.
 func (p *Pool) ListDamage(context.Context, *pb.ListDamageRequest, ...grpc.CallOption) (*pb.ListDamageResponse, error) {
 	return nil, errOneBroker
 }
 
-// AcceptDamage returns an error.
 func (p *Pool) AcceptDamage(context.Context, *pb.AcceptDamageRequest, ...grpc.CallOption) (*pb.AcceptDamageResponse, error) {
 	return nil, errOneBroker
 }

@@ -12,18 +12,19 @@ import (
 )
 
 const (
-	// maxMessage is the size of the largest message: the answer to a read, with 16 MiB and
-	// one more batch.
+	// maxMessage is the size in bytes of the largest message: a read's answer of 16 MiB plus one
+	// batch.
 	maxMessage = 16<<20 + stream.MaxBatchSize + 1<<20
 
 	// The windows have a fixed size. gRPC's automatic windows begin at 64 KiB, so a
 	// PutRecords of 10 MiB would need many round trips.
 	streamWindow = 4 << 20
 	connWindow   = 16 << 20
-	// tailWindow limits what a broker sends for a subscription before the gateway reads it.
+	// tailWindow limits the bytes that a broker sends for a subscription before the gateway reads
+	// them.
 	tailWindow = 128 << 10
 
-	// With these delays, the gateway reconnects within half a second after a broker is back.
+	// With these delays, the gateway reconnects within about half a second after a broker is back.
 	minRedial   = 20 * time.Millisecond
 	maxRedial   = 500 * time.Millisecond
 	dialTimeout = 2 * time.Second

@@ -11,17 +11,17 @@ import (
 	"shardstream/stream"
 )
 
-// When a broker is down, a broker of another cluster may get its address. This happens with
-// pods. The other cluster may have streams and shards with the same ids, and would store
-// records or delete streams there. So each call has the id of its cluster, and brokers
-// refuse calls for another one.
+// When a broker is down, a broker of another cluster may get its address. This happens with pods. The
+// other cluster may have streams and shards with the same ids, and would store records or delete
+// streams there. So each call has the id of its cluster, and brokers refuse calls for another
+// cluster.
 
 // clusterHeader is the header with the id of the cluster that a call is for.
 // broker/broker.go has the same constant.
 const clusterHeader = "shardstream-cluster"
 
-// identify returns the options that add the cluster's id to each call. WatchMetadata does
-// not need it, because accept checks the cluster in the events.
+// identify returns the options that add the cluster's id to each call. WatchMetadata needs no id,
+// because accept checks the cluster in the events.
 func (p *Pool) identify() []grpc.DialOption {
 	with := func(ctx context.Context, method string) context.Context {
 		if method == pb.Cluster_WatchMetadata_FullMethodName {

@@ -19,7 +19,7 @@ var kindByName = func() map[string]stream.Kind {
 	return m
 }()
 
-// errorDomain is the domain of the ErrorInfo that has a broker's kind in a gRPC status.
+// errorDomain identifies the gRPC ErrorInfo that carries a broker's error kind.
 const errorDomain = "shardstream"
 
 // KindOf returns the kind of an error of this process, of a broker, or of gRPC itself. It
@@ -47,8 +47,8 @@ func KindOf(err error) stream.Kind {
 	return stream.Internal
 }
 
-// said returns the kind that a broker or this process has put into the error, 0 if there is
-// none. An error of gRPC itself has none, because it does not show what the broker has done.
+// said returns the kind that a broker or this process has put into err, or 0. gRPC's own errors have
+// no kind, because they do not show what the broker has done.
 func said(err error) stream.Kind {
 	if ours, ok := errors.AsType[*stream.Error](err); ok {
 		return ours.Kind

@@ -2,9 +2,9 @@
 // records go to the broker at a given address. Calls about metadata, and commands, go to
 // any broker that answers.
 //
-// The package does not know which broker leads a shard; package gateway decides that. It
-// retries reads of metadata at other brokers. It sends a command to a second broker only
-// if the first one has certainly not proposed it.
+// The package does not know which broker leads a shard; its callers decide that. The pool retries
+// reads of metadata at other brokers. It sends a command to a second broker only if the first broker
+// has certainly not proposed it.
 package brokers
 
 import (
@@ -22,11 +22,9 @@ import (
 	"shardstream/stream"
 )
 
-// Config is the configuration of a Pool.
 type Config struct {
-	// Seeds are gRPC addresses of brokers, HOST:PORT. One that answers is enough to find
-	// the others. A DNS name stands for all of its addresses. The pool resolves it again
-	// whenever it needs the seeds.
+	// Seeds are gRPC addresses of brokers, HOST:PORT. One reachable seed is enough. A DNS name stands
+	// for all its addresses, and the pool resolves the name each time it needs the seeds.
 	Seeds  []string
 	Logger *slog.Logger // default: no log
 
@@ -37,7 +35,7 @@ type Config struct {
 // Pool has the connections to the brokers. It is a pb.ClusterClient whose calls go to any
 // broker that answers. Data returns a client for one broker.
 type Pool struct {
-	// Set once.
+	// These fields never change after New.
 	seeds   []string
 	options []grpc.DialOption
 	lookup  func(ctx context.Context, host string) ([]string, error)
@@ -48,9 +46,9 @@ type Pool struct {
 	cluster string                      // id of the cluster whose metadata the gateway has; "" if none
 	data    map[string]*dataConn        // by address
 	control map[string]*grpc.ClientConn // by address
-	members []string                    // addresses of the brokers in the metadata, live ones first
+	members []string                    // addresses of the brokers in the metadata
 	current string                      // address of the broker that is watched; "" if none
-	tried   map[string]uint64           // by address: value of choices when it was last tried
+	tried   map[string]uint64           // the value of choices at each address's latest try
 	choices uint64                      // number of tries so far
 
 	fruitless int // number of tries since a broker last answered a call or sent an event
@@ -105,8 +103,7 @@ func New(cfg Config) (*Pool, error) {
 	return p, nil
 }
 
-// Data returns the client for records of the broker at an address. It has the signature
-// that gateway.Config requires.
+// Data returns the Data client for a broker's address. Its signature matches gateway.Config.Data.
 func (p *Pool) Data(_, address string) (pb.DataClient, error) {
 	const op = "brokers.Data"
 	if address == "" {
@@ -134,8 +131,8 @@ func (p *Pool) Data(_, address string) (pb.DataClient, error) {
 	return c.client, nil
 }
 
-// controlConn returns the connection for metadata and commands. It is separate from those
-// for records, so that records never delay it.
+// controlConn returns a separate connection for metadata and commands, so that records cannot delay
+// them.
 func (p *Pool) controlConn(address string) (*grpc.ClientConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -162,8 +159,7 @@ func (p *Pool) dial(address string, more ...grpc.DialOption) (*grpc.ClientConn, 
 	return c, nil
 }
 
-// learn updates the list of brokers, and closes the connections to brokers that are no
-// longer in it. Running calls to these brokers fail.
+// learn updates the members and closes the connections to departed brokers, whose running calls fail.
 func (p *Pool) learn(list []*pb.Broker) {
 	if len(list) == 0 {
 		return

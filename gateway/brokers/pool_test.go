@@ -108,8 +108,8 @@ func TestSeedsAreChecked(t *testing.T) {
 	}
 }
 
-// TestSeedNameWithSeveralAddresses checks that the pool uses all addresses of a name, and
-// resolves it again if no member answers.
+// TestSeedNameWithSeveralAddresses checks that the pool uses all addresses of a name, and resolves
+// the name again if no member answers.
 func TestSeedNameWithSeveralAddresses(t *testing.T) {
 	found := []string{"127.0.0.2", "127.0.0.3"}
 	p := newPool(t, Config{
@@ -135,7 +135,7 @@ func TestSeedNameWithSeveralAddresses(t *testing.T) {
 	if got := sorted(); !slices.Equal(got, []string{"m1:1"}) {
 		t.Errorf("%q", got)
 	}
-	// If no member answers, the pool uses them again.
+	// If no member answers, the pool uses the seeds again.
 	p.chosen("m1:1")
 	if got := sorted(); len(got) != 4 {
 		t.Errorf("%q", got)
@@ -191,8 +191,8 @@ func TestReadIndexTriesAllBrokers(t *testing.T) {
 	}
 }
 
-// TestCallsWithoutLookups makes many calls to a broker that answers all of them. The pool must
-// not resolve the seeds for these calls, because a slow resolver would delay them.
+// TestCallsWithoutLookups checks that the pool does not resolve the seeds while a broker answers. A
+// slow resolver would delay the calls.
 func TestCallsWithoutLookups(t *testing.T) {
 	n := serve(t, &node{readIndex: func(context.Context) (uint64, error) { return 42, nil }})
 	n.members = []*pb.Broker{{GrpcAddress: n.address, State: pb.BrokerState_BROKER_STATE_LIVE}}
@@ -263,8 +263,7 @@ func TestProposeSkipsUnreachableBrokers(t *testing.T) {
 	}
 }
 
-// TestLearn checks that a watch updates the list of brokers, and that the pool closes the
-// connections to brokers that are no longer in it.
+// TestLearn checks that a watch updates the members and closes the connections to departed brokers.
 func TestLearn(t *testing.T) {
 	b := serve(t, &node{})
 	a := serve(t, &node{members: []*pb.Broker{{NodeId: "b", GrpcAddress: b.address, State: pb.BrokerState_BROKER_STATE_LIVE}}})
@@ -298,8 +297,8 @@ func TestLearn(t *testing.T) {
 	}
 }
 
-// TestAddressOfAnotherCluster checks what happens if a broker's address now belongs to
-// another cluster. The gateway must accept that cluster only if its seeds resolve to it.
+// TestAddressOfAnotherCluster gives a broker's address to another cluster. The pool must accept that
+// cluster only if the seeds resolve to the address.
 func TestAddressOfAnotherCluster(t *testing.T) {
 	foreign := serve(t, &node{cluster: "other"})
 	own := serve(t, &node{cluster: "own"})
@@ -344,8 +343,8 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 	t.Error("the pool refuses the cluster that the seeds resolve to")
 }
 
-// TestCallsDuringAChangeOfClusters checks that calls have the id of the old cluster until the
-// caller has all metadata of the new one.
+// TestCallsDuringAChangeOfClusters checks that calls have the id of the old cluster until the caller
+// has all metadata of the new cluster.
 func TestCallsDuringAChangeOfClusters(t *testing.T) {
 	n := serve(t, &node{cluster: "new"})
 	p := newPool(t, Config{Seeds: []string{n.address}})
@@ -404,7 +403,6 @@ func TestProposeStaysWithItsCluster(t *testing.T) {
 	}
 }
 
-// TestLargestMessage sends the largest batch.
 func TestLargestMessage(t *testing.T) {
 	n := serve(t, &node{})
 	p := newPool(t, Config{Seeds: []string{n.address}})
@@ -418,8 +416,8 @@ func TestLargestMessage(t *testing.T) {
 	}
 }
 
-// TestKinds checks the kinds of errors of this process and of gRPC. said must return 0 for
-// the errors of gRPC.
+// TestKinds checks that KindOf classifies local and gRPC errors, and that said returns 0 for gRPC's
+// own errors.
 func TestKinds(t *testing.T) {
 	for _, c := range []struct {
 		err  error

@@ -1,4 +1,4 @@
-// Package consumers has the operations of consumers, and their subscriptions to shards.
+// Package consumers implements the operations on consumers, including SubscribeToShard.
 package consumers
 
 import (
@@ -195,7 +195,6 @@ func limitsOf(c *operation.Call, m *metadata.View) consumerLimits {
 	return consumerLimits{all: awsConsumers, creating: awsCreatingConsumers}
 }
 
-// Operations returns the operations of consumers, their subscriptions included.
 func Operations() operation.Table {
 	return operation.Table{
 		kinesis.DeregisterStreamConsumer: operation.Typed(deregisterStreamConsumer),

@@ -20,9 +20,9 @@ import (
 // with an empty initial response. Records from the starting position follow as
 // soon as they are committed. An idle shard sends an empty event at least every
 // five seconds.
-//   - Every event except the last has a ContinuationSequenceNumber, which
-//     increases with time. It works with both AT_ and AFTER_SEQUENCE_NUMBER.
-//   - The last event of a closed shard has only ChildShards.
+//   - Every event except a closed shard's last has a ContinuationSequenceNumber, which increases with
+//     time. It works with both AT_ and AFTER_SEQUENCE_NUMBER.
+//   - The last event of a closed shard has ChildShards and no records.
 //   - After five minutes the event stream ends cleanly, and the client
 //     subscribes again.
 //   - Only an ACTIVE consumer may subscribe. If the consumer or the stream is
@@ -105,9 +105,9 @@ func activeConsumer(c *operation.Call, arn string, a operation.Address, ref *pb.
 	return nil
 }
 
-// subscription is a running SubscribeToShard. It runs in its request's
-// goroutine. It receives from the leader only after the client has taken the
-// previous event, so a slow client holds only one event in memory.
+// subscription is a running SubscribeToShard. It runs in its request's goroutine. It receives from
+// the leader only after the client has taken all records of the previous message, so a slow client
+// holds only one message in memory.
 type subscription struct {
 	// newSubscription sets these fields, and they never change.
 	c        *operation.Call
@@ -191,7 +191,6 @@ func (s *subscription) another() *kinesis.Error {
 	return kinesis.AnotherSubscription(s.t.Account, s.t.Stream.Name, stream.ShardName(s.t.Shard.Number), s.consumer.Name)
 }
 
-// run writes the events until the subscription ends.
 func (s *subscription) run(w *transport.EventWriter) {
 	defer s.close()
 	failure := s.refusal

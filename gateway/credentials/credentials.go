@@ -1,5 +1,4 @@
-// Package credentials parses credentials files, which have the access keys of a gateway's
-// callers and their permissions. cmd/shardstream reads the files.
+// Package credentials parses credentials files, which list access keys and their permissions.
 package credentials
 
 import (
@@ -16,7 +15,6 @@ type Set struct{ byKey map[string]*Credential }
 // Find returns the credential of an access key, nil if there is none.
 func (s *Set) Find(accessKey []byte) *Credential { return s.byKey[string(accessKey)] }
 
-// Len returns the number of access keys.
 func (s *Set) Len() int { return len(s.byKey) }
 
 // Credential is an access key with its permissions.
@@ -31,15 +29,15 @@ type Credential struct {
 
 // Resource is the target of a call: a stream, a consumer, or the whole account.
 type Resource struct {
-	Name   string // of the stream; "" if unknown
-	ARN    string // of the stream or of the consumer
+	Name   string // the stream's name; "" if unknown
+	ARN    string // the stream's or the consumer's ARN
 	Stream string // ARN of the stream
 	// Account means that the operation is about the whole account, as ListStreams is.
 	Account bool
 }
 
-// Principal returns the caller's ARN and account. account is the gateway's account. Users
-// without an ARN in the credentials file belong to it.
+// Principal returns the caller's ARN and account. A user without an ARN in the credentials file
+// belongs to the given account.
 func (c *Credential) Principal(account string) (arn, of string) {
 	if !c.hasARN() {
 		return "arn:aws:iam::" + account + ":user/" + c.user, account

@@ -129,8 +129,7 @@ func (e *entry) credential() (*Credential, error) {
 	return c, nil
 }
 
-// isAction reports whether a pattern matches at least one operation. If not, it is a typing
-// error.
+// isAction reports whether a pattern matches at least one operation. Any other pattern is a typo.
 func isAction(pattern string) bool {
 	return slices.ContainsFunc(kinesis.Ops(), func(op kinesis.Op) bool {
 		return policy.MatchAction(pattern, actionPrefix+string(op))
@@ -142,8 +141,8 @@ var (
 	values  = regexp.MustCompile("`[^`]*`")
 )
 
-// oneLine returns an error of the YAML decoder as one line, without Go types, and without
-// values, which may be secret.
+// oneLine returns a YAML error as one line, without Go types, and without values, which may be
+// secret.
 func oneLine(err error) error {
 	text := strings.Join(strings.Fields(err.Error()), " ")
 	text = values.ReplaceAllString(goTypes.ReplaceAllString(text, ""), "value")

@@ -12,7 +12,7 @@ import (
 
 // PutResult is the result of one record of a PutRecord or PutRecords.
 type PutResult struct {
-	Sequence stream.SequenceNumber // if the record was stored
+	Sequence stream.SequenceNumber // valid only if the record was stored
 	// ErrorCode and ErrorMessage are empty if the record was stored.
 	ErrorCode, ErrorMessage string
 }
@@ -26,7 +26,6 @@ type RecordRun struct {
 	From, To stream.Offset
 }
 
-// GetRecordsAnswer is the answer to a GetRecords.
 type GetRecordsAnswer struct {
 	RecordRun
 	NextShardIterator  string // "" at the end of a closed shard
@@ -34,7 +33,6 @@ type GetRecordsAnswer struct {
 	ChildShards        []ChildShard // nil if the answer has no such member
 }
 
-// SubscribeEvent is one event of a SubscribeToShard.
 type SubscribeEvent struct {
 	RecordRun
 	ContinuationSequenceNumber string // "" in the last event of a closed shard
@@ -116,7 +114,7 @@ func AppendPutRecordsOutput(dst []byte, f Format, results []PutResult, encryptio
 	return append(dst, ']', '}')
 }
 
-// The JSON result of a stored record, without the two numbers, and its whole size.
+// These constants are the fixed text of a stored record's JSON result, and its total size in bytes.
 const (
 	jsonPutSequence = `"SequenceNumber":"`
 	jsonPutShard    = `","ShardId":"shardId-`
@@ -133,7 +131,7 @@ func (w *sequenceWriter) appendCBORPut(dst []byte, n stream.SequenceNumber) []by
 	return appendShardDigits(append(dst, cborKeyShardID...), n.Shard)
 }
 
-// Encoded keys of CBOR maps. The last two also contain the head of their value.
+// These are encoded CBOR map keys. The last two include the start of their value.
 var (
 	cborKeyEncryptionType = appendCBORString(nil, "EncryptionType")
 	cborKeyArrival        = appendCBORString(nil, "ApproximateArrivalTimestamp")
@@ -143,7 +141,6 @@ var (
 	cborKeyShardID        = append(appendCBORHead(appendCBORString(nil, "ShardId"), cborText, uint64(len("shardId-"))+shardDigits), "shardId-"...)
 )
 
-// AppendGetRecordsOutput appends the answer to a GetRecords.
 func AppendGetRecordsOutput(dst []byte, f Format, a *GetRecordsAnswer) []byte {
 	if f == CBOR {
 		members := uint64(2)
@@ -189,7 +186,6 @@ func appendJSONPosition(dst []byte, children []ChildShard, behind int64) []byte 
 	return append(dst, ',')
 }
 
-// records calls each for each record of the run, in order.
 func (a *RecordRun) records(each func(o stream.Offset, b stream.Batch, r stream.Record)) {
 	for _, b := range a.Batches {
 		if b.End() <= a.From || b.Base() >= a.To {
@@ -212,8 +208,7 @@ func (a *RecordRun) size() (count, size int) {
 	return count, size
 }
 
-// recordOverhead is the approximate size of a record in an answer, without its data and
-// key.
+// recordOverhead is the approximate size in bytes of a record in an answer, without its data and key.
 const recordOverhead = 200
 
 func (a *RecordRun) sequence(o stream.Offset, b stream.Batch) stream.SequenceNumber {
@@ -267,7 +262,6 @@ func (a *RecordRun) appendCBOR(dst []byte) []byte {
 	return dst
 }
 
-// appendBase64 appends data as base64 text.
 func appendBase64(dst, data []byte) []byte {
 	from, n := len(dst), (len(data)+2)/3*4
 	dst = slices.Grow(dst, n)[:from+n]

@@ -137,8 +137,8 @@ func TestReadAnswers(t *testing.T) {
 	})
 }
 
-// TestAnswersWithOtherDecoders reads two answers with other decoders, so that a bug in
-// this package's decoder cannot hide one in its encoder.
+// TestAnswersWithOtherDecoders reads two answers with other decoders, so that a bug in this package's
+// decoder cannot hide a bug in its encoder.
 func TestAnswersWithOtherDecoders(t *testing.T) {
 	n := stream.RecordSequence(3076, 1777319237, 21689507109, 1777320018)
 	const want = "49674026002850188218576229259473476449429298564223254594"

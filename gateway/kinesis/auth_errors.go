@@ -2,9 +2,8 @@ package kinesis
 
 import "strings"
 
-// Errors of authentication and authorization that we have never recorded from Kinesis.
-// The texts about signatures are DynamoDB's, which has the same front end. The texts
-// about access are IAM's.
+// We have never recorded these errors from Kinesis. The texts about signatures come from DynamoDB,
+// which has the same front end. The texts about access come from IAM.
 
 // BadSignatureDate returns the error for a date that cannot be parsed.
 func BadSignatureDate(date string) *Error {
@@ -16,7 +15,7 @@ func HostNotSigned() *Error {
 	return newError(CodeInvalidSignature, "'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.")
 }
 
-// UnsupportedAlgorithm returns the error for a signature with another algorithm.
+// UnsupportedAlgorithm returns the error for a signature that does not use AWS4-HMAC-SHA256.
 func UnsupportedAlgorithm(algorithm string) *Error {
 	return newError(CodeIncompleteSignature, "Unsupported AWS 'algorithm': '%s' (only AWS4-HMAC-SHA256 for now). ", algorithm)
 }

@@ -9,7 +9,7 @@ import (
 	"shardstream/stream"
 )
 
-// The workload of the benchmarks: 500 records of 1 KiB.
+// The benchmarks use 500 records of 1 KiB.
 const (
 	benchRecords = 500
 	benchSize    = 1024
@@ -87,7 +87,6 @@ func BenchmarkScanPutRecords(b *testing.B) {
 	})
 }
 
-// BenchmarkDecodePutRecords runs Decode and Validate.
 func BenchmarkDecodePutRecords(b *testing.B) {
 	formats(b, func(b *testing.B, f Format) {
 		body := AppendOutput(nil, f, benchInput())

@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// CBOR's major types, shifted to their place in the first byte, and some whole bytes.
+// These are CBOR's major types, shifted into place, followed by some complete initial bytes.
 const (
 	cborUint   = 0 << 5
 	cborNegint = 1 << 5
@@ -34,7 +34,6 @@ type cborReader struct {
 	i int
 }
 
-// head reads the head of a data item.
 func (r *cborReader) head() (major, info byte, arg uint64, ok bool) {
 	if r.i == len(r.b) {
 		return 0, 0, 0, false
@@ -75,7 +74,7 @@ func (r *cborReader) next(t *token) bool {
 			return false
 		}
 		if major == cborTag {
-			// If there are several tags, the last one is about the value.
+			// If there are several tags, the last tag applies.
 			if tags++; tags > maxDepth {
 				return false
 			}

@@ -2,8 +2,7 @@ package kinesis
 
 import "fmt"
 
-// This file has what we do where AWS's behaviour is unknown. If you learn what AWS does,
-// change it here.
+// This file collects our choices where AWS's behaviour is unknown. Correct them when you learn more.
 
 // Bodies:
 //
@@ -22,12 +21,12 @@ import "fmt"
 
 // Subscriptions:
 //
-//   - If a consumer subscribes again within five seconds, the error comes as an event of
-//     the stream, as recorded from AWS. If it calls too often, the error is the HTTP
-//     answer, because the model has no such exception for events.
+//   - If a consumer subscribes again within five seconds, the error comes as an event of the stream,
+//     as recorded from AWS. If the consumer calls too often, the error is the HTTP answer, because
+//     the model has no such exception for events.
 //   - A consumer may make two calls at once before the rate limit counts, so that the
 //     second call gets the error about the first subscription.
-//   - When another subscription takes over, the previous one gets the same ResourceInUse.
+//   - When another subscription takes over, the previous subscription gets the same ResourceInUse.
 //   - The first event comes at once. If there are no records, an event without records
 //     comes after four seconds. The last event of a closed shard has no records.
 //   - An event has up to 1 MiB of data and keys, or a single record.
@@ -39,9 +38,7 @@ const (
 	classOfTimes = "java.util.Date"
 )
 
-// Error texts and classes:
-
-// classOfShardCountErrors could also be ValidationException.
+// classOfShardCountErrors is a guess: AWS may use ValidationException.
 const classOfShardCountErrors = CodeInvalidArgument
 
 // NoStreamAddress returns the error for a call with neither StreamName nor StreamARN. The
@@ -62,7 +59,7 @@ func StreamAddressConflict(name, arn string) *Error {
 	return newError(CodeInvalidArgument, "StreamName %s does not match the stream in StreamARN %s.", name, arn)
 }
 
-// ForeignARN returns the error for an ARN of another account, region or service.
+// ForeignARN returns the error for an ARN that does not parse as a Kinesis stream or consumer.
 func ForeignARN(arn string) *Error {
 	return newError(CodeInvalidArgument, "The ARN %s does not name a resource of this account and region.", arn)
 }
@@ -185,14 +182,13 @@ func RequestTooLarge() *Error {
 	return newError(CodeInvalidArgument, "Records size exceeds 10 MB limit")
 }
 
-// EncryptionTypeRefused returns the error for a start or stop of encryption with a type
-// other than KMS, the only one that AWS has.
+// EncryptionTypeRefused returns the error for starting or stopping encryption with a type other than
+// KMS.
 func EncryptionTypeRefused(encryptionType string) *Error {
 	return newError(CodeInvalidArgument, "EncryptionType %s is not valid for this operation.", encryptionType)
 }
 
-// KMS returns the error for a failure of the key service. code is one of the six that
-// begin with CodeKMS.
+// KMS returns the error for a refusal by the key service. code is a CodeKMS constant.
 func KMS(code, message string) *Error { return newError(code, "%s", message) }
 
 // MaxPolicySize is the largest size of a resource policy in bytes.

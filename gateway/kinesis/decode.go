@@ -13,12 +13,11 @@ import (
 // deepest input has three levels.
 const maxDepth = 64
 
-// maxElements is the largest number of elements of a list or map that Decode keeps, many
-// more than any valid input has. Decode checks the types of the others, but does not
-// store them. Otherwise a list of nulls would need 20 times the memory of its body.
+// maxElements limits how many elements of a list or map Decode keeps; valid inputs have far fewer.
+// Decode only checks the types of the rest. Otherwise a list of nulls would need 20 times the memory
+// of its body.
 const maxElements = 10000
 
-// tokenKind is the type of a token.
 type tokenKind uint8
 
 const (
@@ -36,10 +35,10 @@ const (
 type token struct {
 	kind  tokenKind
 	truth bool
-	text  []byte // of strings and bytes; points into the body if it needs no decoding
-	num   number // of numbers; for a time, num.floor has the milliseconds
+	text  []byte // a string's or blob's value; may point into the body
+	num   number // for a time, num.floor has the milliseconds
 
-	// The position in a list or map.
+	// These fields track the position in a list or map.
 	started, indefinite bool
 	left                uint64
 }
@@ -48,7 +47,7 @@ type token struct {
 type number struct {
 	floor   int64 // the number, rounded down
 	millis  int64 // 1000 times the number, rounded down
-	double  bool  // the body has a fraction or an exponent
+	double  bool  // the number is a CBOR float, or has a fraction or an exponent in JSON
 	nonzero bool
 }
 
@@ -108,9 +107,8 @@ func skip(r reader, t *token, depth int) bool {
 	}
 }
 
-// decode decodes a body into v, a structure with shape s.
 func decode(s *shape, f Format, body []byte, v reflect.Value) *Error {
-	// Check the whole syntax first, because it matters more than a wrong type.
+	// A syntax error anywhere in the body takes precedence over a type error.
 	if err := CheckSyntax(f, body); err != nil {
 		return err
 	}
@@ -274,7 +272,7 @@ func decodeList(s *shape, r reader, t *token, v reflect.Value) *Error {
 	default:
 		return typeError("Expected list or null")
 	}
-	// Grow the list with its elements. The length in a CBOR body may be a lie.
+	// Do not preallocate, because a CBOR body can declare any length.
 	list := reflect.MakeSlice(v.Type(), 0, 0)
 	zero := reflect.Zero(v.Type().Elem())
 	for {
@@ -335,8 +333,7 @@ func decodeMap(s *shape, r reader, t *token, v reflect.Value) *Error {
 	}
 }
 
-// boolean returns the value of a boolean, or of a string or number that AWS accepts as
-// one.
+// boolean returns the value of a boolean, or of a string or number that AWS accepts as a boolean.
 func (t *token) boolean() (bool, *Error) {
 	switch {
 	case t.kind == tokenBool:

@@ -14,7 +14,6 @@ import (
 
 const truncating = "class com.amazon.coral.value.json.numbers.TruncatingBigNumber"
 
-// TestTypeErrors checks the texts of SerializationException.
 func TestTypeErrors(t *testing.T) {
 	for _, c := range []struct {
 		op   Op
@@ -226,7 +225,7 @@ func TestDecodeCBOR(t *testing.T) {
 	}
 }
 
-// TestNumbers compares the floors with those of math/big.
+// TestNumbers compares the rounding of JSON numbers with math/big.
 func TestNumbers(t *testing.T) {
 	number := rapid.StringMatching(`-?(0|[1-9][0-9]{0,25})(\.[0-9]{1,25})?([eE][+-]?[0-9]{1,2})?`)
 	rapid.Check(t, func(t *rapid.T) {

@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// omitted reports whether an answer does not contain the member, because it is optional
-// and has no value. A required list, map or blob without a value is encoded as empty.
+// omitted reports whether an answer leaves out the member because it has no value. A required list,
+// map or blob is never left out, but encoded as empty.
 func (m *member) omitted(v reflect.Value) bool {
 	return absent(v) && (!m.required || v.Kind() == reflect.Pointer)
 }

@@ -82,7 +82,7 @@ func TestErrorBodies(t *testing.T) {
 	}
 }
 
-// TestJSONStrings decodes strings with encoding/json.
+// TestJSONStrings checks that encoding/json can decode the output of appendJSONString.
 func TestJSONStrings(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := rapid.OneOf(rapid.String(), rapid.Map(rapid.SliceOf(rapid.Byte()), func(b []byte) string { return string(b) })).Draw(t, "string")
@@ -103,7 +103,7 @@ func TestJSONStrings(t *testing.T) {
 // replaceInvalid replaces each invalid byte with U+FFFD.
 func replaceInvalid(s string) string { return string([]rune(s)) }
 
-// TestCBORHeads compares with an independent implementation.
+// TestCBORHeads compares the integer encoding with an independent implementation.
 func TestCBORHeads(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.Int64().Draw(t, "n")

@@ -11,7 +11,6 @@ type Error struct {
 	CapitalM bool   // the member is "Message" instead of "message"; type errors need this
 }
 
-// Error returns "code: message", or "code (status)" if there is no message.
 func (e *Error) Error() string {
 	if e.Message == "" {
 		return e.Code + " (" + strconv.Itoa(e.Status) + ")"
@@ -19,7 +18,7 @@ func (e *Error) Error() string {
 	return e.Code + ": " + e.Message
 }
 
-// AppendBody appends the body of the answer that has this error.
+// AppendBody appends the error as the body of an HTTP answer.
 func (e *Error) AppendBody(dst []byte, f Format) []byte {
 	key := "message"
 	if e.CapitalM {

@@ -7,11 +7,10 @@ import (
 	"time"
 )
 
-// AWS's error texts. They name an account by its 12 digits, a stream by its name (even
-// if the request has its ARN), and a shard by its full id. choices.go has the texts that
-// we do not know.
+// This file has AWS's error texts. They name an account by its 12 digits, a stream by its name (even
+// if the request has its ARN), and a shard by its full id. choices.go has the texts that we had to
+// guess.
 
-// The exception classes.
 const (
 	CodeAccessDenied                  = "AccessDeniedException"
 	CodeExpiredIterator               = "ExpiredIteratorException"
@@ -48,19 +47,16 @@ func newError(code, format string, args ...any) *Error {
 	return &Error{Status: 400, Code: code, Message: message}
 }
 
-// maxShown is the largest part of a value, in bytes, that an error repeats.
+// maxShown limits how many bytes of a value an error quotes.
 const maxShown = 16 << 10
 
-// shown returns a value as errors repeat it. It shortens a huge value, because the gateway
-// reserves no memory for errors.
+// shown truncates a value for an error text, because the gateway reserves no memory for errors.
 func shown[T string | []byte](value T) string {
 	if len(value) <= maxShown {
 		return string(value)
 	}
 	return strings.ToValidUTF8(string(value[:maxShown]), "") + "..."
 }
-
-// Errors of the protocol.
 
 // UnknownOperation returns the error for an X-Amz-Target that names no operation.
 func UnknownOperation() *Error { return &Error{Status: 400, Code: CodeUnknownOperation} }
@@ -78,18 +74,11 @@ func InternalFailure() *Error { return &Error{Status: 500, Code: CodeInternalFai
 // ServiceUnavailable returns the error for a gateway that cannot serve now. SDKs retry.
 func ServiceUnavailable() *Error { return &Error{Status: 503, Code: CodeServiceUnavailable} }
 
-// Errors with any text.
-
-// InvalidArgument returns an InvalidArgumentException.
 func InvalidArgument(message string) *Error { return newError(CodeInvalidArgument, "%s", message) }
 
-// Validation returns a ValidationException.
 func Validation(message string) *Error { return newError(CodeValidation, "%s", message) }
 
-// Limit returns a LimitExceededException.
 func Limit(message string) *Error { return newError(CodeLimitExceeded, "%s", message) }
-
-// Errors of authentication.
 
 // queryAuthKeys are the parameters of a signature in the query. All are required.
 var queryAuthKeys = [...]string{"X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Signature", "X-Amz-SignedHeaders", "X-Amz-Date"}
@@ -139,7 +128,7 @@ func IncompleteQuery(has func(name string) bool) *Error {
 	return newError(CodeIncompleteSignature, "%s", b.String())
 }
 
-// UnrecognizedClient returns the error for an unknown access key.
+// UnrecognizedClient returns the error for an unknown access key or a wrong session token.
 func UnrecognizedClient() *Error {
 	return newError(CodeUnrecognizedClient, "The security token included in the request is invalid.")
 }
@@ -173,8 +162,6 @@ func SignatureNotYetCurrent(request, now time.Time) *Error {
 func SignatureMismatch() *Error {
 	return newError(CodeInvalidSignature, "The request signature we calculated does not match the signature you provided. Check your AWS Secret Access Key and signing method. Consult the service documentation for details.")
 }
-
-// Errors of streams.
 
 // StreamNotFound returns the error for a stream that does not exist. Puts to a stream in
 // CREATING get it too.
@@ -233,7 +220,7 @@ func AccountRateExceeded(account string) *Error {
 	return newError(CodeLimitExceeded, "Rate exceeded for account %s.", account)
 }
 
-// Errors of retention. AWS's texts omit "Stream" in the names of the two operations.
+// AWS's retention errors omit "Stream" from the names of the two operations.
 
 // MinRetentionHours and MaxRetentionHours are the limits of the retention period.
 const (
@@ -263,10 +250,8 @@ func RetentionAboveCurrent(name string, hours, current int32) *Error {
 	return newError(CodeInvalidArgument, "Requested retention period (%d hours) for stream %s can not be longer than existing retention period (%d hours). Use IncreaseRetentionPeriod API.", hours, name, current)
 }
 
-// Errors of shards.
-
-// ShardNotFound returns the error for an invalid shard id, or for a reshard of a shard
-// that does not exist. An invalid id appears as sent, a valid one in its full form.
+// ShardNotFound returns the error for an invalid shard id, or for a reshard of a shard that does not
+// exist. An invalid id appears as sent, and a valid id in its full form.
 func ShardNotFound(id, name, account string) *Error {
 	return newError(CodeResourceNotFound, "Could not find shard %s in stream %s under account %s.", id, name, account)
 }
@@ -289,8 +274,8 @@ func TokenTogetherWith(member string) *Error {
 	return newError(CodeInvalidArgument, "NextToken and %s cannot be provided together.", member)
 }
 
-// SplitKeyOutOfRange returns the error for a SplitShard at a hash key that AWS refuses:
-// one outside the shard's range, or too close to its start or end.
+// SplitKeyOutOfRange returns the error for a SplitShard at a hash key that AWS refuses: a key outside
+// the shard's range, or too close to its start or end.
 func SplitKeyOutOfRange(key, shard, name, account, start, end string) *Error {
 	return newError(CodeInvalidArgument, "NewStartingHashKey %s used in SplitShard() on shard %s in stream %s under account %s is not both greater than one plus the shard's StartingHashKey %s and less than the shard's EndingHashKey %s.",
 		key, shard, name, account, start, end)
@@ -324,8 +309,6 @@ func TargetOverLimit(limit, open, target int32) *Error {
 	return newError(CodeLimitExceeded, "Target shard count or number of open shards cannot be greater than %d. Current open shard count: %d, Target shard count: %d", limit, open, target)
 }
 
-// Errors of tags.
-
 // InvalidTagCharacters returns the error for tags with invalid characters.
 func InvalidTagCharacters() *Error {
 	return InvalidArgument("Some tags contain invalid characters. Valid characters: Unicode letters, digits, white space, _ . / = + - % @.")
@@ -339,7 +322,7 @@ func IllegalTagsAdded(name, account string) *Error {
 	return newError(CodeInvalidArgument, "Failed to add tags to stream %s under account %s %s", name, account, illegalTags)
 }
 
-// IllegalTagsRemoved returns the same error for removed tags.
+// IllegalTagsRemoved returns the error for removed tag keys that contain "%".
 func IllegalTagsRemoved(name, account string) *Error {
 	return newError(CodeInvalidArgument, "Failed to remove tags from stream %s under account %s %s", name, account, illegalTags)
 }
@@ -349,8 +332,6 @@ func IllegalTagsRemoved(name, account string) *Error {
 func TooManyTags(name, account string) *Error {
 	return newError(CodeInvalidArgument, "Failed to add tags to stream %s under account %s because a given stream cannot have more than 10 tags associated with it.", name, account)
 }
-
-// Errors of consumers.
 
 // ConsumerExists returns the error for a RegisterStreamConsumer whose name is in use.
 func ConsumerExists(consumer, name, account string) *Error {
@@ -375,14 +356,10 @@ func AnotherSubscription(account, name, shard, consumer string) *Error {
 	return newError(CodeResourceInUse, "Another active subscription exists for this consumer: %s:%s:%s:%s", account, name, shard, consumer)
 }
 
-// Errors of resource policies.
-
 // PolicyNotFound returns the error for the deletion of a policy that does not exist.
 func PolicyNotFound(arn string) *Error {
 	return newError(CodeResourceNotFound, "No resource policy found for resource ARN %s.", arn)
 }
-
-// Errors of puts.
 
 // InvalidExplicitHashKey returns the error for a hash key of 2^128 or more. One such key
 // makes the whole PutRecords fail.
@@ -406,10 +383,8 @@ func ShardRateExceeded(shard, name, account string) *Error {
 // record.
 const RecordFailureMessage = "Internal service failure."
 
-// Errors of iterators.
-
-// IteratorTypeMismatch returns the error for an iterator type that needs a
-// StartingSequenceNumber and has none, or that does not need one and has one.
+// IteratorTypeMismatch returns the error for a StartingSequenceNumber that is missing or unexpected
+// for the iterator type.
 func IteratorTypeMismatch(iteratorType string, hasNumber bool) *Error {
 	has := "no"
 	if hasNumber {
@@ -448,8 +423,8 @@ func twelveDigits(n int64) string {
 	return strings.Repeat("0", max(0, 12-len(s))) + s
 }
 
-// ForeignStreamSequence returns the error for a sequence number of another stream, such as
-// a deleted one with the same name.
+// ForeignStreamSequence returns the error for a sequence number of another stream, such as a deleted
+// stream with the same name.
 func ForeignStreamSequence(number, shard, name, account string) *Error {
 	return newError(CodeInvalidArgument, "StartingSequenceNumber %s used in GetShardIterator on shard %s in stream %s under account %s is invalid because it did not come from this stream.", number, shard, name, account)
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 )
 
-// TestErrorTexts checks the error texts that clients see.
 func TestErrorTexts(t *testing.T) {
 	const account = "000000000000"
 	at := time.Date(2016, 2, 4, 13, 39, 20, 0, time.FixedZone("", 3600)).Add(time.Hour)

@@ -8,7 +8,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// seeds adds an empty input of each operation to the corpus, and a few full ones.
+// seeds adds an empty input of each operation to the corpus, and a few full inputs.
 func seeds(f *testing.F, format Format) {
 	for i := range operations {
 		f.Add(uint8(i), AppendOutput(nil, format, reflect.New(operations[i].input.goType).Interface()))

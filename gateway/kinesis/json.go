@@ -153,10 +153,10 @@ func (r *jsonReader) escaped(start int) ([]byte, bool) {
 
 // blob reads base64 text. It does not check the characters; Blob.AppendTo does.
 //
-// Some clients escape "/". To save time, blob searches for escapes only in the first
-// blob of a body and in short ones, and in all others after it has found one. If it
-// misses an escape, AppendTo fails because of the backslash. This also covers text that
-// blob cut off at an escaped quote.
+// Some clients escape "/". To save time, blob searches for escapes only in the first blob of a body
+// and in short blobs. After the first escape, it searches every blob. If it misses an escape,
+// AppendTo fails because of the backslash. This also covers text that blob cut off at an escaped
+// quote.
 func (r *jsonReader) blob() (Blob, bool) {
 	if r.peek() != '"' {
 		return Blob{}, false
@@ -299,7 +299,7 @@ func (r *jsonReader) number() (n number, ok bool) {
 			return n, false
 		}
 		for _, c := range digits {
-			// A greater exponent makes no difference, because no body has as many digits.
+			// A greater exponent makes no difference, because no body has that many digits.
 			exponent = min(exponent*10+int(c-'0'), 1<<40)
 		}
 		if down {

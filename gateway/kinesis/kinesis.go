@@ -52,13 +52,11 @@ func Ops() []Op {
 // Format is the encoding of a body.
 type Format uint8
 
-// The formats.
 const (
 	JSON Format = iota
 	CBOR
 )
 
-// ContentType returns the media type of the format.
 func (f Format) ContentType() string {
 	if f == CBOR {
 		return "application/x-amz-cbor-1.1"
@@ -66,8 +64,8 @@ func (f Format) ContentType() string {
 	return "application/x-amz-json-1.1"
 }
 
-// Timestamp is a time in Unix milliseconds. JSON has it as seconds with a fraction,
-// CBOR as tag 1 with integer milliseconds.
+// Timestamp is a time in Unix milliseconds. JSON encodes it as seconds with a fraction, CBOR as tag 1
+// with integer milliseconds.
 type Timestamp int64
 
 // Decode decodes the body of a request into a new *XInput, where X is the operation. It

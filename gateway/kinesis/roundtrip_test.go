@@ -85,7 +85,7 @@ func TestInputRoundTrip(t *testing.T) {
 	}
 }
 
-// TestStructureRoundTrip does the same for all structures, without Validate.
+// TestStructureRoundTrip checks that every structure survives encoding and decoding.
 func TestStructureRoundTrip(t *testing.T) {
 	for _, s := range structures {
 		t.Run(s.name, func(t *testing.T) {

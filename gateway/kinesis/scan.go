@@ -37,8 +37,8 @@ type PutScan struct {
 	cbor                  cborReader
 	request, list, record token
 
-	// The last valid name and ARN. They save checks and allocations, because most
-	// requests of a connection are for the same stream.
+	// lastName and lastARN cache the latest valid values. They save checks and allocations, because
+	// consecutive requests often name the same stream.
 	lastName, lastARN string
 }
 
@@ -52,7 +52,6 @@ type putReader interface {
 	blob() (Blob, bool)
 }
 
-// PutEntry is one record to put.
 type PutEntry struct {
 	PartitionKey    []byte
 	ExplicitHashKey []byte // nil if absent; a decimal number that may be 2^128 or more
@@ -183,7 +182,6 @@ func (s *PutScan) object(t *token, required, optional field, e *PutEntry) bool {
 	}
 }
 
-// records reads the list of records of a PutRecords.
 func (s *PutScan) records() bool {
 	if !s.r.begin(&s.list, tokenList) {
 		return false
@@ -253,8 +251,7 @@ func validName(name []byte) bool {
 	return len(name) > 0 && len(name) <= maxName
 }
 
-// validDecimal reports whether text is a decimal number without leading zeros and with
-// no more digits than most.
+// validDecimal reports whether text is a decimal number of 1 to most digits, without leading zeros.
 func validDecimal(text []byte, most int) bool {
 	if len(text) == 0 || len(text) > most || text[0] == '0' && len(text) > 1 {
 		return false

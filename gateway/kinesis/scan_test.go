@@ -172,9 +172,8 @@ func TestScanRefuses(t *testing.T) {
 	}
 }
 
-// TestForget checks that a PutScan that waits for its next body holds little memory. The
-// gateway keeps one for each put that was ever under way at the same time, and some clients
-// escape all slashes.
+// TestForget checks that an idle PutScan holds little memory. The gateway pools a PutScan for each
+// concurrent put, and some clients escape all slashes.
 func TestForget(t *testing.T) {
 	var s PutScan
 	if !s.ScanPutRecord(JSON, []byte(`{"PartitionKey":"a","Data":"`+strings.Repeat(`\/`, 1<<22)+`"}`)) {
@@ -233,7 +232,6 @@ func (g bodies) data() []byte {
 	return data
 }
 
-// bodyMember is one member of a drawn body.
 type bodyMember struct {
 	name  string
 	value any // string, []byte, [][]bodyMember, or nil
@@ -270,8 +268,7 @@ func (g bodies) request() []bodyMember {
 	return g.spoil(ms)
 }
 
-// spoil shuffles the members. If odd is set, it sometimes repeats, removes, adds or
-// changes one.
+// spoil shuffles the members. If odd is set, it sometimes repeats, removes, adds or changes a member.
 func (g bodies) spoil(ms []bodyMember) []bodyMember {
 	ms = rapid.Permutation(ms).Draw(g.t, "order")
 	if g.oddly() {
@@ -445,8 +442,8 @@ func breakBytes(t *rapid.T, body []byte) []byte {
 	return body
 }
 
-// TestVectorBase64 compares the vectorised decoder with the standard library's
-// strict one, with each byte at each place of a text long enough for it.
+// TestVectorBase64 compares the vectorised decoder with the standard library's strict decoder. It
+// tries every byte at every position of texts that are long enough for the vector code.
 func TestVectorBase64(t *testing.T) {
 	standard := base64.StdEncoding.Strict()
 	data := make([]byte, 100)

@@ -16,16 +16,16 @@ const (
 // sequenceWriter prints the sequence numbers of records, as stream.SequenceNumber.Append
 // does. It is faster if many numbers have the same creation and arrival second.
 //
-// It calculates with limbs of 19 decimal digits, least significant first. base is the
-// part of the number that depends on the two seconds. To it, append adds the counter
-// times 2^80, the nibble times 2^144 and the shard's number times 16.
+// It calculates with limbs of 19 decimal digits, least significant first. base is the part of the
+// number that depends on the two seconds. To base, append adds the counter times 2^80, the nibble
+// times 2^144 and the shard's number times 16.
 type sequenceWriter struct {
 	ready            bool // base is set
 	created, arrival int64
 	base             [3]uint64
 
-	// The digits of the highest limb that was printed last, by nibble. This limb rarely
-	// changes: only about every 8*10^13 records.
+	// tops caches, for each nibble, the digits of the highest limb. That limb changes only about
+	// every 8*10^13 records.
 	tops [16]struct {
 		limb   uint64
 		digits [18]byte
@@ -35,7 +35,7 @@ type sequenceWriter struct {
 const (
 	limb = 1e19
 
-	// 2^80 in limbs.
+	// These are the limbs of 2^80.
 	counterLow, counterHigh = 5819614629174706176, 120892
 )
 
@@ -51,7 +51,6 @@ var nibbles = func() (table [16][3]uint64) {
 	return table
 }()
 
-// prepare sets base for a creation and an arrival second.
 func (w *sequenceWriter) prepare(created, arrival int64) {
 	var buf [sequenceDigits]byte
 	digits := stream.SequenceNumber{Created: created, Arrival: arrival}.Append(buf[:0])

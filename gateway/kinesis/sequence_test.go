@@ -32,7 +32,7 @@ func TestSequenceWriterAgreesWithStream(t *testing.T) {
 }
 
 func TestEightDigits(t *testing.T) {
-	// Each value of one half, with the smallest and largest value of the other half.
+	// Combine each value of one half with the smallest and the largest value of the other half.
 	for n := range uint64(10000) {
 		for _, v := range [...]uint64{n, n * 10000, n*10000 + 9999, 99990000 + n} {
 			var d [8]byte

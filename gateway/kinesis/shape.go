@@ -6,7 +6,6 @@ import (
 	"regexp"
 )
 
-// kind is the type of a shape.
 type kind uint8
 
 const (
@@ -25,26 +24,24 @@ const (
 type shape struct {
 	name     string
 	kind     kind
-	min, max *int64 // of the value of a number, or of the length of a string (characters), blob, list or map
+	min, max *int64 // bounds on a number, or on the length of a string (characters), blob, list or map
 	pattern  *pattern
 	enum     []string // in the order of AWS's error texts
-	elem     *shape   // of lists and maps
-	key      *shape   // of maps
+	elem     *shape   // the elements of a list, or the values of a map
+	key      *shape   // the keys of a map
 	goType   reflect.Type
-	members  []member // of structures, in the order of the Go fields
-	order    []int    // order in which Validate checks the members; nil if it is that of members
+	members  []member // in the order of the Go fields
+	order    []int    // the order in which Validate checks members; nil means as listed
 }
 
-// member is a member of a structure.
 type member struct {
-	name     string // in bodies
-	path     string // in error texts
+	name     string // the spelling in bodies
+	path     string // the spelling in error texts
 	field    int    // index of the Go field
 	shape    *shape
 	required bool
 }
 
-// lookup returns the member with this name, nil if there is none.
 func (s *shape) lookup(name []byte) *member {
 	for i := range s.members {
 		if s.members[i].name == string(name) {
@@ -56,7 +53,7 @@ func (s *shape) lookup(name []byte) *member {
 
 // pattern is a regular expression that must match the whole of a value.
 type pattern struct {
-	text string // in error texts
+	text string // as error texts quote it
 	re   *regexp.Regexp
 }
 

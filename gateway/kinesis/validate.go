@@ -14,7 +14,6 @@ const maxViolations = 10
 
 const notNull = "Member must not be null"
 
-// violations collects the constraints that an input violates.
 type violations struct{ list []string }
 
 func (vs *violations) full() bool { return len(vs.list) == maxViolations }
@@ -67,7 +66,6 @@ func (vs *violations) structure(s *shape, v reflect.Value, prefix string) {
 	}
 }
 
-// absent reports whether a field has no value.
 func absent(v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
@@ -119,8 +117,8 @@ func (vs *violations) length(s *shape, n int, path string, value func() string) 
 	}
 }
 
-// stringViolations returns the constraints that a string violates. Unless all is set, it
-// may return only the first ones.
+// stringViolations returns the constraints that a string violates. Unless all is set, it may stop
+// early.
 func (s *shape) stringViolations(text string, all bool) (found []string) {
 	if s.pattern != nil && !s.hopeless(text) && !s.pattern.re.MatchString(text) {
 		if found = append(found, "Member must satisfy regular expression pattern: "+s.pattern.text); !all {

@@ -37,7 +37,7 @@ func OpenAWS(ctx context.Context, endpoint, region string) (*AWS, error) {
 		if endpoint == AWSEndpoint {
 			return nil, errors.New("AWS KMS needs a region: set --kms-region, AWS_REGION or the region of a profile")
 		}
-		cfg.Region = "us-east-1" // only the signature needs it
+		cfg.Region = "us-east-1" // the SDK needs a region for signing
 	}
 	return &AWS{awskms.NewFromConfig(cfg, func(o *awskms.Options) {
 		if endpoint != AWSEndpoint {
@@ -46,7 +46,6 @@ func OpenAWS(ctx context.Context, endpoint, region string) (*AWS, error) {
 	})}, nil
 }
 
-// GenerateDataKey returns a new data key from the service.
 func (a *AWS) GenerateDataKey(ctx context.Context, keyID string, c Context) (plain, wrapped []byte, err error) {
 	out, err := a.client.GenerateDataKey(ctx, &awskms.GenerateDataKeyInput{
 		KeyId: &keyID, KeySpec: types.DataKeySpecAes256, EncryptionContext: c.Map(),
@@ -86,7 +85,6 @@ var awsReasons = map[string]Reason{
 	"ThrottlingException":           Throttled, "Throttling": Throttled, "RequestLimitExceeded": Throttled, "LimitExceededException": Throttled,
 }
 
-// awsError converts an error of the service to an error of a Provider.
 func awsError(err error) error {
 	var answer smithy.APIError
 	if !errors.As(err, &answer) {

@@ -106,7 +106,7 @@ func TestAWSRefusals(t *testing.T) {
 		"AccessDeniedException": AccessDenied,
 		"NotFoundException":     NotFound, "InvalidArnException": NotFound, "OptInRequired": OptInRequired,
 		"ThrottlingException": Throttled, "LimitExceededException": Throttled,
-		// These are not about the key: the service has failed, or the gateway's own
+		// These errors are not about the key: the service has failed, or the gateway's own
 		// credentials are invalid.
 		"UnrecognizedClientException": 0, "ExpiredTokenException": 0, "InvalidSignatureException": 0,
 		"KMSInternalException": 0, "DependencyTimeoutException": 0, "KeyUnavailableException": 0,

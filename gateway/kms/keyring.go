@@ -19,7 +19,7 @@ import (
 	"shardstream/stream"
 )
 
-// lookEvery is the minimum time between two checks whether the file has changed.
+// lookEvery is the minimum time between Version's checks for a changed file.
 const lookEvery = time.Second
 
 // Keyring is a provider that has its keys in a file. It reads the file again after a
@@ -45,7 +45,7 @@ type Keyring struct {
 	looked  atomic.Int64 // time of the last check of the file, Unix ns
 
 	mu   sync.Mutex  // held while the file is read or created; protects seen
-	seen fs.FileInfo // of the file that was read last; nil if there was none
+	seen fs.FileInfo // the file as it was last read; nil if it was missing
 }
 
 // keys is the content of a keyring file. It is immutable.
@@ -74,8 +74,7 @@ func OpenKeyring(path string, create bool, logger *slog.Logger) (*Keyring, error
 	return k, nil
 }
 
-// Version returns a number that changes with each change of the keys. At most once in
-// lookEvery, it checks whether the file has changed.
+// Version returns a number that changes with the keys. It checks the file at most once per lookEvery.
 func (k *Keyring) Version() uint64 {
 	if now := time.Now().UnixNano(); now-k.looked.Load() >= int64(lookEvery) && k.mu.TryLock() {
 		if err := k.loadLocked(); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -114,9 +113,8 @@ func (k *Keyring) useLocked(f *KeyringFile) {
 	k.current.Store(&keys{file: f, version: k.current.Load().version + 1})
 }
 
-// make creates the file if it does not exist and k.create is set. Call it only if the
-// cluster has never encrypted anything. Otherwise the operator has lost the keyring, and
-// must restore it.
+// make creates the file if it does not exist and k.create is set. Call make only if the cluster has
+// never encrypted anything. Otherwise the operator has lost the keyring, and must restore it.
 func (k *Keyring) make() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

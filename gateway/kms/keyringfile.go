@@ -49,7 +49,7 @@ type KeyVersion struct {
 // KeyState is the state of a key. Only an enabled key can be used.
 type KeyState string
 
-// The states. Disabled and pending deletion differ only in the error that clients get.
+// StateDisabled and StatePendingDeletion differ only in the error that clients get.
 const (
 	StateEnabled         KeyState = "enabled"
 	StateDisabled        KeyState = "disabled"
@@ -65,8 +65,8 @@ const keyringHead = `# A keyring of Shardstream. Its keys wrap the data keys of 
 # Anyone who has this file can decrypt the records. Without it, they are lost.
 `
 
-// ParseKeyring parses the text of a keyring file. It refuses unknown fields. Errors have
-// one line, name the place, and never contain a key.
+// ParseKeyring parses the text of a keyring file. It refuses unknown fields. Errors have one line and
+// contain no key material.
 func ParseKeyring(text []byte) (*KeyringFile, error) {
 	f := &KeyringFile{}
 	d := yaml.NewDecoder(bytes.NewReader(text))
@@ -85,11 +85,10 @@ func ParseKeyring(text []byte) (*KeyringFile, error) {
 	return f, nil
 }
 
-// quoted matches values of the file in errors of the YAML decoder. Such a value may be a
-// key in the wrong place.
+// quoted matches the values that a YAML error quotes. A value may be a misplaced key.
 var quoted = regexp.MustCompile("`[^`]*`|[A-Za-z0-9+/=]{40,}")
 
-// yamlError returns an error of the YAML decoder as one line, without values of the file.
+// yamlError returns a YAML error as one line, without the values that it quotes.
 func yamlError(err error) error {
 	return errors.New(quoted.ReplaceAllString(strings.Join(strings.Fields(err.Error()), " "), "a value"))
 }
@@ -172,12 +171,12 @@ func (f *KeyringFile) Find(keyID string) *KeyringKey {
 	return &f.Keys[i]
 }
 
-// Rotate adds a new version to the key. It will wrap all new data keys.
+// Rotate adds a version to the key. That version wraps all new data keys.
 func (k *KeyringKey) Rotate(now time.Time) {
 	k.Versions = append(k.Versions, newVersion(k.Versions[len(k.Versions)-1].Version+1, now))
 }
 
-// ReadKeyringFile reads a keyring file. If it does not exist, the error is fs.ErrNotExist.
+// ReadKeyringFile reads a keyring file. If the file is missing, the error wraps fs.ErrNotExist.
 func ReadKeyringFile(path string) (*KeyringFile, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -202,7 +201,7 @@ func (f *KeyringFile) Write(path string, create bool) (err error) {
 		return err
 	}
 	dir := filepath.Dir(path)
-	temp, err := os.CreateTemp(dir, ".keyring-*") // 0600
+	temp, err := os.CreateTemp(dir, ".keyring-*") // creates the file with mode 0600
 	if err != nil {
 		return err
 	}

@@ -10,27 +10,25 @@ import (
 	"shardstream/stream"
 )
 
-// Times of the cache.
 const (
 	// KeyLife is how long the cache uses an unwrapped key without asking the provider.
 	KeyLife = 5 * time.Minute
-	// renewBefore is how long before the end of KeyLife the cache unwraps a key again if
-	// it is in use. Requests do not wait for that.
+	// renewBefore is how long before expiry a Get starts to renew a key in the background.
 	renewBefore = time.Minute
 	// refusalLife is how long the cache returns the same error before it asks the provider
 	// again. Clients retry often, and a key service may limit its calls.
 	refusalLife = time.Second
-	// callTimeout is the timeout of a call to the provider, with the provider's retries.
+	// callTimeout limits a call to the provider, including the provider's retries.
 	callTimeout = 5 * time.Second
 )
 
-// maxKeys is the largest number of cached keys. Most streams have one or a few. If there
-// are more keys, the cache unwraps some of them more often.
+// maxKeys limits the cache. Most streams have only a few keys. Above the limit, the cache evicts keys
+// and unwraps them again.
 const maxKeys = 10_000
 
 // DataKey is a wrapped data key of a stream, as in the metadata.
 type DataKey struct {
-	KeyID   string // of the wrapping key
+	KeyID   string // names the key that wrapped this data key
 	Wrapped []byte
 	Context Context
 }
@@ -42,22 +40,22 @@ type Keys struct {
 	now      func() time.Time
 	observe  func(call, outcome string)
 
-	ctx    context.Context // of calls to the provider; ends with Close
+	ctx    context.Context // the parent of background calls to the provider; Close cancels it
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
 	mu sync.Mutex // protects all below
-	// By the wrapped key, because after a restore of the cluster, another key may have
-	// the same stream and number. At most maxKeys.
+	// entries is indexed by the wrapped key, because a restored cluster may reuse a stream id and key
+	// number for another key.
 	entries map[string]*keyEntry
 	closed  bool
 }
 
-// keyEntry is a cached data key, or the error of its unwrapping.
+// keyEntry holds a data key, or the error from unwrapping it.
 type keyEntry struct {
 	version uint64      // the provider's Version at the last call
 	aead    cipher.AEAD // nil if there was an error
-	until   time.Time   // end of aead's life
+	until   time.Time   // when aead expires
 	renew   time.Time   // a Get after this time unwraps the key again
 	err     error       // the error if aead is nil
 	retry   time.Time   // a Get after this time tries again
@@ -79,7 +77,7 @@ func NewKeys(p Provider, now func() time.Time, observe func(call, outcome string
 	return &Keys{provider: p, now: now, observe: observe, ctx: ctx, cancel: cancel, entries: make(map[string]*keyEntry)}
 }
 
-// Close cancels the running calls and waits for them.
+// Close cancels the running Unwrap calls and waits for them.
 func (k *Keys) Close() {
 	k.mu.Lock()
 	k.closed = true
@@ -145,8 +143,8 @@ func (k *Keys) Get(ctx func() context.Context, d DataKey) (cipher.AEAD, error) {
 	}
 }
 
-// entryLocked returns the entry of a key, a new one if there is none. If the cache is
-// full, it first deletes expired entries, or any others if that is not enough.
+// entryLocked returns a key's entry and creates it if necessary. A full cache first evicts expired
+// entries, and then arbitrary entries.
 func (k *Keys) entryLocked(wrapped []byte, now time.Time) *keyEntry {
 	if e := k.entries[string(wrapped)]; e != nil {
 		return e
@@ -169,7 +167,6 @@ func (k *Keys) entryLocked(wrapped []byte, now time.Time) *keyEntry {
 	return e
 }
 
-// unwrapLocked starts a call that unwraps the key.
 func (k *Keys) unwrapLocked(e *keyEntry, d DataKey, version uint64) {
 	call := &unwrapCall{version: version, done: make(chan struct{})}
 	e.call = call
@@ -200,8 +197,8 @@ func (k *Keys) unwrap(ctx context.Context, d DataKey) (cipher.AEAD, error) {
 	return aead, nil
 }
 
-// take stores the result of a call. If the provider did not answer, the entry keeps its
-// AEAD until the end of its life. If the provider refused, the entry loses it.
+// take stores the result of a call. A refusal drops the cached AEAD. If the provider is only
+// unreachable or throttling, the AEAD stays until it expires or the provider's Version changes.
 func (e *keyEntry) take(call *unwrapCall, now time.Time) {
 	e.call = nil
 	switch {
@@ -217,8 +214,7 @@ func (e *keyEntry) take(call *unwrapCall, now time.Time) {
 	e.version = call.version
 }
 
-// isRefusal reports whether the provider has refused the key. It has not if it did not
-// answer or has throttled the call.
+// isRefusal reports whether the provider has refused the key. Outages and throttling do not count.
 func isRefusal(err error) bool {
 	var refused *Error
 	if errors.As(err, &refused) {

@@ -94,7 +94,7 @@ func TestKeyLife(t *testing.T) {
 		}
 		calls(1)
 		time.Sleep(KeyLife - renewBefore)
-		get(t, k, testKey) // near the end of its life: unwrapped again in the background
+		get(t, k, testKey) // the key expires soon, so Get renews it in the background
 		calls(2)
 		time.Sleep(KeyLife - renewBefore - time.Second)
 		get(t, k, testKey)
@@ -138,7 +138,7 @@ func TestRefusedKeys(t *testing.T) {
 		if r := get(t, k, testKey); r != 0 {
 			t.Fatalf("enabled again: %v", r)
 		}
-		// With a new Version, refusals and keys both count at once.
+		// A new Version invalidates both cached keys and cached refusals.
 		for _, fail := range []error{refusal(InvalidState, "gone"), nil, stream.Errorf(stream.Corrupt, "", "x"), nil} {
 			p.set(fail)
 			p.version.Add(1)

@@ -17,17 +17,17 @@ import (
 
 // Provider generates and unwraps data keys.
 //
-// keyID is the value from StartStreamEncryption: the id of a key, its ARN, "alias/NAME",
-// or an alias's ARN. If the provider refuses, the error is of type *Error. If the wrapped
-// key is not one that GenerateDataKey returned, the error has Kind Corrupt. Any other
-// error means that the provider did not answer. The caller owns the returned slices.
+// keyID is the value from StartStreamEncryption: the id of a key, its ARN, "alias/NAME", or an
+// alias's ARN. If the provider refuses, the error is of type *Error. If the wrapped key did not come
+// from GenerateDataKey, the error has Kind Corrupt. Any other error means that the provider did not
+// answer. The caller owns the returned slices.
 type Provider interface {
 	// GenerateDataKey returns a new data key of KeySize bytes, plain and wrapped.
 	GenerateDataKey(ctx context.Context, keyID string, c Context) (plain, wrapped []byte, err error)
 	// Unwrap returns a data key that was wrapped in the same context.
 	Unwrap(ctx context.Context, keyID string, wrapped []byte, c Context) ([]byte, error)
-	// Version returns a number that changes when the result of Unwrap may have changed,
-	// if the provider can detect that. Gateways call it for each put and read.
+	// Version returns a number that changes when the result of Unwrap may have changed, if the
+	// provider can detect that. Every Keys.Get calls Version, so it must be fast.
 	Version() uint64
 }
 
@@ -37,8 +37,8 @@ type Context struct {
 	Cluster string // id of the cluster
 	Stream  string // name of the stream
 
-	// First means that the cluster has never encrypted anything, so a provider may
-	// create its first key. It may differ between wrapping and unwrapping.
+	// First means that the cluster has never encrypted anything, so a provider may create its first
+	// key. The value may differ between wrapping and unwrapping.
 	First bool
 }
 
@@ -47,10 +47,10 @@ func (c Context) Map() map[string]string {
 	return map[string]string{"shardstream:cluster": c.Cluster, "shardstream:stream": c.Stream}
 }
 
-// Reason is the reason why a provider refuses a call.
+// Reason classifies a failed call to a provider.
 type Reason int
 
-// The reasons. The Kinesis API has an error for each, except for Unreachable.
+// The Kinesis API has an error for each reason except Unreachable.
 const (
 	AccessDenied Reason = iota + 1
 	Disabled
@@ -82,7 +82,7 @@ func (r Reason) String() string {
 	return "unknown"
 }
 
-// Error is a provider's refusal.
+// Error reports that a provider refused a call or was unreachable.
 type Error struct {
 	Reason  Reason
 	Message string // for the client
@@ -96,7 +96,6 @@ func (e *Error) Error() string {
 	return e.Message
 }
 
-// Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
 func refusal(r Reason, format string, args ...any) *Error {
@@ -108,13 +107,10 @@ type None struct{}
 
 var errNone = refusal(NotFound, "The gateway has no key service. The operator must start all gateways with --kms-keyring or --kms-endpoint.")
 
-// GenerateDataKey returns an error.
 func (None) GenerateDataKey(context.Context, string, Context) ([]byte, []byte, error) {
 	return nil, nil, errNone
 }
 
-// Unwrap returns an error.
 func (None) Unwrap(context.Context, string, []byte, Context) ([]byte, error) { return nil, errNone }
 
-// Version returns 0.
 func (None) Version() uint64 { return 0 }

@@ -10,7 +10,7 @@ import (
 // KeySize is the size of data keys, and of the keys that wrap them, in bytes.
 const KeySize = 32
 
-// Sizes of XAES-256-GCM in bytes.
+// These are XAES-256-GCM's sizes in bytes.
 const (
 	nonceSize = 24
 	tagSize   = 16
@@ -45,7 +45,8 @@ func NewXAES(key []byte) (cipher.AEAD, error) {
 	return x, nil
 }
 
-// derive returns the AES-256-GCM for a nonce. Its own nonce is the last 12 bytes.
+// derive returns the AES-256-GCM cipher for the first 12 bytes of nonce. The caller passes the last
+// 12 bytes to that cipher.
 func (x *xaes) derive(nonce []byte) cipher.AEAD {
 	if len(nonce) != nonceSize {
 		panic("kms: wrong nonce size")

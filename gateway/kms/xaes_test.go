@@ -34,7 +34,7 @@ func TestXAESVectors(t *testing.T) {
 	}
 }
 
-// TestXAESAccumulated is the specification's accumulated test of 10,000 random messages.
+// TestXAESAccumulated runs the specification's accumulated test of 10,000 random messages.
 func TestXAESAccumulated(t *testing.T) {
 	random, sum := sha3.NewSHAKE128(), sha3.NewSHAKE128()
 	read := func(n int) []byte {

@@ -38,7 +38,6 @@ func opts(name, help string) prometheus.Opts {
 	return prometheus.Opts{Namespace: "shardstream", Subsystem: "gateway", Name: name, Help: help}
 }
 
-// Metrics has all metrics of one gateway.
 type Metrics struct {
 	registerer prometheus.Registerer
 	all        []prometheus.Collector
@@ -76,7 +75,6 @@ type okMetrics struct {
 	seconds  prometheus.Observer
 }
 
-// Stream has the series of one stream.
 type Stream struct {
 	all  *Metrics
 	name string
@@ -88,8 +86,8 @@ type Stream struct {
 	monitor atomic.Pointer[shardMonitor] // nil if no shard-level metrics are enabled
 }
 
-// New makes the metrics of a gateway and registers them with r, which may be nil. inFlight
-// returns the reserved bytes of all bodies.
+// New creates the metrics of a gateway and registers them with r, which may be nil. inFlight returns
+// the reserved bytes of all bodies.
 func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 	counter := func(o prometheus.Opts, labels ...string) *prometheus.CounterVec {
 		return prometheus.NewCounterVec(prometheus.CounterOpts(o), labels)
@@ -166,8 +164,8 @@ var deleted = func() *Stream {
 	return m.addStream("")
 }()
 
-// FollowStreams makes and drops series so that they fit the streams in next, which replaces
-// old. Call it before requests see next.
+// FollowStreams creates and drops series to match the streams in next. Call it before requests see
+// next.
 func (m *Metrics) FollowStreams(old, next *metadata.View) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -232,7 +230,6 @@ var (
 	descExceeded  = opts("throughput_exceeded_total", "Refusals because a shard is over its throughput, by stream and direction: records (write) and GetRecords calls (read).")
 )
 
-// The outcomes of records.
 const (
 	outcomeOK = iota
 	outcomeThrottled
@@ -242,7 +239,7 @@ const (
 
 var outcomeNames = [outcomes]string{"ok", "throttled", "failed"}
 
-// The operations that carry records.
+// These constants are the arguments of Stream.Op.
 const (
 	PutRecord = iota
 	PutRecords
@@ -252,7 +249,6 @@ const (
 
 var recordOpNames = [recordOps]kinesis.Op{kinesis.PutRecord, kinesis.PutRecords, kinesis.GetRecords}
 
-// streamVectors has the series of all streams.
 type streamVectors struct {
 	seconds  *prometheus.SummaryVec
 	success  *prometheus.CounterVec
@@ -308,7 +304,6 @@ func (v *streamVectors) resolve(name string, op int) *opMetrics {
 	return o
 }
 
-// forget drops the series of a stream.
 func (v *streamVectors) forget(name string) {
 	for _, op := range recordOpNames {
 		v.seconds.DeleteLabelValues(name, string(op))
@@ -323,7 +318,7 @@ func (v *streamVectors) forget(name string) {
 	}
 }
 
-// Op returns the series of an operation on the stream, and makes them if they are missing.
+// Op returns the series of an operation on the stream, and creates them on first use.
 func (s *Stream) Op(op int) *opMetrics {
 	if o := s.ops[op].Load(); o != nil {
 		return o
@@ -403,13 +398,12 @@ func (v consumerVecs) all() []prometheus.Collector {
 	return []prometheus.Collector{v.open, v.begun, v.events, v.records, v.bytes, v.rateExceeded, v.behind}
 }
 
-// Consumer has the series of one consumer.
 type Consumer struct {
 	Open, Behind                                prometheus.Gauge
 	Begun, Events, Records, Bytes, RateExceeded prometheus.Counter
 }
 
-// OfConsumer returns the series of a consumer, and makes them if they are missing.
+// OfConsumer returns the series of a consumer, and creates them on first use.
 func (m *Metrics) OfConsumer(stream, consumer string) *Consumer {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -18,7 +18,6 @@ type shardCounts struct {
 	read   atomic.Bool                        // a GetRecords has set the iterator age
 }
 
-// reset sets a metric to zero.
 func (s *shardCounts) reset(metric pb.ShardMetric) {
 	s.values[metric].Store(0)
 	if metric == pb.ShardMetric_SHARD_METRIC_ITERATOR_AGE_MILLISECONDS {
@@ -49,7 +48,7 @@ func (s *shardCounts) Gave(records, bytes int) {
 	}
 }
 
-// Behind sets the iterator age: how far behind now the latest GetRecords ended.
+// Behind sets the iterator age: the MillisBehindLatest of the latest GetRecords.
 func (s *shardCounts) Behind(behindMs int64) {
 	if s != nil {
 		s.values[pb.ShardMetric_SHARD_METRIC_ITERATOR_AGE_MILLISECONDS].Store(behindMs)
@@ -64,8 +63,8 @@ func (s *shardCounts) ReadExceeded() {
 	}
 }
 
-// shardMonitor has the counts of a stream's shards. Only streams with enabled shard-level
-// metrics have one, so requests to other streams pay for one nil check.
+// shardMonitor has the counts of a stream's shards. Only streams with enabled shard-level metrics
+// have a monitor, so requests to other streams pay for one nil check.
 type shardMonitor struct {
 	stream uint64                                  // id; a new stream with the same name starts at zero
 	shards atomic.Pointer[map[uint32]*shardCounts] // replaced as a whole
@@ -131,8 +130,8 @@ var shardMetricOpts = [...]struct{ name, help string }{
 	},
 }
 
-// shardCollector exports the enabled shard-level metrics. Each gateway counts its own
-// requests, so a shard's value is the sum over all gateways.
+// shardCollector exports the enabled shard-level metrics. Each gateway counts its own requests, so a
+// shard's count is the sum over all gateways.
 type shardCollector struct {
 	m     *Metrics
 	descs [len(shardMetricOpts)]*prometheus.Desc
@@ -148,7 +147,6 @@ func newShardCollector(m *Metrics) *shardCollector {
 	return c
 }
 
-// Describe implements prometheus.Collector.
 func (c *shardCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range c.descs {
 		if d != nil {
@@ -157,7 +155,6 @@ func (c *shardCollector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector.
 func (c *shardCollector) Collect(ch chan<- prometheus.Metric) {
 	type monitored struct {
 		name    string

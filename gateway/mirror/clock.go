@@ -7,28 +7,28 @@ import (
 )
 
 const (
-	// clockSlack is how far the times of records and metadata may be ahead of this clock.
-	// Leaders stamp records up to 1 s ahead of the cluster's time (I20), and each node's
-	// reading of that time has a small error.
+	// clockSlack is how far the times of records and metadata may be ahead of this clock. Leaders
+	// stamp records up to 1 s ahead of the cluster's time (I20), and each node's reading of that time
+	// is slightly off.
 	clockSlack = 2 * time.Second
 	// readingLife is how long the clock ignores earlier times, because they may come from
 	// delayed messages. After that, the cluster's time has really gone back.
 	readingLife = 10 * time.Second
 )
 
-// Clock is the cluster's time. Use it for every time that clients see or that records and
-// metadata contain, because this machine's clock may be wrong. The watched broker sends the
-// time, and the machine's monotonic clock continues it between two messages. Until the first
-// message, Clock returns this machine's time.
+// Clock is the cluster's time. Use it for every time that clients see or that records and metadata
+// contain, because this machine's clock may be wrong. The watched broker sends the time, and the
+// machine's monotonic clock advances the time between messages. Until the first message, Clock
+// returns this machine's time.
 //
 // Deadlines and other durations within this process need only the monotonic clock.
 type Clock struct {
 	own     func() time.Time // this machine's clock
 	reading atomic.Pointer[clockReading]
-	date    atomic.Pointer[datedSecond] // of the latest Date header
+	date    atomic.Pointer[datedSecond] // caches the latest Date header
 }
 
-// clockReading is the cluster's time at a time of this machine's clock.
+// clockReading pairs the cluster's time with this machine's time at the same moment.
 type clockReading struct{ cluster, own time.Time }
 
 // datedSecond is a second and its text in Date headers.
@@ -37,7 +37,6 @@ type datedSecond struct {
 	text string
 }
 
-// Now returns the cluster's time.
 func (c *Clock) Now() time.Time {
 	own := c.own()
 	if r := c.reading.Load(); r != nil {
@@ -54,10 +53,10 @@ func (c *Clock) NowMs() int64 { return c.Now().UnixMilli() }
 // LatestMs returns the latest time that a record or the metadata can have now, Unix ms.
 func (c *Clock) LatestMs() int64 { return c.Now().Add(clockSlack).UnixMilli() }
 
-// set sets the clock to the cluster's time in a broker's message. It ignores a time before
-// the clock's for readingLife, because the message may have been delayed.
+// set sets the clock to the cluster's time in a broker's message. Within readingLife of the previous
+// reading it does not move the clock back, because the message may have been delayed.
 //
-// It also ignores brokers without a raft leader. Their time stops after a while, and valid
+// set also ignores brokers without a raft leader. Their time stops after a while, and valid
 // signatures would then seem to come from the future.
 func (c *Clock) set(ms int64, leaderless bool) {
 	if leaderless {
@@ -70,7 +69,7 @@ func (c *Clock) set(ms int64, leaderless bool) {
 	c.reading.Store(&clockReading{cluster, own})
 }
 
-// AppendDate appends the time as the Date header has it. SDKs set their clocks by this header
+// AppendDate appends the time in the format of the Date header. SDKs set their clocks by this header
 // and sign with that time, so signatures must be checked against the same clock.
 func (c *Clock) AppendDate(dst []byte) []byte {
 	now := c.Now()

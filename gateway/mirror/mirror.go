@@ -1,5 +1,5 @@
-// Package mirror keeps a gateway's copy of the cluster's metadata and time. It follows one
-// broker at a time over WatchMetadata, and moves to the next broker when that one fails.
+// Package mirror keeps a gateway's copy of the cluster's metadata and time. It follows one broker at
+// a time over WatchMetadata, and moves to the next broker after a failure.
 //
 // Requests read the copy as it is, or wait until it shows what a broker has committed. What
 // they see never goes back to an earlier state, unless the cluster itself does.
@@ -26,7 +26,7 @@ type Config struct {
 	Now     func() time.Time // this machine's clock
 	// Silence is how long the watched broker may send nothing before the mirror tries another.
 	Silence time.Duration
-	Timeout time.Duration // of a question to the raft leader
+	Timeout time.Duration // limits each ReadIndex call
 	// Changed is called after each change of the metadata.
 	Changed func(*metadata.View)
 }
@@ -37,8 +37,8 @@ type Mirror struct {
 
 	cfg     Config
 	current atomic.Pointer[shown]
-	// restored is set if the cluster was restored from an earlier copy: to the metadata that
-	// requests saw then. Only this metadata may be replaced by an older one.
+	// restored points to the view that requests saw when the mirror detected a restore from a backup.
+	// An older view of the same cluster may replace only this view.
 	restored atomic.Pointer[metadata.View]
 	indexes  indexReader
 
@@ -56,7 +56,7 @@ type shown struct {
 	replaced chan struct{} // closed when requests see newer metadata
 }
 
-// Start makes a mirror that follows the cluster until it is closed.
+// Start returns a mirror that follows the cluster until Close.
 func Start(cfg Config) *Mirror {
 	r := newMirror(cfg)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -77,13 +77,12 @@ func newMirror(cfg Config) *Mirror {
 	return r
 }
 
-// Close ends the watch and all questions to the raft leader.
+// Close ends the watch and any ReadIndex call, and waits for their goroutines.
 func (r *Mirror) Close() {
 	r.stop()
 	r.wg.Wait()
 }
 
-// Load returns the newest metadata that the mirror has.
 func (r *Mirror) Load() *metadata.View { return r.current.Load().View }
 
 // Await waits until the metadata satisfies ok, and returns it. If ctx ends first, the error has
@@ -110,9 +109,9 @@ type step struct {
 	behind *metadata.View
 }
 
-// apply takes one event of the watch. It returns the new metadata if the event completes a step
-// that changes what requests see, otherwise nil. If the broker is behind, its steps change
-// nothing until it has caught up, so requests never see a lower index of the same cluster.
+// apply takes one event of the watch. It returns the new metadata if the event completes a step that
+// changes what requests see, otherwise nil. If the broker is behind, its steps change nothing until
+// it has caught up, so requests never see a lower index of the same cluster, except after a restore.
 func (r *Mirror) apply(e *pb.MetadataEvent) *metadata.View {
 	r.pending.events = append(r.pending.events, e)
 	if e.More {
@@ -141,9 +140,8 @@ func (r *Mirror) apply(e *pb.MetadataEvent) *metadata.View {
 	return next
 }
 
-// show replaces the metadata that requests see. The series of new streams must exist before
-// that. The series of deleted consumers are dropped afterwards, because until then a request may
-// make them again.
+// show replaces the metadata that requests see. The series of new streams must exist before that. The
+// series of deleted consumers are dropped afterwards, because until then a request may recreate them.
 func (r *Mirror) show(next *metadata.View) {
 	old := r.current.Load()
 	r.cfg.Metrics.FollowStreams(old.View, next)

@@ -75,7 +75,7 @@ func TestMirrorIgnoresOlderMetadata(t *testing.T) {
 }
 
 // TestMetricsOfLateSubscriptions begins a subscription with metadata from before its stream was
-// deleted. This makes new series, and the next change of the metadata must drop them.
+// deleted. The subscription creates new series, and the next change of the metadata must drop them.
 func TestMetricsOfLateSubscriptions(t *testing.T) {
 	shown := prometheus.NewRegistry()
 	m, err := metrics.New(shown, func() int64 { return 0 })
@@ -150,8 +150,8 @@ func TestLeaderlessWatches(t *testing.T) {
 	}
 }
 
-// TestReadIndexIsShared checks that callers who come during a call share the next call. The
-// current call may return an index from before they came.
+// TestReadIndexIsShared checks that callers that arrive during a call share the next call, because
+// the current call's index may be too old for them.
 func TestReadIndexIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var wg sync.WaitGroup

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// After the watch has failed, the mirror pauses before it opens the next one.
+	// These limits bound the backoff between watches.
 	minWatchPause = 10 * time.Millisecond
 	maxWatchPause = 250 * time.Millisecond
 
-	// A watch lasts at least minWatch before the mirror leaves its broker for a better one,
-	// because each new watch transfers the whole metadata. The minimum doubles up to maxWatch
-	// while no broker has a raft leader.
+	// A watch lasts at least minWatch before the mirror leaves its broker for lagging, because each
+	// new watch transfers the whole metadata. While no broker has a raft leader, the minimum doubles
+	// up to maxWatch.
 	minWatch = time.Second
 	maxWatch = 16 * time.Second
 
@@ -32,15 +32,14 @@ type watching struct {
 	mu      sync.Mutex // protects all below
 	cancel  context.CancelCauseFunc
 	started bool      // the current watch has received a message
-	since   time.Time // when that was
+	since   time.Time // when the first message arrived
 	lost    time.Time // when the previous watch ended
 	// leaderless counts the consecutive watches that the mirror left because their brokers
 	// had no raft leader.
 	leaderless int
 }
 
-// watch keeps the mirror up to date until ctx ends. If a watch breaks or falls silent, it
-// opens another one, at the next broker if there are several.
+// watch keeps the mirror up to date until ctx ends. It replaces a watch that breaks or falls silent.
 func (r *Mirror) watch(ctx context.Context) {
 	pause, silence, broken := minWatchPause, r.cfg.Silence, false
 	for {
@@ -58,7 +57,7 @@ func (r *Mirror) watch(ctx context.Context) {
 		case time.Since(started) > 10*time.Second: // the watch worked
 			silence = r.cfg.Silence
 		case stream.KindOf(cause) == stream.Timeout:
-			// Perhaps this machine is busy, and the broker is not silent.
+			// The silence may only mean that this machine is busy, so wait longer next time.
 			silence = min(2*silence, 10*time.Second)
 		}
 		if received {
@@ -103,7 +102,7 @@ func (r *Mirror) watchOnce(ctx context.Context, silence time.Duration, opened fu
 	if err != nil {
 		return false, reason(err)
 	}
-	r.pending = step{} // a new watch begins with everything
+	r.pending = step{} // a new watch starts with the complete metadata
 	for {
 		e, err := w.Recv()
 		if err != nil {
@@ -129,8 +128,8 @@ func (r *Mirror) watchOnce(ctx context.Context, silence time.Duration, opened fu
 }
 
 // confirm asks the raft leader for its index if the watched broker's metadata is older than the
-// mirror's. Either the broker is behind, or the cluster was restored from an earlier copy. Puts
-// and gets never ask for the index themselves.
+// mirror's. Either the broker is behind, or the cluster was restored from an earlier copy. Successful
+// puts and gets rarely ask for the index, so they would not detect a restore.
 func (r *Mirror) confirm(ctx context.Context) {
 	if !r.confirming.CompareAndSwap(false, true) {
 		return
@@ -164,9 +163,9 @@ func (w *watching) end() {
 
 var errLeaderless = stream.Errorf(stream.Stale, "gateway.watch", "the broker has no raft leader, and may be cut off")
 
-// leaveIfLeaderless ends the watch if its broker has no raft leader. The broker may be cut off
-// from the others, and then does not learn who leads the shards. The first such watch ends at
-// once. Each consecutive one lasts longer, because there may be no raft leader at all.
+// leaveIfLeaderless ends the watch if its broker has no raft leader. The broker may be cut off from
+// the others, and then does not learn who leads the shards. The first such watch ends at once. Each
+// further watch lasts longer, because there may be no raft leader at all.
 func (w *watching) leaveIfLeaderless(leaderless bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -187,8 +186,8 @@ func (w *watching) leaveIfLeaderless(leaderless bool) {
 
 var errBehind = stream.Errorf(stream.Stale, "gateway.watch", "the broker is behind the others")
 
-// watchElsewhere ends the watch, so that the next one begins at another broker. It does nothing
-// if the watch is younger than minWatch.
+// watchElsewhere ends the watch, so that the next watch begins at another broker. It does nothing if
+// the watch is younger than minWatch.
 func (r *Mirror) watchElsewhere() {
 	w := &r.watching
 	w.mu.Lock()
@@ -251,8 +250,8 @@ func (r *Mirror) Reach(ctx context.Context, index uint64) (*metadata.View, error
 	return r.reachWhere(ctx, func(m *metadata.View) bool { return m.Index >= index && m.Cluster != nil })
 }
 
-// reachWhere waits for metadata that some broker already has. If the watched broker does not
-// send it in time, that broker is behind or cut off, and the watch moves to the next one.
+// reachWhere waits for metadata that some broker already has. If the watched broker does not send it
+// in time, that broker is behind or cut off, and the watch moves to the next broker.
 func (r *Mirror) reachWhere(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error) {
 	if m := r.Load(); ok(m) {
 		return m, nil
@@ -277,7 +276,7 @@ type indexReader struct {
 
 	mu      sync.Mutex // protects both below
 	running bool
-	next    *indexAnswer // of the next call; nil if nobody waits for it
+	next    *indexAnswer // the result of the next call; nil if no request waits for it
 }
 
 type indexAnswer struct {
@@ -305,7 +304,7 @@ func (r *indexReader) read(ctx context.Context) (uint64, error) {
 	}
 }
 
-// run makes calls until nobody waits.
+// run calls ask until no request is waiting.
 func (r *indexReader) run() {
 	for {
 		r.mu.Lock()

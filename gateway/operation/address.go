@@ -129,12 +129,10 @@ func modeName(m pb.StreamMode) string {
 	return kinesis.StreamModeProvisioned
 }
 
-// ModeDetails returns a stream's mode in the API's form.
 func ModeDetails(m pb.StreamMode) *kinesis.StreamModeDetails {
 	return &kinesis.StreamModeDetails{StreamMode: new(modeName(m))}
 }
 
-// Deref returns what p points to, the zero value if p is nil.
 func Deref[T any](p *T) (v T) {
 	if p != nil {
 		v = *p
@@ -142,7 +140,6 @@ func Deref[T any](p *T) (v T) {
 	return v
 }
 
-// consumerTarget is the consumer that a request names.
 type consumerTarget struct {
 	Stream   *metadata.Stream
 	Consumer *pb.Consumer
@@ -228,7 +225,6 @@ func (c *Call) ShardNotFound(id string, a Address) *kinesis.Error {
 	return kinesis.ShardNotFound(id, a.Name, account)
 }
 
-// HashRange returns the hash keys of a shard in the API's form.
 func HashRange(s *pb.Shard) *kinesis.HashKeyRange {
 	r := metadata.HashRange(s)
 	return &kinesis.HashKeyRange{StartingHashKey: r.Start.String(), EndingHashKey: r.End.String()}

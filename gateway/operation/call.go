@@ -264,7 +264,6 @@ func ParseID(s string) (id [16]byte, ok bool) {
 // Handler runs one operation. It reads c.Body and writes the answer to c.Out.
 type Handler func(c *Call) *kinesis.Error
 
-// Table maps operations to their handlers.
 type Table map[kinesis.Op]Handler
 
 // Decode decodes a call's body, authorizes the call, and validates the input.

@@ -83,7 +83,6 @@ func (c *Call) Fail(err error, s Subject) *kinesis.Error {
 	return AnswerKind(kind, s)
 }
 
-// AnswerKind returns AWS's error for an error kind.
 func AnswerKind(kind stream.Kind, s Subject) *kinesis.Error {
 	if answer := answers[kind]; answer != nil {
 		return answer(s)

@@ -76,7 +76,6 @@ func (p *Patience) Wait(m *metadata.View, why stream.Kind) bool {
 	return p.Call.Context().Err() == nil
 }
 
-// Broker returns the client of a node.
 func (g *Service) Broker(m *metadata.View, node string) (pb.DataClient, error) {
 	b := m.Broker(node)
 	if b == nil {

@@ -40,8 +40,8 @@ func TestCallRatesCoverAllOperations(t *testing.T) {
 	}
 }
 
-// If an operator replaces the cluster, the gateway cancels calls routed with
-// the old metadata. They must not reach a new stream that has the same id.
+// TestCallsLeaveAReplacedCluster checks that if an operator replaces the cluster, the gateway cancels
+// calls routed with the old metadata. They must not reach a new stream that has the same id.
 func TestCallsLeaveAReplacedCluster(t *testing.T) {
 	of := func(name string) *metadata.View {
 		shard := &pb.Shard{Leader: 1, Replicas: []*pb.Replica{{Id: 1, NodeId: "n1"}}}

@@ -64,7 +64,6 @@ var callRates = map[kinesis.Op]callRate{
 	kinesis.UpdateStreamMode:     {perSecond: 5},
 }
 
-// callKey identifies a rate counter.
 type callKey struct {
 	op     kinesis.Op
 	stream string // "" for per-account rates

@@ -83,8 +83,8 @@ type Iterator struct {
 
 const iteratorPurpose = "shard iterator"
 
-// iteratorFixed is the size of the fields before the name: stream id, shard
-// number, offset and issue time.
+// iteratorFixed is the size in bytes of the fields before the name: stream id, shard number, offset
+// and issue time.
 const iteratorFixed = 8 + 4 + 8 + 8
 
 func (i Iterator) append(dst []byte) []byte {

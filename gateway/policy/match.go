@@ -2,7 +2,7 @@ package policy
 
 import "strings"
 
-// Match reports whether s matches a pattern. * matches any characters, ? matches one.
+// Match reports whether s matches a pattern. * matches any number of bytes, and ? matches one byte.
 func Match(pattern, s string) bool {
 	// star is the position of the last *, which matches s up to from. If the rest of the
 	// pattern does not match the rest of s, let the * match one more character.
@@ -31,9 +31,9 @@ func MatchAction(pattern, action string) bool {
 	return Match(strings.ToLower(pattern), strings.ToLower(action))
 }
 
-// MatchARN is like Match, but ignores the partition and the region of ARNs. The region in
-// an ARN is the one that the caller has signed for, and all regions are the same cluster.
-// So a caller cannot avoid a Deny by signing for another region.
+// MatchARN is like Match, but ignores the partition and the region if the pattern has all six parts
+// of an ARN. The region in an ARN comes from the caller's signature, and all regions are the same
+// cluster. So a caller cannot avoid a Deny with a six-part pattern by signing for another region.
 func MatchARN(pattern, arn string) bool {
 	if Match(pattern, arn) {
 		return true

@@ -203,8 +203,7 @@ func members(raw json.RawMessage, known ...string) (map[string]json.RawMessage, 
 	return m, nil
 }
 
-// either returns the member with this name, or the one with "Not" before the name. The
-// object must have exactly one of them.
+// either returns the member called name or "Not"+name. The object must have exactly one of the two.
 func either(m map[string]json.RawMessage, name string) (raw json.RawMessage, not bool, err error) {
 	raw, plain := m[name]
 	inverse, not := m["Not"+name]
@@ -229,8 +228,7 @@ func word(m map[string]json.RawMessage, name string, to *string) error {
 	return nil
 }
 
-// words returns the strings of a JSON list that is not empty. A single string counts as a
-// list.
+// words parses a non-empty JSON list of strings. A single string counts as a list.
 func words(raw json.RawMessage) ([]string, error) {
 	var list []string
 	if isString(raw) {

@@ -14,15 +14,14 @@ import (
 // Request is a call that a policy allows or denies.
 type Request struct {
 	Principal string // ARN of the caller
-	Account   string // of the caller, 12 digits
+	Account   string // the caller's account, 12 digits
 	Action    string // such as kinesis:PutRecord
 	Resource  string // ARN
 }
 
-// Decision is the result of a policy for a request.
 type Decision int
 
-// The decisions, in increasing priority.
+// A later decision in this list overrides an earlier decision.
 const (
 	None         Decision = iota // no statement applies to the request
 	AllowAccount                 // the policy allows the caller's account, which must also allow the caller
@@ -44,8 +43,8 @@ type statement struct {
 	notResource bool
 }
 
-// principals are the principals of a statement. Services and federated users are omitted,
-// because they never call a gateway.
+// principals lists the callers that a statement names. It omits services and federated users, which
+// never call a gateway.
 type principals struct {
 	everyone bool
 	accounts []string // 12 digits

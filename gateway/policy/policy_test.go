@@ -126,8 +126,7 @@ func TestEvaluateSession(t *testing.T) {
 	}
 }
 
-// TestMalformed checks that Parse refuses a policy if it does not know all of its members
-// and values.
+// TestMalformed checks that Parse refuses malformed policies with a one-line error.
 func TestMalformed(t *testing.T) {
 	good := statementOf("Allow", `"*"`, `"kinesis:*"`, `"*"`)
 	for _, text := range []string{good} {

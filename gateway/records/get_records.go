@@ -13,14 +13,14 @@ import (
 	"shardstream/stream"
 )
 
-// Behaviour: GetRecords returns records from the iterator's position, up to
-// Limit (10,000) and 10 MiB. It returns at least one record if any exists. A
-// busy gateway returns at most 1,500 records and 768 KiB.
+// Behaviour: GetRecords returns records from the iterator's position, up to Limit (10,000) and 10
+// MiB. It returns at least one record if any exists. A busy gateway returns at most 1,500 records and
+// 768 KiB, or one larger record.
 //   - NextShardIterator points after the last returned record. An empty answer
 //     also has a new iterator. At the end of a closed shard, ChildShards
 //     replaces the iterator, possibly in the same answer as the last records.
-//   - MillisBehindLatest is 0 at the tip. Otherwise it is the age of the last
-//     returned record.
+//   - MillisBehindLatest is 0 at the tip, or 1 while a new leader settles. Otherwise it is the age of
+//     the last returned record.
 //   - A client may reuse an iterator, and may enclose it in double quotes.
 //   - With shard limits, a shard serves five calls and 2 MiB per second. A
 //     larger read blocks later calls: 10 MiB blocks them for five seconds.
@@ -129,8 +129,8 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 	response := &pb.ReadResponse{}
 	held, about := 0, t.Subject()
 	defer func() { c.Reads.Release(int64(held)) }()
-	// At the end of a closed shard, the metadata alone can answer. The passing
-	// shards of an UpdateShardCount have no leader to ask.
+	// At the end of a closed shard, the metadata alone can answer. The passing shards of an
+	// UpdateShardCount have no leader to ask.
 	if !IsAtEnd(t.Shard, i.Offset) {
 		err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 			if limit, held, err = holdRead(c, limit); err != nil {
@@ -261,10 +261,9 @@ func Choose(batches [][]byte, offset stream.Offset, limit, maxBytes int, decrypt
 	return run, nil
 }
 
-// Tip is the end of a shard as its leader reports it. High is the high
-// watermark, and Arrival is the arrival time of the last record below High.
-// Settling means that the leader is new, and records above High may already be
-// committed.
+// Tip is the end of a shard as its leader reports it. High is the high watermark, and Arrival is the
+// arrival time (Unix ms) of the last record below High. Settling means that the leader is new, and
+// records above High may already be committed.
 type Tip struct {
 	High     stream.Offset
 	Arrival  int64

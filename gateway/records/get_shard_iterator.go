@@ -132,9 +132,9 @@ func Position(c *operation.Call, t operation.Target, kind string, number *string
 	return locateOffset(c, t, pb.Position_POSITION_AT_TIME, int64(*at))
 }
 
-// recordFrom returns the offset of the first record that arrived at or after
-// ms, and whether that record exists. Callers use it to validate future times.
-// Records can have future arrival times if the cluster's time was ahead.
+// recordFrom returns the offset of the first record that arrived at or after ms, and whether that
+// record exists. Callers use recordFrom to validate future times. Records can have future arrival
+// times if the cluster's time was ahead.
 func recordFrom(c *operation.Call, t operation.Target, ms int64) (first stream.Offset, there bool, failure *kinesis.Error) {
 	end, failure := locateOffset(c, t, pb.Position_POSITION_LATEST, 0)
 	if failure == nil {

@@ -264,12 +264,12 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 	}
 }
 
-// resumeRefused takes back the failures of records whose shard was closed between two
-// versions of the stream. These records go to the children together with those that still wait.
+// resumeRefused clears the failures of records whose shard was closed between two versions of the
+// stream. These records go to the children together with the records that still wait.
 //
-// So each attempt of an SDK offers a child the same records: all that no parent has stored.
-// The child's leader relies on that. If one attempt left out a record in the middle, the leader
-// would take the next attempt's records for those that it has, and acknowledge them (I19).
+// So each attempt of an SDK offers a child the same records: all that no parent has stored. The
+// child's leader relies on that. If one attempt left out a record in the middle, the leader would
+// mistake the next attempt's records for the stored records, and acknowledge them (I19).
 func (p *put) resumeRefused(old, now *metadata.Stream) {
 	for i := range p.records {
 		if p.results[i].ErrorCode == "" {
@@ -349,7 +349,7 @@ func (p *put) decodes() bool {
 	return true
 }
 
-// decodeSlack is how many bytes the base64 decoder may write after the data.
+// decodeSlack is how many bytes the base64 decoder may write past the end of the data.
 const decodeSlack = 3
 
 // build builds each group's batch. It returns false if a record's data does not

@@ -1,4 +1,4 @@
-// Package records has the operations that store and read records.
+// Package records implements the operations that store and read records.
 package records
 
 import (
@@ -165,7 +165,6 @@ func mayOrder(c *operation.Call, m *metadata.View, v *metadata.Stream, account, 
 	return failure
 }
 
-// Operations returns the operations that carry records.
 func Operations() operation.Table {
 	retries := new(closedRetries)
 	return operation.Table{

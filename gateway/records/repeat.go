@@ -68,7 +68,6 @@ func askParents(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream)
 	return again
 }
 
-// inquiry is the state of one call of askParents.
 type inquiry struct {
 	c *operation.Call
 	p *put

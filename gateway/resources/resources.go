@@ -128,7 +128,6 @@ func setPolicy(c *operation.Call, r resource, text string) *kinesis.Error {
 	return resourceRefused(c, r, result)
 }
 
-// Operations returns the operations on tags and policies.
 func Operations() operation.Table {
 	return operation.Table{
 		kinesis.AddTagsToStream:      operation.Typed(addTagsToStream),
@@ -275,7 +274,6 @@ func taggable(v *metadata.Stream, account string) *kinesis.Error {
 	return operation.MustBeActive(v, account)
 }
 
-// CheckTags refuses tags with characters that AWS does not allow.
 func CheckTags(tags map[string]string, name, account string) *kinesis.Error {
 	switch max(judgeTags(maps.Keys(tags)), judgeTags(maps.Values(tags))) {
 	case tagInvalid:
@@ -294,7 +292,6 @@ const (
 	tagInvalid
 )
 
-// judgeTags returns the worst verdict on any of the strings.
 func judgeTags(words func(yield func(string) bool)) tagVerdict {
 	worst := tagFine
 	for word := range words {

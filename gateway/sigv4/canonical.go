@@ -46,8 +46,8 @@ func (w *work) appendCanonical(r *Request) bool {
 	return ok
 }
 
-// appendHash appends the hash of the body. If the request names a hash, appendHash returns
-// false unless it is the right one or UNSIGNED-PAYLOAD.
+// appendHash appends the hash of the body. If the request names a hash, appendHash returns false
+// unless that hash is correct or is UNSIGNED-PAYLOAD.
 func (w *work) appendHash(dst []byte, r *Request) ([]byte, bool) {
 	from := len(dst)
 	dst, said := r.Fields.Append(dst, fieldHash, 0)
@@ -124,7 +124,7 @@ func isFieldName(name []byte) bool {
 	return len(name) > 0
 }
 
-// appendPath appends the canonical form of a path, which is as it was sent.
+// appendPath appends the canonical form of path. path must still have the client's escapes.
 func appendPath(dst []byte, path string) []byte {
 	if path == "/" || path == "" {
 		return append(dst, '/')

@@ -11,7 +11,6 @@ const isoBasic = "20060102T150405Z"
 // param is a parameter of the query, decoded.
 type param struct{ name, value string }
 
-// Names of header fields, and of parameters of the query.
 var (
 	fieldAuthorization = []byte("authorization")
 	fieldAmzDate       = []byte("x-amz-date")

@@ -2,10 +2,9 @@ package sigv4
 
 import "time"
 
-// Reason is the reason why Verify refuses a request.
 type Reason int
 
-// The reasons, in the order of the checks.
+// The reasons are in the order of Verify's checks.
 const (
 	Missing          Reason = iota + 1 // no signature
 	Double                             // a signature in the header and another in the query
@@ -16,7 +15,7 @@ const (
 	HostNotSigned                      // the signature covers neither host nor :authority
 	UnknownAlgorithm                   // Value has the algorithm
 	BadCredential                      // the credential in Value does not have five parts
-	WrongScope                         // Scope has the wrong parts
+	WrongScope                         // Scope lists the parts that are wrong
 	UnknownKey                         // there is no such access key
 	Mismatch                           // the signature is wrong
 	BadToken                           // the session token is missing or wrong
@@ -29,12 +28,12 @@ type Refusal struct {
 	Reason Reason
 	Header string    // the Authorization header; "" if the query has the signature
 	Lacks  Parts     // true for each missing part
-	Value  string    // as sent
-	Time   time.Time // of the request
+	Value  string    // the invalid text, as sent
+	Time   time.Time // the request's time
 	Scope  ScopeFaults
 
-	// For Mismatch, the canonical request and the string to sign that Verify has computed.
-	// They help to find a bug in a client.
+	// Canonical and ToSign are the canonical request and the string to sign, if Verify got far enough
+	// to compute them for a Mismatch. They help to debug a client.
 	Canonical, ToSign string
 }
 

@@ -12,7 +12,7 @@ import (
 
 // Secret is the secret of an access key. It caches signing keys, so it must not be copied.
 type Secret struct {
-	// Set once.
+	// These fields must not change after the first Verify.
 	Key     string
 	Token   string    // session token that each request must have; "" if none
 	Expires time.Time // zero if the key does not expire
@@ -28,12 +28,12 @@ const maxDerived = 8
 // for the same service.
 type signingKey struct {
 	day, region string
-	macs        sync.Pool // of hash.Hash, initialised with the key
+	macs        sync.Pool // holds HMACs (hash.Hash) that are initialised with the key
 }
 
-// key returns the signing key for a day and region. It does not cache a new one: verify
-// calls keep after it has seen a correct signature. Otherwise anyone who knows an access
-// key could evict the cached signing keys.
+// key returns the signing key for a day and region. It does not cache a new key: verify calls keep
+// after it has seen a correct signature. Otherwise anyone who knows an access key could evict the
+// cached signing keys.
 func (s *Secret) key(service string, day, region []byte) *signingKey {
 	for _, k := range s.kept() {
 		if k.day == string(day) && k.region == string(region) {
@@ -81,7 +81,6 @@ func derive(secret, day, region, service string) []byte {
 	return key
 }
 
-// sign appends the signature of text.
 func (k *signingKey) sign(dst, text []byte) []byte {
 	mac := k.macs.Get().(hash.Hash)
 	mac.Reset()

@@ -2,11 +2,11 @@
 // query, as AWS services other than S3 do. It does not sign. It has no HTTP server, files
 // or clock.
 //
-// If Verify accepts a request, the owner of the secret key has signed it, the signed parts
-// are unchanged, and its time is within Skew of now. The signed parts are the method, path,
-// query, host, time and body. The signer decides which other header fields to sign, and can
-// exclude the body with UNSIGNED-PAYLOAD in x-amz-content-sha256. Verify ignores
-// X-Amz-Expires: a signature in the query is valid as long as any other.
+// If Verify accepts a request, the owner of the secret key has signed it, the signed parts are
+// unchanged, and its time is within Skew of now. The signed parts are the method, path, query, host,
+// time and body. The signer decides which other header fields to sign, and can exclude the body with
+// UNSIGNED-PAYLOAD in x-amz-content-sha256. Verify ignores X-Amz-Expires: a signature in the query is
+// valid for as long as a signature in the header.
 //
 // https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html
 package sigv4
@@ -29,14 +29,12 @@ const (
 	unsignedPayload = "UNSIGNED-PAYLOAD"
 )
 
-// Fields are the header fields of a request.
 type Fields interface {
-	// Append appends the value of the i-th field with a lower-case name, as it was sent.
-	// It returns false if there is no such field. For HTTP/2, "host" is :authority.
+	// Append appends the value of the i-th field called name, as sent. name must be in lower case.
+	// Append returns false if there is no such field. For HTTP/2, "host" is :authority.
 	Append(dst, name []byte, i int) ([]byte, bool)
 }
 
-// Request is a request as it was received.
 type Request struct {
 	Method string
 	Path   string // as sent, with its escapes
@@ -51,9 +49,9 @@ type Scope struct {
 	Region  string // "" allows any region
 }
 
-// Verify checks the signature of a request. It returns nil if the signature is valid, else
-// the first failure in AWS's order of checks. find returns the secret of an access key,
-// nil if there is none. It must not keep its argument.
+// Verify checks the signature of a request. It returns nil if the signature is valid, else the first
+// failure in AWS's order of checks. find returns the secret of an access key, nil if there is none.
+// find must not keep its argument.
 func (s Scope) Verify(r *Request, find func(accessKey []byte) *Secret, now time.Time) *Refusal {
 	w := works.Get().(*work)
 	defer works.Put(w)
@@ -74,17 +72,16 @@ func (s Scope) Verify(r *Request, find func(accessKey []byte) *Secret, now time.
 	return secret.admit(w.token, now)
 }
 
-// work holds the buffers and values of one verification. Works are reused, so that most
-// verifications do not allocate.
+// work holds the state of one verification. A pool reuses the buffers, to save allocations.
 type work struct {
 	header    []byte  // the Authorization header; empty if the query has the signature
-	params    []param // of the query, decoded
+	params    []param // the query's parameters, decoded
 	date      []byte  // as sent, later in the format of the string to sign
 	canonical []byte
 
-	// Parts of the signature.
+	// These fields are the parts of the signature.
 	algorithm, credential, signed, signature, token []byte
-	// Parts of the credential.
+	// These fields are the parts of the credential.
 	accessKey, day, region []byte
 
 	time  time.Time
@@ -93,7 +90,7 @@ type work struct {
 
 var works = sync.Pool{New: func() any { return new(work) }}
 
-// maxKept is the largest buffer that a work keeps for the next request.
+// maxKept is the size in bytes of the largest buffer that reset keeps for the next request.
 const maxKept = 16 << 10
 
 func (w *work) reset() {
@@ -108,7 +105,7 @@ func (w *work) reset() {
 	*w = work{header: keep(w.header), date: keep(w.date), canonical: keep(w.canonical), params: params}
 }
 
-// judge makes all checks that do not need the secret.
+// judge runs the checks that do not need the secret.
 func (s Scope) judge(w *work, now time.Time) *Refusal {
 	var ok bool
 	if w.time, ok = parseTime(w.date); !ok {
@@ -162,7 +159,6 @@ func (s Scope) judgeCredential(w *work) *Refusal {
 	return nil
 }
 
-// isRegion reports whether b has the form of a region's name.
 func isRegion(b []byte) bool {
 	for _, c := range b {
 		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' {
@@ -172,7 +168,6 @@ func isRegion(b []byte) bool {
 	return len(b) > 0 && len(b) <= 32
 }
 
-// verify computes the signature and compares it with the one in the request.
 func (w *work) verify(r *Request, secret *Secret, service string) *Refusal {
 	if !w.appendCanonical(r) {
 		return &Refusal{Reason: Mismatch}

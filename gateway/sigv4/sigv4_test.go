@@ -12,7 +12,7 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 )
 
-// The keys and the time of AWS's published examples.
+// These keys come from AWS's published examples.
 const (
 	exampleAccess = "AKIDEXAMPLE"
 	exampleSecret = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"
@@ -257,7 +257,7 @@ func BenchmarkVerify(b *testing.B) {
 	}
 }
 
-// flat implements Fields with a list, as the gateway's fast HTTP server does.
+// flat implements Fields with a list, as the transport's quick path does.
 type flat struct{ names, values [][]byte }
 
 func newFlat(f sent) *flat {

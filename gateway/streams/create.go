@@ -1,4 +1,4 @@
-// Package streams has the operations of streams and of the account.
+// Package streams implements the operations on streams and on the account.
 package streams
 
 import (
@@ -108,7 +108,6 @@ func deleteStream(c *operation.Call, in *kinesis.DeleteStreamInput) (*operation.
 	return nil, c.Refused(r, operation.Subject{Name: v.Name, Account: m.Cluster.AccountId})
 }
 
-// Operations returns the operations of streams and of the account.
 func Operations() operation.Table {
 	return operation.Table{
 		kinesis.CreateStream:                  operation.Typed(createStream),

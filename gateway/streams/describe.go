@@ -126,9 +126,8 @@ func shardShape(s *pb.Shard) kinesis.Shard {
 	return shape
 }
 
-// closedSecond returns the time for a closed shard's EndingSequenceNumber. As
-// on AWS, that is the second before the children's first second, but never
-// before the shard's own creation.
+// closedSecond returns the Unix second for a closed shard's EndingSequenceNumber. As on AWS, that is
+// the second before the children's first second, but never before the shard's own creation.
 func closedSecond(s *pb.Shard) int64 { return max((s.ClosedMs+1)/1000-1, metadata.CreatedSecond(s)) }
 
 // Behaviour: ListStreams returns up to 100 streams in any state, sorted by
@@ -218,7 +217,7 @@ const maxListedShards = 1000
 // shardFilter is the form of a ShardFilter in a page token.
 type shardFilter struct {
 	Type string // "" for none
-	AtMs int64  // for the types with a Timestamp
+	AtMs int64  // the Timestamp in Unix ms, if the type has one
 }
 
 func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListShardsOutput, *kinesis.Error) {

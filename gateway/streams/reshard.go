@@ -99,7 +99,6 @@ func reshard(c *operation.Call, name, arn *string, command *pb.Reshard, key stri
 	return t, r.Current, nil
 }
 
-// reshardRefused returns AWS's error for a refused reshard.
 func reshardRefused(c *operation.Call, t updateTarget, command *pb.Reshard, r *pb.CommandResult, key string) *kinesis.Error {
 	name, account := t.v.Name, t.account
 	shard, target := stream.ShardName(r.Shard), int32(command.TargetCount)

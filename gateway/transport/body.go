@@ -18,8 +18,8 @@ import (
 // allocates little memory.
 var bufferSizes = [...]int{16 << 10, 64 << 10, 256 << 10, firstRead, 4 << 20, 16 << 20}
 
-// firstRead is the size above which a body counts as large. A record of 1 MiB
-// in base64 stays below it.
+// firstRead is the size in bytes above which a body counts as large. A record of 1 MiB in base64
+// stays below this size.
 const firstRead = 3 << 19
 
 var bufferPools [len(bufferSizes)]sync.Pool
@@ -86,8 +86,8 @@ type body struct {
 	bytes []byte
 	held  int64
 	large int64
-	// window is how much of an HTTP/2 connection's window the body can use while nobody
-	// reads it. It is 0 for HTTP/1.1.
+	// window is how many bytes of an HTTP/2 connection's window the body can use while the server is
+	// not reading. The value is 0 for HTTP/1.1.
 	window int64
 }
 
@@ -213,8 +213,8 @@ func (s *Server) acquire(ctx func() context.Context, b *Budget, n int64) error {
 	return b.Acquire(waiting, n)
 }
 
-// acquireFor is acquire for a body that has unread bytes. It does not wait if the waiting
-// bodies could then use more than maxUnread.
+// acquireFor acquires memory for a body that has unread bytes. It fails instead of waiting if the
+// waiting bodies could then use more than maxUnread.
 func (s *Server) acquireFor(ctx func() context.Context, b *body, from *Budget, n int64) error {
 	if from.TryAcquire(n) {
 		return nil
@@ -276,7 +276,6 @@ type budgetWaiter struct {
 	ready chan struct{} // closed once the n bytes are reserved
 }
 
-// NewBudget returns a budget of size bytes.
 func NewBudget(size int64) *Budget { return &Budget{Size: size} }
 
 // TryAcquire reserves n bytes without waiting, and reports whether it
@@ -329,7 +328,6 @@ func (b *Budget) Acquire(ctx context.Context, n int64) error {
 	return stream.Errorf(stream.Throttled, "gateway.budget", "%d bytes of bodies are in flight", b.mu.used)
 }
 
-// Release returns n bytes to the budget.
 func (b *Budget) Release(n int64) {
 	if n == 0 {
 		return

@@ -26,7 +26,6 @@ const (
 	frameTrailer = 4
 )
 
-// frameHeaders holds the encoded headers of a frame.
 type frameHeaders []byte
 
 func newFrameHeaders(pairs ...string) (h frameHeaders) {

@@ -51,7 +51,6 @@ type Request struct {
 	held, large int64
 }
 
-// Reply is an HTTP response.
 type Reply struct {
 	Status      int
 	ContentType string // "" for none
@@ -105,7 +104,6 @@ func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request) {
 	s.serveEvents(w, c.Events)
 }
 
-// freeAnswer releases the answer's buffer and its reserved memory.
 func (c *Request) freeAnswer() {
 	PutBuffer(c.Out)
 	c.Out = nil
@@ -142,7 +140,6 @@ func (c *Request) HasRoom(n int) bool {
 	return c.server.large.Has(min(bufferSize(n), c.server.large.Size))
 }
 
-// refuseBody answers a request whose body could not be read.
 func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error, started time.Time) {
 	code := "BodyFailed"
 	switch {
@@ -174,7 +171,7 @@ func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error, s
 func (s *Server) finish(w http.ResponseWriter, r *http.Request, a Reply) {
 	h := w.Header()
 	if a.ContentType == "" {
-		h["Content-Type"] = nil // keeps net/http from guessing one
+		h["Content-Type"] = nil // keeps net/http from guessing the type
 	} else {
 		h["Content-Type"] = []string{a.ContentType}
 	}
@@ -202,7 +199,7 @@ func MediaType(s string) string {
 	return strings.TrimSpace(s)
 }
 
-// FormatOf returns the format of a media type, JSON for an unknown one.
+// FormatOf returns the format of a media type, JSON for an unknown type.
 func FormatOf(contentType string) kinesis.Format {
 	if contentType == kinesis.CBOR.ContentType() {
 		return kinesis.CBOR
@@ -269,7 +266,6 @@ func setCORS(h http.Header, r *http.Request) {
 	}
 }
 
-// servePreflight sets the headers for a CORS preflight response.
 func servePreflight(h http.Header, r *http.Request) {
 	delete(h, "x-amz-id-2")
 	if v := r.Header.Get("Access-Control-Request-Headers"); v != "" {
@@ -284,7 +280,6 @@ func servePreflight(h http.Header, r *http.Request) {
 // httpFields adapts a net/http request to Header.
 type httpFields struct{ *http.Request }
 
-// Get returns the first value of a field, "" if there is none.
 func (f httpFields) Get(name string) string { return f.Header.Get(name) }
 
 // Append implements sigv4.Fields. net/http stores Host and Content-Length in

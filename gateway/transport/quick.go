@@ -34,8 +34,8 @@ import (
 // quickHead defines "plain". Plain requests are a strict subset of what
 // net/http accepts, so both parsers read each of them in the same way.
 
-// quickBuffer is the size of a connection's read buffer. It holds a head and,
-// if there is room, the body.
+// quickBuffer is the size in bytes of a connection's read buffer. The buffer holds a head and, if
+// there is room, the body.
 const quickBuffer = 4 << 10
 
 // quickSet tracks the connections on the quick path, for shutdown.
@@ -343,7 +343,6 @@ func (b quickBody) SetReadDeadline(t time.Time) error {
 	return b.Conn.SetReadDeadline(t)
 }
 
-// serveOne serves the request whose head has been read.
 func (q *quickConn) serveOne() (err error) {
 	if !q.state.CompareAndSwap(quickIdle, quickBusy) {
 		return net.ErrClosed
@@ -380,7 +379,7 @@ func (q *quickConn) serveOne() (err error) {
 	return q.answer(id, s.cfg.Serve(c), false)
 }
 
-// smallAnswer is the largest body that answer copies into the head's buffer.
+// smallAnswer is the size in bytes of the largest body that answer copies into the head's buffer.
 const smallAnswer = 16 << 10
 
 // answer writes a reply. If closing is set, it adds "Connection: close".
@@ -557,7 +556,7 @@ func parseLength(b []byte) int {
 	return n
 }
 
-// find returns the value of a field, nil if it is not there.
+// find returns the first value of a field, or nil if the field is missing or empty.
 func (h *quickHead) find(name []byte) []byte {
 	for i := range h.fields {
 		if f := &h.fields[i]; len(f.name) == len(name) && bytes.EqualFold(f.name, name) {
@@ -567,7 +566,6 @@ func (h *quickHead) find(name []byte) []byte {
 	return nil
 }
 
-// Get returns the first value of a field, "" if there is none.
 func (h *quickHead) Get(name string) string {
 	for i := range h.fields {
 		if f := &h.fields[i]; len(f.name) == len(name) && equalFold(f.name, name) {

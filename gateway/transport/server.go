@@ -31,12 +31,12 @@ type Config struct {
 	RequestTimeout, BodyGrace, HeaderTimeout, IdleTimeout time.Duration
 }
 
-// The requests of an HTTP/2 connection share its window, and net/http buffers what they have
-// not read. If bodies that wait for memory could fill the window, the bodies that hold the
-// memory would never arrive. So the window is larger than all waiting bodies may use.
+// The requests of an HTTP/2 connection share its window, and net/http buffers what they have not
+// read. If bodies that wait for memory could fill the window, the bodies that hold the memory would
+// never arrive. So the window is larger than the total that waiting bodies may use.
 const (
 	streamWindow = 1 << 20
-	maxUnread    = 64 << 20 // of the waiting bodies of all connections
+	maxUnread    = 64 << 20 // total bytes for the waiting bodies of all connections
 	connWindow   = maxUnread + streamWindow
 )
 
@@ -44,7 +44,7 @@ const (
 type Server struct {
 	cfg    Config
 	large  *Budget // the part of Memory for bodies and answers above firstRead
-	unread *Budget // of maxUnread
+	unread *Budget // enforces maxUnread
 	http   *http.Server
 	quick  quickSet
 }
@@ -97,9 +97,9 @@ func (s *Server) countConnections(_ net.Conn, state http.ConnState) {
 	}
 }
 
-// Serve accepts connections on l until Shutdown, and then returns nil. With a
-// TLS config, it offers h2 and http/1.1. Without, it serves cleartext HTTP/1.1,
-// and HTTP/2 with prior knowledge. Serve closes l.
+// Serve accepts connections on l until Shutdown, and then returns nil. With a TLS config, it offers
+// h2 and http/1.1. Without a config, it serves cleartext HTTP/1.1, and HTTP/2 with prior knowledge.
+// Serve closes l.
 func (s *Server) Serve(l net.Listener, config *tls.Config) error {
 	l = &boundedListener{Listener: l, slots: make(chan struct{}, s.cfg.MaxConnections), closed: make(chan struct{})}
 	if config != nil {

@@ -142,8 +142,8 @@ func FuzzQuickHead(f *testing.F) {
 	})
 }
 
-// A request allocates its buffer only after it has reserved the memory. During
-// a failover, far more requests wait than fit in memory.
+// TestWaitingRequestsHoldNoBuffer checks that a request allocates its buffer only after it has
+// reserved the memory. During a failover, far more requests wait than fit in memory.
 func TestWaitingRequestsHoldNoBuffer(t *testing.T) {
 	const size = 32 << 20 // too large for the pools, so every buffer shows as an allocation
 	memory := NewBudget(256 << 20)
@@ -220,7 +220,6 @@ func FuzzReadBody(f *testing.F) {
 	})
 }
 
-// raw returns the text of an HTTP/1.1 request.
 func raw(op, body string, fields ...string) string {
 	s := "POST / HTTP/1.1\r\nHost: localhost:4567\r\n"
 	for _, f := range fields {
@@ -351,8 +350,8 @@ func conversations() []string {
 	return list
 }
 
-// The quick path must give the same answers as net/http alone, however the
-// input is split.
+// TestQuickAnswersAsHTTP checks that the quick path gives the same answers as net/http alone, however
+// the input is split.
 func TestQuickAnswersAsHTTP(t *testing.T) {
 	quick, plain := twoServers(t)
 	for _, in := range conversations() {
@@ -412,8 +411,8 @@ func TestPlainRequestsStayBelowHTTP(t *testing.T) {
 	}
 }
 
-// Shutdown closes idle connections at once. A running request gets its answer
-// with "Connection: close", unless Shutdown's context ends first.
+// TestShutdownFinishesAnswers checks that Shutdown closes idle connections at once. A running request
+// gets its answer with "Connection: close", unless Shutdown's context ends first.
 func TestShutdownFinishesAnswers(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		arrived, let := make(chan struct{}), make(chan struct{})
@@ -467,7 +466,6 @@ func dial(t testing.TB, address string) net.Conn {
 	return c
 }
 
-// closedByServer waits until the server has closed a connection.
 func closedByServer(t *testing.T, c net.Conn) {
 	t.Helper()
 	if _, err := c.Read(make([]byte, 1)); err == nil {

@@ -513,3 +513,18 @@ func TestTooManyOpenFiles(t *testing.T) {
 		})
 	}
 }
+
+// TestNoSpaceForANewSegment fills the disk during a segment's first write. No file may keep the
+// records after they have expired.
+func TestNoSpaceForANewSegment(t *testing.T) {
+	mem := vfs.NewMem()
+	l := open(t, small(busyFS{mem, func() { mem.SetCapacity(mem.Used() + 2*pageSize) }}))
+	r := create(t, l, key(1))
+	add(t, r, 1, 20_000)
+	l.flush()
+	r.TrimTo(r.End())
+	l.flush()
+	if e, err := mem.Stat(l.segmentPath(r.key, 0)); err == nil {
+		t.Errorf("%d bytes are left", e.Size)
+	}
+}

@@ -124,6 +124,11 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 	}
 	defer l.cache.release(f)
 	if err := l.writeSegment(f, buf, from); err != nil {
+		if fresh && vfs.IsNoSpace(err) {
+			// The replica does not list the file, so retention would never delete it.
+			l.cache.forget(f.id)
+			_ = l.discard(l.segmentPath(r.key, s.base)) // if this fails, the next start deletes it
+		}
 		return err
 	}
 	f.mu.Lock()

@@ -1,6 +1,5 @@
-// Package test checks the repository as a whole: the imports between packages, the package
-// comments and the links in the documentation. The folders below it have the tests that run
-// the program.
+// Package test checks the repository as a whole: the imports between packages, the package comments
+// and the links in the documentation. Its subfolders hold the tests that run the program.
 package test
 
 import (
@@ -16,8 +15,8 @@ import (
 	"testing"
 )
 
-// arrows lists, for each package of this module, which other ones it may import. Gateways
-// never import brokers: they share only the protos and package stream.
+// arrows lists the packages of this module that each package may import outside its tests. Gateway
+// packages and broker packages never import each other.
 var arrows = map[string][]string{
 	"stream":               {},
 	"tcp":                  {},
@@ -54,7 +53,7 @@ var arrows = map[string][]string{
 	"gateway/records":      {"gateway/kinesis", "gateway/kms", "gateway/metrics", "gateway/operation", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/consumers":    {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway":              {"gateway/consumers", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/streams", "gateway/transport", "metadata", "stream"},
-	// The parts of commands.
+	// The command and its helpers.
 	"internal/text":              {},
 	"internal/wait":              {},
 	"internal/child":             {},

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestDocsLinks checks that each link between pages of the documentation leads to an
-// existing file, and to an existing heading if it names one.
+// TestDocsLinks checks that each link between pages of the documentation leads to an existing file,
+// and to an existing heading if the link has an anchor.
 func TestDocsLinks(t *testing.T) {
 	var pages []string
 	for _, pattern := range []string{"../*.md", "../docs/*.md", "../*/DESIGN.md", "../*/*/DESIGN.md"} {

@@ -1,6 +1,6 @@
-// Command ceiling measures puts to a server that decodes and answers like a gateway, but
-// stores nothing. With the same client on the same machine, no endpoint can be faster.
-// `make bench` runs it.
+// Command ceiling measures puts to a server that decodes and answers like a gateway, but stores
+// nothing. The result is an upper bound for a gateway with the same client and machine. `make
+// bench` runs this command.
 package main
 
 import (
@@ -67,7 +67,7 @@ func run(l bench.Load, batch int) error {
 	return err
 }
 
-// scratch has the buffers of a request, which later requests reuse.
+// scratch holds the buffers of a request, which later requests reuse.
 type scratch struct {
 	body, data, answer []byte
 	scan               kinesis.PutScan
@@ -75,8 +75,8 @@ type scratch struct {
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
-// handle decodes a put, hashes its partition keys and answers it. It answers all other
-// requests with an ACTIVE stream.
+// handle decodes a put, hashes its partition keys and reports success. It answers all other
+// operations with the summary of an ACTIVE stream.
 func handle(w http.ResponseWriter, r *http.Request) {
 	op := strings.TrimPrefix(r.Header.Get("X-Amz-Target"), "Kinesis_20131202.")
 	if !strings.HasPrefix(op, "Put") {

@@ -2,8 +2,8 @@
 // restarts them while writers without retries put. Then it compares the stored records with the
 // acknowledgements.
 //
-// The tests control the processes only through the command line, the network and files. No test
-// depends on the speed of the machine: durations are printed, but have no limits.
+// The tests control the processes only through the command line, signals, the network and files.
+// They print durations but assert no speed.
 package cluster
 
 import (
@@ -31,16 +31,14 @@ var program string
 
 func TestMain(m *testing.M) { os.Exit(proctest.Run(&program, m.Run)) }
 
-// broker is a node: its process and its ports.
 type broker struct {
 	process
-	first int // port of gRPC; raft, gossip and HTTP follow
+	first int // the gRPC port; the next three are for raft, gossip and HTTP
 }
 
 func (b *broker) grpc() string   { return hostPort(b.first) }
 func (b *broker) gossip() string { return hostPort(b.first + 2) }
 
-// cluster has brokers and a gateway.
 type cluster struct {
 	dir      string
 	flags    []string // additional flags of each broker
@@ -49,12 +47,10 @@ type cluster struct {
 	endpoint string // http://HOST:PORT
 }
 
-// patientGateway are the flags of a gateway whose clients must get no errors, however slow the
-// machine is.
+// patientGateway holds the flags that keep a gateway from timing out on a slow machine.
 var patientGateway = []string{"--request-timeout", "60s"}
 
-// startCluster starts a gateway and brokers, which form a cluster. It returns when the cluster
-// is healthy.
+// startCluster starts brokers and a gateway, and waits until the cluster is healthy.
 func startCluster(t *testing.T, nodes int, gatewayArgs ...string) *cluster {
 	t.Helper()
 	return startClusterOf(t, nodes, nil, gatewayArgs...)
@@ -108,7 +104,7 @@ func (c *cluster) startGateway(t *testing.T, name, binary string, more ...string
 	return p, endpoint
 }
 
-// add prepares another node. It does not start it.
+// add prepares another node without starting it.
 func (c *cluster) add(t *testing.T) *broker {
 	t.Helper()
 	name := fmt.Sprintf("node-%d", len(c.nodes)+1)
@@ -118,8 +114,8 @@ func (c *cluster) add(t *testing.T) *broker {
 	return n
 }
 
-// args returns the node's command line. expect is the number of nodes that form the cluster; 0
-// if the node joins an existing one.
+// args returns the node's command line. expect is the number of nodes that form the cluster, or 0
+// if the node joins an existing cluster.
 func (c *cluster) args(n *broker, expect int) []string {
 	var seeds []string
 	for _, other := range c.nodes {
@@ -183,7 +179,7 @@ func (c *cluster) awaitHealthy(t *testing.T) status {
 	return s
 }
 
-// awaitFinding waits until `cluster status` has a finding with these texts.
+// awaitFinding waits until `cluster status` reports a finding that contains what and do.
 func (c *cluster) awaitFinding(t *testing.T, what, do string) {
 	t.Helper()
 	proctest.Eventually(t, func() error {
@@ -200,8 +196,7 @@ func (c *cluster) awaitFinding(t *testing.T, what, do string) {
 	})
 }
 
-// client returns a client without retries. So it gets each error that the gateway could not avoid
-// by waiting.
+// client returns a client without retries, so that the test sees every error of the gateway.
 func (c *cluster) client() *kinesis.Client { return clientOf(c.endpoint, aws.NopRetryer{}) }
 
 func clientOf(endpoint string, retryer aws.Retryer) *kinesis.Client {
@@ -209,7 +204,6 @@ func clientOf(endpoint string, retryer aws.Retryer) *kinesis.Client {
 	return proctest.Client(endpoint, pool.WithTimeout(proctest.MaxWait), func(o *kinesis.Options) { o.Retryer = retryer })
 }
 
-// createStream creates a stream and waits until it is ACTIVE.
 func (c *cluster) createStream(t *testing.T, name string, shards int32) {
 	t.Helper()
 	proctest.CreateStream(t, c.client(), name, shards)
@@ -220,7 +214,7 @@ func (c *cluster) startLoad(t *testing.T, stream string, h *history.History, wri
 	return h.StartLoad(t, c.client(), stream, t.Name(), writers)
 }
 
-// hashKeys returns, by open shard, a hash key in its range.
+// hashKeys returns the starting hash key of each shard, by shard id.
 func (c *cluster) hashKeys(t *testing.T, stream string) map[string]string {
 	t.Helper()
 	out, err := c.client().ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &stream})

@@ -10,9 +10,8 @@ import (
 	"shardstream/test/history"
 )
 
-// TestEmptiedDirectory empties a node's disk. The node must come back by itself under its name.
-// Until it has copied everything, it must not become in-sync or a leader (I8, I11). After that,
-// the cluster must survive the loss of another node.
+// TestEmptiedDirectory empties a node's disk. The node must rejoin under its name and copy all its
+// replicas (I8, I11). The cluster must then survive the loss of another node.
 func TestEmptiedDirectory(t *testing.T) {
 	lostDisk(t, func(t *testing.T, dir string) {
 		if err := os.RemoveAll(dir); err != nil {
@@ -21,8 +20,8 @@ func TestEmptiedDirectory(t *testing.T) {
 	})
 }
 
-// TestDamagedMetadata damages a node's raft log. The node must recover by itself, because the
-// others have everything that was in it.
+// TestDamagedMetadata damages the mark of a node's raft log. The node must recover by itself,
+// because the other nodes have the whole log.
 func TestDamagedMetadata(t *testing.T) {
 	lostDisk(t, func(t *testing.T, dir string) {
 		name := filepath.Join(dir, "raft", "raft.mark")
@@ -39,7 +38,8 @@ func TestDamagedMetadata(t *testing.T) {
 	})
 }
 
-// lostDisk stops a node, damages its disk and starts it again.
+// lostDisk kills a node under load, damages its disk and restarts it. Then it kills another node
+// and checks that no acknowledged record is lost.
 func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -68,8 +68,8 @@ func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 	h.Verify(t, c.client(), stream)
 }
 
-// TestRefusedDirectories starts nodes on directories of other nodes or clusters. Each must fail
-// with one line that names the reason.
+// TestRefusedDirectories starts a node on a directory that is in use, belongs to another node or
+// has no identity file. Each start must fail with one line that names the reason.
 func TestRefusedDirectories(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
@@ -101,8 +101,7 @@ func TestRefusedDirectories(t *testing.T) {
 	refuse("holds data but no identity.json", on(dir)...)
 }
 
-// TestForeignDirectory starts a broker that joins one cluster with the directory of a broker of
-// another cluster.
+// TestForeignDirectory checks that a broker can't join with a directory from another cluster.
 func TestForeignDirectory(t *testing.T) {
 	t.Parallel()
 	ours, other := startCluster(t, 1), startCluster(t, 1)

@@ -23,11 +23,11 @@ const (
 	stream  = "orders"
 	shards  = 6
 	writers = 4
-	// pauseFor is the length of a pause, after writes have continued without the node.
+	// pauseFor is how long a node stays paused after writes have resumed without it.
 	pauseFor = time.Second
 )
 
-// samples has, by kind of fault, the times until a shard accepted writes again.
+// samples holds, by kind of fault, the times until a shard accepted writes again.
 type samples map[string][]time.Duration
 
 // String returns one line per kind: the number of samples, the median, p99 and the maximum.
@@ -56,7 +56,7 @@ var (
 		n.awaitReady(t)
 	}}
 	paused = fault{"pause", func(t *testing.T, n *broker) { n.Signal(t, syscall.SIGSTOP) }, func(t *testing.T, n *broker) {
-		time.Sleep(pauseFor) // the fault includes a longer silence
+		time.Sleep(pauseFor)
 		n.Signal(t, syscall.SIGCONT)
 	}}
 )
@@ -103,8 +103,8 @@ func TestClusterSurvivesKills(t *testing.T) {
 	}
 }
 
-// TestTwoOfThreeDown stops two of three nodes. The last one must acknowledge nothing. Clients
-// must get an error that SDKs retry, and `cluster status` must name what is needed. When one
+// TestTwoOfThreeDown kills two of three nodes. The remaining node must acknowledge nothing. Clients
+// must get an error that SDKs retry, and `cluster status` must name the nodes to start. When one
 // node comes back, writes must continue without an operator.
 func TestTwoOfThreeDown(t *testing.T) {
 	t.Parallel()
@@ -112,7 +112,7 @@ func TestTwoOfThreeDown(t *testing.T) {
 	c.createStream(t, stream, shards)
 	keys := c.hashKeys(t, stream)
 	h := history.New()
-	l := c.startLoad(t, stream, h, 0) // no writers: the test puts itself
+	l := c.startLoad(t, stream, h, 0) // no background writers
 	l.Writable(t, keys, "before", time.Now())
 
 	c.nodes[0].Kill(t)

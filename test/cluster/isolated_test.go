@@ -18,9 +18,9 @@ import (
 	"shardstream/test/proctest"
 )
 
-// TestIsolatedBroker cuts off each broker in turn from the other brokers, but not from the
-// gateway, which may get its metadata from that broker. The gateway must notice that, and serve
-// clients that only put and get. Other calls would make it ask another broker anyway.
+// TestIsolatedBroker cuts off each broker in turn from the other brokers, but not from the gateway,
+// which may get its metadata from that broker. The gateway must notice the isolation and serve
+// clients that only put and get. Other calls would make the gateway ask another broker anyway.
 func TestIsolatedBroker(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
@@ -99,8 +99,8 @@ func TestIsolatedBroker(t *testing.T) {
 		}
 		each()
 		each()
-		// Both sides must close their replication connections. Otherwise these would stay
-		// silent after the repair for as long as the cut has lasted.
+		// Both sides must close their replication connections. An open connection would stay silent
+		// after the repair for as long as the cut lasted.
 		for _, other := range l.Brokers {
 			if other != b {
 				awaitNoStream(t, other.Log, b.Name)
@@ -111,8 +111,7 @@ func TestIsolatedBroker(t *testing.T) {
 	}
 }
 
-// awaitNoStream waits until the last line in a broker's log about its replication streams to
-// another broker reports that there is none.
+// awaitNoStream waits while the log last reports open replication streams to the broker named to.
 func awaitNoStream(t *testing.T, log, to string) {
 	t.Helper()
 	proctest.Eventually(t, func() error {

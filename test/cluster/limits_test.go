@@ -17,9 +17,9 @@ import (
 	"shardstream/test/proctest"
 )
 
-// TestLimitsOfManyGateways writes too much to one shard through two gateways, and kills the
-// shard's leader. The limit must hold for both gateways together. The next leader must start
-// with a full allowance, and no more. Refused records must not exist, and all others once.
+// TestLimitsOfManyGateways overloads one shard through two gateways and kills the shard's leader.
+// The two leaders together may accept at most twice the limit. Refused records must not be stored,
+// and accepted records must be stored once.
 func TestLimitsOfManyGateways(t *testing.T) {
 	t.Parallel()
 	c := startClusterOf(t, 3, []string{"--shard-limits", "aws"})

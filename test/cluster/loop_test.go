@@ -22,7 +22,7 @@ import (
 // join the next round with empty disks. The test prints how long the metadata had no leader, and
 // each command that had to be repeated.
 //
-// It has only a long form. The quick tests cover a round with a simulated clock
+// The test is skipped by default. The quick tests cover a round with a simulated clock
 // (TestBubbleScaleOutAndInInAHurry), and a round without a kill (TestScaleOutAndIn).
 func TestScaleLoop(t *testing.T) {
 	if !long() && os.Getenv("SHARDSTREAM_ROUNDS") == "" {
@@ -47,7 +47,7 @@ func TestScaleLoop(t *testing.T) {
 			victim, after := all[random.IntN(len(all))], time.Duration(random.IntN(2000))*time.Millisecond
 			time.Sleep(after) // kill the broker at a random moment of the step
 			t.Logf("kill -9 of %s %s after step %d has begun", victim.name, after, step)
-			if !errors.Is(victim.Cmd.Process.Kill(), os.ErrProcessDone) { // it may have been removed
+			if !errors.Is(victim.Cmd.Process.Kill(), os.ErrProcessDone) { // a removed broker has already exited
 				<-victim.Exited
 				victim.start(t)
 			}
@@ -81,7 +81,7 @@ func TestScaleLoop(t *testing.T) {
 		kill(2)
 		operator.Wait()
 		for _, n := range all[3:] {
-			n.Wait(t) // a removed broker ends by itself
+			n.Wait(t) // a removed broker exits by itself
 		}
 		t.Logf("round %d: joined after %s, balanced after %s, removed after %s; longest time without a leader of the metadata so far: %s",
 			round+1, joined, balanced, time.Since(began), leaderless())
@@ -113,8 +113,8 @@ func (c *cluster) repeat(t *testing.T, args ...string) {
 	}
 }
 
-// watchLeader makes calls that only the raft leader can answer, until the test ends. It returns
-// a function that returns the longest time without an answer.
+// watchLeader makes calls that need the raft leader until the test ends. The returned function
+// reports the longest time between two successful calls.
 func (c *cluster) watchLeader(t *testing.T) (longest func() time.Duration) {
 	var (
 		mu      sync.Mutex

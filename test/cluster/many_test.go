@@ -16,8 +16,8 @@ import (
 	"shardstream/test/proctest"
 )
 
-// TestManyShards measures restarts and the creation of streams in a cluster of three brokers,
-// first without shards and then with 100,000. Compare the two results, because the times also
+// TestManyShards measures restarts and the creation of streams in a cluster of three brokers, first
+// without shards and then with about 100,000. Compare the two results, because the times also
 // depend on how busy the machine is.
 func TestManyShards(t *testing.T) {
 	if !long() {
@@ -61,7 +61,7 @@ func (c *cluster) createPatiently(t *testing.T, name string, shards int32) {
 	t.Helper()
 	k := clientOf(c.endpoint, retry.NewStandard(func(o *retry.StandardOptions) { o.MaxAttempts = 20 }))
 	_, err := k.CreateStream(t.Context(), &kinesis.CreateStreamInput{StreamName: &name, ShardCount: &shards})
-	if err != nil && !strings.Contains(err.Error(), "ResourceInUse") { // an earlier attempt has created it
+	if err != nil && !strings.Contains(err.Error(), "ResourceInUse") { // an earlier attempt created the stream
 		t.Fatal(err)
 	}
 	if err := kinesis.NewStreamExistsWaiter(k).Wait(t.Context(), &kinesis.DescribeStreamInput{StreamName: &name, Limit: aws.Int32(1)}, proctest.MaxWait); err != nil {
@@ -69,7 +69,7 @@ func (c *cluster) createPatiently(t *testing.T, name string, shards int32) {
 	}
 }
 
-// timed prints how long an action takes, and how much the processes use in that time.
+// timed logs the duration of act, and the processor time and memory of each process.
 func (c *cluster) timed(t *testing.T, what string, act func()) {
 	t.Helper()
 	all := []*process{c.gateway}
@@ -94,8 +94,8 @@ func (c *cluster) timed(t *testing.T, what string, act func()) {
 	t.Log(line)
 }
 
-// used returns the total processor time of the process, and its memory in bytes. Both are 0 if
-// it is not running.
+// used returns the total processor time of the process, and its resident memory in bytes. Both are
+// 0 if the process is not running.
 func (p *process) used() (cpu time.Duration, memory int64) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Cmd.Process.Pid))
 	if err != nil {

@@ -163,7 +163,7 @@ type run struct {
 	stream  string
 	values  map[string]string          // last values by member name
 	answers []string                   // one per call, without values that differ between runs
-	shown   map[*releaseGateway]string // what each gateway returned about the stream at the end
+	shown   map[*releaseGateway]string // each gateway's view of the stream at the end of the run
 }
 
 // rollout is a cluster that is updated from one release to the next. It has a gateway of each
@@ -183,8 +183,8 @@ type rollout struct {
 //   - after the update, both gateways return the same about each stream as before,
 //   - no broker of the old release can join after the update.
 //
-// While the brokers have two releases, the raft leader first has the old one and then the new
-// one, and brokers of both releases lead shards.
+// In the mixed phase, the raft leader runs first the old release and then the new release. Brokers
+// of both releases lead shards.
 func TestTwoReleases(t *testing.T) {
 	before := previousRelease(t)
 	keyring := filepath.Join(t.TempDir(), "keyring.yaml")
@@ -275,7 +275,7 @@ func (r *rollout) scale(t *testing.T, brokers string) {
 	r.runs = append(r.runs, n)
 }
 
-// update restarts a broker with another binary.
+// update restarts a broker with the given binary and waits until the cluster is healthy.
 func (r *rollout) update(t *testing.T, n *broker, to string) {
 	t.Helper()
 	n.restart(t, to)
@@ -295,8 +295,8 @@ func (r *rollout) leadBy(t *testing.T, binary string) {
 	}
 }
 
-// compare compares all answers with those of each release alone, and the state of each stream with
-// its state at the end of its run.
+// compare checks that each answer matches that of one release alone, and that no stream has changed
+// since the end of its run.
 func (r *rollout) compare(t *testing.T) {
 	t.Helper()
 	oldAlone, newAlone := r.runs[0], r.runs[len(r.runs)-1]
@@ -331,8 +331,8 @@ func firstDifference(a, b string) (lineOfA, lineOfB string) {
 	return fmt.Sprint(len(as), " lines"), fmt.Sprint(len(bs), " lines")
 }
 
-// refusesOlder starts a broker of the old release with an empty disk. It must fail with one line
-// that names what to do.
+// refusesOlder starts a broker of the old release with an empty disk. The broker must fail with one
+// line that explains what to do.
 func (r *rollout) refusesOlder(t *testing.T) {
 	t.Helper()
 	late := r.add(t)
@@ -345,8 +345,7 @@ func (r *rollout) refusesOlder(t *testing.T) {
 	}
 }
 
-// releasesOfLeaders returns the releases of the brokers that lead the stream's
-// shards.
+// releasesOfLeaders returns the releases of the brokers that lead the stream's shards.
 func (r *rollout) releasesOfLeaders(t *testing.T, stream string) string {
 	t.Helper()
 	out, errs, code := shardstream(t, "stream", "describe", stream, "--json", "--broker", r.brokers())
@@ -367,8 +366,8 @@ func (r *rollout) releasesOfLeaders(t *testing.T, stream string) string {
 	return strings.Join(slices.Sorted(maps.Keys(releases)), " and ")
 }
 
-// call makes a call and remembers the values in its answer. It returns the answer without values
-// that differ between runs.
+// call sends c and remembers the strings in the answer. It returns the status and the answer,
+// without the values that differ between runs.
 func (r *run) call(t *testing.T, d *releaseGateway, c apiCall) string {
 	t.Helper()
 	status, answer := r.send(t, d, c)
@@ -416,7 +415,7 @@ func (r *run) send(t *testing.T, d *releaseGateway, c apiCall) (status int, answ
 	return response.StatusCode, answer
 }
 
-// exception is the member that has the exception at the end of a subscription.
+// exception is the JSON member under which firstRecords returns a subscription's exception.
 const exception = "exception"
 
 // firstRecords returns the first event of a subscription that has records, or the exception that
@@ -500,8 +499,8 @@ func (r *run) text(answer any, leaveOut *regexp.Regexp) string {
 // harmless matches operations that start no transition.
 var harmless = regexp.MustCompile(`^(Put|Get|List|Describe|Subscribe)|Tag`)
 
-// settle waits until no stream or consumer is in a transition, and an on-demand stream has the
-// right number of shards.
+// settle waits until the run's streams and consumers have finished their transitions, and the
+// streams have reached their warm throughput.
 func (r *run) settle(t *testing.T, d *releaseGateway) {
 	t.Helper()
 	for _, stream := range []string{r.stream, r.stream + "-gone"} {
@@ -533,8 +532,7 @@ func (r *run) settle(t *testing.T, d *releaseGateway) {
 	})
 }
 
-// show returns what a gateway returns about the run's streams: settings, shards, consumers,
-// policies and all records.
+// show returns a gateway's view of the run's streams: settings, shards, consumers, policies, records.
 func (r *run) show(t *testing.T, d *releaseGateway) string {
 	t.Helper()
 	var b strings.Builder

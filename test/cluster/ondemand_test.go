@@ -12,8 +12,8 @@ import (
 )
 
 // TestOnDemand makes an on-demand stream grow under load while the raft leader is killed. The next
-// leader must continue with the loads that the brokers report. When the load ends, the stream must
-// shrink. No acknowledged record may be lost.
+// raft leader must continue with the loads that the brokers report. When the load ends, the stream
+// must shrink. No acknowledged record may be lost.
 func TestOnDemand(t *testing.T) {
 	t.Parallel()
 	const most = 8

@@ -17,7 +17,7 @@ import (
 )
 
 // TestPlayground kills a playground, and starts it again on the same directory. No process of the
-// first one may survive, and no record may be lost.
+// first playground may survive, and no record may be lost.
 func TestPlayground(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -51,7 +51,7 @@ func TestPlayground(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if runtime.GOOS == "linux" { // other systems do not end the children
+	if runtime.GOOS == "linux" { // only Linux kills the children with their parent
 		p.Kill(t)
 	} else {
 		p.Stop(t, syscall.SIGTERM)

@@ -22,20 +22,19 @@ import (
 type process struct {
 	name    string
 	program string // binary; empty: the binary under test
-	log     string // file
+	log     string // path of the log file
 	args    []string
 	ready   string // URL that answers 200 when the process serves; empty if it has none
 
 	*proctest.Process // the current run
 }
 
-// start starts the process. It is killed when the test ends.
+// start starts the process and arranges to kill it when the test ends.
 func (p *process) start(t *testing.T) {
 	t.Helper()
 	p.Process = proctest.Start(t, p.name, p.log, exec.Command(cmp.Or(p.program, program), p.args...))
 }
 
-// awaitReady waits until the process serves.
 func (p *process) awaitReady(t *testing.T) {
 	t.Helper()
 	p.AwaitReady(t, &http.Client{Timeout: 5 * time.Second}, p.ready)
@@ -53,8 +52,8 @@ func shardstream(t *testing.T, args ...string) (stdout, stderr string, status in
 	return out.String(), errs.String(), cmd.ProcessState.ExitCode()
 }
 
-// ports is the next free port for a test. The ports are below those that the system uses for
-// outgoing connections, so they are still free when a process restarts.
+// ports holds the next port to try. The ports are below the ephemeral range, so no outgoing
+// connection takes them while a process restarts.
 var ports = struct {
 	sync.Mutex
 	next int
@@ -96,8 +95,8 @@ func allFree(first, n int) bool {
 
 func hostPort(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// showLogs prints the last lines of all logs if the test has failed. It also copies the data to
-// the directory in SHARDSTREAM_KEEP.
+// showLogs registers a cleanup that prints the end of each log if the test failed. If
+// SHARDSTREAM_KEEP names a directory, the cleanup also copies dir there.
 func showLogs(t *testing.T, dir string, ps func() []*process) {
 	t.Cleanup(func() {
 		if !t.Failed() {

@@ -16,7 +16,7 @@ import (
 	"shardstream/test/proctest"
 )
 
-// placement returns where the first shard is, by `stream describe`.
+// placement returns the nodes of the first shard's replicas, as `stream describe` reports them.
 func (c *cluster) placement(t *testing.T) (leader string, inSync, nodes []string) {
 	t.Helper()
 	out, errs, code := shardstream(t, "stream", "describe", stream, "--json", "--broker", c.brokers())
@@ -42,8 +42,8 @@ func (c *cluster) named(name string) *broker {
 
 // TestBothInSyncDisksLost loses both in-sync copies of a shard whose third copy is behind: one disk
 // is emptied, and one broker does not come back. The shard must stay offline until an operator
-// accepts the loss. Then it must continue with the third copy, and become complete again by itself.
-// Finally the missing broker comes back. It must keep its old copy, but not serve it.
+// accepts the loss. Then the shard must continue with the third copy and regain three in-sync
+// replicas. Finally the missing broker comes back and must keep its old copy, but not serve it.
 func TestBothInSyncDisksLost(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 5, "--request-timeout", "2s")

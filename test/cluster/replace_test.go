@@ -52,7 +52,7 @@ func TestReplaceDisksAndBrokers(t *testing.T) {
 	empty(lost)
 	replace(lost, c.add(t))
 	replace(running, lost)
-	running.Wait(t) // a removed broker ends by itself
+	running.Wait(t) // a removed broker exits by itself
 	c.nodes = []*broker{c.nodes[0], c.nodes[2], c.nodes[3]}
 	c.awaitHealthy(t)
 	l.NoErrors(t)

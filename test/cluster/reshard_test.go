@@ -32,7 +32,7 @@ func TestReshard(t *testing.T) {
 	c := startCluster(t, 3, patientGateway...)
 	rounds := 1
 	if long() {
-		rounds = 3 // each has its own stream, because a stream can be resized only ten times a day
+		rounds = 3 // each round has its own stream, because a stream can be resized only ten times a day
 	}
 	source := rand.New(rand.NewPCG(proctest.Seed(t), 0))
 	inPeace := 0
@@ -54,7 +54,7 @@ func TestReshard(t *testing.T) {
 		})
 	}
 	if inPeace != rounds {
-		return // with kills, new errors could not be told apart
+		return // the rounds with kills would only obscure the failure
 	}
 	for round := range rounds {
 		t.Run(fmt.Sprintf("Killed%d", round+1), func(t *testing.T) {
@@ -78,13 +78,13 @@ func TestReshard(t *testing.T) {
 
 const (
 	reshardWriters = 8
-	keysTogether   = 5 // keys in each request of half of the writers
+	keysTogether   = 5 // keys per request of a multi-key writer
 )
 
 // reshards is a stream that is resharded repeatedly under load.
 type reshards struct {
 	c      *cluster
-	nodes  *testing.T // the brokers end with this test
+	nodes  *testing.T // the parent test, whose cleanup kills the brokers
 	k      *kinesis.Client
 	stream string
 	source *rand.Rand
@@ -123,7 +123,7 @@ func (c *cluster) startReshards(t, nodes *testing.T, stream string, source *rand
 	r.readers.Go(func() { r.list(reading, t) })
 	r.consumer = history.NewConsumer(r.k, stream)
 	r.readers.Go(func() { r.consume(reading, t) })
-	t.Cleanup(func() { // stop the load first, because the consumer reads to its end
+	t.Cleanup(func() { // stop the load first, because the consumer reads until no record is left
 		r.load.Stop()
 		r.stop()
 		r.readers.Wait()
@@ -132,7 +132,7 @@ func (c *cluster) startReshards(t, nodes *testing.T, stream string, source *rand
 }
 
 // startWriter starts a writer that puts numbered values under its own keys. After a request whose
-// outcome is unknown, it uses new keys, because the records may still be stored.
+// outcome is unknown, the writer uses new keys, because the records may still be stored.
 func (r *reshards) startWriter(writer string, keys int, pace time.Duration) {
 	life := 0
 	r.load.Every(pace, func(n int) {
@@ -151,8 +151,8 @@ func (r *reshards) startWriter(writer string, keys int, pace time.Duration) {
 	})
 }
 
-// keyTimes has the times of acknowledgements by key. All keys that a writer uses one after the
-// other count as one.
+// keyTimes holds the times of acknowledgements by key. A key and the keys that replace it after
+// failed requests share one entry.
 type keyTimes struct {
 	mu   sync.Mutex
 	acks map[string][]time.Time
@@ -169,7 +169,7 @@ func (k *keyTimes) acknowledged(keys ...string) {
 	}
 }
 
-// await waits until every key has n acknowledgements after a time.
+// await waits until every key has n acknowledgements after the given time.
 func (k *keyTimes) await(t *testing.T, n int, after time.Time) {
 	t.Helper()
 	proctest.Eventually(t, func() error {
@@ -187,8 +187,8 @@ func (k *keyTimes) await(t *testing.T, n int, after time.Time) {
 	})
 }
 
-// pauses describes the longest times between two acknowledgements of a key that overlap the
-// interval. It uses only keys whose names contain kind.
+// pauses finds each key's longest pause between acknowledgements that overlaps the interval, and
+// returns the median and the maximum as text. It uses only keys whose names contain kind.
 func (k *keyTimes) pauses(kind string, from, to time.Time) string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -241,14 +241,14 @@ func (r *reshards) act(t *testing.T, what string, shards int, call func(context.
 		what, to.Sub(from).Round(time.Millisecond), r.keys.pauses("of-1", from, to), r.keys.pauses("of-1", quiet, from),
 		r.keys.pauses("of-5", from, to), r.keys.pauses("of-5", quiet, from))
 	if victim != nil {
-		victim.start(r.nodes) // not t, because the broker must outlive this stream
+		victim.start(r.nodes) // not t, because the broker must outlive this subtest
 		victim.awaitReady(t)
 	}
 	r.acts++
 }
 
-// callUntilAnswered repeats a call until there is an answer. If an attempt without an answer has
-// started a reshard, the next attempt finds it running or finished.
+// callUntilAnswered repeats a call until it succeeds or gets a client error. A client error on a
+// retry counts as success, because an earlier attempt may have started the reshard.
 func callUntilAnswered(t *testing.T, call func(context.Context) error) error {
 	for attempt := 1; ; attempt++ {
 		err := call(t.Context())
@@ -292,7 +292,7 @@ func (r *reshards) split(t *testing.T) {
 	})
 }
 
-// merge merges two random neighbours.
+// merge merges a random pair of adjacent open shards.
 func (r *reshards) merge(t *testing.T) {
 	t.Helper()
 	open := r.latest(t)
@@ -336,7 +336,7 @@ func (r *reshards) covering(ctx context.Context, filter *types.ShardFilter) ([]t
 	return out.Shards, nil
 }
 
-// list lists the shards of all filters that must cover the hash keys, until ctx ends.
+// list checks until ctx ends that the shards of each AT_ filter cover the hash keys exactly once.
 func (r *reshards) list(ctx context.Context, t *testing.T) {
 	lists, failed := 0, map[string]int{}
 	defer func() { t.Logf("%s: %d lists of shards, failed %v", r.stream, lists, failed) }()
@@ -369,7 +369,7 @@ func (r *reshards) list(ctx context.Context, t *testing.T) {
 	}
 }
 
-// at returns the ids of the shards that AT_TIMESTAMP returns for a time.
+// at returns the ids of the shards that AT_TIMESTAMP returns for a time in Unix milliseconds.
 func (r *reshards) at(t *testing.T, ms int64) string {
 	t.Helper()
 	instant := time.UnixMilli(ms)
@@ -393,8 +393,7 @@ func ids(shards []types.Shard) string {
 	return strings.Join(ids, " ")
 }
 
-// margin is the minimum age of times for which changes lists shards, because the list for the
-// current time can still change.
+// margin keeps AT_TIMESTAMP queries in the past, because the current list of shards can still change.
 const margin = 5 * time.Millisecond
 
 // changes returns each millisecond at which AT_TIMESTAMP begins to return other shards. It searches
@@ -506,12 +505,12 @@ func (r *reshards) finish(t *testing.T) {
 	}
 }
 
-// checkSince reads from a time on. The reader must get all records that arrived later in shards that
-// were open at that time, and all records of their descendants.
+// checkSince reads the stream from the time since. The reader must get all records that arrived
+// later in shards that were open at that time, and all records of their descendants.
 //
 // A record's arrival time comes from the shard's leader, and the times of shards from the raft
 // leader. Still, no record may have arrived at a time when its shard was not open, because readers
-// would miss it.
+// would miss the record.
 func (r *reshards) checkSince(t *testing.T, all []history.Arrival, since time.Time) {
 	t.Helper()
 	got := history.ReadFrom(t, r.k, r.stream, &types.ShardFilter{Type: types.ShardFilterTypeAtTimestamp, Timestamp: &since})

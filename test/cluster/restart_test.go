@@ -96,7 +96,7 @@ func TestClusterFromDevDirectory(t *testing.T) {
 		})
 		l.Writable(t, keys, n.name, time.Now())
 	}
-	c.awaitHealthy(t) // there are three voters now
+	c.awaitHealthy(t) // waits for three voters
 	l.NoErrors(t)
 	// The cluster survives the loss of any broker now.
 	first.Kill(t)

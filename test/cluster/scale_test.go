@@ -16,7 +16,7 @@ import (
 // long reports whether the long forms of the tests should run.
 func long() bool { return os.Getenv("SHARDSTREAM_LONG") != "" }
 
-// operate runs `shardstream cluster ...` and fails the test if that fails.
+// operate runs `shardstream cluster ...` and fails the test if the command fails.
 func (c *cluster) operate(t *testing.T, args ...string) string {
 	t.Helper()
 	out, errs, code := shardstream(t, append([]string{"cluster"}, append(args, "--broker", c.brokers())...)...)
@@ -98,7 +98,7 @@ func TestScaleOutAndIn(t *testing.T) {
 		t.Logf("%s is drained after %s:\n%s", node, time.Since(began).Round(time.Millisecond), out)
 		c.operate(t, "remove", node)
 	}
-	// The removed process must end by itself, with one line.
+	// The removed broker must exit by itself and print the reason.
 	c.nodes[0].Wait(t)
 	if err := oneLine(c.nodes[0].LastLines(1)+"\n", "node-1 was removed from the cluster"); err != nil {
 		t.Errorf("%v: %s", err, c.nodes[0].LastLines(3))
@@ -147,7 +147,7 @@ func TestOperatorMistakes(t *testing.T) {
 	c.nodes[1].start(t)
 	c.awaitHealthy(t)
 
-	// An address of another port than gRPC.
+	// --broker names the gossip port instead of the gRPC port.
 	_, errs, code := shardstream(t, "cluster", "status", "--broker", c.nodes[0].gossip())
 	if err := oneLine(errs, "not a broker's gRPC port"); code != 1 || err != nil {
 		t.Errorf("status %d, %v: %s", code, err, errs)
@@ -172,7 +172,6 @@ func TestOperatorMistakes(t *testing.T) {
 	}
 }
 
-// withoutLog removes log lines from a text.
 func withoutLog(errs string) string {
 	var lines []string
 	for line := range strings.Lines(errs) {
@@ -183,7 +182,7 @@ func withoutLog(errs string) string {
 	return strings.Join(lines, "")
 }
 
-// streamText returns the output of `stream describe` without values that change by themselves.
+// streamText waits until the cluster is healthy, and returns each node's state and replica counts.
 func (c *cluster) streamText(t *testing.T) string {
 	t.Helper()
 	s := c.awaitHealthy(t)

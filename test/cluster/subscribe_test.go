@@ -19,7 +19,7 @@ import (
 )
 
 // TestSubscriptionsSurviveKills subscribes to each shard before the load begins. Then each node is
-// killed with kill -9, and one is paused. No subscription may end before its time. Each must get
+// killed with kill -9, and one is paused. No subscription may end early. Each subscription must get
 // exactly the records of its shard, in order.
 func TestSubscriptionsSurviveKills(t *testing.T) {
 	t.Parallel()
@@ -104,7 +104,7 @@ func TestSubscriptionLimitsOfManyGateways(t *testing.T) {
 	}
 }
 
-// follower has the subscriptions to one shard, one after the other.
+// follower reads one shard through consecutive subscriptions.
 type follower struct {
 	k          *kinesis.Client
 	arn, shard string
@@ -112,7 +112,7 @@ type follower struct {
 	mu     sync.Mutex
 	reads  []history.Read
 	silent time.Duration // longest time between two events
-	ended  error         // the reason if a subscription ended too early
+	ended  error         // why run returned; nil while it runs
 }
 
 type followers struct {
@@ -156,7 +156,7 @@ func (c *cluster) subscribeAll(t *testing.T, stream string) *followers {
 // subscriptionLife is slightly less than the time after which a subscription ends.
 const subscriptionLife = 4*time.Minute + 50*time.Second
 
-// run subscribes again when a subscription ends after its time.
+// run subscribes to the shard and renews each subscription that expires. An early end is an error.
 func (f *follower) run(ctx context.Context) error {
 	position := &types.StartingPosition{Type: types.ShardIteratorTypeTrimHorizon}
 	for {
@@ -196,7 +196,7 @@ func (f *follower) read(events *kinesis.SubscribeToShardEventStream) (next *stri
 	return next
 }
 
-// await waits until the subscriptions have got n records in total, and returns the records by shard.
+// await waits until the subscriptions have received n records, and returns them in shard order.
 func (fs *followers) await(t *testing.T, n int) (reads []history.Read) {
 	t.Helper()
 	proctest.Eventually(t, func() error {

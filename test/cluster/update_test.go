@@ -24,10 +24,9 @@ func previousRelease(t *testing.T) string {
 }
 
 // TestUpdateAndRollback updates a cluster by the steps of docs/operations.md without a pause, while
-// writers put through a gateway of each release. It updates two of three brokers and rolls them
-// back. Then it updates all. After that, a broker that starts with the previous release must be
-// refused, and must serve again with the new release. No client may get an error, and no other
-// process may end.
+// writers put through a gateway of each release. It updates two of three brokers and rolls them back.
+// Then it updates all three. After that, a broker that starts with the previous release must be refused,
+// and must serve again with the new release. No client may get an error, and no other process may exit.
 func TestUpdateAndRollback(t *testing.T) {
 	before := previousRelease(t)
 	t.Parallel()
@@ -75,7 +74,7 @@ func TestUpdateAndRollback(t *testing.T) {
 	}
 }
 
-// restart stops a broker with SIGTERM and starts it with another binary.
+// restart stops a broker with SIGTERM and starts it with the given binary.
 func (b *broker) restart(t *testing.T, binary string) {
 	t.Helper()
 	b.Stop(t, syscall.SIGTERM)
@@ -84,7 +83,7 @@ func (b *broker) restart(t *testing.T, binary string) {
 }
 
 // awaitHealthyCluster runs `cluster status` until it succeeds. It asks only this broker, like an
-// operator who has just started it.
+// operator who has just started the broker.
 func (b *broker) awaitHealthyCluster(t *testing.T) {
 	t.Helper()
 	proctest.Eventually(t, func() error {

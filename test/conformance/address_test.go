@@ -70,7 +70,7 @@ var addressRows = []row{
 	}},
 	{"3.1 addressing/neither", func(c *caller) {
 		for op, in := range streamCalls() {
-			if op == "ListShards" { // section 3.4 has its text
+			if op == "ListShards" { // section 3.4 tests its different message
 				continue
 			}
 			c.refused(op, in, validation, "1 validation error detected: Value null at 'streamName' failed to satisfy constraint: Member must not be null")
@@ -142,7 +142,8 @@ var addressRows = []row{
 		c.refused("ListShards", m{"NextToken": shards[:len(shards)-8] + "AAAAAAA="}, invalidArgument, "Invalid NextToken.")
 	}},
 	{"3.1 throttled/Date is always sent", func(c *caller) {
-		// callRaw checks that each answer has a Date. Here, it must be the current time.
+		// callRaw checks that each answer has a Date. Here, the Date must be within an hour of the
+		// current time.
 		a := c.call("DescribeLimits", m{})
 		at, err := time.Parse(time.RFC1123, a.header.Get("Date"))
 		if err != nil || time.Since(at).Abs() > time.Hour {

@@ -32,7 +32,7 @@ var guarded = &node{
 // signing describes how a request is signed. change modifies the signed request.
 type signing struct {
 	access, secret, token, service, region string
-	at                                     time.Duration // from now
+	at                                     time.Duration // offset of the signing time from now
 	query                                  bool
 	change                                 func(*http.Request)
 }

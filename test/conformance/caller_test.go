@@ -15,7 +15,6 @@ import (
 	"time"
 )
 
-// These are the exceptions of the service.
 const (
 	invalidArgument = "InvalidArgumentException"
 	limitExceeded   = "LimitExceededException"
@@ -34,7 +33,7 @@ const (
 	target    = "Kinesis_20131202."
 )
 
-// caller is the client of a row in one of its ways.
+// caller is the client that runs one row with one format and one version of HTTP.
 type caller struct {
 	*testing.T
 	node   *node
@@ -55,8 +54,8 @@ type way struct {
 	http   *http.Client
 }
 
-// ways are those of the AWS CLI and of the Java SDKs. The long form adds JSON over HTTP/2, as in the
-// JavaScript SDK, and CBOR over HTTP/1.1, as in Java's SDK 1.
+// ways are JSON over HTTP/1.1 (AWS CLI) and CBOR over HTTP/2 (Java SDK 2). SHARDSTREAM_LONG adds
+// JSON over HTTP/2 (JavaScript SDK) and CBOR over HTTP/1.1 (Java SDK 1).
 var ways = func() []way {
 	over1, over2 := newClient(false), newClient(true)
 	all := []way{{"JSON", inJSON, over1}, {"CBOR", inCBOR, over2}}
@@ -117,12 +116,11 @@ func (c *caller) fill(v any) any {
 	return v
 }
 
-// answer is the answer to a request.
 type answer struct {
 	status int
 	header http.Header
 	raw    []byte
-	body   m // decoded, if it has the format of the call; nil if it is empty
+	body   m // raw, decoded; nil if raw is empty or the answer comes from send or do
 }
 
 // send sends a request with any body and headers ("Name", "value", ...).
@@ -218,7 +216,7 @@ func (c *caller) callRaw(op string, body []byte) answer {
 	return a
 }
 
-// ok makes a call that must succeed, and returns its body.
+// ok makes a call that must succeed, and returns the body of the answer.
 func (c *caller) ok(op string, in m) m {
 	c.Helper()
 	a := c.call(op, in)
@@ -228,7 +226,7 @@ func (c *caller) ok(op string, in m) m {
 	return a.body
 }
 
-// gives makes a call whose answer must have exactly these members.
+// gives makes a call that must succeed with a body that matches want, and returns the body.
 func (c *caller) gives(op string, in m, want any) m {
 	c.Helper()
 	got := c.ok(op, in)
@@ -236,7 +234,7 @@ func (c *caller) gives(op string, in m, want any) m {
 	return got
 }
 
-// want compares a value of an answer with the expected one.
+// want reports each difference between want, with its placeholders filled, and got.
 func (c *caller) want(what string, want, got any) {
 	c.Helper()
 	for _, d := range differences(c.format, "", c.fill(want), got) {
@@ -271,7 +269,7 @@ func (c *caller) refusal(what string, a answer, class, message string) {
 	c.want(what, want, a.body)
 }
 
-// refusedLike is refused with a pattern for the message, because the message contains a time.
+// refusedLike works like refused, but matches the message against a regular expression.
 func (c *caller) refusedLike(op string, in m, class, pattern string) {
 	c.Helper()
 	a := c.call(op, in)
@@ -281,7 +279,7 @@ func (c *caller) refusedLike(op string, in m, class, pattern string) {
 	c.want(op, m{"__type": class, "message": like(c.text(pattern))}, a.body)
 }
 
-// eventually calls check until it returns nil. It is for things that the node does later.
+// eventually calls check until it returns nil, and fails the test after maxWait.
 func (c *caller) eventually(check func() error) {
 	c.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -300,8 +298,7 @@ func (c *caller) eventually(check func() error) {
 	}
 }
 
-// create creates the row's stream with this number of shards, and waits until it is ACTIVE. more has
-// other members of the call.
+// create creates the row's stream and waits until it is ACTIVE. more adds members to the request.
 func (c *caller) create(shards int, more ...m) {
 	c.Helper()
 	in := m{"StreamName": "<S>", "ShardCount": shards}
@@ -344,13 +341,11 @@ func (c *caller) gone() {
 	})
 }
 
-// summary returns the StreamDescriptionSummary of the row's stream.
 func (c *caller) summary() m {
 	c.Helper()
 	return c.ok("DescribeStreamSummary", m{"StreamName": "<S>"})["StreamDescriptionSummary"].(m)
 }
 
-// shards returns the shards of the row's stream as ListShards shows them.
 func (c *caller) shards() []m {
 	c.Helper()
 	var all []m
@@ -370,7 +365,6 @@ func (c *caller) put(key, data string, more ...m) string {
 	return c.ok("PutRecord", in)["SequenceNumber"].(string)
 }
 
-// iterator returns an iterator of a shard of the row's stream.
 func (c *caller) iterator(shard, kind string, more ...m) string {
 	c.Helper()
 	in := m{"StreamName": "<S>", "ShardId": shard, "ShardIteratorType": kind}
@@ -380,13 +374,12 @@ func (c *caller) iterator(shard, kind string, more ...m) string {
 	return c.ok("GetShardIterator", in)["ShardIterator"].(string)
 }
 
-// read returns the answer of GetRecords.
 func (c *caller) read(iterator string) m {
 	c.Helper()
 	return c.ok("GetRecords", m{"ShardIterator": iterator})
 }
 
-// data returns the data of the records in an answer, separated by blanks.
+// data returns the data of the records in an answer, separated by spaces.
 func (c *caller) data(out m) string {
 	c.Helper()
 	var all []string
@@ -400,5 +393,4 @@ func (c *caller) data(out m) string {
 	return strings.Join(all, " ")
 }
 
-// shardID returns the id of a shard.
 func shardID(n int) string { return fmt.Sprintf("shardId-%012d", n) }

@@ -16,10 +16,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// Rows about minutes and days run on a node inside the test. Its gateway has a clock that rows can
-// advance.
+// Rows that need minutes or days to pass run on an in-process node, whose gateway clock they advance.
 
-// ahead is by how many nanoseconds that clock is ahead of the real one.
+// ahead is the offset of the clocked node's gateway clock from real time, in nanoseconds.
 var ahead atomic.Int64
 
 // timeless is a cluster that does not report its time, like older releases.
@@ -54,7 +53,7 @@ var (
 			return gateway.Config{Cluster: timeless{c}, Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }}
 		})
 	}}
-	// The gateways of these nodes run on machines with wrong clocks. Clients must not notice that.
+	// The gateways of these nodes have wrong clocks, which clients must not notice.
 	slowClock = &node{name: "slow clock", run: wrongClock(-20 * time.Second)}
 	fastClock = &node{name: "fast clock", run: wrongClock(10 * 24 * time.Hour)}
 )
@@ -91,7 +90,7 @@ func runClocked(dir string, config func(pb.ClusterClient) gateway.Config) (endpo
 	served := make(chan struct{})
 	go func() { // ends after Shutdown
 		defer close(served)
-		_ = g.Serve(api, nil) // if it fails, the rows fail too
+		_ = g.Serve(api, nil) // if Serve fails, the rows fail too
 	}()
 	return "http://" + api.Addr().String(), func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)

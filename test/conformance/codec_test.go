@@ -225,7 +225,7 @@ func integer(v any) (int64, bool) {
 	return 0, false
 }
 
-// instant decodes a time of an answer: a number in JSON, a tagged one in CBOR.
+// instant decodes a time of an answer: a number in JSON, a tagged integer in CBOR.
 func instant(v any) (moment, bool) {
 	switch v := v.(type) {
 	case moment:
@@ -251,7 +251,7 @@ func blob(f *format, v any) ([]byte, bool) {
 	return b, ok
 }
 
-// TestCodec checks the test's own encoding with the bytes that the service is known to send for a time.
+// TestCodec checks this package's encoders and CBOR decoder, including AWS's bytes for a known time.
 func TestCodec(t *testing.T) {
 	at := moment(time.Date(2016, 4, 4, 19, 58, 46, 480e6, time.UTC).UnixMilli())
 	if got, want := fmt.Sprintf("%X", encodeCBOR(at)), "C11B00000153E2DB26D0"; got != want {

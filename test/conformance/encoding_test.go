@@ -148,7 +148,7 @@ var cborRows = []row{
 	}},
 }
 
-// timesOut checks the form of times in answers. The decoder has already checked it for CBOR.
+// timesOut checks that the creation and arrival times in answers lie within their calls.
 func timesOut(c *caller) {
 	before := moment(time.Now().UnixMilli())
 	c.create(1)

@@ -9,7 +9,7 @@ import (
 
 // Section 3.6: encryption at rest, on a node with a keyring that the test controls.
 
-// material is a 32-byte key as a keyring has it.
+// material is the keyring YAML for one version of a 32-byte key.
 const material = "versions: [{version: 1, material: AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=}]"
 
 var keyed = &node{

@@ -9,8 +9,7 @@ import (
 // Sections 1.6 and 1.7: the texts of type errors and violated constraints that model_test.go does not
 // cover: conversions, the order of checks, and several errors at once.
 
-// typeRow is a JSON body of an operation, and the error message for it. The message is "" if the body
-// is valid.
+// typeRow is a JSON request body with a type error, and the expected message.
 type typeRow struct{ name, op, body, message string }
 
 const truncating = "class com.amazon.coral.value.json.numbers.TruncatingBigNumber can not be converted to "

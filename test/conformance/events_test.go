@@ -83,7 +83,7 @@ func (c *caller) trySubscribe(in m) (*events, *answer) {
 	return e, nil
 }
 
-// read reads a frame and checks its form.
+// read reads a frame and checks its lengths, checksums and header types.
 func (e *events) read() (frame, error) {
 	var head [12]byte
 	if _, err := io.ReadFull(e.body, head[:]); err != nil {
@@ -135,8 +135,8 @@ func (e *events) next() m {
 	return event
 }
 
-// records reads events until they have n records in total. It returns the records' data and the last
-// event.
+// records reads events until they hold at least n records in total. It returns the records' data
+// and the last event.
 func (e *events) records(n int) (data []string, last m) {
 	e.Helper()
 	for {
@@ -154,7 +154,7 @@ func (e *events) records(n int) (data []string, last m) {
 	}
 }
 
-// end reads the events of a closed shard up to the last one, and returns that.
+// end reads a closed shard to its end and returns the last event.
 func (e *events) end() m {
 	e.Helper()
 	for {
@@ -173,7 +173,7 @@ func (e *events) over() {
 	}
 }
 
-// exception reads up to the exception that ends the stream, and returns it.
+// exception reads up to the exception that ends the stream, and returns its class and message.
 func (e *events) exception() (class, message string) {
 	e.Helper()
 	for {

@@ -26,7 +26,7 @@ const (
 	noShard     = "Shard shardId-%012d in stream <S> under account <A> does not exist"
 )
 
-// readFrom returns the data of the records from a position in shard 0 on.
+// readFrom returns the record data of one GetRecords call at a position in shard 0.
 func (c *caller) readFrom(kind string, more m) string {
 	c.Helper()
 	return c.data(c.read(c.ok("GetShardIterator", at(kind, more))["ShardIterator"].(string)))
@@ -38,7 +38,7 @@ func (c *caller) start() string {
 	return c.shards()[0]["SequenceNumberRange"].(m)["StartingSequenceNumber"].(string)
 }
 
-// tick waits until the clock is later than a time.
+// tick waits until the clock is later than past.
 func (c *caller) tick(past moment) {
 	c.Helper()
 	c.eventually(func() error {
@@ -49,7 +49,6 @@ func (c *caller) tick(past moment) {
 	})
 }
 
-// arrival returns the arrival time of a record.
 func arrival(record any) moment {
 	t, _ := instant(record.(m)["ApproximateArrivalTimestamp"])
 	return t

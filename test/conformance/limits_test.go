@@ -13,9 +13,9 @@ var (
 	// limited enforces the limits of accounts. Its clients repeat calls that were refused only for
 	// their rate.
 	limited = &node{name: "limited", patient: true, args: []string{"--transition-delay", "0s", "--account-limits", "aws"}}
-	// withCommitment also enforces them. Its account has a commitment.
+	// withCommitment enforces the limits of accounts, for rows that enable a billing commitment.
 	withCommitment = &node{name: "committed", patient: true, args: []string{"--transition-delay", "0s", "--account-limits", "aws"}}
-	// crowded also enforces them. Its transitions take a minute.
+	// crowded enforces the limits of accounts. Its transitions take a minute.
 	crowded = &node{name: "crowded", patient: true, args: append([]string{"--transition-delay", "1m", "--account-limits", "aws"}, seedArgs()...)}
 )
 
@@ -142,7 +142,7 @@ var limitedRows = []row{
 			c.active()
 		}
 		c.refused("StartStreamEncryption", encryption("alias/aws/kinesis"), limitExceeded, "Stream <S> under account <A> can start or stop encryption only 25 times in 24 hours.")
-		c.empty("StopStreamEncryption", encryption("alias/aws/kinesis")) // has its own limit
+		c.empty("StopStreamEncryption", encryption("alias/aws/kinesis")) // stops are counted separately
 	}},
 	{"3.7 RegisterStreamConsumer/at most 20 per stream", func(c *caller) {
 		c.create(1)
@@ -164,7 +164,7 @@ var withCommitmentRows = []row{
 	}},
 }
 
-// crowdedRows run one at a time.
+// crowdedRows run one at a time, because they use up the account's limit of CREATING streams.
 var crowdedRows = []row{
 	{"3.3 CreateStream/5 in CREATING", func(c *caller) {
 		var made []string

@@ -12,15 +12,15 @@
 //	7  capacity modes
 //
 // reference_test.go names the behaviours of the API that are tested elsewhere or not at all, with
-// the reason. Every row runs twice: with JSON over HTTP/1.1, and with the CBOR of the Java SDKs over
-// HTTP/2 without TLS. SHARDSTREAM_LONG=1 adds the other two combinations. In texts and names, <S> is the
-// row's stream, <A> the account, <R> the region, and <ARN> the stream's ARN.
+// the reason. Most rows run twice: with JSON over HTTP/1.1, and with the CBOR of the Java SDKs over
+// HTTP/2 without TLS. SHARDSTREAM_LONG=1 adds the other two combinations. In texts and names, <S>
+// is the row's stream, <A> the account, <R> the region, and <ARN> the stream's ARN.
 //
-// SHARDSTREAM_CONFORMANCE_ENDPOINT=http://HOST:PORT runs the rows against an existing cluster, except
-// those that need a special node. They create some hundred streams there.
+// SHARDSTREAM_CONFORMANCE_ENDPOINT=http://HOST:PORT runs the rows against an existing cluster,
+// except those that need a special node. The rows create several hundred streams there.
 //
-// The package controls nodes only through the command line and the network. Only the rows that need a
-// clock import packages of the program.
+// The package controls nodes only through the command line and the network. The exception is
+// clock_test.go, which runs nodes in-process to control their clocks.
 package conformance
 
 import (
@@ -35,11 +35,10 @@ import (
 
 var (
 	program string // the path of the shardstream program, which TestMain builds
-	scratch string // its directory, which also gets data directories and logs, and is removed at the end
+	scratch string // temporary directory for the program, data directories and logs
 )
 
-// maxWait is the maximum time of each wait. It is long, so that only a program that hangs fails a test,
-// and not a slow machine.
+// maxWait limits each wait. It is long, so that a slow machine does not fail a test.
 const maxWait = 2 * time.Minute
 
 // atOnce is how many rows run at the same time by default. Most of the time, rows wait for the node.

@@ -17,7 +17,7 @@ type matcher struct {
 
 func (w matcher) String() string { return w.what }
 
-// like matches a string that the whole pattern matches.
+// like returns a matcher for strings that match pattern in full.
 func like(pattern string) matcher {
 	re := regexp.MustCompile(`\A(?:` + pattern + `)\z`)
 	return matcher{"a string like " + pattern, func(_ *format, got any) bool {
@@ -44,8 +44,8 @@ func atLeast(n int64) matcher {
 // some matches a structure that has at least these members.
 type some m
 
-// differences returns the differences between two values, member by member. A member that is not in
-// want must be absent.
+// differences returns the differences between two values, member by member. An extra member in got
+// is a difference, unless want has the type some.
 func differences(f *format, path string, want, got any) []string {
 	at := func(text string, args ...any) []string {
 		return []string{strings.TrimPrefix(path, ".") + ": " + fmt.Sprintf(text, args...)}

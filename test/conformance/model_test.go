@@ -9,11 +9,11 @@ import (
 	"unicode/utf8"
 )
 
-// Section 3.10: the inputs of all operations, by the model of the service. The rows send each member of
-// each operation absent, as null, with each wrong type, and with a violation of each of its constraints.
-// Sections 1.6 and 1.7 have the texts.
+// Section 3.10: the inputs of all operations, according to AWS's API model. The rows send each
+// member of each operation absent, as null, with each wrong type, and with a violation of each of
+// its constraints. Sections 1.6 and 1.7 have the texts.
 
-// kind is the type of a value. Texts about wrong types name it.
+// kind is the type of a member in the API model.
 type kind int
 
 const (
@@ -51,8 +51,9 @@ func notMore(what string, n int) string {
 
 func pattern(p string) string { return "Member must satisfy regular expression pattern: " + p }
 
-// text returns the shape of a string with 1 to longest characters (0: no maximum). p is the pattern of
-// valid strings. stem, followed by copies of its last character, violates only the maximum.
+// text returns the shape of a string of 1 to longest characters, or of any length if longest is 0.
+// p is the pattern of valid strings, and unfit violates p. stem, padded with its last character,
+// violates only the maximum length.
 func text(valid, stem string, longest int, p, unfit string) shape {
 	s := shape{kind: aString, valid: valid}
 	empty := violation{"", "''", nil}
@@ -197,7 +198,7 @@ var shapes = func() map[string]shape {
 	}
 }()
 
-// inner has the members of structures inside inputs, by the path of the structure.
+// inner lists the members of nested structures, by the name of the enclosing member.
 var inner = map[string]string{
 	"StreamModeDetails":                  "StreamMode*:StreamMode",
 	"ShardFilter":                        "Type*:ShardFilterType ShardId Timestamp",
@@ -212,14 +213,13 @@ func init() {
 	shapes["CommitmentStatus"] = enum("ENABLED", "DISABLED")
 }
 
-// operation describes the input of an operation. Members with "*" are required. The shape of a member
-// is named after ":", or has the name of the member. If address is set, calls name a stream or consumer
-// that does not exist.
+// operation describes the input of an operation. Members with "*" are required. The shape of a
+// member is named after ":", or has the name of the member.
 type operation struct {
 	name    string
-	address string // the member that names the stream or consumer; "": none
+	address string // optional member that a valid call needs to name its resource, or ""
 	members string
-	class   string // exception for a valid call; "": it succeeds
+	class   string // exception for a valid call; "": the call succeeds
 }
 
 var operations = []operation{
@@ -290,7 +290,7 @@ func fields(members string) (all []field) {
 // pathOf returns the name of a member in errors.
 func pathOf(name string) string { return strings.ToLower(name[:1]) + name[1:] }
 
-// wrongTypes returns a value of each wrong type by the error's text about it.
+// wrongTypes returns values that are not of kind k, keyed by the expected error message.
 func wrongTypes(f *format, k kind) map[string]any {
 	const numberClass = "com.amazon.coral.value.json.numbers.TruncatingBigNumber"
 	class := func(class, as string) string { return "class " + class + " can not be converted to " + as }
@@ -332,8 +332,8 @@ func wrongTypes(f *format, k kind) map[string]any {
 	return wrong
 }
 
-// with returns a copy of an input with another value of one member. path also reaches into structures
-// and into the first record.
+// with returns a copy of in with the member at path set to value. A dotted path reaches into a
+// structure, or into the first element of a list and drops the other elements.
 func with(in m, path string, value any) m {
 	out := maps.Clone(in)
 	outer, inside, nested := strings.Cut(path, ".")
@@ -404,14 +404,13 @@ func checkModel(c *caller, op operation) {
 // maxShown is how many bytes of a value an error repeats.
 const maxShown = 16 << 10
 
-// modelCheck checks one operation.
 type modelCheck struct {
 	*caller
 	op    operation
 	valid m
 }
 
-// same checks that a call gets the same answer as a valid call.
+// same checks that a call gets the same status and exception as a valid call.
 func (c *modelCheck) same(what string, in m) {
 	c.Helper()
 	a := c.call(c.op.name, in)
@@ -438,7 +437,7 @@ func (c *modelCheck) member(f field, at, path string) {
 	}
 	for _, bad := range f.shape.bad {
 		value := c.text(bad.shown)
-		if len(value) > maxShown { // AWS repeats it all
+		if len(value) > maxShown { // AWS repeats the whole value
 			value = value[:maxShown] + "..."
 		}
 		if value != "" {

@@ -12,18 +12,18 @@ import (
 	"time"
 )
 
-// node is a `shardstream dev`. It starts when the first row needs it, and all rows of its tables share it.
+// node is a server that rows share: `shardstream dev`, unless run is set. It starts on first use.
 type node struct {
 	name  string
-	args  []string          // <dir> in them is the directory with files
-	files map[string]string // created before the start
-	// run starts a node inside the test, which serves until stop is called.
+	args  []string          // <dir> stands for the directory that holds files
+	files map[string]string // contents by name, written before the node starts
+	// run, if set, starts an in-process node that serves until stop is called.
 	run     func(dir string) (endpoint string, stop func(), err error)
 	patient bool // clients repeat calls that were refused for their rate
 
 	once     sync.Once
-	failure  error  // why the node did not start
-	endpoint string // http://127.0.0.1:PORT
+	failure  error // why the node did not start
+	endpoint string
 	stop     func() // for nodes with run
 	cmd      *exec.Cmd
 	log      *os.File // stderr
@@ -60,7 +60,7 @@ func seedArgs() (args []string) {
 
 func seedName(i int) string { return fmt.Sprintf("seed-%d", i) }
 
-// seed returns a seed that no other row uses.
+// seed returns the name of a pre-created stream that no other row uses.
 func (n *node) seed(t *testing.T) string {
 	t.Helper()
 	n.mu.Lock()
@@ -72,7 +72,7 @@ func (n *node) seed(t *testing.T) string {
 	return seedName(n.taken - 1)
 }
 
-// url returns the node's endpoint. It starts the node if it is not running.
+// url returns the node's endpoint. The first call starts the node.
 func (n *node) url(t *testing.T) string {
 	t.Helper()
 	if n == plain && elsewhere != "" {

@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// Sections 3.9 and 4: puts. Which shard gets a record, how large records may be, and their sequence
-// numbers.
+// Sections 3.9 and 4: the routing, sizes and sequence numbers of records.
 
 // putIn returns the input of a PutRecord.
 func putIn(key string, data []byte, more m) m {

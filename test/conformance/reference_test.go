@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// withoutRow has the behaviours of the API that no row of this package tests. The text names the place
-// of the test, or the reason why there is none.
+// withoutRow maps each API behaviour without a row to its test, or to the reason why it has no test.
 var withoutRow = map[string]string{
 	"1.1 request/HTTP/1.1 and HTTP/2":                                                  "every row: JSON travels over HTTP/1.1, CBOR over HTTP/2",
 	"1.4 CBOR/SubscribeToShard has events in JSON":                                     "2.3 frames/data, which runs in CBOR too",
@@ -38,8 +37,8 @@ var withoutRow = map[string]string{
 	"7.1 ON_DEMAND/grows and shrinks":                          "ondemand, and test/e2e: ondemand_test.go",
 }
 
-// traps are mistakes of other implementations, because of which real clients stalled or lost records. Each
-// names the row that checks it here.
+// traps maps mistakes of other implementations, which made real clients stall or lose records, to
+// the rows that guard against them.
 var traps = map[string]string{
 	"ListShards ignores its filter":                           "6.4 filters/of a stream that was resharded",
 	"NextToken is never returned":                             "3.4 ListShards/at most 1000",

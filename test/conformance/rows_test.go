@@ -15,7 +15,7 @@ type row struct {
 	test func(*caller)
 }
 
-// table has rows that run on one node.
+// table groups rows that run on one node.
 type table struct {
 	node   *node
 	serial bool    // one row at a time
@@ -45,8 +45,8 @@ func tables() []table {
 	}
 }
 
-// timeRows returns the rows for which the clock matters: those with times and sequence numbers. In the
-// long form, it returns all rows that run on the plain node.
+// timeRows returns the rows that depend on the clock: those with times and sequence numbers. With
+// SHARDSTREAM_LONG, it returns more of the plain node's rows.
 func timeRows() []row {
 	if os.Getenv("SHARDSTREAM_LONG") != "" {
 		return slices.Concat(streamRows, shardRows, scalingRows(), recordRows, iteratorRows, consumerRows, subscribeRows)

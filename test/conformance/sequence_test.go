@@ -14,14 +14,13 @@ type sequence struct {
 	shard, lowOfShard int64
 }
 
-// parseSequence parses a number, and checks its form.
 func parseSequence(t testing.TB, text string) sequence {
 	t.Helper()
 	n, ok := new(big.Int).SetString(text, 10)
 	if !ok || len(text) != 56 || n.BitLen() != 186 {
 		t.Fatalf("%q is not a number of 56 digits and 186 bits", text)
 	}
-	field := func(from, digits uint) uint64 { // from the left
+	field := func(from, digits uint) uint64 { // in hexadecimal digits, counted from the left
 		shift := 4 * (47 - from - digits)
 		mask := new(big.Int).Sub(new(big.Int).Lsh(big.NewInt(1), 4*digits), big.NewInt(1))
 		return new(big.Int).And(new(big.Int).Rsh(n, shift), mask).Uint64()
@@ -42,9 +41,8 @@ func (s sequence) String() string {
 	return n.String()
 }
 
-// TestSequence checks parseSequence with known numbers.
 func TestSequence(t *testing.T) {
-	const seen = "49674026002850188218576229259473476449429298564223254594" // of 2026-04, shard 3076
+	const seen = "49674026002850188218576229259473476449429298564223254594" // from April 2026, shard 3076
 	want := sequence{major: 2, version: 2, created: 1777319237, arrival: 1777320018, counter: 21689507110, shard: 3076, lowOfShard: 4}
 	if got := parseSequence(t, seen); got != want || got.String() != seen {
 		t.Errorf("%+v and %s, want %+v", got, got, want)

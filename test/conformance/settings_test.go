@@ -14,7 +14,7 @@ func monitored(before, after list) m {
 	return m{"StreamName": "<S>", "StreamARN": "<ARN>", "CurrentShardLevelMetrics": before, "DesiredShardLevelMetrics": after}
 }
 
-// changed makes a call that changes the row's stream, and waits until it is ACTIVE again.
+// changed makes a call that changes the row's stream, and waits until the stream is ACTIVE again.
 func (c *caller) changed(op string, in m, want m) {
 	c.Helper()
 	c.gives(op, in, want)

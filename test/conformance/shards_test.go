@@ -288,7 +288,7 @@ var shardRows = []row{
 	}},
 	{"6.3 UpdateShardCount/a shard of one hash key", func(c *caller) {
 		c.create(1)
-		c.splitAt(0, "2") // 0 and 1, and the rest
+		c.splitAt(0, "2") // the lower child has only the hash keys 0 and 1
 		c.ok("UpdateShardCount", scaled(4))
 		c.active()
 		c.refused("UpdateShardCount", scaled(8), invalidArgument,
@@ -329,7 +329,7 @@ var shardRows = []row{
 			{m{"Type": "AFTER_SHARD_ID", "ShardId": shardID(99)}, nil},
 			{m{"Type": "AT_TIMESTAMP", "Timestamp": moment(1000)}, []int{0, 1}},
 			{m{"Type": "AT_TIMESTAMP", "Timestamp": created}, []int{0, 1}},
-			// Shard 4 replaced its parents in this second.
+			// One millisecond before shard 4 replaced its parents.
 			{m{"Type": "AT_TIMESTAMP", "Timestamp": moment(merged.created)*1000 - 1}, []int{0, 2, 3}},
 			{m{"Type": "FROM_TIMESTAMP", "Timestamp": moment(merged.created)*1000 - 1}, []int{0, 2, 3, 4}},
 			{m{"Type": "AT_TIMESTAMP", "Timestamp": later + 3600_000}, []int{0, 4}},
@@ -380,7 +380,7 @@ var shardRows = []row{
 			if begin := parseSequence(c.T, starting); begin.arrival != begin.created || begin.counter != 0 {
 				c.Errorf("a child begins at %+v", begin)
 			}
-			if starting <= ending { // both have the same length
+			if starting <= ending { // equal lengths, so string order is numeric order
 				c.Errorf("the parent ends at %s, a child begins at %s", ending, starting)
 			}
 			if end := parseSequence(c.T, ending); parseSequence(c.T, starting).created != end.arrival+1 {
@@ -390,7 +390,7 @@ var shardRows = []row{
 	}},
 }
 
-// scalingRows check the number of shards after UpdateShardCount, including closed ones.
+// scalingRows returns rows that count the open and closed shards after UpdateShardCount.
 func scalingRows() (rows []row) {
 	for i, s := range []struct{ from, to, total int }{{2, 4, 6}, {4, 5, 15}, {10, 13, 37}, {4, 2, 6}, {5, 3, 7}} {
 		rows = append(rows, row{fmt.Sprintf("6.3 UpdateShardCount/shards afterwards: %d", i+1), func(c *caller) {

@@ -6,7 +6,7 @@ import "maps"
 
 const halfOfHash = "85070591730234615865843651857942052864" // the middle of shard 0 of 2
 
-// structural are the calls that need an ACTIVE stream.
+// structural holds calls that need an ACTIVE stream.
 var structural = map[string]m{
 	"SplitShard":                    {"StreamName": "<S>", "ShardToSplit": "0", "NewStartingHashKey": halfOfHash},
 	"MergeShards":                   {"StreamName": "<S>", "ShardToMerge": "0", "AdjacentShardToMerge": "1"},
@@ -22,7 +22,7 @@ var structural = map[string]m{
 	"RegisterStreamConsumer":        {"StreamARN": "<ARN>", "ConsumerName": "c"},
 }
 
-// tagging are the calls that fail while a stream is CREATING.
+// tagging holds the calls that change tags. They fail while a stream is CREATING.
 var tagging = map[string]m{
 	"AddTagsToStream":      {"StreamName": "<S>", "Tags": m{"a": "b"}},
 	"RemoveTagsFromStream": {"StreamName": "<S>", "TagKeys": list{"a"}},
@@ -36,14 +36,14 @@ func (c *caller) creating() {
 	c.empty("CreateStream", m{"StreamName": "<S>", "ShardCount": 2})
 }
 
-// updating takes a seed as the row's stream and splits it, so that it is UPDATING.
+// updating makes a seed the row's stream and starts a split, which leaves the stream UPDATING.
 func (c *caller) updating() {
 	c.Helper()
 	c.s = c.node.seed(c.T)
 	c.empty("SplitShard", structural["SplitShard"])
 }
 
-// deleting takes a seed as the row's stream and deletes it, so that it is DELETING.
+// deleting makes a seed the row's stream and leaves the stream DELETING.
 func (c *caller) deleting() {
 	c.Helper()
 	c.s = c.node.seed(c.T)
@@ -128,7 +128,7 @@ var stateRows = []row{
 		c.deleting()
 		c.want("description", some{"StreamStatus": "DELETING"}, c.ok("DescribeStream", m{"StreamName": "<S>"})["StreamDescription"])
 		c.want("summary", some{"StreamStatus": "DELETING"}, c.summary())
-		c.empty("DeleteStream", m{"StreamName": "<S>"}) // again
+		c.empty("DeleteStream", m{"StreamName": "<S>"}) // a second deletion succeeds
 	}},
 	{"3.2 DELETING/structural changes", func(c *caller) {
 		c.deleting()

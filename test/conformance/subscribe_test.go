@@ -132,8 +132,8 @@ var subscribeRows = []row{
 		c.create(1)
 		arn := c.consumer("c")
 		first := c.subscribe(arn, "0", "LATEST", nil)
-		// For five seconds, a second subscription is refused in its event stream. After that, it
-		// replaces the first one. More than one call per second is refused before the first frame.
+		// For five seconds, a second subscription is refused in its event stream. A later subscription
+		// replaces the first. More than one call per second is refused before the first frame.
 		var second *events
 		c.eventually(func() error {
 			e, refusal := c.trySubscribe(position(arn, "0", "LATEST", nil))

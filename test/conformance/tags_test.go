@@ -16,7 +16,7 @@ const (
 
 func tagged(tags m) m { return m{"StreamName": "<S>", "Tags": tags} }
 
-// pairs returns tags in the form of lists in answers.
+// pairs returns tags as answers list them, from alternating keys and values.
 func pairs(keysAndValues ...string) list {
 	tags := list{}
 	for i := 0; i < len(keysAndValues); i += 2 {
@@ -127,7 +127,7 @@ var tagRows = []row{
 	}},
 }
 
-// consumer registers a consumer of the row's stream, and returns its ARN when it is ACTIVE.
+// consumer registers a consumer of the row's stream, waits for ACTIVE and returns the consumer's ARN.
 func (c *caller) consumer(name string) string {
 	c.Helper()
 	arn := c.ok("RegisterStreamConsumer", m{"StreamARN": "<ARN>", "ConsumerName": name})["Consumer"].(m)["ConsumerARN"].(string)

@@ -7,8 +7,7 @@ import (
 	"net/http"
 )
 
-// Section 2.1: how connections begin if the node has TLS. All other rows use HTTP/1.1, or HTTP/2 without
-// TLS.
+// Section 2.1: protocol negotiation over TLS. All other rows run without TLS.
 
 var secure = &node{name: "secure", args: []string{"--transition-delay", "0s", "--tls"}}
 
@@ -50,7 +49,7 @@ func protocols(set func(*http.Protocols)) *http.Protocols {
 }
 
 var transportRows = []row{
-	// Java's SDK did this before 2025.
+	// Java's SDK sent no ALPN before 2025.
 	{"2.1 transport/HTTP/2 over TLS without ALPN", func(c *caller) {
 		c.over(&http.Transport{
 			Protocols: protocols(func(p *http.Protocols) { p.SetUnencryptedHTTP2(true) }),

@@ -282,7 +282,7 @@ var wireRows = []row{
 	}},
 }
 
-// endless is a body of blanks without an end.
+// endless is an infinite reader of spaces.
 type endless struct{}
 
 func (endless) Read(b []byte) (int, error) {

@@ -96,7 +96,7 @@ func checkCompose(t *testing.T, text string) (problems []string) {
 	return problems
 }
 
-// checkPeers checks a flag that lists brokers: it must have all of them, with the right port.
+// checkPeers checks that a flag lists all brokers, each with the right port.
 func checkPeers(t *testing.T, f composeFile, who, flag, list string) (problems []string) {
 	t.Helper()
 	port := command{name: "broker"}.port(t, map[string]string{"join": "gossip-listen", "brokers": "grpc-listen"}[flag])

@@ -17,7 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// object is a manifest. It has the fields that the checks use. The schema checks the others.
+// object holds the manifest fields that the checks use. The schema validates the other fields.
 type object struct {
 	APIVersion, Kind string
 	Metadata         struct {
@@ -85,7 +85,7 @@ func (o object) String() string { return o.Kind + " " + o.Metadata.Name }
 func (o object) selector() map[string]string {
 	var nested struct{ MatchLabels map[string]string }
 	if o.Kind != "Service" {
-		_ = json.Unmarshal(o.Spec.Selector, &nested) // the schema has already checked it
+		_ = json.Unmarshal(o.Spec.Selector, &nested) // the schema has already checked the selector
 		return nested.MatchLabels
 	}
 	var labels map[string]string
@@ -93,7 +93,7 @@ func (o object) selector() map[string]string {
 	return labels
 }
 
-// schemas has the schema of each kind of manifest.
+// schemas maps "API-VERSION/KIND" to the schema of such manifests.
 type schemas map[string]*jsonschema.Schema
 
 func kubernetesSchemas(t *testing.T) schemas {
@@ -224,7 +224,7 @@ func checkWorkload(t *testing.T, w object, all []object) (problems []string) {
 			if o.Spec.MaxUnavailable != 1 {
 				bad("its budget lets %d be taken at once", o.Spec.MaxUnavailable)
 			}
-			labels = nil // found
+			labels = nil // marks the budget as found
 		}
 	}
 	if labels != nil {
@@ -239,8 +239,7 @@ func checkWorkload(t *testing.T, w object, all []object) (problems []string) {
 	return problems
 }
 
-// checkBroker checks the settings without which the brokers could not form a cluster or would
-// lose it during an update.
+// checkBroker checks the settings that the brokers need to form a cluster and survive an update.
 func checkBroker(w object, c container, cmd command, all []object) (problems []string) {
 	bad := func(format string, args ...any) {
 		problems = append(problems, w.String()+": "+fmt.Sprintf(format, args...))
@@ -286,7 +285,7 @@ func checkBroker(w object, c container, cmd command, all []object) (problems []s
 	return problems
 }
 
-// listens has, by command and port name, the flag with the port's address.
+// listens maps a command and a port name to the flag that sets the port's address.
 var listens = map[string]map[string]string{
 	"broker":  {"grpc": "grpc-listen", "raft": "raft-listen", "gossip": "gossip-listen", "gossip-udp": "gossip-listen", "admin": "http-listen"},
 	"gateway": {"kinesis": "listen", "admin": "http-listen"},
@@ -361,7 +360,7 @@ func checkProbes(w object, c container) (problems []string) {
 	return problems
 }
 
-// checkMemory compares GOMEMLIMIT with the container's limit.
+// checkMemory checks that GOMEMLIMIT (soft) is 80% to 90% of the container's limit (hard).
 func checkMemory(who, soft, hard string) []string {
 	mebibytes := func(s string) float64 {
 		for suffix, factor := range map[string]float64{"MiB": 1, "GiB": 1024, "Mi": 1, "Gi": 1024} {
@@ -379,7 +378,7 @@ func checkMemory(who, soft, hard string) []string {
 	return nil
 }
 
-// serviceHas reports whether address is NAME:PORT of a Service that calls this port port.
+// serviceHas reports whether address is SERVICE:NUMBER for a Service port with the given name.
 func serviceHas(all []object, address, port string) bool {
 	for _, o := range all {
 		for _, p := range o.Spec.Ports {

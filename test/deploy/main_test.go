@@ -1,7 +1,7 @@
 // Package deploy checks the files below deploy/ without a network, a cluster or Docker: each file
 // must fit its schema, each flag and metric in it must exist, and related settings must agree.
 //
-// Each check also runs on files with a mistake, which it must find.
+// The tests also plant mistakes in the files, which the checks must find.
 package deploy
 
 import (
@@ -57,7 +57,7 @@ func strictly(text string, to any) error {
 
 // command is a command of the program with its flags, as a container or unit runs it.
 type command struct {
-	name  string            // "broker"
+	name  string            // such as "broker"
 	flags map[string]string // without the leading dashes
 }
 
@@ -115,7 +115,7 @@ func (c command) shutdownTimeout(t *testing.T) time.Duration {
 var (
 	helpFlag = regexp.MustCompile(`(?m)^ +(?:-\w, +)?--(?:\[no-\])?([a-z0-9-]+)`)
 	capital  = regexp.MustCompile(`([a-z])([A-Z])`)
-	helps    sync.Map // of map[string]string by command
+	helps    sync.Map // caches the results of flagsOf by command
 )
 
 // flagsOf returns the flags in the command's help, with their defaults. The defaults come from the
@@ -184,7 +184,7 @@ func TestFlagsOf(t *testing.T) {
 	}
 }
 
-// settingFlag returns the flag that an environment variable sets, "" if it sets none.
+// settingFlag returns the flag name for a SHARDSTREAM_ variable, or "" for other variables.
 func settingFlag(variable string) string {
 	name, ours := strings.CutPrefix(variable, "SHARDSTREAM_")
 	if !ours {
@@ -196,10 +196,10 @@ func settingFlag(variable string) string {
 // mistake changes a file so that a check must find a problem.
 type mistake struct {
 	name, from, to string
-	want           string // in one of the problems
+	want           string // text that one of the reported problems must contain
 }
 
-// breakIt checks a file as it is, and then with each mistake.
+// breakIt verifies that check accepts the text good and finds each mistake.
 func breakIt(t *testing.T, good string, check func(text string) []string, mistakes []mistake) {
 	t.Helper()
 	if problems := check(good); len(problems) > 0 {

@@ -25,7 +25,7 @@ type ruleFile struct {
 
 var (
 	wholeName = regexp.MustCompile(`"(shardstream_[a-z0-9_]+)"`)
-	// The gateway's metrics are created by a few functions, which add a prefix to the name.
+	// gatewayName matches calls of the gateway's helpers, which add a prefix to the metric name.
 	gatewayName = regexp.MustCompile(`(?:= opts|\b(?:counter|gauge))\("([a-z0-9_]+)"`)
 	quoted      = regexp.MustCompile(`"[^"]*"`)
 	selectors   = regexp.MustCompile(`\{[^}]*\}|\b(?:by|on|without|ignoring|group_left|group_right) ?\([^)]*\)`)
@@ -33,7 +33,7 @@ var (
 	alertTitle  = regexp.MustCompile(`(?m)^### (Shardstream\w+)$`)
 )
 
-// foreign are metrics of Prometheus and its client library.
+// foreign lists metrics of Prometheus and its client library.
 var foreign = []string{"up", "process_start_time_seconds", "process_open_fds", "process_max_fds"}
 
 // words are the keywords and functions of PromQL that the rules use.
@@ -67,7 +67,7 @@ func metrics(t *testing.T) []string {
 	return names
 }
 
-// unknownMetrics returns the names in an expression that are no metrics.
+// unknownMetrics returns the names in an expression that are neither known metrics nor PromQL words.
 func unknownMetrics(expr string, known []string) (unknown []string) {
 	bare := regexp.MustCompile(`\[[^\]]*\]`).ReplaceAllString(selectors.ReplaceAllString(quoted.ReplaceAllString(expr, ""), ""), "")
 	for _, name := range metricName.FindAllString(bare, -1) {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// unit has the settings of a unit file by section and name.
+// unit holds the settings of a unit file by section and name.
 type unit map[string]map[string]string
 
 func parseUnit(text string) (unit, error) {
@@ -102,7 +102,7 @@ func TestSystemd(t *testing.T) {
 	}
 }
 
-// TestSystemdVerify runs systemd-analyze on the units if it is installed.
+// TestSystemdVerify checks the units with systemd-analyze, if that tool is installed.
 func TestSystemdVerify(t *testing.T) {
 	analyze, err := exec.LookPath("systemd-analyze")
 	if err != nil {

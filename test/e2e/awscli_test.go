@@ -58,10 +58,9 @@ func pattern(expects string) *regexp.Regexp {
 	return regexp.MustCompile(`(?s)^` + strings.ReplaceAll(quoted, `\.\.\.`, `.*`) + `$`)
 }
 
-// TestReadme and TestTutorial run the commands of these pages word for word, and compare the
-// output. If a page waits for a state, the test repeats the step until the stream has that state. On
-// a busy machine, the CLI can be so slow that CREATING or DELETING is over before it asks. Then the
-// test starts again with longer states.
+// TestReadme runs the README's commands word for word and compares their output. It repeats
+// describe-stream steps until the stream has the expected state. If a slow CLI misses CREATING or
+// DELETING, the test starts again with a longer transition delay.
 func TestReadme(t *testing.T)   { testPage(t, "README.md") }
 func TestTutorial(t *testing.T) { testPage(t, "docs/tutorial.md") }
 
@@ -76,7 +75,7 @@ func testPage(t *testing.T, page string) {
 	t.Fatal("the CLI is too slow to see the states")
 }
 
-// followPage runs the steps of a page. It returns false if a state was over too early.
+// followPage runs the steps of a page. It returns false if the CLI missed a transient state.
 func followPage(t *testing.T, page, delay string) bool {
 	t.Helper()
 	aws := pythonTool(t, "aws")
@@ -97,7 +96,7 @@ func followPage(t *testing.T, page, delay string) bool {
 			cmd.Stdout, cmd.Stderr = &text, &text
 			err := cmd.Run()
 			out = strings.TrimSpace(text.String())
-			// The newest CLI begins errors with these words.
+			// Newer versions of the CLI begin errors with these words.
 			out = strings.TrimPrefix(out, "aws: [ERROR]: ")
 			if s.assign != "" || pattern(s.expects).MatchString(out) {
 				if fails := strings.HasPrefix(strings.TrimSpace(s.expects), "An error"); (err != nil) != fails {

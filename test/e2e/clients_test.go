@@ -9,43 +9,38 @@ import (
 	"shardstream/test/proctest"
 )
 
-// TestBoto3 runs test/clients/python/check.py.
 func TestBoto3(t *testing.T) {
 	python := pythonTool(t, "python")
 	n := start(t, "--ephemeral", "--transition-delay", "100ms")
 	runClient(t, n, python, repository("test", "clients", "python", "check.py"))
 }
 
-// TestBoto3Throttled runs test/clients/python/throttle.py.
 func TestBoto3Throttled(t *testing.T) {
 	python := pythonTool(t, "python")
 	n := start(t, "--ephemeral", "--transition-delay", "0", "--shard-limits", "aws", "--stream", "s:2")
 	runClient(t, n, python, repository("test", "clients", "python", "throttle.py"))
 }
 
-// TestBoto3Subscribes runs test/clients/python/subscribe.py.
 func TestBoto3Subscribes(t *testing.T) {
 	python := pythonTool(t, "python")
 	n := start(t, "--ephemeral", "--transition-delay", "0")
 	runClient(t, n, python, repository("test", "clients", "python", "subscribe.py"))
 }
 
-// TestJSSDK runs test/clients/js/check.mjs. The SDK uses HTTP/2 without TLS and without an upgrade
-// (h2c with prior knowledge).
+// TestJSSDK covers HTTP/2 without TLS or an upgrade (h2c with prior knowledge), which this SDK uses.
 func TestJSSDK(t *testing.T) {
 	node := nodeTool(t)
 	n := start(t, "--ephemeral", "--transition-delay", "100ms")
 	runClient(t, n, node, repository("test", "clients", "js", "check.mjs"))
 }
 
-// TestJSSDKSubscribes runs test/clients/js/subscribe.mjs.
 func TestJSSDKSubscribes(t *testing.T) {
 	node := nodeTool(t)
 	n := start(t, "--ephemeral", "--transition-delay", "0")
 	runClient(t, n, node, repository("test", "clients", "js", "subscribe.mjs"))
 }
 
-// nodeTool returns the path of node. It skips the test if node or the SDK is missing.
+// nodeTool returns the path of Node.js. It ends the test if Node.js or the SDK is missing.
 func nodeTool(t *testing.T) string {
 	t.Helper()
 	node, err := exec.LookPath("node")

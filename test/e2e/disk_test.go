@@ -39,7 +39,7 @@ func TestDiskFull(t *testing.T) {
 			t.Errorf("umount: %v %s", err, out)
 		}
 	})
-	// A start needs room for small files, and the journal may use the last bytes. So reserve some.
+	// The journal may use the last free bytes, so hold back some room for the restart.
 	ballast := filepath.Join(dir, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 32<<20), 0o600); err != nil {
 		t.Fatal(err)
@@ -91,7 +91,8 @@ func TestDiskFull(t *testing.T) {
 	small.Verify(t, client(n.endpoint), "small")
 }
 
-// batchOf returns records with one key. Their values contain the batch and the record's number.
+// batchOf returns count records, spread over five partition keys that begin with key. Each value is
+// unique and has size bytes of padding.
 func batchOf(key string, batch, count, size int) []types.PutRecordsRequestEntry {
 	var entries []types.PutRecordsRequestEntry
 	for i := range count {
@@ -103,7 +104,7 @@ func batchOf(key string, batch, count, size int) []types.PutRecordsRequestEntry 
 	return entries
 }
 
-// filled starts a node, puts records until some are in a segment, and stops it.
+// filled starts a node, puts records until some are in a segment, and stops the node.
 func filled(t *testing.T) (n *node, h *history.History) {
 	t.Helper()
 	n = startIn(t, t.TempDir(), "--transition-delay", "0s", "--journal-budget", strconv.Itoa(8<<20), "--tail-cache", strconv.Itoa(1<<20))
@@ -178,8 +179,8 @@ func recoverJSON(t *testing.T, n *node, args ...string) (found, accepted []damag
 }
 
 // TestFlippedBitInSegment flips a bit in a segment. `log verify` must name the file. The node must
-// start, report the damaged range, and never serve its records. After the operator has given up the
-// range, it must serve the other records.
+// start, report the damaged range, and never serve the damaged records. After the operator has
+// given up the range, the node must serve the other records.
 func TestFlippedBitInSegment(t *testing.T) {
 	n, h := filled(t)
 	if out, stderr, status := shardstream(t, nil, "log", "verify", n.dir); status != 0 {
@@ -232,7 +233,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 	if c := client(n.endpoint, once); !putOnce(t.Context(), c, "flipped", h, batchOf("later", 0, 10, 100)) {
 		t.Error("the shard accepts no puts after the recovery")
 	}
-	// The recovery is durable.
+	// The recovery must survive a kill.
 	n.Kill(t)
 	n.restart(t)
 	if again := history.MustReadAll(t, client(n.endpoint), "flipped"); len(again) != len(reads)+10 {
@@ -258,8 +259,8 @@ func onlyLost(t *testing.T, h *history.History, reads []history.Read, lost int) 
 	}
 }
 
-// TestFlippedBitInJournal kills a node, flips a bit in the middle of its journal, and starts it. The
-// node must report damage, and not take it for a torn tail.
+// TestFlippedBitInJournal kills a node, flips a bit in the middle of its journal, and restarts the
+// node. The node must report damage, and not mistake the damage for a torn tail.
 func TestFlippedBitInJournal(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s")
 	c := client(n.endpoint, once)

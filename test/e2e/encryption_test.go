@@ -54,8 +54,8 @@ func awaitStream(t *testing.T, c *kinesis.Client, name string, encryption types.
 	})
 }
 
-// TestEncryptionAtRest checks that the disk has no readable records of an encrypted stream, and that
-// nobody can read them without the keyring. Records from before the encryption stay readable.
+// TestEncryptionAtRest checks that records put under encryption never reach the disk as plaintext,
+// and that reading them needs an enabled key in the keyring.
 func TestEncryptionAtRest(t *testing.T) {
 	dir := t.TempDir()
 	n := startIn(t, dir, "--transition-delay", "1ms", "--journal-budget", "67108864")
@@ -188,7 +188,7 @@ func TestEncryptionAtRest(t *testing.T) {
 	}
 }
 
-// keyService has the API of AWS KMS. Its only key inverts bits.
+// keyService is a fake AWS KMS that wraps data keys by inverting their bits.
 type keyService struct{ disabled atomic.Bool }
 
 func (s *keyService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -215,7 +215,7 @@ func (s *keyService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // TestKeysOfAService disables a key of a key service. A gateway that has already unwrapped the data
-// key must continue. A new gateway must not be able to read.
+// key must still accept puts. After a restart, the gateway must refuse them.
 func TestKeysOfAService(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")

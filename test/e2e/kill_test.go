@@ -20,8 +20,8 @@ import (
 	"shardstream/test/proctest"
 )
 
-// TestKillUnderLoad kills the node with kill -9 at random moments while writers put, and starts it
-// again. After each restart, the history must have no violations.
+// TestKillUnderLoad repeatedly kills the node with kill -9 while writers put, and restarts it. The
+// stored records must match the acknowledgements.
 func TestKillUnderLoad(t *testing.T) {
 	rounds, seed := proctest.Count(t, "SHARDSTREAM_KILL_ROUNDS", 3), proctest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 1))
@@ -43,7 +43,7 @@ func TestKillUnderLoad(t *testing.T) {
 		sleep := time.Duration(20+random.IntN(500)) * time.Millisecond
 		time.Sleep(sleep) // kill the node at a random moment
 		n.Kill(t)
-		stop() // requests without an answer will not get one
+		stop() // cancels the unanswered requests
 		writers.Wait()
 		n.restart(t)
 		acknowledged, unknown := h.Counts()
@@ -59,8 +59,8 @@ func TestKillUnderLoad(t *testing.T) {
 	n.Stop(t, syscall.SIGINT)
 }
 
-// write puts batches until ctx ends. Each writer has its own keys. It repeats a batch until its
-// outcome is known. Some repeats are new calls, which may store the records twice.
+// write puts batches under the writer's own keys until ctx ends. It tries a batch up to three
+// times. Each attempt is a new call, which may store the records again.
 func write(ctx context.Context, endpoint, stream string, h *history.History, writer string, source *rand.Rand, progress chan<- struct{}) {
 	c := client(endpoint, once)
 	for batch := 0; ctx.Err() == nil; batch++ {
@@ -80,8 +80,7 @@ func write(ctx context.Context, endpoint, stream string, h *history.History, wri
 				break
 			}
 			if ctx.Err() != nil || source.IntN(2) == 0 {
-				// Give up this batch. Otherwise, later values of its keys could overtake its
-				// repeats.
+				// Abandon the batch for good: a retry after later batches would break the key order.
 				break
 			}
 		}

@@ -46,7 +46,7 @@ func shardMetrics(t *testing.T, admin string) map[string]string {
 	return found
 }
 
-// TestEnhancedMonitoring checks that a scrape has a shard-level metric only while it is enabled.
+// TestEnhancedMonitoring checks that a scrape shows only the enabled shard-level metrics.
 func TestEnhancedMonitoring(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -2,7 +2,8 @@
 // `shardstream put` and `tail`. It also kills the node, fills its disk and flips bits on it.
 //
 // The tests control the server only through the command line, the network and files. If a tool is
-// missing, its tests are skipped. With CI=true they fail if `make clients` installs the tool.
+// missing, its tests are skipped. With CI=true they fail instead, for the tools that `make clients`
+// installs.
 package e2e
 
 import (
@@ -33,8 +34,8 @@ type node struct {
 	*proctest.Process // the current run
 }
 
-// start runs dev with free ports and additional flags, and waits until it serves. It stops when the
-// test ends.
+// start runs dev with free ports and additional flags, and waits until it serves. The test's
+// cleanup kills the process.
 func start(t *testing.T, args ...string) *node {
 	t.Helper()
 	n := &node{args: args}
@@ -42,7 +43,6 @@ func start(t *testing.T, args ...string) *node {
 	return n
 }
 
-// startIn calls start with a data directory.
 func startIn(t *testing.T, dir string, args ...string) *node {
 	t.Helper()
 	n := start(t, append([]string{"--data-dir", dir}, args...)...)
@@ -118,8 +118,8 @@ func pythonTool(t *testing.T, name string) string {
 	return path
 }
 
-// clientEnv returns the environment for other programs' clients. It has invented credentials, and
-// none of the user's AWS settings.
+// clientEnv returns the environment for client programs: dummy credentials, the variables in more,
+// and none of the user's AWS settings.
 func clientEnv(more ...string) []string {
 	var env []string
 	for _, v := range os.Environ() {

@@ -21,8 +21,8 @@ var scaledInSeconds = []string{
 	"--transition-delay", "0s", "--on-demand-split-rate", "5000", "--on-demand-interval", "1s", "--on-demand-peak-window", "6s", "--on-demand-quiet", "3s",
 }
 
-// steadyLoad starts four writers, which put until stop. Even on a slow machine, they put more than
-// ten times the split rate of scaledInSeconds.
+// steadyLoad starts four writers, which put until stop is called or the test ends. Their load is
+// far above the split rate of scaledInSeconds.
 func steadyLoad(t *testing.T, n *node, stream string, h *history.History) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -43,8 +43,8 @@ func steadyLoad(t *testing.T, n *node, stream string, h *history.History) (stop 
 	return stop
 }
 
-// TestOnDemandStreamFollowsItsLoad puts to an on-demand stream. The node must split its shards under
-// load, and merge them afterwards. Each record must exist once, in the order of its key.
+// TestOnDemandStreamFollowsItsLoad puts to an on-demand stream. The node must split the shards
+// under load, and merge them afterwards. Each record must exist once, in the order of its key.
 func TestOnDemandStreamFollowsItsLoad(t *testing.T) {
 	const most = 10
 	n := startIn(t, t.TempDir(), append(scaledInSeconds, "--on-demand-max-shards", fmt.Sprint(most))...)
@@ -69,8 +69,8 @@ func TestOnDemandStreamFollowsItsLoad(t *testing.T) {
 	}
 }
 
-// TestModesOfAStream changes a stream under load to on-demand mode, in which the node splits its
-// shards, and back to provisioned mode, in which only clients may.
+// TestModesOfAStream changes a stream under load to on-demand mode, in which the node splits
+// shards, and back to provisioned mode, in which only clients reshard.
 func TestModesOfAStream(t *testing.T) {
 	n := start(t, append(scaledInSeconds, "--ephemeral", "--on-demand-max-shards", "6")...)
 	const name = "modes"

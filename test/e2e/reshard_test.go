@@ -23,7 +23,7 @@ import (
 	"shardstream/test/proctest"
 )
 
-// patient makes the SDK retry until a node has restarted.
+// patient makes the SDK retry long enough to outlast a node's restart.
 func patient(o *kinesis.Options) {
 	o.Retryer = retry.NewStandard(func(o *retry.StandardOptions) {
 		o.MaxAttempts, o.MaxBackoff = 60, 200*time.Millisecond
@@ -31,9 +31,9 @@ func patient(o *kinesis.Options) {
 	})
 }
 
-// writeSteadily puts batches until ctx ends. Each writer has its own keys. The SDK retries until the
-// outcome of a batch is known, and these retries must store nothing twice. longest gets the duration
-// of the longest call.
+// writeSteadily puts batches until ctx ends. Each writer has its own keys. The SDK retries until
+// the outcome of a batch is known, and these retries must store nothing twice. longest receives the
+// duration of the longest call in nanoseconds.
 func writeSteadily(ctx context.Context, c *kinesis.Client, stream string, h *history.History, writer string, longest *atomic.Int64) error {
 	source := rand.New(rand.NewPCG(1, uint64(len(writer))))
 	for batch := 0; ctx.Err() == nil; batch++ {
@@ -43,7 +43,7 @@ func writeSteadily(ctx context.Context, c *kinesis.Client, stream string, h *his
 				PartitionKey: aws.String(fmt.Sprintf("%s-key-%d", writer, i%7)), Data: fmt.Appendf(nil, "%s-%d-%d", writer, batch, i),
 			})
 		}
-		// Do not use ctx here, because the outcome of the last batch must be known too.
+		// Ignore the cancellation of ctx, because the outcome of the last batch must be known too.
 		began := time.Now()
 		done, cancel := context.WithTimeout(context.WithoutCancel(ctx), proctest.MaxWait)
 		stored := putOnce(done, c, stream, h, entries)
@@ -72,8 +72,8 @@ func coversOnce(ctx context.Context, c *kinesis.Client, name string, filter *typ
 	return nil
 }
 
-// checkAsConsumer reads a stream like the KCL. It must reach every shard without a failed call, and
-// get exactly the acknowledged records.
+// checkAsConsumer reads a stream like the KCL. The reader must reach every shard without a failed
+// call, and get exactly the acknowledged records.
 func checkAsConsumer(t *testing.T, c *kinesis.Client, name string, h *history.History) {
 	t.Helper()
 	got := history.ReadFrom(t, c, name, &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon})
@@ -187,7 +187,7 @@ func TestReshardUnderLoad(t *testing.T) {
 	checkAsConsumer(t, c, name, h)
 }
 
-// TestReshardCLI reshards with the AWS CLI, and compares its output.
+// TestReshardCLI reshards with the AWS CLI, and checks the CLI's output.
 func TestReshardCLI(t *testing.T) {
 	program := pythonTool(t, "aws")
 	n := start(t, "--ephemeral", "--transition-delay", "0s", "--stream", "s:1")

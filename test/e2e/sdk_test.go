@@ -24,7 +24,7 @@ func client(endpoint string, options ...func(*kinesis.Options)) *kinesis.Client 
 	}, options...)
 }
 
-// once turns off retries, for tests that count attempts.
+// once turns off the SDK's retries.
 func once(o *kinesis.Options) { o.Retryer = aws.NopRetryer{} }
 
 // TestGoSDK creates, uses and deletes a stream like a Go application.

@@ -32,7 +32,7 @@ keys:
 
 var adminEnv = []string{"AWS_ACCESS_KEY_ID=AKIDADMIN", "AWS_SECRET_ACCESS_KEY=wJalrXUtnFEMI/K7MDENG+admin"}
 
-// startSigned runs a node that requires signatures. write replaces its keys.
+// startSigned runs a node that requires signatures. write replaces the node's credentials file.
 func startSigned(t *testing.T, args ...string) (n *node, write func(text string)) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "keys.yaml")
@@ -49,8 +49,7 @@ func startSigned(t *testing.T, args ...string) (n *node, write func(text string)
 	return start(t, append([]string{"--ephemeral", "--auth", "sigv4", "--credentials", path}, args...)...), write
 }
 
-// TestSignedBoto3 runs the checks of boto3 with signatures, and checks what boto3 reports if a
-// request is refused.
+// TestSignedBoto3 runs boto3 against a node that requires signatures, with good and bad credentials.
 func TestSignedBoto3(t *testing.T) {
 	python := pythonTool(t, "python")
 	n, _ := startSigned(t, "--transition-delay", "100ms")
@@ -58,7 +57,7 @@ func TestSignedBoto3(t *testing.T) {
 	runClient(t, n, python, repository("test", "clients", "python", "refused.py"))
 }
 
-// TestSignedJSSDK does the same with the JS SDK, which signs :authority over HTTP/2.
+// TestSignedJSSDK checks the signatures of the JS SDK, which signs :authority over HTTP/2.
 func TestSignedJSSDK(t *testing.T) {
 	node := nodeTool(t)
 	n, _ := startSigned(t, "--transition-delay", "100ms")
@@ -88,7 +87,7 @@ func TestSignedAWSCLI(t *testing.T) {
 	}
 }
 
-// TestSignedGoSDK also checks that a key is soon refused after it is removed from the file.
+// TestSignedGoSDK checks signatures, permissions and the removal of a key from the credentials file.
 func TestSignedGoSDK(t *testing.T) {
 	n, write := startSigned(t, "--stream", "orders:2", "--stream", "other")
 	as := func(access, secret, token string) *kinesis.Client {

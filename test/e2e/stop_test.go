@@ -14,8 +14,8 @@ import (
 	"shardstream/test/history"
 )
 
-// TestSignalsEndCleanly stops the node with both signals, idle and under load. The exit status must
-// be 0, and all acknowledged records must exist after a restart.
+// TestSignalsEndCleanly stops the node with SIGTERM and with SIGINT, idle and under load. The exit
+// status must be 0, and all acknowledged records must exist after a restart.
 func TestSignalsEndCleanly(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s", "--stream", "stopped:2")
 	h := history.New()
@@ -41,8 +41,8 @@ func TestSignalsEndCleanly(t *testing.T) {
 	}
 }
 
-// TestStartErrorsAreClear starts nodes with mistakes. Each must print one clear line on stderr and
-// exit with the documented status.
+// TestStartErrorsAreClear starts nodes with bad flags, ports or directories. Each node must print
+// one clear line on stderr and exit with the documented status.
 func TestStartErrorsAreClear(t *testing.T) {
 	n := startIn(t, t.TempDir())
 	taken, err := net.Listen("tcp", "127.0.0.1:0")

@@ -19,7 +19,7 @@ import (
 	"shardstream/test/proctest"
 )
 
-// wholeStreams makes the SDK's HTTP client able to read an event stream to its end.
+// wholeStreams keeps the SDK from closing an event stream early. See package plainbody.
 func wholeStreams(o *kinesis.Options) {
 	o.HTTPClient = plainbody.Client(awshttp.NewBuildableClient())
 }
@@ -92,7 +92,7 @@ func TestGoSDKSubscribes(t *testing.T) {
 		if !slices.Equal(child.ParentShards, []string{"shardId-000000000000"}) {
 			t.Errorf("parents %v", child.ParentShards)
 		}
-		// It is unknown how many records the child has, so read until its last one.
+		// The child is open and has no end, so count its records to know when to stop.
 		listed, err := history.ReadAll(t.Context(), c, name)
 		if err != nil {
 			t.Fatal(err)
@@ -115,8 +115,8 @@ func TestGoSDKSubscribes(t *testing.T) {
 	}
 }
 
-// TestSecondSubscription checks that a second subscription within five seconds is refused, and
-// that a later one ends the first.
+// TestSecondSubscription checks that a second subscription within five seconds is refused, and that
+// a later subscription ends the first.
 func TestSecondSubscription(t *testing.T) {
 	n := start(t, "--ephemeral", "--transition-delay", "0s")
 	c := client(n.endpoint, wholeStreams)
@@ -146,7 +146,7 @@ func TestSecondSubscription(t *testing.T) {
 	first := subscribe()
 	<-first.Events()
 	refused(subscribe())
-	time.Sleep(time.Until(began.Add(5500 * time.Millisecond))) // the limit depends on the time
+	time.Sleep(time.Until(began.Add(5500 * time.Millisecond))) // waits out the five seconds
 	second := subscribe()
 	<-second.Events()
 	refused(first)

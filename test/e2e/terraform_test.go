@@ -16,7 +16,7 @@ import (
 )
 
 // streamConfig is the configuration of an aws_kinesis_stream. Terraform's provider also reads the
-// state in this form. If the state differs from the configuration, each plan has a change.
+// state in this form. If the state differs from the configuration, every plan shows a change.
 type streamConfig struct {
 	shards     int32 // 0: the mode is ON_DEMAND
 	retention  int32 // hours
@@ -24,7 +24,7 @@ type streamConfig struct {
 	metrics    []types.MetricsName // sorted
 	key        string              // "" without encryption
 	tags       map[string]string
-	provisions bool // PROVISIONED
+	provisions bool // whether the mode is PROVISIONED
 }
 
 // terraform makes the calls of Terraform's AWS provider for a stream in the provider's order. Like
@@ -43,7 +43,7 @@ func (tf *terraform) must(what string, err error) {
 	}
 }
 
-// wait waits until the stream is ACTIVE after a change.
+// wait fails the test if err is not nil, and otherwise waits until the stream is ACTIVE.
 func (tf *terraform) wait(what string, err error) {
 	tf.t.Helper()
 	tf.must(what, err)
@@ -85,7 +85,6 @@ func (tf *terraform) create(want streamConfig) {
 	tf.setKey("", want.key)
 }
 
-// update changes the stream from one configuration to another.
 func (tf *terraform) update(from, to streamConfig) {
 	tf.t.Helper()
 	ctx := tf.t.Context()
@@ -206,7 +205,7 @@ func (tf *terraform) refresh(want streamConfig) {
 		provisions: s.StreamModeDetails.StreamMode == types.StreamModeProvisioned,
 	}
 	if !got.provisions {
-		got.shards = 0 // the provider does not read the number
+		got.shards = 0 // the provider ignores the shard count of on-demand streams
 	}
 	for _, m := range s.EnhancedMonitoring {
 		got.metrics = append(got.metrics, m.ShardLevelMetrics...)
@@ -240,7 +239,7 @@ func (tf *terraform) destroy() {
 	})
 }
 
-// TestTerraform makes all calls of Terraform's AWS provider during the life of a stream and a
+// TestTerraform imitates the calls of Terraform's AWS provider during the life of a stream and a
 // consumer. After each apply, the state must equal the configuration.
 func TestTerraform(t *testing.T) {
 	n := start(t, "--ephemeral", "--transition-delay", "50ms")
@@ -284,7 +283,7 @@ func TestTerraform(t *testing.T) {
 	t.Run("policy", func(t *testing.T) { tf.policy(t) })
 	tf.destroy()
 
-	// The next create may reuse the name. It has the smallest configuration.
+	// Reuse the name for a stream with the minimal configuration.
 	current = streamConfig{retention: 24, recordKiB: 1024}
 	tf.create(current)
 	tf.refresh(current)

@@ -24,8 +24,7 @@ type Arrival struct {
 }
 
 // Consumer reads a stream like the KCL. It begins with the shards that a filter returns. When shards
-// end, it continues with their children. If it reads both parents of a child, it waits until both
-// have ended.
+// end, it continues with their children. It reads a child only after all the child's parents have ended.
 type Consumer struct {
 	k      *kinesis.Client
 	stream string
@@ -34,18 +33,18 @@ type Consumer struct {
 	Reads    []Arrival       // in the order in which they were read
 	Known    map[string]bool // shards that have a lease, or had one
 	ended    map[string]bool
-	children []types.ChildShard // some of their parents have not ended yet
-	Failed   map[string]int     // calls, by code
+	children []types.ChildShard // children that wait for a parent to end
+	Failed   map[string]int     // number of failed calls, by error code
 }
 
 // lease is a shard that is being read, and the reader's position in it.
 type lease struct {
 	shard    string
 	begin    kinesis.GetShardIteratorInput
-	iterator *string // nil: get a new one
+	iterator *string // nil: get a new iterator at begin
 }
 
-// NewConsumer returns a consumer without leases.
+// NewConsumer returns a consumer that reads nothing until Begin is called.
 func NewConsumer(k *kinesis.Client, stream string) *Consumer {
 	return &Consumer{k: k, stream: stream, Known: map[string]bool{}, ended: map[string]bool{}, Failed: map[string]int{}}
 }
@@ -150,7 +149,7 @@ func (c *Consumer) Sorted() []Arrival {
 	return slices.SortedStableFunc(slices.Values(c.Reads), func(a, b Arrival) int { return cmp.Compare(a.ShardID, b.ShardID) })
 }
 
-// ReadFrom reads a stream without writers to its end.
+// ReadFrom reads a stream to its end, starting with the shards of filter. Writers must have stopped.
 func ReadFrom(t *testing.T, k *kinesis.Client, stream string, filter *types.ShardFilter) *Consumer {
 	t.Helper()
 	c := NewConsumer(k, stream)
@@ -173,8 +172,8 @@ func ReadFrom(t *testing.T, k *kinesis.Client, stream string, filter *types.Shar
 	return c
 }
 
-// CoverOnce sorts shards by their ranges. It describes the first gap or overlap, "" if there is
-// none.
+// CoverOnce sorts shards in place by hash range, and describes the first gap or overlap. It returns
+// "" if the shards cover every hash key exactly once.
 func CoverOnce(shards []types.Shard) string {
 	slices.SortFunc(shards, func(a, b types.Shard) int {
 		first, _ := HashRange(a)

@@ -1,6 +1,5 @@
-// Package history records the puts of clients and their outcomes, and checks them against
-// the records that are read afterwards. It also has the writers and readers that the tests of
-// processes share.
+// Package history records the puts of clients and their outcomes, and checks them against the records
+// that are read afterwards. It also provides writers and readers for tests that run the program.
 package history
 
 import (
@@ -18,20 +17,19 @@ type Read struct {
 	Key, Value string
 }
 
-// put has all attempts to put one value. Each value is unique and has one key.
+// put tracks all attempts to put one value. Each value is unique and has one key.
 type put struct {
 	key      string
 	number   int // position among the values of its key, by first attempt
-	attempts int // without those that were refused
+	attempts int // excludes refused attempts
 	acks     []Place
 }
 
-// History has the puts of any number of writers. All methods may be called from any
-// goroutine.
+// History records the puts of any number of writers. It is safe for concurrent use.
 type History struct {
 	mu   sync.Mutex
 	puts map[string]*put
-	next map[string]int // by key
+	next map[string]int // the next put.number, by key
 }
 
 // New returns an empty history.
@@ -99,7 +97,7 @@ func (h *History) Check(reads []Read) (violations []string) {
 	places := map[string][]Place{}   // by value
 	lastNumber := map[string]int{}   // by key: put.number of the last new value
 	lastSeq := map[string]string{}   // by shard
-	lastValue := map[string]string{} // by key: that value
+	lastValue := map[string]string{} // by key: the last new value
 	for _, r := range reads {
 		if last, ok := lastSeq[r.ShardID]; ok && !Less(last, r.SequenceNumber) {
 			bad("%s: sequence number %s is read after %s", r.ShardID, r.SequenceNumber, last)
@@ -140,7 +138,7 @@ func (h *History) Check(reads []Read) (violations []string) {
 // String returns "shard sequence-number".
 func (p Place) String() string { return p.ShardID + " " + p.SequenceNumber }
 
-// Less compares sequence numbers as integers.
+// Less reports whether sequence number a is numerically less than b.
 func Less(a, b string) bool {
 	if len(a) != len(b) {
 		return len(a) < len(b)

@@ -17,8 +17,9 @@ import (
 	"shardstream/test/proctest"
 )
 
-// PutRecords makes one call and records it. It returns an error for each entry, nil if the entry was
-// acknowledged. After an error the outcome counts as unknown, because the gateway may have got a timeout.
+// PutRecords makes one call and records it. It returns an error for each entry, nil if the entry
+// was acknowledged. After an error the outcome counts as unknown, because a put that timed out may
+// still be stored.
 func (h *History) PutRecords(ctx context.Context, k *kinesis.Client, stream string, entries []types.PutRecordsRequestEntry) []error {
 	for _, e := range entries {
 		h.Attempt(*e.PartitionKey, string(e.Data))
@@ -38,7 +39,7 @@ func (h *History) PutRecords(ctx context.Context, k *kinesis.Client, stream stri
 	return errs
 }
 
-// PutRecord is like PutRecords, but calls the operation for one record.
+// PutRecord works like PutRecords, but uses the single-record operation.
 func (h *History) PutRecord(ctx context.Context, k *kinesis.Client, stream string, e types.PutRecordsRequestEntry) error {
 	h.Attempt(*e.PartitionKey, string(e.Data))
 	out, err := k.PutRecord(ctx, &kinesis.PutRecordInput{StreamName: &stream, PartitionKey: e.PartitionKey, ExplicitHashKey: e.ExplicitHashKey, Data: e.Data})
@@ -48,7 +49,7 @@ func (h *History) PutRecord(ctx context.Context, k *kinesis.Client, stream strin
 	return err
 }
 
-// Load has writers that put until Stop or the end of the test.
+// Load is a group of writers that put until Stop or the end of the test.
 type Load struct {
 	Stream  string
 	History *History
@@ -59,17 +60,17 @@ type Load struct {
 	writers sync.WaitGroup
 
 	mu      sync.Mutex
-	failed  map[string]int // records by error code; "" if there was no answer
+	failed  map[string]int // number of failed records by error code; "" means no answer
 	lastErr error
-	took    []time.Duration // of each request since the last call of Phase
+	took    []time.Duration // latency of each request since the last call of Phase
 }
 
-// pace is the time between two requests of a writer. It is short enough that each fault hits some
+// pace is the interval at which StartLoad's writers put. It is short enough that faults hit
 // requests, and long enough that the test can read all records at the end.
 const pace = 10 * time.Millisecond
 
-// StartLoad starts writers. Each puts one request after the other, PutRecord and PutRecords in turn.
-// name makes their keys and values unique.
+// StartLoad starts writers. Each writer alternates between PutRecord and PutRecords, one request at
+// a time. name makes the keys and values unique.
 func (h *History) StartLoad(t *testing.T, k *kinesis.Client, stream, name string, writers int) *Load {
 	l := &Load{Stream: stream, History: h, k: k, failed: make(map[string]int)}
 	l.ctx, l.cancel = context.WithCancel(t.Context())
@@ -154,8 +155,8 @@ func (l *Load) NoErrors(t *testing.T) {
 	}
 }
 
-// Writable puts one record to each shard at the same time, and repeats puts that fail. It returns
-// how long after since each shard accepted its record.
+// Writable puts one record to each shard concurrently, and retries until the puts succeed. keys
+// maps each shard to a hash key in its range. The results are the times from since to each success.
 func (l *Load) Writable(t *testing.T, keys map[string]string, round string, since time.Time) []time.Duration {
 	t.Helper()
 	var (
@@ -188,7 +189,7 @@ func (l *Load) Writable(t *testing.T, keys map[string]string, round string, sinc
 	return samples
 }
 
-// AwaitMore waits until more values are acknowledged than now.
+// AwaitMore waits until the number of acknowledged values has grown by at least more.
 func (h *History) AwaitMore(t *testing.T, more int) {
 	t.Helper()
 	before, _ := h.Counts()

@@ -54,7 +54,7 @@ func MustReadAll(t *testing.T, k *kinesis.Client, stream string) []Read {
 	return reads
 }
 
-// Verify reads all records twice, and compares them with each other and with the history.
+// Verify reads all records twice, and compares the two reads with each other and with the history.
 func (h *History) Verify(t *testing.T, k *kinesis.Client, stream string) {
 	t.Helper()
 	reads := MustReadAll(t, k, stream)

@@ -1,5 +1,5 @@
-// Package mutants builds the product without one of its protections, for tests that must
-// detect that. It changes files only for the build, with the go command's -overlay flag.
+// Package mutants builds the product without one of its protections, so that tests can prove that
+// they detect the defect. It changes files only for the build, with the go command's -overlay flag.
 package mutants
 
 import (
@@ -17,8 +17,8 @@ type Mutant struct {
 	Edits []Edit
 }
 
-// Edit names a file of the repository, a text that occurs in it exactly once, and the text
-// that replaces it.
+// Edit holds a path relative to the repository, a text that occurs exactly once in that file, and
+// the replacement.
 type Edit [3]string
 
 // Overlay writes the changed files into dir, and returns the file for the go command's

@@ -1,9 +1,9 @@
-// Package plainbody works around a fault of the AWS SDK for Go, for tests that do not retry.
+// Package plainbody works around a bug in the AWS SDK for Go, for tests that do not retry.
 //
-// The SDK (smithy-go 1.28) closes a request's body when the answer's header arrives. If
-// net/http has not reached the end of the body by then, the body's WriteTo returns EOF, and
-// net/http closes the connection. A client that is still reading a large answer then fails
-// with "use of closed network connection". Retries hide the fault.
+// The SDK (smithy-go 1.28) closes a request's body when the answer's header arrives. If net/http
+// has not reached the end of the body by then, the body's WriteTo returns EOF, and net/http closes
+// the connection. A client that is still reading a large answer then fails with "use of closed
+// network connection". Retries hide the bug.
 package plainbody
 
 import (

@@ -15,8 +15,7 @@ import (
 	"shardstream/test/plainbody"
 )
 
-// Client returns a client without retries. So it gets each error that the gateway could not avoid
-// by waiting.
+// Client returns a client that by default does not retry, so that tests see every gateway error.
 func Client(endpoint string, http plainbody.Doer, options ...func(*kinesis.Options)) *kinesis.Client {
 	return kinesis.New(kinesis.Options{
 		Region:       "us-east-1",

@@ -19,8 +19,8 @@ type Process struct {
 	name, log string
 }
 
-// Start starts cmd and appends its output to the file log, except for a standard output that cmd
-// already has. The end of the test kills the process.
+// Start starts cmd and appends its stderr to the file log. Stdout goes there too, unless cmd.Stdout
+// is set. The test's cleanup kills the process.
 func Start(t *testing.T, name, log string, cmd *exec.Cmd) *Process {
 	t.Helper()
 	f, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
@@ -85,7 +85,7 @@ func (p *Process) Signal(t *testing.T, s syscall.Signal) {
 	}
 }
 
-// Wait waits for the end of the process and returns its exit status, -1 if a signal ended it.
+// Wait waits for the process to exit and returns its status, or -1 if a signal killed the process.
 func (p *Process) Wait(t *testing.T) int {
 	t.Helper()
 	select {
@@ -96,7 +96,7 @@ func (p *Process) Wait(t *testing.T) int {
 	return p.Cmd.ProcessState.ExitCode()
 }
 
-// Kill ends the process with kill -9, and waits for its end.
+// Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill(t *testing.T) {
 	t.Helper()
 	p.Signal(t, syscall.SIGKILL)

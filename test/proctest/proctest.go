@@ -1,4 +1,4 @@
-// Package proctest has what tests need that run the shardstream program as a process.
+// Package proctest provides helpers for tests that run the shardstream program as a process.
 package proctest
 
 import (
@@ -12,13 +12,11 @@ import (
 	"time"
 )
 
-// MaxWait is the maximum time of each wait. It is long, so that only a program that hangs fails a
-// test, and not a slow machine.
+// MaxWait limits each wait. It is long, so that a slow machine does not fail a test.
 const MaxWait = 5 * time.Minute
 
-// Run is for TestMain. It builds the program in a temporary directory, writes its path to program,
-// and calls tests, which is usually m.Run. Then it removes the directory. It returns the exit status
-// for TestMain. The build has the additional environment variables env.
+// Run builds the program in a temporary directory, stores its path in program and calls tests,
+// usually m.Run. It returns the exit status for TestMain. env adds to the build's environment.
 func Run(program *string, tests func() int, env ...string) int {
 	dir, err := os.MkdirTemp("", "shardstream-test-")
 	if err != nil {
@@ -52,7 +50,7 @@ func Eventually(t *testing.T, check func() error) {
 	}
 }
 
-// Count returns the positive number in an environment variable, or otherwise if it is not set.
+// Count returns the positive integer in an environment variable. The default is otherwise.
 func Count(t *testing.T, variable string, otherwise int) int {
 	t.Helper()
 	s := os.Getenv(variable)
@@ -66,7 +64,7 @@ func Count(t *testing.T, variable string, otherwise int) int {
 	return n
 }
 
-// Seed prints and returns the number in SHARDSTREAM_SEED, or a random number if it is not set.
+// Seed logs and returns a seed: SHARDSTREAM_SEED if set, or else a random number.
 func Seed(t *testing.T) uint64 {
 	t.Helper()
 	seed := rand.Uint64()

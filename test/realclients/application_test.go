@@ -13,23 +13,22 @@ import (
 	"shardstream/test/proctest"
 )
 
-// application is a consumer application, which has one or more worker processes,
-// and the events that they have printed. Their format is described in
-// test/clients/java/kcl/src/main/java/Worker.java.
+// application holds the worker processes of a consumer application and the events that they have
+// printed. test/clients/java/kcl/src/main/java/Worker.java describes the format of events.
 type application struct {
 	name       string
-	workers    map[string]*process // by name, without those that the test killed; only the test's goroutine uses it
-	tellsEnds  bool                // whether it prints which shards have ended
-	valuesOnly bool                // whether it prints only the data of records, not where they are
+	workers    map[string]*process // by name, excluding killed workers; owned by the test's goroutine
+	tellsEnds  bool                // whether the workers print which shards have ended
+	valuesOnly bool                // whether the workers print only the data of records, without their places
 
-	// Each worker has a goroutine that records its events here.
+	// mu guards the fields below, because each worker's output has its own goroutine.
 	mu         sync.Mutex
-	reads      map[history.Place]history.Read // the processed records; one that came twice is here once
+	reads      map[history.Place]history.Read // the processed records, without duplicates
 	deliveries int                            // how many records were processed, with repeats
 	perWorker  map[string]int                 // the deliveries of each worker
 	ended      map[string]string              // for each shard that has ended, the worker that read its end
-	unknown    []string                       // lines that are no event
-	values     map[string]bool                // if valuesOnly: processed data whose place the load hasn't told yet
+	unknown    []string                       // lines that are not events
+	values     map[string]bool                // with valuesOnly: processed values that findPlaces has not placed yet
 }
 
 func newApplication() *application {
@@ -46,7 +45,6 @@ func (a *application) startWorker(t *testing.T, worker, module string, env []str
 	a.workers[worker] = launch(t, worker, env, func(line string) { a.recordEvent(worker, line) }, java(module, "Worker", options...)...)
 }
 
-// recordEvent records the event in a line that a worker printed.
 func (a *application) recordEvent(worker, line string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -54,7 +52,7 @@ func (a *application) recordEvent(worker, line string) {
 	switch {
 	case len(f) == 6 && f[0] == "record":
 		at := history.Place{ShardID: f[1], SequenceNumber: f[2]}
-		if f[3] != "0" { // the record was part of an aggregated one
+		if f[3] != "0" { // the record was part of an aggregated record
 			at.SequenceNumber += "." + f[3]
 		}
 		a.reads[at] = history.Read{Place: at, Key: f[4], Value: f[5]}
@@ -72,7 +70,7 @@ func (a *application) recordEvent(worker, line string) {
 	}
 }
 
-// alive returns an error if a worker has exited without being told to.
+// alive returns an error if a worker in a.workers has exited.
 func (a *application) alive() error {
 	for name, p := range a.workers {
 		if err := p.Err(); err != nil {
@@ -126,9 +124,9 @@ func (a *application) awaitProgress(t *testing.T) {
 	})
 }
 
-// checkAll waits until the application has read the closed shards to their end
-// and a record of each open one. Then it stops the load, waits until as many
-// records are processed as the load has put, and checks that they are the same.
+// checkAll waits until the application has read the closed shards to their end and a record of each
+// open shard. Then it stops the load, waits until as many records are processed as the load has
+// put, and checks that the records match the load's history.
 func (a *application) checkAll(t *testing.T, c *kinesis.Client, stream string, l *load) {
 	t.Helper()
 	open, closed := listShards(t, c, stream)
@@ -171,8 +169,8 @@ func (a *application) checkAll(t *testing.T, c *kinesis.Client, stream string, l
 	}
 }
 
-// findPlaces does nothing unless valuesOnly is set. Then it asks the load where it
-// put the values that the application has processed, and adds them to reads.
+// findPlaces moves each processed value to reads once the load has its acknowledgement. It does
+// nothing unless valuesOnly is set.
 func (a *application) findPlaces(l *load) {
 	if !a.valuesOnly {
 		return

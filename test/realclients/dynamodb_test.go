@@ -36,8 +36,7 @@ func startDynamo(t *testing.T, r *row) *dynamo {
 	return d
 }
 
-// attributes is an item of a table. The keys are the attributes' names and, inside
-// those, their types, as in {"leaseKey": {"S": "shardId-000000000000"}}.
+// attributes is a table item, keyed by attribute name and then by type: {"leaseKey": {"S": "x"}}.
 type attributes map[string]map[string]any
 
 // text returns the value of a string attribute, or "" if the item doesn't have it.
@@ -46,7 +45,7 @@ func (a attributes) text(name string) string {
 	return s
 }
 
-// call makes one request, and decodes the answer into out unless that is nil.
+// call makes one request, and decodes the answer into out unless out is nil.
 func (d *dynamo) call(t *testing.T, operation string, in, out any) {
 	t.Helper()
 	body, err := json.Marshal(in)

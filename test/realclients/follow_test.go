@@ -16,12 +16,12 @@ type follower struct {
 	client, wire string   // for the compatibility table
 	component    string   // names from install.sh, separated by spaces
 	retrieval    string   // polling or fanout
-	dynamo       bool     // whether it saves its position in DynamoDB
+	dynamo       bool     // whether the client saves its position in DynamoDB
 	tellsEnds    bool     // as in application
 	valuesOnly   bool     // as in application
-	argv         []string // those with a slash are paths relative to test/clients
+	argv         []string // arguments with a slash are paths relative to test/clients
 	version      func(*testing.T) string
-	cannot       string // why it works only with AWS itself; "" if it works with other servers
+	cannot       string // why the client works only with AWS; "" if it can run here
 }
 
 // TestFollowers checks that each consumer processes every record of a stream that
@@ -76,7 +76,7 @@ func TestFollowers(t *testing.T) {
 	}
 }
 
-// retrievals has the compatibility table's names of the two ways to read.
+// retrievals maps each retrieval mode to its name in the compatibility table.
 var retrievals = map[string]string{"polling": "polling", "fanout": "enhanced fan-out"}
 
 func follow(t *testing.T, r *row, f follower) {

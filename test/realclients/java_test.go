@@ -38,8 +38,8 @@ func trustStore(t *testing.T, certificate string) []string {
 	return []string{"-Djavax.net.ssl.trustStore=" + store, "-Djavax.net.ssl.trustStorePassword=changeit"}
 }
 
-// TestJavaSDK calls every operation with the SDK's blocking and asynchronous
-// clients, in CBOR and in JSON, with and without TLS.
+// TestJavaSDK calls the API with the SDK's blocking and asynchronous clients, in CBOR and in JSON,
+// with and without TLS.
 func TestJavaSDK(t *testing.T) {
 	const operations = "all 38 operations except SubscribeToShard: streams, records, resharding, settings, encryption, tags, policies, consumers, errors"
 	const cbor, json = "-Daws.cborEnabled=true", "-Daws.cborEnabled=false"
@@ -53,7 +53,7 @@ func TestJavaSDK(t *testing.T) {
 	for _, c := range []struct {
 		client, wire, exercised string
 		program                 []string
-		runs                    [][2]string // each is a JVM option, and what the program prints with it
+		runs                    [][2]string // pairs of a JVM option and the expected output
 	}{
 		{"sync", "CBOR and JSON, HTTP/1.1, plain and TLS", operations, []string{"Operations", "sync"}, all},
 		{"async", "CBOR and JSON, HTTP/2, plain (h2c) and TLS", operations, []string{"Operations", "async"}, all},

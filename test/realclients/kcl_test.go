@@ -12,10 +12,9 @@ import (
 	"shardstream/test/proctest"
 )
 
-// TestKCL runs an application with three workers on a stream of eight shards while
-// records are put, shards are split and merged, and one worker is killed. Every
-// record must be processed. At the end the leases must show closed shards as ended,
-// and open ones as owned by a worker that runs.
+// TestKCL runs an application with three workers on a stream of eight shards while records are put,
+// shards are split and merged, and one worker is killed. Every record must be processed. At the end
+// the leases must show closed shards as ended, and open shards as owned by a running worker.
 func TestKCL(t *testing.T) {
 	const http2 = "CBOR, HTTP/2 (h2c)"
 	for _, c := range []struct{ module, version, retrieval, wire string }{

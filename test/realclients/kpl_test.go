@@ -10,9 +10,8 @@ import (
 	"shardstream/test/proctest"
 )
 
-// TestKPL puts records with the Kinesis Producer Library (KPL), which packs many
-// of them into one record of the stream, and reads them with the KCL, which unpacks
-// them.
+// TestKPL puts records with the Kinesis Producer Library (KPL), which aggregates them. The KCL must
+// read back each original record.
 func TestKPL(t *testing.T) {
 	r := trial(t, "KPL (Java, native)", "JSON, HTTP/1.1, TLS with our certificate verified",
 		"aggregated records, read back one by one with the KCL 2 over TLS")
@@ -44,7 +43,7 @@ func TestKPL(t *testing.T) {
 	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+d.endpoint, "STREAM="+stream, "RETRIEVAL=polling")
 	a.startWorker(t, "w1", "kcl2", env, trustStore(t, s.trust)...)
 	proctest.Eventually(t, func() error {
-		if n := len(a.processed()); n < count+1 { // Producer.java puts one more before the others
+		if n := len(a.processed()); n < count+1 { // Producer.java puts one extra record first
 			return fmt.Errorf("%d of %d records processed", n, count+1)
 		}
 		return a.alive()

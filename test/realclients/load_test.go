@@ -20,7 +20,7 @@ type load struct {
 	history *history.History
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
-	err     error // why it stopped early; may be read after wg.Wait
+	err     error // why the load stopped early; may be read after wg.Wait
 
 	mu    sync.Mutex
 	reads map[string]history.Read // the acknowledged records, by value
@@ -42,16 +42,14 @@ func (l *load) acknowledged(r history.Read) {
 	l.reads[r.Value] = r
 }
 
-// The load makes a PutRecords call with batchSize records every batchPause, which
-// is 200 records a second. The tests check that consumers miss nothing, not that
-// they are fast.
+// The load puts batchSize records and then waits batchPause: at most 200 records a second. The
+// tests check that consumers miss nothing, not that they are fast.
 const (
 	batchSize  = 40
 	batchPause = 200 * time.Millisecond
 )
 
-// startLoad starts putting records into a stream. The load stops at the end of the
-// test if not before.
+// startLoad starts a load that runs until stop is called or the test ends.
 func startLoad(t *testing.T, c *kinesis.Client, stream string) *load {
 	ctx, cancel := context.WithCancel(t.Context())
 	l := &load{history: history.New(), cancel: cancel, reads: map[string]history.Read{}}

@@ -61,7 +61,7 @@ func (w *lineWriter) Write(b []byte) (int, error) {
 // test/clients exit, and checks that the exit status is 0.
 func (p *process) finish(t *testing.T) {
 	t.Helper()
-	_ = p.stdin.Close() // fails only if the process has exited, and await checks how
+	_ = p.stdin.Close() // fails only if the process has exited, and await checks the status
 	p.await(t)
 }
 
@@ -79,8 +79,8 @@ const (
 	secretKey = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
 )
 
-// clientEnv returns environment variables for a client: those of this process
-// without the user's AWS settings, and the credentials that the server accepts.
+// clientEnv returns this process's environment, with the user's AWS settings replaced by
+// credentials that the server accepts.
 func clientEnv(more ...string) []string {
 	var env []string
 	for _, v := range os.Environ() {

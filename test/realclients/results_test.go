@@ -52,8 +52,8 @@ func (r *row) unavailable(t *testing.T, reason string) {
 	t.Skip("SKIPPED: " + reason)
 }
 
-// needs skips the test unless test/clients/install.sh has installed the component.
-// The script has written a file that says so, or why it failed.
+// needs skips the test unless test/clients/install.sh has installed the component. The script
+// writes COMPONENT.installed, or COMPONENT.missing with the reason.
 func (r *row) needs(t *testing.T, component string) {
 	t.Helper()
 	state := repository(".cache", "clients")
@@ -94,8 +94,7 @@ func (tb *table) publish() error {
 	return os.WriteFile(repository(".cache", "clients", "compatibility.md"), []byte(b.String()), 0o644)
 }
 
-// moduleVersion returns a function that finds out which version of a Go module the
-// consumers in test/clients/go use.
+// moduleVersion returns a function that reads a module's version from test/clients/go/go.mod.
 func moduleVersion(module string) func(*testing.T) string {
 	return func(t *testing.T) string {
 		t.Helper()
@@ -113,8 +112,7 @@ func moduleVersion(module string) func(*testing.T) string {
 	}
 }
 
-// packageVersion returns a function that finds out which version of an npm package
-// is installed in a folder of test/clients.
+// packageVersion returns a function that reads an npm package's version in test/clients/FOLDER.
 func packageVersion(folder, name string) func(*testing.T) string {
 	return func(t *testing.T) string {
 		t.Helper()
@@ -130,8 +128,7 @@ func packageVersion(folder, name string) func(*testing.T) string {
 	}
 }
 
-// pythonVersion returns a function that finds out which version of a Python package
-// the requirements.txt in a folder of test/clients names.
+// pythonVersion returns a function that reads a version from test/clients/FOLDER/requirements.txt.
 func pythonVersion(folder, name string) func(*testing.T) string {
 	return func(t *testing.T) string {
 		t.Helper()

@@ -14,8 +14,8 @@ import (
 	"shardstream/test/proctest"
 )
 
-// plainAndTLS calls f twice: with a server without TLS, and with one that has TLS.
-// env makes clients use the server and trust its certificate.
+// plainAndTLS calls f with a plain server and then with a TLS server. env makes clients use the
+// server and trust its certificate.
 func plainAndTLS(t *testing.T, f func(s *server, env []string)) {
 	t.Helper()
 	for _, args := range [][]string{nil, {"--tls"}} {
@@ -28,12 +28,11 @@ func plainAndTLS(t *testing.T, f func(s *server, env []string)) {
 	}
 }
 
-// TestScripts runs the scripts of test/clients that test/e2e runs too, here with
-// and without TLS against a server that verifies signatures. A script exits with
-// status 0 if its checks passed.
+// TestScripts runs boto3 and JavaScript scripts against a server that verifies signatures, with and
+// without TLS. A script exits with status 0 if its checks pass.
 func TestScripts(t *testing.T) {
 	python := repository(".cache", "venv", "bin", "python")
-	node, _ := exec.LookPath("node") // "" if there is none, and then os.Stat fails below
+	node, _ := exec.LookPath("node") // if node is missing, os.Stat fails below
 	for _, c := range []struct {
 		client, wire, exercised, program, script string
 		version                                  func(*testing.T) string
@@ -68,7 +67,6 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// TestAWSCLI makes calls with the AWS command line interface.
 func TestAWSCLI(t *testing.T) {
 	r := trial(t, "AWS CLI v1", "JSON, HTTP/1.1, plain and TLS", "create, wait, put, list, split, read back, delete")
 	cli := repository(".cache", "venv", "bin", "aws")
@@ -104,9 +102,8 @@ func TestAWSCLI(t *testing.T) {
 	})
 }
 
-// TestGoSDK puts records with the Go SDK and reads them by SubscribeToShard, over
-// HTTP/1.1, and over HTTP/2 with TLS. The other tests of this repository cover the
-// rest of this SDK.
+// TestGoSDK puts records with the Go SDK and reads them by SubscribeToShard, over HTTP/1.1, and
+// over HTTP/2 with TLS.
 func TestGoSDK(t *testing.T) {
 	r := trial(t, "Go SDK v2", "JSON, event stream, HTTP/1.1, and HTTP/2 with TLS", "putting records, SubscribeToShard, through a split")
 	r.version = buildVersion(t, "github.com/aws/aws-sdk-go-v2/service/kinesis")

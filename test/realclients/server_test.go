@@ -21,9 +21,8 @@ type server struct {
 	trust    string // the path of its certificate; "" without TLS
 }
 
-// startServer starts `shardstream dev` on free ports and waits until it accepts
-// requests. They must be signed with the credentials in clientEnv. Streams stay
-// CREATING or UPDATING for 100 ms.
+// startServer starts `shardstream dev` on free ports and waits until it accepts requests. Requests
+// must be signed with the credentials in clientEnv. Streams stay CREATING or UPDATING for 100 ms.
 func startServer(t *testing.T, args ...string) *server {
 	t.Helper()
 	keys := filepath.Join(t.TempDir(), "keys.yaml")
@@ -35,7 +34,6 @@ func startServer(t *testing.T, args ...string) *server {
 	return &server{endpoint: p.Banner(t, "endpoint"), trust: p.Banner(t, "trust")}
 }
 
-// client returns a client of the Go SDK for the server.
 func (s *server) client(t *testing.T) *kinesis.Client {
 	t.Helper()
 	options := kinesis.Options{

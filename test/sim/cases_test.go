@@ -22,8 +22,8 @@ func report(t *testing.T) {
 	}
 }
 
-// Replication must make progress even if messages take longer than the leader's
-// resend timeout.
+// TestSlowLinks checks that replication makes progress even if messages take longer than the
+// leader's resend timeout.
 func TestSlowLinks(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -57,9 +57,9 @@ func fence(n *node) *pb.Command {
 // only returns the node's only replica.
 func (n *node) only() *replica.Replica { return n.replicas[sortedKeys(n.replicas)[0]] }
 
-// A follower has a durable record that the next leader lacks. That leader
-// repeats the handshake while the follower's disk hangs. checkAck fails if the
-// follower acknowledges before its cut is durable.
+// TestAckWaitsForCut_I2 gives a follower a durable record that the next leader lacks. That leader
+// repeats the handshake while the follower's disk hangs. checkAck fails if the follower
+// acknowledges before its cut is durable.
 func TestAckWaitsForCut_I2(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -77,9 +77,8 @@ func TestAckWaitsForCut_I2(t *testing.T) {
 	}
 }
 
-// A new leader has a committed record above its high watermark. A replica
-// without that record must not join the in-sync set, although it has reached the
-// high watermark.
+// TestJoinWaitsForEpochStart_I9 elects a leader that has a committed record above its high watermark. A
+// replica without that record must not join the in-sync set, although it has reached the high watermark.
 func TestJoinWaitsForEpochStart_I9(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -101,8 +100,8 @@ func TestJoinWaitsForEpochStart_I9(t *testing.T) {
 	}
 }
 
-// The metadata adds a replica to the in-sync set, but the leader never learns
-// that. The leader must still wait for that replica before it commits.
+// TestNewcomerCountsFromItsProposal_I3 hides from the leader that its proposal added a replica to
+// the in-sync set. The leader must still wait for that replica before committing.
 func TestNewcomerCountsFromItsProposal_I3(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -140,9 +139,9 @@ func TestNewcomerCountsFromItsProposal_I3(t *testing.T) {
 	}
 }
 
-// A leader proposes a new in-sync replica and then stops receiving metadata. The
-// new replica is elected and commits records. checkReads fails if the previous
-// leader confirms reads with only its old in-sync set.
+// TestReadsOfACutOffLeader_I12 withholds metadata from a leader that proposes a new in-sync
+// replica. The new replica is elected and commits records. checkReads fails if the previous leader
+// confirms reads with only its old in-sync set.
 func TestReadsOfACutOffLeader_I12(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 4, Shards: 1})
@@ -187,10 +186,9 @@ func TestReadsOfACutOffLeader_I12(t *testing.T) {
 	}
 }
 
-// A leader stops receiving metadata, and its only in-sync follower is elected.
-// Only the previous leader can open a connection between the two. It must not
-// serve stale reads, even if it connects only after the follower's replica has
-// moved away.
+// TestReadsAfterASilentElection_I12 withholds metadata from a leader and elects its only in-sync
+// follower. Only the previous leader can open a connection between the two. The previous leader
+// must not serve stale reads, even if it connects only after the follower's replica has moved away.
 func TestReadsAfterASilentElection_I12(t *testing.T) {
 	for _, moved := range []bool{false, true} {
 		t.Run(fmt.Sprint("moved ", moved), func(t *testing.T) {
@@ -239,8 +237,8 @@ func TestReadsAfterASilentElection_I12(t *testing.T) {
 	}
 }
 
-// A leader stops receiving metadata. Its follower is reopened and elected, and
-// only the previous leader can open a connection between the two. The previous
+// TestReadsAfterAReopenedFollowerLeads_I12 withholds metadata from a leader, then reopens and
+// elects its follower. Only the previous leader can open a connection between the two. The previous
 // leader must not serve stale reads.
 func TestReadsAfterAReopenedFollowerLeads_I12(t *testing.T) {
 	defer report(t)
@@ -268,8 +266,8 @@ func TestReadsAfterAReopenedFollowerLeads_I12(t *testing.T) {
 	}
 }
 
-// An in-sync replica on a draining broker still counts towards min-in-sync. A
-// replica that was evicted for stalling must therefore not rejoin early.
+// TestBarredBesideADrainingMember checks that an in-sync replica on a draining broker still counts
+// towards min-in-sync. A replica that was evicted for stalling must therefore not rejoin early.
 func TestBarredBesideADrainingMember(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 4, Shards: 1})
@@ -288,8 +286,8 @@ func TestBarredBesideADrainingMember(t *testing.T) {
 	}
 }
 
-// Clients write to a shard while a reshard closes it. No record may land after
-// the shard's final offset.
+// TestSealingShardRefusesPuts_I21 writes to a shard while a reshard closes it. No record may land
+// after the shard's final offset.
 func TestSealingShardRefusesPuts_I21(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1, Reshards: 1})
@@ -306,8 +304,8 @@ func TestSealingShardRefusesPuts_I21(t *testing.T) {
 	}
 }
 
-// A broker closes a moved replica while the leader still sends it batches. The
-// leader must continue to commit.
+// TestClosedFollower closes a follower while the leader still sends it batches. The leader must
+// continue to commit.
 func TestClosedFollower(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -323,8 +321,8 @@ func TestClosedFollower(t *testing.T) {
 	}
 }
 
-// A broker reopens a follower after many handshakes. The leader must accept the
-// replies of the reopened follower.
+// TestReopenedFollower reopens a follower after many handshakes. The leader must accept the replies
+// of the reopened follower.
 func TestReopenedFollower(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -342,7 +340,7 @@ func TestReopenedFollower(t *testing.T) {
 	}
 }
 
-// A leader's process pauses while its followers' replies are in flight. The
+// TestPausedLeaderEvictsNobody pauses a leader while its followers' replies are in flight. The
 // leader must not evict those followers as stalled.
 func TestPausedLeaderEvictsNobody(t *testing.T) {
 	defer report(t)
@@ -360,8 +358,8 @@ func TestPausedLeaderEvictsNobody(t *testing.T) {
 	}
 }
 
-// A follower that min-in-sync requires has a full disk. Writes must resume soon
-// after the disk has space, however long it was full.
+// TestFullDiskAtMinInSync fills the disk of a follower that min-in-sync requires. Writes must
+// resume soon after the disk has space, however long it was full.
 func TestFullDiskAtMinInSync(t *testing.T) {
 	defer report(t)
 	for lasted := 20 * time.Second; lasted < 30*time.Second; lasted += time.Second {
@@ -379,9 +377,8 @@ func TestFullDiskAtMinInSync(t *testing.T) {
 	}
 }
 
-// An operator recovers a shard from a replica with a hole, which followers
-// cannot copy. The shard refuses puts, but a reshard closes it and its children
-// accept puts.
+// TestStrandedShard_I1 recovers a shard from a replica with a hole, which followers cannot copy.
+// The shard refuses puts, but a reshard closes it and its children accept puts.
 func TestStrandedShard_I1(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1, Reshards: 1})
@@ -443,7 +440,7 @@ func TestStrandedShard_I1(t *testing.T) {
 	}
 }
 
-// Followers must delete expired records even if the shard gets no more writes.
+// TestIdleShardExpiresEverywhere_I17 checks that followers of an idle shard delete expired records.
 func TestIdleShardExpiresEverywhere_I17(t *testing.T) {
 	defer report(t)
 	w := newWorld(1, Options{Nodes: 3, Shards: 1})
@@ -453,7 +450,7 @@ func TestIdleShardExpiresEverywhere_I17(t *testing.T) {
 		w.putAt(leader, leader.only(), func() {})
 	}
 	w.wait(time.Second)
-	w.nodes[2].disk.full = true // it refuses the next batch, and only expiry can free its disk
+	w.nodes[2].disk.full = true // the node refuses the next batch, and only expiry can free its disk
 	cutoff := w.nowMs()
 	w.putAt(leader, leader.only(), func() {})
 	w.wait(time.Second)
@@ -466,8 +463,8 @@ func TestIdleShardExpiresEverywhere_I17(t *testing.T) {
 	}
 }
 
-// newWorldWithEmptyFollower returns a world whose shard has got one put in each healStep. The
-// leader has none of them in memory, and the last node has just started with an empty disk.
+// newWorldWithEmptyFollower returns a world whose shard has received one put in each healStep. The
+// leader has none of the batches in memory, and the last node has just started with an empty disk.
 func newWorldWithEmptyFollower(puts int) (w *world, leader *node) {
 	w = newWorld(1, Options{Nodes: 3, Shards: 1})
 	w.wait(time.Second)
@@ -485,8 +482,8 @@ func newWorldWithEmptyFollower(puts int) (w *world, leader *node) {
 	return w, leader
 }
 
-// TestNewMemberLeavesTheCatchUpLane: a follower has caught up and joined, and other shards still
-// fill the catch-up lane. The next put must not wait for that lane.
+// TestNewMemberLeavesTheCatchUpLane blocks the catch-up lane after a follower has joined the
+// in-sync set. The next put must not wait for that lane.
 func TestNewMemberLeavesTheCatchUpLane(t *testing.T) {
 	defer report(t)
 	w, leader := newWorldWithEmptyFollower(3)
@@ -499,8 +496,8 @@ func TestNewMemberLeavesTheCatchUpLane(t *testing.T) {
 	}
 }
 
-// TestWaitingBatchesAreNotLost: a follower's batches wait long for the catch-up lane. When they
-// leave, the leader must not begin a new handshake, which can overtake them and make them void.
+// TestWaitingBatchesAreNotLost holds a follower's batches in the catch-up lane. When they leave,
+// the leader must not begin a new handshake, which could overtake and invalidate them.
 func TestWaitingBatchesAreNotLost(t *testing.T) {
 	defer report(t)
 	w, leader := newWorldWithEmptyFollower(3)
@@ -513,8 +510,8 @@ func TestWaitingBatchesAreNotLost(t *testing.T) {
 	}
 }
 
-// TestCatchUpWhileRecordsExpire_I17: a shard is older than its retention, so each read finds that
-// more records have expired. A new replica must still catch up, and readers must not see them.
+// TestCatchUpWhileRecordsExpire_I17 expires more records at each read. A new replica must still
+// catch up, and readers must not see expired records.
 func TestCatchUpWhileRecordsExpire_I17(t *testing.T) {
 	defer report(t)
 	const puts = 20
@@ -532,8 +529,8 @@ func TestCatchUpWhileRecordsExpire_I17(t *testing.T) {
 	}
 }
 
-// TestSlowerFollowerJoins: a follower's disk is a little slower than the others, and the puts
-// never pause. So the high watermark is ahead of each of its acknowledgements. It must still join.
+// TestSlowerFollowerJoins slows a follower's disk under constant puts, so that its acknowledgements
+// always trail the high watermark. The follower must still join the in-sync set.
 func TestSlowerFollowerJoins(t *testing.T) {
 	defer report(t)
 	w, leader := newWorldWithEmptyFollower(3)
@@ -548,8 +545,8 @@ func TestSlowerFollowerJoins(t *testing.T) {
 	}
 }
 
-// TestFullFollowersDoNotReplaceEachOther: both followers have all committed records, and refuse
-// the next batch. The in-sync set must stay as it is until either of them has room.
+// TestFullFollowersDoNotReplaceEachOther fills the disks of both followers. The in-sync set must
+// not keep changing, and the pending put must commit once either disk has room.
 func TestFullFollowersDoNotReplaceEachOther(t *testing.T) {
 	defer report(t)
 	for _, freed := range []int{1, 2} {

@@ -69,9 +69,8 @@ func (w *world) check() {
 	w.checkReads()
 }
 
-// checkReads checks leaders that do not know that they were replaced (I12). If
-// other nodes confirm such a leader, it must serve every record that was
-// committed before it asked them.
+// checkReads checks leaders that do not know that they were replaced (I12). If other nodes confirm
+// such a leader, that leader must serve every record that was committed before it asked them.
 func (w *world) checkReads() {
 	for _, n := range w.nodes {
 		for _, key := range sortedKeys(n.replicas) {
@@ -268,9 +267,8 @@ func (w *world) checkMetadata(before, after *metadata.State) {
 	}
 }
 
-// checkAck checks a follower's acknowledgement (I2). The follower's disk must
-// have all records before end. It must have no cut records, because a crash
-// would bring them back.
+// checkAck checks a follower's acknowledgement (I2). The follower's disk must have all records
+// before end. The disk must hold no cut records, because a crash would bring them back.
 func (n *node) checkAck(key stream.ReplicaKey, end stream.Offset) {
 	disk, mem := n.disk.durable[key], n.logs[key].mem
 	if disk.end() < end {
@@ -284,18 +282,17 @@ func (n *node) checkAck(key stream.ReplicaKey, end stream.Offset) {
 	}
 }
 
-// Shards with enough healthy replicas must accept writes within resumeWithin.
-// During the next restFor, each shard may cause restChanges commands on average.
+// Shards with enough healthy replicas must accept writes within resumeWithin. During the next
+// restFor, each shard may cause at most restChanges commands on average.
 const (
 	resumeWithin = 5 * time.Second
 	restFor      = 5 * time.Second
 	restChanges  = 5
 )
 
-// resume checks that all shards accept writes within resumeWithin. It first
-// breaks one link if the shards can tolerate that, and sometimes starts a
-// reshard. If restart is set, it also restarts a node on that link and checks
-// that the metadata stops changing.
+// resume checks that all open shards accept writes within resumeWithin. It first breaks one link if
+// the shards can tolerate that, and sometimes starts a reshard. If restart is set, it also restarts
+// a node on that link and checks the limit restChanges.
 func (w *world) resume(restart bool) {
 	if w.toleratesBrokenLink() {
 		i := w.rng.IntN(len(w.nodes))

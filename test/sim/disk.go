@@ -18,7 +18,7 @@ type disk struct {
 	hangs       int  // no sync completes before this step
 	full        bool // makes appends fail
 	slow        bool // settle syncs each write one step later
-	due         int  // writes of a slow disk that the next settle syncs
+	due         int  // number of writes that the next settle syncs on a slow disk
 }
 
 // content is one replica's log.

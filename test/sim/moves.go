@@ -177,7 +177,7 @@ func (w *world) newID() (id [16]byte) {
 	return id
 }
 
-// putAt sends a new request to a replica, and calls acked when it is acknowledged.
+// putAt sends a new request to a replica, and calls acked when the request is acknowledged.
 func (w *world) putAt(n *node, r *replica.Replica, acked func()) {
 	w.values++
 	q := &request{
@@ -424,8 +424,8 @@ func (w *world) moveLeader() {
 	}}}}})
 }
 
-// moveReplica adds a missing replica to a random shard, or else drops one of its
-// replicas.
+// moveReplica adds a missing replica to a random shard, or else drops a replica. It skips a shard
+// with fewer than two in-sync replicas.
 func (w *world) moveReplica() {
 	sh := w.anyShard()
 	if len(sh.InSync) < 2 || w.addReplica(sh) {

@@ -133,9 +133,9 @@ var allMutants = []mutant{
 	}},
 }
 
-// TestMutants checks that the simulation fails with each mutant. That takes many minutes.
-// Unless SHARDSTREAM_LONG is set, it runs two of them, and checks that the others still apply to
-// the code.
+// TestMutants checks that the simulation fails with each mutant. That takes many minutes. Unless
+// SHARDSTREAM_LONG is set, the test runs two mutants, and checks that the others still apply to the
+// code.
 func TestMutants(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MUTANT") != "" {
 		t.Skip("the code is a mutant already")

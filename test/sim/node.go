@@ -42,7 +42,7 @@ type node struct {
 	pushes      map[push]bool
 	answers     map[push]bool
 	ticking     map[stream.ReplicaKey]bool
-	confirmed   map[stream.NodeID]int // for each peer, the event at which its last answered ping was sent
+	confirmed   map[stream.NodeID]int // by peer: the send event of the last ping that the peer answered
 }
 
 // start starts a new process from the disk's durable state.
@@ -287,8 +287,7 @@ func (n *node) ping(to *node) {
 			}
 		}
 		back.frames = append(back.frames, func() {
-			// A real stream breaks if it loses a message, so ignore a reply after a
-			// loss.
+			// A real stream breaks if it loses a message, so ignore replies after a loss.
 			if n.life == life && there.openedAt == opened && max(there.lostAt, back.lostAt) < opened {
 				n.confirmed[to.id] = max(n.confirmed[to.id], sent)
 			}

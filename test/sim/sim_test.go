@@ -26,8 +26,7 @@ func options(seed uint64) Options {
 	return o
 }
 
-// TestSchedules runs a hundred schedules, thousands with
-// SHARDSTREAM_LONG=1, and any number with -runs.
+// TestSchedules runs 100 schedules, 20,000 with SHARDSTREAM_LONG=1, or the number in -runs.
 func TestSchedules(t *testing.T) {
 	runs := uint64(100)
 	if os.Getenv("SHARDSTREAM_LONG") != "" {

@@ -1,8 +1,7 @@
-// Package sim runs the real leader, follower and election code of a small
-// cluster in one goroutine. A seed controls the simulated network, disks and
-// clock. After every step, the simulation checks the invariants of
-// ARCHITECTURE.md. The real metadata state machine runs on an ideal raft log,
-// and each node sees its changes late.
+// Package sim runs the real leader, follower and election code of a small cluster in one goroutine.
+// A seed controls the simulated network, disks and clock. After every step, the simulation checks
+// the replication invariants of ARCHITECTURE.md. The real metadata state machine runs on an ideal
+// raft log, and each node sees its changes late.
 //
 // The simulation does not test raft, gRPC or the record log's files.
 package sim

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv("SHARDSTREAM_NETNS") == "" {
 		os.Exit(m.Run()) // all tests are skipped
 	}
-	os.Exit(proctest.Run(&program, m.Run, "CGO_ENABLED=0")) // Go's own resolver, as in the image
+	os.Exit(proctest.Run(&program, m.Run, "CGO_ENABLED=0")) // selects Go's own resolver, as in the image
 }
 
 func needsNamespaces(t *testing.T) {
@@ -42,8 +42,8 @@ func needsNamespaces(t *testing.T) {
 	}
 }
 
-// manifestContainer returns the arguments of the only container in a manifest, with the values of
-// variables, and the path of its readiness probe. It replaces the data directory.
+// manifestContainer returns the arguments and the readiness path of a manifest's first container.
+// In the arguments, it replaces each key of variables with its value.
 func manifestContainer(t *testing.T, file string, variables map[string]string) (args []string, readyPath string) {
 	t.Helper()
 	f, err := os.Open(filepath.Join("../../deploy/kubernetes", file))

@@ -24,15 +24,14 @@ import (
 	"shardstream/test/proctest"
 )
 
-// network has a switch and the namespaces that are connected to it. All addresses are in one /24,
-// which is used nowhere else.
+// network is a switch and the namespaces connected to it. All addresses are in one isolated /24.
 type network struct {
-	prefix string // of the namespaces' names
-	lan    string // "10.231.77."
+	prefix string // prefix of the namespace names
+	lan    string // first three octets of each address
 
 	mu    sync.Mutex
-	next  int               // last number of an address
-	hosts map[string]string // pod names by address; the content of DNS
+	next  int               // last octet of the newest address
+	hosts map[string]string // DNS names by address
 	all   []*namespace
 }
 
@@ -94,8 +93,8 @@ func (n *network) plug(t *testing.T, what string) *namespace {
 
 func (s *namespace) etc() string { return filepath.Join("/etc/netns", s.name) }
 
-// unplug removes a namespace and its address, so that nothing answers there any more. Its processes
-// must have ended. A second call does nothing.
+// unplug removes a namespace and its address, so that nothing answers there any more. The
+// namespace's processes must have ended. A second call does nothing.
 func (n *network) unplug(t *testing.T, s *namespace) {
 	t.Helper()
 	n.mu.Lock()
@@ -112,7 +111,7 @@ func (n *network) unplug(t *testing.T, s *namespace) {
 	_ = os.Remove("/etc/netns") // fails if other namespaces need it
 }
 
-// publish adds a pod of the Service to DNS. forget removes it.
+// publish adds a pod's address to the Service's DNS name.
 func (n *network) publish(t *testing.T, s *namespace) {
 	t.Helper()
 	n.mu.Lock()
@@ -129,8 +128,8 @@ func (n *network) forget(t *testing.T, s *namespace) {
 	n.tell(t)
 }
 
-// tell writes the content of DNS into the hosts files of all pods. It must not replace the files,
-// because they are mounted.
+// tell writes n.hosts into the hosts files of all pods. It must not replace the files, because they
+// are mounted.
 func (n *network) tell(t *testing.T) {
 	t.Helper()
 	n.mu.Lock()

@@ -18,17 +18,16 @@ import (
 	"shardstream/test/proctest"
 )
 
-// pod is a process and its namespace. When it starts again, it has a new namespace, and the same log
-// and disk.
+// pod is a process and its namespace. Each start gets a new namespace but keeps the log and disk.
 type pod struct {
-	name, file  string // such as "shardstream-broker-0", and its manifest
+	name, file  string // the pod's name, and its manifest in deploy/kubernetes
 	log, disk   string
 	readyPort   string
 	readyPath   string
 	net         *network
 	environment []string
 
-	at                *namespace // of the current run
+	at                *namespace // the namespace of the current run
 	*proctest.Process            // the current run
 }
 
@@ -54,8 +53,8 @@ func (p *pod) awaitReady(t *testing.T) {
 	p.AwaitReady(t, p.at.client(5*time.Second), "http://"+p.at.address+":"+p.readyPort+p.readyPath)
 }
 
-// stop deletes the pod like Kubernetes: it sends SIGTERM, and removes the address when the process has
-// ended. The process must end within the grace period.
+// stop deletes the pod like Kubernetes: it sends SIGTERM and removes the address after the process
+// exits. It returns how long the exit took, and enforces no grace period.
 func (p *pod) stop(t *testing.T) time.Duration {
 	t.Helper()
 	started := time.Now()
@@ -66,8 +65,8 @@ func (p *pod) stop(t *testing.T) time.Duration {
 	return took
 }
 
-// kill simulates the loss of the pod's machine. It disconnects the pod first, so that no other process
-// notices that its connections close.
+// kill simulates the loss of the pod's machine. It disconnects the pod first, so that peers do not
+// see the connections close.
 func (p *pod) kill(t *testing.T) {
 	t.Helper()
 	ip(t, "-n", p.at.name, "link", "set", "eth0", "down")
@@ -84,7 +83,7 @@ type cluster struct {
 	clients *namespace
 }
 
-// startCluster starts all pods at the same time.
+// startCluster starts all pods at once and waits until the cluster is healthy.
 func startCluster(t *testing.T) *cluster {
 	t.Helper()
 	needsNamespaces(t)
@@ -141,8 +140,7 @@ func (c *cluster) awaitHealthy(t *testing.T) {
 	})
 }
 
-// kinesis returns a client without retries. So it gets each error that the gateway could not avoid by
-// waiting.
+// kinesis returns a client without retries, so that the test sees every error of the gateway.
 func (c *cluster) kinesis() *kinesis.Client {
 	return proctest.Client("http://"+c.gateway.at.address+":4567", c.clients.client(proctest.MaxWait))
 }

@@ -16,9 +16,9 @@ const (
 	writers = 4
 )
 
-// TestStatefulSetLife loses a machine, whose pod then starts elsewhere. After that, an update replaces
-// all pods one after the other. Each pod comes back with another address and the same disk. No client
-// may get an error, and the history must have no violations.
+// TestStatefulSetLife loses a machine, whose pod then starts elsewhere. After that, an update
+// replaces the broker pods one after the other. Each pod comes back with another address and the
+// same disk. No client may get an error, and the history must have no violations.
 func TestStatefulSetLife(t *testing.T) {
 	c := startCluster(t)
 	proctest.CreateStream(t, c.kinesis(), stream, 12)
@@ -34,7 +34,7 @@ func TestStatefulSetLife(t *testing.T) {
 	c.awaitHealthy(t)
 	t.Logf("a machine is lost: %s", l.Phase())
 
-	// A StatefulSet begins with the highest number.
+	// A StatefulSet updates the pod with the highest ordinal first.
 	for _, p := range slices.Backward(c.brokers) {
 		took := p.stop(t)
 		started := time.Now()
@@ -47,8 +47,8 @@ func TestStatefulSetLife(t *testing.T) {
 	h.Verify(t, c.kinesis(), stream)
 }
 
-// TestAllPodsAtOnce kills all pods at the same time and starts them with new addresses. The brokers and
-// the gateway then know no valid address, and must find each other by the Service's name.
+// TestAllPodsAtOnce kills all broker pods at the same time and starts them with new addresses. The
+// brokers and the gateway then know no valid address, and must find each other by the Service's name.
 func TestAllPodsAtOnce(t *testing.T) {
 	c := startCluster(t)
 	proctest.CreateStream(t, c.kinesis(), stream, 6)

@@ -1,5 +1,5 @@
-// Package events prints what a consumer does, for the consumers written in Go.
-// The lines have the format that ../java/kcl/src/main/java/Worker.java describes.
+// Package events prints what a consumer does, for the consumers written in Go. The lines have the
+// format that ../../java/kcl/src/main/java/Worker.java describes.
 package events
 
 import (
@@ -25,13 +25,12 @@ func Ended(shard string) { say("ended %s\n", shard) }
 // Lost prints that the consumer stops reading a shard before its end.
 func Lost(shard string) { say("lost %s\n", shard) }
 
-// say prints under a lock, because several goroutines print and their lines must
-// not mix.
+// say prints under a lock, so that the lines of concurrent goroutines do not mix.
 func say(format string, args ...any) {
 	mu.Lock()
 	defer mu.Unlock()
 	fmt.Printf(format, args...)
 }
 
-// AwaitEnd waits until standard input is closed. The consumers exit then.
+// AwaitEnd waits until standard input is closed, which is the signal for a consumer to exit.
 func AwaitEnd() { _, _ = io.Copy(io.Discard, os.Stdin) } // a read error counts as closed

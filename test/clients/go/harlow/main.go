@@ -1,5 +1,5 @@
-// The program reads the stream STREAM from the server at ENDPOINT with
-// harlow/kinesis-consumer, a library that uses the AWS SDK for Go v1.
+// Command harlow reads the stream STREAM from the server at ENDPOINT with harlow/kinesis-consumer,
+// a library that uses the AWS SDK for Go v1.
 package main
 
 import (

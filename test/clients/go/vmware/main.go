@@ -1,6 +1,5 @@
-// The program is one worker of a consumer application built with
-// vmware-go-kcl-v2. It reads its settings from the same environment variables as
-// ../../java/kcl/src/main/java/Worker.java.
+// Command vmware is one worker of a consumer application built with vmware-go-kcl-v2. It reads its
+// settings from the same environment variables as ../../java/kcl/src/main/java/Worker.java.
 package main
 
 import (
@@ -38,7 +37,6 @@ type factory struct{}
 
 func (factory) CreateProcessor() interfaces.IRecordProcessor { return &processor{} }
 
-// processor processes the records of one shard.
 type processor struct{ shard string }
 
 func (p *processor) Initialize(in *interfaces.InitializationInput) {
@@ -63,8 +61,8 @@ func (p *processor) Shutdown(in *interfaces.ShutdownInput) {
 	}
 }
 
-// checkpoint saves how far the shard was processed, and returns whether that
-// worked. After a failure the next checkpoint covers the same records.
+// checkpoint saves how far the shard was processed, and reports whether it succeeded. After a
+// failure the next checkpoint covers the same records.
 func (p *processor) checkpoint(c interfaces.IRecordProcessorCheckpointer, number *string) bool {
 	err := c.Checkpoint(number)
 	if err != nil {

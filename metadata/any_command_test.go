@@ -69,7 +69,8 @@ func fillAny(r *rand.Rand, m protoreflect.Message, depth int) {
 	}
 }
 
-// A command that panics would crash every broker, and again at each restart.
+// TestNoCommandPanics applies random commands. A command that panics would crash every broker, and
+// would do so again at each restart.
 func TestNoCommandPanics(t *testing.T) {
 	op := (&pb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("op")
 	for seed := range uint64(3000) {

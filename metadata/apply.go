@@ -135,8 +135,8 @@ func DecodeCommand(data []byte) (*pb.Command, error) {
 	return c, nil
 }
 
-// hasUnknown reports whether a message, or one inside it, has a field that this
-// program does not know.
+// hasUnknown reports whether a message, or a nested message, has a field that this program does not
+// know.
 func hasUnknown(m protoreflect.Message) bool {
 	found := len(m.GetUnknown()) > 0
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {

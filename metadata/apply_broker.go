@@ -75,12 +75,12 @@ func (s *State) TooOld(node string, level uint32) string {
 	return fmt.Sprintf("broker %q runs an older release than this cluster needs since its update: start it with the release of the other brokers", node)
 }
 
-// registerBroker makes a broker live in a new incarnation. Every shard that the
-// previous process led gets a new epoch (I4). If the disk has changed since the
-// last registration, all the broker's replica ids become invalid (I8, I11).
+// registerBroker starts a broker's new incarnation. Every shard that the previous process led gets a
+// new epoch (I4). If the disk has changed since the last registration, all the broker's replica ids
+// become invalid (I8, I11).
 //
-// The metadata cannot distinguish a restart from a second running broker with
-// the same node id. The controller, which receives their beats, must do that.
+// The metadata cannot distinguish a restart from a second running broker with the same node id. The
+// controller tells them apart by their beats.
 func (d *draft) registerBroker(c *pb.RegisterBroker) *pb.CommandResult {
 	b := c.GetBroker()
 	if b.GetNodeId() == "" || b.GetDiskId() == "" {
@@ -150,10 +150,10 @@ func (d *draft) noteFrames(c *pb.NoteFrames) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// void removes a node's lost or damaged replicas from a shard. A replica that
-// the in-sync set needs for min-in-sync (I1) stays as LOST until another
-// replica replaces it. The node gets a replica with a new id (I8) at the same
-// position in the list, because the order decides elections.
+// void removes a node's lost or damaged replicas from a shard. A replica that the in-sync set needs
+// for min-in-sync (I1) stays as LOST until another replica replaces it. Unless the stream is being
+// deleted, the node gets a replica with a new id (I8) at the same position in the list, because the
+// order decides elections.
 func (d *draft) void(sh *pb.Shard, node string) {
 	if finished(sh) {
 		return
@@ -216,8 +216,7 @@ type place struct {
 
 func (d *draft) at(p place) *pb.Shard { return d.Shard(p.stream, p.shard) }
 
-// shardsOn returns the shards that have a replica on the node, in a
-// deterministic order.
+// shardsOn returns the shards that have a replica on the node, in a deterministic order.
 func (d *draft) shardsOn(node string) []place {
 	var found []place
 	d.each(func(e *entry) {

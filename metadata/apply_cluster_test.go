@@ -27,7 +27,7 @@ func TestFenceMovesEverythingInOneEntry(t *testing.T) {
 	if sh := w.s.Shard(followed, 0); sh.GetEpoch() != before.GetEpoch() || sh.GetVersion() != before.GetVersion()+1 {
 		t.Errorf("fencing a follower must keep the epoch and raise the version: %v", sh)
 	}
-	w.looks(alone, "a") // the shard is offline, and a stays in sync
+	w.looks(alone, "a") // the shard is offline, and broker a stays in sync
 	if b := w.s.Broker("a"); w.broker("a") != "FENCED 1" || b.GetChangedMs() != 7000 || b.GetReason() != "silent" {
 		t.Errorf("broker %v", b)
 	}
@@ -61,8 +61,7 @@ func TestFenceMovesEverythingInOneEntry(t *testing.T) {
 	}
 }
 
-// An offline shard keeps its in-sync set, so that any member can lead when it
-// returns.
+// TestOfflineKeepsItsMembers checks that fencing does not shrink an offline shard's in-sync set.
 func TestOfflineKeepsItsMembers(t *testing.T) {
 	w := newCluster(t, "a", "b", "c")
 	id := w.active("s", 1, "a", "b", "c")
@@ -101,8 +100,8 @@ func TestRegisterWithTheSameDisk(t *testing.T) {
 	}
 }
 
-// If a broker registers with a different or rolled-back disk, its replica ids
-// become invalid (I8, I11).
+// TestRegisterWithAnotherDisk checks that a different or rolled-back disk invalidates the broker's
+// replica ids (I8, I11).
 func TestRegisterWithAnotherDisk(t *testing.T) {
 	for name, c := range map[string]*pb.Command{
 		"another disk": rejoin("a", "empty", 0), "emptied": rejoin("a", "disk-a", 0),
@@ -145,7 +144,8 @@ func TestRegisterWithAnotherDisk(t *testing.T) {
 	}
 }
 
-// For a broker below FeatureIncarnation, the disk id alone identifies the disk.
+// TestRegisterAfterUpgrade checks that the disk id alone identifies the disk of a broker below
+// FeatureIncarnation.
 func TestRegisterAfterUpgrade(t *testing.T) {
 	w := newWorld(t, "a")
 	id := w.active("s", 1, "a")
@@ -269,8 +269,7 @@ func TestAlterInSync(t *testing.T) {
 	w.looks(id, "a* [b] [c] d")
 }
 
-// For a stream created on one broker, min-in-sync rises as soon as a second
-// replica is in sync.
+// TestMinInSyncRises adds replicas to a shard that started on one broker.
 func TestMinInSyncRises(t *testing.T) {
 	w := newCluster(t, "a", "b", "c")
 	id := w.active("s", 1, "a")
@@ -386,7 +385,6 @@ func TestAddAndDropReplicas(t *testing.T) {
 	}
 }
 
-// A broker that dies during CreateStream does not block the stream for ever.
 func TestCreateContinuesWithoutADeadBroker(t *testing.T) {
 	w := newCluster(t, "a", "b", "c", "d")
 	id := w.must(create("s", 1, "c", "a", "b")).GetStreamId()
@@ -430,7 +428,6 @@ func TestCreateContinuesWithoutADeadBroker(t *testing.T) {
 	}
 }
 
-// BenchmarkFence measures one FenceBroker command in a large cluster.
 func BenchmarkFence(b *testing.B) {
 	w := newCluster(b, "a", "b", "c", "d", "e", "f")
 	nodes := []string{"a", "b", "c", "d", "e", "f"}
@@ -446,8 +443,8 @@ func BenchmarkFence(b *testing.B) {
 	})
 }
 
-// A data directory restored from a backup has the right incarnation, but its
-// journal ends too early.
+// TestADiskFromAnEarlierTimeIsAnotherDisk_I8 simulates a data directory restored from a backup: the
+// incarnation is right, but the journal ends too early.
 func TestADiskFromAnEarlierTimeIsAnotherDisk_I8(t *testing.T) {
 	for _, c := range []struct {
 		frame uint64
@@ -485,8 +482,8 @@ func TestADiskFromAnEarlierTimeIsAnotherDisk_I8(t *testing.T) {
 	}
 }
 
-// Dropping a damaged member at min-in-sync replaces it with a new replica, but
-// only once all brokers have FeatureSwapDamaged.
+// TestDropDamagedMemberAtMinInSync checks that a new replica replaces the damaged member, but only
+// once all brokers have FeatureSwapDamaged.
 func TestDropDamagedMemberAtMinInSync(t *testing.T) {
 	w := newCluster(t, "a", "b")
 	id := w.active("s", 1, "a", "b")
@@ -524,7 +521,8 @@ func newUpdatedCluster(t *testing.T, nodes ...string) *world {
 	return w
 }
 
-// A damaged follower must not become electable while the leader has all records.
+// TestAcceptLossRefusesReplicatedShards_I2 checks that a damaged follower cannot become electable
+// while the leader has all records.
 func TestAcceptLossRefusesReplicatedShards_I2(t *testing.T) {
 	w := newUpdatedCluster(t, "a", "b")
 	id := w.active("s", 1, "a", "b")
@@ -532,8 +530,8 @@ func TestAcceptLossRefusesReplicatedShards_I2(t *testing.T) {
 	w.refuses(stream.WrongState, acceptLoss(&pb.LostRange{Replica: w.refs(id, "b")[0], Start: 0, End: 1}))
 }
 
-// If the leader is lost before a damaged replica's replacement has caught up,
-// an operator can still recover from the damaged replica.
+// TestRecoverShardFromASwappedCopy loses the leader before a damaged replica's replacement has
+// caught up, and then recovers from the damaged replica.
 func TestRecoverShardFromASwappedCopy(t *testing.T) {
 	w := newUpdatedCluster(t, "a", "b")
 	id := w.active("s", 1, "a", "b")
@@ -548,9 +546,7 @@ func TestRecoverShardFromASwappedCopy(t *testing.T) {
 	}
 }
 
-// Once all brokers have a feature level, an older broker cannot register,
-// because it would stop at the next command. Until then, both releases can
-// register.
+// TestOlderReleaseIsRefusedAfterTheUpdate checks the rule of State.TooOld.
 func TestOlderReleaseIsRefusedAfterTheUpdate(t *testing.T) {
 	w := newCluster(t)
 	register := func(node string, level uint32) *pb.Command {
@@ -562,7 +558,7 @@ func TestOlderReleaseIsRefusedAfterTheUpdate(t *testing.T) {
 	w.must(register("a", older))
 	w.must(register("b", older))
 	w.must(register("a", newer))
-	w.must(register("a", older)) // roll back the update of a
+	w.must(register("a", older)) // roll back broker a
 	w.must(register("a", newer))
 	w.must(register("b", newer))
 	for _, node := range []string{"a", "new"} {

@@ -66,8 +66,8 @@ func (d *draft) setDraining(old *pb.Broker, draining bool) {
 	d.putBroker(b)
 }
 
-// removeBroker sets a draining or fenced broker to GONE, unless it still holds
-// replicas. With Forget, it deletes a GONE broker from the list.
+// removeBroker sets a draining or fenced broker to GONE, unless the broker still holds replicas.
+// With Forget, removeBroker deletes a GONE broker from the list.
 func (d *draft) removeBroker(c *pb.RemoveBroker) *pb.CommandResult {
 	node := c.GetNodeId()
 	b := d.Broker(node)

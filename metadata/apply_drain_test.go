@@ -29,7 +29,7 @@ func TestDrain(t *testing.T) {
 	}
 	w.refuses(stream.WrongState, drain("b")) // a second drain would leave too few brokers
 	w.refuses(stream.NotFound, drain("x"))
-	w.looks(id, "a* b c") // a keeps leading until the controller moves the shard
+	w.looks(id, "a* b c") // broker a leads until the controller moves the shard
 	if got := w.items(add(placeOn(w.s.Shard(id, 0), "d"))); got != "NONE" {
 		t.Error(got)
 	}
@@ -84,7 +84,6 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// A fenced broker cannot take over replicas from a draining broker.
 func TestDrainCountsLivingBrokers(t *testing.T) {
 	w := newCluster(t, "a", "b", "c")
 	w.active("s", 1, "a", "b")

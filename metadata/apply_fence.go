@@ -33,8 +33,7 @@ func (d *draft) fenceBroker(c *pb.FenceBroker) *pb.CommandResult {
 // that writes do not wait for them. If the node is only a follower, the epoch
 // stays.
 //
-// An offline shard keeps its whole in-sync set, so that the first member to
-// return can lead.
+// An offline shard keeps its whole in-sync set, so that whichever member returns first can lead.
 func (d *draft) vacate(sh *pb.Shard, node string) {
 	led := replica(sh, sh.GetLeader()).GetNodeId() == node
 	switch {

@@ -67,10 +67,9 @@ func (d *draft) joins(r *pb.Replica, incarnation uint64) bool {
 	return d.MayJoin(r) && d.Broker(r.GetNodeId()).GetIncarnation() == incarnation
 }
 
-// MayJoin reports whether a replica may join its shard's in-sync set once it
-// has caught up. The replica must be on disk and undamaged, and its broker LIVE
-// or DRAINING. A shard needs a draining broker's replica until another replaces
-// it.
+// MayJoin reports whether a replica may join its shard's in-sync set once it has caught up. The
+// replica must be on disk and undamaged, and its broker LIVE or DRAINING. A shard needs a draining
+// broker's replica until a replacement is in sync.
 func (s *State) MayJoin(r *pb.Replica) bool {
 	switch s.Broker(r.GetNodeId()).GetState() {
 	case pb.BrokerState_BROKER_STATE_LIVE, pb.BrokerState_BROKER_STATE_DRAINING:

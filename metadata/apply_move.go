@@ -127,10 +127,9 @@ func (d *draft) dropReplicas(c *pb.DropReplicas) *pb.CommandResult {
 	return &pb.CommandResult{Items: items}
 }
 
-// dropReplica removes a replica unless that could lose records. It refuses to
-// drop the leader, the only replica, or a member that min-in-sync requires
-// (I1). From an offline shard it drops only empty replicas, because an operator
-// may need the others for a recovery.
+// dropReplica removes a replica unless that could lose records. It refuses to drop the leader, the
+// only replica, or a member that min-in-sync requires (I1). From an offline shard, it drops only
+// empty replicas, because an operator may need the others for a recovery.
 //
 // A damaged member at min-in-sync blocks writes, so dropReplica replaces it:
 // the member becomes LOST, and its node gets a new replica.

@@ -8,10 +8,9 @@ import (
 	"shardstream/stream"
 )
 
-// FeatureOnDemand is the feature level that adds the commands for on-demand
-// scaling, consumers, policies and settings. A broker stops at an unknown
-// command, so the raft leader proposes these only once all brokers have this
-// level.
+// FeatureOnDemand is the feature level that adds the commands for on-demand scaling, consumers,
+// policies and settings. A broker stops at an unknown command, so the raft leader proposes these
+// commands only once all brokers have this level.
 const FeatureOnDemand = 3
 
 // maxDemandPeaks limits the demand peaks per stream. withPeak drops the oldest.
@@ -87,8 +86,8 @@ func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResu
 	return plan, nil
 }
 
-// noteDemand records demand peaks of on-demand streams. It ignores streams that
-// were deleted or are no longer on demand.
+// noteDemand records demand peaks of on-demand streams. It ignores streams that were deleted or are
+// no longer in on-demand mode.
 func (d *draft) noteDemand(c *pb.NoteDemand) *pb.CommandResult {
 	for _, note := range c.GetNotes() {
 		s := d.Stream(note.GetStreamId())

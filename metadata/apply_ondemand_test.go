@@ -28,8 +28,6 @@ func list(id uint64, splits []uint32, merges ...[2]uint32) *pb.Reshard {
 	return c
 }
 
-// One reshard splits and merges several shards, and leaves the other shards
-// unchanged.
 func TestReshardList(t *testing.T) {
 	w := newCluster(t, "a")
 	id := w.onDemand("d", 6, "a")

@@ -22,10 +22,10 @@ func (d *draft) rebalance(c *pb.Rebalance) *pb.CommandResult {
 // recoverShard brings an offline shard back with one replica that an operator
 // chose.
 //
-// No other command leaves an in-sync set below min-in-sync. Min-in-sync itself
-// stays, so the leader acknowledges nothing before a second disk has it (I1).
-// All other replica ids become invalid. So no replica is cut below its high
-// watermark (I7), and an operator can still search them for lost records.
+// No other command leaves an in-sync set below min-in-sync. Min-in-sync itself stays, so the leader
+// acknowledges no record until enough replicas have it (I1). All other replica ids become invalid,
+// so no replica is cut below its high watermark (I7), and an operator can still search those
+// replicas for lost records.
 func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 	sh := d.Shard(c.GetStreamId(), c.GetShard())
 	if res := d.checkRecovery(sh, c); res != nil {

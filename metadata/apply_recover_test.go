@@ -57,7 +57,8 @@ func TestRecoverShard(t *testing.T) {
 	w.looks(id, "c* a [b?]")
 }
 
-// A replica that the metadata no longer lists may hold the most records.
+// TestRecoverShardFromADroppedReplica chooses a replica that the metadata no longer lists, because a
+// dropped replica may hold the most records.
 func TestRecoverShardFromADroppedReplica(t *testing.T) {
 	w, id := lostTwo(t)
 	sh := w.s.Shard(id, 0)

@@ -7,8 +7,8 @@ import (
 	"shardstream/stream"
 )
 
-// replicasCreated records that a node has created replicas on its disk. It
-// skips replicas that were dropped meanwhile.
+// replicasCreated records that a node has created replicas on its disk. It skips replicas that were
+// dropped in the meantime.
 func (d *draft) replicasCreated(c *pb.ReplicasCreated) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
@@ -93,8 +93,8 @@ func (d *draft) checkIncarnation(node string, incarnation uint64) *pb.CommandRes
 	return nil
 }
 
-// findReplica returns the shard and the replica's position in its list; nil if
-// the stream, the shard or the replica is gone.
+// findReplica returns the shard and the replica's index in Replicas. The shard is nil if the replica
+// no longer exists.
 func (d *draft) findReplica(ref *pb.ReplicaRef) (*pb.Shard, int) {
 	sh := d.Shard(ref.GetStreamId(), ref.GetShard())
 	for i, r := range sh.GetReplicas() {

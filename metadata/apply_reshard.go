@@ -8,7 +8,7 @@ import (
 	"shardstream/stream"
 )
 
-// maxShards is how many open shards UpdateShardCount can give a stream.
+// maxShards limits the open shards that UpdateShardCount or on-demand scaling can give a stream.
 const maxShards = 10_000
 
 // reshard starts a reshard by creating the children. The parents keep taking
@@ -55,7 +55,6 @@ func (d *draft) reshard(c *pb.Reshard) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId(), Current: current}
 }
 
-// recount updates the count of open shards for an entry that this draft owns.
 func (d *draft) recount(e *entry) {
 	d.open -= e.open
 	e.open = countOpen(e.stream, e.shards)
@@ -230,8 +229,8 @@ func (e *entry) isOpen(number uint32) *pb.CommandResult {
 		refuse(stream.Invalid, "%s has been split or merged already", stream.ShardName(number))))
 }
 
-// checkShardQuota refuses additional shards that would exceed the account's
-// quota.
+// checkShardQuota refuses additional shards that would exceed the account's quota. A quota of 0
+// means no limit.
 func (s *State) checkShardQuota(more uint64) *pb.CommandResult {
 	limit := uint64(s.cluster.GetLimits().GetShards())
 	if limit == 0 || uint64(s.open)+more <= limit {

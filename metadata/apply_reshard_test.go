@@ -74,8 +74,6 @@ func TestSplit(t *testing.T) {
 	}
 }
 
-// The parents stay open while a child has no leader, because puts would have to
-// wait for that child.
 func TestSealWaitsForEachChild(t *testing.T) {
 	w := newCluster(t, "a", "b")
 	id := w.active("s", 1, "a")
@@ -94,8 +92,7 @@ func TestSealWaitsForEachChild(t *testing.T) {
 	w.must(sealParents(id))
 }
 
-// Only the current leader can seal a shard, and only with the current epoch and
-// version.
+// TestSealIsACompareAndSet checks that a seal needs the current leader, epoch and version.
 func TestSealIsACompareAndSet(t *testing.T) {
 	w := newCluster(t, "a", "b", "c")
 	id := w.active("s", 2, "a", "b", "c")
@@ -166,8 +163,8 @@ func TestSealIsACompareAndSet(t *testing.T) {
 	w.refuses(stream.WrongState, sealParents(id))
 }
 
-// Sequence numbers begin with the shard's creation second. Children created in
-// the same second as their parent could sort before it.
+// TestChildrenOfAYoungShard checks that children start in a later second than their parent.
+// Otherwise their sequence numbers could sort before the parent's.
 func TestChildrenOfAYoungShard(t *testing.T) {
 	w := newCluster(t, "a")
 	w.now = 5400
@@ -279,7 +276,7 @@ func TestUpdateShardCountLimit(t *testing.T) {
 	}
 }
 
-// The expected shard counts are those that users have observed on AWS.
+// TestUpdateShardCount expects the shard counts that users have observed on AWS.
 func TestUpdateShardCount(t *testing.T) {
 	for _, test := range []struct{ from, to, all int }{
 		{1, 2, 3}, {2, 4, 6}, {4, 5, 15}, {10, 13, 37}, {4, 2, 6}, {5, 3, 7}, {2, 1, 3}, {3, 2, 4}, {8, 5, 11}, {7, 14, 21},

@@ -7,7 +7,6 @@ import (
 	"shardstream/stream"
 )
 
-// resharding returns the stream's entry if a reshard is under way.
 func (d *draft) resharding(id uint64) (*entry, *pb.CommandResult) {
 	e := d.entry(id)
 	switch {
@@ -44,9 +43,8 @@ func (d *draft) sealParents(c *pb.SealParents) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: c.GetStreamId()}
 }
 
-// SealWaitsFor returns a message that explains why the parents of the stream's
-// reshard cannot be sealed yet. It returns "" if they can, or if no reshard
-// runs.
+// SealWaitsFor returns a message that explains why the parents of the stream's reshard cannot be
+// sealed yet. It returns "" if they can, or if no reshard is in progress.
 func (s *State) SealWaitsFor(id uint64) string {
 	if e := s.entry(id); e != nil {
 		return sealWaitsFor(e)
@@ -123,10 +121,9 @@ func (d *draft) seal(node string, c *pb.Seal) stream.Kind {
 // later. So each hash key has exactly one open shard in every millisecond.
 // Passing shards get a millisecond of their own.
 //
-// Children start in a later second than their parents, because sequence numbers
-// begin with that second and must increase across the reshard. The children's
-// start can therefore be in the future: if the parents are young, or were
-// created while the cluster's time was ahead.
+// Children start in a later second than their parents, because sequence numbers begin with that
+// second and must increase across the reshard. The children's start can therefore be in the future
+// if the parents are young, or were created while the cluster's time was ahead.
 func (d *draft) endReshard(id uint64) {
 	e, res := d.resharding(id)
 	if res != nil {
@@ -144,7 +141,7 @@ func (d *draft) endReshard(id uint64) {
 	}
 	// The shards that this reshard created are last in the list.
 	first := len(e.shards) - len(re.GetChildren()) - len(re.GetPassing())
-	created := make(map[uint32]int64) // creation times of the new shards
+	created := make(map[uint32]int64) // Unix ms, by shard number
 	closed := make(map[uint32]int64)
 	for _, sh := range e.shards[first:] {
 		at := opened
@@ -215,8 +212,8 @@ func (d *draft) expireShard(s *pb.Stream, number uint32) stream.Kind {
 	return 0
 }
 
-// IsExpired reports whether a shard is closed and all of its records have expired
-// at the given time of the cluster.
+// IsExpired reports whether a shard is closed and all of its records have expired at nowMs, in the
+// cluster's time.
 func IsExpired(c *pb.ClusterInfo, s *pb.Stream, sh *pb.Shard, nowMs int64) bool {
 	return sh.GetState() == pb.ShardState_SHARD_STATE_CLOSED && sh.GetClosedMs() < ExpiredBefore(c, s, nowMs)
 }

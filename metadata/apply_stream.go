@@ -109,8 +109,6 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 	return nil
 }
 
-// checkOnDemand refuses another on-demand stream if the account is at its
-// limit.
 func (d *draft) checkOnDemand() *pb.CommandResult {
 	limit := d.cluster.GetLimits().GetOnDemandStreams()
 	if limit == 0 {
@@ -134,7 +132,6 @@ func (s *State) countStreams(is func(*pb.Stream) bool) (n uint64) {
 	return n
 }
 
-// limited returns the refusal for a count that has reached its limit.
 func limited(why pb.Refusal, current uint64, limit uint32, what string) *pb.CommandResult {
 	return figures(because(why, refuse(stream.LimitExceeded, "%d %s, the limit is %d", current, what, limit)), current, uint64(limit))
 }

@@ -11,13 +11,13 @@ import (
 	"shardstream/stream"
 )
 
-// world is a state with the clock and index that the next command gets.
+// world applies commands to a state, and supplies their times and raft indexes.
 type world struct {
 	tb    testing.TB
 	s     *State
 	index uint64
 	now   int64
-	jumps bool // the time may jump
+	jumps bool // sets TimeMayJump on each command
 }
 
 // newWorld returns an initialised cluster at time 1000 with the given live
@@ -349,8 +349,7 @@ func TestTags(t *testing.T) {
 	}
 }
 
-// A restarted process never resumes an epoch (I4). Another member takes over,
-// or the process leads in a new epoch.
+// TestRegisterRaisesEpochs checks that a restarted broker never resumes leading an old epoch (I4).
 func TestRegisterRaisesEpochs(t *testing.T) {
 	w := newWorld(t, "a", "b")
 	id := w.active("s", 2, "a", "b")
@@ -450,8 +449,7 @@ func TestStreamsByName(t *testing.T) {
 	}
 }
 
-// The copy functions list their fields by hand. They would silently drop a
-// field that is added to a message later.
+// TestCopiesKeepAllFields catches a new protobuf field that the hand-written copies would drop.
 func TestCopiesKeepAllFields(t *testing.T) {
 	sh, st := new(pb.Shard), new(pb.Stream)
 	fill(sh.ProtoReflect())

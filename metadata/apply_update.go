@@ -9,8 +9,8 @@ import (
 
 const (
 	dayMs = 24 * 3600 * 1000
-	// notedChanges is how many changes of one kind a stream remembers. It must
-	// exceed every daily limit.
+	// notedChanges is how many changes of one kind a stream remembers. noteChange cannot enforce a
+	// higher daily limit.
 	notedChanges = 32
 	// maxDataKeys limits the data keys of a stream. A key stays until its records
 	// have expired, so starting encryption ten times a day can reach the limit in
@@ -72,8 +72,8 @@ func (d *draft) updateStream(c *pb.UpdateStream) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
-// beginUpdate sets a stream to UPDATING if until is in the future. The stream
-// must come from editStream.
+// beginUpdate sets a stream to UPDATING if until (Unix ms) is in the future. The stream must come
+// from editStream.
 func (d *draft) beginUpdate(s *pb.Stream, until int64) {
 	if until > d.now {
 		s.Status, s.TransitionAfterMs = pb.StreamStatus_STREAM_STATUS_UPDATING, until
@@ -202,9 +202,8 @@ func (d *draft) retireKeys(s *pb.Stream) []*pb.DataKey {
 	return kept
 }
 
-// noteChange returns the times of the last 24 hours, with the current time
-// appended. It refuses if their number has already reached limit. A limit of 0
-// means no limit.
+// noteChange returns the times (Unix ms) that lie within the last 24 hours, plus the current time.
+// It refuses if there are already limit such times. A limit of 0 means no limit.
 func (d *draft) noteChange(times []int64, limit uint32) ([]int64, *pb.CommandResult) {
 	var recent []int64
 	for _, t := range times {
@@ -236,7 +235,6 @@ func (d *draft) setCommitment(c *pb.SetCommitment) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// CommitmentInForce reports whether the account's commitment applies at nowMs.
 func CommitmentInForce(c *pb.ClusterInfo, nowMs int64) bool {
 	m := c.GetCommitment()
 	return m.GetEnabled() || nowMs < m.GetEndedMs()

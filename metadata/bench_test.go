@@ -5,7 +5,6 @@ import (
 	"testing"
 )
 
-// BenchmarkApplyAmong10kStreams measures one change among 10,000 small streams.
 func BenchmarkApplyAmong10kStreams(b *testing.B) {
 	w := newWorld(b, "a")
 	for i := range 10_000 {

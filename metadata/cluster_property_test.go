@@ -6,8 +6,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// drawClusterCommand returns a random command about brokers and replicas. Most
-// commands are valid for s.
+// drawClusterCommand returns a random command about brokers and replicas. The command may be invalid
+// for s.
 func drawClusterCommand(t *rapid.T, s *State, node string, id uint64, incarnation func(string) uint64) *pb.Command {
 	sh := s.Shard(id, 0)
 	version := sh.GetVersion()

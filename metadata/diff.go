@@ -58,8 +58,7 @@ func (d *differ) next() {
 
 func (d *differ) event() *pb.MetadataEvent { return d.events[len(d.events)-1] }
 
-// room returns an event with room for size more bytes, starting a new event if
-// necessary.
+// room returns an event with room for size more bytes. An item above eventSize gets its own event.
 func (d *differ) room(size int) *pb.MetadataEvent {
 	if d.size > 0 && d.size+size > eventSize {
 		d.next()

@@ -30,7 +30,6 @@ func newDraft(s *State, index uint64, c *pb.Command) *draft {
 	return d
 }
 
-// finish returns the new state, with the cluster's time after the command.
 func (d *draft) finish() *State {
 	if d.cluster.GetNowMs() != d.now {
 		d.editCluster().NowMs = d.now
@@ -77,7 +76,6 @@ func (d *draft) editShard(id uint64, number uint32) *pb.Shard {
 	return sh
 }
 
-// edit returns this draft's own copy of an entry.
 func (d *draft) edit(e *entry) *entry {
 	id := e.stream.GetId()
 	if own := d.edited[id]; own != nil {
@@ -103,7 +101,6 @@ func (d *draft) put(e *entry) {
 	d.edited[id] = e
 }
 
-// remove forgets a stream and its shards and frees its name.
 func (d *draft) remove(id uint64) {
 	b := d.ownBucket(id)
 	if i, ok := b.find(id); ok {

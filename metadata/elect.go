@@ -39,9 +39,8 @@ func (d *draft) candidate(sh *pb.Shard) uint64 {
 	return best
 }
 
-// elect makes the candidate the shard's leader, or takes the shard offline if
-// there is no candidate. Both start a new epoch (I4). The shard must come from
-// editShard.
+// elect makes the candidate the shard's leader, or takes the shard offline if there is no candidate.
+// Either way, a new epoch starts (I4). The shard must come from editShard.
 func (d *draft) elect(sh *pb.Shard) {
 	sh.Leader = d.candidate(sh)
 	sh.Epoch++
@@ -61,9 +60,9 @@ func finished(sh *pb.Shard) bool {
 	return sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED || sh.GetReplicationFactor() == 0 && len(sh.GetReplicas()) == 0
 }
 
-// form gives a new shard its in-sync set and leader once all its replicas are
-// on disk. All replicas are empty, so all are in sync. With an earlier in-sync
-// set, a replica that was never created would look like a lost replica.
+// form gives a new shard its in-sync set and leader once all its replicas are on disk. The replicas
+// are empty, so none needs to catch up. If the in-sync set existed earlier, a replica that was never
+// created would look like a lost replica.
 func (d *draft) form(sh *pb.Shard) {
 	if IsFormed(sh) || len(sh.GetReplicas()) == 0 {
 		return

@@ -65,8 +65,7 @@ func replicaIndex(sh *pb.Shard, id uint64) int {
 	return slices.IndexFunc(sh.GetReplicas(), func(r *pb.Replica) bool { return r.GetId() == id })
 }
 
-// ReplicaOn returns the shard's replica on a node, nil if there is none or its disk is
-// lost.
+// ReplicaOn returns the shard's replica on a node, or nil. It skips LOST replicas.
 func ReplicaOn(sh *pb.Shard, node stream.NodeID) *pb.Replica {
 	for _, r := range sh.GetReplicas() {
 		if r.GetNodeId() == string(node) && r.GetState() != pb.ReplicaState_REPLICA_STATE_LOST {

@@ -179,8 +179,8 @@ func drawReshard(t *rapid.T, s *State, node string, id uint64) *pb.Command {
 	return undrain(node)
 }
 
-// drawList returns a random reshard of an on-demand stream: each open shard is
-// split, merged with the next one, or left alone.
+// drawList returns a random reshard of an on-demand stream: each open shard is split, merged with
+// its neighbour, or left alone.
 func drawList(t *rapid.T, s *State, id uint64) *pb.Reshard {
 	c := list(id, nil)
 	open := openPieces(s.Shards(id))
@@ -198,8 +198,8 @@ func drawList(t *rapid.T, s *State, id uint64) *pb.Reshard {
 	return c
 }
 
-// The test reshards a stream while brokers die, return and drain. Every reshard
-// must finish, and the shards must cover the hash space at every step.
+// TestReshardProperties reshards a stream while brokers die, return and drain. Every reshard must
+// finish, and the shards must cover the hash space at every step.
 func TestReshardProperties(tb *testing.T) {
 	done := 0
 	rapid.Check(tb, func(t *rapid.T) {

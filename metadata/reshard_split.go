@@ -8,7 +8,7 @@ import (
 	"shardstream/stream"
 )
 
-// piece is a shard that a reshard creates or closes.
+// piece is an open or new shard in the plan of a reshard.
 type piece struct {
 	number  uint32
 	keys    stream.HashRange
@@ -24,13 +24,12 @@ type rescaling struct {
 	made []*piece // sorted by number
 }
 
-// rescale returns the pieces that turn the open shards into target shards, as
-// AWS does. To scale up, it splits every shard in the middle and then merges
-// neighbours. To scale down, it only merges neighbours. It merges the narrowest
-// pairs first, and never the two halves of one shard.
+// rescale returns the pieces that turn the open shards into the target number of shards, as AWS
+// does. To scale up, it splits every shard in the middle and then merges neighbours. To scale down,
+// it only merges neighbours. It merges the narrowest pairs first, and never the two halves of one
+// shard.
 //
-// open must be sorted by hash range. target must be between half and double of
-// len(open).
+// open must be sorted by hash range. target must be between half and twice len(open).
 func rescale(open []*piece, next uint32, target int) []*piece {
 	r := rescaling{next: next}
 	var pairs [][2]*piece

@@ -82,7 +82,6 @@ func (w *world) sealOne(id uint64, n uint32) {
 	}
 }
 
-// resharded runs a reshard to completion.
 func (w *world) resharded(c *pb.Reshard, nodes ...string) {
 	w.tb.Helper()
 	w.must(w.placed(c, nodes...))

@@ -8,7 +8,7 @@ import (
 	"shardstream/stream"
 )
 
-// Stream is a stream with its shards and routes. It never changes.
+// Stream is a stream in a View, with its shards and routes. It is immutable.
 type Stream struct {
 	*pb.Stream
 	Shards    []*pb.Shard // indexed by number; includes expired shards
@@ -29,7 +29,6 @@ type Route struct {
 	Sealing bool
 }
 
-// index computes the fields that follow from the shards.
 func (v *Stream) index() {
 	for _, s := range v.Shards {
 		switch s.State {
@@ -62,7 +61,6 @@ func (v *Stream) IsSame(other *Stream) bool {
 	return other != nil && other.Id == v.Id && other.Name == v.Name && other.CreatedMs == v.CreatedMs
 }
 
-// Shard returns the shard with the given number, or nil.
 func (v *Stream) Shard(number uint32) *pb.Shard {
 	if int(number) >= len(v.Shards) {
 		return nil
@@ -70,8 +68,7 @@ func (v *Stream) Shard(number uint32) *pb.Shard {
 	return v.Shards[number]
 }
 
-// Route returns the open or sealing shard that has the hash key, nil if there is none at
-// the moment.
+// Route returns the open or sealing shard whose range contains k, or nil.
 func (v *Stream) Route(k stream.HashKey) *Route {
 	i := sort.Search(len(v.Routes), func(i int) bool { return k.Less(v.Routes[i].start) }) - 1
 	if i < 0 || HashRange(v.Routes[i].Shard).End.Less(k) {
@@ -80,20 +77,18 @@ func (v *Stream) Route(k stream.HashKey) *Route {
 	return &v.Routes[i]
 }
 
-// Settled reports whether every hash key has an open shard, and no shard was closed since
-// the given time, Unix ms.
+// Settled reports whether every hash key has an open shard, and no shard was closed at or after
+// since (Unix ms).
 func (v *Stream) Settled(since int64) bool { return v.whole && v.ClosedMs < since }
 
-// OpenShards returns the number of open shards as lists show it. Lists hide a reshard until
-// it is complete.
+// OpenShards returns the number of open shards that clients see. During a reshard, the parents count
+// and the children do not.
 func (v *Stream) OpenShards() int { return len(v.Routes) }
 
-// ARN returns the stream's ARN for a client's region.
 func (v *Stream) ARN(region, account string) string {
 	return "arn:aws:kinesis:" + region + ":" + account + ":stream/" + v.Name
 }
 
-// FindDataKey returns a data key of the stream, nil if this metadata does not have it.
 func (v *Stream) FindDataKey(id uint32) *pb.DataKey {
 	for _, k := range v.DataKeys {
 		if k.Id == id {
@@ -103,7 +98,6 @@ func (v *Stream) FindDataKey(id uint32) *pb.DataKey {
 	return nil
 }
 
-// Consumer returns the consumer that a reference names, nil if there is none.
 func (v *Stream) Consumer(ref *pb.ConsumerRef) *pb.Consumer {
 	for _, c := range v.Consumers {
 		if isConsumer(c, ref) {

@@ -96,7 +96,6 @@ func drawSetting(t *rapid.T, s *State, id uint64) *pb.Command {
 	return update(&pb.UpdateStream{StreamId: id, TransitionAfterMs: after, Change: &pb.UpdateStream_SetWarm{SetWarm: &pb.SetWarm{Mibps: 5}}})
 }
 
-// checkSettings checks the invariants of a stream's consumers and data keys.
 func checkSettings(t *rapid.T, st *pb.Stream) {
 	names := make(map[string]bool)
 	for _, c := range st.GetConsumers() {
@@ -248,8 +247,8 @@ func TestModesAndWarmThroughput(t *testing.T) {
 	w.must(setMode(id, onDemand, 2))
 }
 
-// A commitment lasts at least a day. Until then, the account can cancel a
-// requested end.
+// TestCommitment checks that a commitment lasts at least a day, and that the account can cancel a
+// pending end.
 func TestCommitment(t *testing.T) {
 	w := newWorld(t, "a")
 	w.must(commit(false)) // no change
@@ -275,7 +274,6 @@ func TestCommitment(t *testing.T) {
 	}
 }
 
-// A stream keeps each data key as long as records need it.
 func TestDataKeys(t *testing.T) {
 	w := newWorld(t, "a")
 	id := w.active("s", 1, "a")
@@ -307,8 +305,6 @@ func TestDataKeys(t *testing.T) {
 	}
 }
 
-// A stream has at most maxDataKeys keys. Keys of expired records make room for
-// new keys.
 func TestDataKeysAreBounded(t *testing.T) {
 	w := newWorld(t, "a")
 	id := w.active("s", 1, "a")
@@ -362,8 +358,7 @@ func TestCopyConsumer(t *testing.T) {
 	}
 }
 
-// Consumers, tags and policies together must stay within maxStreamBytes, so
-// that the stream fits in one event of Diff.
+// TestStreamIsBounded checks that consumers, tags and policies all count towards maxStreamBytes.
 func TestStreamIsBounded(t *testing.T) {
 	w := newWorld(t, "a")
 	id := w.active("s", 1, "a")
@@ -400,7 +395,6 @@ func TestStreamIsBounded(t *testing.T) {
 	}
 }
 
-// streamSize must not underestimate a stream that has all fields set.
 func TestStreamSizeIsEnough(t *testing.T) {
 	s := new(pb.Stream)
 	fill(s.ProtoReflect())

@@ -7,7 +7,6 @@ import (
 	"shardstream/stream"
 )
 
-// HashRange returns the hash keys of a shard.
 func HashRange(s *pb.Shard) stream.HashRange {
 	r := s.GetRange()
 	return stream.HashRange{
@@ -16,12 +15,11 @@ func HashRange(s *pb.Shard) stream.HashRange {
 	}
 }
 
-// NewHashRange converts a hash range to its protobuf form.
 func NewHashRange(r stream.HashRange) *pb.HashRange {
 	return &pb.HashRange{StartHi: r.Start.Hi, StartLo: r.Start.Lo, EndHi: r.End.Hi, EndLo: r.End.Lo}
 }
 
-// LeaderNode returns the node of the shard's leader, "" while the shard is offline.
+// LeaderNode returns the node of the shard's leader, or "" while the shard is offline.
 func LeaderNode(s *pb.Shard) string {
 	for _, r := range s.GetReplicas() {
 		if r.Id == s.Leader {
@@ -31,8 +29,8 @@ func LeaderNode(s *pb.Shard) string {
 	return ""
 }
 
-// IsFormed reports whether all initial replicas of a shard have been created on
-// their disks. A shard that is not formed yet has never had a record.
+// IsFormed reports whether a shard has an in-sync set. A shard gets the set once all its initial
+// replicas are on disk, and loses the set when it expires. Only formed shards hold records.
 func IsFormed(s *pb.Shard) bool { return len(s.GetInSync()) > 0 }
 
 // IsListed reports whether clients can see a shard, which must be neither
@@ -42,7 +40,8 @@ func IsListed(s *pb.Shard) bool {
 	return s.State != pb.ShardState_SHARD_STATE_CREATING && s.State != pb.ShardState_SHARD_STATE_EXPIRED
 }
 
-// CreatedSecond returns the creation time that the shard's sequence numbers contain, Unix s.
+// CreatedSecond returns the creation time that the shard's sequence numbers contain, in Unix
+// seconds.
 func CreatedSecond(s *pb.Shard) int64 { return s.CreatedMs / 1000 }
 
 // LiveInSync returns how many in-sync replicas of a shard can confirm records now: their
@@ -56,7 +55,7 @@ func LiveInSync(s *pb.Shard, live map[string]bool) (n int) {
 	return n
 }
 
-// IsUnderReplicated reports whether fewer replicas than wanted are in sync and live.
+// IsUnderReplicated reports whether LiveInSync is below the shard's replication factor.
 func IsUnderReplicated(s *pb.Shard, live map[string]bool) bool {
 	return LiveInSync(s, live) < int(s.ReplicationFactor)
 }

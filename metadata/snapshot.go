@@ -27,13 +27,12 @@ import (
 //	end             the numbers of brokers, streams and shards
 //	CRC32C          4 bytes, big-endian, over all previous bytes
 //
-// The same state always gives the same bytes.
+// The same state always produces the same bytes.
 
 const maxChunk = 16 << 20 // bytes; must exceed maxStreamBytes
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// WriteSnapshot writes the state to w.
 func (s *State) WriteSnapshot(w io.Writer) error {
 	sum := crc32.New(castagnoli)
 	buffered := bufio.NewWriterSize(io.MultiWriter(w, sum), 64<<10)

@@ -114,8 +114,7 @@ func FuzzReadSnapshot(f *testing.F) {
 	})
 }
 
-// For any bytes in the raft log, either DecodeCommand fails or Apply is
-// deterministic.
+// FuzzCommand checks that for any bytes, either DecodeCommand fails or Apply is deterministic.
 func FuzzCommand(f *testing.F) {
 	for _, c := range []*pb.Command{
 		initCmd(nil), register("a", "d"), create("x", 2, "a"), created("a", 1), activate(2), deleteName("s", 1), remove(1),
@@ -152,8 +151,7 @@ func FuzzCommand(f *testing.F) {
 	})
 }
 
-// A snapshot from the single-node release still restores, and its CREATING
-// stream can become ACTIVE.
+// TestSnapshotOfSingleNodeRestores reads a snapshot that the single-node release wrote.
 func TestSnapshotOfSingleNodeRestores(t *testing.T) {
 	data, err := os.ReadFile("testdata/single-node.snapshot")
 	if err != nil {
@@ -178,8 +176,7 @@ func TestSnapshotOfSingleNodeRestores(t *testing.T) {
 	w.must(activate(id))
 }
 
-// A snapshot from the release before resharding still restores, and its streams
-// can be resharded.
+// TestSnapshotOfClusterRestores reads a snapshot from the release before resharding.
 func TestSnapshotOfClusterRestores(t *testing.T) {
 	data, err := os.ReadFile("testdata/cluster.snapshot")
 	if err != nil {

@@ -2,12 +2,10 @@
 // immutable value: State, the commands that change it, its snapshots, and the
 // differences between two states.
 //
-// Gateways and commands follow the differences with a View. Functions such as
-// LeaderNode answer questions about one shard, for brokers, gateways and
-// commands alike.
+// Gateways and CLI commands apply the differences to a View.
 //
-// The package does no I/O and reads no clock, so every node that applies the
-// same commands has the same metadata.
+// The package opens no files and reads no clock, so every node that applies the same commands has
+// the same metadata.
 package metadata
 
 import (
@@ -23,9 +21,8 @@ import (
 // State is the metadata after one raft index. It is immutable: readers share
 // it without locks, and all messages reached through it are read-only.
 //
-// Streams are spread over a fixed table of buckets by their id, so that an
-// apply copies one bucket, and Diff skips what two states share by comparing
-// pointers.
+// Streams are spread over a fixed table of buckets by their id, so that Apply copies only the
+// buckets that change, and Diff skips what two states share by comparing pointers.
 type State struct {
 	index   uint64
 	cluster *pb.ClusterInfo // nil until InitCluster
@@ -62,7 +59,7 @@ func (s *State) Cluster() *pb.ClusterInfo { return s.cluster }
 // Brokers returns all brokers, sorted by node id.
 func (s *State) Brokers() []*pb.Broker { return s.brokers }
 
-// Broker returns the broker with the given node id, or nil.
+// Broker returns nil for an unknown node id. It also returns brokers that are GONE.
 func (s *State) Broker(node string) *pb.Broker {
 	if i, ok := s.findBroker(node); ok {
 		return s.brokers[i]
@@ -70,7 +67,6 @@ func (s *State) Broker(node string) *pb.Broker {
 	return nil
 }
 
-// StreamByName returns the stream with the given name, or nil.
 func (s *State) StreamByName(name string) *pb.Stream {
 	if id, ok := s.names.Get([]byte(name)); ok {
 		return s.Stream(id.(uint64))
@@ -78,7 +74,7 @@ func (s *State) StreamByName(name string) *pb.Stream {
 	return nil
 }
 
-// Stream returns the stream with this id, nil if there is none.
+// Stream returns nil for an unknown id, as do the other lookups of State.
 func (s *State) Stream(id uint64) *pb.Stream {
 	if e := s.entry(id); e != nil {
 		return e.stream
@@ -105,7 +101,6 @@ func (s *State) Shards(streamID uint64) []*pb.Shard {
 	return nil
 }
 
-// Shard returns one shard, nil if it does not exist.
 func (s *State) Shard(streamID uint64, number uint32) *pb.Shard {
 	if e := s.entry(streamID); e != nil && int(number) < len(e.shards) {
 		return e.shards[number]

@@ -50,8 +50,8 @@ func (d *draft) setTime(c *pb.Command) {
 	}
 }
 
-// ExpiredBefore returns the arrival time, Unix ms, before which a stream's records
-// have expired at the given time of the cluster.
+// ExpiredBefore returns the arrival time (Unix ms) before which a stream's records have expired.
+// nowMs is in the cluster's time.
 func ExpiredBefore(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 	return max(LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour), s.GetExpiredBeforeMs())
 }
@@ -98,9 +98,9 @@ func withGap(gapsMs []int64, from, to int64) []int64 {
 	return gaps
 }
 
-// mergeGaps merges the two gaps that are closest together, and moves the time
-// between them before the merged gap. So no record becomes older, and records
-// from before both gaps keep their age.
+// mergeGaps merges the two gaps that are closest together, and moves the time between them before
+// the merged gap. As a result, no record becomes older, and records from before both gaps keep their
+// age.
 func mergeGaps(gaps []int64) []int64 {
 	least := 0
 	for i := 2; i+3 < len(gaps); i += 2 {

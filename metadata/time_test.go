@@ -74,8 +74,8 @@ func TestGapsAreBounded(t *testing.T) {
 	}
 }
 
-// Clocks jump at random while records arrive. No record may expire before the
-// cluster has run for the whole retention. With correct clocks, records expire
+// TestRetentionCountsLivedTime_I17 makes clocks jump at random while records arrive. No record may
+// expire before the cluster has run for the whole retention. With correct clocks, records expire
 // exactly then.
 func TestRetentionCountsLivedTime_I17(tb *testing.T) {
 	rapid.Check(tb, func(t *rapid.T) {
@@ -152,7 +152,6 @@ func TestOutageDoesNotCount_I17(t *testing.T) {
 	}
 }
 
-// The cluster's clocks are 10 days ahead, and then return to the right time.
 func TestTimeThatWasAheadIsCorrected(t *testing.T) {
 	w := newJumpingWorld(t, "a", "b")
 	old := w.active("old", 1, "a")
@@ -224,7 +223,7 @@ func TestSmallClockDifferences(t *testing.T) {
 	}
 }
 
-// Raising the retention must not bring back records whose data key is gone.
+// TestRetentionLoweredAndRaised checks that records whose data key is gone stay expired.
 func TestRetentionLoweredAndRaised(t *testing.T) {
 	w := newJumpingWorld(t, "a")
 	id := w.active("s", 1, "a")

@@ -20,7 +20,6 @@ type View struct {
 	Names   []string // all stream names, sorted
 }
 
-// Broker returns the broker with the given node id, or nil.
 func (m *View) Broker(node string) *pb.Broker {
 	i, found := slices.BinarySearchFunc(m.Brokers, node, func(b *pb.Broker, node string) int { return cmp.Compare(b.NodeId, node) })
 	if !found {
@@ -29,7 +28,7 @@ func (m *View) Broker(node string) *pb.Broker {
 	return m.Brokers[i]
 }
 
-// HasDataKeys reports whether any stream has been encrypted.
+// HasDataKeys reports whether any stream has a data key, even a retired key.
 func (m *View) HasDataKeys() bool {
 	for _, v := range m.ByID {
 		if len(v.DataKeys) > 0 {
@@ -39,9 +38,8 @@ func (m *View) HasDataKeys() bool {
 	return false
 }
 
-// Apply returns the view after one step of a watch: the events up to the first without More.
-// Diff makes these events. Apply returns m itself if the step changes nothing. Both views
-// share the streams that the step does not change.
+// Apply returns the view after one step of a watch: the events of one call of Diff. Apply returns m
+// itself if the step changes nothing. Both views share the streams that the step does not change.
 func (m *View) Apply(step []*pb.MetadataEvent) *View {
 	next := *m
 	next.Index = step[len(step)-1].Index
@@ -74,7 +72,7 @@ func (m *View) Apply(step []*pb.MetadataEvent) *View {
 	return &next
 }
 
-// streamChanges changes the streams of a view that nobody else has seen yet.
+// streamChanges changes the streams of a view that Apply has not returned yet.
 type streamChanges struct {
 	m      *View
 	edited map[uint64]*Stream // not shared with earlier views, so they may be changed
@@ -112,7 +110,7 @@ func (c *streamChanges) apply(e *pb.MetadataEvent) {
 	}
 }
 
-// edit returns a stream that may be changed, nil if there is no such stream.
+// edit returns a copy of the stream that the caller may change, or nil if the id is unknown.
 func (c *streamChanges) edit(id uint64) *Stream {
 	if v := c.edited[id]; v != nil {
 		return v
@@ -143,7 +141,6 @@ func (c *streamChanges) remove(id uint64) {
 	}
 }
 
-// finish rebuilds the routes of the changed streams, and the list of names.
 func (c *streamChanges) finish() {
 	for _, v := range c.edited {
 		v.index()

@@ -7,10 +7,9 @@ import (
 	"os"
 )
 
-// checkBolt checks the structure of all reachable pages in a bbolt file, without
-// using bbolt. It fails with Kind Corrupt at the first invalid page. bbolt
-// trusts its pages: a bad one can make it read outside the file, or panic in a
-// goroutine where we cannot recover.
+// checkBolt checks the structure of all reachable pages in a bbolt file, without using bbolt. It
+// fails with Kind Corrupt at the first invalid page. bbolt trusts its pages: a damaged page can make
+// bbolt read outside the file, or panic in a goroutine where we cannot recover.
 //
 // The store's checksums verify the contents of the pages.
 func checkBolt(path string) error {
@@ -45,8 +44,8 @@ type boltWalk struct {
 	reached  map[uint64]bool
 }
 
-// meta returns the root page from the newest valid meta page, as bbolt does. If
-// falling back to the older meta page loses entries, the mark reveals that.
+// meta returns the root page from the newest valid meta page, as bbolt does. If falling back to the
+// older meta page loses entries, store.scan detects the loss by the mark.
 func (w *boltWalk) meta() (root uint64, err error) {
 	le := binary.LittleEndian
 	found, newest := false, uint64(0)
@@ -83,8 +82,8 @@ func (w *boltWalk) meta() (root uint64, err error) {
 	return root, nil
 }
 
-// page checks a page and its descendants. The page must begin with the key
-// first, and all its keys must be below limit. A nil bound is not checked.
+// page checks a page and its descendants. The page must begin with a key equal to first, and all its
+// keys must be below limit. A nil bound is not checked.
 func (w *boltWalk) page(id uint64, first, limit []byte, depth int) error {
 	if id < 2 || id >= w.pages || depth > boltMaxDepth {
 		return damaged(w.path, "invalid reference to page %d", id)
@@ -114,9 +113,8 @@ func (w *boltWalk) page(id uint64, first, limit []byte, depth int) error {
 	return nil
 }
 
-// elements checks that a page's keys and values are sorted and packed without
-// gaps. This also detects a wrong count or length. It returns the number of
-// bytes in use.
+// elements checks that a page's keys and values are sorted and packed without gaps. The check also
+// detects a wrong count or length. elements returns the number of bytes in use.
 func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (used uint64, err error) {
 	le := binary.LittleEndian
 	flags, count := le.Uint16(body[8:]), uint64(le.Uint16(body[10:]))

@@ -54,7 +54,6 @@ func (n *memNet) loseVotes(on bool) {
 	n.noVotes = on
 }
 
-// dialer returns the dial function for the node at an address.
 func (n *memNet) dialer(from string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, to string) (net.Conn, error) {
 		n.mu.Lock()
@@ -363,8 +362,8 @@ func TestClusterFailover(t *testing.T) {
 	})
 }
 
-// A node that missed compacted entries gets a snapshot. It must wake its
-// watchers and be able to restart.
+// TestClusterInstallsSnapshot checks that a node that missed compacted entries gets a snapshot,
+// wakes its watchers, and can restart.
 func TestClusterInstallsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
@@ -402,8 +401,8 @@ func TestClusterInstallsSnapshot(t *testing.T) {
 	})
 }
 
-// The leader freezes while a follower reads its snapshot. The follower must
-// abort the read, because the next leader needs its vote.
+// TestLeaderFreezesWhileItSendsASnapshot checks that the follower aborts its read, because the next
+// leader needs the follower's vote.
 func TestLeaderFreezesWhileItSendsASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
@@ -424,8 +423,8 @@ func TestLeaderFreezesWhileItSendsASnapshot(t *testing.T) {
 	})
 }
 
-// If the reply to a snapshot is lost, the leader sends the snapshot again. The
-// follower must still get the later entries.
+// TestAnswerToASnapshotIsLost checks that a follower still gets later entries after the leader has
+// sent the snapshot again.
 func TestAnswerToASnapshotIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
@@ -459,9 +458,8 @@ func (s cutAtNoop) StoreLogs(logs []*raft.Log) error {
 	return s.boltStore.StoreLogs(logs)
 }
 
-// A node installs a snapshot, becomes leader, and is partitioned with one
-// unreplicated entry. The next leader must replace that entry, although it
-// directly follows the snapshot.
+// TestClusterReplacesTheEntryAfterASnapshot partitions a new leader whose only unreplicated entry
+// directly follows an installed snapshot. The next leader must replace that entry.
 func TestClusterReplacesTheEntryAfterASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
@@ -496,8 +494,9 @@ func TestClusterReplacesTheEntryAfterASnapshot(t *testing.T) {
 	})
 }
 
-// The network fails during a snapshot, and the follower becomes a candidate. The leader then
-// freezes during its second attempt. The next leader needs the candidate's vote.
+// TestCandidateGetsASnapshot cuts the network during a snapshot, so the follower becomes a
+// candidate. The leader then freezes during its second attempt. The next leader needs the
+// candidate's vote.
 func TestCandidateGetsASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
@@ -511,7 +510,7 @@ func TestCandidateGetsASnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		sent := make(chan struct{})
-		c.net.halfway = func() { <-sent; <-sent } // the test acts between the two
+		c.net.halfway = func() { <-sent; <-sent } // the test acts between the two receives
 		c.open(away)
 		sent <- struct{}{}
 		c.net.silence(c.addrs[away], true)

@@ -7,9 +7,8 @@ const (
 	// Raft counts only entries, but a command that creates 100,000 shards takes
 	// megabytes.
 	defaultLogBytes = 64 << 20
-	// trailingLarge is the number of entries that compactLoop leaves in the log.
-	// It exceeds the number of proposals in flight, so that a partitioned leader
-	// keeps an entry in common with its successor.
+	// trailingLarge is the number of entries that compactLoop leaves in the log. It exceeds
+	// maxProposals, so that a partitioned leader keeps an entry in common with its successor.
 	trailingLarge = 2 * maxProposals
 )
 
@@ -27,7 +26,6 @@ func (n *Node) compactLoop() {
 	}
 }
 
-// reload changes raft's settings.
 func (n *Node) reload(change func(*raft.ReloadableConfig)) {
 	n.reloading.Lock()
 	defer n.reloading.Unlock()

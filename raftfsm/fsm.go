@@ -12,7 +12,7 @@ import (
 	"shardstream/stream"
 )
 
-// fsm applies raft's log to the metadata. Raft calls it from one goroutine.
+// fsm applies raft's log to the metadata. Raft calls its methods from one goroutine.
 type fsm struct {
 	state *latest[*metadata.State]
 	// seen is the last log index that state reflects. Unlike the state's own
@@ -34,7 +34,6 @@ func newFSM(fatal func(error), limit int) *fsm {
 	return &fsm{state: newLatest(metadata.NewState()), seen: newLatest(uint64(0)), fatal: fatal, limit: limit, large: make(chan struct{}, 1)}
 }
 
-// Apply implements raft.FSM.
 func (f *fsm) Apply(log *raft.Log) any { return f.ApplyBatch([]*raft.Log{log})[0] }
 
 // ApplyBatch applies committed entries. Each command's result is a
@@ -82,7 +81,6 @@ func (f *fsm) applyOne(s *metadata.State, log *raft.Log) (*metadata.State, *pb.C
 // StoreConfiguration advances seen past an entry that changes raft's membership.
 func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) { f.reached(index) }
 
-// reached advances seen to index, unless seen is already higher.
 func (f *fsm) reached(index uint64) {
 	f.seen.update(func(seen uint64) uint64 { return max(seen, index) })
 }
@@ -110,10 +108,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// snapshot adapts a state to raft.FSMSnapshot.
 type snapshot struct{ *metadata.State }
 
-// Persist implements raft.FSMSnapshot.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s.WriteSnapshot(sink); err != nil {
 		_ = sink.Cancel()
@@ -122,7 +118,6 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-// Release implements raft.FSMSnapshot.
 func (s snapshot) Release() {}
 
 // latest holds the newest version of a value. Publishers never wait for readers,

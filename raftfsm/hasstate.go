@@ -32,8 +32,8 @@ func Verify(dir, node string) (incarnation uint64, err error) {
 	return incarnation, errors.Join(err, logs.Close())
 }
 
-// registered returns the node's incarnation after all entries in the log. The
-// result may be too high, because the metadata may refuse some registrations.
+// registered returns the node's incarnation according to the newest snapshot and the log. The result
+// may be too high, because the metadata may refuse some registrations.
 func registered(logs *store, snaps *snapStore, node string) (incarnation uint64, err error) {
 	first, last, err := logs.bounds()
 	if err != nil {
@@ -51,7 +51,7 @@ func registered(logs *store, snaps *snapStore, node string) (incarnation uint64,
 		state, err := metadata.ReadSnapshot(content)
 		_ = content.Close()
 		if err != nil {
-			return math.MaxUint64, nil // a newer release wrote the snapshot; Open reports that
+			return math.MaxUint64, nil // a newer release wrote the snapshot; Open will refuse it
 		}
 		incarnation, first = state.Broker(node).GetIncarnation(), max(first, list[0].Index+1)
 	}

@@ -37,8 +37,8 @@ const (
 	maxWarnings = 256
 )
 
-// allow reports whether to log a warning, and records the time if so. Warnings
-// are equal if they have the same message and peer.
+// allow reports whether to log a warning, and records the time if so. Two warnings count as the same
+// if they have the same message and peer.
 func (s *sink) allow(msg string, args []any) bool {
 	key := msg
 	for i := 0; i+1 < len(args); i += 2 {
@@ -59,7 +59,6 @@ func (s *sink) allow(msg string, args []any) bool {
 	return true
 }
 
-// Accept implements hclog.SinkAdapter.
 func (s *sink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	at := slog.LevelDebug
 	switch {
@@ -68,8 +67,7 @@ func (s *sink) Accept(name string, level hclog.Level, msg string, args ...any) {
 			at = slog.LevelWarn
 		}
 	case level == hclog.Warn && strings.Contains(msg, "using fallback address"):
-		// Raft logs this at each dial. The address in its log is a harmless
-		// fallback.
+		// Raft logs this at each dial. The address in raft's log is a harmless fallback.
 	case level == hclog.Warn && !s.quiet:
 		if s.allow(msg, args) {
 			at = slog.LevelInfo

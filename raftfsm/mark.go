@@ -14,7 +14,7 @@ import (
 
 // marks records how much of the log and the stable store is durable.
 type marks struct {
-	first  uint64                  // the log begins with this index or a lower one
+	first  uint64                  // the log begins at or before this index
 	last   uint64                  // index of the last entry, 0 for none
 	term   uint64                  // term of the last entry
 	stable [len(stableKeys)]uint64 // number of changes to each stable value
@@ -32,9 +32,9 @@ type values [len(stableKeys)][]byte
 //	slot:   magic u32 | generation u64 | first u64 | last u64 | term u64 | 3 × stable u64 | CRC32C u32
 //	values: generation u64 | 3 × (length u16 | value) | CRC32C u32
 //
-// All numbers are big-endian. Previous releases write only the slots of pages 0
-// and 1. If the generations of slot and values differ, the values are therefore
-// stale, and the store uses the values in bbolt.
+// All numbers are big-endian. Previous releases write only the slots of pages 0 and 1. If the slot
+// and the values have different generations, the values are stale, and the store uses the values in
+// bbolt.
 //
 // The store writes the mark after it appends entries and before it deletes
 // entries. An intact log thus holds at least the entries that the mark records.
@@ -93,7 +93,7 @@ func readMark(path string, f markDisk) (*mark, error) {
 			return nil, err
 		}
 		got, vals, gen, ok := decodePage(page)
-		// Damage can make a page appear to have no values. Prefer its copy then.
+		// Damage can make a page appear to have no values, so prefer a copy that has values.
 		if ok && gen%2 == uint64(i%2) && (gen > m.gen || gen == m.gen && m.values[0] == nil) {
 			m.marks, m.values, m.gen = got, vals, gen
 		}

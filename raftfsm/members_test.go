@@ -59,8 +59,7 @@ func (c *trio) otherThan(old *Node) *Node {
 	return nil
 }
 
-// One node founds the cluster. The other nodes have no state until it contacts
-// them.
+// TestClusterIsFoundedOnce checks that the other nodes have no state until the founder calls them.
 func TestClusterIsFoundedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -112,7 +111,6 @@ func TestClusterIsFoundedOnce(t *testing.T) {
 	})
 }
 
-// A sole voter does not wait for the heartbeat timeout.
 func TestSoleVoterLeadsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 1)
@@ -177,7 +175,7 @@ func TestMembersComeAndGo(t *testing.T) {
 	})
 }
 
-// A node with an emptied disk joins as a new server, while its previous server
+// TestWipedNodeJoinsAsANewServer adds a node with an emptied disk while the node's previous server
 // is still a member at the same address (I18).
 func TestWipedNodeJoinsAsANewServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -211,7 +209,7 @@ func TestWipedNodeJoinsAsANewServer(t *testing.T) {
 	})
 }
 
-// The cluster must recover if all addresses change at once.
+// TestAddressesChange checks that the cluster recovers if all addresses change at once.
 func TestAddressesChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -243,7 +241,6 @@ func TestAddressesChange(t *testing.T) {
 	})
 }
 
-// A node that ran alone without a network can later add peers.
 func TestLoneNodeGetsPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)
@@ -280,7 +277,8 @@ func TestLoneNodeGetsPeers(t *testing.T) {
 	})
 }
 
-// Followers apply an urgent command without waiting for raft's CommitTimeout.
+// TestFollowersAreNudged checks that followers apply an urgent command without waiting for raft's
+// CommitTimeout.
 func TestFollowersAreNudged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -323,8 +321,6 @@ func (h *hung) StoreLogs(logs []*raft.Log) error {
 	return h.boltStore.StoreLogs(logs)
 }
 
-// A leader whose disk hangs must stop its heartbeats, so that the other voters
-// replace it.
 func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -365,8 +361,8 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 	})
 }
 
-// If a leader's disk is slow and then hangs, the voters must replace the leader
-// well before the broker's watchdog stops it.
+// TestLeaderWithSlowDiskThatHangsIsReplaced checks the cap on the stall limit. The voters must
+// replace the leader well before the broker's watchdog stops the process.
 func TestLeaderWithSlowDiskThatHangsIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -396,8 +392,8 @@ func TestLeaderWithSlowDiskThatHangsIsReplaced(t *testing.T) {
 	})
 }
 
-// LeaderSuspect speeds up the election if the leader is dead, and is harmless
-// otherwise.
+// TestSuspectedLeader checks that LeaderSuspect speeds up the election if the leader is dead, and is
+// harmless otherwise.
 func TestSuspectedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -441,7 +437,6 @@ func TestSuspectedLeader(t *testing.T) {
 	})
 }
 
-// The voters replace a partitioned leader, which rejoins as a follower.
 func TestSilentLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -460,8 +455,8 @@ func TestSilentLeader(t *testing.T) {
 	})
 }
 
-// Close must not wait for an unresponsive follower. Raft's shutdown waits for
-// all calls, and a large snapshot can take minutes to time out.
+// TestCloseDoesNotWaitForPeers closes a leader that has an unresponsive follower. Raft's shutdown
+// waits for all calls, and a large snapshot can take minutes to time out.
 func TestCloseDoesNotWaitForPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -503,7 +498,7 @@ func TestTransferLeadership(t *testing.T) {
 			c.stop(i)
 		}
 		if err := next.TransferLeadership(ctx); err == nil {
-			synctest.Wait() // the node lost its majority; wait until roleLoop sees that
+			synctest.Wait() // the node lost its majority; let roleLoop update the role
 			if next.IsLeader() {
 				t.Error("the transfer succeeded, but the node still leads")
 			}
@@ -596,8 +591,8 @@ func TestConfigOfClusters(t *testing.T) {
 	}
 }
 
-// A voter misses the promotion of a third server, and then the leader stops. The
-// voter must vote for that server, although its own log lists it as a nonvoter.
+// TestVoterThatMissedAPromotion checks that a voter votes for a promoted server that the voter's own
+// log still lists as a nonvoter.
 func TestVoterThatMissedAPromotion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 1)
@@ -623,8 +618,8 @@ func TestVoterThatMissedAPromotion(t *testing.T) {
 	})
 }
 
-// A nudge's entry does not change the state, so ReadIndex must not wait for the
-// state to reach it.
+// TestReadsDoNotWaitBehindANudge checks that ReadIndex does not wait for a nudge's entry, whose
+// index no state ever has.
 func TestReadsDoNotWaitBehindANudge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -645,8 +640,8 @@ func TestReadsDoNotWaitBehindANudge(t *testing.T) {
 	})
 }
 
-// One of two voters dies just before it loses its vote. A read that waits for this voter must
-// not block all later reads.
+// TestReadWhileAVoterLeaves stops one of two voters just before its demotion. A read that waits for
+// the stopped voter must still finish.
 func TestReadWhileAVoterLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 2)

@@ -26,7 +26,6 @@ import (
 	"shardstream/stream"
 )
 
-// Config sets a raft node's identity, directory and network.
 type Config struct {
 	Dir    string // raft's directory; Open creates it if necessary
 	NodeID string
@@ -42,14 +41,14 @@ type Config struct {
 	// at every start.
 	LoneVoter bool
 
-	// Listener accepts connections from raft peers. Close and a failed Open close
-	// it. If it is nil, the node has no peers.
+	// Listener accepts connections from raft peers. The node owns Listener and closes it, even if
+	// Open fails. Without a Listener, the node has no peers.
 	Listener  net.Listener
 	Advertise string // host:port that peers dial; defaults to Listener's address
-	// Dial connects to a peer. The default uses TCP.
+	// Dial connects to a peer. If Dial is nil, the node uses plain TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// AddressOf returns a server's current address, which overrides the address in
-	// raft's log. It must not block. It may be nil.
+	// AddressOf, if set, returns a server's current address, which overrides the address in raft's
+	// log. AddressOf must not block.
 	AddressOf func(serverID string) (addr string, ok bool)
 
 	Logger *slog.Logger // may be nil
@@ -154,8 +153,7 @@ type role struct {
 	known      bool   // another node leads
 }
 
-// Open starts the node. It fails with Kind Corrupt if a file in the directory is
-// damaged, and does not repair that file.
+// Open starts the node. It fails with Kind Corrupt if the log or a snapshot is damaged.
 func Open(cfg Config) (_ *Node, err error) {
 	defer func() {
 		if err != nil && cfg.Listener != nil {
@@ -248,7 +246,7 @@ func Open(cfg Config) (_ *Node, err error) {
 // disk, and the other voters can elect a leader (I15).
 type failure struct {
 	cfg    Config
-	failed chan struct{} // closed by the first error
+	failed chan struct{} // closed at the first error
 
 	mu   sync.Mutex
 	err  error
@@ -297,8 +295,8 @@ func (f *failure) shutdown() error {
 	return stop.Error()
 }
 
-// joinUp reconciles the log with the newest snapshot, and subscribes the log to
-// later snapshots.
+// joinUp reconciles the log with the newest snapshot, and makes snaps report later snapshots to
+// logs.
 func joinUp(logs *store, snaps *snapStore) error {
 	list, err := snaps.List()
 	if err != nil {
@@ -430,8 +428,8 @@ func (n *Node) roleLoop(notify <-chan bool) {
 	}
 }
 
-// becomeReady waits until a new leader has applied all entries of earlier terms,
-// and then marks it as ready.
+// becomeReady waits until a new leader has applied all entries of earlier terms, and then sets
+// role.ready.
 func (n *Node) becomeReady(generation uint64) {
 	if n.barrier() != nil {
 		return // the node has lost the leadership or is closing
@@ -514,9 +512,9 @@ func (n *Node) start(f func()) bool {
 	}
 }
 
-// await waits for a future, or until raft stops. Raft never completes the
-// futures that are queued when it stops, so await leaks a goroutine for each of
-// them. That happens only after the node has failed.
+// await waits for a future, or until raft stops. Raft never completes the futures that are queued
+// when it stops, so await leaks a goroutine for each of them. Close drains the calls first, unless
+// the node has failed.
 func (n *Node) await(f raft.Future) error {
 	answered := make(chan error, 1)
 	go func() { answered <- f.Error() }()

@@ -58,7 +58,7 @@ func mustPropose(tb testing.TB, n *Node, c *pb.Command) *pb.CommandResult {
 	return res
 }
 
-// Raft's log is bounded in bytes too, not only in entries.
+// TestLogOfLargeCommandsIsCompacted checks that bytes, not only entries, trigger a snapshot.
 func TestLogOfLargeCommandsIsCompacted(t *testing.T) {
 	cfg := testConfig(t.TempDir(), func(err error) { t.Errorf("OnFatal: %v", err) })
 	cfg.logBytes = 1 << 20
@@ -110,8 +110,8 @@ func TestNodeRestartKeepsState(t *testing.T) {
 	}
 }
 
-// A broker uses its last incarnation to detect an outdated copy of its raft
-// directory. Verify must find the registration in a snapshot or in the log.
+// TestVerifyFindsTheLastRegistration covers registrations in the log and in a snapshot. A broker
+// needs the incarnation to detect an outdated copy of its raft directory.
 func TestVerifyFindsTheLastRegistration(t *testing.T) {
 	dir := t.TempDir()
 	check := func(want uint64) {
@@ -183,7 +183,7 @@ func TestNodeRestartFromSnapshot(t *testing.T) {
 	}
 }
 
-// Open must fail if the log is compacted and its snapshot is missing.
+// TestNodeSnapshotGone checks that Open fails if the log is compacted and its snapshot is missing.
 func TestNodeSnapshotGone(t *testing.T) {
 	dir := t.TempDir()
 	logs := openTestStore(t, dir)
@@ -196,8 +196,7 @@ func TestNodeSnapshotGone(t *testing.T) {
 	}
 }
 
-// A node can crash after it installs a snapshot and before it deletes its
-// outdated log.
+// TestNodeDropsOvertakenLog simulates a crash between installing a snapshot and deleting the log.
 func TestNodeDropsOvertakenLog(t *testing.T) {
 	dir := t.TempDir()
 	logs := openTestStore(t, dir)
@@ -215,8 +214,7 @@ func TestNodeDropsOvertakenLog(t *testing.T) {
 	}
 }
 
-// BootstrapCluster writes the term before the first entry, and can crash between
-// the two.
+// TestNodeFinishesBootstrap simulates a crash after BootstrapCluster has written only the term.
 func TestNodeFinishesBootstrap(t *testing.T) {
 	dir := t.TempDir()
 	logs := openTestStore(t, dir)
@@ -246,8 +244,8 @@ func TestConfigReportsEveryMistake(t *testing.T) {
 	}
 }
 
-// An unknown command stops the node, and stops it again after a restart. The
-// node must not apply later entries.
+// TestNodeStopsAtUnknownCommand checks that the node applies no later entry, and stops again after a
+// restart.
 func TestNodeStopsAtUnknownCommand(t *testing.T) {
 	dir := t.TempDir()
 	fatalErr := make(chan error, 1)
@@ -392,8 +390,7 @@ func BenchmarkReadIndex(b *testing.B) {
 	}
 }
 
-// Raft never completes the futures that are queued when it stops, so their
-// goroutines leak (see Node.await).
+// TestMain tolerates the goroutines that wait for futures of a stopped raft; see Node.await.
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
 }

@@ -22,12 +22,12 @@ func urgent(c *pb.Command) bool {
 func (n *Node) nudge() {
 	select {
 	case n.nudges <- struct{}{}:
-	default: // the pending nudge covers this one
+	default: // a nudge is already pending
 	}
 }
 
-// nudgeLoop appends an empty entry for each nudge. The message that replicates
-// the entry also carries the commit index.
+// nudgeLoop appends an empty entry after a nudge, if this node leads and has followers. The message
+// that replicates the entry also carries the commit index.
 func (n *Node) nudgeLoop() {
 	for {
 		select {

@@ -108,10 +108,9 @@ func (n *Node) verifiedIndex() (uint64, error) {
 	}
 }
 
-// askFollowers makes raft call its followers, and waits for a majority for at most
-// raftTimeout. Raft fixes the size of that majority when it starts. If a dead voter
-// loses its vote meanwhile, raft may never answer. So nil confirms nothing: the
-// caller must check followedSince.
+// askFollowers makes raft call its followers, and waits up to raftTimeout for a majority. Raft fixes
+// the size of the majority at the start, so raft may never answer if a dead voter is demoted in the
+// meantime. A nil result confirms nothing: the caller must check followedSince.
 func (n *Node) askFollowers() error {
 	future, answered := n.raft.VerifyLeader(), make(chan error, 1)
 	go func() { answered <- future.Error() }() // may leak: see await
@@ -125,8 +124,8 @@ func (n *Node) askFollowers() error {
 	}
 }
 
-// followedSince reports whether a majority of the voters has accepted a call of this
-// term that began after the call with the given number.
+// followedSince reports whether a majority of the voters has accepted an AppendEntries call of this
+// term with a higher number than the given number. This node counts as having accepted.
 func (n *Node) followedSince(term, number uint64) bool {
 	voters, follow := 0, 0
 	for _, s := range n.configuration().Servers {

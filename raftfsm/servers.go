@@ -43,7 +43,7 @@ func (n *Node) Servers() []Server {
 }
 
 func (n *Node) configuration() raft.Configuration {
-	// This does not block: raft returns a completed future.
+	// GetConfiguration does not block: it returns a completed future.
 	f := n.raft.GetConfiguration()
 	if f.Error() != nil {
 		return raft.Configuration{}
@@ -51,10 +51,8 @@ func (n *Node) configuration() raft.Configuration {
 	return f.Configuration()
 }
 
-// alone reports whether raft has at most one server.
 func (n *Node) alone() bool { return len(n.configuration().Servers) <= 1 }
 
-// soleVoter reports whether this node is the only voter.
 func (n *Node) soleVoter() bool {
 	voters, mine := 0, false
 	for _, s := range n.configuration().Servers {
@@ -85,7 +83,6 @@ func (n *Node) AddServer(ctx context.Context, id, addr string, voter bool) error
 	})
 }
 
-// DemoteServer makes a voter a nonvoter.
 func (n *Node) DemoteServer(ctx context.Context, id string) error {
 	return n.change(ctx, "raftfsm.DemoteServer", func(wait time.Duration) raft.Future {
 		return n.raft.DemoteVoter(raft.ServerID(id), 0, wait)
@@ -107,7 +104,7 @@ func (n *Node) mustLead(op string) error {
 	return nil
 }
 
-// change runs a membership change. It returns the same error kinds as Propose.
+// change runs a membership change. Its error kinds mean the same as those of Propose.
 func (n *Node) change(ctx context.Context, op string, begin func(wait time.Duration) raft.Future) error {
 	if err := n.mustLead(op); err != nil {
 		return err
@@ -161,10 +158,8 @@ func (n *Node) Leader() (node, addr string) {
 	return NodeOf(string(id)), addr
 }
 
-// ID returns this node's server id.
 func (n *Node) ID() string { return string(n.id) }
 
-// Status describes raft's progress on this node.
 type Status struct {
 	Term     uint64
 	Last     uint64 // index of the last entry in the log
@@ -206,7 +201,7 @@ func (n *Node) TransferLeadership(ctx context.Context) error {
 		return errClosed(op)
 	default:
 	}
-	// Do not use n.start. Close must stop raft first, because that ends a stuck
+	// Do not use n.start. Close must stop raft first, because only stopping raft ends a stuck
 	// transfer.
 	n.wg.Go(func() { answered <- n.transfer() })
 	n.closing.Unlock()
@@ -225,8 +220,7 @@ var errStuck = errors.New("raft's leadership transfer is stuck")
 
 func (n *Node) transfer() error {
 	answered := make(chan error, 1)
-	// Raft allows one election timeout for the successor to catch up, and one for
-	// its election.
+	// Raft allows one election timeout for the successor to catch up, and another for the election.
 	longest := 2*n.raft.ReloadableConfig().ElectionTimeout + transferSlack
 	future := n.raft.LeadershipTransfer()
 	go func() { answered <- future.Error() }() // leaks if raft is stuck; see await

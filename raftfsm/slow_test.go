@@ -52,8 +52,8 @@ type pacedMark struct {
 
 func (p pacedMark) Sync() error { return slowMark{p.markDisk, time.Duration(p.pace.Load())}.Sync() }
 
-// Cloud disks can be slow for minutes. The cluster must still replace a dead
-// leader, and keep the new leader under load.
+// TestSlowDisksElectALeader checks that a cluster on slow disks replaces a dead leader and keeps the
+// new leader. Cloud disks can be slow for minutes.
 func TestSlowDisksElectALeader(t *testing.T) {
 	for _, sync := range []time.Duration{1, 50, 100, 150, 300, 500} {
 		sync *= time.Millisecond
@@ -102,8 +102,8 @@ func TestSlowDisksElectALeader(t *testing.T) {
 	}
 }
 
-// On slow disks, raft allows more time for a leadership transfer. The leader
-// must not report the transfer as stuck within that time.
+// TestTransferMayTakeLongOnSlowDisks checks that a transfer does not count as stuck within raft's
+// extended timeouts.
 func TestTransferMayTakeLongOnSlowDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const pace = 700 * time.Millisecond
@@ -140,7 +140,7 @@ func TestTransferMayTakeLongOnSlowDisks(t *testing.T) {
 	})
 }
 
-// syncTime must ignore a single slow sync, and recover after a few fast ones.
+// TestSyncTimeFollowsTheDisk checks that syncTime ignores one outlier but follows a lasting change.
 func TestSyncTimeFollowsTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openTestStore(t, t.TempDir())

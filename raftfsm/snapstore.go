@@ -27,9 +27,8 @@ import (
 //	the snapshot, as raft sends it to other nodes
 //	CRC32C u32 over everything before
 //
-// Numbers are big-endian. snapStore replaces raft.FileSnapshotStore, which has
-// no checksum on its metadata and lets raft fall back to an older snapshot.
-// snapStore reports any damaged file as an error.
+// Numbers are big-endian. snapStore replaces raft.FileSnapshotStore, which has no checksum on its
+// metadata and lets raft fall back to an older snapshot. Here, a damaged file is an error.
 type snapStore struct {
 	dir   string
 	fatal func(error)              // receives damage and permanent write errors (I15)
@@ -253,13 +252,12 @@ func (s *snapStore) fail(err error) error {
 	return err
 }
 
-// temporary reports whether err means a shortage of disk space or of file
-// descriptors. Raft then skips the snapshot and tries again later.
+// temporary reports whether err indicates a shortage of disk space or of file descriptors. Raft then
+// skips the snapshot and tries again later.
 func temporary(err error) bool {
 	return slices.ContainsFunc([]error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE}, func(e error) bool { return errors.Is(err, e) })
 }
 
-// snapSink is a snapshot being written.
 type snapSink struct {
 	store *snapStore
 	id    string
@@ -274,7 +272,6 @@ type snapSink struct {
 // ID returns the id that snapStore.Open accepts.
 func (k *snapSink) ID() string { return k.id }
 
-// Write appends to the snapshot.
 func (k *snapSink) Write(p []byte) (int, error) {
 	n, err := k.out.Write(p)
 	if err != nil {
@@ -320,7 +317,6 @@ func (k *snapSink) Close() error {
 	return nil
 }
 
-// Cancel deletes the unfinished snapshot.
 func (k *snapSink) Cancel() error {
 	if k.done {
 		return nil

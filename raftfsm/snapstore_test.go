@@ -92,8 +92,8 @@ func TestSnapStoreKeepsTheNewest(t *testing.T) {
 	}
 }
 
-// The store must detect any flipped bit in a snapshot, and must not fall back to
-// an older snapshot.
+// TestSnapStoreBitFlips checks that the store reports any flipped bit, instead of falling back to an
+// older snapshot.
 func TestSnapStoreBitFlips(t *testing.T) {
 	dir := t.TempDir()
 	s := openTestSnaps(t, dir)
@@ -139,8 +139,7 @@ func TestSnapStoreBitFlips(t *testing.T) {
 	}
 }
 
-// On a full disk, a snapshot fails but the node continues. The next snapshot
-// succeeds when there is space.
+// TestSnapshotOnAFullDisk checks that a failed snapshot does not stop the node.
 func TestSnapshotOnAFullDisk(t *testing.T) {
 	for name, size := range map[string]int{"fails in Close": 1, "fails in Write": 1 << 17} {
 		t.Run(name, func(t *testing.T) {
@@ -174,7 +173,6 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 	}
 }
 
-// Without free file descriptors, a snapshot fails but the node continues.
 func TestSnapshotWithoutFileDescriptors(t *testing.T) {
 	n := openNode(t, t.TempDir(), nil) // a fatal error fails the test
 	mustPropose(t, n, initCmd(nil))

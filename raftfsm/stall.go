@@ -20,7 +20,7 @@ type underway struct {
 	began map[*time.Time]struct{}
 }
 
-// begin records the start of a call. The returned function records its end.
+// begin records the start of a call. The returned function records the call's end.
 func (u *underway) begin() (end func()) {
 	at := time.Now()
 	u.mu.Lock()
@@ -47,8 +47,8 @@ func (u *underway) longest() time.Duration {
 	return longest
 }
 
-// StoreStalled returns how long the oldest call to the raft store has been
-// running, or 0 if there is none.
+// StoreStalled returns how long the raft store's oldest pending disk operation has been running, or
+// 0 if the store is idle.
 func (n *Node) StoreStalled() time.Duration { return n.store.calls.longest() }
 
 // stallLoop mutes a leader whose disk hangs. Raft's heartbeats do not use the

@@ -38,17 +38,15 @@ type boltStore interface {
 // store is raft's log store and stable store. It wraps raft-boltdb and adds
 // checksums and a mark file.
 //
-// bbolt has checksums only on its meta pages. So each log entry carries a CRC32C
-// in its Extensions, also on the network, and each stable value ends with a
-// CRC32C. The mark records how far the log and the stable values have advanced,
-// which reveals a lost transaction. The store reports damage with file and
-// index, and never serves or skips it (I13, I14).
+// bbolt has checksums only on its meta pages, so each log entry carries a CRC32C in its Extensions,
+// even over the network, and each stable value ends with a CRC32C. The mark records how far the log
+// and the stable values have advanced, which reveals a lost transaction. The store reports damage
+// with file and index, and never serves or skips it (I13, I14).
 //
-// A vote costs one sync of the mark. Raft sets the term, the vote's term and the
-// candidate in turn, and only the last call waits for the disk. A term alone
-// need not be durable: raft stays safe as long as no voter forgets a vote or an
-// entry. The store copies the stable values to bbolt later, for previous
-// releases.
+// A vote costs one sync of the mark. Raft sets the term, the vote's term and the candidate in turn,
+// and only the last call waits for the disk. A term alone need not be durable: raft stays safe as
+// long as no voter forgets a vote or an entry. The store copies the stable values to bbolt later,
+// because previous releases read them there.
 //
 // The first error is permanent. The store passes it to fatal and returns it from
 // all later calls (I15).
@@ -85,7 +83,6 @@ type store struct {
 // stable values to bbolt. Each copy costs two syncs.
 const slowSync = 20 * time.Millisecond
 
-// recentSyncs is the number of syncs that syncTime considers.
 const recentSyncs = 8
 
 var (
@@ -222,14 +219,14 @@ func (s *store) Close() error {
 // log when it installs a snapshot.
 func (s *store) IsMonotonic() bool { return true }
 
-// FirstIndex returns the first index of the log, 0 if it is empty.
+// FirstIndex returns 0 if the log is empty.
 func (s *store) FirstIndex() (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.first, s.err
 }
 
-// LastIndex returns the last index of the log, 0 if it is empty.
+// LastIndex returns 0 if the log is empty.
 func (s *store) LastIndex() (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -278,7 +275,6 @@ func (s *store) read(index uint64, log *raft.Log) error {
 	return nil
 }
 
-// StoreLog implements raft.LogStore.
 func (s *store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
 // StoreLogs makes entries durable. It verifies the checksums of entries from
@@ -324,11 +320,10 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 	})
 }
 
-// withAnchor prepends an empty copy of the snapshot's last entry if logs begins
-// right after the snapshot. A follower needs that entry's term to replace the
-// next entry. Raft 1.7.3 looks for the term only in the log, so the leader would
-// otherwise resend the snapshot forever. Raft never replicates the empty copy,
-// because it lacks the previous entry's term.
+// withAnchor prepends an empty copy of the snapshot's last entry if logs begins right after the
+// snapshot. A follower needs that entry's term to replace the next entry. Raft 1.7.3 looks for the
+// term only in the log, so the leader would otherwise resend the snapshot forever. Raft never
+// replicates the empty copy, because the log lacks the term of the entry before the copy.
 func (s *store) withAnchor(logs []*raft.Log) []*raft.Log {
 	s.mu.Lock()
 	anchor := s.snapshot
@@ -349,10 +344,9 @@ func (s *store) follows(index, term uint64) {
 	}
 }
 
-// startAfter checks at a start that the log continues the snapshot whose last entry has this
-// index and term. Raft first saves a leader's snapshot and then removes the log. After a crash
-// between these steps, the log ends too early or contradicts the snapshot, and startAfter
-// removes it.
+// startAfter checks at startup that the log continues the snapshot whose last entry has this index
+// and term. Raft first saves a leader's snapshot and then removes the log. After a crash between
+// these steps, the log ends too early or contradicts the snapshot, and startAfter removes the log.
 func (s *store) startAfter(index, term uint64) error {
 	defer s.follows(index, term) // deferred, because DeleteRange would otherwise demand a restart
 	first, last, _ := s.bounds()
@@ -370,7 +364,7 @@ func (s *store) startAfter(index, term uint64) error {
 	return s.DeleteRange(first, last)
 }
 
-// DeleteRange removes the entries from lo to hi, both included.
+// DeleteRange removes the entries from lo through hi, which must be a prefix or a suffix of the log.
 func (s *store) DeleteRange(lo, hi uint64) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -514,7 +508,7 @@ func (s *store) step(f func() error) error {
 	return f()
 }
 
-// Get returns a stable value, nil if it was never set.
+// Get returns a stable value, or nil if it was never set.
 func (s *store) Get(key []byte) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -524,12 +518,11 @@ func (s *store) Get(key []byte) ([]byte, error) {
 	return nil, s.err
 }
 
-// SetUint64 implements raft.StableStore.
 func (s *store) SetUint64(key []byte, val uint64) error {
 	return s.Set(key, binary.BigEndian.AppendUint64(nil, val))
 }
 
-// GetUint64 returns a stable number, 0 if it was never set.
+// GetUint64 returns a stable number, or 0 if it was never set.
 func (s *store) GetUint64(key []byte) (uint64, error) {
 	val, err := s.Get(key)
 	if err != nil || val == nil {
@@ -561,8 +554,8 @@ func (s *store) bounds() (first, last uint64, err error) {
 	return s.first, s.last, s.err
 }
 
-// write calls files to change the disk. If that succeeds, it calls fields under
-// mu to update the store's memory.
+// write runs the function files, which changes the disk. On success, write runs the function fields
+// under mu, which updates the store's memory.
 func (s *store) write(files func() error, fields func()) error {
 	if _, _, err := s.bounds(); err != nil {
 		return err
@@ -617,7 +610,6 @@ func trap(path string, f func() error) (err error) {
 	return stream.Errorf(stream.Internal, "raftfsm", "%s: %w", path, err)
 }
 
-// damaged returns an error of Kind Corrupt that names the file and the reason.
 func damaged(path, format string, args ...any) *stream.Error {
 	return stream.Errorf(stream.Corrupt, "raftfsm", "%s is damaged: %w", path, fmt.Errorf(format, args...))
 }

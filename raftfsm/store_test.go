@@ -43,7 +43,7 @@ func contents(s *store) (string, error) {
 	return b.String(), nil
 }
 
-// fillStore writes a log of several pages, compacts it, and votes.
+// fillStore writes entries, votes in term 7, and deletes the first fifth of the log.
 func fillStore(tb testing.TB, dir string, entries int) {
 	tb.Helper()
 	s := openTestStore(tb, dir)
@@ -102,7 +102,6 @@ func TestStoreReopens(t *testing.T) {
 	}
 }
 
-// The store must survive a restart after raft replaces the end of its log.
 func TestStoreCutsTheEnd(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 100)
@@ -144,9 +143,8 @@ func TestStoreCutsTheEnd(t *testing.T) {
 	}
 }
 
-// After a bit flip, the store must either report the damaged file or return the
-// same contents (I13). The test samples the bytes, because each flip needs a new
-// open.
+// TestStoreBitFlips checks that the store either reports the damaged file or returns the same
+// contents (I13). The test samples the bytes, because each flip reopens the store.
 func TestStoreBitFlips(t *testing.T) {
 	long := os.Getenv("SHARDSTREAM_LONG") != ""
 	refused := 0
@@ -204,8 +202,8 @@ func flipWant(t *testing.T, dir string) string {
 	return want
 }
 
-// flipTried opens a copy of the store with one file replaced, and reports
-// whether the store refused it. Changed contents fail the test.
+// flipTried opens a copy of the store with one file replaced, and reports whether the store refused
+// the copy. Changed contents fail the test.
 func flipTried(t *testing.T, dir, file string, bad []byte, what, want string) (refused bool) {
 	t.Helper()
 	copied := t.TempDir()
@@ -239,9 +237,8 @@ func flipTried(t *testing.T, dir, file string, bad []byte, what, want string) (r
 	return true
 }
 
-// If bbolt's newest meta page is damaged, bbolt silently loses the last
-// transaction. The store must detect a lost entry, and restore a lost vote from
-// the mark.
+// TestStoreFindsLostTransaction damages the newest meta page, so that bbolt silently loses the last
+// transaction. The store must detect a lost entry, and restore a lost vote from the mark.
 func TestStoreFindsLostTransaction(t *testing.T) {
 	for name, want := range map[string]struct {
 		last    func(*store) error
@@ -292,8 +289,8 @@ func TestStoreMissingFiles(t *testing.T) {
 	}
 }
 
-// The first start can crash while bbolt creates its file. The next start must
-// treat the store as empty.
+// TestStoreWhoseCreationWasCutShort simulates a crash while bbolt creates its file. The next start
+// must treat the store as empty.
 func TestStoreWhoseCreationWasCutShort(t *testing.T) {
 	whole := filepath.Join(t.TempDir(), boltFile)
 	db, err := bbolt.Open(whole, 0o600, nil)
@@ -333,7 +330,7 @@ func TestStoreTruncated(t *testing.T) {
 	}
 }
 
-// After a crash, the log may be ahead of the mark. That is not damage.
+// TestStoreAheadOfMark checks that the store accepts a log that a crash left ahead of the mark.
 func TestStoreAheadOfMark(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 10)
@@ -365,8 +362,8 @@ func TestStoreAheadOfMark(t *testing.T) {
 	}
 }
 
-// A crash leaves a term's first entry out of the mark. Compacting the log before
-// the next entry must keep the mark valid.
+// TestStoreCompactsAheadOfMark simulates a crash that leaves a term's first entry out of the mark.
+// Compacting the log before the next entry must keep the mark valid.
 func TestStoreCompactsAheadOfMark(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 10)
@@ -389,8 +386,8 @@ func TestStoreCompactsAheadOfMark(t *testing.T) {
 	}
 }
 
-// An interrupted vote must not pair the new term with the previous candidate.
-// Raft would vote for that candidate without checking its log.
+// TestStoreKeepsNoHalfVote checks that an interrupted vote does not pair the new term with the
+// previous candidate. Raft would vote for that candidate without checking its log.
 func TestStoreKeepsNoHalfVote(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 10) // votes in term 7
@@ -436,7 +433,7 @@ func TestStoreRefusesGap(t *testing.T) {
 	}
 }
 
-// faulty fails or panics from its n-th call on.
+// faulty is a boltStore that fails or panics once calls reaches from.
 type faulty struct {
 	boltStore
 	calls, from int
@@ -475,8 +472,8 @@ func (f *faulty) Get(k []byte) ([]byte, error) {
 	return v, errors.Join(f.next(), err)
 }
 
-// The store passes its first error to fatal once, and returns it from all later
-// calls (I15).
+// TestStoreErrorIsFatalAndSticky checks that the store passes its first error to fatal once, and
+// returns it from all later calls (I15).
 func TestStoreErrorIsFatalAndSticky(t *testing.T) {
 	ops := map[string]func(*store) error{
 		"GetLog":      func(s *store) error { return s.GetLog(30, new(raft.Log)) },
@@ -532,7 +529,7 @@ func TestStoreMarkErrorIsFatal(t *testing.T) {
 	_ = s.Close()
 }
 
-// trap must classify these bbolt errors as damage. For example, a flipped flag
+// TestTrapClassifiesDamage lists the bbolt errors that mean damage. For example, a flipped flag
 // turns a bucket into a value and causes ErrIncompatibleValue.
 func TestTrapClassifiesDamage(t *testing.T) {
 	for _, err := range []error{bolterrors.ErrInvalid, bolterrors.ErrChecksum, bolterrors.ErrVersionMismatch, bolterrors.ErrIncompatibleValue} {
@@ -542,7 +539,6 @@ func TestTrapClassifiesDamage(t *testing.T) {
 	}
 }
 
-// counting is a markDisk that counts its syncs.
 type counting struct {
 	markDisk
 	syncs int
@@ -550,7 +546,7 @@ type counting struct {
 
 func (c *counting) Sync() error { c.syncs++; return c.markDisk.Sync() }
 
-// The three writes of a vote cost one sync, and the vote survives a crash.
+// TestVoteIsOneSync also checks that the vote survives a kill and damage to any page of the mark.
 func TestVoteIsOneSync(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 10)
@@ -630,8 +626,8 @@ func previousRelease(t *testing.T, dir string) (goneBack bool) {
 	return goneBack
 }
 
-// The previous release finds a vote in bbolt after the next entry or a clean
-// stop. Until then, it must detect that the vote is missing.
+// TestStoreOfPreviousRelease checks that the previous release finds a vote in bbolt after the next
+// entry or a clean stop. Until then, that release must detect that the vote is missing.
 func TestStoreOfPreviousRelease(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 10)
@@ -689,8 +685,8 @@ type stepMark struct {
 
 func (s stepMark) Sync() error { defer s.after(); return s.markDisk.Sync() }
 
-// A leader reads entries for a slow follower while compaction deletes them.
-// GetLog must not report them as damage.
+// TestStoreReadDuringDeleteRange checks that GetLog reports no damage if compaction deletes an entry
+// that a leader is reading for a slow follower.
 func TestStoreReadDuringDeleteRange(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 100)
@@ -706,8 +702,8 @@ func TestStoreReadDuringDeleteRange(t *testing.T) {
 	}
 }
 
-// Each change must be atomic: a crash after any of its writes leaves either the
-// old or the new contents.
+// TestStoreAfterACrashAtEachStep checks that each change is atomic: a crash after any of its writes
+// leaves either the old or the new contents.
 func TestStoreAfterACrashAtEachStep(t *testing.T) {
 	dir := t.TempDir()
 	fillStore(t, dir, 20)

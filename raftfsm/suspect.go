@@ -6,9 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft's timeouts are long, because short ones cause endless elections on
-// overloaded machines. LeaderSuspect shortens them if there is evidence that the
-// leader has died.
+// Raft's timeouts are long, because short timeouts cause endless elections on overloaded machines.
+// LeaderSuspect shortens them if there is evidence that the leader has died.
 const (
 	raftTimeout = time.Second
 	leaderLease = 500 * time.Millisecond
@@ -21,17 +20,17 @@ const (
 	suspectEvery = 25 * time.Millisecond
 	suspectFor   = 4 * time.Second // the suspicion ends after this time, even without an election
 
-	// A candidate syncs its own vote and then waits for voters that may have to
-	// sync an entry first. So the election timeout covers electionSyncs syncs, up
-	// to longestElection. The heartbeat timeout does not depend on the disk.
+	// A candidate syncs its own vote and then waits for voters that may have to sync an entry first,
+	// so the election timeout covers electionSyncs syncs, up to longestElection. The heartbeat
+	// timeout does not depend on the disk.
 	electionSyncs   = 6
 	longestElection = 4 * time.Second
 	followDiskEvery = time.Second
 )
 
-// LeaderSuspect lowers the heartbeat timeout to about the leader's lease. Call
-// it on evidence that the raft leader has died, such as a refused connection. A
-// false alarm is harmless while the leader's heartbeats arrive.
+// LeaderSuspect temporarily lowers the heartbeat timeout to about the leader's lease. Call it on
+// evidence that the raft leader has died, such as a refused connection. A false alarm is harmless
+// while the leader's heartbeats arrive.
 func (n *Node) LeaderSuspect() {
 	select {
 	case n.suspects <- struct{}{}:
@@ -55,7 +54,7 @@ func (n *Node) suspectLoop() {
 	}
 }
 
-// hurry lowers raft's timeouts until a new term has a leader or suspectFor has
+// hurry lowers raft's timeouts until this node leads, a new term has a leader, or suspectFor has
 // passed.
 func (n *Node) hurry() {
 	term := n.raft.CurrentTerm()

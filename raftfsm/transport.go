@@ -34,9 +34,9 @@ const (
 
 var errMuted = errors.New("muted: this node's own raft store does not answer")
 
-// layer provides raft's connections. Each connection begins with the id of the
-// intended server, because raft's messages lack it and addresses get reused.
-// Otherwise raft could count one server's acknowledgement for another server.
+// layer provides raft's connections. Each connection begins with the id of the intended server,
+// because raft's messages lack that id and addresses get reused. Otherwise raft could count one
+// server's acknowledgement for another server.
 //
 // The dialer sends: magic "SHR1" | length u16 big-endian | server id. Raft's own
 // messages follow in both directions.
@@ -86,7 +86,6 @@ func splitPeer(a raft.ServerAddress) (id raft.ServerID, addr string) {
 	return "", ""
 }
 
-// Dial implements raft.StreamLayer.
 func (l *layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	id, addr := splitPeer(address)
 	if addr == "" {
@@ -112,8 +111,8 @@ func (l *layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 	return c, l.track(c)
 }
 
-// Accept implements raft.StreamLayer. It leaves the server id to the first Read,
-// so that a slow peer cannot block other connections.
+// Accept leaves the check of the server id to the first Read, so that a slow peer cannot block other
+// connections.
 func (l *layer) Accept() (net.Conn, error) {
 	for {
 		raw, err := l.listener.Accept()
@@ -146,8 +145,7 @@ func (a netAddr) Network() string { return "tcp" }
 
 func (a netAddr) String() string { return string(a) }
 
-// mute sets whether the layer refuses connections. Muting also closes the open
-// ones.
+// mute sets whether the layer refuses connections. Muting also closes all open connections.
 func (l *layer) mute(on bool) {
 	l.mu.Lock()
 	l.muted = on
@@ -186,13 +184,11 @@ func (l *layer) drop() {
 	}
 }
 
-// peerConn is a connection to or from a peer.
 type peerConn struct {
 	net.Conn
 	layer *layer
 }
 
-// Close closes the connection and removes it from the layer.
 func (c *peerConn) Close() error {
 	c.layer.mu.Lock()
 	delete(c.layer.conns, c)
@@ -258,14 +254,13 @@ func (c *inbound) hello() error {
 	return nil
 }
 
-// addressBook gives raft the current addresses of servers, which may differ from
-// the addresses in its log.
+// addressBook gives raft the current addresses of servers, which may differ from the addresses in
+// raft's log.
 type addressBook struct {
 	layer  *layer
 	lookup func(id string) (string, bool)
 }
 
-// ServerAddr implements raft.ServerAddressProvider.
 func (b addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	if id == b.layer.id {
 		return peerAddress(id, b.layer.advertise), nil
@@ -278,14 +273,13 @@ func (b addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 
 // transport wraps raft's network transport to work around defects of raft 1.7.3.
 //
-// Raft handles heartbeats outside its main loop, so that they never wait for the
-// disk. A heartbeat of a newer term can therefore change the term while the main
-// loop still acts as leader. The deposed leader then appends an entry in its
-// successor's term, and the logs diverge unnoticed. So transport passes on only
-// heartbeats that change neither term nor role. A node learns of a new leader
-// from its first entry, which the main loop handles.
+// Raft handles heartbeats outside its main loop, so that they never wait for the disk. A heartbeat
+// of a newer term can therefore change the term while the main loop still acts as leader. The
+// deposed leader then appends an entry in its successor's term, and the logs diverge unnoticed. So
+// transport passes on only heartbeats that change neither term nor role. A node learns of a new
+// leader from that leader's first entry, which the main loop handles.
 //
-// See receive and AppendEntries for the other defects.
+// See receive, retryBroken, AppendEntries and newTransport for the other defects.
 type transport struct {
 	*raft.NetworkTransport
 	raft     atomic.Pointer[raft.Raft] // nil until raft starts
@@ -298,10 +292,8 @@ type transport struct {
 	answered map[raft.ServerID]answeredCall // newest call that each follower has accepted
 }
 
-// Consumer implements raft.Transport.
 func (t *transport) Consumer() <-chan raft.RPC { return t.received }
 
-// Close implements raft.WithClose.
 func (t *transport) Close() error { return t.close() }
 
 // receive passes messages to raft until the transport closes. It works around
@@ -312,10 +304,10 @@ func (t *transport) Close() error { return t.close() }
 // leader. So receive puts a voter's id in the request. This is safe because raft
 // still compares the logs.
 //
-// Raft replaces its log with any snapshot that arrives. A late snapshot would
-// remove acknowledged entries, so receive skips it. But raft's last index goes
-// back if it finishes an older snapshot of its own after the leader's. It then
-// needs the leader's snapshot again.
+// Raft replaces its log with any snapshot that arrives. A late snapshot would remove acknowledged
+// entries, so receive skips late snapshots. One exception: raft's last index goes back if raft
+// finishes an older local snapshot after installing the leader's snapshot. Raft then needs the
+// leader's snapshot again.
 //
 // A candidate that gets a snapshot notes the sender as its leader, but stays a
 // candidate. Only followers forget a silent leader, so the candidate would refuse
@@ -348,7 +340,6 @@ func (t *transport) receive() {
 	}
 }
 
-// deliver waits until raft's main loop takes a message, or the transport closes.
 func (t *transport) deliver(rpc raft.RPC) {
 	select {
 	case t.received <- rpc:
@@ -375,12 +366,10 @@ func anyVoter(r *raft.Raft, id []byte) []byte {
 	return id
 }
 
-// RequestPreVote implements raft.WithPreVote.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	return retryBroken(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
 }
 
-// RequestVote implements raft.Transport.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	return retryBroken(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
@@ -403,10 +392,8 @@ type answeredCall struct{ number, term uint64 }
 // callAgain is the pause before AppendEntries retries an unreachable follower.
 const callAgain = 100 * time.Millisecond
 
-// AppendEntries implements raft.Transport. After repeated failures, raft backs
-// off for up to 10 s, even if the follower has returned. To avoid that delay,
-// AppendEntries retries for as long as raft needs the call. It does not retry
-// heartbeats.
+// AppendEntries retries a failed call while this node leads the follower. Raft's own retries back
+// off for up to 10 s, even if the follower has returned. Heartbeats are not retried.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for {
 		err := t.appendEntries(id, target, args, resp)
@@ -444,8 +431,8 @@ func (t *transport) appendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-// follows reports whether a follower has accepted a call of this term that began
-// after the call with the given number.
+// follows reports whether a follower has accepted an AppendEntries call of this term with a higher
+// number than the given number.
 func (t *transport) follows(id raft.ServerID, term, number uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -455,7 +442,7 @@ func (t *transport) follows(id raft.ServerID, term, number uint64) bool {
 
 var errNewLeader = errors.New("this node ignores a new leader's heartbeats until it gets an entry")
 
-// SetHeartbeatHandler implements raft.Transport.
+// SetHeartbeatHandler refuses heartbeats that would change the term or the role; see transport.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		beat, ok := rpc.Command.(*raft.AppendEntriesRequest)
@@ -477,9 +464,9 @@ func newTransport(cfg Config, l *layer) *transport {
 		received: make(chan raft.RPC), closed: make(chan struct{}), answered: make(map[raft.ServerID]answeredCall),
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: l, MaxPool: connPool, Timeout: rpcTimeout,
-			// Disable pipelining. In raft 1.7.3, a pipeline hangs if the follower
-			// refuses an entry while the leader sends the next one. The leader then
-			// sends that follower only heartbeats, and cannot shut down.
+			// Disable pipelining. In raft 1.7.3, a pipeline hangs if the follower refuses an entry
+			// while the leader sends the next entry. The leader then sends that follower only
+			// heartbeats, and cannot shut down.
 			MaxRPCsInFlight:       1,
 			ServerAddressProvider: addressBook{l, lookup},
 			Logger:                newHclog(cfg.Logger, false),

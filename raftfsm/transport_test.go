@@ -14,8 +14,6 @@ import (
 	"shardstream/metadata"
 )
 
-// Raft's pipelines can hang forever after a partition, so the transport must
-// disable them.
 func TestNoPipelines(t *testing.T) {
 	n := newMemNet()
 	cfg := Config{NodeID: "n", DiskID: "0123456789abcdef", Listener: n.listen("a"), Dial: n.dialer("a")}.withDefaults()
@@ -26,9 +24,8 @@ func TestNoPipelines(t *testing.T) {
 	}
 }
 
-// A leader that gets a heartbeat of the next term must not append an entry in
-// that term. Raft would confuse it with the next leader's entry at the same
-// index.
+// TestHeartbeatOfNextTerm checks that a successor's heartbeat does not make a leader append an entry
+// in the next term. Raft would confuse the entry with the next leader's entry at the same index.
 func TestHeartbeatOfNextTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -128,9 +125,8 @@ func (l fakeLeader) snapshot(term, index uint64) error {
 	return err
 }
 
-// A deposed leader has unreplicated entries and gets a snapshot that ends at or
-// before its last entry. The node must stop, and follow the new leader after a
-// restart.
+// TestSnapshotAmongOwnEntries sends a node a snapshot that ends at or before the node's last
+// uncommitted entry. The node must stop, and follow the new leader after a restart.
 func TestSnapshotAmongOwnEntries(t *testing.T) {
 	for _, last := range []uint64{10, 20} {
 		synctest.Test(t, func(t *testing.T) {
@@ -158,8 +154,7 @@ func TestSnapshotAmongOwnEntries(t *testing.T) {
 	}
 }
 
-// A duplicate of a snapshot arrives late. It must not replace newer entries that
-// the follower has acknowledged.
+// TestSnapshotThatComesTwice checks that a late duplicate does not remove acknowledged entries.
 func TestSnapshotThatComesTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)
@@ -179,9 +174,9 @@ func TestSnapshotThatComesTwice(t *testing.T) {
 	})
 }
 
-// A follower's own snapshot is due while it reads a newer one from the leader. Raft finishes
-// the older snapshot last, and then refuses the entries after the newer one. The leader sends
-// its snapshot again, and the follower must install it.
+// TestOwnSnapshotDuringTheLeaders makes a follower take a snapshot while it reads a newer snapshot
+// from the leader. Raft finishes the older snapshot last, and then refuses the leader's entries. The
+// follower must install the leader's snapshot when it arrives again.
 func TestOwnSnapshotDuringTheLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)
@@ -205,8 +200,8 @@ func TestOwnSnapshotDuringTheLeaders(t *testing.T) {
 	})
 }
 
-// Raft keeps idle connections, also to a peer that has restarted since. A request for a vote
-// must not fail on them: each failure costs an election timeout.
+// TestVotesReachARestartedPeer checks that vote requests do not fail on idle connections from before
+// the peer's restart. Each failure would cost an election timeout.
 func TestVotesReachARestartedPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)

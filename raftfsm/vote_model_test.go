@@ -706,7 +706,7 @@ func TestStoreKeepsRaftsPromises(t *testing.T) {
 	}
 }
 
-// The model notices a store that does not wait for the disk when it votes.
+// TestModelNoticesForgottenVotes checks that the model fails if the mark is never synced.
 func TestModelNoticesForgottenVotes(t *testing.T) {
 	for seed := range uint64(2000) {
 		m := newModel(seed, 3, 0)
@@ -720,8 +720,8 @@ func TestModelNoticesForgottenVotes(t *testing.T) {
 	t.Error("no run failed")
 }
 
-// A process may die between writing a page and syncing it. If the next process
-// reads that page, the page must survive a power loss.
+// TestMarkIsDurableOnceRead simulates a kill between writing a page and syncing it. If the next
+// process reads that page, the page must survive a power loss.
 func TestMarkIsDurableOnceRead(t *testing.T) {
 	d := newModelDisk(rand.New(rand.NewPCG(1, 1)))
 	m, err := readMark("mark", modelMark{d})

@@ -8,11 +8,11 @@ import (
 	"shardstream/stream"
 )
 
-// gate queues the callers of Admit in arrival order, so that small appends
-// cannot starve a large one. journal.mu guards it.
+// gate queues the callers of Admit in arrival order, so that small appends cannot starve a large
+// append. journal.mu guards the gate.
 type gate struct {
-	// admitted estimates the bytes that passed Admit and have not reached Append.
-	// Each frame resets it, because an admitted caller need not append.
+	// admitted estimates the bytes that passed Admit and have not reached Append. Each frame resets
+	// the estimate, because an admitted caller need not append.
 	admitted int64
 	queue    []*admission
 }
@@ -23,10 +23,9 @@ type admission struct {
 	in    chan struct{} // closed when the caller may continue
 }
 
-// Admit waits until the log has room for the given number of bytes. It waits at
-// most a second, so that callers do not pile up on a stalled disk. Callers that
-// can block should call Admit before Append, which never blocks and fails at
-// twice the limit.
+// Admit waits until the log has room for the given number of bytes. It waits at most a second, so
+// that callers do not pile up on a stalled disk. Callers that can block should call Admit before
+// Append, which never blocks and fails at twice Admit's limit.
 //
 // Kinds: DiskFull, Throttled (timeout, or the context ended), Unavailable
 // (closed), Internal (the disk failed).
@@ -49,8 +48,7 @@ func (l *Log) Admit(ctx context.Context, bytes int) error {
 	a := &admission{bytes: int64(bytes), in: make(chan struct{})}
 	j.gate.queue = append(j.gate.queue, a)
 	if j.pendingBytes == 0 {
-		// The writer admits waiters after each frame, and it may be idle. Wake it
-		// with a barrier.
+		// The writer admits waiters only after a frame, so wake an idle writer with a barrier.
 		j.addLocked(&op{done: func(error) {}})
 		signal(j.wake)
 	}
@@ -83,15 +81,15 @@ func (j *journal) admitted() error {
 	return j.refusalLocked()
 }
 
-// fitsLocked reports whether the log has room for an append of the given size.
-// An append above the limit fits if no other append is pending.
+// fitsLocked reports whether the log has room for an append of the given size. An append may exceed
+// Config.inFlight if no other append is pending.
 func (j *journal) fitsLocked(bytes int64) bool {
 	under := j.pendingBytes + j.gate.admitted
 	return (under == 0 || under+bytes <= j.log.cfg.inFlight) && j.log.tailHasRoom() && j.hasRoomLocked()
 }
 
-// hasRoomLocked reports whether the journal is within its budget. Two files
-// always count as within it, because a checkpoint may be unable to free more.
+// hasRoomLocked reports whether the journal is within its budget. Up to two files are always
+// allowed, because a checkpoint may be unable to free more.
 func (j *journal) hasRoomLocked() bool {
 	return len(j.files) <= 2 || j.liveBytesLocked() <= j.log.cfg.JournalBudget
 }

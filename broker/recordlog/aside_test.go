@@ -52,7 +52,7 @@ func TestSetAside(t *testing.T) {
 	}
 }
 
-// A crash between the move to trash/ and the drop must lose no batch.
+// TestSetAsideIsRepeatedAfterACrash crashes between the move to trash/ and the drop.
 func TestSetAsideIsRepeatedAfterACrash(t *testing.T) {
 	for seed := range uint64(50) {
 		fs := vfs.NewMem()
@@ -85,8 +85,7 @@ func TestSetAsideIsRepeatedAfterACrash(t *testing.T) {
 	}
 }
 
-// A checkpoint between the move to trash/ and the drop must not try to sync the
-// moved directory.
+// TestCheckpointWhileSettingAside checks that a checkpoint does not sync the moved directory.
 func TestCheckpointWhileSettingAside(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(0))
@@ -118,7 +117,7 @@ func noSpaceForTrash(fs *vfs.Mem) {
 	})
 }
 
-// The files in trash/ must survive a power loss, even if the first SetAside
+// TestPowerLossAfterSetAside checks that the files in trash/ are durable, even if the first SetAside
 // failed on a full disk.
 func TestPowerLossAfterSetAside(t *testing.T) {
 	for _, full := range []bool{false, true} {
@@ -146,8 +145,7 @@ func TestPowerLossAfterSetAside(t *testing.T) {
 	}
 }
 
-// Open must succeed if it moves a segment to trash/ and has no space to sync the
-// move.
+// TestStartWithoutSpaceForTrash checks that Open succeeds even if it cannot sync a move to trash/.
 func TestStartWithoutSpaceForTrash(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
@@ -168,8 +166,8 @@ func TestStartWithoutSpaceForTrash(t *testing.T) {
 	}
 }
 
-// The replica's last records are only in the journal, and the first SetAside has
-// no space to spill them. The second SetAside must keep them.
+// TestSetAsideOnAFullDisk checks that a second SetAside keeps the records that the first call had no
+// space to spill.
 func TestSetAsideOnAFullDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
@@ -204,8 +202,7 @@ func TestSetAsideOnAFullDisk(t *testing.T) {
 	}
 }
 
-// If shards/ is on another disk, the log must use shards/trash/ and leave that
-// disk's lost+found/ alone.
+// TestTrashOfAnotherDisk checks that the log uses shards/trash/ and leaves lost+found/ alone.
 func TestTrashOfAnotherDisk(t *testing.T) {
 	fs := twoDisksFS{vfs.NewMem()}
 	for _, dir := range []string{"/data", "/data/shards", "/data/shards/lost+found", "/data/shards/lost+found/1"} {
@@ -233,8 +230,8 @@ func TestTrashOfAnotherDisk(t *testing.T) {
 	}
 }
 
-// SetAside fails on a full disk, a checkpoint runs, and the node crashes. The
-// replica must still have all its batches.
+// TestCrashBeforeSetAsideIsRepeated checks that a replica keeps all its batches through a failed
+// SetAside, a checkpoint and a crash.
 func TestCrashBeforeSetAsideIsRepeated(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fullTrashFS{fs}))

@@ -42,8 +42,8 @@ func holdSyncs(fs *vfs.Mem) (release func()) {
 	})
 }
 
-// While the disk hangs, asynchronous calls must return at once and take effect
-// in memory. Their callbacks must later run in the order of the calls.
+// TestAsyncOrder checks that asynchronous calls return at once while the disk hangs, and that their
+// callbacks later run in the order of the calls.
 func TestAsyncOrder(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
@@ -97,7 +97,7 @@ func TestAsyncOrder(t *testing.T) {
 	}
 }
 
-// A replica accepts batches of older epochs, but the epochs must not decrease.
+// TestEpochOfBatches checks that a batch's epoch may be old, but must not decrease.
 func TestEpochOfBatches(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(1))
@@ -164,8 +164,8 @@ func TestAdoptionsShareFrames(t *testing.T) {
 	}
 }
 
-// Many entries can queue up while the disk is full. A frame must still stay
-// within the size that recovery accepts.
+// TestFrameOfManyEntries checks that a frame stays within maxFrame, even if many entries have queued
+// up on a full disk.
 func TestFrameOfManyEntries(t *testing.T) {
 	var f frameBuf
 	for range maxFrame / entrySize {
@@ -179,7 +179,6 @@ func TestFrameOfManyEntries(t *testing.T) {
 	}
 }
 
-// adoptFirst makes an existing replica adopt epoch 1.
 func adoptFirst(t *testing.T, l *Log, k stream.ReplicaKey) *Replica {
 	t.Helper()
 	if err := l.Adopt([]Adoption{{k, 1}}); err != nil {
@@ -396,7 +395,6 @@ func TestCutDuringSpill(t *testing.T) {
 	}
 }
 
-// Segment files must not change until the cut is durable.
 func TestFilesWaitForTheCut(t *testing.T) {
 	for _, to := range []stream.Offset{0, 3, 12, 25} {
 		fs := vfs.NewMem()
@@ -447,7 +445,7 @@ func TestFilesWaitForTheCut(t *testing.T) {
 	}
 }
 
-// After a cut, reads must not use the index entries of removed batches.
+// TestIndexAfterCut checks that reads do not use the index entries of removed batches.
 func TestIndexAfterCut(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.SegmentSize = 4 << 20
@@ -487,8 +485,8 @@ func TestIndexAfterCut(t *testing.T) {
 	}
 }
 
-// CutAsync cannot detect a cut inside a batch that is only on disk. Read must
-// report the rest of that batch as damage.
+// TestCutInsideBatchInFile cuts inside a batch that is only on disk, which CutAsync cannot detect.
+// Read must report the rest of the batch as damage.
 func TestCutInsideBatchInFile(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(1))
@@ -522,8 +520,8 @@ func TestCutInsideBatchInFile(t *testing.T) {
 	}
 }
 
-// The high watermark causes no sync and never exceeds the durable end. A cut
-// lowers it.
+// TestHighWatermarkHint checks that the high watermark causes no sync, never exceeds the durable
+// end, and drops at a cut.
 func TestHighWatermarkHint(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
@@ -616,8 +614,7 @@ func TestTailStartAndBytes(t *testing.T) {
 	}
 }
 
-// Admit serves callers in order, and unused admissions do not block later
-// callers.
+// TestAdmit checks that callers queue in order, and that unused admissions block nobody.
 func TestAdmit(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -645,7 +642,7 @@ func TestAdmit(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		// The small append would fit, but must queue behind the large one.
+		// The small append would fit, but must queue behind the large append.
 		waitFor(t, func() bool {
 			l.journal.mu.Lock()
 			defer l.journal.mu.Unlock()
@@ -715,7 +712,7 @@ func waitFor(t *testing.T, ok func() bool) {
 	}
 }
 
-// A reader looks up a sealed segment before a cut and opens it afterwards. The
+// TestReaderFromBeforeACut looks up a sealed segment before a cut and opens it afterwards. The
 // flusher must still be able to append to the cached file.
 func TestReaderFromBeforeACut(t *testing.T) {
 	cfg := small(vfs.NewMem())

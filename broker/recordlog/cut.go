@@ -10,13 +10,13 @@ import (
 	"shardstream/stream"
 )
 
-// A cut removes all batches from an offset on. It updates memory and queues its
-// journal entry under one lock, so appends can follow at once. cutFiles adjusts
-// the segment files later, before the next write to them.
+// A cut removes all batches from an offset on. The cut updates memory and queues its journal entry
+// under one lock, so appends can follow at once. cutFiles adjusts the segment files later, before
+// the next write to them.
 //
-// If the cut falls among batches that are only on disk, locateCut must first
-// find its position in the file. Until then, a checkpoint records the replica's
-// state before the cut, and keeps the journal file that holds the cut.
+// If the cut falls among batches that are only on disk, locateCut must first find the cut's position
+// in the file. Until then, a checkpoint records the replica's state before the cut, and keeps the
+// journal file that holds the cut.
 
 // cutSegment is a segment that a cut has removed but whose file still exists.
 type cutSegment struct {
@@ -28,9 +28,9 @@ type cutSegment struct {
 // may follow. CutAsync calls done, as Append does, when the cut is durable. The
 // caller must check that the cut is allowed (I7).
 //
-// The offset must be the log start or the end of a batch. CutAsync does not read
-// the disk to check this. If it cuts inside a batch that is only on disk, the
-// rest of that batch becomes damage.
+// The offset must be the log start or the end of a batch. CutAsync does not read the disk to check
+// the offset. If the cut falls inside a batch that is only on disk, the rest of that batch becomes
+// damage.
 //
 // Kinds: Invalid (outside [Start, End], or inside a batch), NotFound (dropped),
 // Unavailable, Internal.
@@ -70,10 +70,9 @@ func (r *Replica) CutAsync(to stream.Offset, done func(error)) error {
 	return nil
 }
 
-// Restart empties the replica and makes it begin at the given offset. A follower
-// needs this if its log ends below the leader's log start. Start, End and
-// DurableEnd move at once. Restart calls done, as Append does, when the change
-// is durable.
+// Restart empties the replica and makes it begin at the given offset. A follower restarts its
+// replica if its log ends below the leader's log start. Start, End and DurableEnd move at once.
+// Restart calls done, as Append does, when the change is durable.
 //
 // Kinds: NotFound (dropped), Unavailable, Internal.
 func (r *Replica) Restart(at stream.Offset, done func(error)) error {
@@ -95,8 +94,8 @@ func (r *Replica) Restart(at stream.Offset, done func(error)) error {
 	return nil
 }
 
-// cutOpLocked returns the journal op for a cut or restart. Call it before
-// incrementing r.gen.
+// cutOpLocked returns the journal op for a cut or a Restart. Call cutOpLocked before incrementing
+// r.gen.
 func (r *Replica) cutOpLocked(typ entryType, to stream.Offset, done func(error)) op {
 	gen := r.gen + 1
 	return op{key: r.key, typ: typ, base: to, done: func(err error) {
@@ -213,7 +212,6 @@ func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 	}
 }
 
-// cutTailLocked shortens the tail to its first n batches.
 func (r *Replica) cutTailLocked(n int) {
 	var bytes int64
 	for i := n; i < len(r.tail); i++ {
@@ -345,7 +343,7 @@ func (r *Replica) damagedCut(s segment) error {
 	return f.Close()
 }
 
-// cutPendingLocked reports whether cutFiles has something to do.
+// cutPendingLocked reports whether cutFiles must run before the next spill.
 func (r *Replica) cutPendingLocked() bool {
 	return r.beforeCut != nil || r.overlong != 0 && r.overlong <= r.durableGen ||
 		slices.ContainsFunc(r.cutAway, func(d cutSegment) bool { return d.gen <= r.durableGen })

@@ -21,7 +21,6 @@ type Damage struct {
 	AfterMs, BeforeMs int64
 }
 
-// String describes the damage in one line.
 func (d Damage) String() string {
 	return fmt.Sprintf("replica %s lost records %s: %s at byte %d: %s", d.Key, d.Range, d.File, d.Pos, d.Reason)
 }
@@ -104,9 +103,9 @@ func (l *Log) OnDamage(f func(Damage)) {
 	l.onDamage = append(slices.Clip(l.onDamage), f)
 }
 
-// GiveUp durably turns damaged ranges into holes, which reads skip. It ignores
-// damage that a cut or restart has removed, because new records may have the
-// same offsets. It returns NotFound or the error kinds of Create.
+// GiveUp durably turns damaged ranges into holes, which reads skip. It ignores damage that a cut or
+// Restart has removed, because new records may have the same offsets. It returns NotFound or the
+// error kinds of Create.
 func (l *Log) GiveUp(ds []Damage) error {
 	for _, d := range ds {
 		r := l.Replica(d.Key)
@@ -117,7 +116,7 @@ func (l *Log) GiveUp(ds []Damage) error {
 			return err
 		}
 	}
-	// As long as the journal has a destroyed frame, each start would report new damage.
+	// Ask for a checkpoint: while the journal holds a destroyed frame, each Open reports new damage.
 	l.gaveUp.Store(l.recovery.DamagedFrames > 0)
 	l.wakeFlusher()
 	return l.journal.doUnless(l.journal.starving(), op{})

@@ -27,11 +27,10 @@ import (
 	"shardstream/stream"
 )
 
-// long reports whether to run the long forms of the tests.
 func long() bool { return os.Getenv("SHARDSTREAM_LONG") != "" }
 
-// script runs every kind of write until the first error, and records the
-// acknowledged results.
+// script runs a fixed sequence of log operations until the first error, and records the acknowledged
+// results.
 type script struct {
 	fatal atomic.Bool
 	acked map[stream.ReplicaKey][]stream.Batch
@@ -199,8 +198,8 @@ func TestFailEachIO(t *testing.T) {
 	}
 }
 
-// After a failed sync, the log writes nothing. Each waiting callback gets the
-// error once, in order.
+// TestStickyError checks that the log writes nothing after a failed sync. Each waiting callback gets
+// the error once, in order.
 func TestStickyError(t *testing.T) {
 	fs := vfs.NewMem()
 	var fatal atomic.Int32
@@ -240,8 +239,8 @@ func TestStickyError(t *testing.T) {
 	}
 }
 
-// script.check must detect a disk that ignores syncs. Otherwise the crash tests
-// prove nothing.
+// TestLyingDiskIsNoticed checks that script.check detects a disk that ignores syncs. Otherwise the
+// crash tests prove nothing.
 func TestLyingDiskIsNoticed(t *testing.T) {
 	fs, s := vfs.NewMem(), newScript()
 	fs.IgnoreSync(true)
@@ -295,8 +294,7 @@ func (q *quietTB) FailNow() {
 	runtime.Goexit()
 }
 
-// On a full disk, appends fail and reads work. Appends resume without a restart
-// when space is free again.
+// TestDiskFull checks that appends fail, reads work, and appends resume once space is free.
 func TestDiskFull(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -349,7 +347,7 @@ func TestDiskFull(t *testing.T) {
 	sameBatches(t, got, want)
 }
 
-// Below the disk reserve, appends fail but adoptions still work.
+// TestDiskReserve checks that appends fail below the reserve, but adoptions still work.
 func TestDiskReserve(t *testing.T) {
 	fs := vfs.NewMem()
 	fs.SetCapacity(8 << 20)
@@ -371,8 +369,7 @@ func TestDiskReserve(t *testing.T) {
 	add(t, r, 1, 100)
 }
 
-// The number of goroutines and open files must not grow with the number of
-// replicas.
+// TestManyReplicas checks that more replicas need no more goroutines or open files.
 func TestManyReplicas(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := Config{Dir: "/data", FS: fs, MaxOpenFiles: 50, DiskReserve: -1, JournalBudget: 64 << 20, TailCache: 8 << 20}
@@ -555,7 +552,7 @@ func TestWritingAfterDamage(t *testing.T) {
 	}
 }
 
-// writeOn appends to a damaged log and restarts it, four times.
+// writeOn appends to a damaged log and crashes it, four times.
 func writeOn(fs *vfs.Mem, written map[stream.ReplicaKey][]stream.Batch, rng *rand.Rand) error {
 	want, lost := maps.Clone(written), 0
 	for start := range 4 {
@@ -707,7 +704,6 @@ func unfinishedWrite(t *testing.T, r *Replica) (left *vfs.Mem, name string, pos 
 	return left, name, int64(bytes.LastIndex(content(t, left, name), batchMagic)) + 4000
 }
 
-// Recovery removes and reports an incomplete last frame.
 func TestTornLastFrame(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	r := create(t, open(t, cfg), key(1))
@@ -727,8 +723,8 @@ func TestTornLastFrame(t *testing.T) {
 	}
 }
 
-// Recovery removes a torn frame, and an acknowledged frame reuses its number.
-// The next recovery must choose the acknowledged frame.
+// TestFrameAfterATornOne checks that recovery prefers an acknowledged frame to the torn frame with
+// the same number.
 func TestFrameAfterATornOne(t *testing.T) {
 	for name, damage := range map[string]func(left *vfs.Mem, torn string, page []byte, pos int64) error{
 		"the new frame's head is damaged": func(left *vfs.Mem, _ string, _ []byte, _ int64) error {
@@ -772,8 +768,7 @@ func TestFrameAfterATornOne(t *testing.T) {
 	}
 }
 
-// An unreadable journal sector that held only zeros loses no data, so the log
-// must open.
+// TestBadSectorOfZeros checks that an unreadable journal sector that held only zeros loses no data.
 func TestBadSectorOfZeros(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
@@ -791,8 +786,8 @@ func TestBadSectorOfZeros(t *testing.T) {
 	sameBatches(t, got, []stream.Batch{want})
 }
 
-// TestLostFrameStaysLost destroys a durable frame and tears the next one. Every
-// recovery must report the loss, even after more writes.
+// TestLostFrameStaysLost destroys a durable frame and tears the next frame. Every recovery must
+// report the loss, even after more writes.
 func TestLostFrameStaysLost(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -843,7 +838,7 @@ func TestLostFrameStaysLost(t *testing.T) {
 }
 
 // TestPowerLossAfterAKill kills the process before each sync of a run. The next process must not
-// rely on what only the page cache has.
+// rely on unsynced writes.
 func TestPowerLossAfterAKill(t *testing.T) {
 	t.Parallel()
 	for n := int64(1); ; n++ {
@@ -874,8 +869,8 @@ func TestPowerLossAfterAKill(t *testing.T) {
 	}
 }
 
-// TestRecordThatLooksLikeAFrame puts a frame's head after the last frame. A reused journal file
-// has old records there, and clients choose their bytes. Recovery must ignore them.
+// TestRecordThatLooksLikeAFrame puts a frame's head after the last frame. A reused journal file has
+// old records there, and clients choose their bytes. Recovery must ignore the false head.
 func TestRecordThatLooksLikeAFrame(t *testing.T) {
 	for name, version := range map[string]uint32{"another journal": formatVersion, "a newer version": formatVersion + 1} {
 		t.Run(name, func(t *testing.T) {
@@ -904,8 +899,8 @@ func TestRecordThatLooksLikeAFrame(t *testing.T) {
 	}
 }
 
-// TestUnreadableEndOfTheJournal_I13 makes the journal unreadable from each page on. No later
-// frame shows that records were durable there, and yet each start must report them.
+// TestUnreadableEndOfTheJournal_I13 makes the journal unreadable from each page on. No later frame
+// shows that records were durable there, but each Open must still report those records as damage.
 func TestUnreadableEndOfTheJournal_I13(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -933,8 +928,8 @@ func TestUnreadableEndOfTheJournal_I13(t *testing.T) {
 	}
 }
 
-// TestTornFrameStaysRemoved_I13 destroys the frame that replaced a torn one. Recovery must report
-// its record, and must not replay the torn frame instead.
+// TestTornFrameStaysRemoved_I13 destroys the frame that replaced a torn frame. Recovery must report
+// damage, and must not replay the torn frame instead.
 func TestTornFrameStaysRemoved_I13(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)

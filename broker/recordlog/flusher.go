@@ -55,7 +55,7 @@ func (l *Log) flush() {
 	if l.gaveUp.Swap(false) && l.checkpoint(0) != nil {
 		l.gaveUp.Store(true)
 	}
-	// A checkpoint cannot free the active file, even if it exceeds the budget.
+	// A checkpoint cannot free the active file, even if that file exceeds the budget.
 	if l.journal.liveBytes() > l.cfg.JournalBudget/2 && len(l.journal.filesNow()) > 1 {
 		_ = l.checkpoint(l.cfg.JournalBudget / 4)
 	}
@@ -63,7 +63,6 @@ func (l *Log) flush() {
 
 func (l *Log) wakeFlusher() { signal(l.flushNow) }
 
-// queueSpill asks the flusher to spill the replica's tail.
 func (l *Log) queueSpill(r *Replica) {
 	l.queueMu.Lock()
 	l.spillQueue = append(l.spillQueue, r)
@@ -179,9 +178,9 @@ func (l *Log) deleteTrimmed() error {
 	return nil
 }
 
-// carryBelow is the size below which a checkpoint copies a tail to the end of
-// the journal instead of spilling it. The copies share one sync, while each
-// segment would need its own.
+// carryBelow is the size in bytes below which a checkpoint may copy a tail to the end of the journal
+// instead of spilling it. The copies share one sync, while each segment would need a sync of its
+// own.
 const carryBelow = 64 << 10
 
 // checkpoint frees the oldest journal files, until at most keep bytes or only
@@ -379,8 +378,8 @@ func (j *journal) filesNow() []journalFile {
 	return slices.Clone(j.files)
 }
 
-// toTrash moves a file or directory that the log must not delete to trash/
-// (I16). It uses shards/trash/ if shards/ is on another disk.
+// toTrash moves a file or directory to trash/, because the log must not delete it (I16). If shards/
+// is on another disk, toTrash uses shards/trash/.
 func (l *Log) toTrash(name, as string) error {
 	err := l.moveBelow(l.cfg.Dir, name, as)
 	if errors.Is(err, unix.EXDEV) {

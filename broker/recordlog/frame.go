@@ -30,11 +30,11 @@ import (
 //	  8   16  journal's uuid
 //	 24    8  fileseq: number of the file, so that stale frames of a file
 //	          that was used before are recognised
-//	 32    8  frameseq: number of the frame, one more in each, over all files
+//	 32    8  frameseq: number of the frame, consecutive across all files
 //	 40    8  synced through: all frames up to this number were durable when
-//	          this one was written; a damaged frame among them is damage, and
+//	          this frame was written; a damaged frame among them is damage, and
 //	          never a torn tail (I13)
-//	 48    4  checksum in the head of the frame before
+//	 48    4  checksum in the head of the previous frame
 //	 52    4  length of the frame in bytes
 //	 56    4  entries in the directory
 //	 60    4  CRC32C of the directory
@@ -52,7 +52,7 @@ import (
 //	 20    1  type
 //	 21    3  zero
 //	 24    4  epoch
-//	 28    4  checksum in the batch
+//	 28    4  the batch's checksum
 //	 32    8  base offset; Cut: the new end; Trim: the new start; Restart: both;
 //	          HW: the high watermark
 //	 40    8  end offset (Append, Hole)
@@ -68,12 +68,12 @@ const (
 	headSize      = 80
 	entrySize     = 56
 
-	// frameCap is the size at which a frame accepts no more ops. A larger batch
-	// gets a frame of its own.
+	// frameCap is the size in bytes at which a frame accepts no more ops. A larger batch gets a
+	// frame of its own.
 	frameCap = 4 << 20
 
-	// maxFrame is the largest frame length that recovery accepts. It is well above
-	// both frameCap and the largest batch.
+	// maxFrame is the largest frame, in bytes, that recovery accepts. It is well above both frameCap
+	// and the largest batch.
 	maxFrame = 64 << 20
 )
 
@@ -265,7 +265,6 @@ func (f *frameBuf) add(o op) {
 	f.ops = append(f.ops, o)
 }
 
-// take empties the buffer and returns its ops.
 func (f *frameBuf) take() []op {
 	ops := append([]op(nil), f.ops...)
 	f.reset()
@@ -296,8 +295,8 @@ func (f *frameBuf) reset() {
 	}
 }
 
-// moveBelow is the size below which finish moves the payload next to the
-// directory. This can save a page.
+// moveBelow is the payload size in bytes below which finish moves the payload next to the directory,
+// which can save a page.
 const moveBelow = 64 << 10
 
 // finish lays out the frame and returns its bytes and the checksum of its head.

@@ -45,7 +45,7 @@ func fillUp(t *testing.T, fs *vfs.Mem, r *Replica) {
 	}
 }
 
-// On a completely full disk, appends fail, but drops and trims still free space.
+// TestNoSpaceAtAll checks that drops and trims still free space on a completely full disk.
 func TestNoSpaceAtAll(t *testing.T) {
 	for _, frees := range []string{"drop", "trim", "operator"} {
 		t.Run(frees, func(t *testing.T) {
@@ -88,8 +88,8 @@ func TestNoSpaceAtAll(t *testing.T) {
 	}
 }
 
-// When the last spare file is full, the writer waits for space and then
-// continues. Stalled must not count that wait.
+// TestNoSpaceForTheJournal fills the last spare file. The writer must wait for space and then
+// continue, and Stalled must not count that wait.
 func TestNoSpaceForTheJournal(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -131,8 +131,7 @@ func TestNoSpaceForTheJournal(t *testing.T) {
 	add(t, r, 1000, 100)
 }
 
-// TestCloseOnFullDisk stops a node whose flusher waits for the journal, which
-// waits for disk space.
+// TestCloseOnFullDisk closes a log whose flusher waits for the journal, which waits for disk space.
 func TestCloseOnFullDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
@@ -154,8 +153,8 @@ func TestCloseOnFullDisk(t *testing.T) {
 	}
 }
 
-// If a full disk prevents the truncation after a cut, spills to that file must
-// wait. Otherwise readers would get the removed batches.
+// TestNoSpaceToCut checks that spills wait if a full disk prevents the truncation after a cut.
+// Otherwise readers would get the removed batches.
 func TestNoSpaceToCut(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -235,8 +234,7 @@ func (s stuckFS) Remove(name string) error {
 	return s.Mem.Remove(name)
 }
 
-// Appends, spills and checkpoints must continue while the deletion of a segment
-// hangs.
+// TestSlowUnlinkDoesNotBlock runs appends, spills and checkpoints while a segment's deletion hangs.
 func TestSlowUnlinkDoesNotBlock(t *testing.T) {
 	for _, what := range []string{"drop", "trim", "restart"} {
 		t.Run(what, func(t *testing.T) {
@@ -279,8 +277,8 @@ func TestSlowUnlinkDoesNotBlock(t *testing.T) {
 	}
 }
 
-// A checkpoint can take seconds. Create and Drop must not wait for it, because
-// the broker applies no metadata changes during those calls.
+// TestCreateAndDropDoNotWaitForACheckpoint holds segMu, as a checkpoint can for seconds. The broker
+// applies no metadata changes while Create or Drop blocks.
 func TestCreateAndDropDoNotWaitForACheckpoint(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	l.segMu.Lock()
@@ -296,8 +294,8 @@ func TestCreateAndDropDoNotWaitForACheckpoint(t *testing.T) {
 	}
 }
 
-// After a cluster restore, a new replica can have the key of a dropped one.
-// Deleting the dropped replica's files must not delete the new files.
+// TestSameNameAfterADrop reuses a dropped replica's key, as a restored cluster can. Deleting the
+// dropped replica's files must not delete the new files.
 func TestSameNameAfterADrop(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
@@ -321,7 +319,6 @@ func TestSameNameAfterADrop(t *testing.T) {
 	}
 }
 
-// If the last segment's file is missing, new batches must go to a new segment.
 func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 	for _, while := range []string{"running", "stopped"} {
 		t.Run(while, func(t *testing.T) {
@@ -386,7 +383,7 @@ func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 	}
 }
 
-// The log must open repeatedly and serve reads on a completely full disk.
+// TestOpenOnFullDisk checks that the log opens repeatedly and serves reads without any free space.
 func TestOpenOnFullDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -446,8 +443,8 @@ func (f fullTrashFS) Rename(from, to string) error {
 	return f.Mem.Rename(from, to)
 }
 
-// If a checkpoint cannot move a damaged journal file to trash/, it must still
-// free the other files.
+// TestDamagedJournalFileOnAFullDisk checks that a checkpoint frees the other journal files even if
+// it cannot move a damaged file to trash/.
 func TestDamagedJournalFileOnAFullDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fullTrashFS{fs}))
@@ -493,8 +490,7 @@ func (f fewFilesFS) SyncDir(name string) error {
 	return f.Mem.SyncDir(name)
 }
 
-// EMFILE is not a disk failure. The log refuses appends only until it can open
-// files again.
+// TestTooManyOpenFiles checks that EMFILE pauses appends but does not stop the log.
 func TestTooManyOpenFiles(t *testing.T) {
 	for _, suffix := range []string{".seg", "journal", journalName(2)} {
 		t.Run(suffix, func(t *testing.T) {

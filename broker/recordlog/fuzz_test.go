@@ -96,7 +96,6 @@ func FuzzSegment(f *testing.F) {
 	})
 }
 
-// readerFile is a file that can only be read.
 type readerFile struct{ *bytes.Reader }
 
 func (readerFile) WriteAt([]byte, int64) (int, error) { return 0, io.ErrClosedPipe }

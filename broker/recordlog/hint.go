@@ -2,14 +2,14 @@ package recordlog
 
 import "shardstream/stream"
 
-// The stored high watermark is only a hint. It shortens a new leader's wait, and
-// lets a replica refuse to cut committed records (I7). It causes no write of its
-// own: the next frame or checkpoint includes it.
+// The stored high watermark is only a hint. It shortens a new leader's wait, and lets a replica
+// refuse to cut committed records (I7). SetHW causes no write: a later frame, a checkpoint or Close
+// stores the hint.
 
 // maxHints limits the number of high watermarks in one frame.
 const maxHints = 512
 
-// SetHW raises the high watermark to o. Only a cut or Restart lowers it.
+// SetHW raises the high watermark to o. Only a cut or Restart lowers the high watermark.
 func (r *Replica) SetHW(o stream.Offset) {
 	r.mu.Lock()
 	if o <= r.hw || r.dropped {

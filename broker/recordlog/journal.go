@@ -49,7 +49,7 @@ type journal struct {
 	gate         gate
 	closing      bool
 	writeBegan   time.Time     // start of the current write; zero if there is none
-	starved      chan struct{} // closed while the writer waits for disk space
+	starved      chan struct{} // closed while the writer waits for disk space; replaced afterwards
 	failed       error         // the first error; all later ops fail with it (I15)
 	files        []journalFile
 	spares       []spareFile
@@ -72,8 +72,8 @@ type journal struct {
 	hints  []*Replica
 }
 
-// journalFile is a file that recovery would read. The writer appends to the last
-// one in journal.files.
+// journalFile is a file that recovery would read. The writer appends to the last file in
+// journal.files.
 type journalFile struct {
 	seq   uint64
 	size  int64
@@ -179,8 +179,8 @@ func (j *journal) doUnless(starved <-chan struct{}, ops ...op) error {
 // barrier waits until everything pushed so far is durable.
 func (j *journal) barrier() error { return j.do(op{}) }
 
-// active returns the number of the current journal file. Ops pushed from now on
-// go to this file or a later one.
+// active returns the number of the current journal file. Ops pushed from now on go to this file or a
+// later file.
 func (j *journal) active() uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -243,8 +243,8 @@ func (j *journal) run() {
 			return
 		}
 		if b == nil {
-			// Only a later frame proves that the last frame was durable. Write an
-			// empty one, so that recovery does not mistake damage for a torn tail.
+			// Only a later frame proves that the last frame was durable. Write an empty frame, so
+			// that recovery does not mistake damage for a torn tail.
 			if j.empty.Load() {
 				<-j.wake
 				continue
@@ -267,14 +267,14 @@ func (j *journal) run() {
 			continue
 		}
 		j.complete(b)
-		// Let the woken callers append before the next frame begins. This halves the
-		// number of frames under load (see DESIGN.md).
+		// Let the woken callers append before the next frame begins. Yielding halves the number of
+		// frames under load (see DESIGN.md).
 		runtime.Gosched()
 	}
 }
 
-// writeLastCover writes an empty frame at Close, to record that the previous
-// frame was durable. It does nothing if the file has no room.
+// writeLastCover writes an empty frame at Close, to record that the previous frame was durable. It
+// does nothing if the last frame is already empty or the file has no room.
 func (j *journal) writeLastCover() {
 	b, _ := j.take(true)
 	if j.empty.Load() || j.pos+b.size() > j.size {
@@ -291,9 +291,9 @@ func (j *journal) setWriteBegan(at time.Time) {
 	j.writeBegan = at
 }
 
-// Stalled returns how long the current journal write has run, or 0 if there is
-// none. The node uses it to detect a hung disk. A wait for disk space does not
-// count, because a full disk still serves reads.
+// Stalled returns how long the current journal write has run, or 0 if there is none. The node calls
+// Stalled to detect a hung disk. A wait for disk space does not count, because a full disk still
+// serves reads.
 func (l *Log) Stalled() time.Duration {
 	l.journal.mu.Lock()
 	defer l.journal.mu.Unlock()
@@ -306,7 +306,6 @@ func (l *Log) Stalled() time.Duration {
 // errStarved means that the journal's writer is waiting for disk space.
 var errStarved = stream.Errorf(stream.DiskFull, "recordlog", "the disk is full, and the journal has used its last spare file: free some space")
 
-// setStarved records whether the writer is waiting for disk space.
 func (j *journal) setStarved(on bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -329,16 +328,15 @@ func (j *journal) starving() <-chan struct{} {
 	return j.starved
 }
 
-// Position returns the journal's id and the number of its last durable frame.
-// Writing an empty frame does not advance the number. If the number ever
-// decreases, the disk was rolled back and may have lost acknowledged records.
+// Position returns the journal's id and the number of its last durable frame. A frame that is empty
+// or holds only high watermarks does not advance the number. If the number ever decreases, the disk
+// was rolled back and may have lost acknowledged records.
 func (l *Log) Position() (journal [16]byte, frame uint64) {
 	l.journal.mu.Lock()
 	defer l.journal.mu.Unlock()
 	return l.journal.uuid, l.journal.durable
 }
 
-// pending reports whether there is something to write.
 func (j *journal) pending() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -19,8 +19,8 @@ import (
 // no metadata to write.
 
 const (
-	// firstFileSize limits the size of a file that roll creates when no spare is
-	// ready. It is small because Open or the writer waits for the zeros.
+	// firstFileSize is the usual size in bytes of a file that roll creates when no spare is ready.
+	// The file is small because Open or the writer waits for the zeros.
 	firstFileSize = 4 << 20
 	minSpareSize  = 64 << 10
 	zeroChunk     = 1 << 20
@@ -115,8 +115,8 @@ func (j *journal) waitForSpace() error {
 	return j.stopped()
 }
 
-// stopped returns an error if the writer must stop waiting for space. Close must
-// end that wait: it waits for the flusher, which may wait for the writer.
+// stopped returns an error if the writer must stop waiting for space. Close must end that wait,
+// because Close waits for the flusher, which may wait for the writer.
 func (j *journal) stopped() error {
 	select {
 	case <-j.log.stop:
@@ -211,8 +211,8 @@ func (j *journal) prepareSpares(stop <-chan struct{}) {
 	}
 }
 
-// retire frees the journal files before first, after a checkpoint. It keeps some
-// as spares and deletes the rest.
+// retire frees the journal files before first, after a checkpoint. It moves damaged files to trash/,
+// keeps a few files as spares, and deletes the rest.
 func (j *journal) retire(first uint64) error {
 	j.mu.Lock()
 	n := 0

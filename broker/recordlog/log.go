@@ -29,7 +29,6 @@ import (
 	"shardstream/stream"
 )
 
-// Config sets the location and the limits of a log.
 type Config struct {
 	// Dir is the node's data directory. The log uses journal/, shards/, removed/
 	// and trash/ in it.
@@ -46,12 +45,12 @@ type Config struct {
 	// SegmentSize is the size in bytes at which the log seals a segment. The
 	// default is 64 MiB.
 	SegmentSize int64
-	// SegmentAge is the age after which a segment takes no more batches, so that
-	// retention can delete it. The default is 3 hours.
+	// SegmentAge is the age after which a segment takes no more batches, so that retention can
+	// delete the segment. The default is 3 hours.
 	SegmentAge time.Duration
-	// TailCache limits the bytes of batches in memory. The default is 64 MiB.
+	// TailCache is the target size in bytes of all batches in memory. The default is 64 MiB.
 	TailCache int64
-	// MaxOpenFiles limits the number of open segments. The default is 1024.
+	// MaxOpenFiles limits the cache of open segment files. The default is 1024.
 	MaxOpenFiles int
 	// DiskReserve is the free space in bytes below which appends fail. The default
 	// is 256 MiB. A negative value disables the reserve.
@@ -63,8 +62,8 @@ type Config struct {
 	// Logger receives messages about damage, recovery and a full disk. It may be
 	// nil.
 	Logger *slog.Logger
-	// OnFatal runs once, after the first failed write or sync. The log writes
-	// nothing after that failure, so the process must exit (I15).
+	// OnFatal runs once, when a disk error stops the log. The log writes nothing after that error,
+	// so the process must exit (I15).
 	OnFatal func(error)
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
@@ -274,7 +273,6 @@ func (l *Log) logOffsets() {
 	}
 }
 
-// fatal logs the first fatal error and passes it to OnFatal.
 func (l *Log) fatal(err error) {
 	l.fatalOnce.Do(func() {
 		l.logger.Error("the record log has stopped", slog.Any("error", err))
@@ -282,7 +280,7 @@ func (l *Log) fatal(err error) {
 	})
 }
 
-// Replica returns the replica with the given key, or nil.
+// Replica returns nil if this node has no replica with the key.
 func (l *Log) Replica(key stream.ReplicaKey) *Replica {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -332,7 +330,6 @@ func (l *Log) Create(keys []stream.ReplicaKey) error {
 	return l.journal.doUnless(l.journal.starving(), ops...)
 }
 
-// add registers an empty replica unless the key exists.
 func (l *Log) add(key stream.ReplicaKey) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -341,10 +338,9 @@ func (l *Log) add(key stream.ReplicaKey) {
 	}
 }
 
-// Drop deletes replicas and waits until the deletion is durable. The flusher
-// frees their space later. Call Drop only for an explicit deletion (I16). It
-// skips unknown keys, so a retry is safe. It does not wait for a running
-// checkpoint. It returns the same error kinds as Create.
+// Drop deletes replicas and waits until the deletion is durable. The flusher frees their space
+// later. Call Drop only for an explicit deletion (I16). Drop skips unknown keys, so a retry is safe.
+// It does not wait for a running checkpoint, and returns the same error kinds as Create.
 func (l *Log) Drop(keys []stream.ReplicaKey) error {
 	starved := l.journal.starving()
 	select {
@@ -412,7 +408,6 @@ func removeDir(fsys vfs.FS, dir string) error {
 	return fsys.Remove(dir)
 }
 
-// Adoption names a replica and the epoch that it must adopt.
 type Adoption struct {
 	Key   stream.ReplicaKey
 	Epoch stream.Epoch
@@ -497,7 +492,7 @@ func (l *Log) setFull(err error) {
 // spaceLeft returns the number of free bytes above the reserve.
 func (l *Log) spaceLeft() int64 { return l.free.Load() - l.cfg.DiskReserve }
 
-// mkdirDurably creates a directory if it is missing, and then syncs its parent.
+// mkdirDurably creates a directory and syncs its parent. It does nothing if the directory exists.
 func (l *Log) mkdirDurably(dir string) error {
 	if _, err := l.fs.Stat(dir); err == nil {
 		return nil

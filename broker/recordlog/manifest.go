@@ -36,17 +36,16 @@ type manifest struct {
 	replicas   []replicaMeta
 }
 
-// replicaMeta is a replica's entry in the manifest.
 type replicaMeta struct {
 	key     stream.ReplicaKey
 	epoch   stream.Epoch
 	start   stream.Offset
-	flushed stream.Offset // recovery reads the batches from this offset on from the journal
+	flushed stream.Offset // recovery takes batches at or after this offset from the journal
 	end     stream.Offset
 	startMs int64
 	lastMs  int64
 	hw      stream.Offset
-	lastCut uint64 // journal frame of the last cut or restart that this entry includes
+	lastCut uint64 // journal frame of the last cut or Restart that this entry includes
 	epochs  []EpochStart
 	holes   []stream.OffsetRange
 	damage  []Damage
@@ -217,8 +216,8 @@ func (d *decoder) replica() (m replicaMeta) {
 // minReplica is the smallest size of a replica's manifest entry, in bytes.
 const minReplica = 96
 
-// decodeManifest reads a manifest. Errors have Kind Corrupt, or Unavailable
-// for a version that this code doesn't know.
+// decodeManifest reads a manifest. Errors have Kind Corrupt, or Unavailable for a newer format
+// version.
 func decodeManifest(b []byte) (*manifest, error) {
 	const op = "recordlog.Open"
 	le := binary.LittleEndian
@@ -271,8 +270,8 @@ func readManifest(fsys vfs.FS, dir string) (m *manifest, damaged []string, err e
 			}
 			continue
 		}
-		// Prefer the first copy, which is never the older one. The second is safe
-		// too: a checkpoint writes both before it frees journal files.
+		// Prefer the first copy, which a checkpoint writes first. The second copy is safe too: a
+		// checkpoint writes both copies before it frees journal files.
 		if m == nil {
 			m = got
 		}

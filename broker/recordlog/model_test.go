@@ -32,7 +32,6 @@ type modelReplica struct {
 	time  int64
 }
 
-// modelStep is one operation on a replica.
 type modelStep struct {
 	what  entryType
 	batch stream.Batch
@@ -226,7 +225,7 @@ func (d *modelReplica) adopt(r *Replica) error {
 		default:
 			s.hw = max(s.hw, told)
 			if d.trim < r.Start() || !s.boundary(d.trim) {
-				d.trim = r.Start() // the crash may have undone a cut or restart
+				d.trim = r.Start() // the crash may have undone a cut or Restart
 			}
 			d.settle(s)
 			r.TrimTo(d.trim)
@@ -236,7 +235,6 @@ func (d *modelReplica) adopt(r *Replica) error {
 	return why
 }
 
-// settle makes s the base state and clears the steps.
 func (d *modelReplica) settle(s modelState) {
 	s.batches = slices.Clip(s.batches)
 	d.base, d.now, d.steps, d.acked = s, s, nil, 0
@@ -348,7 +346,7 @@ func modelRun(mutant bool) func(t *rapid.T) {
 				}
 			}
 		}
-		// reopen recovers the log from left, and sometimes crashes again during
+		// reopen recovers the log from the file system left, and sometimes crashes again during
 		// recovery.
 		reopen := func(t *rapid.T, left *vfs.Mem, acked func()) {
 			fs.Kill()

@@ -24,7 +24,7 @@ func crashed(t *testing.T, l *Log, cfg Config) *Log {
 	return open(t, cfg)
 }
 
-// A replica restarts at a lower offset while the flusher deletes its trimmed
+// TestTrimBeforeARestartOfTheLog calls Restart with a lower offset while the flusher deletes trimmed
 // segments. Recovery must not apply the old trim to the new records.
 func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 	cfg := small(vfs.NewMem())
@@ -71,8 +71,6 @@ func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 	sameBatches(t, got, want)
 }
 
-// GiveUp must ignore damage that a cut has removed, because new records have the
-// same offsets.
 func TestGiveUpAfterACut(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.SegmentSize = 1 << 20
@@ -108,8 +106,8 @@ func TestGiveUpAfterACut(t *testing.T) {
 	}
 }
 
-// Retention must not trim a lost segment that has unexpired records. Followers
-// copy their leader's log start and would lose those records too.
+// TestLostSegmentDoesNotExpire_I17 checks that retention does not trim a lost segment that has
+// unexpired records. Followers copy their leader's log start and would lose those records too.
 func TestLostSegmentDoesNotExpire_I17(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	cfg.SegmentSize = 1 << 20
@@ -130,7 +128,7 @@ func TestLostSegmentDoesNotExpire_I17(t *testing.T) {
 	}
 }
 
-// TestRetentionPassesALostSegment loses a replica's last segment. When its records have
+// TestRetentionPassesALostSegment loses a replica's last segment. When the segment's records have
 // expired, retention removes them and everything before them.
 func TestRetentionPassesALostSegment(t *testing.T) {
 	cfg := small(vfs.NewMem())
@@ -150,8 +148,8 @@ func TestRetentionPassesALostSegment(t *testing.T) {
 	}
 }
 
-// A dropped replica's directory must not reappear after a checkpoint and a power
-// loss. Recovery would keep it in trash/ forever.
+// TestDropStaysDropped checks that a dropped replica's directory does not reappear after a
+// checkpoint and a power loss. Recovery would keep the directory in trash/ forever.
 func TestDropStaysDropped(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		t.Run(fmt.Sprintf("restarted %v", restarted), func(t *testing.T) {
@@ -193,8 +191,8 @@ func TestDropStaysDropped(t *testing.T) {
 	}
 }
 
-// A checkpoint during a drop may omit the replica before its files are deleted.
-// Recovery then sees only the drop entry, and must delete the files.
+// TestDropOfAForgottenReplica replays the drop of a replica that the manifest already omits, as
+// after a checkpoint during the drop. Recovery must still delete the files.
 func TestDropOfAForgottenReplica(t *testing.T) {
 	s := state{
 		scan: &journalScan{}, fileHas: map[uint64]uint64{},
@@ -205,8 +203,8 @@ func TestDropOfAForgottenReplica(t *testing.T) {
 	}
 }
 
-// Recovery may find the records of a hole in the journal. Reads must still skip
-// them, because other readers have skipped them already.
+// TestHoleSurvivesRecovery checks that reads skip a hole even if recovery finds its records in the
+// journal. Other readers have already skipped those records.
 func TestHoleSurvivesRecovery(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
@@ -268,8 +266,8 @@ func TestManifestCopyAfterACrash(t *testing.T) {
 	}
 }
 
-// Recovery must report a damaged, acknowledged last record as damage, not as a
-// torn tail (I13).
+// TestLastFrameBeforeAStop_I13 checks that recovery reports a damaged, acknowledged last record as
+// damage, not as a torn tail (I13).
 func TestLastFrameBeforeAStop_I13(t *testing.T) {
 	for name, restart := range map[string]func(t *testing.T, l *Log, cfg Config) *vfs.Mem{
 		"stopped": func(t *testing.T, l *Log, _ Config) *vfs.Mem {
@@ -305,9 +303,9 @@ func TestLastFrameBeforeAStop_I13(t *testing.T) {
 	}
 }
 
-// TestLostCut_I5 destroys the frames that cut and rewrote a follower's log. The
-// next record follows the old records without a gap, but those differ from the
-// leader's. Recovery must report damage.
+// TestLostCut_I5 destroys the frames that cut and rewrote a follower's log. The next record follows
+// the old records without a gap, but the old records differ from the leader's. Recovery must report
+// damage.
 func TestLostCut_I5(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
@@ -360,8 +358,8 @@ func destroyFrames(t *testing.T, fs *vfs.Mem, from, to uint64) {
 	}
 }
 
-// TestGiveUpOfADroppedReplica gives up damage of a replica while its drop is being written.
-// A restart must not bring the replica back.
+// TestGiveUpOfADroppedReplica gives up a replica's damage while the journal writes the replica's
+// drop. Recovery must not bring the replica back.
 func TestGiveUpOfADroppedReplica(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
@@ -421,7 +419,8 @@ func TestTwoLostFrames_I4(t *testing.T) {
 }
 
 // TestPositionAfterABadLastSector loses the empty frame at the end of an idle journal. If the
-// position went back, the cluster would take the disk for a backup and discard all its replicas.
+// position went back, the cluster would mistake the disk for a restored backup and discard all its
+// replicas.
 func TestPositionAfterABadLastSector(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := small(fs)
@@ -437,8 +436,8 @@ func TestPositionAfterABadLastSector(t *testing.T) {
 	}
 }
 
-// TestLostFrameIsGivenUpOnce restarts a log after an operator has given up a destroyed frame.
-// The replica must not be damaged again.
+// TestLostFrameIsGivenUpOnce reopens a log after an operator has given up a destroyed frame. The
+// replica must not be damaged again.
 func TestLostFrameIsGivenUpOnce(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)

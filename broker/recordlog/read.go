@@ -9,11 +9,10 @@ import (
 	"shardstream/stream"
 )
 
-// Read returns whole batches that end at or before limit. The first batch
-// contains from, or follows it if from is trimmed or in a hole. The batches fit
-// in maxBytes, except that Read returns the first one at any size. Read verifies
-// each batch that comes from the disk (I14). The caller must not modify the
-// batches.
+// Read returns whole batches that end at or before limit. The first batch contains from, or is the
+// next batch if from is trimmed or in a hole. The batches fit in maxBytes, except that Read returns
+// the first batch whatever its size. Read verifies each batch that comes from the disk (I14). The
+// caller must not modify the batches.
 //
 // Kinds: Corrupt (the batch at from is damaged; Read records the damage),
 // NotFound (dropped), Internal.
@@ -96,8 +95,7 @@ func (r *Replica) readWhole(from, limit stream.Offset, maxBytes int) ([]stream.B
 		if at := (stream.OffsetRange{Start: from, End: from + 1}); len(batches) > 0 || !known(at, damage, nil) {
 			return batches, nil
 		}
-		// The next iteration returns the damage as an error, or skips it if it is a
-		// hole.
+		// The next iteration returns the damage as an error, or skips the range if it is a hole.
 	}
 }
 
@@ -224,8 +222,8 @@ func (r *Replica) findTime(ms int64) (stream.Offset, int64, error) {
 	return o, at, nil
 }
 
-// searchTime is like findTime, but skips damage. Binary search works because
-// arrival times never decrease in a shard (I20).
+// searchTime is like findTime, but continues past damage. Binary search works because arrival times
+// never decrease in a shard (I20).
 func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 	for {
 		r.mu.Lock()

@@ -36,7 +36,7 @@ type RecoveryReport struct {
 	damagedFiles []uint64
 }
 
-// Recovery returns what Open found.
+// Recovery returns what Open found. For damage found since then, see Damage.
 func (l *Log) Recovery() RecoveryReport { return l.recovery }
 
 // rebuilt is a replica during recovery: its manifest entry plus the journal
@@ -45,8 +45,8 @@ type rebuilt struct {
 	meta    replicaMeta
 	pending []pendingBatch
 	end     stream.Offset // log end after the entries replayed so far
-	cut     bool          // replay has applied a cut or restart to meta
-	known   uint64        // frame of the last cut or restart that the manifest includes
+	cut     bool          // replay has applied a cut or Restart to meta
+	known   uint64        // frame of the last cut or Restart that the manifest includes
 
 	// suspect is set if an unreadable frame may have held batches of this replica.
 	suspect      bool
@@ -216,8 +216,8 @@ func (r *rebuilt) applyOffset(e *entry) {
 	}
 }
 
-// applyRestart replays a restart. It discards the batches replayed so far, and
-// resets meta unless the manifest already includes the restart.
+// applyRestart replays a Replica.Restart. It discards the batches replayed so far, and resets meta
+// unless the manifest already includes the entry.
 func (r *rebuilt) applyRestart(at stream.Offset, frame uint64) {
 	r.pending = nil
 	if frame <= r.known {
@@ -261,8 +261,8 @@ func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 	if seq, ok := parseJournalName(path.Base(file)); ok {
 		s.addFrame(seq, frame)
 	}
-	// Reserve as many offsets as the frame could hold records, so that the replica
-	// never reuses an offset (I4).
+	// Reserve an offset for each record that the frame could have held, so that the replica never
+	// reuses an offset (I4).
 	most := stream.Offset(bytes/stream.RecordHeaderSize + 1)
 	for _, r := range append(slices.Collect(maps.Values(s.replicas)), &s.unnamed) {
 		if r.suspect {
@@ -334,7 +334,7 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 			where.Reason = "the records are missing from the journal"
 			missing(e.base, where)
 		}
-		// A batch may begin before end only if the log start lies inside it.
+		// A batch may begin before end only if the log start lies inside the batch.
 		if p.lost || e.base < end && end > m.start {
 			where.Reason = "a batch in the journal fails its checksum"
 			missing(e.end, where)
@@ -457,7 +457,6 @@ func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, 
 	return end, last, nil
 }
 
-// recover rebuilds the log from its directory.
 func (l *Log) recover() error {
 	if err := l.mkdirDurably(l.cfg.Dir); err != nil {
 		return err
@@ -506,7 +505,7 @@ func (l *Log) recover() error {
 		}
 		r.pending = s.reconcile(r)
 	}
-	// Remove stale segment files before takeReplica spills to new ones.
+	// Remove stale segment files before takeReplica creates new segments.
 	if err := l.sweep(s); err != nil {
 		return err
 	}
@@ -589,9 +588,8 @@ func (l *Log) takeSpares() error {
 	return nil
 }
 
-// continueJournal prepares the journal for writing. It starts a new file, so
-// that an operator can still inspect a torn frame. On a full disk, it continues
-// in the last file.
+// continueJournal prepares the journal for writing. It normally starts a new file, so that an
+// operator can still inspect a torn frame. On a full disk, it continues in the last file.
 func (l *Log) continueJournal(s *state) error {
 	j := l.journal
 	j.uuid, j.frame, j.prev, j.synced, j.durable = s.manifest.uuid, s.frame, s.crc, s.frame, s.frame
@@ -618,8 +616,8 @@ func (l *Log) continueJournal(s *state) error {
 	}
 	slices.Reverse(j.files)
 	if used < len(files) {
-		// The next file has no durable frame. Use it under its current name, because
-		// the manifest may refer to it.
+		// The next file has no durable frame. Keep the file's name, because the manifest may refer
+		// to it.
 		return l.continueIn(s, files[used], 0)
 	}
 	j.seq = files[used-1].seq
@@ -746,7 +744,7 @@ func (l *Log) sweep(s *state) error {
 	}
 	for _, streamDir := range streams {
 		if removedFrom[streamDir] {
-			l.dirtyDirs[streamDir] = true // the last process may have ended before the removal was durable
+			l.dirtyDirs[streamDir] = true // the previous process may have ended before the removal was durable
 		}
 		replicas, err := l.fs.List(streamDir)
 		if err != nil {
@@ -791,8 +789,9 @@ func listStreams(fsys vfs.FS, dir string) (dirs []string, err error) {
 	return dirs, err
 }
 
-// sweepReplica removes the files that m does not list. These are normally
-// trimmed segments, or unsynced segments whose batches are in the journal.
+// sweepReplica removes the files that m does not list, or moves them to trash/ if they may hold lost
+// records. Unlisted files are normally trimmed segments, or unsynced segments whose batches are in
+// the journal.
 func (l *Log) sweepReplica(m *replicaMeta, dir string) error {
 	entries, err := l.fs.List(dir)
 	if err != nil {
@@ -822,7 +821,6 @@ func (l *Log) sweepReplica(m *replicaMeta, dir string) error {
 	return nil
 }
 
-// parseReplicaDir returns the replica key that a directory's path encodes.
 func parseReplicaDir(dir string) (key stream.ReplicaKey, ok bool) {
 	name := path.Base(path.Dir(dir)) + "/" + path.Base(dir)
 	if _, err := fmt.Sscanf(name, "%d/%d-%d", &key.Shard.Stream, &key.Shard.Number, &key.Replica); err != nil {

@@ -60,7 +60,7 @@ func (l *Log) countRemoved() error {
 	return nil
 }
 
-// runUnlink empties removed/ at the start and after each discard.
+// runUnlink empties removed/ after Open and after each discard.
 func (l *Log) runUnlink(stop <-chan struct{}) {
 	for {
 		entries, err := l.fs.List(l.removedDir())

@@ -26,8 +26,8 @@ type Replica struct {
 	// These fields hold the logical state. Invariant: start <= durable <= end.
 	dropped      bool         // calls fail with NotFound
 	removed      bool         // the drop is queued in the journal, so manifests omit the replica
-	gen          uint32       // counts cuts and restarts
-	durableGen   uint32       // gen of the last durable cut or restart
+	gen          uint32       // counts cuts and calls of Restart
+	durableGen   uint32       // gen of the last durable cut or Restart
 	epoch        stream.Epoch // highest epoch whose adoption is durable
 	adopting     stream.Epoch // highest epoch passed to Adopt
 	epochs       []EpochStart
@@ -37,8 +37,8 @@ type Replica struct {
 	end          stream.Offset
 	hw           stream.Offset // high watermark from SetHW; only a hint
 	hinted       bool          // the replica is in hintQueue
-	startMs      int64         // arrival time of the batch at start; 0 if unknown
-	lastMs       int64         // arrival time of the newest batch, even if trimmed; 0 if none
+	startMs      int64         // arrival time (Unix ms) of the batch at start; 0 if unknown
+	lastMs       int64         // arrival time (Unix ms) of the newest batch, even if trimmed; 0 if none
 	lastMsUnsure bool          // after a cut, lastMs is only an upper bound
 	holes        []stream.OffsetRange
 	damage       []Damage
@@ -53,7 +53,7 @@ type Replica struct {
 	dirtyFile uint64  // oldest journal file that may hold the unsynced bytes
 	synced    segment // state of the last segment at its latest sync
 	queued    bool    // the replica is in spillQueue
-	lastCut   uint64  // journal frame of the last cut or restart
+	lastCut   uint64  // journal frame of the last cut or Restart
 
 	// These fields track the file changes that a cut still needs. See cut.go.
 	cutAway   []cutSegment // segments to delete
@@ -68,7 +68,6 @@ type tailBatch struct {
 	pos   int64  // position in the segment file; 0 if unknown
 }
 
-// Key returns the key that identifies the replica.
 func (r *Replica) Key() stream.ReplicaKey { return r.key }
 
 // End returns the offset after the last batch, durable or not.
@@ -232,7 +231,6 @@ func appendOp(r *Replica, b stream.Batch, done func(error)) op {
 	}
 }
 
-// addLocked adds a batch to the tail and advances the log end.
 func (r *Replica) addLocked(b stream.Batch, file uint64) {
 	if n := len(r.epochs); n == 0 || r.epochs[n-1].Epoch != b.Epoch() {
 		r.epochs = append(r.epochs, EpochStart{b.Epoch(), b.Base()})
@@ -269,7 +267,6 @@ func (r *Replica) tailAt(o stream.Offset) int {
 	return sort.Search(len(r.tail), func(i int) bool { return r.tail[i].batch.End() > o })
 }
 
-// dropTailLocked removes the first n batches from the tail.
 func (r *Replica) dropTailLocked(n int) {
 	var bytes int64
 	for i := range n {

@@ -92,7 +92,7 @@ func (s *journalScan) head(i int, pos int64, frame uint64) (head, bool, error) {
 	f := &s.files[i]
 	h, ok, newer := getHead(f.at(pos, headSize), headMagic)
 	if pos > 0 && h.uuid != s.uuid {
-		return h, false, nil // a reused file has old records here, and a client may have made them look like a head
+		return h, false, nil // old records in a reused file can look like a head
 	}
 	if newer {
 		return h, false, stream.Errorf(stream.Unavailable, "recordlog.Open", "%s was written by a newer shardstream: run that version", f.name)
@@ -215,9 +215,9 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 	return max(last, first-1), lastCRC, nil
 }
 
-// probeEnd looks for bad sectors where the journal seems to end: at or after frame
-// next, and at the start of later files. Each unreadable page may be a frame. If a
-// frame after next may be among them, they all count as durable (I13).
+// probeEnd looks for bad sectors where the journal seems to end: at or after frame next, and at the
+// start of later files. Each unreadable page may be a frame. If frame next may have a successor, all
+// these frames count as durable (I13).
 func (s *journalScan) probeEnd(i int, pos int64, next uint64, hasHead bool, h head) {
 	s.probed = true
 	frames, page := uint64(0), make([]byte, pageSize)
@@ -235,8 +235,8 @@ func (s *journalScan) probeEnd(i int, pos int64, next uint64, hasHead bool, h he
 	}
 }
 
-// reportLost calls onLost for each file that may have a part of the lost frames
-// [from, to). They begin at pos in file i.
+// reportLost calls onLost for each file that may have a part of the lost frames [from, to). The
+// frames begin at pos in file i.
 func (s *journalScan) reportLost(i int, pos int64, from, to uint64) error {
 	end, found := s.cands[to]
 	if !found {
@@ -256,7 +256,6 @@ func (s *journalScan) reportLost(i int, pos int64, from, to uint64) error {
 	return nil
 }
 
-// reportTorn adds the incomplete last frame to the recovery report.
 func (s *journalScan) reportTorn(i int, pos int64, ok bool, h head, fr *scannedFrame) {
 	if !ok {
 		return // no frame begins here, so the journal ends cleanly
@@ -311,8 +310,8 @@ func (s *journalScan) search(i int, pos int64, next uint64) {
 				if h.synced > s.synced {
 					s.synced = h.synced
 				}
-				// If two frames have the same number, prefer the one in the later file.
-				// It replaced a torn frame.
+				// If two frames have the same number, prefer the frame in the later file, which
+				// replaced a torn frame.
 				if c, seen := s.cands[h.frame]; !seen || c.file < i || !tail {
 					s.cands[h.frame] = candidate{i, start, h, tail}
 				}

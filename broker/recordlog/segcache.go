@@ -18,8 +18,8 @@ type segCache struct {
 	mu   sync.Mutex
 	open map[segID]*segFile
 	lru  list.List // holds *segFile, most recently used first
-	// kept has the indexes of closed segments that are not sealed. Their files have
-	// no index, so each open would have to read the whole segment.
+	// kept holds the indexes of closed segments that are not sealed. Their files have no index, so
+	// each open would have to read the whole segment.
 	kept map[segID]*segIndex
 }
 
@@ -43,8 +43,8 @@ type segFile struct {
 	sealed bool
 }
 
-// segIndex is a segment's index in memory. Until it is loaded, it has only the
-// entries that spills have added.
+// segIndex is a segment's index in memory. Until loadIndex runs, the index has only the entries that
+// spills have added.
 type segIndex struct {
 	loaded sync.Once
 	mu     sync.Mutex
@@ -55,8 +55,8 @@ func newSegCache(l *Log, limit int) *segCache {
 	return &segCache{log: l, max: limit, open: map[segID]*segFile{}, kept: map[segID]*segIndex{}}
 }
 
-// get returns the open segment with its index. If the file has no valid index,
-// get builds one by reading the segment. The caller must call release.
+// get returns the open segment with its index. If the file has no valid index, get builds the index
+// by reading the segment. The caller must call release.
 func (c *segCache) get(key stream.ReplicaKey, s segment) (*segFile, error) {
 	f, err := c.getFile(key, s)
 	if err == nil {
@@ -170,7 +170,7 @@ func (f *segFile) close() {
 	}
 }
 
-// loadIndex adds the entries that come before those from spills.
+// loadIndex reads or rebuilds the file's index, and merges in the entries that spills have added.
 func (f *segFile) loadIndex(s segment) {
 	var x index
 	if s.sealed {
@@ -226,7 +226,7 @@ func (f *segFile) seek(sc *scanner, o stream.Offset) {
 	}
 }
 
-// seekTime places a scanner at the last indexed batch before the time.
+// seekTime places a scanner at the last indexed batch that arrived before ms.
 func (f *segFile) seekTime(sc *scanner, ms int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -21,9 +21,9 @@ import (
 //	page 0   header: magic "SSS1", version, stream id 8, replica id 8, shard
 //	         number 4, zero 4, base offset 8, creation time ms 8, CRC32C
 //	page 1   runs of batches, back to back; each run is what one spill wrote
-//	         and begins at a page, zeros before it, so that a later write
+//	         and is zero-padded to a whole page, so that a later write
 //	         never touches a page that holds synced data
-//	page n   once it is sealed, the index: magic "SSX1", version, number of
+//	page n   in a sealed segment, the index: magic "SSX1", version, number of
 //	         entries 4, zero 4, then for each 64 KiB the offset 8, position 8
 //	         and arrival time 8 of a batch, and the CRC32C of all that
 //
@@ -39,12 +39,11 @@ const (
 	indexEvery        = 64 << 10
 )
 
-// segment describes one segment of a replica.
 type segment struct {
 	base, end stream.Offset
 	bytes     int64 // file position after the last batch
-	firstMs   int64 // arrival time of the first batch
-	lastMs    int64 // arrival time of the last batch
+	firstMs   int64 // arrival time of the first batch, Unix ms
+	lastMs    int64 // arrival time of the last batch, Unix ms
 	created   int64 // Unix milliseconds
 	sealed    bool  // the segment takes no more batches
 }
@@ -121,7 +120,7 @@ func (x index) byOffset(o stream.Offset) (indexEntry, bool) {
 	return x[i-1], true
 }
 
-// byTime returns the last entry that arrived before the time.
+// byTime returns the last entry that arrived before ms.
 func (x index) byTime(ms int64) (indexEntry, bool) {
 	i := sort.Search(len(x), func(i int) bool { return x[i].ms >= ms })
 	if i == 0 {
@@ -167,7 +166,7 @@ func decodeIndex(b []byte, bytes int64) (index, bool) {
 	return x, true
 }
 
-// scanner reads a segment's batches in order and verifies each one (I14).
+// scanner reads a segment's batches in order and verifies their checksums (I14).
 type scanner struct {
 	file  vfs.File
 	shard stream.ShardID
@@ -192,7 +191,7 @@ type found struct {
 	reason string
 }
 
-// load returns at most n bytes at pos, fewer at the segment's end.
+// load returns n bytes at pos, or fewer at the segment's end.
 func (s *scanner) load(pos int64, n int) []byte {
 	n = int(min(int64(n), s.bytes-pos))
 	if n <= 0 {
@@ -227,7 +226,7 @@ func (s *scanner) at(pos int64) (stream.Batch, error) {
 	return b, nil
 }
 
-// step returns the next batch.
+// step returns the next valid batch, and the offsets that are lost before that batch.
 func (s *scanner) step() found {
 	if s.pos >= s.bytes {
 		return s.finish("the segment ends too early")
@@ -276,8 +275,7 @@ func (s *scanner) zeroTo(to int64) bool {
 
 var batchMagic = binary.LittleEndian.AppendUint32(nil, stream.BatchMagic)
 
-// resync returns the first valid batch at or after a position, and where it
-// begins.
+// resync returns the first valid batch at or after position from, and the batch's position.
 func (s *scanner) resync(from int64) (stream.Batch, int64) {
 	const look = 64 << 10
 	for from < s.bytes {

@@ -15,16 +15,15 @@ import (
 // memory and in the journal.
 var errFull = errors.New("the disk is full")
 
-// errCut means that a cut changed the replica during a spill or sync.
+// errCut means that a cut, a drop or a lost segment interrupted a spill or sync.
 var errCut = errors.New("the log was cut")
 
-// spillChunk limits the size of one write to a segment, unless a single batch is
-// larger.
+// spillChunk limits the bytes of one write to a segment, unless a single batch is larger.
 const spillChunk = 4 << 20
 
-// spill writes the replica's durable, unspilled batches to segments, without a
-// sync. It may leave batches that become durable during the call, so that a busy
-// replica cannot starve the others. The caller holds segMu.
+// spill writes the replica's durable, unspilled batches to segments, and syncs only the segments
+// that it seals. It may leave batches that become durable during the call, so that a busy replica
+// cannot starve the others. The caller holds segMu.
 func (l *Log) spill(r *Replica) error {
 	until := r.DurableEnd()
 	for {
@@ -44,8 +43,8 @@ func (l *Log) spill(r *Replica) error {
 	}
 }
 
-// mustNotFail handles the error of a file operation. It returns errFull for a
-// full disk. Any other error stops the log (I15).
+// mustNotFail handles the error of a file operation. It returns errFull if disk space or file
+// descriptors are short. Any other error stops the log (I15).
 func (l *Log) mustNotFail(err error) error {
 	if err == nil || errors.Is(err, errFull) {
 		return err
@@ -127,7 +126,7 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 		if fresh && vfs.IsNoSpace(err) {
 			// The replica does not list the file, so retention would never delete it.
 			l.cache.forget(f.id)
-			_ = l.discard(l.segmentPath(r.key, s.base)) // if this fails, the next start deletes it
+			_ = l.discard(l.segmentPath(r.key, s.base)) // on failure, the next Open deletes the file
 		}
 		return err
 	}
@@ -147,8 +146,8 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 	return nil
 }
 
-// directSpill is the smallest write that bypasses the page cache. Filling new
-// cache pages is slower than writing to the disk (see DESIGN.md).
+// directSpill is the smallest write, in bytes, that bypasses the page cache. Filling new cache pages
+// is slower than writing to the disk (see DESIGN.md).
 const directSpill = 256 << 10
 
 func (l *Log) writeSegment(f *segFile, buf []byte, at int64) (err error) {
@@ -199,7 +198,6 @@ func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, positions []int6
 	return true
 }
 
-// spilledToLocked advances r.spilled and updates the counts of unspilled bytes.
 func (r *Replica) spilledToLocked(to stream.Offset) {
 	for i := r.tailAt(r.spilled); i < len(r.tail) && r.tail[i].batch.End() <= to; i++ {
 		n := int64(len(r.tail[i].batch))
@@ -209,8 +207,8 @@ func (r *Replica) spilledToLocked(to stream.Offset) {
 	r.spilled = max(r.spilled, to)
 }
 
-// segmentFor returns the segment that a run goes to, sealing the last one if it
-// is full, old, or does not end where the run begins.
+// segmentFor returns the segment for a run. If the last segment is full, is old, or does not end
+// where the run begins, segmentFor seals it and starts a new segment.
 func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err error) {
 	l.deleteDropped() // a dropped replica with the same key may still own the directory
 	base, arrival := run.batches[0].Base(), run.batches[0].Arrival()

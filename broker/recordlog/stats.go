@@ -8,7 +8,7 @@ type Stats struct {
 	AppendBytes   int64
 	Throttled     int64 // appends refused because too many bytes waited for the disk
 	Frames        int64
-	Fdatasyncs    int64 // syncs of the journal
+	Fdatasyncs    int64 // syncs of journal frames
 	Checkpoints   int64
 	Spills        int64 // writes to segments
 	ScrubbedBytes int64
@@ -28,7 +28,6 @@ type counters struct {
 	checkpoints, spills, scrubbedBytes, scrubRounds, damage atomic.Int64
 }
 
-// Stats returns the current counters and gauges.
 func (l *Log) Stats() Stats {
 	c := &l.counters
 	l.mu.RLock()

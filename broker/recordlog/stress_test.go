@@ -87,7 +87,7 @@ func (s *stressed) ask(step modelStep) func(error) {
 	}
 }
 
-// write does some random steps, and sometimes waits until they are durable.
+// write runs a few random steps, and sometimes waits until they are durable.
 func (s *stressed) write() error {
 	for range s.rng.IntN(6) {
 		if err := s.step(); err != nil {
@@ -313,8 +313,8 @@ func stress(t *testing.T, seed uint64) error {
 	return errors.Join(m.adopt(again), again.Close())
 }
 
-// TestBusyReplicas appends whenever the flusher writes to a segment. The flusher
-// must still get to evict batches from memory.
+// TestBusyReplicas appends whenever the flusher writes to a segment. The flusher must still evict
+// batches from memory.
 func TestBusyReplicas(t *testing.T) {
 	for _, n := range []int64{1, 2} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -371,8 +371,8 @@ func (f countingFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.File.ReadAt(p, off)
 }
 
-// TestMoreReplicasThanOpenFiles checks that the log does not read a whole segment each time it
-// opens one: never for a spill, and for readers once after a start.
+// TestMoreReplicasThanOpenFiles checks that reopening a segment does not scan the whole file. Spills
+// must never scan, and readers only once after Open.
 func TestMoreReplicasThanOpenFiles(t *testing.T) {
 	fs := countingFS{vfs.NewMem(), new(atomic.Int64)}
 	cfg := small(fs)

@@ -6,10 +6,10 @@ import (
 	"shardstream/stream"
 )
 
-// TrimBefore advances the log start to the first batch that arrived at or after
-// ms (Unix milliseconds), but not past limit or the durable end. It returns the
-// new log start. The start becomes durable with the next checkpoint or segment
-// deletion. A crash before then may bring trimmed batches back.
+// TrimBefore advances the log start to the first batch that arrived at or after ms (Unix
+// milliseconds), but not past limit or the durable end. It returns the new log start. The start
+// becomes durable with the next checkpoint, segment deletion or Close. A crash before then may bring
+// trimmed batches back.
 func (r *Replica) TrimBefore(ms int64, limit stream.Offset) stream.Offset {
 	r.mu.Lock()
 	start := r.start

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Mem is a file system in memory, for tests. It can lose power, and its disk can be full, fail
-// or damage files. It may be used concurrently.
+// Mem is a file system in memory, for tests. It can lose power, and its disk can be full, fail or
+// damage files. Mem is safe for concurrent use.
 type Mem struct {
 	mu       sync.Mutex
 	root     *memNode
@@ -48,14 +48,13 @@ type memNode struct {
 type memOp struct {
 	name     string
 	from, to *memNode // the entry before and after the change; nil if absent
-	joined   bool     // a crash keeps this change if it keeps the previous one
-	// For a rename between directories, twin is the other directory and twinName
-	// is the name in it.
+	joined   bool     // a crash keeps or loses this change together with the previous change
+	// For a rename between directories, twin is the other directory and twinName is the file's name
+	// there.
 	twin     *memNode
 	twinName string
 }
 
-// NewMem returns an empty file system with its root directory.
 func NewMem() *Mem {
 	return &Mem{root: &memNode{children: map[string]*memNode{}}}
 }
@@ -141,8 +140,8 @@ func (m *Mem) Flip(name string, bit int64) error {
 	return nil
 }
 
-// BreakBlock makes reads of the 4 KiB block at a position fail with EIO until it is
-// written again, as a disk does with a bad sector.
+// BreakBlock makes reads of the 4 KiB block at a position fail with EIO until the block is written
+// again, as a disk does with a bad sector.
 func (m *Mem) BreakBlock(name string, pos int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -179,7 +178,8 @@ func (m *Mem) Clone() *Mem {
 	return clone
 }
 
-// Kill makes all later operations fail. A test can then close a log without changing files.
+// Kill makes all later opens, reads and changes fail, so a test can close a log without changing
+// files.
 func (m *Mem) Kill() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -476,7 +476,7 @@ func (m *Mem) countSync() (skip bool, err error) {
 	return m.ignoreSync, nil
 }
 
-// call calls a hook without the lock, so that the hook can use the file system.
+// call runs a hook without the lock, so that the hook can use the file system.
 func (m *Mem) call(hook *func()) {
 	m.mu.Lock()
 	f := *hook

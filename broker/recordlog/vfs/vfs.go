@@ -26,7 +26,7 @@ type FS interface {
 	Remove(name string) error
 	// SyncDir makes the creations, renames and removals in a directory durable.
 	SyncDir(dir string) error
-	// Free returns how many bytes can still be written below a directory.
+	// Free returns how many bytes are available on a directory's file system.
 	Free(dir string) (int64, error)
 }
 
@@ -37,12 +37,11 @@ const (
 	ReadOnly Mode = 0
 	Write    Mode = 1 << iota
 	Create        // creates the file if it is missing
-	// Direct bypasses the page cache if the file system can do that. The address, position and
-	// length of all reads and writes must then be multiples of 4096.
+	// Direct bypasses the page cache if the file system supports direct I/O. The address, position
+	// and length of all reads and writes must then be multiples of 4096.
 	Direct
 )
 
-// Entry describes a file or directory.
 type Entry struct {
 	Name string // base name, without the directory
 	Dir  bool

@@ -31,15 +31,20 @@ func MatchAction(pattern, action string) bool {
 	return Match(strings.ToLower(pattern), strings.ToLower(action))
 }
 
-// MatchARN is like Match, but ignores the partition and the region if the pattern has all six parts
-// of an ARN. The region in an ARN comes from the caller's signature, and all regions are the same
-// cluster. So a caller cannot avoid a Deny with a six-part pattern by signing for another region.
+// MatchARN is like Match, but ignores the partition and the region. The region in an ARN comes from
+// the caller's signature, and all regions are the same cluster. So a caller must not avoid a Deny
+// by signing for another region.
+//
+// In a pattern with fewer than six parts, a * stands for several parts. MatchARN can find the
+// region in such a pattern only if all wildcards come after the region's colon.
 func MatchARN(pattern, arn string) bool {
 	if Match(pattern, arn) {
 		return true
 	}
-	p, a := strings.SplitN(pattern, ":", 6), strings.SplitN(arn, ":", 6)
-	if len(p) != 6 || len(a) != 6 {
+	p := strings.SplitN(pattern, ":", 6)
+	a := strings.SplitN(arn, ":", len(p))
+	hasRegion := len(p) == 6 || len(p) == 5 && strings.Index(pattern, "*") > strings.LastIndex(pattern, ":")
+	if !hasRegion || len(a) != len(p) {
 		return false
 	}
 	const partition, region = 1, 3

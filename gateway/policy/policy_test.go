@@ -188,3 +188,16 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestShortPatternsIgnoreTheRegion(t *testing.T) {
+	for pattern, want := range map[string]bool{
+		"arn:aws:kinesis:us-east-1:*":       true,
+		"arn:aws:kinesis:us-east-1:*/s":     true,
+		"arn:aws:kinesis:us-east-1:*/other": false,
+		"arn:aws:*:222222222222:*":          false,
+	} {
+		if MatchARN(pattern, "arn:aws:kinesis:eu-west-1:111111111111:stream/s") != want {
+			t.Errorf("%s: want %v", pattern, want)
+		}
+	}
+}

@@ -100,8 +100,10 @@ func (k *Keyring) loadLocked() error {
 	if k.seen != nil && os.SameFile(k.seen, info) && k.seen.ModTime().Equal(info.ModTime()) && k.seen.Size() == info.Size() {
 		return nil
 	}
-	k.seen = info
 	file, err := ReadKeyringFile(k.path)
+	if _, unread := errors.AsType[*fs.PathError](err); !unread {
+		k.seen = info // a failed read can succeed later, but an invalid file stays invalid
+	}
 	if err != nil {
 		return err
 	}

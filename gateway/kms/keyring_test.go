@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -243,5 +244,24 @@ func TestParseKeyring(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") || strings.Contains(err.Error(), secret[:10]) {
 			t.Errorf("%s: %v", c.name, err)
 		}
+	}
+}
+
+// TestKeyringRepeatsAFailedRead changes the file while the process has no free file descriptor.
+func TestKeyringRepeatsAFailedRead(t *testing.T) {
+	path, f := writeKeyring(t)
+	k := openKeyring(t, path, false)
+	f.Keys[0].State = StateDisabled
+	var limit syscall.Rlimit
+	if err := errors.Join(f.Write(path, false), syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)); err != nil {
+		t.Fatal(err)
+	}
+	err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max})
+	before := k.look()
+	if err := errors.Join(err, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)); err != nil {
+		t.Fatal(err)
+	}
+	if k.look() == before {
+		t.Error("the disabled key is still in use")
 	}
 }

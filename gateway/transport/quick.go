@@ -502,7 +502,7 @@ func (h *quickHead) parse(b []byte) bool {
 		}
 		if len(name) <= len(lower) {
 			known := lower[:len(name)]
-			if foreign[string(known)] || single[string(known)] && h.find(name) != nil {
+			if foreign[string(known)] || single[string(known)] && (len(value) == 0 || h.find(name) != nil) {
 				return false
 			}
 			switch string(known) {

@@ -58,6 +58,7 @@ var foreignHeads = []string{
 	"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nUpgrade: h2c\r\n\r\n",
 	"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nOrigin: http://y\r\n\r\n",
 	"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nX-Amz-Target: a\r\nX-Amz-Target: b\r\n\r\n",
+	"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nX-Amz-Target:\r\nX-Amz-Target: b\r\n\r\n",
 	"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nX: \xff\r\n\r\n",
 }
 

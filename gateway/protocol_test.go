@@ -404,25 +404,6 @@ func (d thinData) Locate(context.Context, *pb.LocateRequest, ...grpc.CallOption)
 	return &pb.LocateResponse{}, nil
 }
 
-// BenchmarkQuickPath compares a PutRecord on the quick path with a PutRecord through net/http.
-// The times include the client, but no broker.
-func BenchmarkQuickPath(b *testing.B) {
-	e := newEnv(b, func(c *Config, _ *fakeBroker) {
-		c.Data = func(string, string) (pb.DataClient, error) { return thinData{}, nil }
-	})
-	e.create("s", 1)
-	plain := httptest.NewServer(e.g.Handler())
-	defer plain.Close()
-	for name, url := range map[string]string{"quick": e.url, "net-http": plain.URL} {
-		e.url = url
-		b.Run(name, func(b *testing.B) {
-			for b.Loop() {
-				e.put("s", "k", "x")
-			}
-		})
-	}
-}
-
 // BenchmarkServe measures the gateway's handler without a network or brokers.
 func BenchmarkServe(b *testing.B) {
 	batch := stream.NewBatch(nil, stream.ShardID{Stream: 1}, [16]byte{}, [16]byte{}, 0)

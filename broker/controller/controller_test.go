@@ -51,7 +51,6 @@ func TestFrozenBrokerIsFencedAndReadmitted(t *testing.T) {
 		if took := w.awaitState("b", stateLive); took > 3*time.Second {
 			t.Fatalf("unfenced after %v", took)
 		}
-		w.await("it hears that", func() bool { return b.session.SinceAnswered() < 200*time.Millisecond })
 		w.await("the broker gets answers again", func() bool { return b.session.SinceAnswered() < 200*time.Millisecond })
 		if w.raft.times("FenceBroker") != 1 || w.raft.times("UnfenceBroker") != 1 {
 			t.Fatal(w.raft.commands)

@@ -553,7 +553,7 @@ func (h *Host) execute(ctx context.Context, p *plan) error {
 			return ctx.Err()
 		}
 		if r := h.records.Replica(s.key); r == nil || r.Damaged() {
-			failed = append(failed, stream.Errorf(stream.Unavailable, "broker.carryOut", "replica %s can't be served yet", s.key))
+			failed = append(failed, stream.Errorf(stream.Unavailable, "shards.execute", "replica %s can't be served yet", s.key))
 			continue
 		}
 		h.serve(s.key).SetView(s.view)

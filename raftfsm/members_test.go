@@ -664,3 +664,22 @@ func TestReadWhileAVoterLeaves(t *testing.T) {
 		}
 	})
 }
+
+// The network fails during a leadership transfer, and the same node wins the next election.
+// Raft refuses entries until its call to the successor times out. The leader must become ready
+// after that.
+func TestLeaderReturnsDuringItsTransfer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startTrio(t)
+		defer c.stopAll()
+		lead := c.leader()
+		c.stop(2)
+		mustPropose(t, lead, initCmd(nil)) // node 2 lacks this entry, so it can't win
+		synctest.Wait()
+		c.net.silence(c.addrs[1], true)
+		_ = lead.TransferLeadership(t.Context()) // it ends when the lease does
+		time.Sleep(2 * callAgain)                // simulated time, in which the last call to node 2 fails
+		c.open(2)
+		mustPropose(t, c.leader(), register("x", "d"))
+	})
+}

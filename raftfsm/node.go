@@ -430,8 +430,24 @@ func (n *Node) roleLoop(notify <-chan bool) {
 
 // becomeReady waits until a new leader has applied all entries of earlier terms, and then sets
 // role.ready.
+//
+// Raft refuses entries while a transfer of this node's previous leadership still
+// calls the successor. A transfer that outlasts that call's timeouts is stuck.
 func (n *Node) becomeReady(generation uint64) {
-	if n.barrier() != nil {
+	err := n.barrier()
+	for waited := time.Duration(0); errors.Is(err, raft.ErrLeadershipTransferInProgress); waited += callAgain {
+		if waited > dialTimeout+helloTimeout+rpcTimeout {
+			n.failure.tell(stream.Errorf(stream.Internal, "raftfsm", "%w", errStuck))
+			return
+		}
+		select {
+		case <-time.After(callAgain):
+		case <-n.done:
+			return
+		}
+		err = n.barrier()
+	}
+	if err != nil {
 		return // the node has lost the leadership or is closing
 	}
 	n.role.update(func(r role) role {

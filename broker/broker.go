@@ -196,12 +196,15 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 	case damage != nil:
 	case resumes:
 		var newest uint64
-		newest, damage = raftfsm.Verify(b.raftDir(), string(b.identity.NodeID))
+		var voters []string
+		newest, voters, damage = raftfsm.Verify(b.raftDir(), string(b.identity.NodeID))
 		if damage != nil && !errors.Is(damage, stream.Corrupt) {
 			return fmt.Errorf("can't open the metadata: %w", damage)
 		}
 		if newest < registered.Confirmed { // only raft/ was restored from an old copy
 			registered = incarnationMark{Confirmed: newest}
+		} else {
+			b.recalls.correctVoters(voters)
 		}
 	case registered != incarnationMark{}:
 		damage = stream.Errorf(stream.Corrupt, "broker.Open", "%s is empty, although this node has registered", b.raftDir())

@@ -357,6 +357,28 @@ func TestBubbleReturnAfterVotersWereReplaced(t *testing.T) {
 	}, spares(2))
 }
 
+// TestBubbleRestartRightAfterVotersChanged restarts two new voters before peers.json has their
+// votes. They must not wait for the previous voter, which never returns.
+func TestBubbleRestartRightAfterVotersChanged(t *testing.T) {
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		added := c.nodes[1:]
+		for _, n := range added {
+			n.join()
+			n.awaitUp()
+		}
+		c.mustPropose(drainCommand("n1"))
+		c.awaitRaftServers("n1 n2 n3")
+		time.Sleep(100 * time.Millisecond) // until all raft logs have the change
+		c.killAll()
+		for _, n := range added {
+			n.restart()
+		}
+		for _, n := range added {
+			n.awaitUp()
+		}
+	}, spares(2))
+}
+
 // TestBubbleUnregisteredServerIsRemoved removes a broker that was lost after it joined raft and
 // before it registered. Only raft knows this broker.
 func TestBubbleUnregisteredServerIsRemoved(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -106,6 +107,23 @@ func (r *recalls) voters() (nodes []string) {
 		}
 	}
 	return nodes
+}
+
+// correctVoters replaces the remembered voters with those in raft's log. peers.json can lack
+// the last changes, and the start would then wait for voters that raft no longer needs. It does
+// nothing if this node remembers no nodes, as after an interrupted first start.
+func (r *recalls) correctVoters(voters []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.nodes) == 0 || len(voters) == 0 {
+		return
+	}
+	r.nodes = maps.Clone(r.nodes) // written is the same map
+	for _, node := range append(slices.Collect(maps.Keys(r.nodes)), voters...) {
+		known := r.nodes[node]
+		known.Voter = slices.Contains(voters, node)
+		r.nodes[node] = known
+	}
 }
 
 func (r *recalls) hasOtherVoters(self string) bool {

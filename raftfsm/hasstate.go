@@ -15,50 +15,54 @@ import (
 
 // Verify reads a whole raft directory and fails with Kind Corrupt if it finds
 // damage. It returns an upper bound of the node's incarnation according to that
-// directory. The directory must not be in use.
-func Verify(dir, node string) (incarnation uint64, err error) {
+// directory, and the nodes that vote. The directory must not be in use.
+func Verify(dir, node string) (incarnation uint64, voters []string, err error) {
 	ignore := func(error) {} // the stores also return each error
 	snaps, err := openSnapStore(filepath.Join(dir, "snapshots"), ignore)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	logs, err := openStore(dir, ignore)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	if err = joinUp(logs, snaps); err == nil {
-		incarnation, err = registered(logs, snaps, node)
+		incarnation, voters, err = registered(logs, snaps, node)
 	}
-	return incarnation, errors.Join(err, logs.Close())
+	return incarnation, voters, errors.Join(err, logs.Close())
 }
 
-// registered returns the node's incarnation according to the newest snapshot and the log. The result
-// may be too high, because the metadata may refuse some registrations.
-func registered(logs *store, snaps *snapStore, node string) (incarnation uint64, err error) {
+// registered returns the node's incarnation and the voters according to the newest snapshot and
+// the log. The incarnation may be too high, because the metadata may refuse some registrations.
+func registered(logs *store, snaps *snapStore, node string) (incarnation uint64, voters []string, err error) {
 	first, last, err := logs.bounds()
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	list, err := snaps.List()
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	if len(list) > 0 {
 		_, content, err := snaps.Open(list[0].ID)
 		if err != nil {
-			return 0, err
+			return 0, nil, err
 		}
 		state, err := metadata.ReadSnapshot(content)
 		_ = content.Close()
 		if err != nil {
-			return math.MaxUint64, nil // a newer release wrote the snapshot; Open will refuse it
+			return math.MaxUint64, nil, nil // a newer release wrote the snapshot; Open will refuse it
 		}
 		incarnation, first = state.Broker(node).GetIncarnation(), max(first, list[0].Index+1)
+		voters = votingNodes(list[0].Configuration)
 	}
 	for i := max(first, 1); i <= last; i++ {
 		var entry raft.Log
 		if err := logs.GetLog(i, &entry); err != nil {
-			return 0, err
+			return 0, nil, err
+		}
+		if entry.Type == raft.LogConfiguration {
+			voters = votingNodes(raft.DecodeConfiguration(entry.Data))
 		}
 		var c pb.Command
 		if entry.Type != raft.LogCommand || proto.Unmarshal(entry.Data, &c) != nil {
@@ -72,7 +76,17 @@ func registered(logs *store, snaps *snapStore, node string) (incarnation uint64,
 			incarnation = max(incarnation, r.GetExpectedIncarnation()+1)
 		}
 	}
-	return incarnation, nil
+	return incarnation, voters, nil
+}
+
+// votingNodes returns the nodes that have a voter in a configuration.
+func votingNodes(c raft.Configuration) (nodes []string) {
+	for _, s := range c.Servers {
+		if s.Suffrage == raft.Voter {
+			nodes = append(nodes, NodeOf(string(s.ID)))
+		}
+	}
+	return nodes
 }
 
 // HasState reports whether a raft directory holds any state of a cluster. If so,

@@ -116,8 +116,8 @@ func TestVerifyFindsTheLastRegistration(t *testing.T) {
 	dir := t.TempDir()
 	check := func(want uint64) {
 		t.Helper()
-		if got, err := Verify(dir, "a"); err != nil || got != want {
-			t.Errorf("incarnation %d, %v; want %d", got, err, want)
+		if got, voters, err := Verify(dir, "a"); err != nil || got != want || want > 0 && len(voters) != 1 {
+			t.Errorf("incarnation %d, voters %v, %v; want %d", got, voters, err, want)
 		}
 	}
 	check(0)

@@ -52,8 +52,9 @@ func (r *Replica) readWhole(from, limit stream.Offset, maxBytes int) ([]stream.B
 		from, limit = max(from, r.start), min(limit, r.end)
 		from = r.skipHolesLocked(from)
 		if d := r.damageAtLocked(from); d != nil && from < limit {
+			err := d.err() // d points into r.damage
 			r.mu.Unlock()
-			return nil, d.err()
+			return nil, err
 		}
 		for i := range r.damage {
 			if s := r.damage[i].Range.Start; s > from {

@@ -201,6 +201,12 @@ func ignoreMissing(err error) error {
 // FindTime returns the first visible offset that arrived at or after ms (Unix
 // milliseconds), or End if there is none. It returns the same errors as Read.
 func (r *Replica) FindTime(ms int64) (stream.Offset, error) {
+	r.mu.Lock()
+	start, atStart := r.start, !r.dropped && r.start < r.end && r.startMs >= max(ms, 1)
+	r.mu.Unlock()
+	if atStart { // each read searches for the retention's cutoff, so avoid the disk if possible
+		return start, nil
+	}
 	o, _, err := r.findTime(ms)
 	return o, err
 }

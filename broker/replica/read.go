@@ -87,33 +87,14 @@ func (r *Replica) sendStart(start stream.Offset) {
 	}
 }
 
-// firstVisible returns the offset after the committed records that arrived before the cutoff. It deletes
-// these records, but only Expire deletes records that a follower still needs. Otherwise frequent reads
-// would move the log's start during each handshake, and a new replica could never begin.
+// firstVisible returns the offset after the committed records that arrived before the cutoff. If
+// damage hides that offset, all records that the log still has are visible.
 func (r *Replica) firstVisible(cutoff int64, hw stream.Offset) stream.Offset {
-	needed := r.firstNeeded(hw)
-	start := r.log.TrimBefore(cutoff, needed)
-	if needed <= start && start < hw {
-		if o, err := r.log.FindTime(cutoff); err == nil {
-			return min(o, hw)
-		}
+	o, err := r.log.FindTime(cutoff)
+	if err != nil {
+		return r.log.Start()
 	}
-	return start
-}
-
-// firstNeeded returns the lowest offset that a live follower gets next, at most hw.
-func (r *Replica) firstNeeded(hw stream.Offset) stream.Offset {
-	r.mu.Lock()
-	defer r.unlock()
-	needed := hw
-	if r.lead != nil {
-		for _, c := range r.lead.cursors {
-			if c.eligible && c.state != handshaking {
-				needed = min(needed, c.next)
-			}
-		}
-	}
-	return needed
+	return max(r.log.Start(), min(o, hw))
 }
 
 type ReadResult struct {
@@ -133,8 +114,7 @@ const readStep = 1 << 20
 // Read returns whole batches from an offset up to the high watermark (I12). It returns at least one
 // batch if one exists and maxRecords is positive, and stops after maxRecords records or maxBytes bytes.
 // If the offset is below the first visible offset, the batches begin there. If the offset is at or above
-// the high watermark, the result has no batches. Read also deletes expired records (see
-// firstVisible). Kinds: NotLeader, and those of the log.
+// the high watermark, the result has no batches. Kinds: NotLeader, and those of the log.
 func (r *Replica) Read(from stream.Offset, cutoff int64, maxRecords, maxBytes int) (ReadResult, error) {
 	hw, settled, err := r.serving("replica.Read")
 	if err != nil {

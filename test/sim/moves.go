@@ -516,9 +516,7 @@ func (w *world) expire() {
 		r := n.replicas[key]
 		if n.up && r.Status().Leading {
 			cutoff := w.nowMs() - int64(w.rng.IntN(20_000))
-			if cutoff%2 == 0 {
-				r.Expire(cutoff) // also deletes records that followers still need
-			}
+			r.Expire(cutoff)
 			start, err := r.Start(cutoff)
 			if err == nil && start > w.low[key.Shard] {
 				w.logf("%s expires %s below %d", n.id, key, start)

@@ -119,10 +119,9 @@ func (b Batch) RecordBytes() int {
 func (b Batch) Ordinals() func(yield func(uint16) bool) {
 	return func(yield func(uint16) bool) {
 		if !b.Encrypted() {
-			for _, r := range b.Records() {
-				if !yield(r.Ordinal) {
-					return
-				}
+			// Records would be slower, and each replica does this for each batch.
+			for at := BatchHeaderSize; at+RecordHeaderSize <= len(b) && yield(binary.LittleEndian.Uint16(b[at+6:])); {
+				at += RecordHeaderSize + int(binary.LittleEndian.Uint32(b[at:])) + int(binary.LittleEndian.Uint16(b[at+4:]))
 			}
 			return
 		}

@@ -61,7 +61,7 @@ type remembered struct {
 	since               time.Duration // when the table got the batch, by Env.Elapsed
 	length              uint32        // bytes of the records before encryption
 	attempt             uint16        // see stream.Batch.Attempt
-	ordinal             uint16        // ordinal of the first record
+	first, last         uint16        // ordinals of its first and last record
 }
 
 // repeats is a table of the batches that the log got in the last minutes, by the ids of their
@@ -95,11 +95,18 @@ func describe(b stream.Batch) remembered {
 		request: b.RequestID(), invocation: b.InvocationID(), base: b.Base(), end: b.End(), arrival: b.Arrival(),
 		length: uint32(b.RecordBytes()), attempt: b.Attempt(),
 	}
-	for ordinal := range b.Ordinals() {
-		s.ordinal = ordinal
-		break
-	}
+	s.first, s.last = lastOrdinal(b, 1), lastOrdinal(b, b.Count())
 	return s
+}
+
+// lastOrdinal returns the last ordinal among the first n records of b.
+func lastOrdinal(b stream.Batch, n int) (last uint16) {
+	for last = range b.Ordinals() {
+		if n--; n <= 0 {
+			break
+		}
+	}
+	return last
 }
 
 // find returns the batch that b repeats, and how many of b's leading records that batch has. It returns
@@ -141,11 +148,12 @@ func (t *repeats) at(m map[uint64]uint64, key uint64) (remembered, bool) {
 // commonRecords compares counts and lengths, not contents: an encrypted record has different bytes
 // in each attempt. Encryption may also have been switched on or off between the two attempts.
 func (s remembered) commonRecords(b stream.Batch, part bool) int {
-	if s.ordinal != describe(b).ordinal {
-		return 0
-	}
 	n := int(s.end - s.base)
-	switch {
+	switch last := lastOrdinal(b, n); {
+	case lastOrdinal(b, 1) != s.first, last > s.last, last < s.last && n <= b.Count():
+		// The attempts have different records, because a parent shard told only one of them what
+		// it has stored. To store records twice is better than to acknowledge missing ones (I19).
+		return 0
 	case n == b.Count() && int(s.length) == b.RecordBytes():
 		return n
 	case n < b.Count() && beginsWith(b, n, int(s.length)):

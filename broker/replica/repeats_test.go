@@ -61,6 +61,14 @@ func TestRepeats_I22(t *testing.T) {
 		stream.FinishBatch(c, b.Count())
 		return c
 	}
+	retryOf := func(ordinals ...uint16) stream.Batch { // some records of one invocation
+		b := stream.NewBatch(nil, stream.ShardID{Stream: 1}, [16]byte{}, [16]byte{7}, 2)
+		for _, o := range ordinals {
+			b = b.AppendRecord(stream.Record{PartitionKey: []byte("k"), Ordinal: o})
+		}
+		stream.FinishBatch(b, len(ordinals))
+		return b
+	}
 	const part = true
 	for _, c := range []struct {
 		name       string
@@ -68,6 +76,9 @@ func TestRepeats_I22(t *testing.T) {
 		part       bool
 		want       int // leading records of repeat that are stored
 	}{
+		{"other records of the same size", retryOf(0, 1), retryOf(0, 2), false, 0},
+		{"other leading records", retryOf(0, 2), retryOf(0, 1, 2), false, 0},
+		{"a part with a later record", retryOf(0, 1, 2), retryOf(0, 3), part, 0},
 		{"the gateway repeats a request", batchOf(1, 0, 0, 0, 0, 2), batchOf(1, 0, 0, 0, 0, 2), !part, 2},
 		{"another request", batchOf(1, 0, 0, 0, 0, 2), batchOf(2, 0, 0, 0, 0, 2), !part, 0},
 		{"an SDK retries a request", batchOf(1, 7, 1, 0, 0, 1), batchOf(2, 7, 2, 0, 0, 1), !part, 1},

@@ -80,7 +80,7 @@ func TestAssignProperties(t *testing.T) {
 	})
 }
 
-// checkEven checks that the counts of replicas in a zone differ by at most one.
+// checkEven checks that the replica counts of a zone's brokers differ by at most one.
 func checkEven(t *rapid.T, got [][]stream.NodeID, zoneOf map[stream.NodeID]string, zone string) {
 	counts := make(map[stream.NodeID]int)
 	for _, nodes := range got {
@@ -99,8 +99,8 @@ func checkEven(t *rapid.T, got [][]stream.NodeID, zoneOf map[stream.NodeID]strin
 	}
 }
 
-// TestAssignLeadersEven checks that leaderships are even if all zones have the same
-// size.
+// TestAssignLeadersEven checks that the brokers' leadership counts differ by at most one if all
+// zones have the same size.
 func TestAssignLeadersEven(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		zones, perZone := rapid.IntRange(1, 3).Draw(t, "zones"), rapid.IntRange(1, 4).Draw(t, "per zone")

@@ -220,9 +220,9 @@ func (v voters) hasSuccessor() bool {
 	return slices.ContainsFunc(v.staying, func(m Member) bool { return m.Alive })
 }
 
-// next returns the member to promote, from the zone with the fewest voters, or "". If the number of
-// voters is odd, all of them stay, and there is only one candidate, next returns "", because a
-// promotion would leave the number even.
+// next returns the member to promote, from the zone with the fewest voters, or "". It skips a sole
+// candidate if the number of voters is odd and no voter is dead or leaving, because the promotion
+// would leave an even number of voters.
 func (v voters) next() string {
 	if len(v.waiting) == 0 || len(v.dead)+len(v.leaving) == 0 && v.all()%2 == 1 && len(v.waiting) == 1 {
 		return ""

@@ -65,8 +65,8 @@ func agreement(a, b logSummary) (stream.Offset, bool) {
 // reconcile decides how a follower's log becomes a prefix of the leader's. Either the
 // follower cuts its log at an offset, or it drops all records and begins empty there
 // (restart), because the leader has trimmed the next records that the follower needs. Only a
-// replica outside the in-sync set may restart. If an in-sync replica would have to, ok is
-// false: a disk has lost data, or a program is wrong.
+// replica outside the in-sync set may restart. If an in-sync replica needs a restart, ok is
+// false: a disk has lost data, or there is a bug.
 func reconcile(leader, follower logSummary, inSync bool) (to stream.Offset, restart, ok bool) {
 	if to, common := agreement(leader, follower); common && to >= leader.start && to >= follower.start {
 		return to, false, true

@@ -34,8 +34,8 @@ type gatewayFlags struct {
 }
 
 // keyProvider returns the provider of the keys that wrap data keys. The default is the keyring file
-// ownKeyring, which is created on first use. If there is no flag and ownKeyring is "", streams can't
-// be encrypted.
+// ownKeyring, which is created on first use. If --kms-keyring, --kms-endpoint and ownKeyring are
+// all empty, the gateway can't encrypt streams.
 func (f *gatewayFlags) keyProvider(ctx context.Context, ownKeyring string, logger *slog.Logger) (kms.Provider, error) {
 	switch {
 	case f.KMSKeyring != "" && f.KMSEndpoint != "":

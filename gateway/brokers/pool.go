@@ -75,7 +75,7 @@ func (c dataClient) Tail(ctx context.Context, in *pb.TailRequest, o ...grpc.Call
 	return c.tails.Tail(ctx, in, o...)
 }
 
-// New returns a pool. It connects to brokers when it needs them. The caller must call Close.
+// New returns a pool that connects to brokers on demand. The caller must call Close.
 func New(cfg Config) (*Pool, error) {
 	if len(cfg.Seeds) == 0 {
 		return nil, stream.Errorf(stream.Invalid, "brokers.New", "no broker is named")

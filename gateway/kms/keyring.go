@@ -116,7 +116,8 @@ func (k *Keyring) useLocked(f *KeyringFile) {
 }
 
 // make creates the file if it does not exist and k.create is set. Call make only if the cluster has
-// never encrypted anything. Otherwise the operator has lost the keyring, and must restore it.
+// never encrypted anything. After the first encryption, a missing file is a lost keyring, which the
+// operator must restore.
 func (k *Keyring) make() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

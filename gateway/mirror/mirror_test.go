@@ -41,7 +41,8 @@ func whole(index uint64, cluster string, names ...string) *pb.MetadataEvent {
 }
 
 // TestMirrorIgnoresOlderMetadata begins a watch at a broker that is behind. Requests must not see
-// its metadata until it has caught up. The metadata of another cluster replaces everything.
+// that broker's metadata until the broker has caught up. The metadata of another cluster replaces
+// the mirror's copy, even if the new index is lower.
 func TestMirrorIgnoresOlderMetadata(t *testing.T) {
 	r := emptyMirror(t, nil)
 	shows := func(index uint64, names ...string) {

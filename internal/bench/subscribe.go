@@ -62,9 +62,8 @@ type subscriber struct {
 	errors          map[string]int64
 }
 
-// startSubscribers registers the consumers, and returns when all subscriptions have begun, so they
-// get all records that are put afterwards. The caller must deregister the consumers, even after an
-// error.
+// startSubscribers registers the consumers and waits until all subscriptions have begun, so that no
+// subscription misses a later put. The caller must deregister the consumers, even after an error.
 func startSubscribers(ctx context.Context, p *puts, consumers int, http2 bool) (*subscribers, error) {
 	running, stop := context.WithCancel(ctx)
 	a := &subscribers{

@@ -22,7 +22,7 @@ const maxQueued = 8 << 20
 // further frames, so that TCP finds the rate, and no queue of minutes builds up.
 const maxWait = 200 * time.Millisecond
 
-// setHardware sets a host's hardware address, which ends with its index.
+// setHardware sets a host's hardware address. The last byte is the host's index.
 func setHardware(s, index int) error {
 	// struct ifreq with a struct sockaddr: the family and 14 bytes.
 	var request struct {

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/hashicorp/raft"
@@ -33,6 +34,7 @@ type snapStore struct {
 	dir   string
 	fatal func(error)              // receives damage and permanent write errors (I15)
 	saved func(index, term uint64) // called after each new snapshot; may be nil
+	begun atomic.Uint64            // numbers the temporary files, because two snapshots can have the same id
 }
 
 var _ raft.SnapshotStore = (*snapStore)(nil)
@@ -81,7 +83,8 @@ func openSnapStore(dir string, fatal func(error)) (*snapStore, error) {
 			return nil, err
 		}
 	}
-	return s, nil
+	// The previous process may have ended between a snapshot's rename and the sync.
+	return s, durable.SyncDir(dir)
 }
 
 // names returns the files with the suffix, the newest snapshot first.
@@ -228,7 +231,7 @@ func (s *snapStore) Create(version raft.SnapshotVersion, index, term uint64, con
 		return nil, err
 	}
 	id := snapName(term, index)
-	f, err := os.OpenFile(filepath.Join(s.dir, id+tmpSuffix), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := os.OpenFile(filepath.Join(s.dir, fmt.Sprint(s.begun.Add(1), tmpSuffix)), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, s.fail(err)
 	}
@@ -297,8 +300,7 @@ func (k *snapSink) Close() error {
 	if err := errors.Join(err, k.file.Close()); err != nil {
 		return errors.Join(k.store.fail(err), os.Remove(k.file.Name()))
 	}
-	path := filepath.Join(k.store.dir, k.id)
-	if err := os.Rename(path+tmpSuffix, path); err != nil {
+	if err := os.Rename(k.file.Name(), filepath.Join(k.store.dir, k.id)); err != nil {
 		return k.store.fail(err)
 	}
 	if err := durable.SyncDir(k.store.dir); err != nil {

@@ -147,7 +147,7 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 			n := openNode(t, dir, nil)
 			mustPropose(t, n, initCmd(nil))
 			mustPropose(t, n, register("a", strings.Repeat("d", size)))
-			file := filepath.Join(dir, "snapshots", snapName(n.raft.CurrentTerm(), n.State().Index())+tmpSuffix)
+			file := filepath.Join(dir, "snapshots", "1"+tmpSuffix)
 			if err := os.Symlink("/dev/full", file); err != nil {
 				t.Fatal(err)
 			}
@@ -230,5 +230,17 @@ func TestSnapStoreWriteErrorIsFatal(t *testing.T) {
 		if metas, err := s.List(); err != nil || len(metas) != 0 {
 			t.Errorf("%s: %v, %d snapshots", name, err, len(metas))
 		}
+	}
+}
+
+// TestTwoSnapshotsOfOneIndex writes a node's own snapshot while the leader sends the same snapshot.
+func TestTwoSnapshotsOfOneIndex(t *testing.T) {
+	s := &snapStore{dir: t.TempDir(), fatal: func(err error) { t.Error(err) }}
+	for range 2 {
+		sink, err := s.Create(1, 7, 1, raft.Configuration{}, 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer sink.Close()
 	}
 }

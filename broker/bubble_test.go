@@ -473,6 +473,23 @@ func TestBubbleKilledWhileFounding(t *testing.T) {
 	}
 }
 
+// TestBubbleFounderLosesItsDisk empties the founder's disk after another voter has learned of the
+// cluster, and before raft's first election. The founder must join that cluster as a new disk.
+func TestBubbleFounderLosesItsDisk(t *testing.T) {
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		c.await("n2 starts raft", func() bool {
+			_, err := os.Stat(filepath.Join(c.node("n2").dir, "raft"))
+			return err == nil
+		})
+		c.node("n1").join()
+		for _, n := range c.nodes {
+			n.awaitUp()
+		}
+		c.ensureStream("s", 2)
+		c.awaitHealthy()
+	}, func(c *bubbleCluster) { c.killsWhileFounding = true })
+}
+
 // TestBubbleNoLeaderDuringRegistration cuts all links while a node registers, for longer
 // than a call waits. The start must continue when there is a raft leader again.
 func TestBubbleNoLeaderDuringRegistration(t *testing.T) {

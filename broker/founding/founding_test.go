@@ -569,6 +569,9 @@ func TestNextStep(t *testing.T) {
 			v.promise, v.members = foundingList("x", "A", "a", "c"), []member.Member{m("c", has("y"))}
 		}, stepAwait, "node A"},
 		{"has a cluster, no raft state yet", func(v *view) { v.promise, v.cluster = foundingList("x", "A", "a", "c"), "x" }, stepVote, ""},
+		{"has a cluster, and a new disk id since its promise", func(v *view) {
+			v.promise, v.cluster, v.self.DiskID = foundingList("x", "A", "a", "c"), "x", "new"
+		}, stepJoin, "x"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			v := view{self: m("a").Facts, seedsTried: true, stable: true}

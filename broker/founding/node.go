@@ -76,7 +76,7 @@ type Node struct {
 // Place is the cluster that a node belongs to.
 type Place struct {
 	ClusterID string
-	// Bootstrap is raft's first configuration if this node forms the cluster, else nil. The
+	// Bootstrap is raft's first configuration if this node must write it, else nil. The
 	// broker calls Formed when the configuration is on its disk.
 	Bootstrap []*pb.Founder
 }
@@ -194,7 +194,7 @@ func (f *Node) perform(ctx context.Context, step step, members []member.Member) 
 		if err := f.formed(step.cluster); err != nil {
 			return nil, "", err
 		}
-		return &Place{ClusterID: step.cluster}, "", nil
+		return &Place{ClusterID: step.cluster, Bootstrap: step.list}, "", nil
 	case stepFound:
 		return f.found(ctx, step.list, members)
 	case stepAbandon:

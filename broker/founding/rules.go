@@ -21,6 +21,8 @@ import (
 //   - Only the founder can form the cluster of its list. Until it does, it may give up the
 //     list, and the list's cluster id is never used again. The other nodes leave the list
 //     only when the founder itself tells them, with the disk that the list names.
+//   - A voter on the list that sees the list's cluster writes the same first raft
+//     configuration as the founder. So the voters can elect a leader without the founder.
 //   - If the founder has lost its disk, nobody can form the cluster any more. But the
 //     founder may have formed it before. So a node leaves the list only when all others on
 //     the list answer that they have nothing of that cluster. Entries that only the lost
@@ -61,8 +63,9 @@ func (p *promise) voters() []*pb.Founder {
 	return p.Founders[:n]
 }
 
-func (p *promise) votes(id stream.NodeID) bool {
-	return slices.ContainsFunc(p.voters(), func(f *pb.Founder) bool { return f.NodeId == string(id) })
+// votes reports whether the node is a voter of the list, with the disk that it has now.
+func (p *promise) votes(node member.Facts) bool {
+	return slices.ContainsFunc(p.voters(), func(f *pb.Founder) bool { return f.NodeId == string(node.NodeID) && f.DiskId == node.DiskID })
 }
 
 func (p *promise) valid() error {
@@ -97,7 +100,7 @@ const (
 	stepWait    action = iota // wait until something changes
 	stepResume                // continue with the raft state on the disk
 	stepJoin                  // ask the cluster's raft leader for admission
-	stepVote                  // start as a voter of the new cluster; its raft leader connects to this node
+	stepVote                  // start as a voter of the new cluster that the founder has formed
 	stepFound                 // ask all nodes on the list for their promise, then form the cluster
 	stepAbandon               // give up this node's own list forever
 	stepAwait                 // wait for the founder, and ask whether it has given up the list
@@ -107,7 +110,7 @@ const (
 type step struct {
 	action  action
 	cluster string        // for stepJoin and stepVote
-	list    []*pb.Founder // for stepFound; nil if the node is already bound to its list
+	list    []*pb.Founder // for stepVote, the voters; for stepFound, nil if the node is already bound to its list
 	why     string        // logged
 }
 
@@ -137,8 +140,8 @@ func (v view) stepAfterFounding() step {
 	switch {
 	case v.promise.founder().NodeId == string(v.self.NodeID):
 		return lostRaft(v.cluster) // a founder has raft state before it saves the cluster id
-	case v.promise.votes(v.self.NodeID):
-		return step{action: stepVote, cluster: v.cluster}
+	case v.promise.votes(v.self):
+		return step{action: stepVote, cluster: v.cluster, list: v.promise.voters()}
 	}
 	return step{action: stepJoin, cluster: v.cluster, why: "joining cluster " + v.cluster}
 }
@@ -172,8 +175,8 @@ func (v view) stepWithPromise(formed string) step {
 		}
 		return step{action: stepFound, why: "founding a cluster of " + names(p.Founders)}
 	case formed == p.ClusterID:
-		if p.votes(v.self.NodeID) {
-			return step{action: stepVote, cluster: formed}
+		if p.votes(v.self) {
+			return step{action: stepVote, cluster: formed, list: p.voters()}
 		}
 		return step{action: stepJoin, cluster: formed, why: "joining cluster " + formed}
 	}

@@ -365,6 +365,7 @@ func (s *store) startAfter(index, term uint64) error {
 }
 
 // DeleteRange removes the entries from lo through hi, which must be a prefix or a suffix of the log.
+// If a prefix ends with the snapshot's last entry, that entry stays; see withAnchor.
 func (s *store) DeleteRange(lo, hi uint64) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -372,6 +373,11 @@ func (s *store) DeleteRange(lo, hi uint64) error {
 	if err != nil {
 		return err
 	}
+	s.mu.Lock()
+	if 0 < hi && hi < last && hi == s.snapshot.Index {
+		hi--
+	}
+	s.mu.Unlock()
 	if last == 0 || hi < first || lo > last {
 		return nil
 	}

@@ -222,3 +222,21 @@ func TestVotesReachARestartedPeer(t *testing.T) {
 		}
 	})
 }
+
+// TestSnapshotBeforeManyUncommittedEntries checks that a new leader can replace the entry after a
+// follower's own snapshot, even if the uncommitted entries alone fill the trailing log.
+func TestSnapshotBeforeManyUncommittedEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 0)
+		c.open(0)
+		defer c.stopAll()
+		l := newFakeLeader(c)
+		defer l.Close()
+		l.add(1, 1, 1+trailingLogs, 0)
+		synctest.Wait()
+		if err := c.nodes[0].raft.Snapshot().Error(); err != nil {
+			t.Fatal(err)
+		}
+		l.add(2, 2, 5, 1)
+	})
+}

@@ -279,7 +279,7 @@ func (b addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 // transport passes on only heartbeats that change neither term nor role. A node learns of a new
 // leader from that leader's first entry, which the main loop handles.
 //
-// See receive, retryBroken, AppendEntries and newTransport for the other defects.
+// See receive, forgetLeader, retryBroken, AppendEntries and newTransport for the other defects.
 type transport struct {
 	*raft.NetworkTransport
 	raft     atomic.Pointer[raft.Raft] // nil until raft starts
@@ -327,6 +327,7 @@ func (t *transport) receive() {
 				c.ID = anyVoter(r, c.ID)
 			case *raft.RequestPreVoteRequest:
 				c.ID = anyVoter(r, c.ID)
+				t.forgetLeader(r)
 			case *raft.InstallSnapshotRequest:
 				beat := &raft.AppendEntriesRequest{RPCHeader: c.RPCHeader, Term: c.Term}
 				t.deliver(raft.RPC{Command: beat, RespChan: make(chan raft.RPCResponse, 1)})
@@ -337,6 +338,17 @@ func (t *transport) receive() {
 			}
 		}
 		t.deliver(rpc)
+	}
+}
+
+// forgetLeader clears a candidate's leader with a heartbeat that names no sender. The successor in a
+// leadership transfer stays a candidate if another node wins the term and sends entries. The
+// successor would refuse all votes after that leader's death.
+func (t *transport) forgetLeader(r *raft.Raft) {
+	term, state := r.CurrentTerm(), r.State()
+	if leader, _ := r.LeaderWithID(); state == raft.Candidate && leader != "" {
+		beat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term}
+		t.deliver(raft.RPC{Command: beat, RespChan: make(chan raft.RPCResponse, 1)})
 	}
 }
 

@@ -240,3 +240,27 @@ func TestSnapshotBeforeManyUncommittedEntries(t *testing.T) {
 		l.add(2, 2, 5, 1)
 	})
 }
+
+// TestSuccessorThatLostVotesAgain hands the leadership to a node, but another node wins that term,
+// sends an entry and dies. The next leader needs the successor's vote.
+func TestSuccessorThatLostVotesAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 0)
+		c.open(0)
+		defer c.stopAll()
+		l := newFakeLeader(c)
+		defer l.Close()
+		l.add(1, 1, 5, 0)
+		if err := l.TimeoutNow(l.id, l.at, &raft.TimeoutNowRequest{RPCHeader: l.header}, new(raft.TimeoutNowResponse)); err != nil {
+			t.Fatal(err)
+		}
+		l.add(2, 6, 6, 1)
+		time.Sleep(2 * rpcTimeout) // simulated time
+		ask := &raft.RequestPreVoteRequest{RPCHeader: l.header, Term: 3, LastLogIndex: 7, LastLogTerm: 2}
+		ask.Addr = []byte("next")
+		var resp raft.RequestPreVoteResponse
+		if err := l.RequestPreVote(l.id, l.at, ask, &resp); err != nil || !resp.Granted {
+			t.Errorf("the node refuses its vote: %+v, %v", resp, err)
+		}
+	})
+}

@@ -311,7 +311,9 @@ func (k *snapSink) Close() error {
 	}
 	names, err := k.store.names(snapSuffix)
 	for i := snapRetain; err == nil && i < len(names); i++ {
-		err = os.Remove(filepath.Join(k.store.dir, names[i]))
+		if err = os.Remove(filepath.Join(k.store.dir, names[i])); errors.Is(err, os.ErrNotExist) {
+			err = nil // a concurrent Close has removed the file
+		}
 	}
 	if err != nil {
 		return k.store.fail(err)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -242,5 +243,19 @@ func TestTwoSnapshotsOfOneIndex(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer sink.Close()
+	}
+}
+
+// TestSnapshotsThatEndTogether closes sinks concurrently, so that they remove the same old files.
+func TestSnapshotsThatEndTogether(t *testing.T) {
+	s := &snapStore{dir: t.TempDir(), fatal: func(err error) { t.Error(err) }}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for index := range uint64(32) {
+		sink, err := s.Create(1, index, 1, raft.Configuration{}, 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		wg.Go(func() { _ = sink.Close() }) // fatal receives the error
 	}
 }

@@ -224,18 +224,19 @@ func (n *Node) transfer() error {
 	longest := 2*n.raft.ReloadableConfig().ElectionTimeout + transferSlack
 	future := n.raft.LeadershipTransfer()
 	go func() { answered <- future.Error() }() // leaks if raft is stuck; see await
-	limit := time.NewTimer(longest)
-	defer limit.Stop()
-	select {
-	case err := <-answered:
-		if errors.Is(err, raft.ErrNotLeader) {
-			return nil // the node has already lost the leadership
+	// Count short waits, so that a pause of the whole process does not use up the limit.
+	for waited := time.Duration(0); waited < longest; waited += callAgain {
+		select {
+		case err := <-answered:
+			if errors.Is(err, raft.ErrNotLeader) {
+				return nil // the node has already lost the leadership
+			}
+			return err
+		case <-n.stopped:
+			return raft.ErrRaftShutdown
+		case <-time.After(callAgain):
 		}
-		return err
-	case <-n.stopped:
-		return raft.ErrRaftShutdown
-	case <-limit.C:
-		n.failure.tell(stream.Errorf(stream.Internal, "raftfsm.TransferLeadership", "%w", errStuck))
-		return errStuck
 	}
+	n.failure.tell(stream.Errorf(stream.Internal, "raftfsm.TransferLeadership", "%w", errStuck))
+	return errStuck
 }

@@ -57,10 +57,10 @@ type cursor struct {
 	progressAt       time.Duration // when durable increased, or the leader last waited for nothing
 	doublings        int           // how often repeatAfter and lostAfter have doubled for this follower
 
-	// awaited makes the high watermark wait for this follower until the next Tick. The follower
-	// may join, and is less than one tick behind. In a busy shard, a follower that is slower than
+	// awaited is how many more ticks the high watermark waits for this follower. The follower
+	// may join, and was less than one tick behind. In a busy shard, a follower that is slower than
 	// the members would otherwise never reach the high watermark.
-	awaited bool
+	awaited int
 	// mustReach is the durable end from which a follower may join after it has refused a batch.
 	// Otherwise two followers with full disks would replace each other after each handshake.
 	mustReach stream.Offset

@@ -18,6 +18,9 @@ const (
 	// process was paused. That time does not count against its followers, because their answers
 	// may be waiting to be read.
 	TickEvery = 100 * time.Millisecond
+	// awaitTicks limits how long the high watermark waits for a joining follower. The follower must
+	// finish its current sync and the next one, and each may take a tick.
+	awaitTicks = 2
 	// repeatAfter is the time until the leader repeats a proposal or a handshake that got no
 	// answer, and until it proposes a refused replica again.
 	repeatAfter = 500 * time.Millisecond
@@ -220,7 +223,7 @@ func (r *Replica) advance() {
 	l := r.lead
 	hw, known := r.commitPoint()
 	for _, c := range l.cursors {
-		if c.awaited {
+		if c.awaited > 0 {
 			hw = min(hw, c.durable)
 		}
 	}
@@ -469,7 +472,14 @@ func (r *Replica) Tick() bool {
 			r.env.PushReady(c.node, c.lane, r) // the last read for this follower may have failed
 		}
 		member := slices.Contains(l.inSync, c.replica)
-		c.awaited = !member && l.pending == nil && c.mayJoin(now) && now >= c.barredUntil && l.tickedHW <= c.durable && c.durable < r.hw
+		switch {
+		case member || l.pending != nil || !c.mayJoin(now) || now < c.barredUntil || c.durable >= r.hw:
+			c.awaited = 0
+		case c.awaited > 0:
+			c.awaited--
+		case c.durable >= l.tickedHW:
+			c.awaited = awaitTicks
+		}
 		quiet = quiet && c.acked && c.durable >= end && member
 	}
 	r.changeInSync()

@@ -534,12 +534,22 @@ func TestCatchUpWhileRecordsExpire_I17(t *testing.T) {
 func TestSlowerFollowerJoins(t *testing.T) {
 	defer report(t)
 	w, leader := newWorldWithEmptyFollower(3)
-	w.nodes[2].disk.slow = true
-	for range 60 {
+	const steps, step, syncTime = 400, 5 * time.Millisecond, 80 * time.Millisecond
+	slow, syncing := w.nodes[2].disk, 0
+	slow.hangs = w.step + steps // only this test syncs the disk
+	for range steps {
+		w.clock += step
 		w.putAt(leader, leader.only(), func() {})
-		w.wait(healStep)
-		w.check()
+		if w.clock%syncTime == 2*step { // a sync that begins at a tick would need no second sync
+			slow.sync(syncing)
+			syncing = len(slow.journal)
+		}
+		w.exchange()
+		if w.clock%replica.TickEvery == 0 {
+			w.tickAll()
+		}
 	}
+	w.check()
 	if sh := w.state().Shard(w.streamID, 0); len(sh.InSync) != 3 {
 		t.Errorf("the replica has not joined: %+v", leader.only().Status())
 	}

@@ -426,6 +426,12 @@ func (w *world) heal() {
 
 // settle runs one fault-free round of proposals, syncs, messages and ticks.
 func (w *world) settle() {
+	w.exchange()
+	w.tickAll()
+}
+
+// exchange is settle without the final ticks.
+func (w *world) exchange() {
 	for i, a := range w.nodes {
 		for j := range w.nodes {
 			if wire := w.wires[[2]int{i, j}]; i != j && !wire.up && !wire.broken {
@@ -443,10 +449,7 @@ func (w *world) settle() {
 		for _, key := range sortedKeys(n.replicas) {
 			w.readBack(n.replicas[key])
 		}
-		if n.disk.slow {
-			n.disk.sync(n.disk.due)
-			n.disk.due = len(n.disk.journal)
-		} else if w.step >= n.disk.hangs {
+		if w.step >= n.disk.hangs {
 			n.disk.sync(len(n.disk.journal))
 		}
 		held := make(map[push]bool)
@@ -488,7 +491,6 @@ func (w *world) settle() {
 	for _, sh := range w.state().Shards(w.streamID) {
 		w.addReplica(sh)
 	}
-	w.tickAll()
 }
 
 // healed returns why the cluster has not recovered yet, or "" if it has.

@@ -17,8 +17,6 @@ type disk struct {
 	journal     []op // unsynced writes
 	hangs       int  // no sync completes before this step
 	full        bool // makes appends fail
-	slow        bool // settle syncs each write one step later
-	due         int  // number of writes that the next settle syncs on a slow disk
 }
 
 // content is one replica's log.

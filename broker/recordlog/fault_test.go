@@ -948,3 +948,36 @@ func TestTornFrameStaysRemoved_I13(t *testing.T) {
 		t.Errorf("the log ends at %d, and nothing is damaged", other.End())
 	}
 }
+
+// TestDestroyedCut_I13 destroys the frame of a cut that the manifest includes. The removed batch is
+// still in the journal, and must not stand in for its replacement.
+func TestDestroyedCut_I13(t *testing.T) {
+	for _, removed := range []stream.Epoch{1, 3} {
+		fs := vfs.NewMem()
+		cfg := small(fs)
+		cfg.idleFrame = time.Hour
+		l := open(t, cfg)
+		r := create(t, l, key(1))
+		want := []stream.Batch{add(t, r, 1, 100)}
+		err := errors.Join(l.Adopt([]Adoption{{r.key, 4}}), appendWait(r, batch(r.key.Shard, removed, 1, 1, 1, 100)))
+		cut := l.journal.pos
+		want = append(want, batch(r.key.Shard, 2, 1, 1, 1, 100))
+		err = errors.Join(err, r.Cut(1), appendWait(r, want[1]))
+		want = append(want, add(t, r, 1, 100))
+		l.segMu.Lock()
+		err = errors.Join(err, l.checkpoint(0))
+		l.segMu.Unlock()
+		if err != nil {
+			t.Fatal(err)
+		}
+		want = append(want, add(t, r, 1, 100))
+		for i := range 2 { // the second round also destroys the replacement
+			fs.BreakBlock(path.Join("/data/journal", journalName(1)), cut+int64(i)*pageSize)
+			cfg.FS = fs.Clone()
+			r := open(t, cfg).Replica(r.key)
+			if lost, err := countLost(r, want); lost != i || err != nil {
+				t.Errorf("epoch %d, %d frames destroyed: %d batches lost, damaged %v: %v", removed, i+1, lost, r.Damaged(), err)
+			}
+		}
+	}
+}

@@ -265,6 +265,10 @@ func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 	// reuses an offset (I4).
 	most := stream.Offset(bytes/stream.RecordHeaderSize + 1)
 	for _, r := range append(slices.Collect(maps.Values(s.replicas)), &s.unnamed) {
+		if frame <= r.known {
+			// The frame may have held a cut that the manifest includes.
+			r.pending = slices.DeleteFunc(r.pending, func(p pendingBatch) bool { return !r.meta.has(&p.entry) })
+		}
 		if r.suspect {
 			r.suspectAt.Range.End += most
 			continue
@@ -276,6 +280,12 @@ func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 		}
 	}
 	return nil
+}
+
+// has reports whether the log that m describes has the batch's offsets, in the batch's epoch.
+func (m *replicaMeta) has(e *entry) bool {
+	i := sort.Search(len(m.epochs), func(i int) bool { return m.epochs[i].First >= e.end })
+	return e.end <= m.end && i > 0 && m.epochs[i-1].Epoch == e.epoch
 }
 
 // lastEpoch returns the epoch of the last record replayed so far.

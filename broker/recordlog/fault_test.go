@@ -981,3 +981,38 @@ func TestDestroyedCut_I13(t *testing.T) {
 		}
 	}
 }
+
+func removeSpares(t *testing.T, fs *vfs.Mem) {
+	t.Helper()
+	for name := range fs.Files() {
+		if isSpareName(path.Base(name)) {
+			if err := fs.Remove(name); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+// TestUnreadableEndOnAFullDisk_I4 starts without space for a new journal file. The journal must not
+// overwrite destroyed frames, because their size tells the next start how many offsets to reserve.
+func TestUnreadableEndOnAFullDisk_I4(t *testing.T) {
+	fs := vfs.NewMem()
+	cfg := small(fs)
+	cfg.idleFrame = time.Hour
+	l := open(t, cfg)
+	r := create(t, l, key(1))
+	pos := l.journal.pos
+	want := []stream.Batch{add(t, r, 1, 100), add(t, r, 1, 100)}
+	l.Close()
+	for ; pos < l.journal.pos; pos += pageSize {
+		fs.BreakBlock(path.Join("/data/journal", journalName(1)), pos)
+	}
+	removeSpares(t, fs)
+	fs.SetCapacity(fs.Used())
+	l = open(t, cfg)
+	fs.SetCapacity(0)
+	create(t, l, key(2))
+	if _, err := countLost(crashed(t, l, cfg).Replica(r.key), want); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -261,6 +261,7 @@ func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 	if seq, ok := parseJournalName(path.Base(file)); ok {
 		s.addFrame(seq, frame)
 	}
+	s.endPos = pos + bytes // never overwrite the frame: the next recovery needs its size
 	// Reserve an offset for each record that the frame could have held, so that the replica never
 	// reuses an offset (I4).
 	most := stream.Offset(bytes/stream.RecordHeaderSize + 1)

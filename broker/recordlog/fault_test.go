@@ -1016,3 +1016,19 @@ func TestUnreadableEndOnAFullDisk_I4(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// TestDeletedSpares deletes the spare files of a running log, as an operator may do to free space.
+func TestDeletedSpares(t *testing.T) {
+	fs := vfs.NewMem()
+	l := open(t, small(fs))
+	r := create(t, l, key(1))
+	waitFor(t, func() bool {
+		l.journal.mu.Lock()
+		defer l.journal.mu.Unlock()
+		return len(l.journal.spares) == sparesWanted
+	})
+	removeSpares(t, fs)
+	for l.journal.active() < 3 {
+		add(t, r, 1, 9000)
+	}
+}

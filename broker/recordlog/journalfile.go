@@ -72,12 +72,15 @@ func (j *journal) roll(need int64, wait bool) error {
 	name := path.Join(dir, journalName(seq))
 	var file vfs.File
 	// The new name may need disk space, and the other steps need a file descriptor.
-	for _, step := range []func() error{
+	for i, step := range []func() error{
 		func() error { return j.log.fs.Rename(path.Join(dir, spare.name), name) },
 		func() error { return j.log.fs.SyncDir(dir) },
 		func() (err error) { file, err = j.log.fs.Open(name, vfs.Write|vfs.Direct); return err },
 	} {
 		for err := step(); err != nil; err = step() {
+			if i == 0 && errors.Is(err, fs.ErrNotExist) {
+				return j.roll(need, wait) // somebody has deleted the spare file
+			}
 			if !vfs.IsNoSpace(err) || !wait {
 				return err
 			}

@@ -1032,3 +1032,31 @@ func TestDeletedSpares(t *testing.T) {
 		add(t, r, 1, 9000)
 	}
 }
+
+// TestDestroyedFrameAfterACheckpointedCut_I13 destroys a batch that ends where the log ended before
+// a cut. Recovery must not conclude that the next batch follows without a gap.
+func TestDestroyedFrameAfterACheckpointedCut_I13(t *testing.T) {
+	for name, empty := range map[string]func(*Replica, stream.Offset, func(error)) error{
+		"cut": (*Replica).CutAsync, "Restart": (*Replica).Restart,
+	} {
+		fs := vfs.NewMem()
+		cfg := small(fs)
+		cfg.idleFrame = time.Hour
+		l := open(t, cfg)
+		r := create(t, l, key(1))
+		add(t, r, 1, 100)
+		l.segMu.Lock()
+		err := errors.Join(empty(r, 0, func(error) {}), l.checkpoint(0))
+		l.segMu.Unlock()
+		add(t, r, 1, 100)
+		lost := l.journal.pos - 1
+		add(t, r, 1, 100)
+		if err := errors.Join(err, r.Cut(1)); err != nil {
+			t.Fatal(err)
+		}
+		fs.BreakBlock(path.Join("/data/journal", journalName(1)), lost)
+		if r = crashed(t, l, cfg).Replica(r.key); !r.Damaged() {
+			t.Errorf("%s: the log ends at %d, and nothing is damaged", name, r.End())
+		}
+	}
+}

@@ -221,6 +221,7 @@ func (r *rebuilt) applyOffset(e *entry) {
 func (r *rebuilt) applyRestart(at stream.Offset, frame uint64) {
 	r.pending = nil
 	if frame <= r.known {
+		r.end = r.meta.end
 		return
 	}
 	r.meta = replicaMeta{key: r.meta.key, epoch: r.meta.epoch, start: at, flushed: at, end: at, hw: at, lastCut: frame}
@@ -242,6 +243,7 @@ func (r *rebuilt) applyCut(to stream.Offset, frame uint64) {
 	r.pending = slices.DeleteFunc(r.pending, func(p pendingBatch) bool { return p.entry.end > to })
 	m := &r.meta
 	if frame <= r.known {
+		r.end = r.meta.end
 		return
 	}
 	m.lastCut, r.cut = frame, true
@@ -269,6 +271,7 @@ func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 		if frame <= r.known {
 			// The frame may have held a cut that the manifest includes.
 			r.pending = slices.DeleteFunc(r.pending, func(p pendingBatch) bool { return !r.meta.has(&p.entry) })
+			r.end = r.meta.end
 		}
 		if r.suspect {
 			r.suspectAt.Range.End += most

@@ -227,6 +227,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	if network != nil {
+		network.logs = logs
 		network.raft.Store(n.raft)
 	}
 	f.watch(n.raft)

@@ -283,6 +283,7 @@ func (b addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 type transport struct {
 	*raft.NetworkTransport
 	raft     atomic.Pointer[raft.Raft] // nil until raft starts
+	logs     raft.LogStore             // set before raft
 	received chan raft.RPC
 	closed   chan struct{}
 	close    func() error // runs at most once
@@ -331,7 +332,9 @@ func (t *transport) receive() {
 			case *raft.InstallSnapshotRequest:
 				beat := &raft.AppendEntriesRequest{RPCHeader: c.RPCHeader, Term: c.Term}
 				t.deliver(raft.RPC{Command: beat, RespChan: make(chan raft.RPCResponse, 1)})
-				if c.LastLogIndex <= min(r.AppliedIndex(), r.LastIndex()) && c.Term >= r.CurrentTerm() {
+				var entry raft.Log
+				stored := t.logs.GetLog(c.LastLogIndex, &entry) == nil && entry.Term == c.LastLogTerm
+				if (stored || c.LastLogIndex <= min(r.AppliedIndex(), r.LastIndex())) && c.Term >= r.CurrentTerm() {
 					go skipSnapshot(rpc, c.Term)
 					continue
 				}
@@ -359,7 +362,7 @@ func (t *transport) deliver(rpc raft.RPC) {
 	}
 }
 
-// skipSnapshot discards a snapshot whose entries this node has already applied.
+// skipSnapshot discards a snapshot whose entries this node has already stored or applied.
 // It reports success, because the leader would otherwise resend the snapshot
 // forever.
 func skipSnapshot(rpc raft.RPC, term uint64) {
@@ -484,10 +487,12 @@ func newTransport(cfg Config, l *layer) *transport {
 			Logger:                newHclog(cfg.Logger, false),
 		}),
 	}
+	var receiving sync.WaitGroup
 	t.close = sync.OnceValue(func() error {
 		close(t.closed)
+		receiving.Wait() // receive reads the log, which the node closes next
 		return t.NetworkTransport.Close()
 	})
-	go t.receive()
+	receiving.Go(t.receive)
 	return t
 }

@@ -154,7 +154,7 @@ func TestSnapshotAmongOwnEntries(t *testing.T) {
 	}
 }
 
-// TestSnapshotThatComesTwice checks that a late duplicate does not remove acknowledged entries.
+// TestSnapshotThatComesTwice checks that a late snapshot does not remove acknowledged entries.
 func TestSnapshotThatComesTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)
@@ -166,8 +166,10 @@ func TestSnapshotThatComesTwice(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.add(2, 11, 20, 2)
-		if err := l.snapshot(2, 10); err != nil {
-			t.Error(err)
+		for _, index := range []uint64{10, 15} { // entry 15 is stored, but not applied
+			if err := l.snapshot(2, index); err != nil {
+				t.Error(err)
+			}
 		}
 		synctest.Wait()
 		l.add(2, 21, 30, 2)

@@ -952,22 +952,26 @@ func TestTornFrameStaysRemoved_I13(t *testing.T) {
 // TestDestroyedCut_I13 destroys the frame of a cut that the manifest includes. The removed batch is
 // still in the journal, and must not stand in for its replacement.
 func TestDestroyedCut_I13(t *testing.T) {
-	for _, removed := range []stream.Epoch{1, 3} {
+	for _, c := range []struct {
+		removed stream.Epoch
+		queued  bool // the cut is not yet durable when the checkpoint describes the replica
+	}{{1, false}, {3, false}, {1, true}, {3, true}} {
 		fs := vfs.NewMem()
 		cfg := small(fs)
 		cfg.idleFrame = time.Hour
 		l := open(t, cfg)
 		r := create(t, l, key(1))
 		want := []stream.Batch{add(t, r, 1, 100)}
-		err := errors.Join(l.Adopt([]Adoption{{r.key, 4}}), appendWait(r, batch(r.key.Shard, removed, 1, 1, 1, 100)))
+		err := errors.Join(l.Adopt([]Adoption{{r.key, 4}}), appendWait(r, batch(r.key.Shard, c.removed, 1, 1, 1, 100)))
 		cut := l.journal.pos
 		want = append(want, batch(r.key.Shard, 2, 1, 1, 1, 100))
 		err = errors.Join(err, r.Cut(1), appendWait(r, want[1]))
 		want = append(want, add(t, r, 1, 100))
-		l.segMu.Lock()
-		err = errors.Join(err, l.checkpoint(0))
-		l.segMu.Unlock()
-		if err != nil {
+		m := l.snapshot(1)
+		if c.queued {
+			m.replicas[0].lastCut = 0
+		}
+		if err := errors.Join(err, writeManifest(fs, l.journalDir(), m)); err != nil {
 			t.Fatal(err)
 		}
 		want = append(want, add(t, r, 1, 100))
@@ -976,7 +980,7 @@ func TestDestroyedCut_I13(t *testing.T) {
 			cfg.FS = fs.Clone()
 			r := open(t, cfg).Replica(r.key)
 			if lost, err := countLost(r, want); lost != i || err != nil {
-				t.Errorf("epoch %d, %d frames destroyed: %d batches lost, damaged %v: %v", removed, i+1, lost, r.Damaged(), err)
+				t.Errorf("%+v, %d frames destroyed: %d batches lost, damaged %v: %v", c, i+1, lost, r.Damaged(), err)
 			}
 		}
 	}

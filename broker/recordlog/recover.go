@@ -47,6 +47,7 @@ type rebuilt struct {
 	end     stream.Offset // log end after the entries replayed so far
 	cut     bool          // replay has applied a cut or Restart to meta
 	known   uint64        // frame of the last cut or Restart that the manifest includes
+	listed  stream.Offset // meta.epochs describes the records below this offset
 
 	// suspect is set if an unreadable frame may have held batches of this replica.
 	suspect      bool
@@ -97,7 +98,7 @@ func loadState(fsys vfs.FS, dir string, sync bool) (_ *state, err error) {
 		dropped: map[stream.ReplicaKey]bool{}, fileHas: map[uint64]uint64{},
 	}
 	for _, meta := range m.replicas {
-		s.replicas[meta.key] = &rebuilt{meta: meta, end: meta.end, known: meta.lastCut}
+		s.replicas[meta.key] = &rebuilt{meta: meta, end: meta.end, known: meta.lastCut, listed: meta.end}
 	}
 	if s.scan, err = openScan(fsys, journal, m.uuid, m.firstFile, sync); err != nil {
 		return nil, err
@@ -225,7 +226,7 @@ func (r *rebuilt) applyRestart(at stream.Offset, frame uint64) {
 		return
 	}
 	r.meta = replicaMeta{key: r.meta.key, epoch: r.meta.epoch, start: at, flushed: at, end: at, hw: at, lastCut: frame}
-	r.cut, r.end, r.suspect = true, at, false
+	r.cut, r.end, r.suspect, r.listed = true, at, false, 0
 }
 
 func (m *replicaMeta) giveUp(hole stream.OffsetRange) {
@@ -243,10 +244,10 @@ func (r *rebuilt) applyCut(to stream.Offset, frame uint64) {
 	r.pending = slices.DeleteFunc(r.pending, func(p pendingBatch) bool { return p.entry.end > to })
 	m := &r.meta
 	if frame <= r.known {
-		r.end = r.meta.end
+		r.end = max(m.end, to) // a queued cut may have lowered m.end further
 		return
 	}
-	m.lastCut, r.cut = frame, true
+	m.lastCut, r.cut, r.listed = frame, true, min(r.listed, to)
 	m.flushed, m.end, m.hw, r.end = min(m.flushed, to), min(m.end, to), min(m.hw, to), to
 	m.holes, m.damage = cutRanges(m.holes, m.damage, to)
 	for len(m.epochs) > 0 && m.epochs[len(m.epochs)-1].First >= to {
@@ -268,9 +269,12 @@ func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 	// reuses an offset (I4).
 	most := stream.Offset(bytes/stream.RecordHeaderSize + 1)
 	for _, r := range append(slices.Collect(maps.Values(s.replicas)), &s.unnamed) {
+		// The frame may have held a cut that the manifest includes. If the cut was still queued
+		// during the checkpoint, known does not show it.
+		r.pending = slices.DeleteFunc(r.pending, func(p pendingBatch) bool {
+			return (frame <= r.known || p.entry.base < r.listed) && !r.meta.has(&p.entry)
+		})
 		if frame <= r.known {
-			// The frame may have held a cut that the manifest includes.
-			r.pending = slices.DeleteFunc(r.pending, func(p pendingBatch) bool { return !r.meta.has(&p.entry) })
 			r.end = r.meta.end
 		}
 		if r.suspect {

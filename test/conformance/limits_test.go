@@ -50,7 +50,7 @@ const (
 var meteredRows = []row{
 	{"4.2 shard write/records a second", func(c *caller) {
 		c.create(1)
-		one := repeated(300, m{"PartitionKey": "k", "Data": []byte("x")})
+		one := repeated(499, m{"PartitionKey": "k", "Data": []byte("x")})
 		failed := m{"ErrorCode": throughputExceeded, "ErrorMessage": shardRate}
 		c.eventually(func() error {
 			out := c.ok("PutRecords", m{"StreamName": "<S>", "Records": one})
@@ -80,13 +80,13 @@ var meteredRows = []row{
 	}},
 	{"4.5 results/all failed is 200", func(c *caller) {
 		c.create(1)
-		large := repeated(5, m{"PartitionKey": "k", "Data": make([]byte, 1<<20-1)})
+		large := repeated(2, m{"PartitionKey": "k", "Data": make([]byte, 1<<20-1)})
 		c.eventually(func() error {
 			out := c.ok("PutRecords", m{"StreamName": "<S>", "Records": large})
-			if n, _ := integer(out["FailedRecordCount"]); n != 5 {
+			if n, _ := integer(out["FailedRecordCount"]); n != 2 {
 				return fmt.Errorf("%d records failed", n)
 			}
-			c.want("results", repeated(5, m{"ErrorCode": throughputExceeded, "ErrorMessage": shardRate}), out["Records"])
+			c.want("results", repeated(2, m{"ErrorCode": throughputExceeded, "ErrorMessage": shardRate}), out["Records"])
 			return nil
 		})
 	}},

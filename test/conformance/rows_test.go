@@ -32,7 +32,7 @@ func tables() []table {
 		{node: plain, only: inCBOR, rows: cborRows},
 		{node: slow, rows: slices.Concat(stateRows, slowConsumerRows, slowSubscribeRows, transitionRows)},
 		{node: secure, rows: transportRows},
-		{node: metered, rows: meteredRows},
+		{node: metered, serial: true, rows: meteredRows},
 		{node: limited, rows: limitedRows},
 		{node: withCommitment, rows: withCommitmentRows},
 		{node: guarded, rows: signatureRows()},
@@ -68,7 +68,10 @@ func TestRows(t *testing.T) {
 			continue
 		}
 		t.Run(table.node.name, func(t *testing.T) {
-			t.Parallel()
+			// To exceed a shard's rate on a busy machine, a row must not compete with other rows.
+			if table.node != metered {
+				t.Parallel()
+			}
 			table.run(t)
 		})
 	}

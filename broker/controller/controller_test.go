@@ -196,12 +196,12 @@ func TestRefusedChangeDelaysNoOther(t *testing.T) {
 		first := w.create("first", time.Second)
 		w.create("second", time.Second)
 		var allowed atomic.Bool
-		w.raft.before = func(_ string, c *pb.Command) error {
+		w.raft.before.Store(new(func(_ string, c *pb.Command) error {
 			if c.GetActivateStream().GetStreamId() == first && !allowed.Load() {
 				return stream.Errorf(stream.Stale, "fake", "some broker does not know this command")
 			}
 			return nil
-		}
+		}))
 		w.await("the second stream is active", func() bool { return w.active("second") })
 		if w.active("first") {
 			t.Error("the first stream is active")
@@ -229,12 +229,12 @@ func TestOutdatedPlacementIsRepeated(t *testing.T) {
 			w.create("active", 0)
 			w.create("creating", time.Minute)
 			pass(2 * time.Second)
-			w.raft.before = func(_ string, got *pb.Command) error {
+			w.raft.before.Store(new(func(_ string, got *pb.Command) error {
 				if got == c.command {
 					w.raft.apply(c.between)
 				}
 				return nil
-			}
+			}))
 			if result, err := w.nodes["a"].control.Propose(w.ctx, c.command); err != nil || result.Error != 0 {
 				t.Errorf("%s: %v, %v", name, result, err)
 			}
@@ -390,7 +390,7 @@ func TestUnknownOutcomesAreNotRepeated(t *testing.T) {
 				pass(time.Second)
 				command := c.command()
 				tries := 0
-				w.raft.after = func(_ string, got *pb.Command) error {
+				w.raft.after.Store(new(func(_ string, got *pb.Command) error {
 					if link.CommandName(got) != link.CommandName(command) {
 						return nil
 					}
@@ -398,7 +398,7 @@ func TestUnknownOutcomesAreNotRepeated(t *testing.T) {
 						return stream.Errorf(c.kind, "fake", "failed")
 					}
 					return nil
-				}
+				}))
 				_, err := w.nodes[at].control.Propose(w.ctx, command)
 				if tries != c.tries || (err == nil) != c.ok {
 					t.Errorf("%s at %s: %d tries, %v", c.name, at, tries, err)

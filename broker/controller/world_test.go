@@ -33,7 +33,7 @@ type fakeRaft struct {
 	term    uint64
 	// before and after are called before and after a command is applied, if they are set.
 	// An error fails the proposal.
-	before, after func(node string, c *pb.Command) error
+	before, after atomic.Pointer[func(node string, c *pb.Command) error]
 	commands      []string
 }
 
@@ -110,14 +110,14 @@ func (m *fakeMeta) Propose(_ context.Context, c *pb.Command) (*pb.CommandResult,
 	if !m.IsLeader() {
 		return nil, stream.Errorf(stream.NotLeader, "fake", "node %s does not lead", m.node)
 	}
-	if f := m.raft.before; f != nil {
-		if err := f(m.node, c); err != nil {
+	if f := m.raft.before.Load(); f != nil {
+		if err := (*f)(m.node, c); err != nil {
 			return nil, err
 		}
 	}
 	result := m.raft.apply(c)
-	if f := m.raft.after; f != nil {
-		if err := f(m.node, c); err != nil {
+	if f := m.raft.after.Load(); f != nil {
+		if err := (*f)(m.node, c); err != nil {
 			return nil, err
 		}
 	}

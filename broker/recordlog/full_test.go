@@ -247,7 +247,6 @@ func TestSlowUnlinkDoesNotBlock(t *testing.T) {
 			for i := range 100 {
 				add(t, old, int64(i), 5000)
 			}
-			before := fs.Used()
 			done := make(chan error, 1)
 			go func() {
 				var err error
@@ -272,7 +271,11 @@ func TestSlowUnlinkDoesNotBlock(t *testing.T) {
 				add(t, other, int64(i), 5000)
 			}
 			release()
-			waitFor(t, func() bool { return fs.Used() < before+100_000 })
+			waitFor(t, func() bool {
+				segments, _ := fs.List(l.replicaDir(old.key)) // a drop deletes the directory too
+				removed, err := fs.List(l.removedDir())
+				return err == nil && len(segments)+len(removed) == 0
+			})
 		})
 	}
 }

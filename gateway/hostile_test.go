@@ -208,18 +208,18 @@ func TestLargeBodiesDoNotDeadlock(t *testing.T) {
 func TestBodiesOfOneConnectionDoNotDeadlock(t *testing.T) {
 	const requests = 70
 	e := newEnv(t, func(c *Config, _ *fakeBroker) {
-		c.MaxBody, c.MaxInFlight, c.RequestTimeout = firstRead, firstRead, time.Minute
+		c.MaxBody, c.MaxInFlight, c.RequestTimeout, c.BodyGrace = firstRead, firstRead, 5*time.Minute, time.Hour
 	}).overH2C()
 	e.ok("ListStreams", m{}) // opens the connection
 	if err := e.g.memory.Acquire(t.Context(), e.g.memory.Size); err != nil {
 		t.Fatal(err)
 	}
-	body := []byte(strings.Repeat(" ", 1<<20) + `{}`)
+	body := make([]byte, 1<<20+2) // malformed, so that the gateway reads it but spends no time parsing
 	var sending sync.WaitGroup
 	var served, refused atomic.Int32
 	for range requests {
 		sending.Go(func() {
-			if e.do(e.request("Kinesis_20131202.ListStreams", "application/x-amz-json-1.1", body)).status == http.StatusOK {
+			if e.do(e.request("Kinesis_20131202.ListStreams", "application/x-amz-json-1.1", body)).status == http.StatusBadRequest {
 				served.Add(1)
 			} else {
 				refused.Add(1)

@@ -39,8 +39,8 @@ ifeq ($(RACE),)
 endif
 
 test-unit: race-note ## Tests of every package, with the race detector.
-	$(GO) test $(RACE) -timeout 20m $$($(GO) list ./... | grep -vE '/(ondemand|placement|test/(sim|conformance|e2e|cluster|chaos|chaos/powerfs))$$')
-	$(GO) test -timeout 20m ./ondemand ./placement ./test/sim # no goroutines, so no races
+	$(GO) test $(RACE) -timeout 20m $$($(GO) list ./... | grep -vE '/(metadata|ondemand|placement|test/(sim|conformance|e2e|cluster|chaos|chaos/powerfs))$$')
+	$(GO) test -timeout 20m ./metadata ./ondemand ./placement ./test/sim # no goroutines, so no races
 	$(GO) test -timeout 20m -run Bubble ./broker # most of these are too slow under the race detector
 
 # -count=1, because the test cache does not notice changes of the binary.

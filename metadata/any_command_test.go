@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -89,11 +88,8 @@ func TestNoCommandPanics(t *testing.T) {
 						t.Fatalf("seed %d: %v: %v", seed, c, p)
 					}
 				}()
-				data, err := proto.Marshal(c)
+				c, err := DecodeCommand(marshal(t, c))
 				if err != nil {
-					t.Fatal(err)
-				}
-				if c, err = DecodeCommand(data); err != nil {
 					t.Fatal(err)
 				}
 				s, _ = s.Apply(s.Index()+1, c)

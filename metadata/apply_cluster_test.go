@@ -95,9 +95,7 @@ func TestRegisterWithTheSameDisk(t *testing.T) {
 	// Broker b restarts before the controller fences it.
 	w.must(rejoin("b", "disk-b", 1))
 	w.looks(id, "[a] b c*")
-	if w.broker("b") != "LIVE 2" {
-		t.Error(w.broker("b"))
-	}
+	w.brokerIs("b", "LIVE 2")
 }
 
 // TestRegisterWithAnotherDisk checks that a different or rolled-back disk invalidates the broker's
@@ -136,9 +134,7 @@ func TestRegisterWithAnotherDisk(t *testing.T) {
 			// At min-in-sync, a replica that has caught up replaces the LOST member.
 			w.must(created("a", 4, w.refs(two, "a")...))
 			sh := w.s.Shard(two, 0)
-			if got := w.items(alter("b", 1, adding(inSync(sh, "b", "a"), sh, "a", 4))); got != "NONE" {
-				t.Error(got)
-			}
+			w.yields("NONE", alter("b", 1, adding(inSync(sh, "b", "a"), sh, "a", 4)))
 			w.looks(two, "a b*")
 		})
 	}
@@ -167,14 +163,10 @@ func TestStopBroker(t *testing.T) {
 	w.looks(three, "[a] b* c")
 	w.looks(two, "a b*")
 	w.looks(one, "a*") // no other broker can lead
-	if w.broker("a") != "STOPPING 1" {
-		t.Error(w.broker("a"))
-	}
+	w.brokerIs("a", "STOPPING 1")
 	w.refuses(stream.Stale, create("new", 1, "a"))
 	sh := w.s.Shard(three, 0)
-	if got := w.items(alter("b", 1, adding(inSync(sh, "a", "b", "c"), sh, "a", 1))); got != "STALE" {
-		t.Errorf("joined again while stopping: %s", got)
-	}
+	w.yields("STALE", alter("b", 1, adding(inSync(sh, "a", "b", "c"), sh, "a", 1))) // a stopping broker cannot rejoin
 	// A stopping broker leads if no other broker can, and hands over at the next
 	// StopBroker.
 	w.must(fence("b", 1))
@@ -194,9 +186,7 @@ func TestStopBroker(t *testing.T) {
 	w.must(fence("a", 1))
 	w.refuses(stream.WrongState, stop("a", 1))
 	w.must(rejoin("a", "disk-a", 1))
-	if w.broker("a") != "LIVE 2" {
-		t.Error(w.broker("a"))
-	}
+	w.brokerIs("a", "LIVE 2")
 	w.looks(one, "a*")
 }
 
@@ -229,17 +219,13 @@ func TestAlterInSync(t *testing.T) {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
 		}
 	}
-	if got := w.items(alter("b", 1, inSync(sh, "a", "b"))); got != "STALE" {
-		t.Errorf("change proposed by a follower: %s", got)
-	}
+	w.yields("STALE", alter("b", 1, inSync(sh, "a", "b"))) // change proposed by a follower
 	if w.s.Shard(id, 0) != sh {
 		t.Fatal("a refused change changed the shard")
 	}
 
 	// If a command changes one in-sync set twice, the second change is stale (I10).
-	if got := w.items(alter("a", 1, inSync(sh, "a", "b"), inSync(sh, "a", "c"))); got != "NONE STALE" {
-		t.Error(got)
-	}
+	w.yields("NONE STALE", alter("a", 1, inSync(sh, "a", "b"), inSync(sh, "a", "c")))
 	w.looks(id, "a* b [c] [d]")
 
 	// If the new member may not join, the version still rises, so that the leader
@@ -263,9 +249,7 @@ func TestAlterInSync(t *testing.T) {
 	}
 	// At min-in-sync, d replaces b in one change.
 	sh = w.s.Shard(id, 0)
-	if got := w.items(alter("a", 1, adding(inSync(sh, "a", "d"), sh, "d", 1))); got != "NONE" {
-		t.Error(got)
-	}
+	w.yields("NONE", alter("a", 1, adding(inSync(sh, "a", "d"), sh, "d", 1)))
 	w.looks(id, "a* [b] [c] d")
 }
 
@@ -293,13 +277,9 @@ func TestMinInSyncRises(t *testing.T) {
 			t.Errorf("%v: %s, want %s", c.change, got, c.want)
 		}
 	}
-	if got := w.items(factors(change(3, 0))); got != "NONE" {
-		t.Error(got)
-	}
+	w.yields("NONE", factors(change(3, 0)))
 	sh = w.s.Shard(id, 0)
-	if got := w.items(add(placeOn(sh, "b"), placeOn(sh, "c"), placeOn(sh, "a"))); got != "NONE NONE ALREADY_EXISTS" {
-		t.Error(got)
-	}
+	w.yields("NONE NONE ALREADY_EXISTS", add(placeOn(sh, "b"), placeOn(sh, "c"), placeOn(sh, "a")))
 	w.must(created("b", 1, w.refs(id, "b")...))
 	w.must(created("c", 1, w.refs(id, "c")...))
 	w.looks(id, "a* [b] [c]")
@@ -309,12 +289,8 @@ func TestMinInSyncRises(t *testing.T) {
 	if sh.GetMinInSync() != 2 || sh.GetReplicationFactor() != 3 {
 		t.Errorf("shard %v", sh)
 	}
-	if got := w.items(alter("a", 1, inSync(sh, "a"))); got != "INVALID" {
-		t.Errorf("shrinking below min-in-sync: %s", got)
-	}
-	if got := w.items(factors(change(3, 1))); got != "INVALID" {
-		t.Errorf("lowering min-in-sync: %s", got)
-	}
+	w.yields("INVALID", alter("a", 1, inSync(sh, "a"))) // shrinking below min-in-sync
+	w.yields("INVALID", factors(change(3, 1)))          // lowering min-in-sync
 	if got := w.items(factors(change(1, 1))); got != "NONE" || w.s.Shard(id, 0).GetMinInSync() != 1 {
 		t.Errorf("a factor of one: %s", got)
 	}
@@ -326,15 +302,11 @@ func TestMoveLeaders(t *testing.T) {
 	sh := w.s.Shard(id, 0)
 	stale := changeOf(sh, "b")
 	stale.Version--
-	if got := w.items(move(stale, &pb.ReplicaChange{StreamId: 99}, &pb.ReplicaChange{StreamId: id, Version: sh.GetVersion()}, changeOf(sh, "a"))); got != "STALE NOT_FOUND NOT_FOUND NONE" {
-		t.Error(got)
-	}
+	w.yields("STALE NOT_FOUND NOT_FOUND NONE", move(stale, &pb.ReplicaChange{StreamId: 99}, &pb.ReplicaChange{StreamId: id, Version: sh.GetVersion()}, changeOf(sh, "a")))
 	if w.s.Shard(id, 0) != sh {
 		t.Error("the shard changed although no leader moved")
 	}
-	if got := w.items(move(changeOf(sh, "b"))); got != "NONE" {
-		t.Error(got)
-	}
+	w.yields("NONE", move(changeOf(sh, "b")))
 	w.looks(id, "a b* c")
 	if now := w.s.Shard(id, 0); now.GetEpoch() != sh.GetEpoch()+1 {
 		t.Errorf("shard %v", now)
@@ -342,9 +314,7 @@ func TestMoveLeaders(t *testing.T) {
 	w.must(fence("c", 1))
 	w.must(suspect("a", 1, w.refs(id, "a")...))
 	sh = w.s.Shard(id, 0)
-	if got := w.items(move(changeOf(sh, "a"), changeOf(sh, "c"))); got != "WRONG_STATE WRONG_STATE" {
-		t.Error(got)
-	}
+	w.yields("WRONG_STATE WRONG_STATE", move(changeOf(sh, "a"), changeOf(sh, "c")))
 }
 
 func TestAddAndDropReplicas(t *testing.T) {
@@ -352,22 +322,14 @@ func TestAddAndDropReplicas(t *testing.T) {
 	id := w.active("s", 1, "a", "b", "c")
 	sh := w.s.Shard(id, 0)
 	w.must(fence("d", 1))
-	if got := w.items(add(placeOn(sh, "d"), placeOn(sh, "b"), placeOn(sh, "nobody"))); got != "WRONG_STATE ALREADY_EXISTS WRONG_STATE" {
-		t.Error(got)
-	}
+	w.yields("WRONG_STATE ALREADY_EXISTS WRONG_STATE", add(placeOn(sh, "d"), placeOn(sh, "b"), placeOn(sh, "nobody")))
 	w.must(unfence("d", 1))
-	if got := w.items(add(placeOn(sh, "d"))); got != "NONE" {
-		t.Error(got)
-	}
+	w.yields("NONE", add(placeOn(sh, "d")))
 	w.looks(id, "a* b c [d?]")
 	sh = w.s.Shard(id, 0)
-	if got := w.items(drop(changeOf(sh, "a"), changeOf(sh, "b"), changeOf(sh, "c"), &pb.ReplicaChange{StreamId: id, Version: sh.GetVersion(), ReplicaId: 99})); got != "WRONG_STATE NONE WRONG_STATE NOT_FOUND" {
-		t.Error(got)
-	}
+	w.yields("WRONG_STATE NONE WRONG_STATE NOT_FOUND", drop(changeOf(sh, "a"), changeOf(sh, "b"), changeOf(sh, "c"), &pb.ReplicaChange{StreamId: id, Version: sh.GetVersion(), ReplicaId: 99}))
 	w.looks(id, "a* c [d?]")
-	if got := w.items(drop(changeOf(sh, "d"))); got != "STALE" {
-		t.Error(got)
-	}
+	w.yields("STALE", drop(changeOf(sh, "d")))
 	// An offline shard can drop only empty replicas.
 	w.must(created("d", 1, w.refs(id, "d")...))
 	w.items(add(placeOn(w.s.Shard(id, 0), "b")))
@@ -375,14 +337,11 @@ func TestAddAndDropReplicas(t *testing.T) {
 	w.must(fence("c", 1))
 	w.looks(id, "a c [d] [b?]")
 	sh = w.s.Shard(id, 0)
-	if got := w.items(drop(changeOf(sh, "d"), changeOf(sh, "a"), changeOf(sh, "b"))); got != "WRONG_STATE WRONG_STATE NONE" {
-		t.Error(got)
-	}
+	w.yields("WRONG_STATE WRONG_STATE NONE", drop(changeOf(sh, "d"), changeOf(sh, "a"), changeOf(sh, "b")))
 	w.must(deleteID(id))
 	sh = w.s.Shard(id, 0)
-	if got := w.items(drop(changeOf(sh, "d"))) + w.items(add(placeOn(sh, "b"))); got != "WRONG_STATEWRONG_STATE" {
-		t.Error(got)
-	}
+	w.yields("WRONG_STATE", drop(changeOf(sh, "d")))
+	w.yields("WRONG_STATE", add(placeOn(sh, "b")))
 }
 
 func TestCreateContinuesWithoutADeadBroker(t *testing.T) {
@@ -396,18 +355,15 @@ func TestCreateContinuesWithoutADeadBroker(t *testing.T) {
 	fork := &world{tb: t, s: w.s, index: w.index, now: w.now}
 	sh := w.s.Shard(id, 0)
 	// The dead broker's replica moves to d.
-	if got := w.items(add(placeOn(sh, "d"))) + " " + w.items(drop(changeOf(w.s.Shard(id, 0), "c"))); got != "NONE NONE" {
-		t.Error(got)
-	}
+	w.yields("NONE", add(placeOn(sh, "d")))
+	w.yields("NONE", drop(changeOf(w.s.Shard(id, 0), "c")))
 	w.looks(id, "[a] [b] [d?]")
 	w.must(created("d", 1, w.refs(id, "d")...))
 	w.looks(id, "a* b d")
 	w.must(activate(id))
 
 	// Alternatively, the shard forms with only two replicas.
-	if got := fork.items(drop(changeOf(sh, "c"))); got != "NONE" {
-		t.Error(got)
-	}
+	fork.yields("NONE", drop(changeOf(sh, "c")))
 	fork.looks(id, "a* b")
 	if sh := fork.s.Shard(id, 0); sh.GetReplicationFactor() != 3 || sh.GetMinInSync() != 2 {
 		t.Errorf("shard %v", sh)
@@ -423,9 +379,7 @@ func TestCreateContinuesWithoutADeadBroker(t *testing.T) {
 	w.must(created("b", 1, w.refs(late, "b")...))
 	w.looks(late, "[c] a* b")
 	only := w.must(create("only", 1, "a")).GetStreamId()
-	if got := w.items(drop(changeOf(w.s.Shard(only, 0), "a"))); got != "WRONG_STATE" {
-		t.Errorf("dropped the only replica: %s", got)
-	}
+	w.yields("WRONG_STATE", drop(changeOf(w.s.Shard(only, 0), "a"))) // the only replica must stay
 }
 
 func BenchmarkFence(b *testing.B) {
@@ -450,32 +404,23 @@ func TestADiskFromAnEarlierTimeIsAnotherDisk_I8(t *testing.T) {
 		frame uint64
 		same  bool
 	}{{99, false}, {100, true}, {101, true}} {
-		s := NewState()
-		apply := func(cmd *pb.Command) *pb.CommandResult {
-			next, r := s.Apply(s.Index()+1, cmd)
-			s = next
-			return r
-		}
-		apply(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{ClusterId: "c", TokenKey: make([]byte, 32), AccountId: "0", Limits: &pb.Limits{Shards: 10}}}})
-		register := func(last, frame uint64) *pb.CommandResult {
-			return apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-				Broker: &pb.Broker{NodeId: "a", DiskId: "disk-of-a", FeatureLevel: FeatureIncarnation}, LastIncarnation: last, JournalFrame: frame,
-			}}})
+		w := newCluster(t)
+		register := func(last, frame uint64) {
+			cmd := rejoin("a", "disk-a", last)
+			cmd.GetRegisterBroker().JournalFrame = frame
+			w.must(cmd)
 		}
 		register(0, 10)
-		id := apply(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{
-			Name: "s", ShardCount: 1, Mode: pb.StreamMode_STREAM_MODE_PROVISIONED, Placement: []*pb.ReplicaNodes{{NodeIds: []string{"a"}}},
-		}}}).StreamId
-		first := s.Shard(id, 0).Replicas[0].Id
-		apply(&pb.Command{Op: &pb.Command_ReplicasCreated{ReplicasCreated: &pb.ReplicasCreated{NodeId: "a", Incarnation: 1, Replicas: []*pb.ReplicaRef{{StreamId: id, ReplicaId: first}}}}})
-		apply(&pb.Command{Op: &pb.Command_NoteFrames{NoteFrames: &pb.NoteFrames{Notes: []*pb.FrameNote{
+		id := w.active("s", 1, "a")
+		first := w.s.Shard(id, 0).Replicas[0].Id
+		w.must(&pb.Command{Op: &pb.Command_NoteFrames{NoteFrames: &pb.NoteFrames{Notes: []*pb.FrameNote{
 			{NodeId: "a", Incarnation: 1, Frame: 100}, {NodeId: "a", Incarnation: 1, Frame: 50}, {NodeId: "a", Incarnation: 7, Frame: 999}, {NodeId: "nobody", Frame: 1},
 		}}}})
-		if got := s.Broker("a").NotedFrame; got != 100 {
+		if got := w.s.Broker("a").NotedFrame; got != 100 {
 			t.Fatalf("noted %d", got)
 		}
 		register(1, c.frame)
-		leads := s.Shard(id, 0).Leader == first
+		leads := w.s.Shard(id, 0).Leader == first
 		if leads != c.same {
 			t.Errorf("disk at frame %d of 100: old replica leads = %v", c.frame, leads)
 		}
@@ -489,13 +434,9 @@ func TestDropDamagedMemberAtMinInSync(t *testing.T) {
 	id := w.active("s", 1, "a", "b")
 	w.must(suspect("b", 1, w.refs(id, "b")...))
 	damaged := changeOf(w.s.Shard(id, 0), "b")
-	if got := w.items(drop(damaged)); got != "WRONG_STATE" {
-		t.Fatalf("with older brokers: %s", got)
-	}
+	w.yields("WRONG_STATE", drop(damaged)) // with older brokers
 	for i, node := range []string{"a", "b"} {
-		c := rejoin(node, "disk-"+node, 1)
-		c.GetRegisterBroker().Broker.FeatureLevel = FeatureSwapDamaged
-		w.must(c)
+		w.must(w.atLevel(node, FeatureSwapDamaged))
 		damaged.Version = w.s.Shard(id, 0).GetVersion()
 		if got, want := w.items(drop(damaged)), []string{"WRONG_STATE", "NONE"}[i]; got != want {
 			t.Fatalf("after %s was updated: %s", node, got)
@@ -504,9 +445,7 @@ func TestDropDamagedMemberAtMinInSync(t *testing.T) {
 	w.looks(id, "a* [b?] b!")
 	w.must(created("b", 2, w.refs(id, "b")...))
 	sh := w.s.Shard(id, 0)
-	if got := w.items(alter("a", 2, adding(inSync(sh, "a", "b"), sh, "b", 2))); got != "NONE" {
-		t.Fatal(got)
-	}
+	w.yields("NONE", alter("a", 2, adding(inSync(sh, "a", "b"), sh, "b", 2)))
 	w.looks(id, "a* b")
 }
 
@@ -514,9 +453,7 @@ func TestDropDamagedMemberAtMinInSync(t *testing.T) {
 func newUpdatedCluster(t *testing.T, nodes ...string) *world {
 	w := newCluster(t)
 	for _, node := range nodes {
-		c := rejoin(node, "disk-"+node, 0)
-		c.GetRegisterBroker().Broker.FeatureLevel = FeatureSwapDamaged
-		w.must(c)
+		w.must(w.atLevel(node, FeatureSwapDamaged))
 	}
 	return w
 }
@@ -549,20 +486,15 @@ func TestRecoverShardFromASwappedCopy(t *testing.T) {
 // TestOlderReleaseIsRefusedAfterTheUpdate checks the rule of State.TooOld.
 func TestOlderReleaseIsRefusedAfterTheUpdate(t *testing.T) {
 	w := newCluster(t)
-	register := func(node string, level uint32) *pb.Command {
-		c := rejoin(node, "disk-"+node, w.s.Broker(node).GetIncarnation())
-		c.GetRegisterBroker().Broker.FeatureLevel = level
-		return c
-	}
 	const older, newer = FeatureGaps - 1, FeatureGaps
-	w.must(register("a", older))
-	w.must(register("b", older))
-	w.must(register("a", newer))
-	w.must(register("a", older)) // roll back broker a
-	w.must(register("a", newer))
-	w.must(register("b", newer))
+	w.must(w.atLevel("a", older))
+	w.must(w.atLevel("b", older))
+	w.must(w.atLevel("a", newer))
+	w.must(w.atLevel("a", older)) // roll back broker a
+	w.must(w.atLevel("a", newer))
+	w.must(w.atLevel("b", newer))
 	for _, node := range []string{"a", "new"} {
-		w.refuses(stream.WrongState, register(node, older))
+		w.refuses(stream.WrongState, w.atLevel(node, older))
 	}
-	w.must(register("new", newer+1))
+	w.must(w.atLevel("new", newer+1))
 }

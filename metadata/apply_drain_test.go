@@ -30,9 +30,7 @@ func TestDrain(t *testing.T) {
 	w.refuses(stream.WrongState, drain("b")) // a second drain would leave too few brokers
 	w.refuses(stream.NotFound, drain("x"))
 	w.looks(id, "a* b c") // broker a leads until the controller moves the shard
-	if got := w.items(add(placeOn(w.s.Shard(id, 0), "d"))); got != "NONE" {
-		t.Error(got)
-	}
+	w.yields("NONE", add(placeOn(w.s.Shard(id, 0), "d")))
 	w.must(created("d", 1, w.refs(id, "d")...))
 	w.refuses(stream.Stale, w.placed(split(id, 0, stream.HashKey{Hi: 9}), "a", "b", "c"))
 
@@ -42,13 +40,9 @@ func TestDrain(t *testing.T) {
 		t.Error(w.s.Broker("a"))
 	}
 	w.must(unfence("a", 1))
-	if w.broker("a") != "DRAINING 1" {
-		t.Error(w.broker("a"))
-	}
+	w.brokerIs("a", "DRAINING 1")
 	w.must(stop("a", 1))
-	if w.broker("a") != "STOPPING 1" {
-		t.Error(w.broker("a"))
-	}
+	w.brokerIs("a", "STOPPING 1")
 	w.must(rejoin("a", "disk-a", 1))
 	if w.broker("a") != "DRAINING 2" || w.s.Broker("a").GetReason() == "" {
 		t.Error(w.s.Broker("a"))
@@ -56,9 +50,7 @@ func TestDrain(t *testing.T) {
 	// A draining broker's replica can rejoin the in-sync set.
 	w.looks(id, "[a] b* c [d]")
 	sh := w.s.Shard(id, 0)
-	if got := w.items(alter("b", 1, adding(inSync(sh, "a", "b", "c"), sh, "a", 2))); got != "NONE" {
-		t.Error(got)
-	}
+	w.yields("NONE", alter("b", 1, adding(inSync(sh, "a", "b", "c"), sh, "a", 2)))
 	w.looks(id, "a b* c [d]")
 
 	w.must(undrain("a"))
@@ -74,14 +66,10 @@ func TestDrain(t *testing.T) {
 	// An operator can start and cancel a drain while the broker is down.
 	w.must(fence("a", 2))
 	w.must(drain("a"))
-	if w.broker("a") != "FENCED 2" {
-		t.Error(w.broker("a"))
-	}
+	w.brokerIs("a", "FENCED 2")
 	w.must(undrain("a"))
 	w.must(unfence("a", 2))
-	if w.broker("a") != "LIVE 2" {
-		t.Error(w.broker("a"))
-	}
+	w.brokerIs("a", "LIVE 2")
 }
 
 func TestDrainCountsLivingBrokers(t *testing.T) {
@@ -119,16 +107,12 @@ func TestRemoveBroker(t *testing.T) {
 	w.refuses(stream.WrongState, removeBroker("a", true))
 	w.must(removeBroker("a", false))
 	w.must(removeBroker("a", false))
-	if w.broker("a") != "GONE 1" {
-		t.Error(w.broker("a"))
-	}
+	w.brokerIs("a", "GONE 1")
 	for _, c := range []*pb.Command{drain("a"), undrain("a"), fence("a", 1), rejoin("a", "disk-a", 1)} {
 		w.refuses(stream.WrongState, c)
 	}
 	w.must(unfence("a", 1))
-	if w.broker("a") != "GONE 1" {
-		t.Error(w.broker("a"))
-	}
+	w.brokerIs("a", "GONE 1")
 	// A broker with a new disk can reuse the node id, and does not inherit the
 	// drain.
 	renewed := w.s

@@ -33,10 +33,7 @@ func TestReshardList(t *testing.T) {
 	id := w.onDemand("d", 6, "a")
 	before := w.s.Shard(id, 5)
 	w.resharded(list(id, []uint32{3, 0}, [2]uint32{1, 2}), "a")
-	want := "0 closed; 1 closed; 2 closed; 3 closed; 4 open; 5 open; 6<3 open; 7<3 open; 8<0 open; 9<0 open; 10<1,2 open"
-	if got := w.tree(id); got != want {
-		t.Errorf("%s\nwant %s", got, want)
-	}
+	w.treeIs(id, "0 closed; 1 closed; 2 closed; 3 closed; 4 open; 5 open; 6<3 open; 7<3 open; 8<0 open; 9<0 open; 10<1,2 open")
 	if w.s.Shard(id, 5) != before {
 		t.Errorf("a shard that is in no split or merge was changed: %v", w.s.Shard(id, 5))
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 func recovery(sh *pb.Shard, node string, replica, incarnation uint64) *pb.Command {
@@ -51,9 +52,7 @@ func TestRecoverShard(t *testing.T) {
 	// A new replica catches up and joins the in-sync set.
 	w.must(created("a", 2, w.refs(id, "a")...))
 	sh = w.s.Shard(id, 0)
-	if got := w.items(alter("c", 1, adding(inSync(sh, "c", "a"), sh, "a", 2))); got != "NONE" {
-		t.Fatal(got)
-	}
+	w.yields("NONE", alter("c", 1, adding(inSync(sh, "c", "a"), sh, "a", 2)))
 	w.looks(id, "c* a [b?]")
 }
 
@@ -113,21 +112,15 @@ func TestRecoverShardRefused(t *testing.T) {
 	}
 	w.must(recovery(sh, "c", c, 1))
 	now := w.s.Shard(id, 0)
-	if res := w.do(recovery(now, "c", c, 1)); res.GetError() != pb.ErrorKind_ERROR_KIND_WRONG_STATE {
-		t.Errorf("a shard with a leader: %v", res)
-	}
+	w.refuses(stream.WrongState, recovery(now, "c", c, 1)) // a shard with a leader
 	w.must(fence("c", 1))
 	now = w.s.Shard(id, 0)
-	if res := w.do(recovery(now, "c", c, 1)); res.GetError() != pb.ErrorKind_ERROR_KIND_WRONG_STATE {
-		t.Errorf("a broker that is down: %v", res)
-	}
+	w.refuses(stream.WrongState, recovery(now, "c", c, 1)) // a broker that is down
 }
 
 func TestRebalanceIsNotedUntilItEnds(t *testing.T) {
 	w := newCluster(t)
-	joins := register("a", "disk")
-	joins.GetRegisterBroker().Broker.FeatureLevel = FeatureGaps
-	w.must(joins)
+	w.must(w.atLevel("a", FeatureGaps))
 	begin, end := &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{}}}, &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: true}}}
 	w.must(end)
 	w.must(begin)

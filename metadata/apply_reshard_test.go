@@ -20,9 +20,7 @@ func TestSplit(t *testing.T) {
 	if res.GetCurrent() != 2 || res.GetStreamId() != id {
 		t.Errorf("result %v", res)
 	}
-	if got := w.tree(id); got != "0 open; 1 open; 2<0 creating; 3<0 creating" {
-		t.Error(got)
-	}
+	w.treeIs(id, "0 open; 1 open; 2<0 creating; 3<0 creating")
 	st := w.s.Stream(id)
 	re := st.GetReshard()
 	if st.GetStatus() != pb.StreamStatus_STREAM_STATUS_UPDATING || st.GetNextShardNumber() != 4 || w.s.OpenShards() != 4 ||
@@ -30,9 +28,7 @@ func TestSplit(t *testing.T) {
 		t.Errorf("stream %v, %d open", st, w.s.OpenShards())
 	}
 	for _, other := range []*pb.Reshard{split(id, 1, stream.HashKey{Hi: 1 << 63, Lo: 7}), merge(id, 0, 1), count(id, 3)} {
-		if res := w.refuses(stream.WrongState, w.placed(other)); res.GetStatus() != pb.StreamStatus_STREAM_STATUS_UPDATING {
-			t.Errorf("a second reshard: %v", res)
-		}
+		w.refusesWhile(pb.StreamStatus_STREAM_STATUS_UPDATING, w.placed(other))
 	}
 	w.refuses(stream.WrongState, retention(id, 48, true))
 
@@ -57,9 +53,7 @@ func TestSplit(t *testing.T) {
 	w.must(unfence("c", 1))
 	parent := w.s.Shard(id, 0)
 	leader := replica(parent, parent.GetLeader()).GetNodeId()
-	if got := w.items(seals(leader, 1, sealOf(parent, 10))); got != "WRONG_STATE" {
-		t.Errorf("the seal of an open shard: %s", got)
-	}
+	w.yields("WRONG_STATE", seals(leader, 1, sealOf(parent, 10))) // the seal of an open shard
 	w.must(sealParents(id))
 	sealing := w.s.Shard(id, 0)
 	if sealing.GetState() != pb.ShardState_SHARD_STATE_SEALING || sealing.GetVersion() != parent.GetVersion()+1 || sealing.GetEpoch() != parent.GetEpoch() {
@@ -113,23 +107,17 @@ func TestSealIsACompareAndSet(t *testing.T) {
 	if got != "STALE STALE STALE NOT_FOUND NOT_FOUND WRONG_STATE" {
 		t.Error(got)
 	}
-	if got := w.items(seals("b", 1, sealOf(sh, 10))); got != "STALE" {
-		t.Errorf("seal by a follower: %s", got)
-	}
+	w.yields("STALE", seals("b", 1, sealOf(sh, 10))) // seal by a follower
 	if w.s.Shard(id, 0) != before {
 		t.Error("a refused item changed the shard")
 	}
 
 	// The leader dies, and the next leader seals the shard.
 	w.must(fence("a", 1))
-	if got := w.items(seals("a", 1, sealOf(sh, 10))); got != "STALE" {
-		t.Errorf("seal by the previous leader: %s", got)
-	}
+	w.yields("STALE", seals("a", 1, sealOf(sh, 10))) // seal by the previous leader
 	w.now = 5000
 	sh = w.s.Shard(id, 0)
-	if got := w.items(seals("b", 1, sealOf(sh, 12))); got != "NONE" {
-		t.Error(got)
-	}
+	w.yields("NONE", seals("b", 1, sealOf(sh, 12)))
 	sealed := w.s.Shard(id, 0)
 	if !sealed.GetSealed() || sealed.GetFinalOffset() != 12 || sealed.GetState() != pb.ShardState_SHARD_STATE_SEALING || sealed.GetVersion() != sh.GetVersion()+1 {
 		t.Errorf("sealed: %v", sealed)
@@ -137,16 +125,12 @@ func TestSealIsACompareAndSet(t *testing.T) {
 	if got := w.items(seals("b", 1, sealOf(sh, 12), sealOf(sealed, 13))); got != "NONE STALE" || w.s.Shard(id, 0) != sealed {
 		t.Errorf("repeats: %s", got)
 	}
-	if got := w.tree(id); got != "0 sealing; 1 sealing; 2<0,1 creating" {
-		t.Error(got)
-	}
+	w.treeIs(id, "0 sealing; 1 sealing; 2<0,1 creating")
 
 	// Sealing the last parent closes both parents and opens the child.
 	w.now = 7300
 	w.sealOne(id, 1)
-	if got := w.tree(id); got != "0 closed; 1 closed; 2<0,1 open" {
-		t.Error(got)
-	}
+	w.treeIs(id, "0 closed; 1 closed; 2<0,1 open")
 	for n, final := range []uint64{12, 1} {
 		if sh := w.s.Shard(id, uint32(n)); sh.GetClosedMs() != 7299 || sh.GetFinalOffset() != final || sh.GetLeader() == 0 {
 			t.Errorf("closed: %v", sh)
@@ -157,9 +141,7 @@ func TestSealIsACompareAndSet(t *testing.T) {
 		st.GetStatus() != pb.StreamStatus_STREAM_STATUS_ACTIVE || st.GetReshard() != nil || st.GetTransitionAfterMs() != 0 {
 		t.Errorf("child %v of %v", child, st)
 	}
-	if got := w.items(seals("b", 1, sealOf(sh, 12))); got != "NONE" {
-		t.Errorf("a repeat after the end: %s", got)
-	}
+	w.yields("NONE", seals("b", 1, sealOf(sh, 12))) // a repeat after the end
 	w.refuses(stream.WrongState, sealParents(id))
 }
 
@@ -308,9 +290,7 @@ func TestPassingShards(t *testing.T) {
 	w.now = 3000
 	w.must(w.placed(count(id, 3), "a"))
 	// The reshard splits both shards, then merges the two middle halves.
-	if got := w.tree(id); got != "0 open; 1 open; 2<0 creating; 3<0 creating; 4<1 creating; 5<1 creating; 6<3,4 creating" {
-		t.Error(got)
-	}
+	w.treeIs(id, "0 open; 1 open; 2<0 creating; 3<0 creating; 4<1 creating; 5<1 creating; 6<3,4 creating")
 	re := w.s.Stream(id).GetReshard()
 	if got := fmt.Sprint(re.GetParents(), re.GetChildren(), re.GetPassing()); got != "[0 1] [2 5 6] [3 4]" {
 		t.Error(got)
@@ -319,15 +299,11 @@ func TestPassingShards(t *testing.T) {
 		t.Errorf("a passing shard has replicas: %v", sh)
 	}
 	place := placeOn(w.s.Shard(id, 3), "a")
-	if got := w.items(add(place)); got != "WRONG_STATE" {
-		t.Errorf("adding a replica to a passing shard: %s", got)
-	}
+	w.yields("WRONG_STATE", add(place)) // adding a replica to a passing shard
 	w.createdAll(id)
 	w.must(sealParents(id))
 	w.sealAll(id)
-	if got := w.tree(id); got != "0 closed; 1 closed; 2<0 open; 3<0 closed; 4<1 closed; 5<1 open; 6<3,4 open" {
-		t.Error(got)
-	}
+	w.treeIs(id, "0 closed; 1 closed; 2<0 open; 3<0 closed; 4<1 closed; 5<1 open; 6<3,4 open")
 	for n, want := range []string{"1000-2999", "1000-2999", "3000-0", "3000-3000", "3000-3000", "3000-0", "3001-0"} {
 		sh := w.s.Shard(id, uint32(n))
 		if got := fmt.Sprint(sh.GetCreatedMs(), "-", sh.GetClosedMs()); got != want {
@@ -352,13 +328,9 @@ func TestExpireShards(t *testing.T) {
 	}
 	w.must(retention(id, 48, true))
 	w.now = due + 1
-	if got := w.items(expire(id, 0)); got != "WRONG_STATE" {
-		t.Error(got)
-	}
+	w.yields("WRONG_STATE", expire(id, 0))
 	w.must(retention(id, 24, false))
-	if got := w.items(expire(id, 0)); got != "NONE" {
-		t.Error(got)
-	}
+	w.yields("NONE", expire(id, 0))
 	sh := w.s.Shard(id, 0)
 	if sh.GetState() != pb.ShardState_SHARD_STATE_EXPIRED || len(sh.GetReplicas()) != 0 || len(sh.GetInSync()) != 0 || sh.GetLeader() != 0 ||
 		sh.GetEpoch() <= closed.GetEpoch() || sh.GetVersion() <= closed.GetVersion() || sh.GetFinalOffset() != closed.GetFinalOffset() {
@@ -367,9 +339,7 @@ func TestExpireShards(t *testing.T) {
 	if got := w.items(expire(id, 0)); got != "NONE" || w.s.Shard(id, 0) != sh {
 		t.Errorf("a repeat: %s", got)
 	}
-	if res := w.refuses(stream.NotFound, w.placed(split(id, 0, stream.HashKey{Hi: 9}))); res.GetRefusal() != pb.Refusal_REFUSAL_SHARD_UNKNOWN {
-		t.Errorf("split of an expired shard: %v", res)
-	}
+	w.refusesFor(stream.NotFound, pb.Refusal_REFUSAL_SHARD_UNKNOWN, w.placed(split(id, 0, stream.HashKey{Hi: 9})))
 	w.must(w.placed(count(id, 1), "a"))
 	if w.s.Shard(id, 3).GetParents()[0] != 1 {
 		t.Errorf("numbers: %s", w.tree(id))
@@ -392,9 +362,7 @@ func TestDeleteWhileResharding(t *testing.T) {
 	if w.s.OpenShards() != 0 {
 		t.Errorf("%d open", w.s.OpenShards())
 	}
-	if got := w.items(seals("a", 1, sealOf(w.s.Shard(id, 1), 3))); got != "WRONG_STATE" {
-		t.Error(got)
-	}
+	w.yields("WRONG_STATE", seals("a", 1, sealOf(w.s.Shard(id, 1), 3)))
 	w.must(remove(id))
 	if w.s.Stream(id) != nil || w.s.OpenShards() != 0 {
 		t.Error("the stream still exists")

@@ -62,12 +62,26 @@ func (w *world) refuses(kind stream.Kind, c *pb.Command) *pb.CommandResult {
 	if stream.Kind(res.GetError()) != kind {
 		w.tb.Fatalf("%v: got %v, want %v", c, res, kind)
 	}
-	after := *w.s
-	after.index = before.index
-	if !sameParts(&after, before) {
+	if !sameParts(w.s, before) {
 		w.tb.Fatalf("%v: a refused command changed the state", c)
 	}
 	return res
+}
+
+// refusesFor is like refuses, and also checks the reason.
+func (w *world) refusesFor(kind stream.Kind, reason pb.Refusal, c *pb.Command) {
+	w.tb.Helper()
+	if res := w.refuses(kind, c); res.GetRefusal() != reason {
+		w.tb.Errorf("%v: got %v, want %v", c, res, reason)
+	}
+}
+
+// refusesWhile checks that a command fails because of the stream's status.
+func (w *world) refusesWhile(status pb.StreamStatus, c *pb.Command) {
+	w.tb.Helper()
+	if res := w.refuses(stream.WrongState, c); res.GetStatus() != status {
+		w.tb.Errorf("%v: got %v, want %v", c, res, status)
+	}
 }
 
 func sameParts(a, b *State) bool {
@@ -274,18 +288,12 @@ func TestStreamLifecycle(t *testing.T) {
 			t.Errorf("shard %v", sh)
 		}
 	}
-	if res := w.refuses(stream.WrongState, activate(id)); res.GetStatus() != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-		t.Errorf("result %v", res)
-	}
-	if res := w.refuses(stream.WrongState, remove(id)); res.GetStatus() != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-		t.Errorf("result %v", res)
-	}
+	w.refusesWhile(pb.StreamStatus_STREAM_STATUS_ACTIVE, activate(id))
+	w.refusesWhile(pb.StreamStatus_STREAM_STATUS_ACTIVE, remove(id))
 	w.refuses(stream.NotFound, deleteName("other", 0))
 	w.must(deleteName("s", 3000))
 	for _, c := range []*pb.Command{deleteName("s", 0), deleteID(id), remove(id), activate(id), retention(id, 48, true), tag(id, 50, "k"), untag(id, "k")} {
-		if res := w.refuses(stream.WrongState, c); res.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING {
-			t.Errorf("%v: %v", c, res)
-		}
+		w.refusesWhile(pb.StreamStatus_STREAM_STATUS_DELETING, c)
 	}
 	w.refuses(stream.AlreadyExists, create("s", 1, "a"))
 	w.now = 3000
@@ -304,9 +312,7 @@ func TestRetention(t *testing.T) {
 	w := newWorld(t, "a")
 	id := w.must(create("s", 1, "a")).GetStreamId()
 	w.refuses(stream.NotFound, retention(9, 24, true))
-	if res := w.refuses(stream.WrongState, retention(id, 24, true)); res.GetStatus() != pb.StreamStatus_STREAM_STATUS_CREATING {
-		t.Errorf("result %v", res)
-	}
+	w.refusesWhile(pb.StreamStatus_STREAM_STATUS_CREATING, retention(id, 24, true))
 	w.createdAll(id)
 	w.must(activate(id))
 	w.must(retention(id, 48, true))
@@ -514,15 +520,16 @@ func scalar(k protoreflect.Kind) protoreflect.Value {
 	panic(k)
 }
 
-func TestDecodeCommandRefuses(t *testing.T) {
-	marshal := func(c *pb.Command) []byte {
-		data, err := proto.Marshal(c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return data
+func marshal(tb testing.TB, c *pb.Command) []byte {
+	data, err := proto.Marshal(c)
+	if err != nil {
+		tb.Fatal(err)
 	}
-	good := marshal(activate(3))
+	return data
+}
+
+func TestDecodeCommandRefuses(t *testing.T) {
+	good := marshal(t, activate(3))
 	if _, err := DecodeCommand(good); err != nil {
 		t.Fatal(err)
 	}
@@ -534,11 +541,11 @@ func TestDecodeCommandRefuses(t *testing.T) {
 	deeper := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Placement: []*pb.ReplicaNodes{nodes}}}}
 	for name, data := range map[string][]byte{
 		"empty":            {},
-		"no op":            marshal(&pb.Command{TimeMs: 3}),
+		"no op":            marshal(t, &pb.Command{TimeMs: 3}),
 		"unknown op":       unknown,
 		"field beside op":  append(good[:len(good):len(good)], unknown...),
-		"field inside op":  marshal(inner),
-		"field in a list":  marshal(deeper),
+		"field inside op":  marshal(t, inner),
+		"field in a list":  marshal(t, deeper),
 		"torn":             good[:len(good)-1],
 		"not a protobuf":   []byte("hello"),
 		"invalid encoding": {0xff},

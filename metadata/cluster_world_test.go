@@ -17,6 +17,13 @@ func rejoin(node, disk string, last uint64) *pb.Command {
 	}}}
 }
 
+// atLevel returns the registration of a broker that starts, or restarts, with a feature level.
+func (w *world) atLevel(node string, level uint32) *pb.Command {
+	c := rejoin(node, "disk-"+node, w.s.Broker(node).GetIncarnation())
+	c.GetRegisterBroker().Broker.FeatureLevel = level
+	return c
+}
+
 func fence(node string, incarnation uint64) *pb.Command {
 	return &pb.Command{Op: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{NodeId: node, Incarnation: incarnation, Reason: "silent"}}}
 }
@@ -101,6 +108,14 @@ func (w *world) items(c *pb.Command) string {
 	return strings.Join(kinds, " ")
 }
 
+// yields applies a command and checks the outcomes of its items.
+func (w *world) yields(want string, c *pb.Command) {
+	w.tb.Helper()
+	if got := w.items(c); got != want {
+		w.tb.Fatalf("%v: got %s, want %s", c, got, want)
+	}
+}
+
 // shape formats a shard's replicas by node, such as "a* b! [c?]". The marks are
 // * for the leader, ? for NEW, ~ for SUSPECT and ! for LOST. Replicas in
 // brackets are not in sync.
@@ -131,8 +146,7 @@ func (w *world) looks(id uint64, want string) {
 
 // newCluster returns a cluster whose brokers persist their incarnations.
 func newCluster(tb testing.TB, nodes ...string) *world {
-	w := &world{tb: tb, s: NewState(), now: 1000}
-	w.must(initCmd(nil))
+	w := newWorld(tb)
 	for _, n := range nodes {
 		w.must(rejoin(n, "disk-"+n, 0))
 	}
@@ -142,4 +156,12 @@ func newCluster(tb testing.TB, nodes ...string) *world {
 func (w *world) broker(node string) string {
 	b := w.s.Broker(node)
 	return fmt.Sprintf("%s %d", strings.TrimPrefix(b.GetState().String(), "BROKER_STATE_"), b.GetIncarnation())
+}
+
+// brokerIs checks a broker's state and incarnation, such as "LIVE 2".
+func (w *world) brokerIs(node, want string) {
+	w.tb.Helper()
+	if got := w.broker(node); got != want {
+		w.tb.Errorf("broker %s is %s, want %s", node, got, want)
+	}
 }

@@ -77,9 +77,7 @@ func (w *world) sealOne(id uint64, n uint32) {
 	w.tb.Helper()
 	sh := w.s.Shard(id, n)
 	leader := replica(sh, sh.GetLeader()).GetNodeId()
-	if got := w.items(seals(leader, w.s.Broker(leader).GetIncarnation(), sealOf(sh, uint64(n)))); got != "NONE" {
-		w.tb.Fatalf("seal of %v: %s", sh, got)
-	}
+	w.yields("NONE", seals(leader, w.s.Broker(leader).GetIncarnation(), sealOf(sh, uint64(n))))
 }
 
 func (w *world) resharded(c *pb.Reshard, nodes ...string) {
@@ -102,4 +100,11 @@ func (w *world) tree(id uint64) string {
 		parts = append(parts, p+" "+strings.ToLower(strings.TrimPrefix(sh.GetState().String(), "SHARD_STATE_")))
 	}
 	return strings.Join(parts, "; ")
+}
+
+func (w *world) treeIs(id uint64, want string) {
+	w.tb.Helper()
+	if got := w.tree(id); got != want {
+		w.tb.Errorf("shards are %q, want %q", got, want)
+	}
 }

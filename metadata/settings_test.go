@@ -125,9 +125,7 @@ func TestConsumers(t *testing.T) {
 	if created != w.now {
 		t.Fatalf("created at %d, want %d", created, w.now)
 	}
-	if r := w.refuses(stream.AlreadyExists, registerConsumer(id, "k", 0)); r.GetRefusal() != pb.Refusal_REFUSAL_CONSUMER_EXISTS {
-		t.Error(r)
-	}
+	w.refusesFor(stream.AlreadyExists, pb.Refusal_REFUSAL_CONSUMER_EXISTS, registerConsumer(id, "k", 0))
 	w.must(registerConsumer(id, "l", w.now+100))
 	if r := w.refuses(stream.LimitExceeded, registerConsumer(id, "m", 0)); r.GetRefusal() != pb.Refusal_REFUSAL_CREATING_LIMIT || r.GetLimit() != 2 {
 		t.Error(r)
@@ -144,9 +142,7 @@ func TestConsumers(t *testing.T) {
 	if status("k") != pb.ConsumerStatus_CONSUMER_STATUS_CREATING {
 		t.Error("k is ACTIVE too early")
 	}
-	if r := w.refuses(stream.WrongState, setPolicy(id, &pb.ConsumerRef{Name: "k"}, "{}")); r.GetRefusal() != pb.Refusal_REFUSAL_CONSUMER_STATE {
-		t.Error(r)
-	}
+	w.refusesFor(stream.WrongState, pb.Refusal_REFUSAL_CONSUMER_STATE, setPolicy(id, &pb.ConsumerRef{Name: "k"}, "{}"))
 	w.now += 100
 	w.must(advanceConsumers(id))
 	if status("k") != pb.ConsumerStatus_CONSUMER_STATUS_ACTIVE || status("l") != pb.ConsumerStatus_CONSUMER_STATUS_ACTIVE {
@@ -160,12 +156,8 @@ func TestConsumers(t *testing.T) {
 	if r := w.refuses(stream.LimitExceeded, registerConsumer(id, "n", 0)); r.GetRefusal() != pb.Refusal_REFUSAL_CONSUMER_LIMIT || r.GetLimit() != 3 {
 		t.Error(r)
 	}
-	if r := w.refuses(stream.NotFound, deregisterConsumer(id, "k", created/1000+1, 0)); r.GetRefusal() != pb.Refusal_REFUSAL_CONSUMER_UNKNOWN {
-		t.Error(r)
-	}
-	if r := w.refuses(stream.WrongState, deleteName("s", 0)); r.GetRefusal() != pb.Refusal_REFUSAL_HAS_CONSUMERS {
-		t.Error(r)
-	}
+	w.refusesFor(stream.NotFound, pb.Refusal_REFUSAL_CONSUMER_UNKNOWN, deregisterConsumer(id, "k", created/1000+1, 0))
+	w.refusesFor(stream.WrongState, pb.Refusal_REFUSAL_HAS_CONSUMERS, deleteName("s", 0))
 	// A new consumer can reuse the name of a removed consumer, but gets a
 	// different ARN.
 	w.must(deregisterConsumer(id, "k", created/1000, w.now+100))
@@ -231,18 +223,14 @@ func TestModesAndWarmThroughput(t *testing.T) {
 	warm := update(&pb.UpdateStream{StreamId: id, Change: &pb.UpdateStream_SetWarm{SetWarm: &pb.SetWarm{Mibps: 5}}})
 	w.must(setMode(id, onDemand, 2))
 	w.must(setMode(id, onDemand, 2)) // no change, so the daily limit ignores it
-	if r := w.refuses(stream.Invalid, warm); r.GetRefusal() != pb.Refusal_REFUSAL_WARM_THROUGHPUT {
-		t.Error(r)
-	}
+	w.refusesFor(stream.Invalid, pb.Refusal_REFUSAL_WARM_THROUGHPUT, warm)
 	w.must(commit(true))
 	w.must(warm)
 	w.must(setMode(id, provisioned, 2))
 	if w.s.Stream(id).GetWarmMibps() != 0 {
 		t.Error("a provisioned stream has warm throughput")
 	}
-	if r := w.refuses(stream.LimitExceeded, setMode(id, onDemand, 2)); r.GetRefusal() != pb.Refusal_REFUSAL_DAILY_LIMIT {
-		t.Error(r)
-	}
+	w.refusesFor(stream.LimitExceeded, pb.Refusal_REFUSAL_DAILY_LIMIT, setMode(id, onDemand, 2))
 	w.now += dayMs
 	w.must(setMode(id, onDemand, 2))
 }
@@ -297,9 +285,7 @@ func TestDataKeys(t *testing.T) {
 	}
 	w.must(startEncryption(id, "four"))
 	w.must(startEncryption(id, "five"))
-	if r := w.refuses(stream.LimitExceeded, startEncryption(id, "six")); r.GetRefusal() != pb.Refusal_REFUSAL_DAILY_LIMIT {
-		t.Error(r)
-	}
+	w.refusesFor(stream.LimitExceeded, pb.Refusal_REFUSAL_DAILY_LIMIT, startEncryption(id, "six"))
 	if !slices.Equal(keys(), []uint32{3, 4, 5}) {
 		t.Error(keys())
 	}
@@ -337,9 +323,7 @@ func TestUpdateShardCountDailyLimit(t *testing.T) {
 	w.must(count(2)) // no change, so the daily limit ignores it
 	w.must(count(3))
 	w.s = w.s.with(func(s *pb.Stream) { s.Status, s.Reshard = pb.StreamStatus_STREAM_STATUS_ACTIVE, nil }, id)
-	if r := w.refuses(stream.LimitExceeded, count(4)); r.GetRefusal() != pb.Refusal_REFUSAL_DAILY_LIMIT {
-		t.Error(r)
-	}
+	w.refusesFor(stream.LimitExceeded, pb.Refusal_REFUSAL_DAILY_LIMIT, count(4))
 }
 
 // with returns a state in which change has edited one stream, bypassing the
@@ -388,11 +372,8 @@ func TestStreamIsBounded(t *testing.T) {
 		t.Errorf("%d bytes, %d refused", size, refused)
 	}
 	// Removals and small additions still succeed.
-	for _, c := range []*pb.Command{setPolicy(id, &pb.ConsumerRef{Name: "c0"}, ""), setPolicy(id, nil, "p")} {
-		if r := w.do(c); r.GetError() != 0 {
-			t.Error(r.GetDetail())
-		}
-	}
+	w.must(setPolicy(id, &pb.ConsumerRef{Name: "c0"}, ""))
+	w.must(setPolicy(id, nil, "p"))
 }
 
 func TestStreamSizeIsEnough(t *testing.T) {

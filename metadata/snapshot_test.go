@@ -9,7 +9,6 @@ import (
 	"testing/iotest"
 
 	"google.golang.org/protobuf/encoding/protodelim"
-	"google.golang.org/protobuf/proto"
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -107,10 +106,7 @@ func FuzzReadSnapshot(f *testing.F) {
 			}
 			return
 		}
-		again, err := ReadSnapshot(bytes.NewReader(encode(t, s)))
-		if err != nil || !bytes.Equal(encode(t, again), encode(t, s)) {
-			t.Fatalf("the state does not survive a round trip: %v", err)
-		}
+		decode(t, encode(t, s))
 	})
 }
 
@@ -124,11 +120,7 @@ func FuzzCommand(f *testing.F) {
 		{Op: &pb.Command_Reshard{Reshard: count(1, 2)}},
 		{Op: &pb.Command_Reshard{Reshard: split(1, 0, stream.HashKey{Hi: 9})}},
 	} {
-		data, err := proto.Marshal(c)
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Add(data)
+		f.Add(marshal(f, c))
 	}
 	s := smallWorld(f).s
 	before := encode(f, s)
@@ -157,11 +149,8 @@ func TestSnapshotOfSingleNodeRestores(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := ReadSnapshot(bytes.NewReader(data))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(s.Brokers()) != 2 || len(s.Streams()) != 2 || !bytes.Equal(encode(t, s), data) {
+	s := decode(t, data)
+	if len(s.Brokers()) != 2 || len(s.Streams()) != 2 {
 		t.Errorf("brokers %v, streams %v", s.Brokers(), s.Streams())
 	}
 	w := &world{tb: t, s: s, index: s.Index(), now: 9000}
@@ -182,11 +171,8 @@ func TestSnapshotOfClusterRestores(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := ReadSnapshot(bytes.NewReader(data))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(s.Brokers()) != 3 || len(s.Streams()) != 2 || s.OpenShards() != 3 || !bytes.Equal(encode(t, s), data) {
+	s := decode(t, data)
+	if len(s.Brokers()) != 3 || len(s.Streams()) != 2 || s.OpenShards() != 3 {
 		t.Errorf("brokers %v, streams %v", s.Brokers(), s.Streams())
 	}
 	w := &world{tb: t, s: s, index: s.Index(), now: 9000}
@@ -194,11 +180,8 @@ func TestSnapshotOfClusterRestores(t *testing.T) {
 	w.must(rejoin("c", "disk-c", 1))
 	id := s.StreamByName("s").GetId()
 	w.resharded(count(id, 3), "a", "b", "c")
-	if got := w.tree(id); got != "0 closed; 1 closed; 2<0 open; 3<0 closed; 4<1 closed; 5<1 open; 6<3,4 open" {
-		t.Error(got)
-	}
-	again, err := ReadSnapshot(bytes.NewReader(encode(t, w.s)))
-	if err != nil || again.OpenShards() != w.s.OpenShards() || !bytes.Equal(encode(t, again), encode(t, w.s)) {
-		t.Errorf("after the reshard: %v", err)
+	w.treeIs(id, "0 closed; 1 closed; 2<0 open; 3<0 closed; 4<1 closed; 5<1 open; 6<3,4 open")
+	if got := decode(t, encode(t, w.s)).OpenShards(); got != w.s.OpenShards() {
+		t.Errorf("%d open shards after the reshard and a restore", got)
 	}
 }

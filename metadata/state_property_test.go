@@ -94,6 +94,16 @@ func encode(t interface{ Fatal(...any) }, s *State) []byte {
 	return buf.Bytes()
 }
 
+// decode reads a snapshot, and checks that the state encodes to the same bytes.
+func decode(t rapid.TB, data []byte) *State {
+	t.Helper()
+	s, err := ReadSnapshot(bytes.NewReader(data))
+	if err != nil || !bytes.Equal(encode(t, s), data) {
+		t.Fatalf("the snapshot does not survive a round trip: %v", err)
+	}
+	return s
+}
+
 func TestStateProperties(tb *testing.T) {
 	rapid.Check(tb, func(t *rapid.T) {
 		s, _ := NewState().Apply(1, initCmd(&pb.Limits{Shards: 12, OnDemandStreams: 2}))
@@ -127,11 +137,7 @@ func TestStateProperties(tb *testing.T) {
 				t.Fatalf("%v changed the state that it was applied to", c)
 			}
 			if i == restoreAt {
-				again, err := ReadSnapshot(bytes.NewReader(encode(t, restored)))
-				if err != nil {
-					t.Fatal(err)
-				}
-				restored = again
+				restored = decode(t, encode(t, restored))
 			}
 			restored, res2 = restored.Apply(first+uint64(i), c)
 			if !proto.Equal(res, res2) || !bytes.Equal(encode(t, s), encode(t, restored)) {
@@ -308,13 +314,8 @@ func checkStep(t *rapid.T, before *State, old, sh *pb.Shard, c *pb.Command) {
 			t.Fatalf("replica %d joined: %v after %v", id, sh, old)
 		}
 	}
-	gone := 0
-	for _, id := range old.GetInSync() {
-		if !slices.Contains(sh.GetInSync(), id) {
-			gone++
-		}
-	}
-	if sh.GetLeader() == 0 && gone > 0 && c.GetRegisterBroker() == nil {
+	shrank := slices.ContainsFunc(old.GetInSync(), func(id uint64) bool { return !slices.Contains(sh.GetInSync(), id) })
+	if sh.GetLeader() == 0 && shrank && c.GetRegisterBroker() == nil {
 		t.Fatalf("the set of an offline shard shrank: %v after %v", sh, old)
 	}
 }

@@ -135,21 +135,15 @@ func TestOutageDoesNotCount_I17(t *testing.T) {
 	w.now += 2000
 	w.resharded(split(id, 0, stream.HashKey{Hi: 9}), "a")
 	closed := w.s.Shard(id, 0).GetClosedMs()
-	w.now = closed + 3*dayMs // all nodes were down
-	if got := w.items(expire(id, 0)); got != "WRONG_STATE" {
-		t.Fatalf("a shard that was closed before the outage: %s", got)
-	}
+	w.now = closed + 3*dayMs               // all nodes were down
+	w.yields("WRONG_STATE", expire(id, 0)) // a shard that was closed before the outage
 	for range 24*6 - 1 {
 		w.now += 10 * minuteMs
 		w.must(noFrames())
 	}
-	if got := w.items(expire(id, 0)); got != "WRONG_STATE" {
-		t.Fatalf("10 minutes too early: %s", got)
-	}
+	w.yields("WRONG_STATE", expire(id, 0)) // 10 minutes too early
 	w.now += 10 * minuteMs
-	if got := w.items(expire(id, 0)); got != "NONE" {
-		t.Fatal(got)
-	}
+	w.yields("NONE", expire(id, 0))
 }
 
 func TestTimeThatWasAheadIsCorrected(t *testing.T) {
@@ -157,9 +151,7 @@ func TestTimeThatWasAheadIsCorrected(t *testing.T) {
 	old := w.active("old", 1, "a")
 	right := w.now
 	w.now += 10 * dayMs
-	id := w.must(create("s", 1, "a")).GetStreamId()
-	w.createdAll(id)
-	w.must(activate(id))
+	id := w.active("s", 1, "a")
 	w.must(commit(true))
 	w.must(fence("b", 1))
 	c := registerConsumer(id, "c", w.now+1000)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -177,7 +178,7 @@ type trio struct {
 }
 
 // newTrio configures three nodes without opening them. The given number of
-// nodes, starting with node 0, are the founders.
+// nodes, starting with node 0, are the founders. The nodes stop when the test ends.
 func newTrio(t *testing.T, founders int) *trio {
 	c := &trio{t: t, dir: t.TempDir(), net: newMemNet()}
 	for i := range c.nodes {
@@ -192,6 +193,7 @@ func newTrio(t *testing.T, founders int) *trio {
 			c.config[i].Founders = append(c.config[i].Founders, c.server(j))
 		}
 	}
+	t.Cleanup(c.stopAll)
 	return c
 }
 
@@ -204,16 +206,39 @@ func (c *trio) server(i int) Server {
 // two.
 func startTrio(t *testing.T) *trio {
 	c := newTrio(t, 1)
+	c.openAll()
+	lead := c.leader()
+	for i := 1; i < 3; i++ {
+		must(t, lead.AddServer(t.Context(), c.server(i).ID, c.addrs[i], true))
+	}
+	return c
+}
+
+// initTrio opens three nodes, initialises the metadata, and also returns the leader.
+func initTrio(t *testing.T, founders int) (*trio, *Node) {
+	c := newTrio(t, founders)
+	c.openAll()
+	lead := c.leader()
+	mustPropose(t, lead, initCmd())
+	return c, lead
+}
+
+// laggingTrio returns three voters. Node away is stopped, and has missed more entries than the log
+// keeps after a snapshot.
+func laggingTrio(t *testing.T) (c *trio, lead *Node, away int) {
+	c = startTrio(t)
+	lead = c.leader()
+	mustPropose(t, lead, initCmd())
+	away = (c.index(lead) + 1) % 3
+	c.stop(away)
+	c.fillLog(lead)
+	return c, lead, away
+}
+
+func (c *trio) openAll() {
 	for i := range c.nodes {
 		c.open(i)
 	}
-	lead := c.leader()
-	for i := 1; i < 3; i++ {
-		if err := lead.AddServer(t.Context(), c.server(i).ID, c.addrs[i], true); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return c
 }
 
 func (c *trio) open(i int) {
@@ -228,9 +253,7 @@ func (c *trio) open(i int) {
 		return addr, ok
 	}
 	n, err := Open(c.config[i])
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, err)
 	c.nodes[i] = n
 }
 
@@ -279,12 +302,7 @@ func (c *trio) fillLog(lead *Node) {
 }
 
 func (c *trio) index(lead *Node) int {
-	for i, n := range c.nodes {
-		if n == lead {
-			return i
-		}
-	}
-	return -1
+	return slices.Index(c.nodes[:], lead)
 }
 
 // reach waits until a node's state reaches the index.
@@ -308,16 +326,14 @@ func TestClusterFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
 		first := c.leader()
-		mustPropose(t, first, initCmd(nil))
+		mustPropose(t, first, initCmd())
 		at := mustPropose(t, first, register("a", "d")).GetIndex()
 		for _, n := range c.nodes {
 			c.reach(n, at)
 			if !bytes.Equal(encode(t, n.State()), encode(t, first.State())) {
 				t.Fatal("the copies differ")
 			}
-			if err := n.WaitLeader(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, n.WaitLeader(t.Context()))
 			if n == first {
 				continue
 			}
@@ -358,7 +374,6 @@ func TestClusterFailover(t *testing.T) {
 		if err := second.WaitLeader(ctx); stream.KindOf(err) != stream.Unavailable {
 			t.Errorf("a leader without a majority: %v", err)
 		}
-		c.stop(c.index(second))
 	})
 }
 
@@ -366,16 +381,9 @@ func TestClusterFailover(t *testing.T) {
 // wakes its watchers, and can restart.
 func TestClusterInstallsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startTrio(t)
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
-		away := (c.index(lead) + 1) % 3
-		c.stop(away)
-		c.fillLog(lead)
+		c, lead, away := laggingTrio(t)
 		at := mustPropose(t, lead, register("b", "d")).GetIndex()
-		if err := lead.raft.Snapshot().Error(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, lead.raft.Snapshot().Error())
 		c.open(away)
 		n := c.nodes[away]
 		c.reach(n, at)
@@ -395,9 +403,6 @@ func TestClusterInstallsSnapshot(t *testing.T) {
 		if !bytes.Equal(encode(t, c.nodes[away].State()), want) {
 			t.Error("the state differs after a restart")
 		}
-		for i := range c.nodes {
-			c.stop(i)
-		}
 	})
 }
 
@@ -405,16 +410,8 @@ func TestClusterInstallsSnapshot(t *testing.T) {
 // leader needs the follower's vote.
 func TestLeaderFreezesWhileItSendsASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startTrio(t)
-		defer c.stopAll()
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
-		away := (c.index(lead) + 1) % 3
-		c.stop(away)
-		c.fillLog(lead)
-		if err := lead.raft.Snapshot().Error(); err != nil {
-			t.Fatal(err)
-		}
+		c, lead, away := laggingTrio(t)
+		must(t, lead.raft.Snapshot().Error())
 		c.net.mu.Lock()
 		c.net.freeze = true
 		c.net.mu.Unlock()
@@ -427,16 +424,8 @@ func TestLeaderFreezesWhileItSendsASnapshot(t *testing.T) {
 // sent the snapshot again.
 func TestAnswerToASnapshotIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startTrio(t)
-		defer c.stopAll()
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
-		away := (c.index(lead) + 1) % 3
-		c.stop(away)
-		c.fillLog(lead)
-		if err := lead.raft.Snapshot().Error(); err != nil {
-			t.Fatal(err)
-		}
+		c, lead, away := laggingTrio(t)
+		must(t, lead.raft.Snapshot().Error())
 		c.net.mu.Lock()
 		c.net.noAnswer = true
 		c.net.mu.Unlock()
@@ -462,20 +451,11 @@ func (s cutAtNoop) StoreLogs(logs []*raft.Log) error {
 // directly follows an installed snapshot. The next leader must replace that entry.
 func TestClusterReplacesTheEntryAfterASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startTrio(t)
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
-		away := (c.index(lead) + 1) % 3
-		c.stop(away)
-		c.fillLog(lead)
+		c, lead, away := laggingTrio(t)
 		result, err := lead.Propose(t.Context(), activate(99)) // not urgent, so no empty entry follows
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		at := result.GetIndex()
-		if err := lead.raft.Snapshot().Error(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, lead.raft.Snapshot().Error())
 		addr := c.addrs[away]
 		c.config[away].onStore = func(s *store) {
 			s.bolt = cutAtNoop{s.bolt, sync.OnceFunc(func() { c.net.silence(addr, true) })}
@@ -490,7 +470,6 @@ func TestClusterReplacesTheEntryAfterASnapshot(t *testing.T) {
 		at = mustPropose(t, next, register("c", "d")).GetIndex()
 		c.net.silence(addr, false)
 		c.reach(n, at)
-		c.stopAll()
 	})
 }
 
@@ -499,16 +478,8 @@ func TestClusterReplacesTheEntryAfterASnapshot(t *testing.T) {
 // candidate's vote.
 func TestCandidateGetsASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startTrio(t)
-		defer c.stopAll()
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
-		from, away := c.index(lead), (c.index(lead)+1)%3
-		c.stop(away)
-		c.fillLog(lead)
-		if err := lead.raft.Snapshot().Error(); err != nil {
-			t.Fatal(err)
-		}
+		c, lead, away := laggingTrio(t)
+		must(t, lead.raft.Snapshot().Error())
 		sent := make(chan struct{})
 		c.net.halfway = func() { <-sent; <-sent } // the test acts between the two receives
 		c.open(away)
@@ -518,7 +489,7 @@ func TestCandidateGetsASnapshot(t *testing.T) {
 		time.Sleep(2 * rpcTimeout) // simulated time
 		c.net.silence(c.addrs[away], false)
 		sent <- struct{}{}
-		c.net.silence(c.addrs[from], true)
+		c.net.silence(c.addrs[c.index(lead)], true)
 		close(sent)
 		mustPropose(t, c.otherThan(lead), register("x", "d"))
 	})

@@ -11,18 +11,15 @@ import (
 // These functions build commands for the tests. Package metadata tests their
 // effects.
 
-func initCmd(limits *pb.Limits) *pb.Command {
+func initCmd() *pb.Command {
 	return &pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{
-		ClusterId: "cluster", TokenKey: make([]byte, 32), AccountId: "000000000000", Limits: limits,
+		ClusterId: "cluster", TokenKey: make([]byte, 32), AccountId: "000000000000",
 	}}}
 }
 
-func register(node, disk string) *pb.Command { return rejoin(node, disk, 0) }
-
-func rejoin(node, disk string, last uint64) *pb.Command {
+func register(node, disk string) *pb.Command {
 	return &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		Broker:          &pb.Broker{NodeId: node, DiskId: disk, Zone: "z", FeatureLevel: metadata.FeatureIncarnation},
-		LastIncarnation: last,
+		Broker: &pb.Broker{NodeId: node, DiskId: disk, Zone: "z", FeatureLevel: metadata.FeatureIncarnation},
 	}}}
 }
 
@@ -46,8 +43,6 @@ func activate(id uint64) *pb.Command {
 func encode(t testing.TB, s *metadata.State) []byte {
 	t.Helper()
 	var buf bytes.Buffer
-	if err := s.WriteSnapshot(&buf); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.WriteSnapshot(&buf))
 	return buf.Bytes()
 }

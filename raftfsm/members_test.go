@@ -82,7 +82,7 @@ func TestClusterIsFoundedOnce(t *testing.T) {
 		c.open(1)
 		c.open(0)
 		lead := c.leader()
-		at := mustPropose(t, lead, initCmd(nil)).GetIndex()
+		at := mustPropose(t, lead, initCmd()).GetIndex()
 		for i, n := range c.nodes {
 			c.reach(n, at)
 			if got := roster(n); got != "n0@addr0 n1@addr1 n2@addr2" {
@@ -107,7 +107,6 @@ func TestClusterIsFoundedOnce(t *testing.T) {
 		for _, n := range c.nodes {
 			c.reach(n, at)
 		}
-		c.stopAll()
 	})
 }
 
@@ -117,9 +116,7 @@ func TestSoleVoterLeadsAtOnce(t *testing.T) {
 		for range 2 {
 			began := time.Now()
 			c.open(0)
-			if err := c.nodes[0].WaitLeader(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, c.nodes[0].WaitLeader(t.Context()))
 			if took := time.Since(began); took > 100*time.Millisecond {
 				t.Errorf("led after %v", took)
 			}
@@ -130,12 +127,7 @@ func TestSoleVoterLeadsAtOnce(t *testing.T) {
 
 func TestMembersComeAndGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 1)
-		for i := range c.nodes {
-			c.open(i)
-		}
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
+		c, lead := initTrio(t, 1)
 		steps := func(err error, want string) {
 			t.Helper()
 			if got := roster(lead); err != nil || got != want {
@@ -171,7 +163,6 @@ func TestMembersComeAndGo(t *testing.T) {
 		// The removed server catches up when the leader adds it again.
 		steps(lead.AddServer(t.Context(), two.ID, two.Addr, false), "n0@addr0 [n1@addr1] [n2@addr2]")
 		c.reach(c.nodes[2], mustPropose(t, lead, register("x", "d")).GetIndex())
-		c.stopAll()
 	})
 }
 
@@ -179,18 +170,11 @@ func TestMembersComeAndGo(t *testing.T) {
 // is still a member at the same address (I18).
 func TestWipedNodeJoinsAsANewServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3)
-		for i := range c.nodes {
-			c.open(i)
-		}
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
+		c, lead := initTrio(t, 3)
 		gone := c.followers(lead)[0]
 		old := c.server(gone)
 		c.stop(gone)
-		if err := os.RemoveAll(c.config[gone].Dir); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.RemoveAll(c.config[gone].Dir))
 		c.config[gone].DiskID, c.config[gone].Founders = "fedcba9876543210", nil
 		c.open(gone)
 		at := mustPropose(t, lead, register("x", "d")).GetIndex()
@@ -198,14 +182,9 @@ func TestWipedNodeJoinsAsANewServer(t *testing.T) {
 		if c.nodes[gone].State().Index() != 0 {
 			t.Error("the emptied node accepted entries for its previous server id")
 		}
-		if err := lead.AddServer(t.Context(), c.server(gone).ID, c.addrs[gone], true); err != nil {
-			t.Fatal(err)
-		}
-		if err := lead.RemoveServer(t.Context(), old.ID); err != nil {
-			t.Fatal(err)
-		}
+		must(t, lead.AddServer(t.Context(), c.server(gone).ID, c.addrs[gone], true))
+		must(t, lead.RemoveServer(t.Context(), old.ID))
 		c.reach(c.nodes[gone], at)
-		c.stopAll()
 	})
 }
 
@@ -213,20 +192,16 @@ func TestWipedNodeJoinsAsANewServer(t *testing.T) {
 func TestAddressesChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
-		for i := range c.nodes {
-			c.open(i)
-		}
+		c.openAll()
 		lead := c.leader()
-		at := mustPropose(t, lead, initCmd(nil)).GetIndex()
+		at := mustPropose(t, lead, initCmd()).GetIndex()
 		c.stopAll()
 		for i := range c.addrs {
 			c.addrs[i] = fmt.Sprint("moved", i)
 		}
 		// Two nodes swap their addresses.
 		c.addrs[1], c.addrs[2] = "addr2", "addr1"
-		for i := range c.nodes {
-			c.open(i)
-		}
+		c.openAll()
 		lead = c.leader()
 		for _, n := range c.nodes {
 			c.reach(n, at)
@@ -237,7 +212,6 @@ func TestAddressesChange(t *testing.T) {
 				t.Errorf("the log has the leader at %s", s.Addr)
 			}
 		}
-		c.stopAll()
 	})
 }
 
@@ -247,33 +221,22 @@ func TestLoneNodeGetsPeers(t *testing.T) {
 		alone := c.config[0]
 		alone.Bootstrap, alone.LoneVoter = true, true
 		n, err := Open(alone)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := n.WaitLeader(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		at := mustPropose(t, n, initCmd(nil)).GetIndex()
+		must(t, err)
+		must(t, n.WaitLeader(t.Context()))
+		at := mustPropose(t, n, initCmd()).GetIndex()
 		if got := roster(n); got != "n0@" {
 			t.Errorf("members %s", got)
 		}
-		if err := n.Close(); err != nil {
-			t.Fatal(err)
-		}
-		for i := range c.nodes {
-			c.open(i)
-		}
+		must(t, n.Close())
+		c.openAll()
 		lead := c.leader()
 		for i := 1; i < 3; i++ {
-			if err := lead.AddServer(t.Context(), c.server(i).ID, c.addrs[i], true); err != nil {
-				t.Fatal(err)
-			}
+			must(t, lead.AddServer(t.Context(), c.server(i).ID, c.addrs[i], true))
 			c.reach(c.nodes[i], at)
 		}
 		if got := roster(lead); got != "n0@addr0 n1@addr1 n2@addr2" {
 			t.Errorf("members %s", got)
 		}
-		c.stopAll()
 	})
 }
 
@@ -281,13 +244,8 @@ func TestLoneNodeGetsPeers(t *testing.T) {
 // CommitTimeout.
 func TestFollowersAreNudged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3)
-		for i := range c.nodes {
-			c.open(i)
-		}
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
-		mustPropose(t, lead, rejoin("a", "disk-a", 0))
+		c, lead := initTrio(t, 3)
+		mustPropose(t, lead, register("a", "disk-a"))
 		for range 20 {
 			time.Sleep(300 * time.Millisecond) // lets the cluster become idle
 			began := time.Now()
@@ -300,7 +258,6 @@ func TestFollowersAreNudged(t *testing.T) {
 				t.Fatalf("the followers applied the command after %v", took)
 			}
 		}
-		c.stopAll()
 	})
 }
 
@@ -308,7 +265,7 @@ func TestFollowersAreNudged(t *testing.T) {
 type hung struct {
 	boltStore
 	mu      sync.Mutex
-	release chan struct{} // if nil, StoreLogs does not block
+	release <-chan struct{} // if nil, StoreLogs does not block
 }
 
 func (h *hung) StoreLogs(logs []*raft.Log) error {
@@ -333,10 +290,11 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 			c.open(i)
 		}
 		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
-		h, release := disks[c.index(lead)], make(chan struct{})
+		mustPropose(t, lead, initCmd())
+		h := disks[c.index(lead)]
+		hang, release := context.WithCancel(t.Context())
 		h.mu.Lock()
-		h.release = release
+		h.release = hang.Done()
 		h.mu.Unlock()
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
@@ -351,13 +309,12 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 		if lead.StoreStalled() < stallLimit {
 			t.Errorf("replaced after a stall of %v only", lead.StoreStalled())
 		}
-		close(release)
+		release()
 		at := mustPropose(t, next, register("z", "d")).GetIndex()
 		c.reach(lead, at)
 		if lead.IsLeader() || lead.StoreStalled() != 0 || !next.IsLeader() {
 			t.Errorf("the previous leader still leads: %v; stalled: %v; the next one leads: %v", lead.IsLeader(), lead.StoreStalled(), next.IsLeader())
 		}
-		c.stopAll()
 	})
 }
 
@@ -372,7 +329,7 @@ func TestLeaderWithSlowDiskThatHangsIsReplaced(t *testing.T) {
 			c.open(i)
 		}
 		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
+		mustPropose(t, lead, initCmd())
 		pace := &paces[c.index(lead)]
 		pace.Store(int64(900 * time.Millisecond))
 		for range 3 {
@@ -388,7 +345,6 @@ func TestLeaderWithSlowDiskThatHangsIsReplaced(t *testing.T) {
 			t.Errorf("replaced after a stall of %v", stalled)
 		}
 		mustPropose(t, next, register("y", "d"))
-		c.stopAll()
 	})
 }
 
@@ -396,12 +352,7 @@ func TestLeaderWithSlowDiskThatHangsIsReplaced(t *testing.T) {
 // harmless otherwise.
 func TestSuspectedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3)
-		for i := range c.nodes {
-			c.open(i)
-		}
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
+		c, lead := initTrio(t, 3)
 		var worst time.Duration
 		for range 10 {
 			for _, n := range c.nodes {
@@ -433,25 +384,18 @@ func TestSuspectedLeader(t *testing.T) {
 		if worst > 700*time.Millisecond {
 			t.Errorf("the slowest election took %v", worst)
 		}
-		c.stopAll()
 	})
 }
 
 func TestSilentLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3)
-		for i := range c.nodes {
-			c.open(i)
-		}
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
+		c, lead := initTrio(t, 3)
 		addr := c.addrs[c.index(lead)]
 		c.net.silence(addr, true)
 		next := c.otherThan(lead)
 		at := mustPropose(t, next, register("x", "d")).GetIndex()
 		c.net.silence(addr, false)
 		c.reach(lead, at)
-		c.stopAll()
 	})
 }
 
@@ -460,13 +404,10 @@ func TestSilentLeader(t *testing.T) {
 func TestCloseDoesNotWaitForPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
-		for i := range c.nodes {
-			c.open(i)
-		}
-		defer c.stopAll()
+		c.openAll()
 		lead := c.leader()
 		c.net.silence(c.addrs[c.followers(lead)[0]], true)
-		mustPropose(t, lead, initCmd(nil))
+		mustPropose(t, lead, initCmd())
 		began := time.Now()
 		c.stop(c.index(lead))
 		if took := time.Since(began); took > time.Second {
@@ -477,17 +418,10 @@ func TestCloseDoesNotWaitForPeers(t *testing.T) {
 
 func TestTransferLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3)
-		for i := range c.nodes {
-			c.open(i)
-		}
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
+		c, lead := initTrio(t, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if err := lead.TransferLeadership(ctx); err != nil {
-			t.Fatal(err)
-		}
+		must(t, lead.TransferLeadership(ctx))
 		next := c.otherThan(lead)
 		if err := lead.TransferLeadership(ctx); err != nil { // does nothing on a follower
 			t.Error(err)
@@ -516,9 +450,7 @@ func TestClusterOverTCP(t *testing.T) {
 	c := newTrio(t, 0)
 	for i := range c.nodes {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		c.addrs[i], c.config[i].Listener = l.Addr().String(), l
 	}
 	for i := range c.nodes {
@@ -526,20 +458,16 @@ func TestClusterOverTCP(t *testing.T) {
 	}
 	for i := range c.nodes {
 		n, err := Open(c.config[i])
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		c.nodes[i] = n
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, n := range c.nodes {
-		if err := n.WaitLeader(ctx); err != nil {
-			t.Fatal(err)
-		}
+		must(t, n.WaitLeader(ctx))
 	}
 	lead := c.leader()
-	at := mustPropose(t, lead, initCmd(nil)).GetIndex()
+	at := mustPropose(t, lead, initCmd()).GetIndex()
 	for _, n := range c.nodes {
 		c.reach(n, at)
 	}
@@ -548,9 +476,7 @@ func TestClusterOverTCP(t *testing.T) {
 		"http": "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "another server": helloMagic + "\x00\x03n/x", "too long": helloMagic + "\xff\xff",
 	} {
 		conn, err := net.Dial("tcp", c.addrs[0])
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if _, err := conn.Write([]byte(say)); err != nil {
 			t.Error(err)
 		}
@@ -562,7 +488,6 @@ func TestClusterOverTCP(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	c.stopAll()
 }
 
 func TestConfigOfClusters(t *testing.T) {
@@ -580,12 +505,8 @@ func TestConfigOfClusters(t *testing.T) {
 	if HasState(cfg.Dir) {
 		t.Error("HasState is true for a missing directory")
 	}
-	if err := os.MkdirAll(cfg.Dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(cfg.Dir, markFile), []byte("damaged"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(cfg.Dir, 0o755))
+	must(t, os.WriteFile(filepath.Join(cfg.Dir, markFile), []byte("damaged"), 0o600))
 	if !HasState(cfg.Dir) {
 		t.Error("HasState is false for a damaged directory")
 	}
@@ -595,23 +516,13 @@ func TestConfigOfClusters(t *testing.T) {
 // log still lists as a nonvoter.
 func TestVoterThatMissedAPromotion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 1)
-		defer c.stopAll()
-		for i := range c.nodes {
-			c.open(i)
-		}
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
+		c, lead := initTrio(t, 1)
 		for i, voter := range []bool{1: true, 2: false} {
-			if err := lead.AddServer(t.Context(), c.server(i).ID, c.addrs[i], i == 0 || voter); err != nil {
-				t.Fatal(err)
-			}
+			must(t, lead.AddServer(t.Context(), c.server(i).ID, c.addrs[i], i == 0 || voter))
 			c.reach(c.nodes[i], mustPropose(t, lead, register("x", "d")).GetIndex())
 		}
 		c.stop(1)
-		if err := lead.AddServer(t.Context(), c.server(2).ID, c.addrs[2], true); err != nil {
-			t.Fatal(err)
-		}
+		must(t, lead.AddServer(t.Context(), c.server(2).ID, c.addrs[2], true))
 		c.stop(0)
 		c.open(1)
 		mustPropose(t, c.otherThan(nil), register("y", "d"))
@@ -622,13 +533,8 @@ func TestVoterThatMissedAPromotion(t *testing.T) {
 // index no state ever has.
 func TestReadsDoNotWaitBehindANudge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3)
-		for i := range c.nodes {
-			c.open(i)
-		}
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
-		mustPropose(t, lead, rejoin("a", "disk-a", 0))
+		_, lead := initTrio(t, 3)
+		mustPropose(t, lead, register("a", "disk-a"))
 		at := mustPropose(t, lead, fence("a", 1)).GetIndex()
 		time.Sleep(300 * time.Millisecond) // lets the nudge commit
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -636,7 +542,6 @@ func TestReadsDoNotWaitBehindANudge(t *testing.T) {
 		if index, err := lead.ReadIndex(ctx); err != nil || index != at {
 			t.Errorf("index %d, %v; the last command is %d", index, err, at)
 		}
-		c.stopAll()
 	})
 }
 
@@ -647,7 +552,7 @@ func TestReadWhileAVoterLeaves(t *testing.T) {
 		c := newTrio(t, 2)
 		c.open(0)
 		c.open(1)
-		defer c.stopAll()
+		defer c.stopAll() // before t.Context ends, because the demotion uses that context
 		lead := c.leader()
 		other := 1 - c.index(lead)
 		c.stop(other)
@@ -671,10 +576,9 @@ func TestReadWhileAVoterLeaves(t *testing.T) {
 func TestLeaderReturnsDuringItsTransfer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startTrio(t)
-		defer c.stopAll()
 		lead := c.leader()
 		c.stop(2)
-		mustPropose(t, lead, initCmd(nil)) // node 2 lacks this entry, so it can't win
+		mustPropose(t, lead, initCmd()) // node 2 lacks this entry, so it can't win
 		synctest.Wait()
 		c.net.silence(c.addrs[1], true)
 		_ = lead.TransferLeadership(t.Context()) // it ends when the lease does

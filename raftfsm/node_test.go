@@ -30,13 +30,9 @@ func openNode(tb testing.TB, dir string, fatal func(error)) *Node {
 		fatal = func(err error) { tb.Errorf("OnFatal: %v", err) }
 	}
 	n, err := Open(testConfig(dir, fatal))
-	if err != nil {
-		tb.Fatal(err)
-	}
+	must(tb, err)
 	tb.Cleanup(func() { _ = n.Close() })
-	if err := n.WaitLeader(tb.Context()); err != nil {
-		tb.Fatal(err)
-	}
+	must(tb, n.WaitLeader(tb.Context()))
 	return n
 }
 
@@ -46,12 +42,18 @@ func testConfig(dir string, fatal func(error)) Config {
 	}
 }
 
+// must stops the test if any of the errors is not nil.
+func must(tb testing.TB, errs ...error) {
+	tb.Helper()
+	if err := errors.Join(errs...); err != nil {
+		tb.Fatal(err)
+	}
+}
+
 func mustPropose(tb testing.TB, n *Node, c *pb.Command) *pb.CommandResult {
 	tb.Helper()
 	res, err := n.Propose(context.Background(), c)
-	if err != nil {
-		tb.Fatal(err)
-	}
+	must(tb, err)
 	if res.GetError() != 0 {
 		tb.Fatalf("%v: %v", c, res)
 	}
@@ -63,13 +65,9 @@ func TestLogOfLargeCommandsIsCompacted(t *testing.T) {
 	cfg := testConfig(t.TempDir(), func(err error) { t.Errorf("OnFatal: %v", err) })
 	cfg.logBytes = 1 << 20
 	n, err := Open(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer n.Close()
-	if err := n.WaitLeader(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.WaitLeader(t.Context()))
 	const size = 16 << 10
 	for range cfg.logBytes/size + 2*trailingLarge {
 		if _, err := n.Propose(t.Context(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: strings.Repeat("x", size)}}}); err != nil {
@@ -88,7 +86,7 @@ func TestNodeRestartKeepsState(t *testing.T) {
 	began := time.Now()
 	n := openNode(t, dir, nil)
 	t.Logf("open and lead: %v", time.Since(began))
-	res := mustPropose(t, n, initCmd(nil))
+	res := mustPropose(t, n, initCmd())
 	if n.State().Index() != res.GetIndex() || n.State().Cluster().GetId() != "cluster" || !n.IsLeader() {
 		t.Fatalf("result %v, state at %d", res, n.State().Index())
 	}
@@ -96,9 +94,7 @@ func TestNodeRestartKeepsState(t *testing.T) {
 		t.Fatalf("read index %d, %v", index, err)
 	}
 	want := encode(t, n.State())
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	began = time.Now()
 	n = openNode(t, dir, nil)
 	t.Logf("reopen and lead: %v", time.Since(began))
@@ -122,62 +118,46 @@ func TestVerifyFindsTheLastRegistration(t *testing.T) {
 	}
 	check(0)
 	n := openNode(t, dir, nil)
-	mustPropose(t, n, initCmd(nil))
+	mustPropose(t, n, initCmd())
 	mustPropose(t, n, register("a", "d"))
 	again := register("a", "d")
 	again.GetRegisterBroker().ExpectedIncarnation = new(uint64(1))
 	mustPropose(t, n, again)
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	check(2)
 	n = openNode(t, dir, nil)
-	if err := n.raft.Snapshot().Error(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.raft.Snapshot().Error())
 	mustPropose(t, n, register("b", "e"))
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	check(2)
 	n = openNode(t, dir, nil)
 	mustPropose(t, n, register("a", "d"))
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	check(3)
 }
 
 func TestNodeRestartFromSnapshot(t *testing.T) {
 	dir := t.TempDir()
 	n := openNode(t, dir, nil)
-	mustPropose(t, n, initCmd(nil))
+	mustPropose(t, n, initCmd())
 	mustPropose(t, n, register("a", "d"))
 	mustPropose(t, n, create("s", 3, "a"))
-	if err := n.raft.Snapshot().Error(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.raft.Snapshot().Error())
 	mustPropose(t, n, create("t", 3, "a"))
 	want := encode(t, n.State())
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	n = openNode(t, dir, nil)
 	if !bytes.Equal(encode(t, n.State()), want) {
 		t.Fatal("the state differs after a restart")
 	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	snaps, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*"))
 	data, err := os.ReadFile(snaps[0])
 	if err != nil || len(snaps) != 1 {
 		t.Fatal(err, snaps)
 	}
 	data[len(data)/2] ^= 1
-	if err := os.WriteFile(snaps[0], data, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(snaps[0], data, 0o600))
 	if _, err := Open(testConfig(dir, func(error) {})); stream.KindOf(err) != stream.Corrupt || !strings.Contains(err.Error(), filepath.Base(snaps[0])) {
 		t.Errorf("with a damaged snapshot: %v", err)
 	}
@@ -187,10 +167,7 @@ func TestNodeRestartFromSnapshot(t *testing.T) {
 func TestNodeSnapshotGone(t *testing.T) {
 	dir := t.TempDir()
 	logs := openTestStore(t, dir)
-	err := errors.Join(logs.SetUint64([]byte("CurrentTerm"), 2), logs.StoreLog(&raft.Log{Index: 50, Term: 2}), logs.Close())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, logs.SetUint64([]byte("CurrentTerm"), 2), logs.StoreLog(&raft.Log{Index: 50, Term: 2}), logs.Close())
 	if _, err := Open(testConfig(dir, func(error) {})); stream.KindOf(err) != stream.Corrupt || !strings.Contains(err.Error(), "begins at entry 50") {
 		t.Error(err)
 	}
@@ -201,14 +178,10 @@ func TestNodeDropsOvertakenLog(t *testing.T) {
 	dir := t.TempDir()
 	logs := openTestStore(t, dir)
 	defer logs.Close()
-	if err := logs.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, logs.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}}))
 	snaps := openTestSnaps(t, filepath.Join(dir, "snapshots"))
 	writeSnap(t, snaps, 50, 2, "body")
-	if err := joinUp(logs, snaps); err != nil {
-		t.Fatal(err)
-	}
+	must(t, joinUp(logs, snaps))
 	if first, last, _ := logs.bounds(); first != 0 || last != 0 {
 		t.Errorf("log [%d,%d]", first, last)
 	}
@@ -218,18 +191,14 @@ func TestNodeDropsOvertakenLog(t *testing.T) {
 func TestNodeFinishesBootstrap(t *testing.T) {
 	dir := t.TempDir()
 	logs := openTestStore(t, dir)
-	if err := errors.Join(logs.SetUint64([]byte("CurrentTerm"), 1), logs.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, logs.SetUint64([]byte("CurrentTerm"), 1), logs.Close())
 	openNode(t, dir, nil)
 }
 
 func TestNodeEntriesGone(t *testing.T) {
 	dir := t.TempDir()
 	logs := openTestStore(t, dir)
-	if err := errors.Join(logs.SetUint64([]byte("CurrentTerm"), 4), logs.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, logs.SetUint64([]byte("CurrentTerm"), 4), logs.Close())
 	if _, err := Open(testConfig(dir, func(error) {})); stream.KindOf(err) != stream.Corrupt {
 		t.Errorf("bootstrapped over term 4: %v", err)
 	}
@@ -250,12 +219,10 @@ func TestNodeStopsAtUnknownCommand(t *testing.T) {
 	dir := t.TempDir()
 	fatalErr := make(chan error, 1)
 	n := openNode(t, dir, func(err error) { fatalErr <- err })
-	mustPropose(t, n, initCmd(nil))
+	mustPropose(t, n, initCmd())
 	at := n.State().Index()
 	future := n.raft.Apply([]byte{0x98, 0x06, 1}, 0)
-	if err := future.Error(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, future.Error())
 	if err := <-fatalErr; stream.KindOf(err) != stream.Corrupt || !strings.Contains(err.Error(), fmt.Sprint("entry ", future.Index())) {
 		t.Error(err)
 	}
@@ -268,13 +235,9 @@ func TestNodeStopsAtUnknownCommand(t *testing.T) {
 	if n.State().Index() != at {
 		t.Errorf("the state advanced to %d", n.State().Index())
 	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	again, err := Open(testConfig(dir, func(err error) { fatalErr <- err }))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer again.Close()
 	if err := <-fatalErr; stream.KindOf(err) != stream.Corrupt {
 		t.Error(err)
@@ -284,7 +247,7 @@ func TestNodeStopsAtUnknownCommand(t *testing.T) {
 func TestNodeStoreErrorIsFatal(t *testing.T) {
 	fatalErr := make(chan error, 1)
 	n := openNode(t, t.TempDir(), func(err error) { fatalErr <- err })
-	mustPropose(t, n, initCmd(nil))
+	mustPropose(t, n, initCmd())
 	n.store.writing.Lock()
 	good := n.store.bolt
 	n.store.bolt = &faulty{boltStore: good, from: 1}
@@ -310,19 +273,17 @@ func TestProposeRefusals(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := n.Propose(ctx, initCmd(nil)); stream.KindOf(err) != stream.Timeout && stream.KindOf(err) != stream.Unavailable && err != nil {
+	if _, err := n.Propose(ctx, initCmd()); stream.KindOf(err) != stream.Timeout && stream.KindOf(err) != stream.Unavailable && err != nil {
 		t.Errorf("cancelled: %v", err)
 	}
 	if _, err := n.ReadIndex(ctx); err != nil && stream.KindOf(err) != stream.Unavailable {
 		t.Errorf("cancelled: %v", err)
 	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	if err := n.Close(); err != nil {
 		t.Errorf("closed twice: %v", err)
 	}
-	if _, err := n.Propose(t.Context(), initCmd(nil)); stream.KindOf(err) != stream.Unavailable {
+	if _, err := n.Propose(t.Context(), initCmd()); stream.KindOf(err) != stream.Unavailable {
 		t.Errorf("closed: %v", err)
 	}
 	if _, err := n.ReadIndex(t.Context()); stream.KindOf(err) != stream.Unavailable {
@@ -333,7 +294,7 @@ func TestProposeRefusals(t *testing.T) {
 func TestWatchSeesTheNewest(t *testing.T) {
 	n := openNode(t, t.TempDir(), nil)
 	_, changed := n.Watch()
-	mustPropose(t, n, initCmd(nil))
+	mustPropose(t, n, initCmd())
 	for i := range 20 { // the watcher misses these states
 		mustPropose(t, n, register(fmt.Sprint(i), "d"))
 	}
@@ -351,7 +312,7 @@ func TestWatchSeesTheNewest(t *testing.T) {
 
 func TestConcurrentProposalsAndReads(t *testing.T) {
 	n := openNode(t, t.TempDir(), nil)
-	mustPropose(t, n, initCmd(nil))
+	mustPropose(t, n, initCmd())
 	var wg sync.WaitGroup
 	for i := range 40 {
 		wg.Go(func() {
@@ -369,24 +330,6 @@ func TestConcurrentProposalsAndReads(t *testing.T) {
 	wg.Wait()
 	if len(n.State().Brokers()) != 40 {
 		t.Errorf("%d brokers", len(n.State().Brokers()))
-	}
-}
-
-func BenchmarkPropose(b *testing.B) {
-	n := openNode(b, b.TempDir(), nil)
-	mustPropose(b, n, initCmd(nil))
-	for b.Loop() {
-		mustPropose(b, n, register("a", "d"))
-	}
-}
-
-func BenchmarkReadIndex(b *testing.B) {
-	n := openNode(b, b.TempDir(), nil)
-	mustPropose(b, n, initCmd(nil))
-	for b.Loop() {
-		if _, err := n.ReadIndex(b.Context()); err != nil {
-			b.Fatal(err)
-		}
 	}
 }
 

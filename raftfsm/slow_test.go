@@ -72,7 +72,7 @@ func TestSlowDisksElectALeader(t *testing.T) {
 				began := time.Now()
 				lead := c.otherThan(nil)
 				first := time.Since(began)
-				mustPropose(t, lead, initCmd(nil))
+				mustPropose(t, lead, initCmd())
 				var worst, sum time.Duration
 				for range 5 {
 					gone := c.index(lead)
@@ -96,7 +96,6 @@ func TestSlowDisksElectALeader(t *testing.T) {
 					t.Errorf("an election took %v", worst)
 				}
 				t.Logf("sync %v: first leader after %v; after a death %v, at worst %v", sync, first, sum/5, worst)
-				c.stopAll()
 			})
 		})
 	}
@@ -115,7 +114,7 @@ func TestTransferMayTakeLongOnSlowDisks(t *testing.T) {
 			c.open(i)
 		}
 		lead := c.otherThan(nil)
-		mustPropose(t, lead, initCmd(nil))
+		mustPropose(t, lead, initCmd())
 		time.Sleep(2 * followDiskEvery)
 		c.net.loseVotes(true)
 		var others sync.WaitGroup
@@ -151,9 +150,7 @@ func TestSyncTimeFollowsTheDisk(t *testing.T) {
 			s.mark.file = slowMark{disk, sync}
 			for range times {
 				term++
-				if err := errors.Join(s.SetUint64([]byte("LastVoteTerm"), term), s.Set([]byte("LastVoteCand"), []byte("n"))); err != nil {
-					t.Fatal(err)
-				}
+				must(t, s.SetUint64([]byte("LastVoteTerm"), term), s.Set([]byte("LastVoteCand"), []byte("n")))
 			}
 		}
 		vote(1, 9*time.Second)

@@ -20,9 +20,7 @@ import (
 func openTestSnaps(tb testing.TB, dir string) *snapStore {
 	tb.Helper()
 	s, err := openSnapStore(dir, func(err error) { tb.Errorf("fatal: %v", err) })
-	if err != nil {
-		tb.Fatal(err)
-	}
+	must(tb, err)
 	return s
 }
 
@@ -30,15 +28,11 @@ func writeSnap(tb testing.TB, s *snapStore, index, term uint64, body string) {
 	tb.Helper()
 	conf := raft.Configuration{Servers: []raft.Server{{ID: "a/01234567", Address: "x"}, {Suffrage: raft.Nonvoter, ID: "b", Address: "y"}}}
 	sink, err := s.Create(1, index, term, conf, index-1, nil)
-	if err != nil {
-		tb.Fatal(err)
-	}
+	must(tb, err)
 	if _, err := io.WriteString(sink, body); err != nil {
 		tb.Fatal(err)
 	}
-	if err := sink.Close(); err != nil {
-		tb.Fatal(err)
-	}
+	must(tb, sink.Close())
 }
 
 func snapContents(s *snapStore) (string, error) {
@@ -71,12 +65,8 @@ func TestSnapStoreKeepsTheNewest(t *testing.T) {
 		writeSnap(t, s, 9+i, 3, fmt.Sprint("body ", i))
 	}
 	sink, err := s.Create(1, 99, 9, raft.Configuration{}, 1, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := sink.Cancel(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, sink.Cancel())
 	if _, err := s.Create(1, 99, 9, raft.Configuration{}, 1, nil); err != nil { // leaves an unfinished file, as a crash does
 		t.Fatal(err)
 	}
@@ -102,13 +92,9 @@ func TestSnapStoreBitFlips(t *testing.T) {
 	writeSnap(t, s, 9, 2, "the state of the world")
 	name := snapName(2, 9)
 	good, err := os.ReadFile(filepath.Join(dir, name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	try := func(bad []byte, what string) {
-		if err := os.WriteFile(filepath.Join(dir, name), bad, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, name), bad, 0o600))
 		_, err := openSnapStore(dir, func(error) {})
 		if stream.KindOf(err) != stream.Corrupt || !strings.Contains(err.Error(), name) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: %v", what, err)
@@ -129,12 +115,8 @@ func TestSnapStoreBitFlips(t *testing.T) {
 		try(good[:i], fmt.Sprintf("cut to %d", i))
 	}
 	// A valid snapshot with the wrong file name is damage too.
-	if err := os.WriteFile(filepath.Join(dir, name), good, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(filepath.Join(dir, name), filepath.Join(dir, snapName(2, 10))); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(dir, name), good, 0o600))
+	must(t, os.Rename(filepath.Join(dir, name), filepath.Join(dir, snapName(2, 10))))
 	if _, err := openSnapStore(dir, func(error) {}); stream.KindOf(err) != stream.Corrupt {
 		t.Errorf("renamed: %v", err)
 	}
@@ -146,12 +128,10 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			n := openNode(t, dir, nil)
-			mustPropose(t, n, initCmd(nil))
+			mustPropose(t, n, initCmd())
 			mustPropose(t, n, register("a", strings.Repeat("d", size)))
 			file := filepath.Join(dir, "snapshots", "1"+tmpSuffix)
-			if err := os.Symlink("/dev/full", file); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.Symlink("/dev/full", file))
 			err := n.raft.Snapshot().Error()
 			if err == nil || !strings.HasSuffix(err.Error(), "no space left on device") || strings.Contains(err.Error(), "\n") {
 				t.Fatalf("on a full disk: %v", err)
@@ -164,9 +144,7 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 			}
 			mustPropose(t, n, create("s", 1, "a"))
 			want := encode(t, n.State())
-			if err := n.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, n.Close())
 			if got := encode(t, openNode(t, dir, nil).State()); !bytes.Equal(got, want) {
 				t.Error("the state differs after a restart")
 			}
@@ -176,30 +154,20 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 
 func TestSnapshotWithoutFileDescriptors(t *testing.T) {
 	n := openNode(t, t.TempDir(), nil) // a fatal error fails the test
-	mustPropose(t, n, initCmd(nil))
-	if err := n.raft.Snapshot().Error(); err != nil {
-		t.Fatal(err)
-	}
+	mustPropose(t, n, initCmd())
+	must(t, n.raft.Snapshot().Error())
 	mustPropose(t, n, register("a", "d"))
 	store := openTestSnaps(t, filepath.Join(n.failure.cfg.Dir, "snapshots"))
 	list, err := store.List()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		t.Fatal(err)
-	}
+	must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
 	none := limit
 	none.Cur = 0
-	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &none); err != nil {
-		t.Fatal(err)
-	}
+	must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &none))
 	made := n.raft.Snapshot().Error()
 	_, _, opened := store.Open(list[0].ID)
-	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		t.Fatal(err)
-	}
+	must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
 	if made == nil || !errors.Is(opened, syscall.EMFILE) {
 		t.Errorf("made: %v, opened: %v", made, opened)
 	}
@@ -215,16 +183,10 @@ func TestSnapStoreWriteErrorIsFatal(t *testing.T) {
 	} {
 		var fatalErr error
 		s, err := openSnapStore(t.TempDir(), func(err error) { fatalErr = err })
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		sink, err := s.Create(1, 1, 1, raft.Configuration{}, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := sink.(*snapSink).file.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, sink.(*snapSink).file.Close())
 		if err := act(sink); err == nil || fatalErr == nil {
 			t.Errorf("%s: %v, fatal got %v", name, err, fatalErr)
 		}
@@ -239,9 +201,7 @@ func TestTwoSnapshotsOfOneIndex(t *testing.T) {
 	s := &snapStore{dir: t.TempDir(), fatal: func(err error) { t.Error(err) }}
 	for range 2 {
 		sink, err := s.Create(1, 7, 1, raft.Configuration{}, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer sink.Close()
 	}
 }
@@ -253,9 +213,7 @@ func TestSnapshotsThatEndTogether(t *testing.T) {
 	defer wg.Wait()
 	for index := range uint64(32) {
 		sink, err := s.Create(1, index, 1, raft.Configuration{}, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		wg.Go(func() { _ = sink.Close() }) // fatal receives the error
 	}
 }

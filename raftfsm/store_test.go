@@ -47,14 +47,8 @@ func contents(s *store) (string, error) {
 func fillStore(tb testing.TB, dir string, entries int) {
 	tb.Helper()
 	s := openTestStore(tb, dir)
-	check := func(err error) {
-		tb.Helper()
-		if err != nil {
-			tb.Fatal(err)
-		}
-	}
 	rnd := rand.New(rand.NewPCG(1, 2))
-	check(s.SetUint64([]byte("CurrentTerm"), 1))
+	must(tb, s.SetUint64([]byte("CurrentTerm"), 1))
 	for i := 1; i <= entries; i += 3 {
 		var logs []*raft.Log
 		for j := range min(3, entries-i+1) {
@@ -64,27 +58,42 @@ func fillStore(tb testing.TB, dir string, entries int) {
 			}
 			logs = append(logs, &raft.Log{Index: uint64(i + j), Term: 1 + uint64(i)/20, Data: data})
 		}
-		check(s.StoreLogs(logs))
+		must(tb, s.StoreLogs(logs))
 	}
-	check(s.SetUint64([]byte("CurrentTerm"), 7))
-	check(s.SetUint64([]byte("LastVoteTerm"), 7))
-	check(s.Set([]byte("LastVoteCand"), []byte("n1/01234567")))
-	check(s.DeleteRange(1, uint64(entries/5)))
-	check(s.Close())
+	must(tb, s.SetUint64([]byte("CurrentTerm"), 7))
+	must(tb, s.SetUint64([]byte("LastVoteTerm"), 7))
+	must(tb, s.Set([]byte("LastVoteCand"), []byte("n1/01234567")))
+	must(tb, s.DeleteRange(1, uint64(entries/5)))
+	must(tb, s.Close())
+}
+
+// filledDir returns a new directory that fillStore has filled.
+func filledDir(t *testing.T, entries int) string {
+	dir := t.TempDir()
+	fillStore(t, dir, entries)
+	return dir
+}
+
+func copyDir(t *testing.T, dir string) string {
+	copied := t.TempDir()
+	must(t, os.CopyFS(copied, os.DirFS(dir)))
+	return copied
+}
+
+// castVote makes the same calls as raft does when it votes in a new term.
+func castVote(s *store, term uint64, candidate string) error {
+	return errors.Join(s.SetUint64([]byte("CurrentTerm"), term), s.SetUint64([]byte("LastVoteTerm"), term), s.Set([]byte("LastVoteCand"), []byte(candidate)))
 }
 
 func openTestStore(tb testing.TB, dir string) *store {
 	tb.Helper()
 	s, err := openStore(dir, func(err error) { tb.Errorf("fatal: %v", err) })
-	if err != nil {
-		tb.Fatal(err)
-	}
+	must(tb, err)
 	return s
 }
 
 func TestStoreReopens(t *testing.T) {
-	dir := t.TempDir()
-	fillStore(t, dir, 100)
+	dir := filledDir(t, 100)
 	s := openTestStore(t, dir)
 	defer s.Close()
 	if first, last, _ := s.bounds(); first != 21 || last != 100 {
@@ -103,39 +112,22 @@ func TestStoreReopens(t *testing.T) {
 }
 
 func TestStoreCutsTheEnd(t *testing.T) {
-	dir := t.TempDir()
-	fillStore(t, dir, 100)
+	dir := filledDir(t, 100)
 	s := openTestStore(t, dir)
-	if err := s.DeleteRange(90, 100); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.DeleteRange(90, 100))
+	must(t, s.Close())
 	s = openTestStore(t, dir)
-	if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), 50), s.StoreLog(&raft.Log{Index: 90, Term: 50})); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.SetUint64([]byte("CurrentTerm"), 50), s.StoreLog(&raft.Log{Index: 90, Term: 50}))
 	want, err := contents(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, s.Close())
 	s = openTestStore(t, dir)
 	if got, err := contents(s); err != nil || got != want {
 		t.Errorf("%v: the log differs after a restart", err)
 	}
-	if err := s.DeleteRange(21, 90); err != nil { // raft does this after it installs a snapshot
-		t.Fatal(err)
-	}
-	if err := s.StoreLog(&raft.Log{Index: 500, Term: 51}); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.DeleteRange(21, 90)) // raft does this after it installs a snapshot
+	must(t, s.StoreLog(&raft.Log{Index: 500, Term: 51}))
+	must(t, s.Close())
 	s = openTestStore(t, dir)
 	defer s.Close()
 	if first, last, _ := s.bounds(); first != 500 || last != 500 {
@@ -150,25 +142,18 @@ func TestStoreBitFlips(t *testing.T) {
 	refused := 0
 	for _, entries := range []int{0, 100} {
 		t.Run(fmt.Sprint(entries), func(t *testing.T) {
-			dir := t.TempDir()
-			fillStore(t, dir, max(entries, 1))
+			dir := filledDir(t, max(entries, 1))
 			if entries == 0 {
 				s := openTestStore(t, dir)
-				if err := s.DeleteRange(1, 1); err != nil {
-					t.Fatal(err)
-				}
-				if err := s.Close(); err != nil {
-					t.Fatal(err)
-				}
+				must(t, s.DeleteRange(1, 1))
+				must(t, s.Close())
 			}
 			want := flipWant(t, dir)
 			rnd := rand.New(rand.NewPCG(3, uint64(entries)))
 			found := 0
 			for _, file := range []string{boltFile, markFile} {
 				good, err := os.ReadFile(filepath.Join(dir, file))
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				for i := range good {
 					// Favor the start of each page, where a flip changes the meaning of
 					// the rest.
@@ -196,9 +181,7 @@ func flipWant(t *testing.T, dir string) string {
 	s := openTestStore(t, dir)
 	defer s.Close()
 	want, err := contents(s)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return want
 }
 
@@ -206,19 +189,8 @@ func flipWant(t *testing.T, dir string) string {
 // the copy. Changed contents fail the test.
 func flipTried(t *testing.T, dir, file string, bad []byte, what, want string) (refused bool) {
 	t.Helper()
-	copied := t.TempDir()
-	for _, f := range []string{boltFile, markFile} {
-		data := bad
-		if f != file {
-			var err error
-			if data, err = os.ReadFile(filepath.Join(dir, f)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if err := os.WriteFile(filepath.Join(copied, f), data, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
+	copied := copyDir(t, dir)
+	must(t, os.WriteFile(filepath.Join(copied, file), bad, 0o600))
 	s, err := openStore(copied, func(error) {})
 	if err == nil {
 		defer s.Close()
@@ -250,16 +222,10 @@ func TestStoreFindsLostTransaction(t *testing.T) {
 		dir, wantRefused := t.TempDir(), want.refused
 		fillStore(t, dir, 100)
 		s := openTestStore(t, dir)
-		if err := want.last(s); err != nil {
-			t.Fatal(err)
-		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, want.last(s))
+		must(t, s.Close())
 		good, err := os.ReadFile(filepath.Join(dir, boltFile))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want := flipWant(t, dir)
 		refused := 0
 		for _, page := range []int{0, 4096} {
@@ -277,11 +243,8 @@ func TestStoreFindsLostTransaction(t *testing.T) {
 
 func TestStoreMissingFiles(t *testing.T) {
 	for _, file := range []string{boltFile, markFile} {
-		dir := t.TempDir()
-		fillStore(t, dir, 10)
-		if err := os.Remove(filepath.Join(dir, file)); err != nil {
-			t.Fatal(err)
-		}
+		dir := filledDir(t, 10)
+		must(t, os.Remove(filepath.Join(dir, file)))
 		_, err := openStore(dir, func(error) {})
 		if stream.KindOf(err) != stream.Corrupt || !strings.Contains(err.Error(), file) {
 			t.Errorf("without %s: %v", file, err)
@@ -294,19 +257,13 @@ func TestStoreMissingFiles(t *testing.T) {
 func TestStoreWhoseCreationWasCutShort(t *testing.T) {
 	whole := filepath.Join(t.TempDir(), boltFile)
 	db, err := bbolt.Open(whole, 0o600, nil)
-	if err := errors.Join(err, db.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err, db.Close())
 	good, err := os.ReadFile(whole)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for name, content := range map[string][]byte{"empty": {}, "first page": good[:4096], "zeros": make([]byte, len(good)), "no buckets": good} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			if err := errors.Join(createMark(filepath.Join(dir, markFile)), os.WriteFile(filepath.Join(dir, boltFile), content, 0o600)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, createMark(filepath.Join(dir, markFile)), os.WriteFile(filepath.Join(dir, boltFile), content, 0o600))
 			if HasState(dir) {
 				t.Error("the unfinished file counts as raft state")
 			}
@@ -316,14 +273,11 @@ func TestStoreWhoseCreationWasCutShort(t *testing.T) {
 }
 
 func TestStoreTruncated(t *testing.T) {
-	dir := t.TempDir()
-	fillStore(t, dir, 100)
+	dir := filledDir(t, 100)
 	want := flipWant(t, dir)
 	for _, file := range []string{boltFile, markFile} {
 		good, err := os.ReadFile(filepath.Join(dir, file))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for n := 0; n < len(good); n += 512 {
 			flipTried(t, dir, file, good[:n], fmt.Sprintf("%s cut to %d bytes", file, n), want)
 		}
@@ -332,70 +286,49 @@ func TestStoreTruncated(t *testing.T) {
 
 // TestStoreAheadOfMark checks that the store accepts a log that a crash left ahead of the mark.
 func TestStoreAheadOfMark(t *testing.T) {
-	dir := t.TempDir()
-	fillStore(t, dir, 10)
+	dir := filledDir(t, 10)
 	mark, err := os.ReadFile(filepath.Join(dir, markFile))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := openTestStore(t, dir)
-	if err := errors.Join(s.StoreLog(&raft.Log{Index: 11, Term: 9}), s.SetUint64([]byte("CurrentTerm"), 9), s.Close()); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(dir, markFile), mark, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.StoreLog(&raft.Log{Index: 11, Term: 9}), s.SetUint64([]byte("CurrentTerm"), 9), s.Close())
+	must(t, os.WriteFile(filepath.Join(dir, markFile), mark, 0o600))
 	s = openTestStore(t, dir)
 	if _, last, _ := s.bounds(); last != 11 {
 		t.Errorf("last entry %d", last)
 	}
 	// The next write must continue from bbolt's change count, not from the mark's.
-	if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), 10), s.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.SetUint64([]byte("CurrentTerm"), 10), s.Close())
 	s = openTestStore(t, dir)
 	if v, err := s.GetUint64([]byte("CurrentTerm")); v != 10 || err != nil {
 		t.Errorf("term %d, %v", v, err)
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Close())
 }
 
 // TestStoreCompactsAheadOfMark simulates a crash that leaves a term's first entry out of the mark.
 // Compacting the log before the next entry must keep the mark valid.
 func TestStoreCompactsAheadOfMark(t *testing.T) {
-	dir := t.TempDir()
-	fillStore(t, dir, 10)
+	dir := filledDir(t, 10)
 	s := openTestStore(t, dir)
 	entry := &raft.Log{Index: 11, Term: 9}
 	entry.Extensions = seal(entry)
-	if err := errors.Join(s.bolt.StoreLog(entry), s.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.bolt.StoreLog(entry), s.Close())
 	s = openTestStore(t, dir)
-	if err := errors.Join(s.DeleteRange(1, 5), s.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.DeleteRange(1, 5), s.Close())
 	s = openTestStore(t, dir)
 	if first, last, _ := s.bounds(); first != 6 || last != 11 {
 		t.Errorf("log [%d,%d]", first, last)
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Close())
 }
 
 // TestStoreKeepsNoHalfVote checks that an interrupted vote does not pair the new term with the
 // previous candidate. Raft would vote for that candidate without checking its log.
 func TestStoreKeepsNoHalfVote(t *testing.T) {
-	dir := t.TempDir()
-	fillStore(t, dir, 10) // votes in term 7
+	dir := filledDir(t, 10) // votes in term 7
 	s := openTestStore(t, dir)
 	// Raft compacts the log on another goroutine.
-	if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), 8), s.SetUint64([]byte("LastVoteTerm"), 8), s.DeleteRange(1, 5), s.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.SetUint64([]byte("CurrentTerm"), 8), s.SetUint64([]byte("LastVoteTerm"), 8), s.DeleteRange(1, 5), s.Close())
 	s = openTestStore(t, dir)
 	defer s.Close()
 	if term, err := s.GetUint64([]byte("LastVoteTerm")); term != 7 || err != nil {
@@ -406,9 +339,7 @@ func TestStoreKeepsNoHalfVote(t *testing.T) {
 func TestStoreRefusesAnEntryWithABadChecksum(t *testing.T) {
 	var fatalErr error
 	s, err := openStore(t.TempDir(), func(err error) { fatalErr = err })
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer s.Close()
 	l := &raft.Log{Index: 1, Term: 1, Data: []byte("x")}
 	l.Extensions = seal(l)
@@ -421,13 +352,9 @@ func TestStoreRefusesAnEntryWithABadChecksum(t *testing.T) {
 func TestStoreRefusesGap(t *testing.T) {
 	var fatalErr error
 	s, err := openStore(t.TempDir(), func(err error) { fatalErr = err })
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer s.Close()
-	if err := s.StoreLog(&raft.Log{Index: 1, Term: 1}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.StoreLog(&raft.Log{Index: 1, Term: 1}))
 	if err := s.StoreLog(&raft.Log{Index: 3, Term: 1}); err == nil || fatalErr == nil {
 		t.Error("a gap was stored")
 	}
@@ -483,13 +410,10 @@ func TestStoreErrorIsFatalAndSticky(t *testing.T) {
 	for name, op := range ops {
 		for _, panics := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, panics), func(t *testing.T) {
-				dir := t.TempDir()
-				fillStore(t, dir, 100)
+				dir := filledDir(t, 100)
 				var fatalErr []error
 				s, err := openStore(dir, func(err error) { fatalErr = append(fatalErr, err) })
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				defer s.Close()
 				good := s.bolt
 				s.bolt = &faulty{boltStore: good, from: 1, panics: panics}
@@ -517,12 +441,8 @@ func TestStoreErrorIsFatalAndSticky(t *testing.T) {
 func TestStoreMarkErrorIsFatal(t *testing.T) {
 	var fatalErr error
 	s, err := openStore(t.TempDir(), func(err error) { fatalErr = err })
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.mark.file.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, s.mark.file.Close())
 	if err := s.StoreLog(&raft.Log{Index: 1, Term: 1}); err == nil || fatalErr == nil {
 		t.Errorf("%v, fatal got %v", err, fatalErr)
 	}
@@ -548,45 +468,31 @@ func (c *counting) Sync() error { c.syncs++; return c.markDisk.Sync() }
 
 // TestVoteIsOneSync also checks that the vote survives a kill and damage to any page of the mark.
 func TestVoteIsOneSync(t *testing.T) {
-	dir := t.TempDir()
-	fillStore(t, dir, 10)
+	dir := filledDir(t, 10)
 	s := openTestStore(t, dir)
 	disk := &counting{markDisk: s.mark.file}
 	s.mark.file = disk
 	good := s.bolt
 	s.bolt = &faulty{boltStore: good, from: 1} // a vote must not use bbolt
 	for term := uint64(20); term < 25; term++ {
-		if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), term), s.SetUint64([]byte("LastVoteTerm"), term), s.Set([]byte("LastVoteCand"), []byte("n2"))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, castVote(s, term, "n2"))
 	}
 	if disk.syncs != 5 {
 		t.Errorf("5 votes took %d syncs", disk.syncs)
 	}
 	s.bolt = good
 	want, err := contents(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(good.Close(), disk.Close()); err != nil { // bypasses store.Close to simulate a kill
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, good.Close(), disk.Close())            // bypasses store.Close to simulate a kill
 	for _, slot := range []int64{-1, 0, 1, 2, 3} { // the page to damage; -1 for none
-		copied := t.TempDir()
-		if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
-			t.Fatal(err)
-		}
+		copied := copyDir(t, dir)
 		if slot >= 0 {
 			f, err := os.OpenFile(filepath.Join(copied, markFile), os.O_RDWR, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if _, err := f.WriteAt([]byte("damaged"), slot*slotStep+int64(slotSize)); err != nil {
 				t.Fatal(err)
 			}
-			if err := f.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, f.Close())
 		}
 		s := openTestStore(t, copied)
 		if got, err := contents(s); err != nil || got != want {
@@ -604,9 +510,7 @@ func TestVoteIsOneSync(t *testing.T) {
 func previousRelease(t *testing.T, dir string) (goneBack bool) {
 	t.Helper()
 	f, err := os.ReadFile(filepath.Join(dir, markFile))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var newest marks
 	var gen uint64
 	for i := range 2 {
@@ -618,9 +522,7 @@ func previousRelease(t *testing.T, dir string) (goneBack bool) {
 	defer s.Close()
 	for i, key := range stableKeys {
 		_, count, err := s.stable(key)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		goneBack = goneBack || count < newest.stable[i]
 	}
 	return goneBack
@@ -629,37 +531,19 @@ func previousRelease(t *testing.T, dir string) (goneBack bool) {
 // TestStoreOfPreviousRelease checks that the previous release finds a vote in bbolt after the next
 // entry or a clean stop. Until then, that release must detect that the vote is missing.
 func TestStoreOfPreviousRelease(t *testing.T) {
-	dir := t.TempDir()
-	fillStore(t, dir, 10)
+	dir := filledDir(t, 10)
 	s := openTestStore(t, dir)
-	vote := func(term uint64) {
-		t.Helper()
-		if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), term), s.SetUint64([]byte("LastVoteTerm"), term), s.Set([]byte("LastVoteCand"), []byte("n2"))); err != nil {
-			t.Fatal(err)
-		}
-	}
-	copied := func() string {
-		to := t.TempDir()
-		if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
-			t.Fatal(err)
-		}
-		return to
-	}
-	vote(20)
-	if !previousRelease(t, copied()) {
+	must(t, castVote(s, 20, "n2"))
+	if !previousRelease(t, copyDir(t, dir)) {
 		t.Error("the previous release does not see that a vote is missing")
 	}
-	if err := s.StoreLog(&raft.Log{Index: 11, Term: 20}); err != nil {
-		t.Fatal(err)
-	}
-	if previousRelease(t, copied()) {
+	must(t, s.StoreLog(&raft.Log{Index: 11, Term: 20}))
+	if previousRelease(t, copyDir(t, dir)) {
 		t.Error("the previous release misses a vote after an entry")
 	}
-	vote(21)
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if previousRelease(t, copied()) {
+	must(t, castVote(s, 21, "n2"))
+	must(t, s.Close())
+	if previousRelease(t, copyDir(t, dir)) {
 		t.Error("the previous release misses a vote after a stop")
 	}
 }
@@ -688,8 +572,7 @@ func (s stepMark) Sync() error { defer s.after(); return s.markDisk.Sync() }
 // TestStoreReadDuringDeleteRange checks that GetLog reports no damage if compaction deletes an entry
 // that a leader is reading for a slow follower.
 func TestStoreReadDuringDeleteRange(t *testing.T) {
-	dir := t.TempDir()
-	fillStore(t, dir, 100)
+	dir := filledDir(t, 100)
 	s := openTestStore(t, dir)
 	defer s.Close()
 	s.bolt = stepBolt{s.bolt, func() {
@@ -705,26 +588,19 @@ func TestStoreReadDuringDeleteRange(t *testing.T) {
 // TestStoreAfterACrashAtEachStep checks that each change is atomic: a crash after any of its writes
 // leaves either the old or the new contents.
 func TestStoreAfterACrashAtEachStep(t *testing.T) {
-	dir := t.TempDir()
-	fillStore(t, dir, 20)
+	dir := filledDir(t, 20)
 	s := openTestStore(t, dir)
 	defer s.Close()
 	var found []string
 	after := func() {
-		copied := t.TempDir()
-		if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
-			t.Fatal(err)
-		}
+		copied := copyDir(t, dir)
 		found = append(found, flipWant(t, copied))
 	}
 	s.bolt, s.mark.file = stepBolt{s.bolt, after}, stepMark{s.mark.file, after}
-	vote := func(term uint64, candidate string) error {
-		return errors.Join(s.SetUint64([]byte("CurrentTerm"), term), s.SetUint64([]byte("LastVoteTerm"), term), s.Set([]byte("LastVoteCand"), []byte(candidate)))
-	}
 	for i, change := range []func() error{
-		func() error { return vote(8, "n2") },
+		func() error { return castVote(s, 8, "n2") },
 		func() error { return s.StoreLogs([]*raft.Log{{Index: 21, Term: 8}, {Index: 22, Term: 8}}) },
-		func() error { return vote(9, "n3") },
+		func() error { return castVote(s, 9, "n3") },
 		func() error { return s.DeleteRange(20, 22) },
 		func() error { return s.StoreLog(&raft.Log{Index: 20, Term: 9}) },
 		func() error { return s.DeleteRange(1, 10) },
@@ -732,17 +608,11 @@ func TestStoreAfterACrashAtEachStep(t *testing.T) {
 		func() error { return s.StoreLog(&raft.Log{Index: 500, Term: 9}) },
 	} {
 		before, err := contents(s)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		found = nil
-		if err := change(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, change())
 		now, err := contents(s)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for step, got := range found {
 			if got != now && (got != before || step == len(found)-1) {
 				t.Errorf("change %d, step %d of %d: found\n%s\nbefore\n%s\nafter\n%s", i, step+1, len(found), got, before, now)

@@ -28,12 +28,7 @@ func TestNoPipelines(t *testing.T) {
 // in the next term. Raft would confuse the entry with the next leader's entry at the same index.
 func TestHeartbeatOfNextTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3)
-		for i := range c.nodes {
-			c.open(i)
-		}
-		lead := c.leader()
-		mustPropose(t, lead, initCmd(nil))
+		c, lead := initTrio(t, 3)
 		term := lead.Status().Term
 
 		other := c.config[c.followers(lead)[0]]
@@ -51,19 +46,14 @@ func TestHeartbeatOfNextTerm(t *testing.T) {
 		_, _ = lead.Propose(ctx, register("x", "d")) // only the log matters, not the result
 
 		first, last, err := lead.store.bounds()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for i := first; i <= last; i++ {
 			var log raft.Log
-			if err := lead.store.GetLog(i, &log); err != nil {
-				t.Fatal(err)
-			}
+			must(t, lead.store.GetLog(i, &log))
 			if log.Term > term {
 				t.Errorf("entry %d is of term %d, which another node leads", i, log.Term)
 			}
 		}
-		c.stopAll()
 	})
 }
 
@@ -77,7 +67,9 @@ type fakeLeader struct {
 	servers []byte
 }
 
+// newFakeLeader opens node 0 and returns a leader for that node.
 func newFakeLeader(c *trio) fakeLeader {
+	c.open(0)
 	cfg := c.config[1].withDefaults()
 	cfg.Listener, cfg.Dial = c.net.listen("leader"), c.net.dialer("leader")
 	l := fakeLeader{transport: newTransport(cfg, newLayer(cfg)), t: c.t, id: c.nodes[0].id}
@@ -86,6 +78,7 @@ func newFakeLeader(c *trio) fakeLeader {
 	l.servers = raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{
 		{ID: l.id, Address: l.at}, {ID: cfg.serverID(), Address: l.LocalAddr()},
 	}})
+	c.t.Cleanup(func() { _ = l.Close() })
 	return l
 }
 
@@ -110,15 +103,12 @@ func (l fakeLeader) add(term, first, last, prevTerm uint64) {
 
 func (l fakeLeader) snapshot(term, index uint64) error {
 	l.t.Helper()
-	var snapshot bytes.Buffer
-	if err := metadata.NewState().WriteSnapshot(&snapshot); err != nil {
-		l.t.Fatal(err)
-	}
+	snapshot := bytes.NewBuffer(encode(l.t, metadata.NewState()))
 	var resp raft.InstallSnapshotResponse
 	err := l.InstallSnapshot(l.id, l.at, &raft.InstallSnapshotRequest{
 		RPCHeader: l.header, SnapshotVersion: raft.SnapshotVersionMax, Term: term, LastLogIndex: index, LastLogTerm: term,
 		Configuration: l.servers, ConfigurationIndex: 1, Size: int64(snapshot.Len()),
-	}, &resp, &snapshot)
+	}, &resp, snapshot)
 	if err == nil && !resp.Success {
 		return errors.New("refused")
 	}
@@ -133,14 +123,9 @@ func TestSnapshotAmongOwnEntries(t *testing.T) {
 			c := newTrio(t, 0)
 			ended := false
 			c.config[0].OnFatal = func(error) { ended = true }
-			c.open(0)
-			defer c.stopAll()
 			l := newFakeLeader(c)
-			defer l.Close()
 			l.add(1, 1, last, 0)
-			if err := l.snapshot(2, 10); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.snapshot(2, 10))
 			synctest.Wait() // raft deletes the log after it replies
 			if !ended {
 				t.Errorf("the node did not stop after it lost its entries up to %d", last)
@@ -158,13 +143,8 @@ func TestSnapshotAmongOwnEntries(t *testing.T) {
 func TestSnapshotThatComesTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)
-		c.open(0)
-		defer c.stopAll()
 		l := newFakeLeader(c)
-		defer l.Close()
-		if err := l.snapshot(2, 10); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.snapshot(2, 10))
 		l.add(2, 11, 20, 2)
 		for _, index := range []uint64{10, 15} { // entry 15 is stored, but not applied
 			if err := l.snapshot(2, index); err != nil {
@@ -187,15 +167,10 @@ func TestOwnSnapshotDuringTheLeaders(t *testing.T) {
 			c.nodes[0].raft.Snapshot()
 			synctest.Wait()
 		})
-		c.open(0)
-		defer c.stopAll()
 		l := newFakeLeader(c)
-		defer l.Close()
 		l.add(1, 1, 5, 0)
 		for range 2 {
-			if err := l.snapshot(2, 10); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.snapshot(2, 10))
 			synctest.Wait()
 		}
 		l.add(2, 11, 20, 2)
@@ -207,10 +182,7 @@ func TestOwnSnapshotDuringTheLeaders(t *testing.T) {
 func TestVotesReachARestartedPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)
-		c.open(0)
-		defer c.stopAll()
 		l := newFakeLeader(c)
-		defer l.Close()
 		l.add(1, 1, 5, 0)
 		c.stop(0)
 		c.open(0)
@@ -230,15 +202,10 @@ func TestVotesReachARestartedPeer(t *testing.T) {
 func TestSnapshotBeforeManyUncommittedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)
-		c.open(0)
-		defer c.stopAll()
 		l := newFakeLeader(c)
-		defer l.Close()
 		l.add(1, 1, 1+trailingLogs, 0)
 		synctest.Wait()
-		if err := c.nodes[0].raft.Snapshot().Error(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, c.nodes[0].raft.Snapshot().Error())
 		l.add(2, 2, 5, 1)
 	})
 }
@@ -248,14 +215,9 @@ func TestSnapshotBeforeManyUncommittedEntries(t *testing.T) {
 func TestSuccessorThatLostVotesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 0)
-		c.open(0)
-		defer c.stopAll()
 		l := newFakeLeader(c)
-		defer l.Close()
 		l.add(1, 1, 5, 0)
-		if err := l.TimeoutNow(l.id, l.at, &raft.TimeoutNowRequest{RPCHeader: l.header}, new(raft.TimeoutNowResponse)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.TimeoutNow(l.id, l.at, &raft.TimeoutNowRequest{RPCHeader: l.header}, new(raft.TimeoutNowResponse)))
 		l.add(2, 6, 6, 1)
 		time.Sleep(2 * rpcTimeout) // simulated time
 		ask := &raft.RequestPreVoteRequest{RPCHeader: l.header, Term: 3, LastLogIndex: 7, LastLogTerm: 2}

@@ -241,8 +241,8 @@ func (m *model) fail(format string, args ...any) {
 	}
 }
 
-// must aborts the current handler on an error. model.run recovers the panic.
-func must(err error) {
+// abortOn aborts the current handler on an error. model.run recovers the panic.
+func abortOn(err error) {
 	if err != nil {
 		panic(err)
 	}
@@ -278,12 +278,12 @@ func (m *model) open(n *modelNode) {
 		m.fail("node %d does not start: %v", n.id, err)
 		return
 	}
-	must(s.startAfter(n.disk.snap.Index, n.disk.snap.Term))
+	abortOn(s.startAfter(n.disk.snap.Index, n.disk.snap.Term))
 	if l, ok := n.disk.log[n.disk.snap.Index]; ok && l.Term != n.disk.snap.Term {
 		m.fail("node %d starts with entry %d of term %d, but its snapshot has term %d", n.id, l.Index, l.Term, n.disk.snap.Term)
 	}
 	term, err := s.GetUint64([]byte("CurrentTerm"))
-	must(err)
+	abortOn(err)
 	n.store, n.life, n.leader, n.role, n.commit, n.term = s, n.life+1, -1, raft.Follower, n.disk.snap.Index, term
 	m.say("%d starts in term %d, log %v", n.id, term, n.ends())
 }
@@ -328,13 +328,13 @@ func (n *modelNode) termInLog(index uint64) (uint64, bool) {
 	if err := n.store.GetLog(index, &l); errors.Is(err, raft.ErrLogNotFound) {
 		return 0, false
 	} else {
-		must(err)
+		abortOn(err)
 	}
 	return l.Term, true
 }
 
 func (m *model) setTerm(n *modelNode, term uint64) {
-	must(n.store.SetUint64([]byte("CurrentTerm"), term))
+	abortOn(n.store.SetUint64([]byte("CurrentTerm"), term))
 	n.term = term
 	m.meanwhile(n)
 }
@@ -342,9 +342,9 @@ func (m *model) setTerm(n *modelNode, term uint64) {
 func (m *model) persistVote(n *modelNode, term uint64, candidate int) {
 	ballot := [2]uint64{term, uint64(n.id)}
 	m.meant[ballot] = append(m.meant[ballot], candidate)
-	must(n.store.SetUint64([]byte("LastVoteTerm"), term))
+	abortOn(n.store.SetUint64([]byte("LastVoteTerm"), term))
 	m.meanwhile(n)
-	must(n.store.Set([]byte("LastVoteCand"), []byte{byte(candidate)}))
+	abortOn(n.store.Set([]byte("LastVoteCand"), []byte{byte(candidate)}))
 	if had, ok := m.ballots[ballot]; ok && had != candidate {
 		m.fail("%d votes for %d and %d in term %d", n.id, had, candidate, term)
 	}
@@ -368,7 +368,7 @@ func (m *model) compact(n *modelNode) {
 	}
 	const trailing = 2
 	if first, last, _ := n.store.bounds(); last > trailing && first <= min(n.disk.snap.Index, last-trailing) {
-		must(n.store.DeleteRange(first, min(n.disk.snap.Index, last-trailing)))
+		abortOn(n.store.DeleteRange(first, min(n.disk.snap.Index, last-trailing)))
 	}
 }
 
@@ -426,9 +426,9 @@ func (m *model) requestVote(n *modelNode, candidate int, term, index, logTerm ui
 		m.setTerm(n, term)
 	}
 	votedIn, err := n.store.GetUint64([]byte("LastVoteTerm"))
-	must(err)
+	abortOn(err)
 	votedFor, err := n.store.Get([]byte("LastVoteCand"))
-	must(err)
+	abortOn(err)
 	if votedIn == term && votedFor != nil {
 		if !slices.Contains(m.meant[[2]uint64{term, uint64(n.id)}], int(votedFor[0])) {
 			m.fail("%d remembers a vote for %d in term %d that it never gave", n.id, votedFor[0], term)
@@ -472,7 +472,7 @@ func (m *model) propose(n *modelNode) {
 		return
 	}
 	index, _ := n.last()
-	must(n.store.StoreLog(&raft.Log{Index: index + 1, Term: n.term, Data: []byte{byte(n.id)}}))
+	abortOn(n.store.StoreLog(&raft.Log{Index: index + 1, Term: n.term, Data: []byte{byte(n.id)}}))
 	m.matched(n, n.id, index+1)
 }
 
@@ -577,14 +577,14 @@ func (m *model) appendEntries(n *modelNode, leader int, term, prev, prevTerm, co
 			if have == l.Term {
 				continue
 			}
-			must(n.store.DeleteRange(l.Index, end))
+			abortOn(n.store.DeleteRange(l.Index, end))
 		}
 		var rest []*raft.Log
 		for _, l := range logs[i:] {
 			copied := *l
 			rest = append(rest, &copied)
 		}
-		must(n.store.StoreLogs(rest))
+		abortOn(n.store.StoreLogs(rest))
 		break
 	}
 	last, _ = n.last()
@@ -605,7 +605,7 @@ func (m *model) installSnapshot(n *modelNode, leader int, term uint64, snap raft
 	n.leader, n.disk.snap, n.commit = leader, snap, snap.Index
 	n.store.follows(snap.Index, snap.Term)
 	first, last, _ := n.store.bounds()
-	must(n.store.DeleteRange(first, last))
+	abortOn(n.store.DeleteRange(first, last))
 	return true, n.term, snap.Index
 }
 
@@ -725,9 +725,7 @@ func TestModelNoticesForgottenVotes(t *testing.T) {
 func TestMarkIsDurableOnceRead(t *testing.T) {
 	d := newModelDisk(rand.New(rand.NewPCG(1, 1)))
 	m, err := readMark("mark", modelMark{d})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	d.fuse = 2 // crash in the sync, after both writes
 	if err := m.set(marks{}, values{[]byte("term")}); !errors.Is(err, errPower) {
 		t.Fatal(err)

@@ -130,13 +130,3 @@ func countZones(nodes []stream.NodeID, zoneOf map[stream.NodeID]string) map[stri
 	}
 	return zones
 }
-
-func BenchmarkAssign10kShards(b *testing.B) {
-	brokers := make([]Broker, 12)
-	for i := range brokers {
-		brokers[i] = Broker{Node: stream.NodeID(fmt.Sprint(i)), Zone: fmt.Sprint(i % 3)}
-	}
-	for b.Loop() {
-		Assign(10_000, 3, brokers)
-	}
-}

@@ -4,16 +4,12 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"testing"
 	"time"
+
+	"pgregory.net/rapid"
 
 	"shardstream/stream"
 )
-
-// fataler is implemented by *testing.T and *rapid.T.
-type fataler interface {
-	Fatalf(format string, args ...any)
-}
 
 // spread is a load, in multiples of the split rate.
 type spread struct {
@@ -47,7 +43,7 @@ type simShard struct {
 
 // sim simulates a stream under a load. Reshards take no time.
 type sim struct {
-	t      fataler
+	t      rapid.TB
 	rules  Rules
 	need   Need
 	h      *History
@@ -61,7 +57,7 @@ type sim struct {
 
 const simStart = 1_700_000_000_000 // Unix ms
 
-func newSim(t fataler, r Rules, shards int) *sim {
+func newSim(t rapid.TB, r Rules, shards int) *sim {
 	s := &sim{t: t, rules: r.WithDefaults(), need: Need{Room: 1 << 20}, h: NewHistory(nil)}
 	for _, keys := range stream.UniformRanges(shards) {
 		s.add(keys, nil)
@@ -178,5 +174,3 @@ func (s *sim) hottest(load spread) (most float64) {
 func (s *sim) String() string {
 	return fmt.Sprintf("%d shards after %d splits and %d merges, the last at %v", len(s.open), s.splits, s.merges, s.last)
 }
-
-var _ fataler = (*testing.T)(nil)

@@ -3,6 +3,7 @@ package kinesis
 import (
 	"encoding/json"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/fxamacker/cbor/v2"
@@ -28,9 +29,7 @@ func draw(t *rapid.T, s *shape, v reflect.Value) {
 		v.SetString(rapid.OneOf(values...).Draw(t, s.name))
 	case kindInteger:
 		v.SetInt(int64(rapid.Int32().Draw(t, s.name)))
-	case kindLong:
-		v.SetInt(rapid.Int64().Draw(t, s.name))
-	case kindTimestamp:
+	case kindLong, kindTimestamp:
 		v.SetInt(rapid.Int64().Draw(t, s.name))
 	case kindBoolean:
 		v.SetBool(rapid.Bool().Draw(t, s.name))
@@ -58,34 +57,8 @@ func draw(t *rapid.T, s *shape, v reflect.Value) {
 	}
 }
 
-// TestInputRoundTrip checks that an input does not change when it is encoded and decoded,
-// and that Validate returns the same for both.
-func TestInputRoundTrip(t *testing.T) {
-	for i := range operations {
-		o := &operations[i]
-		t.Run(string(o.op), func(t *testing.T) {
-			rapid.Check(t, func(t *rapid.T) {
-				in := reflect.New(o.input.goType)
-				draw(t, o.input, in.Elem())
-				fillRequired(o.input, in.Elem())
-				want := in.Interface()
-				for _, f := range []Format{JSON, CBOR} {
-					body := AppendOutput(nil, f, want)
-					got, err := Decode(o.op, f, body)
-					if err != nil || !reflect.DeepEqual(got, want) {
-						t.Fatalf("%s %q:\n got %+v, %v\nwant %+v", f.ContentType(), body, got, err, want)
-					}
-					if a, b := Validate(got), Validate(want); !reflect.DeepEqual(a, b) {
-						t.Fatalf("Validate returns %v and %v", a, b)
-					}
-					oracle(t, f, body)
-				}
-			})
-		})
-	}
-}
-
-// TestStructureRoundTrip checks that every structure survives encoding and decoding.
+// TestStructureRoundTrip checks that every structure survives encoding and decoding, and that
+// Validate returns the same for an input before and after.
 func TestStructureRoundTrip(t *testing.T) {
 	for _, s := range structures {
 		t.Run(s.name, func(t *testing.T) {
@@ -98,6 +71,11 @@ func TestStructureRoundTrip(t *testing.T) {
 					got := reflect.New(s.goType)
 					if err := decode(s, f, body, got.Elem()); err != nil || !reflect.DeepEqual(got.Interface(), out.Interface()) {
 						t.Fatalf("%s %q:\n got %+v, %v\nwant %+v", f.ContentType(), body, got, err, out)
+					}
+					if strings.HasSuffix(s.name, "Input") {
+						if a, b := Validate(got.Interface()), Validate(out.Interface()); !reflect.DeepEqual(a, b) {
+							t.Fatalf("Validate returns %v and %v", a, b)
+						}
 					}
 					oracle(t, f, body)
 				}

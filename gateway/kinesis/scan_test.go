@@ -11,6 +11,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 	"pgregory.net/rapid"
+
+	"shardstream/stream"
 )
 
 // checkScan scans a body and reports whether the scan accepted it. If so, Decode and
@@ -474,13 +476,28 @@ func TestVectorBase64(t *testing.T) {
 // TestAllocations checks that a PutRecords needs no allocations, and a GetRecords at most
 // one, if the buffers are large enough.
 func TestAllocations(t *testing.T) {
+	const records, size, perBatch = 500, 1024, 10
+	data := bytes.Repeat([]byte("da\xfb\xff"), size/4)
+	put := &PutRecordsInput{StreamName: new("orders")}
+	read := &GetRecordsAnswer{RecordRun: RecordRun{To: records}, NextShardIterator: "i"}
+	for base := 0; base < records; base += perBatch {
+		b := stream.NewBatch(nil, stream.ShardID{Stream: 1}, [16]byte{}, [16]byte{}, 0)
+		for i := range perBatch {
+			key := fmt.Sprint("key-", base+i)
+			put.Records = append(put.Records, PutRecordsRequestEntry{Data: data, PartitionKey: &key})
+			b = b.AppendRecord(stream.Record{PartitionKey: []byte(key), Data: data, Ordinal: uint16(i)})
+		}
+		stream.FinishBatch(b, perBatch)
+		b.Stamp(1, stream.Offset(base), 1777320018123)
+		read.Batches = append(read.Batches, b)
+	}
+
 	var s PutScan
-	dst := make([]byte, 0, benchRecords*(benchSize+8))
+	dst := make([]byte, 0, records*(size+8))
 	answer := make([]byte, 0, 1<<20)
-	results := make([]PutResult, benchRecords)
-	read := &GetRecordsAnswer{RecordRun: RecordRun{Batches: benchBatches(), To: benchRecords}, NextShardIterator: "i"}
+	results := make([]PutResult, records)
 	for _, f := range []Format{JSON, CBOR} {
-		body := AppendOutput(nil, f, benchInput())
+		body := AppendOutput(nil, f, put)
 		if n := testing.AllocsPerRun(10, func() {
 			if !s.ScanPutRecords(f, body) {
 				t.Fatal("not scanned")

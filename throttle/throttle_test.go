@@ -329,14 +329,6 @@ func TestTableSweepsIdleStates(t *testing.T) {
 	}
 }
 
-func BenchmarkWrite500(b *testing.B) {
-	var s Shard
-	put := sizes(500, 1000)
-	for i := range b.N {
-		s.Write(time.Duration(i)*time.Second, slices.Values(put))
-	}
-}
-
 func TestTableSweepsWhenAllKeysAreNew(t *testing.T) {
 	var table Table[int, Shard, *Shard]
 	for k := range 10 * minSweep {

@@ -66,11 +66,9 @@ func (p *Pool) eachBroker(ctx context.Context, f func(ctx context.Context, c *gr
 				return last
 			}
 		}
-		timer := time.NewTimer(pause/2 + rand.N(pause))
 		select {
-		case <-timer.C:
+		case <-time.After(pause/2 + rand.N(pause)):
 		case <-ctx.Done():
-			timer.Stop()
 			return last
 		}
 		patience, pause = min(2*patience, maxAttempt), min(2*pause, maxPause)

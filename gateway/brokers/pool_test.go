@@ -21,6 +21,14 @@ import (
 	"shardstream/stream"
 )
 
+// must ends the test if err is not nil.
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // node is a fake broker.
@@ -39,9 +47,7 @@ type node struct {
 func serve(t *testing.T, n *node) *node {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	n.address = l.Addr().String()
 	s := grpc.NewServer(grpc.MaxRecvMsgSize(maxMessage))
 	pb.RegisterClusterServer(s, n)
@@ -86,12 +92,18 @@ func (n *node) Append(ctx context.Context, in *pb.AppendRequest) (*pb.AppendResp
 	return &pb.AppendResponse{Results: []*pb.AppendResult{{BaseOffset: uint64(size)}}}, nil
 }
 
+// closedPort returns an address that refuses connections.
+func closedPort(t *testing.T) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer l.Close()
+	return l.Addr().String()
+}
+
 func newPool(t *testing.T, cfg Config) *Pool {
 	t.Helper()
 	p, err := New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(p.Close)
 	return p
 }
@@ -177,12 +189,8 @@ func TestReadIndexTriesAllBrokers(t *testing.T) {
 	silent := serve(t, &node{readIndex: func(ctx context.Context) (uint64, error) { <-ctx.Done(); return 0, ctx.Err() }})
 	refusing := serve(t, &node{readIndex: func(context.Context) (uint64, error) { return 0, status.Error(codes.Unavailable, "x") }})
 	good := serve(t, &node{readIndex: func(context.Context) (uint64, error) { return 42, nil }})
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed.Close()
-	p := newPool(t, Config{Seeds: []string{closed.Addr().String(), refusing.address, silent.address, good.address}})
+	closed := closedPort(t)
+	p := newPool(t, Config{Seeds: []string{closed, refusing.address, silent.address, good.address}})
 	for range 2 {
 		r, err := p.ReadIndex(t.Context(), &pb.ReadIndexRequest{})
 		if err != nil || r.Index != 42 {
@@ -203,9 +211,7 @@ func TestCallsWithoutLookups(t *testing.T) {
 		Lookup: func(context.Context, string) ([]string, error) { lookups++; return []string{"127.0.0.1"}, nil },
 	})
 	w, err := p.WatchMetadata(t.Context(), &pb.WatchMetadataRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := w.Recv(); err != nil {
 		t.Fatal(err)
 	}
@@ -222,15 +228,11 @@ func TestCallsWithoutLookups(t *testing.T) {
 
 // TestNoBroker checks that the error names the broker that could not be reached.
 func TestNoBroker(t *testing.T) {
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed.Close()
-	p := newPool(t, Config{Seeds: []string{closed.Addr().String()}})
+	closed := closedPort(t)
+	p := newPool(t, Config{Seeds: []string{closed}})
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := p.ReadIndex(ctx, &pb.ReadIndexRequest{}); KindOf(err) != stream.Unavailable || !strings.Contains(err.Error(), closed.Addr().String()) {
+	if _, err := p.ReadIndex(ctx, &pb.ReadIndexRequest{}); KindOf(err) != stream.Unavailable || !strings.Contains(err.Error(), closed) {
 		t.Errorf("%v", err)
 	}
 	p.Close()
@@ -248,16 +250,7 @@ func TestProposeSkipsUnreachableBrokers(t *testing.T) {
 	var mu sync.Mutex
 	calls := 0
 	good := serve(t, &node{propose: func() error { mu.Lock(); defer mu.Unlock(); calls++; return nil }})
-	var seeds []string
-	for range 3 {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		l.Close()
-		seeds = append(seeds, l.Addr().String())
-	}
-	p := newPool(t, Config{Seeds: append(seeds, good.address)})
+	p := newPool(t, Config{Seeds: []string{closedPort(t), closedPort(t), closedPort(t), good.address}})
 	if _, err := p.Propose(t.Context(), &pb.ProposeRequest{}); err != nil || calls != 1 {
 		t.Errorf("%d calls, %v", calls, err)
 	}
@@ -269,18 +262,14 @@ func TestLearn(t *testing.T) {
 	a := serve(t, &node{members: []*pb.Broker{{NodeId: "b", GrpcAddress: b.address, State: pb.BrokerState_BROKER_STATE_LIVE}}})
 	p := newPool(t, Config{Seeds: []string{a.address}})
 	gone, err := p.Data("a", a.address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := gone.Append(t.Context(), &pb.AppendRequest{}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	w, err := p.WatchMetadata(ctx, &pb.WatchMetadataRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := w.Recv(); err != nil {
 		t.Fatal(err)
 	}
@@ -308,9 +297,7 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		w, err := p.WatchMetadata(ctx, &pb.WatchMetadataRequest{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		e, err := w.Recv()
 		return e.GetCluster().GetId(), err
 	}
@@ -327,9 +314,7 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 		t.Error("the other cluster's broker was not watched")
 	}
 	d, err := p.Data("n", own.address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := d.Append(t.Context(), &pb.AppendRequest{}); err != nil || !slices.Equal(own.called, []string{"own"}) {
 		t.Errorf("the call is for %q, %v", own.called, err)
 	}
@@ -351,13 +336,9 @@ func TestCallsDuringAChangeOfClusters(t *testing.T) {
 	p.use("old")
 	ctx, cancel := context.WithCancel(t.Context())
 	w, err := p.WatchMetadata(ctx, &pb.WatchMetadataRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	d, err := p.Data("n", n.address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	call := func() {
 		t.Helper()
 		if _, err := d.Append(t.Context(), &pb.AppendRequest{}); err != nil {
@@ -384,9 +365,7 @@ func TestCallsDuringAChangeOfClusters(t *testing.T) {
 func TestProposeStaysWithItsCluster(t *testing.T) {
 	refusal, err := status.New(codes.Unavailable, "no raft leader").WithDetails(
 		&errdetails.ErrorInfo{Domain: errorDomain, Reason: stream.Unavailable.String()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var p *Pool
 	attempts := 0
 	n := serve(t, &node{propose: func() error {
@@ -407,9 +386,7 @@ func TestLargestMessage(t *testing.T) {
 	n := serve(t, &node{})
 	p := newPool(t, Config{Seeds: []string{n.address}})
 	d, err := p.Data("n", n.address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r, err := d.Append(t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{Batch: make([]byte, stream.MaxBatchSize)}}})
 	if err != nil || r.Results[0].BaseOffset != stream.MaxBatchSize {
 		t.Errorf("%v, %v", r, err)

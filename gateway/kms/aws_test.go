@@ -77,9 +77,7 @@ func openFakeKMS(t *testing.T) (*fakeKMS, *AWS) {
 	server := httptest.NewServer(f)
 	t.Cleanup(server.Close)
 	a, err := OpenAWS(t.Context(), server.URL, "eu-central-1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return f, a
 }
 

@@ -16,6 +16,14 @@ import (
 	"shardstream/stream"
 )
 
+// must ends the test if err is not nil.
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 var quiet = slog.New(slog.DiscardHandler)
 
 // writeKeyring writes a keyring file with one key that has the alias "orders". It returns
@@ -27,18 +35,14 @@ func writeKeyring(t *testing.T) (path string, f *KeyringFile) {
 	if _, err := f.Add(time.Now(), "orders"); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Write(path, true); err != nil {
-		t.Fatal(err)
-	}
+	must(t, f.Write(path, true))
 	return path, f
 }
 
 func openKeyring(t *testing.T, path string, create bool) *Keyring {
 	t.Helper()
 	k, err := OpenKeyring(path, create, quiet)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return k
 }
 
@@ -109,9 +113,7 @@ func TestKeyringReadsChanges(t *testing.T) {
 	k := openKeyring(t, path, false)
 	c := Context{Cluster: "c", Stream: "s"}
 	_, wrapped, err := k.GenerateDataKey(t.Context(), "alias/orders", c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	version := k.look()
 	if k.look() != version {
 		t.Error("the version changed, but not the file")
@@ -149,9 +151,7 @@ func TestKeyringReadsChanges(t *testing.T) {
 		{"without its key", func() error { f.Keys, f.Default = f.Keys[1:], ""; return f.Write(path, false) }, NotFound, true},
 	} {
 		before := k.Version()
-		if err := step.do(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, step.do())
 		after := k.look()
 		if got := reason(); got != step.want || (after != before) != step.changed {
 			t.Errorf("%s: %v, version %d after %d", step.name, got, after, before)
@@ -177,9 +177,7 @@ func TestKeyringIsCreatedByTheFirstKey(t *testing.T) {
 		t.Error("a second keyring was created")
 	}
 	_, wrapped, err := k.GenerateDataKey(t.Context(), "alias/aws/kinesis", Context{First: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	info, err := os.Stat(path)
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("%v, %v", info.Mode(), err)
@@ -199,13 +197,9 @@ func TestKeyringIsCreatedByTheFirstKey(t *testing.T) {
 // TestKeyringKeepsItsMode checks that a group can still read the file after a change.
 func TestKeyringKeepsItsMode(t *testing.T) {
 	path, f := writeKeyring(t)
-	if err := os.Chmod(path, 0o640); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chmod(path, 0o640))
 	f.Keys[0].Rotate(time.Now())
-	if err := f.Write(path, false); err != nil {
-		t.Fatal(err)
-	}
+	must(t, f.Write(path, false))
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o640 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
@@ -253,14 +247,10 @@ func TestKeyringRepeatsAFailedRead(t *testing.T) {
 	k := openKeyring(t, path, false)
 	f.Keys[0].State = StateDisabled
 	var limit syscall.Rlimit
-	if err := errors.Join(f.Write(path, false), syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(f.Write(path, false), syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)))
 	err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max})
 	before := k.look()
-	if err := errors.Join(err, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)))
 	if k.look() == before {
 		t.Error("the disabled key is still in use")
 	}

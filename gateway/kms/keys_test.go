@@ -80,8 +80,7 @@ func get(t *testing.T, k *Keys, d DataKey) Reason {
 func TestKeyLife(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &fakeProvider{}
-		k := NewKeys(p, time.Now, func(string, string) {})
-		defer k.Close()
+		k := newTestKeys(t, p)
 		calls := func(want int64) {
 			t.Helper()
 			synctest.Wait()
@@ -115,8 +114,7 @@ func TestKeyLife(t *testing.T) {
 func TestRefusedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &fakeProvider{}
-		k := NewKeys(p, time.Now, func(string, string) {})
-		defer k.Close()
+		k := newTestKeys(t, p)
 		get(t, k, testKey)
 		p.set(refusal(Disabled, "off"))
 		if r := get(t, k, testKey); r != 0 {
@@ -155,8 +153,7 @@ func TestUnreachableProvider(t *testing.T) {
 	for _, away := range []error{errors.New("connection refused"), refusal(Throttled, "slowly")} {
 		synctest.Test(t, func(t *testing.T) {
 			p := &fakeProvider{}
-			k := NewKeys(p, time.Now, func(string, string) {})
-			defer k.Close()
+			k := newTestKeys(t, p)
 			get(t, k, testKey)
 			p.set(away)
 			time.Sleep(KeyLife - renewBefore)
@@ -185,8 +182,7 @@ func TestUnreachableProvider(t *testing.T) {
 func TestConcurrentGetsShareACall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &fakeProvider{hold: make(chan struct{})}
-		k := NewKeys(p, time.Now, func(string, string) {})
-		defer k.Close()
+		k := newTestKeys(t, p)
 		var wg sync.WaitGroup
 		for range 50 {
 			wg.Go(func() { get(t, k, testKey) })
@@ -240,17 +236,6 @@ func TestKeysAreBounded(t *testing.T) {
 	defer k.mu.Unlock()
 	if n := len(k.entries); n != maxKeys {
 		t.Errorf("%d keys", n)
-	}
-}
-
-func BenchmarkGet(b *testing.B) {
-	k := NewKeys(&fakeProvider{}, time.Now, func(string, string) {})
-	defer k.Close()
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := k.Get(b.Context, testKey); err != nil {
-			b.Fatal(err)
-		}
 	}
 }
 

@@ -17,9 +17,7 @@ func TestXAESVectors(t *testing.T) {
 		{3, "c2sp.org/XAES-256-GCM", "986ec1832593df5443a179437fd083bf3fdb41abd740a21f71eb769d"},
 	} {
 		x, err := NewXAES(bytes.Repeat([]byte{c.key}, KeySize))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		nonce, plain := []byte("ABCDEFGHIJKLMNOPQRSTUVWX"), []byte("XAES-256-GCM")
 		sealed := x.Seal(nil, nonce, plain, []byte(c.aad))
 		if got := hex.EncodeToString(sealed); got != c.want {
@@ -49,9 +47,7 @@ func TestXAESAccumulated(t *testing.T) {
 		plain := read(int(read(1)[0]))
 		aad := read(int(read(1)[0]))
 		x, err := NewXAES(key)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		sealed := x.Seal(nil, nonce, plain, aad)
 		if got, err := x.Open(nil, nonce, sealed, aad); err != nil || !bytes.Equal(got, plain) {
 			t.Fatalf("got %x, %v", got, err)

@@ -70,12 +70,10 @@ func (r *Mirror) watch(ctx context.Context) {
 			r.cfg.Log.Warn("metadata watch broke, trying another broker", "error", cause)
 			broken = true
 		}
-		timer := time.NewTimer(pause/2 + rand.N(pause))
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return
-		case <-timer.C:
+		case <-time.After(pause/2 + rand.N(pause)):
 		}
 		pause = min(2*pause, maxWatchPause)
 	}

@@ -129,35 +129,34 @@ func TestEvaluateSession(t *testing.T) {
 // TestMalformed checks that Parse refuses malformed policies with a one-line error.
 func TestMalformed(t *testing.T) {
 	good := statementOf("Allow", `"*"`, `"kinesis:*"`, `"*"`)
-	for _, text := range []string{good} {
-		if _, err := Parse(`{"Statement":` + text + `}`); err != nil {
-			t.Errorf("a single statement: %v", err)
-		}
+	if _, err := Parse(`{"Statement":` + good + `}`); err != nil {
+		t.Errorf("a single statement: %v", err)
 	}
+	changed := func(from, to string) string { return `{"Statement":` + strings.Replace(good, from, to, 1) + `}` }
 	for _, text := range []string{
 		``, `x`, `null`, `[]`, `"x"`, `{}`, `{"Statement":[]}`, `{"Statement":"x"}`, `{"Statement":[null]}`, `{"Statement":[` + good,
 		`{"Statement":` + good + `} x`, `{"Version":"2020-01-01","Statement":` + good + `}`, `{"Version":1,"Statement":` + good + `}`,
 		`{"statement":` + good + `}`, `{"Statement":` + good + `,"More":1}`, `{"Statement":` + good + `,"Statement":` + good + `}`,
-		`{"Statement":` + strings.Replace(good, "Allow", "allow", 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Effect"`, `"effect"`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Effect":"Allow",`, ``, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Principal":"*",`, ``, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Principal":"*"`, `"Principal":"`+alice+`"`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Principal":"*"`, `"Principal":{}`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Principal":"*"`, `"Principal":{"AWS":[]}`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Principal":"*"`, `"Principal":{"AWS":"x"}`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Principal":"*"`, `"Principal":{"AWS":[null]}`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Principal":"*"`, `"Principal":{"AWS":"arn:aws:iam::111111111111:user/*"}`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Principal":"*"`, `"Principal":{"Who":"*"}`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Principal"`, `"NotPrincipal"`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Principal"`, `"NotPrincipal":"*","Principal"`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"kinesis:*"`, `"PutRecord"`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"kinesis:*"`, `[]`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"kinesis:*"`, `null`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Resource":"*"`, `"Resource":"orders"`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `,"Resource":"*"`, ``, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Resource":"*"`, `"Resource":"*","Condition":"x"`, 1) + `}`,
-		`{"Statement":` + strings.Replace(good, `"Resource":"*"`, `"Resource":"*","Condition":{"StringEquals":"x"}`, 1) + `}`,
+		changed("Allow", "allow"),
+		changed(`"Effect"`, `"effect"`),
+		changed(`"Effect":"Allow",`, ``),
+		changed(`"Principal":"*",`, ``),
+		changed(`"Principal":"*"`, `"Principal":"`+alice+`"`),
+		changed(`"Principal":"*"`, `"Principal":{}`),
+		changed(`"Principal":"*"`, `"Principal":{"AWS":[]}`),
+		changed(`"Principal":"*"`, `"Principal":{"AWS":"x"}`),
+		changed(`"Principal":"*"`, `"Principal":{"AWS":[null]}`),
+		changed(`"Principal":"*"`, `"Principal":{"AWS":"arn:aws:iam::111111111111:user/*"}`),
+		changed(`"Principal":"*"`, `"Principal":{"Who":"*"}`),
+		changed(`"Principal"`, `"NotPrincipal"`),
+		changed(`"Principal"`, `"NotPrincipal":"*","Principal"`),
+		changed(`"kinesis:*"`, `"PutRecord"`),
+		changed(`"kinesis:*"`, `[]`),
+		changed(`"kinesis:*"`, `null`),
+		changed(`"Resource":"*"`, `"Resource":"orders"`),
+		changed(`,"Resource":"*"`, ``),
+		changed(`"Resource":"*"`, `"Resource":"*","Condition":"x"`),
+		changed(`"Resource":"*"`, `"Resource":"*","Condition":{"StringEquals":"x"}`),
 	} {
 		d, err := Parse(text)
 		if err == nil || d != nil {

@@ -198,23 +198,19 @@ func (c *signedCase) spoil(t *rapid.T) string {
 			parts = append(parts, name)
 		}
 	}
-	switch part := rapid.SampledFrom(parts).Draw(t, "part"); part {
+	part := rapid.SampledFrom(parts).Draw(t, "part")
+	switch part {
 	case "method":
 		c.r.Method = change(c.r.Method)
-		return part
 	case "path":
 		c.r.Path = change(c.r.Path)
-		return part
 	case "query":
 		c.r.Query = change(c.r.Query)
-		return part
 	case "host":
 		fields.host = change(fields.host)
 		c.r.Fields = fields
-		return part
 	case "body":
 		c.r.Body = []byte(change(string(c.r.Body)))
-		return part
 	default:
 		values := fields.Values(part)
 		i := rapid.IntRange(0, len(values)-1).Draw(t, "value")
@@ -237,4 +233,5 @@ func (c *signedCase) spoil(t *rapid.T) string {
 		}
 		return fmt.Sprintf("%s from %q to %q", part, before, values[i])
 	}
+	return part
 }

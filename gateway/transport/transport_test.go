@@ -20,6 +20,14 @@ import (
 	"shardstream/gateway/metrics"
 )
 
+// must ends the test if err is not nil.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // The quick path must accept plainHeads and leave foreignHeads to net/http.
 var plainHeads = []string{
 	"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n",
@@ -148,9 +156,7 @@ func FuzzQuickHead(f *testing.F) {
 func TestWaitingRequestsHoldNoBuffer(t *testing.T) {
 	const size = 32 << 20 // too large for the pools, so every buffer shows as an allocation
 	memory := NewBudget(256 << 20)
-	if err := memory.Acquire(t.Context(), memory.Size); err != nil {
-		t.Fatal(err)
-	}
+	must(t, memory.Acquire(t.Context(), memory.Size))
 	s := New(Config{Memory: memory, Log: slog.New(slog.DiscardHandler)})
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -237,9 +243,7 @@ func wrongPut(name string) string { return fmt.Sprintf(`{"StreamName":"%s!"}`, n
 func start(t testing.TB, maxBody int, serve func(*Request) Reply) (*Server, string) {
 	t.Helper()
 	m, err := metrics.New(nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := New(Config{
 		Serve: serve, Unready: func() error { return nil }, AppendDate: func(b []byte) []byte { return append(b, "now"...) },
 		Log: slog.New(slog.DiscardHandler), Metrics: m, Memory: NewBudget(256 << 20), MaxBody: maxBody, MaxConnections: 100, BodyRate: 1 << 20,
@@ -257,9 +261,7 @@ func start(t testing.TB, maxBody int, serve func(*Request) Reply) (*Server, stri
 func listen(t testing.TB, serve func(net.Listener) error, stop func()) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	done := make(chan struct{})
 	go func() { defer close(done); _ = serve(l) }()
 	t.Cleanup(func() { stop(); <-done })
@@ -287,9 +289,7 @@ func twoServers(t testing.TB) (quick, plain string) {
 func exchange(t testing.TB, address string, in []byte, pieces int) string {
 	t.Helper()
 	c, err := net.Dial("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer c.Close()
 	sent := make(chan struct{})
 	go func() { // ends when all is sent or the server closes the connection
@@ -390,9 +390,7 @@ func TestPlainRequestsStayBelowHTTP(t *testing.T) {
 			t.Fatal(err)
 		}
 		resp, err := http.ReadResponse(r, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if _, err := io.Copy(io.Discard, resp.Body); err != nil || resp.StatusCode != 200 {
 			t.Fatalf("%d: %d, %v", i, resp.StatusCode, err)
 		}
@@ -460,9 +458,7 @@ func TestShutdownFinishesAnswers(t *testing.T) {
 func dial(t testing.TB, address string) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -486,9 +482,7 @@ func BenchmarkQuickPath(b *testing.B) {
 			for b.Loop() {
 				_, _ = c.Write(request) // if this fails, the read fails too
 				answer, err := http.ReadResponse(answers, nil)
-				if err != nil {
-					b.Fatal(err)
-				}
+				must(b, err)
 				answer.Body.Close()
 			}
 		})

@@ -73,13 +73,10 @@ func (a *arrivals) add(n int64) {
 // Then it stops the readers.
 func (a *arrivals) finish(want int64) {
 	const limit = 5 * time.Second
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
 	for expired := false; !expired && a.count.Load() < want; {
 		select {
 		case <-a.changed:
-			timer.Reset(limit)
-		case <-timer.C:
+		case <-time.After(limit):
 			expired = true
 		}
 	}

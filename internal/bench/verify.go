@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -57,11 +58,7 @@ func (p *puts) verify(ctx context.Context) (*Verified, error) {
 	c := &verifier{puts: p}
 	for _, w := range p.writers {
 		c.found = append(c.found, make([]bool, len(w.acks)))
-		last := make([]int64, p.Keys)
-		for i := range last {
-			last[i] = -1
-		}
-		c.last = append(c.last, last)
+		c.last = append(c.last, slices.Repeat([]int64{-1}, p.Keys))
 		c.v.NotRising += int64(len(w.bad))
 		c.v.Examples = append(c.v.Examples, w.bad...)
 		for _, ack := range w.acks {

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 )
@@ -21,13 +21,9 @@ func TestProcess(t *testing.T) {
 	s := NewSpawner()
 	defer s.Close()
 	ended := make(chan *Process, 1)
-	var serving bool
-	var mu sync.Mutex
+	var probes atomic.Int32
 	probe := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		mu.Lock()
-		defer mu.Unlock()
-		if !serving { // the first probe fails, the second one succeeds
-			serving = true
+		if probes.Add(1) == 1 { // the first probe fails, the second one succeeds
 			http.Error(w, "not yet", http.StatusServiceUnavailable)
 		}
 	}))

@@ -13,33 +13,22 @@ import (
 
 // fence changes the view's metadata as if the controller had fenced the node.
 func fence(v *health.View, node int) {
-	id := fmt.Sprintf("node-%d", node)
 	v.Meta.Brokers[node-1].State = pb.BrokerState_BROKER_STATE_FENCED
 	v.Meta.Brokers[node-1].Reason = "no beat for 600 ms"
 	for _, s := range v.Meta.ByID[1].Shards {
-		var rest []uint64
-		for _, r := range s.Replicas {
-			for _, m := range s.InSync {
-				if m == r.Id && r.NodeId != id {
-					rest = append(rest, m)
-				}
-			}
-		}
-		led := false
-		for _, r := range s.Replicas {
-			led = led || r.NodeId == id && r.Id == s.Leader
-		}
+		own := s.Replicas[node-1].Id // replica i is on broker i
+		rest := slices.DeleteFunc(slices.Clone(s.InSync), func(m uint64) bool { return m == own })
 		if len(rest) >= int(s.MinInSync) {
 			s.InSync = rest
 		}
-		if led {
-			s.Leader = 0
-			for _, m := range rest {
-				for _, r := range s.Replicas {
-					if r.Id == m && v.Meta.Brokers[r.NodeId[5]-'1'].State == pb.BrokerState_BROKER_STATE_LIVE && s.Leader == 0 {
-						s.Leader = m
-					}
-				}
+		if s.Leader != own {
+			continue
+		}
+		s.Leader = 0
+		for i, r := range s.Replicas {
+			if slices.Contains(rest, r.Id) && v.Meta.Brokers[i].State == pb.BrokerState_BROKER_STATE_LIVE {
+				s.Leader = r.Id
+				break
 			}
 		}
 	}
@@ -247,16 +236,11 @@ func TestFindings(t *testing.T) {
 			v := healthtest.ThreeNodes(6)
 			c.change(v)
 			h := health.Examine(v)
-			ok := len(h.Findings) == len(c.want)
-			for i, want := range c.want {
-				if !ok {
-					break
-				}
+			ok := slices.EqualFunc(h.Findings, c.want, func(f health.Finding, want string) bool {
 				severity, rest, _ := strings.Cut(want, ": ")
 				what, do, _ := strings.Cut(rest, "|")
-				f := h.Findings[i]
-				ok = string(f.Severity) == severity && strings.Contains(f.What, what) && strings.Contains(f.Do, do)
-			}
+				return string(f.Severity) == severity && strings.Contains(f.What, what) && strings.Contains(f.Do, do)
+			})
 			if !ok || h.Shards != c.counts {
 				for _, f := range h.Findings {
 					t.Logf("%s: %s|%s", f.Severity, f.What, f.Do)

@@ -144,10 +144,7 @@ func (p *Put) read(ctx context.Context, in io.Reader) error {
 			}
 			p.add(func(n *putCounts) { n.read++ })
 			if len(line) > MaxRecord {
-				p.add(func(n *putCounts) {
-					n.failed++
-					n.lastErr = fmt.Errorf("a line of %s bytes is longer than a record may be", text.Count(len(line)))
-				})
+				p.fail(1, fmt.Errorf("a line of %s bytes is longer than a record may be", text.Count(len(line))))
 				continue
 			}
 			key := p.Key(line)
@@ -166,11 +163,11 @@ func readLines(in io.Reader, yield func([]byte) bool) error {
 	r := bufio.NewReaderSize(in, 256<<10)
 	for {
 		line, err := r.ReadBytes('\n')
-		if err != nil && (!errors.Is(err, io.EOF) || len(line) == 0) {
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
+		if err != nil && !errors.Is(err, io.EOF) {
 			return fmt.Errorf("reading stdin: %w", err)
+		}
+		if len(line) == 0 {
+			return nil
 		}
 		line = bytes.TrimSuffix(line, []byte("\n"))
 		line = bytes.TrimSuffix(line, []byte("\r"))
@@ -265,12 +262,9 @@ func (p *Put) failedOf(batch []types.PutRecordsRequestEntry, results []types.Put
 		return nil, err
 	}
 	var put putCounts
-	var broken map[string]bool // keys with a failed record
+	broken := map[string]bool{} // keys with a failed record
 	for i := range batch {
 		if code := aws.ToString(results[i].ErrorCode); code != "" {
-			if broken == nil {
-				broken = map[string]bool{}
-			}
 			broken[*batch[i].PartitionKey] = true
 			failed = append(failed, batch[i])
 			err = fmt.Errorf("%s: %s", code, aws.ToString(results[i].ErrorMessage))

@@ -52,7 +52,6 @@ type Tail struct {
 
 	mu      sync.Mutex // guards the fields below
 	out     *bufio.Writer
-	line    []byte
 	printed int64
 	shards  map[string]*tailShard
 	stop    context.CancelCauseFunc
@@ -283,10 +282,7 @@ func (t *Tail) print(id string, records []types.Record) error {
 			break
 		}
 		t.printed++
-		if err := t.appendLocked(id, &records[i]); err != nil {
-			return err
-		}
-		if _, err := t.out.Write(t.line); err != nil {
+		if err := t.printLocked(id, &records[i]); err != nil {
 			return err
 		}
 	}
@@ -299,25 +295,19 @@ func (t *Tail) print(id string, records []types.Record) error {
 	return nil
 }
 
-func (t *Tail) appendLocked(id string, r *types.Record) error {
+func (t *Tail) printLocked(id string, r *types.Record) error {
 	if !t.JSON {
-		t.line = append(append(t.line[:0], r.Data...), '\n')
-		return nil
+		_, _ = t.out.Write(r.Data) // if this fails, WriteByte fails too
+		return t.out.WriteByte('\n')
 	}
 	j := tailRecord{
 		PartitionKey: aws.ToString(r.PartitionKey), SequenceNumber: aws.ToString(r.SequenceNumber),
 		ShardID: id, Arrival: aws.ToTime(r.ApproximateArrivalTimestamp).UTC(),
 	}
 	if utf8.Valid(r.Data) {
-		text := string(r.Data)
-		j.Data = &text
+		j.Data = new(string(r.Data))
 	} else {
 		j.DataBase64 = r.Data
 	}
-	line, err := json.Marshal(j)
-	if err != nil {
-		return err
-	}
-	t.line = append(append(t.line[:0], line...), '\n')
-	return nil
+	return json.NewEncoder(t.out).Encode(j)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 )
 
 // EventClient opens event streams: over HTTP/1.1 with one connection each, or over
@@ -42,16 +43,9 @@ type Events struct {
 // stream ends with ctx. If the endpoint refuses, the error has its status and code.
 func (c *EventClient) Subscribe(ctx context.Context, body []byte) (*Events, error) {
 	const op = "SubscribeToShard"
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, c.target.url.String(), bytes.NewReader(body))
+	r, err := c.target.httpRequest(ctx, op, body)
 	if err != nil {
 		return nil, err
-	}
-	r.Header.Set("Content-Type", contentType)
-	r.Header.Set("X-Amz-Target", "Kinesis_20131202."+op)
-	if c.target.credentials != nil {
-		if err := c.target.sign(ctx, r, body); err != nil {
-			return nil, err
-		}
 	}
 	resp, err := c.http.Do(r)
 	if err != nil {
@@ -82,11 +76,8 @@ func (e *Events) Next() ([]byte, error) {
 		if total < 16 || total > maxEvent || headers > total-16 {
 			return nil, fmt.Errorf("an event frame of %d bytes with %d bytes of headers", total, headers)
 		}
-		if n := int(total) - len(prelude); n > cap(e.buf) {
-			e.buf = make([]byte, n)
-		} else {
-			e.buf = e.buf[:n]
-		}
+		n := int(total) - len(prelude)
+		e.buf = slices.Grow(e.buf[:0], n)[:n]
 		if _, err := io.ReadFull(e.r, e.buf); err != nil {
 			return nil, io.ErrUnexpectedEOF
 		}

@@ -9,6 +9,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -89,10 +90,7 @@ func (t *Target) NewRequest(op string, body []byte) *Request {
 const contentType = "application/x-amz-json-1.1"
 
 func (t *Target) appendHeader(dst []byte, op string, bodyLen int) []byte {
-	path := t.url.EscapedPath()
-	if path == "" {
-		path = "/"
-	}
+	path := cmp.Or(t.url.EscapedPath(), "/")
 	dst = append(dst, "POST "+path+" HTTP/1.1\r\nHost: "+t.url.Host+"\r\nContent-Type: "+contentType+
 		"\r\nX-Amz-Target: Kinesis_20131202."+op+"\r\nContent-Length: "...)
 	dst = strconv.AppendInt(dst, int64(bodyLen), 10)
@@ -101,13 +99,8 @@ func (t *Target) appendHeader(dst []byte, op string, bodyLen int) []byte {
 
 // signedHeader returns the complete header for a body, signed now.
 func (t *Target) signedHeader(ctx context.Context, op string, body []byte) ([]byte, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url.String(), bytes.NewReader(body))
+	r, err := t.httpRequest(ctx, op, body)
 	if err != nil {
-		return nil, err
-	}
-	r.Header.Set("Content-Type", contentType)
-	r.Header.Set("X-Amz-Target", "Kinesis_20131202."+op)
-	if err := t.sign(ctx, r, body); err != nil {
 		return nil, err
 	}
 	header := t.appendHeader(nil, op, len(body))
@@ -119,11 +112,21 @@ func (t *Target) signedHeader(ctx context.Context, op string, body []byte) ([]by
 	return append(header, "\r\n"...), nil
 }
 
-func (t *Target) sign(ctx context.Context, r *http.Request, body []byte) error {
+// httpRequest returns a request for net/http. It signs the request if the target has credentials.
+func (t *Target) httpRequest(ctx context.Context, op string, body []byte) (*http.Request, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url.String(), bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Content-Type", contentType)
+	r.Header.Set("X-Amz-Target", "Kinesis_20131202."+op)
+	if t.credentials == nil {
+		return r, nil
+	}
 	credentials, err := t.credentials.Retrieve(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	sum := sha256.Sum256(body)
-	return v4.NewSigner().SignHTTP(ctx, credentials, r, hex.EncodeToString(sum[:]), "kinesis", t.region, time.Now())
+	return r, v4.NewSigner().SignHTTP(ctx, credentials, r, hex.EncodeToString(sum[:]), "kinesis", t.region, time.Now())
 }

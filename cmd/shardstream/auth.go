@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"shardstream/gateway/credentials"
+	"shardstream/internal/wait"
 )
 
 type authFlags struct {
@@ -88,15 +89,8 @@ func (f *credentialsFile) load() error {
 }
 
 func (f *credentialsFile) watch(ctx context.Context, every time.Duration) {
-	ticker := time.NewTicker(every)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			f.reload()
-		}
+	for wait.For(ctx, every) == nil {
+		f.reload()
 	}
 }
 

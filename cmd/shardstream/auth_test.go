@@ -16,48 +16,31 @@ import (
 // mistake is logged once and leaves the previous content in use.
 func TestCredentialsFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys.yaml")
-	write := func(text string) {
-		t.Helper()
-		// Kubernetes and many editors replace a file in this way.
-		if err := os.WriteFile(path+"~", []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Rename(path+"~", path); err != nil {
-			t.Fatal(err)
-		}
-	}
 	var log output
 	flags := authFlags{Auth: "sigv4", Credentials: path}
-	write("keys: [{access-key: A, secret-key: s}]")
+	writeFile(t, path, "keys: [{access-key: A, secret-key: s}]")
 	f, err := flags.open(slog.New(slog.NewTextHandler(&log, nil)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	ctx, stop := context.WithCancel(t.Context())
 	var watching sync.WaitGroup
 	watching.Go(func() { f.watch(ctx, time.Millisecond) })
 	until := func(ok func() bool) {
 		for !ok() {
-			if t.Context().Err() != nil {
-				t.Fatal(t.Context().Err())
-			}
 			runtime.Gosched()
 		}
 	}
 	has := func(key string) bool { return f.current.Load().Find([]byte(key)) != nil }
 
-	write("keys: [{access-key: B, secret-key: s}]")
+	writeFile(t, path, "keys: [{access-key: B, secret-key: s}]")
 	until(func() bool { return has("B") && !has("A") })
-	write("keys: [{access-key: C}]")
+	writeFile(t, path, "keys: [{access-key: C}]")
 	until(func() bool { return strings.Contains(log.String(), "secret-key of C is missing") })
-	if err := os.Remove(path); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(path))
 	until(func() bool { return strings.Contains(log.String(), "no such file") })
 	if !has("B") {
 		t.Error("the previous content is not in use any more")
 	}
-	write("keys: [{access-key: D, secret-key: s}]")
+	writeFile(t, path, "keys: [{access-key: D, secret-key: s}]")
 	until(func() bool { return has("D") })
 	stop()
 	watching.Wait()
@@ -71,12 +54,8 @@ func TestCredentialsFile(t *testing.T) {
 
 func TestReadableSecrets(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys.yaml")
-	if err := os.WriteFile(path, []byte("keys: []"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Chmod(path, 0o644); err != nil { // Chmod ignores the umask
-		t.Fatal(err)
-	}
+	writeFile(t, path, "keys: []")
+	must(t, os.Chmod(path, 0o644)) // Chmod ignores the umask
 	var log output
 	flags := authFlags{Auth: "sigv4", Credentials: path}
 	if _, err := flags.open(slog.New(slog.NewTextHandler(&log, nil))); err != nil || !strings.Contains(log.String(), "chmod o-r") {
@@ -86,9 +65,7 @@ func TestReadableSecrets(t *testing.T) {
 
 func TestNoWarningWithAuthentication(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys.yaml")
-	if err := os.WriteFile(path, []byte("keys: []"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, path, "keys: []")
 	d := startCommand(t, "dev", "--ephemeral", "--listen", ":0", "--grpc-listen", "127.0.0.1:0", "--auth", "sigv4", "--credentials", path)
 	endpoint := d.printed(`endpoint: (\S+)`)
 	d.printed(`Ctrl-C`)

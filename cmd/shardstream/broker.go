@@ -1,12 +1,10 @@
 package main
 
 import (
-	"context"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -63,14 +61,12 @@ Then:
 For a cluster on this machine, to try out: shardstream playground`
 }
 
-func (c *brokerCmd) Run(e *env) error { return c.run(e.ctx, e.stdout, e.log) }
-
-// run serves until ctx ends or the node fails. It opens the ports first, so that a wrong
+// Run serves until e.ctx ends or the node fails. It opens the ports first, so that a wrong
 // address fails before anything runs. The admin port is next, because /readyz reports what
 // the node waits for while it looks for its cluster. The broker and its gateway follow.
 // They stop in the reverse order.
-func (c *brokerCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger) (err error) {
-	cfg, err := c.config(logger)
+func (c *brokerCmd) Run(e *env) (err error) {
+	cfg, err := c.config(e.log)
 	if err != nil {
 		return usageError{err}
 	}
@@ -88,7 +84,7 @@ func (c *brokerCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger)
 	ready.set(errors.New("starting: reading the disk and finding the cluster"))
 	metrics := newMetrics()
 	cfg.Registerer = metrics
-	a, err := openAdmin(c.HTTPListen, metrics, ready.get, logger)
+	a, err := openAdmin(c.HTTPListen, metrics, ready.get, e.log)
 	if err != nil {
 		return err
 	}
@@ -108,19 +104,19 @@ func (c *brokerCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger)
 			flag: "--gateway-listen", listen: c.GatewayListen, shutdownTimeout: c.ShutdownTimeout,
 			brokers: []string{reachable(cfg.GRPCListener.Addr().String())},
 		}
-		if p.tls, err = c.tlsFlags.config(logger); err != nil {
+		if p.tls, err = c.tlsFlags.config(e.log); err != nil {
 			return err
 		}
-		if err := p.open(ctx, &c.gatewayFlags, logger); err != nil {
+		if err := p.open(e.ctx, &c.gatewayFlags, e.log); err != nil {
 			return err
 		}
 		defer p.close() // matters only if the broker does not start
 	}
 
-	fmt.Fprintf(out, "grpc:     %s\n", cfg.GRPCListener.Addr())
-	node, err := broker.Open(ctx, cfg)
+	fmt.Fprintf(e.stdout, "grpc:     %s\n", cfg.GRPCListener.Addr())
+	node, err := broker.Open(e.ctx, cfg)
 	if err != nil {
-		if ctx.Err() != nil {
+		if e.ctx.Err() != nil {
 			return nil // asked to stop during the start
 		}
 		return err
@@ -128,19 +124,19 @@ func (c *brokerCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger)
 	defer func() { err = errors.Join(err, within(c.ShutdownTimeout, node.Close)) }()
 	opened.Store(node)
 	ready.set(nil)
-	fmt.Fprintf(out, "node:     %s\n", node.NodeID())
+	fmt.Fprintf(e.stdout, "node:     %s\n", node.NodeID())
 	if p != nil {
 		defer func() { err = errors.Join(err, p.close()) }()
 		if err := p.start(node, metrics); err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "endpoint: %s\n", p.endpoint())
+		fmt.Fprintf(e.stdout, "endpoint: %s\n", p.endpoint())
 	}
-	if err := serve(ctx, p, node, func() { fmt.Fprintln(out, "ready") }); err != nil {
+	if err := serve(e.ctx, p, node, func() { fmt.Fprintln(e.stdout, "ready") }); err != nil {
 		return err
 	}
 	ready.set(errors.New("stopping"))
-	fmt.Fprintln(out, "stopping: handing over and finishing the requests in flight")
+	fmt.Fprintln(e.stdout, "stopping: handing over and finishing the requests in flight")
 	return nil
 }
 

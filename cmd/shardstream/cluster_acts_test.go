@@ -87,9 +87,7 @@ func TestRecoverWarnsOfMissingRecords(t *testing.T) {
 		v.Meta.ByID[1].Shards[0].MinInSync = floor
 		damage := map[string][]*pb.Damage{"node-3": {{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: 3}, Start: 10, End: 14}}}
 		var out strings.Builder
-		if err := printLosses(&out, &clusterRecovery{Shards: health.Losses(v, damage, nil)}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, printLosses(&out, &clusterRecovery{Shards: health.Losses(v, damage, nil)}))
 		if got := strings.Contains(out.String(), "accept no puts. Split it"); got != warns {
 			t.Errorf("floor %d:\n%s", floor, out.String())
 		}

@@ -1,12 +1,12 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -79,9 +79,7 @@ func serveView(t *testing.T, v *health.View) map[string]*fakeBroker {
 	fakes := make(map[string]*fakeBroker)
 	for _, b := range v.Meta.Brokers {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		b.GrpcAddress = l.Addr().String()
 		if v.Nodes[b.NodeId].Status == nil {
 			l.Close()
@@ -91,15 +89,10 @@ func serveView(t *testing.T, v *health.View) map[string]*fakeBroker {
 		fakes[b.NodeId] = f
 		server := grpc.NewServer()
 		pb.RegisterClusterServer(server, f)
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			_ = server.Serve(l) // ends with Stop
-		}()
-		t.Cleanup(func() {
-			server.Stop()
-			<-done
-		})
+		var serving sync.WaitGroup
+		serving.Go(func() { _ = server.Serve(l) }) // ends with Stop
+		t.Cleanup(serving.Wait)
+		t.Cleanup(server.Stop)
 	}
 	return fakes
 }
@@ -189,32 +182,15 @@ func TestAddressOfAnotherNode(t *testing.T) {
 }
 
 func TestWatchEndsWithItsContext(t *testing.T) {
-	v := healthtest.ThreeNodes(1)
-	fakes := serveView(t, v)
-	ctx, cancel := context.WithCancel(t.Context())
-	looks := make(chan struct{}, 100)
-	out := writerFunc(func(p []byte) (int, error) {
-		if bytes.Contains(p, []byte(`"healthy":true`)) {
-			looks <- struct{}{}
-		}
-		return len(p), nil
-	})
-	done := make(chan int)
-	go func() {
-		done <- run(ctx, []string{"cluster", "status", "--watch", "--json", "--interval", "1ms", "--broker", fakes["node-1"].address}, strings.NewReader(""), out, out)
-	}()
-	for range 3 {
-		<-looks
-	}
-	cancel()
-	if code := <-done; code != exitOK {
-		t.Errorf("status %d", code)
+	at := serveView(t, healthtest.ThreeNodes(1))["node-1"]
+	watch := startCommand(t, "cluster", "status", "--watch", "--json", "--interval", "1ms", "--broker", at.address)
+	watch.printed(`(?s)("healthy":true.*){3}`)
+	watch.stop()
+	<-watch.ended
+	if watch.status != exitOK {
+		t.Errorf("status %d", watch.status)
 	}
 }
-
-type writerFunc func([]byte) (int, error)
-
-func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 func TestClusterMembers(t *testing.T) {
 	v := healthtest.ThreeNodes(0)
@@ -264,20 +240,20 @@ func TestStreamListAndDescribe(t *testing.T) {
 		Followers: []*pb.FollowerStatus{{ReplicaId: 2, DurableEnd: 17}, {ReplicaId: 3, NodeId: "node-3", DurableEnd: 8, CatchingUp: true, RemainingBytes: 3 << 20, TotalBytes: 9 << 20}},
 	}}
 	fakes := serveView(t, v)
-	broker := []string{"--broker", fakes["node-1"].address}
+	broker := "--broker=" + fakes["node-1"].address
 
-	code, out, errs := runCLI(t, "", append([]string{"stream", "list"}, broker...)...)
+	code, out, errs := runCLI(t, "", "stream", "list", broker)
 	lines := strings.Split(out, "\n")
 	if code != exitOK || errs != "" || len(lines) != 4 || !strings.HasPrefix(lines[1], "a-first  CREATING") || !strings.HasPrefix(lines[2], "orders   ACTIVE    3            3           1        24h") {
 		t.Errorf("status %d, stderr %q:\n%s", code, errs, out)
 	}
-	code, out, errs = runCLI(t, "", append([]string{"stream", "describe", "orders"}, broker...)...)
+	code, out, errs = runCLI(t, "", "stream", "describe", "orders", broker)
 	for _, want := range []string{"stream orders (id 1): ACTIVE, 3 of 3 shards open", "node-3 (3.0 MiB left)  5      17  20", "OFFLINE", "node-2   1"} {
 		if code != exitOK || errs != "" || !strings.Contains(out, want) {
 			t.Errorf("status %d, stderr %q, want %q in:\n%s", code, errs, want, out)
 		}
 	}
-	code, out, errs = runCLI(t, "", append([]string{"stream", "describe", "orders", "--json"}, broker...)...)
+	code, out, errs = runCLI(t, "", "stream", "describe", "orders", "--json", broker)
 	var report struct {
 		streamRow
 		ShardList []shardRow
@@ -292,7 +268,7 @@ func TestStreamListAndDescribe(t *testing.T) {
 	if s := report.ShardList[2]; s.Leader != "" || s.HW != nil || s.HashRange != [2]string{"0", "18446744073709551616"} {
 		t.Errorf("%+v", s)
 	}
-	code, _, errs = runCLI(t, "", append([]string{"stream", "describe", "none"}, broker...)...)
+	code, _, errs = runCLI(t, "", "stream", "describe", "none", broker)
 	if code != exitFailure || !strings.Contains(errs, "there is no stream none") {
 		t.Errorf("status %d, stderr %q", code, errs)
 	}

@@ -2,11 +2,9 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -84,17 +82,15 @@ func parseSeeds(args []string) ([]seed, error) {
 	return seeds, nil
 }
 
-func (c *devCmd) Run(e *env) error { return c.run(e.ctx, e.stdout, e.log) }
-
-// run serves until ctx ends or the node fails. It opens the ports first, so that a wrong
+// Run serves until e.ctx ends or the node fails. It opens the ports first, so that a wrong
 // address fails before anything runs. Then it starts the broker, creates the streams of
 // --stream, and starts the gateway. It stops them in the reverse order.
-func (c *devCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger) (err error) {
+func (c *devCmd) Run(e *env) (err error) {
 	seeds, err := parseSeeds(c.Stream)
 	if err != nil {
 		return usageError{err}
 	}
-	cfg, err := c.storageFlags.config(logger)
+	cfg, err := c.storageFlags.config(e.log)
 	if err != nil {
 		return usageError{err}
 	}
@@ -120,7 +116,7 @@ func (c *devCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger) (e
 			return fmt.Errorf("can't set up TLS: %w", err)
 		}
 	}
-	if err := p.open(ctx, &c.gatewayFlags, logger); err != nil {
+	if err := p.open(e.ctx, &c.gatewayFlags, e.log); err != nil {
 		return err
 	}
 	defer p.close() // matters only if the broker does not start
@@ -128,13 +124,13 @@ func (c *devCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger) (e
 	metrics := newMetrics()
 	cfg.DataDir, cfg.NodeID, cfg.Lone, cfg.GRPCListener = c.DataDir, stream.NodeID(c.NodeID), true, grpcListener
 	cfg.JournalBudget, cfg.DiskReserve, cfg.Registerer = c.JournalBudget, c.DiskReserve, metrics
-	node, err := broker.Open(ctx, cfg)
+	node, err := broker.Open(e.ctx, cfg)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, within(c.ShutdownTimeout, node.Close)) }()
 	for _, s := range seeds {
-		if err := node.EnsureStream(ctx, s.name, s.shards); err != nil {
+		if err := node.EnsureStream(e.ctx, s.name, s.shards); err != nil {
 			return fmt.Errorf("can't create stream %s: %w", s.name, err)
 		}
 	}
@@ -144,13 +140,13 @@ func (c *devCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger) (e
 	if err := p.start(node, metrics); err != nil {
 		return err
 	}
-	if a, err = openAdmin(c.HTTPListen, metrics, p.gateway.Unready, logger); err != nil {
+	if a, err = openAdmin(c.HTTPListen, metrics, p.gateway.Unready, e.log); err != nil {
 		return err
 	}
-	if err := serve(ctx, p, node, func() { c.banner(out, p.endpoint(), grpcListener.Addr(), certificate, node.NodeID()) }); err != nil {
+	if err := serve(e.ctx, p, node, func() { c.banner(e.stdout, p.endpoint(), grpcListener.Addr(), certificate, node.NodeID()) }); err != nil {
 		return err
 	}
-	fmt.Fprintln(out, "stopping: finishing the requests in flight")
+	fmt.Fprintln(e.stdout, "stopping: finishing the requests in flight")
 	return nil
 }
 

@@ -1,11 +1,8 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"time"
 )
 
@@ -32,16 +29,14 @@ Examples:
   shardstream gateway --brokers brokers.example.org:7070 --auth sigv4 --credentials /etc/shardstream/keys.yaml`
 }
 
-func (c *gatewayCmd) Run(e *env) error { return c.run(e.ctx, e.stdout, e.log) }
-
-// run serves until ctx ends. A request that arrives before the gateway knows the cluster
+// Run serves until e.ctx ends. A request that arrives before the gateway knows the cluster
 // waits. The admin port closes last, so that /readyz reports the shutdown.
-func (c *gatewayCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger) (err error) {
+func (c *gatewayCmd) Run(e *env) (err error) {
 	p := &kinesisPort{flag: "--listen", listen: c.Listen, brokers: c.Brokers, shutdownTimeout: c.ShutdownTimeout}
-	if p.tls, err = c.tlsFlags.config(logger); err != nil {
+	if p.tls, err = c.tlsFlags.config(e.log); err != nil {
 		return err
 	}
-	if err := p.open(ctx, &c.gatewayFlags, logger); err != nil {
+	if err := p.open(e.ctx, &c.gatewayFlags, e.log); err != nil {
 		return err
 	}
 	var a *admin
@@ -51,16 +46,16 @@ func (c *gatewayCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger
 	if err := p.start(nil, metrics); err != nil {
 		return err
 	}
-	if a, err = openAdmin(c.HTTPListen, metrics, p.gateway.Unready, logger); err != nil {
+	if a, err = openAdmin(c.HTTPListen, metrics, p.gateway.Unready, e.log); err != nil {
 		return err
 	}
 	if a != nil {
-		fmt.Fprintf(out, "admin:    http://%s/metrics\n", a.address)
+		fmt.Fprintf(e.stdout, "admin:    http://%s/metrics\n", a.address)
 	}
-	fmt.Fprintf(out, "endpoint: %s\n", p.endpoint())
-	if err := serve(ctx, p, nil, func() { fmt.Fprintln(out, "ready") }); err != nil {
+	fmt.Fprintf(e.stdout, "endpoint: %s\n", p.endpoint())
+	if err := serve(e.ctx, p, nil, func() { fmt.Fprintln(e.stdout, "ready") }); err != nil {
 		return err
 	}
-	fmt.Fprintln(out, "stopping: finishing the requests in flight")
+	fmt.Fprintln(e.stdout, "stopping: finishing the requests in flight")
 	return nil
 }

@@ -62,18 +62,14 @@ func startCommand(t *testing.T, args ...string) *started {
 func (s *started) printed(expression string) string {
 	s.t.Helper()
 	re := regexp.MustCompile(expression)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
 	for {
 		if found := re.FindStringSubmatch(s.out.String() + s.err.String()); found != nil {
 			return found[len(found)-1]
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(time.Millisecond):
 		case <-s.ended:
 			s.t.Fatalf("ended with %d before it printed %q\n%s%s", s.status, expression, s.out.String(), s.err.String())
-		case <-s.t.Context().Done():
-			s.t.Fatalf("has not printed %q\n%s%s", expression, s.out.String(), s.err.String())
 		}
 	}
 }
@@ -81,34 +77,24 @@ func (s *started) printed(expression string) string {
 func statusOf(t *testing.T, url string) (int, string) {
 	t.Helper()
 	resp, err := http.Get(url)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return resp.StatusCode, string(body)
 }
 
 func callKinesis(t *testing.T, endpoint, op, body string) (int, string) {
 	t.Helper()
 	r, err := http.NewRequest(http.MethodPost, endpoint, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r.Header.Set("X-Amz-Target", "Kinesis_20131202."+op)
 	r.Header.Set("Content-Type", "application/x-amz-json-1.1")
 	resp, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer resp.Body.Close()
 	got, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return resp.StatusCode, string(got)
 }
 
@@ -116,9 +102,7 @@ func callKinesis(t *testing.T, endpoint, op, body string) (int, string) {
 // and serves the broker's streams.
 func TestGatewayCommand(t *testing.T) {
 	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	grpc := free.Addr().String()
 	free.Close()
 	g := startCommand(t, "gateway", "--brokers", grpc, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--transition-delay", "0")
@@ -155,9 +139,7 @@ func TestGatewayCommand(t *testing.T) {
 
 func TestWrongGatewayFlags(t *testing.T) {
 	empty := filepath.Join(t.TempDir(), "empty")
-	if err := os.WriteFile(empty, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(empty, nil, 0o600))
 	for _, c := range []struct {
 		args   []string
 		status int
@@ -174,10 +156,9 @@ func TestWrongGatewayFlags(t *testing.T) {
 		{[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", empty}, exitUsage, "--credentials " + empty + ": there is no list \"keys\""},
 		{[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", "no/such"}, exitUsage, "--credentials no/such: no such file"},
 	} {
-		var out, errs output
-		status := run(t.Context(), append([]string{"gateway", "--listen", "127.0.0.1:0", "--http-listen", ""}, c.args...), strings.NewReader(""), &out, &errs)
-		if status != c.status || !strings.Contains(errs.String(), c.text) || strings.Count(errs.String(), "\n") != 1 {
-			t.Errorf("%q: %d %s", c.args, status, errs.String())
+		status, _, errs := runCLI(t, "", append([]string{"gateway", "--listen", "127.0.0.1:0", "--http-listen", ""}, c.args...)...)
+		if status != c.status || !strings.Contains(errs, c.text) || strings.Count(errs, "\n") != 1 {
+			t.Errorf("%q: %d %s", c.args, status, errs)
 		}
 	}
 }
@@ -196,41 +177,29 @@ func TestRenewedCertificate(t *testing.T) {
 	write := func(both bool) []byte {
 		t.Helper()
 		cert, key, err := newCertificate("x")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		versions++
 		when := time.Unix(int64(1e9+versions), 0)
 		if both {
-			if err := os.WriteFile(keyPath, key, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.WriteFile(keyPath, key, 0o600))
 		}
-		if err := os.WriteFile(certPath, cert, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(certPath, cert, 0o600))
 		for _, p := range []string{certPath, keyPath} {
-			if err := os.Chtimes(p, when, when); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.Chtimes(p, when, when))
 		}
 		return cert
 	}
 	write(true)
 	var log output
 	r := &reloader{certPath: certPath, keyPath: keyPath, logger: slog.New(slog.NewTextHandler(&log, nil))}
-	if err := r.load(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.load())
 	serial := func() string {
 		t.Helper()
 		r.mu.Lock()
 		r.lastLook = time.Time{} // makes the next check due
 		r.mu.Unlock()
 		c, err := r.certificate(&tls.ClientHelloInfo{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return fmt.Sprint(c.Leaf.SerialNumber)
 	}
 	first := serial()
@@ -242,9 +211,7 @@ func TestRenewedCertificate(t *testing.T) {
 	if serial() == first {
 		t.Error("the new certificate is not in use")
 	}
-	if err := os.Remove(certPath); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(certPath))
 	if serial() == first {
 		t.Error("the first certificate is in use again")
 	}

@@ -41,9 +41,7 @@ func TestKeyring(t *testing.T) {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
 	before, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	refused("exists already", "init", path)
 	refused("has no key alias/none", "rotate", path, "alias/none")
 	refused("no such file", "list", path+"x")

@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/alecthomas/kong"
@@ -140,10 +141,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 }
 
 func failUsage(stderr io.Writer, err error, path string) int {
-	name := "shardstream"
-	if path != "" {
-		name += " " + path
-	}
+	name := strings.TrimSpace("shardstream " + path)
 	fmt.Fprintf(stderr, "%s: %v (see '%s --help')\n", name, err, name)
 	return exitUsage
 }
@@ -158,14 +156,10 @@ func selectedPath(err error) string {
 
 // commandPath returns a command's full name, such as "log verify".
 func commandPath(n *kong.Node) string {
-	path := ""
-	for ; n != nil && n.Type == kong.CommandNode; n = n.Parent {
-		if path != "" {
-			path = " " + path
-		}
-		path = n.Name + path
+	if n == nil || n.Type != kong.CommandNode {
+		return ""
 	}
-	return path
+	return strings.TrimSpace(commandPath(n.Parent) + " " + n.Name)
 }
 
 // newLogger returns the process's logger. The parser has checked format and level.

@@ -9,6 +9,21 @@ import (
 	"testing"
 )
 
+// must ends the test if err is not nil.
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// writeFile replaces a file by a rename, as Kubernetes and many editors do.
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	must(t, os.WriteFile(path+"~", []byte(text), 0o600))
+	must(t, os.Rename(path+"~", path))
+}
+
 func runCLI(t *testing.T, stdin string, args ...string) (status int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
@@ -87,28 +102,15 @@ func TestHelpHasExamples(t *testing.T) {
 // names the value that took precedence.
 func TestFlagOverEnvironmentOverFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yaml")
-	write := func(text string) {
-		t.Helper()
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	from := func(args ...string) string {
-		t.Helper()
-		_, _, stderr := runCLI(t, "", append([]string{"tail", "s"}, args...)...)
-		_, value, _ := strings.Cut(stderr, "--from ")
-		value, _, _ = strings.Cut(value, ":")
-		return value
-	}
 	expect := func(want string, args ...string) {
 		t.Helper()
-		if got := from(args...); got != want {
-			t.Errorf("--from is %q, want %q", got, want)
+		if _, _, stderr := runCLI(t, "", append([]string{"tail", "s"}, args...)...); !strings.Contains(stderr, "--from "+want+":") {
+			t.Errorf("%q, want --from %s", stderr, want)
 		}
 	}
-	write("from: in-file\n")
+	writeFile(t, file, "from: in-file\n")
 	expect("in-file", "--config", file)
-	write("from: in-file\ntail:\n  from: in-section\n")
+	writeFile(t, file, "from: in-file\ntail:\n  from: in-section\n")
 	expect("in-section", "--config", file)
 	t.Setenv("SHARDSTREAM_CONFIG", file)
 	expect("in-section")
@@ -128,9 +130,7 @@ func TestWrongConfigFile(t *testing.T) {
 		{"from: [\n", "yaml:"},
 		{"- a\n- b\n", "yaml:"},
 	} {
-		if err := os.WriteFile(file, []byte(c.text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		writeFile(t, file, c.text)
 		status, _, stderr := runCLI(t, "", "version", "--config", file)
 		if status != exitUsage || strings.Count(stderr, "\n") != 1 || !strings.Contains(stderr, c.want) || !strings.Contains(stderr, file) {
 			t.Errorf("%q: status %d, stderr %q; want one line with %q", c.text, status, stderr, c.want)

@@ -45,11 +45,9 @@ const (
 	restartPause   = time.Second
 )
 
-func (c *playgroundCmd) Run(e *env) error { return c.run(e.ctx, e.stdout, e.log) }
-
-// run starts all brokers, then the gateway, and prints what to type. It watches its
-// children until ctx ends, and then stops them in the reverse order.
-func (c *playgroundCmd) run(ctx context.Context, out io.Writer, logger *slog.Logger) error {
+// Run starts all brokers, then the gateway, and prints what to type. It watches its
+// children until e.ctx ends, and then stops them in the reverse order.
+func (c *playgroundCmd) Run(e *env) error {
 	switch {
 	case c.Nodes < 1 || c.Nodes > maxPlayground:
 		return usagef("--nodes %d: want 1 to %d", c.Nodes, maxPlayground)
@@ -88,9 +86,7 @@ func (c *playgroundCmd) run(ctx context.Context, out io.Writer, logger *slog.Log
 	ended := make(chan *child.Process, len(all)) // has room for every child, as child.Process requires
 	defer func() {
 		// The gateway stops first, so that its last requests reach brokers.
-		if len(all) > len(nodes) {
-			child.Stop(all[len(nodes):])
-		}
+		child.Stop(all[len(nodes):])
 		child.Stop(nodes)
 	}()
 	for _, n := range nodes {
@@ -98,21 +94,21 @@ func (c *playgroundCmd) run(ctx context.Context, out io.Writer, logger *slog.Log
 			return err
 		}
 	}
-	fmt.Fprintf(out, "starting %s in %s\n", text.Plural(c.Nodes, "broker"), c.Dir)
+	fmt.Fprintf(e.stdout, "starting %s in %s\n", text.Plural(c.Nodes, "broker"), c.Dir)
 	for i, n := range all {
 		if i == len(nodes) { // the gateway
 			if err := n.Start(s, ended); err != nil {
 				return err
 			}
 		}
-		if err := n.AwaitReady(ctx); ctx.Err() != nil {
+		if err := n.AwaitReady(e.ctx); e.ctx.Err() != nil {
 			return nil
 		} else if err != nil {
 			return err
 		}
 	}
-	c.banner(out, nodes)
-	return c.watch(ctx, out, logger, s, ended)
+	c.banner(e.stdout, nodes)
+	return c.watch(e.ctx, e.stdout, e.log, s, ended)
 }
 
 // watch reports children that end, and restarts them with --restart.
@@ -207,17 +203,14 @@ func reachable(listen string) string {
 // checkPorts fails if a port is in use. Otherwise the error would appear only in a child's log.
 func (c *playgroundCmd) checkPorts() error {
 	var taken []string
-	try := func(address string) {
-		l, err := net.Listen("tcp", address)
-		if err != nil {
-			taken = append(taken, address)
-			return
-		}
-		l.Close()
-	}
 	for i := range c.Nodes {
 		for offset := range 4 {
-			try(c.port(i+1, offset))
+			address := c.port(i+1, offset)
+			if l, err := net.Listen("tcp", address); err != nil {
+				taken = append(taken, address)
+			} else {
+				l.Close()
+			}
 		}
 	}
 	if len(taken) > 0 {

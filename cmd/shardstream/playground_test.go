@@ -1,10 +1,8 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"strconv"
@@ -25,44 +23,29 @@ func TestPlaygroundReportsAndRestarts(t *testing.T) {
 			defer cancel()
 			ended := make(chan *child.Process, 1)
 			n := &child.Process{Name: "node-2", Dir: t.TempDir(), Program: "/bin/sh", Args: []string{"-c", `echo "what happened"; exit 1`}}
-			if err := n.Start(s, ended); err != nil {
-				t.Fatal(err)
-			}
+			must(t, n.Start(s, ended))
 			defer child.Stop([]*child.Process{n})
-			r, w := io.Pipe()
+			watch := &started{t: t} // only for its output
 			done := make(chan error, 1)
 			c := &playgroundCmd{Restart: restart}
-			go func() { done <- c.watch(ctx, w, slog.New(slog.DiscardHandler), s, ended) }()
+			go func() { done <- c.watch(ctx, &watch.out, slog.New(slog.DiscardHandler), s, ended) }()
 			want := "what happened"
 			if restart {
 				want = "node-2 runs again"
 			}
-			var output bytes.Buffer
-			for buf := make([]byte, 4096); !strings.Contains(output.String(), want); {
-				k, err := r.Read(buf)
-				if err != nil {
-					t.Fatalf("%v; so far: %s", err, output.String())
-				}
-				output.Write(buf[:k])
-			}
-			if !strings.Contains(output.String(), "node-2 has ended: exit status 1") || strings.Contains(output.String(), "--restart") == restart {
-				t.Errorf("output: %s", output.String())
+			watch.printed(want)
+			if out := watch.out.String(); !strings.Contains(out, "node-2 has ended: exit status 1") || strings.Contains(out, "--restart") == restart {
+				t.Errorf("output: %s", out)
 			}
 			cancel()
-			go func() { _, _ = io.Copy(io.Discard, r) }() // ends when w is closed
-			if err := <-done; err != nil {
-				t.Error(err)
-			}
-			w.Close()
+			must(t, <-done)
 		})
 	}
 }
 
 func TestPlaygroundRefusesPortsAndDirectoriesInUse(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer l.Close()
 	port := l.Addr().(*net.TCPAddr).Port
 	for _, c := range []struct {
@@ -79,9 +62,7 @@ func TestPlaygroundRefusesPortsAndDirectoriesInUse(t *testing.T) {
 	}
 	dir := t.TempDir()
 	release, err := lockPlayground(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer release()
 	if _, err := lockPlayground(dir); err == nil || !strings.Contains(err.Error(), "another playground runs on it") {
 		t.Errorf("%v", err)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -252,10 +253,7 @@ func (c *crash) clone(n *memNode) *memNode {
 		return clone
 	}
 	// Undo the changes that are lost, newest first.
-	state := map[string]*memNode{}
-	for name, child := range n.children {
-		state[name] = child
-	}
+	state := maps.Clone(n.children)
 	kept := 0
 	if c.keep {
 		for kept = c.rng.IntN(len(n.ops) + 1); kept < len(n.ops) && n.ops[kept].joined; {
@@ -317,22 +315,9 @@ func set(children map[string]*memNode, name string, n *memNode) {
 	}
 }
 
-func split(name string) []string {
-	var parts []string
-	for rest := path.Clean("/" + name)[1:]; rest != ""; {
-		i := 0
-		for i < len(rest) && rest[i] != '/' {
-			i++
-		}
-		parts = append(parts, rest[:i])
-		rest = rest[min(i+1, len(rest)):]
-	}
-	return parts
-}
-
 func (m *Mem) find(name string) *memNode {
 	n := m.root
-	for _, part := range split(name) {
+	for part := range strings.FieldsFuncSeq(path.Clean("/"+name), func(r rune) bool { return r == '/' }) {
 		if n == nil || n.children == nil {
 			return nil
 		}

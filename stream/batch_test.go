@@ -243,27 +243,3 @@ func TestBatchAllocations(t *testing.T) {
 		t.Errorf("hash keys: %v allocations", n)
 	}
 }
-
-func BenchmarkCheckBatch(b *testing.B) {
-	batch := NewBatch(nil, ShardID{1, 2}, id(1), id(2), 0)
-	for i := range 500 {
-		batch = batch.AppendRecord(Record{PartitionKey: []byte("key"), Data: make([]byte, 1024), Ordinal: uint16(i)})
-	}
-	FinishBatch(batch, 500)
-	batch.Stamp(1, 2, 3)
-	b.SetBytes(int64(len(batch)))
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := CheckBatch(batch); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
-func BenchmarkSequenceAppend(b *testing.B) {
-	buf := make([]byte, 0, 64)
-	b.ReportAllocs()
-	for i := uint64(0); b.Loop(); i++ {
-		buf = RecordSequence(3, 1777319237, Offset(i), 1777320018).Append(buf[:0])
-	}
-}

@@ -31,18 +31,14 @@ func TestSetAside(t *testing.T) {
 		bytes += int64(len(add(t, gone, int64(1000+n), 700)))
 		add(t, stays, int64(1000+n), 100)
 	}
-	if err := l.SetAside([]stream.ReplicaKey{key(0), key(0), key(9)}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SetAside([]stream.ReplicaKey{key(0), key(0), key(9)}))
 	if got := asideBytes(fs); got < bytes {
 		t.Errorf("trash/ has %d bytes, want at least %d", got, bytes)
 	}
 	if l.Replica(key(0)) != nil {
 		t.Error("the replica still exists")
 	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	l = open(t, small(fs))
 	if r := l.Recovery(); len(r.Damage) > 0 || l.Replica(key(0)) != nil || l.Replica(key(1)).End() != 100 {
 		t.Errorf("after a restart: %+v, %v, %v", r, l.Replica(key(0)), l.Replica(key(1)))
@@ -62,21 +58,15 @@ func TestSetAsideIsRepeatedAfterACrash(t *testing.T) {
 		for n := range 40 {
 			bytes += int64(len(add(t, r, int64(1000+n), 700)))
 		}
-		if err := l.moveAside(key(0)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.moveAside(key(0)))
 		crashed := fs.CrashClone(seed, seed%2 == 0)
 		l.Close()
 		l = open(t, small(crashed))
-		if err := l.SetAside([]stream.ReplicaKey{key(0)}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.SetAside([]stream.ReplicaKey{key(0)}))
 		if got := asideBytes(crashed); got < bytes {
 			t.Fatalf("seed %d: trash/ has %d bytes, want at least %d", seed, got, bytes)
 		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Close())
 		l = open(t, small(crashed))
 		if l.Replica(key(0)) != nil {
 			t.Fatalf("seed %d: the replica exists again", seed)
@@ -92,14 +82,8 @@ func TestCheckpointWhileSettingAside(t *testing.T) {
 	for n := range 40 {
 		add(t, r, int64(1000+n), 700)
 	}
-	if err := l.moveAside(r.key); err != nil {
-		t.Fatal(err)
-	}
-	l.segMu.Lock()
-	defer l.segMu.Unlock()
-	if err := l.checkpoint(0); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.moveAside(r.key))
+	must(t, checkpointNow(l))
 }
 
 // noSpaceForTrash makes the first sync after a move to trash/ fail with ENOSPC.
@@ -134,9 +118,7 @@ func TestPowerLossAfterSetAside(t *testing.T) {
 				t.Errorf("the first attempt: %v", err)
 			}
 		}
-		if err := l.SetAside([]stream.ReplicaKey{r.key}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.SetAside([]stream.ReplicaKey{r.key}))
 		crashed := fs.CrashClone(1, false)
 		open(t, small(crashed))
 		if got := asideBytes(crashed); got < bytes {
@@ -153,12 +135,8 @@ func TestStartWithoutSpaceForTrash(t *testing.T) {
 	for n := range 200 {
 		add(t, r, int64(1000+n), 3000)
 	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := fs.Rename(l.segmentPath(r.key, 0), l.segmentPath(r.key, 1000)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
+	must(t, fs.Rename(l.segmentPath(r.key, 0), l.segmentPath(r.key, 1000)))
 	noSpaceForTrash(fs)
 	l = open(t, small(fs))
 	if len(l.Damage()) == 0 {
@@ -172,9 +150,7 @@ func TestSetAsideOnAFullDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
 	r, other := spilledReplica(t, l, 10), create(t, l, key(2))
-	if err := fs.Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8); err != nil {
-		t.Fatal(err)
-	}
+	must(t, fs.Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8))
 	l.scrub(nil)
 	for range 10 {
 		add(t, r, 2000, 500)
@@ -185,12 +161,8 @@ func TestSetAsideOnAFullDisk(t *testing.T) {
 	}
 	fs.SetCapacity(0)
 	waitFor(t, func() bool { return !l.DiskFull() })
-	l.segMu.Lock()
-	err := l.checkpoint(0)
-	l.segMu.Unlock()
-	if err = errors.Join(err, l.SetAside([]stream.ReplicaKey{r.key})); err != nil {
-		t.Fatal(err)
-	}
+	must(t, checkpointNow(l))
+	must(t, l.SetAside([]stream.ReplicaKey{r.key}))
 	kept := 0
 	for name := range fs.Files() {
 		if strings.Contains(name, "/trash/aside-") {
@@ -206,22 +178,14 @@ func TestSetAsideOnAFullDisk(t *testing.T) {
 func TestTrashOfAnotherDisk(t *testing.T) {
 	fs := twoDisksFS{vfs.NewMem()}
 	for _, dir := range []string{"/data", "/data/shards", "/data/shards/lost+found", "/data/shards/lost+found/1"} {
-		if err := fs.Mkdir(dir); err != nil {
-			t.Fatal(err)
-		}
+		must(t, fs.Mkdir(dir))
 	}
 	l := open(t, small(fs))
 	r := spilledReplica(t, l, 30)
-	if err := l.SetAside([]stream.ReplicaKey{r.key}); err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(l.Close(), fs.Mkdir("/data/shards/7/99-99")); err != nil { // an unknown replica
-		t.Fatal(err)
-	}
+	must(t, l.SetAside([]stream.ReplicaKey{r.key}))
+	must(t, l.Close(), fs.Mkdir("/data/shards/7/99-99")) // an unknown replica
 	for range 2 {
-		if err := open(t, small(fs)).Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, open(t, small(fs)).Close())
 	}
 	for _, name := range []string{"trash/aside-7-1-101", "trash/shards-7-99-99", "lost+found/1"} {
 		if _, err := fs.Stat("/data/shards/" + name); err != nil {
@@ -239,12 +203,7 @@ func TestCrashBeforeSetAsideIsRepeated(t *testing.T) {
 	if err := l.SetAside([]stream.ReplicaKey{r.key}); !errors.Is(err, stream.DiskFull) {
 		t.Fatal(err)
 	}
-	l.segMu.Lock()
-	err := l.checkpoint(0) // the journal keeps only the replica's last records
-	l.segMu.Unlock()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, checkpointNow(l)) // the journal keeps only the replica's last records
 	l = open(t, small(fs.CrashClone(1, false)))
 	got, err := readAll(l.Replica(r.key))
 	if err != nil || len(got) != 20 {

@@ -32,16 +32,6 @@ func (x *results) want(name string) func(error) {
 	}
 }
 
-// holdSyncs blocks every sync until the test calls release.
-func holdSyncs(fs *vfs.Mem) (release func()) {
-	gate := make(chan struct{})
-	fs.OnSync(func() { <-gate })
-	return sync.OnceFunc(func() {
-		fs.OnSync(nil)
-		close(gate)
-	})
-}
-
 // TestAsyncOrder checks that asynchronous calls return at once while the disk hangs, and that their
 // callbacks later run in the order of the calls.
 func TestAsyncOrder(t *testing.T) {
@@ -54,35 +44,29 @@ func TestAsyncOrder(t *testing.T) {
 	release := holdSyncs(fs)
 	defer release()
 	var x results
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	shard := r.key.Shard
-	must(r.Append(batch(shard, 1, 4, 1001, 2, 10), x.want("append 4")))
+	must(t, r.Append(batch(shard, 1, 4, 1001, 2, 10), x.want("append 4")))
 	if b, err := r.Read(4, r.End(), 1000); err != nil || len(b) != 1 || b[0].Base() != 4 {
 		t.Fatalf("Read did not return the unsynced batch: %v %v", b, err)
 	}
-	must(r.CutAsync(2, x.want("cut 2")))
+	must(t, r.CutAsync(2, x.want("cut 2")))
 	if r.End() != 2 || r.DurableEnd() != 2 {
 		t.Fatalf("after the cut: end %d, durable end %d", r.End(), r.DurableEnd())
 	}
-	must(r.Append(batch(shard, 1, 2, 1001, 1, 10), x.want("append 2")))
-	must(r.CutAsync(3, x.want("cut at the end")))
-	must(r.Adopt(1, x.want("adopt 1")))
-	must(r.Append(batch(shard, 1, 3, 1001, 1, 10), x.want("append 3")))
-	must(r.Restart(50, x.want("restart 50")))
-	must(r.Append(batch(shard, 1, 50, 500, 1, 10), x.want("append 50")))
-	must(r.Adopt(3, x.want("adopt 3")))
+	must(t, r.Append(batch(shard, 1, 2, 1001, 1, 10), x.want("append 2")))
+	must(t, r.CutAsync(3, x.want("cut at the end")))
+	must(t, r.Adopt(1, x.want("adopt 1")))
+	must(t, r.Append(batch(shard, 1, 3, 1001, 1, 10), x.want("append 3")))
+	must(t, r.Restart(50, x.want("restart 50")))
+	must(t, r.Append(batch(shard, 1, 50, 500, 1, 10), x.want("append 50")))
+	must(t, r.Adopt(3, x.want("adopt 3")))
 	if err := r.Append(batch(shard, 1, 51, 500, 1, 10), nil); !errors.Is(err, stream.Stale) {
 		t.Fatalf("a batch of the previous epoch after Adopt: %v (I6)", err)
 	}
 	if err := r.Adopt(2, nil); !errors.Is(err, stream.Stale) {
 		t.Fatalf("back to epoch 2: %v (I6)", err)
 	}
-	must(r.Adopt(3, x.want("adopt 3 again")))
+	must(t, r.Adopt(3, x.want("adopt 3 again")))
 	if r.Epoch() != 1 {
 		t.Fatal("the epoch is adopted before it is durable (I6)")
 	}
@@ -101,9 +85,7 @@ func TestAsyncOrder(t *testing.T) {
 func TestEpochOfBatches(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(1))
-	if err := l.Adopt([]Adoption{{r.key, 9}}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Adopt([]Adoption{{r.key, 9}}))
 	shard := r.key.Shard
 	for _, c := range []struct {
 		epoch stream.Epoch
@@ -132,23 +114,13 @@ func TestAdoptionsShareFrames(t *testing.T) {
 	for i := range 5000 {
 		keys = append(keys, key(i))
 	}
-	if err := l.Create(keys); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Create(keys))
 	before := l.Stats().Fdatasyncs
 	release := holdSyncs(fs) // simulates a slow sync of the first frame
 	defer release()
 	var wg sync.WaitGroup
 	for _, k := range keys {
-		wg.Add(1)
-		if err := l.Replica(k).Adopt(4, func(err error) {
-			if err != nil {
-				t.Error(err)
-			}
-			wg.Done()
-		}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Replica(k).Adopt(4, succeeds(t, &wg)))
 	}
 	release()
 	wg.Wait()
@@ -179,33 +151,6 @@ func TestFrameOfManyEntries(t *testing.T) {
 	}
 }
 
-func adoptFirst(t *testing.T, l *Log, k stream.ReplicaKey) *Replica {
-	t.Helper()
-	if err := l.Adopt([]Adoption{{k, 1}}); err != nil {
-		t.Fatal(err)
-	}
-	return l.Replica(k)
-}
-
-// spilledReplica returns a replica with n batches in segments and none in
-// memory.
-func spilledReplica(t *testing.T, l *Log, n int) *Replica {
-	t.Helper()
-	r := create(t, l, key(1))
-	for i := range n {
-		add(t, r, int64(1000+i), 500)
-	}
-	l.segMu.Lock()
-	defer l.segMu.Unlock()
-	if err := l.flushReplica(r); err != nil {
-		t.Fatal(err)
-	}
-	r.mu.Lock()
-	r.dropTailLocked(len(r.tail))
-	r.mu.Unlock()
-	return r
-}
-
 // TestCutIntoFile cuts among batches that are only on disk. Each case then runs
 // an operation before the flusher has located the cut.
 func TestCutIntoFile(t *testing.T) {
@@ -215,21 +160,15 @@ func TestCutIntoFile(t *testing.T) {
 			cfg := small(fs)
 			cfg.SegmentSize = 1 << 20
 			l := open(t, cfg)
-			if err := l.Create([]stream.ReplicaKey{key(2)}); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Create([]stream.ReplicaKey{key(2)}))
 			r := spilledReplica(t, l, 60)
 			all, err := readAll(r)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			l.segMu.Lock() // blocks the flusher
 			unlock := sync.OnceFunc(l.segMu.Unlock)
 			defer unlock()
 			done := make(chan error, 1)
-			if err := r.CutAsync(37, func(err error) { done <- err }); err != nil {
-				t.Fatal(err)
-			}
+			must(t, r.CutAsync(37, func(err error) { done <- err }))
 			r.mu.Lock()
 			pending := r.beforeCut != nil
 			r.mu.Unlock()
@@ -247,63 +186,39 @@ func TestCutIntoFile(t *testing.T) {
 					t.Fatal(o, err)
 				}
 			case "append":
-				if err := appendWait(r, more); err != nil {
-					t.Fatal(err)
-				}
+				must(t, appendWait(r, more))
 				want = append(want[:37:37], more)
-				if err := l.flushReplica(r); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.flushReplica(r))
 			case "cut":
-				if err := r.CutAsync(20, func(error) {}); err != nil {
-					t.Fatal(err)
-				}
+				must(t, r.CutAsync(20, func(error) {}))
 				want = all[:20]
 			case "restart":
-				if err := r.Restart(20, func(error) {}); err != nil {
-					t.Fatal(err)
-				}
+				must(t, r.Restart(20, func(error) {}))
 				want = nil
 			case "trim":
 				r.TrimTo(37)
 				want = nil
 			case "roll, checkpoint and crash":
 				// Fill more journal files, so that only the cut pins the old file.
-				if err := <-done; err != nil {
-					t.Fatal(err)
-				}
+				must(t, <-done)
 				done <- nil
-				other, file := adoptFirst(t, l, key(2)), l.journal.active()
+				must(t, l.Adopt([]Adoption{{key(2), 1}}))
+				other, file := l.Replica(key(2)), l.journal.active()
 				for l.journal.active() < file+2 {
-					if err := appendWait(other, batch(other.key.Shard, 1, other.End(), 1, 1, 5000)); err != nil {
-						t.Fatal(err)
-					}
+					must(t, appendWait(other, batch(other.key.Shard, 1, other.End(), 1, 1, 5000)))
 				}
-				if err := l.checkpoint(0); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.checkpoint(0))
 			case "checkpoint", "checkpoint and crash":
-				if err := l.checkpoint(0); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.checkpoint(0))
 			}
-			if err := <-done; err != nil {
-				t.Fatal(err)
-			}
+			must(t, <-done)
 			if strings.HasSuffix(then, "crash") {
 				unlock()
-				left := fs.CrashClone(1, false)
-				fs.Kill()
-				l.Close()
-				cfg.FS, fs = left, left
-				l = open(t, cfg)
+				l = crashed(t, l, cfg)
+				cfg.FS, fs = l.fs, l.fs.(*vfs.Mem)
 				r = l.Replica(key(1))
 			}
-			got, err := readAll(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			sameBatches(t, got, want)
+			wantBatches(t, r, want)
 			unlock()
 			if then != "restart" && then != "cut" && then != "trim" && then != "append" {
 				if at := r.LastArrival(); at != 1036 {
@@ -311,18 +226,13 @@ func TestCutIntoFile(t *testing.T) {
 				}
 			}
 			for range 2 {
-				if err := l.Close(); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.Close())
 				v, err := Verify("/data", fs.Clone(), nil)
 				if err != nil || len(v.Damage) > 0 {
 					t.Fatalf("%v %+v", err, v)
 				}
 				l = open(t, cfg)
-				if got, err = readAll(l.Replica(key(1))); err != nil {
-					t.Fatal(err)
-				}
-				sameBatches(t, got, want)
+				wantBatches(t, l.Replica(key(1)), want)
 			}
 		})
 	}
@@ -343,9 +253,7 @@ func TestCutDuringSpill(t *testing.T) {
 				var want []stream.Batch
 				spill := func() {
 					t.Helper()
-					l.segMu.Lock()
-					defer l.segMu.Unlock()
-					if err := l.flushReplica(r); err != nil && !errors.Is(err, errCut) {
+					if err := flushNow(r); err != nil && !errors.Is(err, errCut) {
 						t.Fatal(err)
 					}
 				}
@@ -369,24 +277,13 @@ func TestCutDuringSpill(t *testing.T) {
 					})
 				})
 				spill()
-				if err := <-done; err != nil {
-					t.Fatal(err)
-				}
+				must(t, <-done)
 				fill(12, 3000)
 				spill()
-				got, err := readAll(r)
-				if err != nil {
-					t.Fatal(err)
-				}
-				sameBatches(t, got, want)
-				r.mu.Lock()
-				r.dropTailLocked(len(r.tail))
-				r.mu.Unlock()
+				wantBatches(t, r, want)
+				dropTail(r)
 				for range 2 {
-					if got, err = readAll(l.Replica(key(1))); err != nil {
-						t.Fatal(err)
-					}
-					sameBatches(t, got, want)
+					wantBatches(t, l.Replica(key(1)), want)
 					l.Close()
 					l = open(t, cfg)
 				}
@@ -407,41 +304,24 @@ func TestFilesWaitForTheCut(t *testing.T) {
 			want = append(want, add(t, r, int64(i), 1000))
 		}
 		l.segMu.Lock()
-		if err := l.checkpoint(0); err != nil {
-			t.Fatal(err)
-		}
-		if err := l.flushReplica(r); err != nil {
-			t.Fatal(err)
-		}
-		if err := l.checkpoint(0); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.checkpoint(0))
+		must(t, l.flushReplica(r))
+		must(t, l.checkpoint(0))
 		l.segMu.Unlock()
 		waitIdle(t, l)
 		gate := make(chan struct{})
 		fs.OnWrite(func() { <-gate })
 		done := make(chan error, 1)
-		if err := r.CutAsync(to, func(err error) { done <- err }); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.CutAsync(to, func(err error) { done <- err }))
 		l.segMu.Lock()
-		if err := l.cutFiles(r); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.cutFiles(r))
 		left := fs.Clone()
 		l.segMu.Unlock()
 		fs.OnWrite(nil)
 		close(gate)
-		if err := <-done; err != nil {
-			t.Fatal(err)
-		}
+		must(t, <-done)
 		cfg.FS = left
-		killed := open(t, cfg)
-		got, err := readAll(killed.Replica(key(1)))
-		if err != nil {
-			t.Fatalf("killed before the cut to %d was durable: %v", to, err)
-		}
-		sameBatches(t, got, want)
+		wantBatches(t, open(t, cfg).Replica(key(1)), want) // killed before the cut was durable
 	}
 }
 
@@ -455,26 +335,13 @@ func TestIndexAfterCut(t *testing.T) {
 	for i := range 400 {
 		want = append(want, add(t, r, int64(i), 1000))
 	}
-	flushed := func() {
-		t.Helper()
-		l.segMu.Lock()
-		defer l.segMu.Unlock()
-		if err := l.flushReplica(r); err != nil {
-			t.Fatal(err)
-		}
-		r.mu.Lock()
-		r.dropTailLocked(len(r.tail))
-		r.mu.Unlock()
-	}
-	flushed()
-	if err := r.Cut(100); err != nil {
-		t.Fatal(err)
-	}
+	onlyOnDisk(t, r)
+	must(t, r.Cut(100))
 	want = want[:100]
 	for i := range 900 {
 		want = append(want, add(t, r, int64(400+i), 300))
 	}
-	flushed()
+	onlyOnDisk(t, r)
 	for _, b := range want {
 		if got, err := r.Read(b.Base(), b.End(), 1); err != nil || len(got) != 1 || got[0].Base() != b.Base() {
 			t.Fatalf("at %d: %d batches, %v", b.Base(), len(got), err)
@@ -491,24 +358,13 @@ func TestCutInsideBatchInFile(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(1))
 	for i := range 10 {
-		if err := appendWait(r, batch(r.key.Shard, 1, r.End(), int64(i), 3, 100)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, appendWait(r, batch(r.key.Shard, 1, r.End(), int64(i), 3, 100)))
 	}
 	if err := r.CutAsync(10, func(error) {}); !errors.Is(err, stream.Invalid) {
 		t.Fatalf("a cut inside of a batch in memory: %v", err)
 	}
-	l.segMu.Lock()
-	if err := l.flushReplica(r); err != nil {
-		t.Fatal(err)
-	}
-	l.segMu.Unlock()
-	r.mu.Lock()
-	r.dropTailLocked(len(r.tail))
-	r.mu.Unlock()
-	if err := r.CutAsync(10, func(error) {}); err != nil {
-		t.Fatal(err)
-	}
+	onlyOnDisk(t, r)
+	must(t, r.CutAsync(10, func(error) {}))
 	if _, err := r.Read(9, 10, 1000); !errors.Is(err, stream.Corrupt) {
 		t.Fatalf("the part of a batch before the cut: %v", err)
 	}
@@ -540,9 +396,7 @@ func TestHighWatermarkHint(t *testing.T) {
 	if n := l.Stats().Fdatasyncs - syncs; n != 0 {
 		t.Fatalf("%d fdatasyncs for a hint", n)
 	}
-	if err := r.Cut(6); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Cut(6))
 	for range 3 {
 		add(t, r, 1, 10)
 	}
@@ -559,22 +413,11 @@ func TestHighWatermarkHint(t *testing.T) {
 	}
 	r = l.Replica(key(1))
 	r.SetHW(9)
-	l.segMu.Lock()
-	if err := l.checkpoint(0); err != nil {
-		t.Fatal(err)
-	}
-	l.segMu.Unlock()
+	must(t, checkpointNow(l))
 	left = left.CrashClone(0, false)
 	if hw := open(t, small(left)).Replica(key(1)).HW(); hw != 9 {
 		t.Fatalf("HW %d after a checkpoint, want 9", hw)
 	}
-}
-
-// waitIdle waits until the journal has written the empty frame after its last
-// op.
-func waitIdle(t *testing.T, l *Log) {
-	t.Helper()
-	waitFor(t, l.journal.empty.Load)
 }
 
 func TestTailStartAndBytes(t *testing.T) {
@@ -594,11 +437,7 @@ func TestTailStartAndBytes(t *testing.T) {
 		}
 	}
 	near(size)
-	l.segMu.Lock()
-	if err := l.flushReplica(r); err != nil {
-		t.Fatal(err)
-	}
-	l.segMu.Unlock()
+	must(t, flushNow(r))
 	near(size)
 	r.mu.Lock()
 	r.dropTailLocked(len(r.tail) - 3)
@@ -627,14 +466,10 @@ func TestAdmit(t *testing.T) {
 	var x results
 	admit := func(bytes int) {
 		t.Helper()
-		if err := l.Admit(t.Context(), bytes); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Admit(t.Context(), bytes))
 	}
 	admit(6000)
-	if err := r.Append(batch(r.key.Shard, 1, 0, 1, 1, 5900), x.want("first")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Append(batch(r.key.Shard, 1, 0, 1, 1, 5900), x.want("first")))
 	var waiting sync.WaitGroup
 	for i, bytes := range []int{9000, 100} {
 		waiting.Go(func() {
@@ -650,9 +485,7 @@ func TestAdmit(t *testing.T) {
 		})
 	}
 	// Append never blocks. It fails at twice the limit.
-	if err := r.Append(batch(r.key.Shard, 1, 1, 1, 1, 9000), x.want("second")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Append(batch(r.key.Shard, 1, 1, 1, 1, 9000), x.want("second")))
 	if err := r.Append(batch(r.key.Shard, 1, 2, 1, 1, 9000), nil); !errors.Is(err, stream.Throttled) {
 		t.Fatalf("an append above the hard limit: %v", err)
 	}
@@ -684,9 +517,7 @@ func TestAdmitTimesOut(t *testing.T) {
 	release := holdSyncs(fs)
 	defer release()
 	var x results
-	if err := r.Append(batch(r.key.Shard, 1, 0, 1, 1, 900), x.want("")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Append(batch(r.key.Shard, 1, 0, 1, 1, 900), x.want("")))
 	if err := l.Admit(t.Context(), 900); !errors.Is(err, stream.Throttled) {
 		t.Fatal(err)
 	}
@@ -695,21 +526,6 @@ func TestAdmitTimesOut(t *testing.T) {
 	}
 	release()
 	x.wg.Wait()
-}
-
-// waitFor polls until ok returns true. The timeout is long, so that a busy
-// machine does not fail the test.
-func waitFor(t *testing.T, ok func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	for !ok() {
-		select {
-		case <-ctx.Done():
-			t.Fatal("timed out waiting for the condition")
-		case <-time.After(time.Millisecond):
-		}
-	}
 }
 
 // TestReaderFromBeforeACut looks up a sealed segment before a cut and opens it afterwards. The
@@ -723,17 +539,11 @@ func TestReaderFromBeforeACut(t *testing.T) {
 	if !sealed.sealed {
 		t.Fatal("the first segment is not full")
 	}
-	if err := r.Cut(sealed.end - 3); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Cut(sealed.end-3))
 	l.flush()
 	if _, _, err := l.readSegment(r.key, sealed, 0, 1, 1); err != nil {
 		t.Fatal(err)
 	}
 	add(t, r, 5000, 500)
-	l.segMu.Lock()
-	defer l.segMu.Unlock()
-	if err := l.flushReplica(r); err != nil {
-		t.Fatal(err)
-	}
+	must(t, flushNow(r))
 }

@@ -80,11 +80,6 @@ func (s *script) run(fs *vfs.Mem) (err error) {
 		s.acked[k] = append(s.acked[k], b)
 		return nil
 	}
-	checkpoint := func() error {
-		l.segMu.Lock()
-		defer l.segMu.Unlock()
-		return l.checkpoint(0)
-	}
 	for i := range 18 {
 		for _, k := range keys {
 			if err := add(k, 300+137*i); err != nil {
@@ -93,7 +88,7 @@ func (s *script) run(fs *vfs.Mem) (err error) {
 		}
 		switch i {
 		case 8, 15:
-			if err := checkpoint(); err != nil {
+			if err := checkpointNow(l); err != nil {
 				return err
 			}
 		case 12:
@@ -119,7 +114,7 @@ func (s *script) run(fs *vfs.Mem) (err error) {
 			s.start[keys[0]] = 9
 		}
 	}
-	return checkpoint()
+	return checkpointNow(l)
 }
 
 // check recovers the log from fs and verifies that it has all acknowledged
@@ -212,9 +207,7 @@ func TestStickyError(t *testing.T) {
 	defer release()
 	var x results
 	for i := range 5 {
-		if err := r.Append(batch(r.key.Shard, 1, r.End(), 1, 1, 100), x.want(fmt.Sprint(i))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Append(batch(r.key.Shard, 1, r.End(), 1, 1, 100), x.want(fmt.Sprint(i))))
 	}
 	fs.FailSync(1, unix.EIO)
 	release()
@@ -244,9 +237,7 @@ func TestStickyError(t *testing.T) {
 func TestLyingDiskIsNoticed(t *testing.T) {
 	fs, s := vfs.NewMem(), newScript()
 	fs.IgnoreSync(true)
-	if err := s.run(fs); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.run(fs))
 	if err := s.check(fs.CrashClone(1, false)); err == nil {
 		t.Fatal("the check passed after a power loss on a disk that ignores syncs")
 	}
@@ -257,9 +248,7 @@ func TestModelNoticesMissingSync(t *testing.T) {
 	for name, value := range map[string]string{"rapid.nofailfile": "true", "rapid.shrinktime": "0s", "rapid.checks": "500"} {
 		f := flag.Lookup(name)
 		before := f.Value.String()
-		if err := f.Value.Set(value); err != nil {
-			t.Fatal(err)
-		}
+		must(t, f.Value.Set(value))
 		defer func() { _ = f.Value.Set(before) }()
 	}
 	mutant := &quietTB{TB: t}
@@ -336,15 +325,9 @@ func TestDiskFull(t *testing.T) {
 	}
 	waitFor(t, func() bool { return !l.DiskFull() })
 	want = append(want, add(t, r, int64(len(want)), 3000))
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	l = open(t, cfg)
-	got, err := readAll(l.Replica(key(1)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	sameBatches(t, got, want)
+	wantBatches(t, l.Replica(key(1)), want)
 }
 
 // TestDiskReserve checks that appends fail below the reserve, but adoptions still work.
@@ -387,40 +370,24 @@ func TestManyReplicas(t *testing.T) {
 	if size := unsafe.Sizeof(Replica{}); size > 640 {
 		t.Errorf("an idle replica takes %d bytes", size)
 	}
-	if err := l.Create(keys); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Create(keys))
 	var wg sync.WaitGroup
 	for _, k := range keys {
 		r := l.Replica(k)
-		wg.Add(2)
-		if err := r.Adopt(1, func(err error) {
-			defer wg.Done()
+		adopted := succeeds(t, &wg)
+		must(t, r.Adopt(1, func(err error) {
 			if err == nil {
-				err = r.Append(batch(k.Shard, 1, 0, 1, 1, 20), func(err error) {
-					if err != nil {
-						t.Error(err)
-					}
-					wg.Done()
-				})
+				err = r.Append(batch(k.Shard, 1, 0, 1, 1, 20), succeeds(t, &wg))
 			}
-			if err != nil {
-				t.Error(err)
-			}
-		}); err != nil {
-			t.Fatal(err)
-		}
+			adopted(err)
+		}))
 	}
 	wg.Wait()
 	t.Logf("created, adopted and appended in %v", time.Since(began))
 	l.segMu.Lock()
-	if err := l.checkpoint(0); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.checkpoint(0))
 	for _, r := range l.Replicas()[:500] {
-		if err := l.flushReplica(r); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.flushReplica(r))
 	}
 	l.segMu.Unlock()
 	s := l.Stats()
@@ -446,28 +413,20 @@ func TestManyReplicas(t *testing.T) {
 func writtenDir(t *testing.T) (fs *vfs.Mem, want map[stream.ReplicaKey][]stream.Batch) {
 	t.Helper()
 	fs, s := vfs.NewMem(), newScript()
-	if err := s.run(fs); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.run(fs))
 	// Add batches that are only in the journal.
 	l, err := Open(s.config(fs))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for i := range 12 {
 		for k := range s.acked {
 			r := l.Replica(k)
 			b := batch(k.Shard, r.Epoch(), r.End(), 5000+int64(i), 1+i%3, 400)
-			if err := appendWait(r, b); err != nil {
-				t.Fatal(err)
-			}
+			must(t, appendWait(r, b))
 			s.acked[k] = append(s.acked[k], b)
 		}
 	}
 	waitIdle(t, l) // the empty frame marks all earlier frames as durable
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	for k, start := range s.start {
 		s.acked[k] = slices.DeleteFunc(s.acked[k], func(b stream.Batch) bool { return b.End() <= start })
 	}
@@ -587,10 +546,7 @@ func writeOn(fs *vfs.Mem, written map[stream.ReplicaKey][]stream.Batch, rng *ran
 			}
 		}
 		if rng.IntN(2) == 0 {
-			l.segMu.Lock()
-			err := l.checkpoint(0)
-			l.segMu.Unlock()
-			if err != nil {
+			if err := checkpointNow(l); err != nil {
 				return err
 			}
 		}
@@ -611,15 +567,6 @@ func countLost(r *Replica, want []stream.Batch) (lost int, err error) {
 		}
 	}
 	return lost, nil
-}
-
-func content(t *testing.T, fs *vfs.Mem, name string) []byte {
-	t.Helper()
-	b, err := readFile(fs, name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
 }
 
 // judge opens a damaged directory and classifies the outcome. It returns an
@@ -691,12 +638,10 @@ func unfinishedWrite(t *testing.T, r *Replica) (left *vfs.Mem, name string, pos 
 	fs := r.log.fs.(*vfs.Mem)
 	release := holdSyncs(fs)
 	defer release()
-	name = path.Join("/data/journal", journalName(1))
+	name = journalPath(1)
 	before := bytes.Count(content(t, fs, name), batchMagic)
 	done := make(chan error, 1)
-	if err := r.Append(batch(r.key.Shard, 1, r.End(), 1, 1, 9000), func(err error) { done <- err }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Append(batch(r.key.Shard, 1, r.End(), 1, 1, 9000), func(err error) { done <- err }))
 	waitFor(t, func() bool { return bytes.Count(content(t, fs, name), batchMagic) > before })
 	left = fs.Clone()
 	release()
@@ -709,9 +654,7 @@ func TestTornLastFrame(t *testing.T) {
 	r := create(t, open(t, cfg), key(1))
 	add(t, r, 1, 500)
 	left, name, pos := unfinishedWrite(t, r)
-	if err := left.Flip(name, pos*8); err != nil {
-		t.Fatal(err)
-	}
+	must(t, left.Flip(name, pos*8))
 	cfg.FS = left
 	l := open(t, cfg)
 	rec := l.Recovery()
@@ -728,14 +671,10 @@ func TestTornLastFrame(t *testing.T) {
 func TestFrameAfterATornOne(t *testing.T) {
 	for name, damage := range map[string]func(left *vfs.Mem, torn string, page []byte, pos int64) error{
 		"the new frame's head is damaged": func(left *vfs.Mem, _ string, _ []byte, _ int64) error {
-			return left.Flip(path.Join("/data/journal", journalName(2)), 300)
+			return left.Flip(journalPath(2), 300)
 		},
 		"the torn frame can be read again": func(left *vfs.Mem, torn string, page []byte, pos int64) error {
-			f, err := left.Open(torn, vfs.Write)
-			if err == nil {
-				_, err = f.WriteAt(page, pos)
-			}
-			return err
+			return overwrite(left, torn, page, pos)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -755,15 +694,9 @@ func TestFrameAfterATornOne(t *testing.T) {
 			want := []stream.Batch{add(t, l.Replica(other.key), 1, 500), add(t, l.Replica(other.key), 1, 500)}
 			waitIdle(t, l)
 			left = left.Clone()
-			if err := damage(left, torn, page, pos); err != nil {
-				t.Fatal(err)
-			}
+			must(t, damage(left, torn, page, pos))
 			cfg.FS = left
-			got, err := readAll(open(t, cfg).Replica(other.key))
-			if err != nil {
-				t.Fatal(err)
-			}
-			sameBatches(t, got, want)
+			wantBatches(t, open(t, cfg).Replica(other.key), want)
 		})
 	}
 }
@@ -774,16 +707,10 @@ func TestBadSectorOfZeros(t *testing.T) {
 	l := open(t, small(fs))
 	r := create(t, l, key(1))
 	want := add(t, r, 1, 9000) // the record is almost all zeros
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	name := path.Join("/data/journal", journalName(1))
+	must(t, l.Close())
+	name := journalPath(1)
 	fs.BreakBlock(name, int64(bytes.LastIndex(content(t, fs, name), batchMagic))+pageSize)
-	got, err := readAll(open(t, small(fs)).Replica(r.key))
-	if err != nil {
-		t.Fatal(err)
-	}
-	sameBatches(t, got, []stream.Batch{want})
+	wantBatches(t, open(t, small(fs)).Replica(r.key), []stream.Batch{want})
 }
 
 // TestLostFrameStaysLost destroys a durable frame and tears the next frame. Every recovery must
@@ -800,27 +727,17 @@ func TestLostFrameStaysLost(t *testing.T) {
 	release := holdSyncs(fs)
 	defer release()
 	done := make(chan error, 1)
-	if err := r.Append(batch(r.key.Shard, 1, 2, 1, 1, 9000), func(err error) { done <- err }); err != nil {
-		t.Fatal(err)
-	}
-	name := path.Join("/data/journal", journalName(1))
+	must(t, r.Append(batch(r.key.Shard, 1, 2, 1, 1, 9000), func(err error) { done <- err }))
+	name := journalPath(1)
 	waitFor(t, func() bool { return bytes.Count(content(t, fs, name), batchMagic) == 3 })
 	left := fs.Clone()
 	release()
 	<-done
 	journal := content(t, left, name)
 	torn := bytes.LastIndex(journal, batchMagic)
-	if err := left.Flip(name, int64(torn+4000)*8); err != nil {
-		t.Fatal(err)
-	}
-	f, err := left.Open(name, vfs.Write)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, left.Flip(name, int64(torn+4000)*8))
 	lost := bytes.LastIndex(journal[:torn], batchMagic) / pageSize * pageSize
-	if _, err := f.WriteAt(make([]byte, pageSize), int64(lost)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, overwrite(left, name, make([]byte, pageSize), int64(lost)))
 	for start := range 3 {
 		cfg.FS = left
 		l := open(t, cfg)
@@ -830,9 +747,7 @@ func TestLostFrameStaysLost(t *testing.T) {
 		if d := l.Damage(); len(d) != 1 || d[0].Range.Start != 1 {
 			t.Errorf("start %d: damage %v", start, d)
 		}
-		if err := l.Adopt([]Adoption{{r.key, stream.Epoch(start + 2)}}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Adopt([]Adoption{{r.key, stream.Epoch(start + 2)}}))
 		left = left.Clone()
 	}
 }
@@ -843,9 +758,7 @@ func TestPowerLossAfterAKill(t *testing.T) {
 	t.Parallel()
 	for n := int64(1); ; n++ {
 		fs, s := vfs.NewMem(), newScript()
-		if err := errors.Join(fs.Mkdir("/data"), fs.SyncDir("/")); err != nil { // as the broker does
-			t.Fatal(err)
-		}
+		must(t, fs.Mkdir("/data"), fs.SyncDir("/")) // as the broker does
 		var syncs atomic.Int64
 		fs.OnSync(func() {
 			if syncs.Add(1) == n {
@@ -853,9 +766,7 @@ func TestPowerLossAfterAKill(t *testing.T) {
 			}
 		})
 		if err := s.run(fs); syncs.Load() < n {
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			return
 		}
 		fs.Revive()
@@ -884,13 +795,7 @@ func TestRecordThatLooksLikeAFrame(t *testing.T) {
 			binary.LittleEndian.PutUint32(record[76:], crc32.Checksum(record[:76], castagnoli))
 			for pos, opens := range map[int64]bool{l.journal.pos: true, 0: false} { // no record is ever at 0
 				cfg.FS = l.fs.(*vfs.Mem).Clone()
-				f, err := cfg.FS.Open(path.Join("/data/journal", journalName(1)), vfs.Write)
-				if err == nil {
-					_, err = f.WriteAt(record, pos)
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, overwrite(cfg.FS, journalPath(1), record, pos))
 				if _, err := Verify(cfg.Dir, cfg.FS, nil); (err == nil) != opens {
 					t.Errorf("at byte %d: %v", pos, err)
 				}
@@ -915,7 +820,7 @@ func TestUnreadableEndOfTheJournal_I13(t *testing.T) {
 	fs = fs.Clone()
 	for i := len(files) - 1; i >= 0; i-- {
 		for pos := files[i].size - pageSize; pos >= 0 && (i > 0 || pos > 0); pos -= pageSize {
-			fs.BreakBlock(path.Join("/data/journal", journalName(files[i].seq)), pos)
+			fs.BreakBlock(journalPath(files[i].seq), pos)
 			cfg.FS = fs.Clone()
 			for start := range 2 {
 				l := open(t, cfg)
@@ -936,14 +841,12 @@ func TestTornFrameStaysRemoved_I13(t *testing.T) {
 	r, other := create(t, l, key(1)), create(t, l, key(2))
 	add(t, r, 1, 500)
 	left, torn, pos := unfinishedWrite(t, r)
-	if err := left.Flip(torn, pos*8); err != nil {
-		t.Fatal(err)
-	}
+	must(t, left.Flip(torn, pos*8))
 	cfg.FS, cfg.idleFrame = left, time.Hour
 	l = open(t, cfg)
 	add(t, l.Replica(other.key), 1, 500)
 	add(t, l.Replica(r.key), 1, 500)
-	left.BreakBlock(path.Join("/data/journal", journalName(2)), 0)
+	left.BreakBlock(journalPath(2), 0)
 	if other = crashed(t, l, cfg).Replica(other.key); !other.Damaged() {
 		t.Errorf("the log ends at %d, and nothing is damaged", other.End())
 	}
@@ -971,12 +874,10 @@ func TestDestroyedCut_I13(t *testing.T) {
 		if c.queued {
 			m.replicas[0].lastCut = 0
 		}
-		if err := errors.Join(err, writeManifest(fs, l.journalDir(), m)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err, writeManifest(fs, l.journalDir(), m))
 		want = append(want, add(t, r, 1, 100))
 		for i := range 2 { // the second round also destroys the replacement
-			fs.BreakBlock(path.Join("/data/journal", journalName(1)), cut+int64(i)*pageSize)
+			fs.BreakBlock(journalPath(1), cut+int64(i)*pageSize)
 			cfg.FS = fs.Clone()
 			r := open(t, cfg).Replica(r.key)
 			if lost, err := countLost(r, want); lost != i || err != nil {
@@ -990,9 +891,7 @@ func removeSpares(t *testing.T, fs *vfs.Mem) {
 	t.Helper()
 	for name := range fs.Files() {
 		if isSpareName(path.Base(name)) {
-			if err := fs.Remove(name); err != nil {
-				t.Fatal(err)
-			}
+			must(t, fs.Remove(name))
 		}
 	}
 }
@@ -1009,7 +908,7 @@ func TestUnreadableEndOnAFullDisk_I4(t *testing.T) {
 	want := []stream.Batch{add(t, r, 1, 100), add(t, r, 1, 100)}
 	l.Close()
 	for ; pos < l.journal.pos; pos += pageSize {
-		fs.BreakBlock(path.Join("/data/journal", journalName(1)), pos)
+		fs.BreakBlock(journalPath(1), pos)
 	}
 	removeSpares(t, fs)
 	fs.SetCapacity(fs.Used())
@@ -1055,10 +954,8 @@ func TestDestroyedFrameAfterACheckpointedCut_I13(t *testing.T) {
 		add(t, r, 1, 100)
 		lost := l.journal.pos - 1
 		add(t, r, 1, 100)
-		if err := errors.Join(err, r.Cut(1)); err != nil {
-			t.Fatal(err)
-		}
-		fs.BreakBlock(path.Join("/data/journal", journalName(1)), lost)
+		must(t, err, r.Cut(1))
+		fs.BreakBlock(journalPath(1), lost)
 		if r = crashed(t, l, cfg).Replica(r.key); !r.Damaged() {
 			t.Errorf("%s: the log ends at %d, and nothing is damaged", name, r.End())
 		}

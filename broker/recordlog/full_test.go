@@ -39,9 +39,7 @@ func fillUp(t *testing.T, fs *vfs.Mem, r *Replica) {
 		if errors.Is(err, stream.DiskFull) {
 			return
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 	}
 }
 
@@ -59,17 +57,11 @@ func TestNoSpaceAtAll(t *testing.T) {
 			}
 			fillUp(t, fs, r)
 			end := r.End()
-			if err := l.Adopt([]Adoption{{r.key, 2}}); err != nil {
-				t.Fatal(err)
-			}
-			if err := l.Create([]stream.ReplicaKey{key(3)}); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Adopt([]Adoption{{r.key, 2}}))
+			must(t, l.Create([]stream.ReplicaKey{key(3)}))
 			switch frees {
 			case "drop":
-				if err := l.Drop([]stream.ReplicaKey{old.key}); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.Drop([]stream.ReplicaKey{old.key}))
 			case "trim":
 				old.TrimTo(old.End())
 			case "operator":
@@ -77,9 +69,7 @@ func TestNoSpaceAtAll(t *testing.T) {
 			}
 			waitFor(t, func() bool { return !l.DiskFull() })
 			add(t, r, 1000, 3000)
-			if err := l.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Close())
 			l = open(t, cfg)
 			if got, err := readAll(l.Replica(r.key)); err != nil || stream.Offset(len(got)) != end+1 {
 				t.Fatalf("%d batches, want %d: %v", len(got), end+1, err)
@@ -102,20 +92,10 @@ func TestNoSpaceForTheJournal(t *testing.T) {
 	go func() { early <- l.SetAside([]stream.ReplicaKey{r.key}) }()
 	var adopted sync.WaitGroup
 	for epoch := stream.Epoch(2); !starved(l); epoch++ {
-		adopted.Add(1)
-		if err := r.Adopt(epoch, func(err error) {
-			if err != nil {
-				t.Error(err)
-			}
-			adopted.Done()
-		}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Adopt(epoch, succeeds(t, &adopted)))
 	}
-	for range cap(early) {
-		if err := <-early; !errors.Is(err, stream.DiskFull) {
-			t.Errorf("SetAside that began before the journal ran out of space: %v, want DiskFull", err)
-		}
+	if err := <-early; !errors.Is(err, stream.DiskFull) {
+		t.Errorf("SetAside that began before the journal ran out of space: %v, want DiskFull", err)
 	}
 	l.segMu.Unlock()
 	waitFor(t, func() bool { return l.Stalled() == 0 }) // Stalled is briefly positive during each retry
@@ -142,9 +122,7 @@ func TestCloseOnFullDisk(t *testing.T) {
 	l.flush()
 	fillUp(t, fs, r)
 	for epoch := stream.Epoch(2); !starved(l); epoch++ {
-		if err := r.Adopt(epoch, func(error) {}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Adopt(epoch, func(error) {}))
 	}
 	old.TrimTo(old.End())
 	waitFor(t, func() bool { return len(l.segMu) == 1 }) // the flusher holds segMu
@@ -162,33 +140,16 @@ func TestNoSpaceToCut(t *testing.T) {
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
 	before, err := readAll(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	fs.SetCapacity(fs.Used())
-	if err := r.Cut(10); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Cut(10))
 	l.flush()
 	fs.SetCapacity(0)
 	waitFor(t, func() bool { return !l.DiskFull() })
-	if err := l.Adopt([]Adoption{{r.key, 2}}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Adopt([]Adoption{{r.key, 2}}))
 	want := append(before[:10:10], add(t, r, 5000, 300))
-	l.segMu.Lock()
-	if err := l.flushReplica(r); err != nil {
-		t.Fatal(err)
-	}
-	l.segMu.Unlock()
-	r.mu.Lock()
-	r.dropTailLocked(len(r.tail))
-	r.mu.Unlock()
-	got, err := readAll(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	sameBatches(t, got, want)
+	onlyOnDisk(t, r)
+	wantBatches(t, r, want)
 }
 
 // twoDisksFS simulates a separate disk for shards/.
@@ -207,14 +168,10 @@ func TestShardsOnAnotherDisk(t *testing.T) {
 	l := open(t, small(fs))
 	r := spilledReplica(t, l, 300)
 	full := fs.Used()
-	if err := r.Cut(200); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Cut(200))
 	r.TrimTo(150)
 	l.flush()
-	if err := l.Drop([]stream.ReplicaKey{r.key}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Drop([]stream.ReplicaKey{r.key}))
 	l.flush()
 	if fs.Used() > full-100_000 {
 		t.Errorf("%d bytes are used after the drop, and %d before", fs.Used(), full)
@@ -259,14 +216,10 @@ func TestSlowUnlinkDoesNotBlock(t *testing.T) {
 					err = old.Restart(1000, func(error) {})
 				}
 				l.flush()
-				l.segMu.Lock()
-				defer l.segMu.Unlock()
-				done <- errors.Join(err, l.checkpoint(0))
+				done <- errors.Join(err, checkpointNow(l))
 			}()
 			waitFor(t, func() bool { return len(done) == 1 })
-			if err := <-done; err != nil {
-				t.Fatal(err)
-			}
+			must(t, <-done)
 			for i := range 100 {
 				add(t, other, int64(i), 5000)
 			}
@@ -304,18 +257,14 @@ func TestSameNameAfterADrop(t *testing.T) {
 	l := open(t, cfg)
 	old := spilledReplica(t, l, 40)
 	l.segMu.Lock()
-	if err := l.Drop([]stream.ReplicaKey{old.key}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Drop([]stream.ReplicaKey{old.key}))
 	r := create(t, l, old.key)
 	for range 20 {
 		add(t, r, 1000, 3000)
 	}
 	err := errors.Join(l.flushReplica(r), l.checkpoint(0))
 	l.segMu.Unlock()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l = crashed(t, l, cfg)
 	if got, err := readAll(l.Replica(r.key)); err != nil || len(got) != 20 {
 		t.Fatalf("%d batches, want 20: %v", len(got), err)
@@ -331,16 +280,10 @@ func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 			cfg.OnFatal = func(err error) { t.Error(err) }
 			l := open(t, cfg)
 			r := spilledReplica(t, l, 20)
-			l.segMu.Lock()
-			if err := l.checkpoint(0); err != nil {
-				t.Fatal(err)
-			}
-			l.segMu.Unlock()
+			must(t, checkpointNow(l))
 			lose := func() {
 				l.cache.closeAll()
-				if err := fs.Remove(l.segmentPath(r.key, 0)); err != nil {
-					t.Fatal(err)
-				}
+				must(t, fs.Remove(l.segmentPath(r.key, 0)))
 			}
 			if while == "running" {
 				lose()
@@ -348,9 +291,7 @@ func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 					t.Fatal(err)
 				}
 			} else {
-				if err := l.Close(); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.Close())
 				lose()
 				l = open(t, cfg)
 				r = l.Replica(r.key)
@@ -358,29 +299,20 @@ func TestLostSegmentIsNotWrittenTo(t *testing.T) {
 			if d := l.Damage(); len(d) != 1 || d[0].Range != (stream.OffsetRange{Start: 0, End: 20}) {
 				t.Fatalf("damage %v", d)
 			}
-			if err := l.GiveUp(l.Damage()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.GiveUp(l.Damage()))
 			var want []stream.Batch
 			for range 3 {
 				for range 20 {
 					want = append(want, add(t, r, 5000, 500))
 				}
-				l.segMu.Lock()
-				if err := l.flushReplica(r); err != nil {
-					t.Fatal(err)
-				}
-				l.segMu.Unlock()
-				if err := l.Close(); err != nil {
-					t.Fatal(err)
-				}
+				must(t, flushNow(r))
+				must(t, l.Close())
 				l = open(t, cfg)
 				r = l.Replica(r.key)
-				got, err := readAll(r)
-				if err != nil || len(l.Damage()) > 0 {
-					t.Fatal(err, l.Damage())
+				wantBatches(t, r, want)
+				if d := l.Damage(); len(d) > 0 {
+					t.Fatalf("damage %v", d)
 				}
-				sameBatches(t, got, want)
 			}
 		})
 	}
@@ -399,38 +331,24 @@ func TestOpenOnFullDisk(t *testing.T) {
 			add(t, r, int64(i/20), 3000)
 		}
 		l.segMu.Lock()
-		if err := l.flushReplica(r); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.flushReplica(r))
 		if r.End() == 20 {
-			if err := l.checkpoint(0); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.checkpoint(0))
 		}
 		l.segMu.Unlock()
 	}
-	if err := fs.Mkdir("/data/shards/7/99-99"); err != nil { // an unknown replica
-		t.Fatal(err)
-	}
+	must(t, fs.Mkdir("/data/shards/7/99-99")) // an unknown replica
 	fillUp(t, fs, r)
 	want, err := readAll(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for seed := range uint64(10) {
 		left := fs.CrashClone(seed, true)
 		cfg.FS = left
 		for range 3 {
 			left.SetCapacity(left.Used())
 			l, err := Open(cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got, err := readAll(l.Replica(r.key))
-			if err != nil {
-				t.Fatal(err)
-			}
-			sameBatches(t, got, want)
+			must(t, err)
+			wantBatches(t, l.Replica(r.key), want)
 			l.Close()
 		}
 	}

@@ -1,18 +1,29 @@
 package recordlog
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"path"
+	"sync"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
+	"pgregory.net/rapid"
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func must(t rapid.TB, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
 
 // small returns a configuration in which little data causes rolls, spills and
 // checkpoints.
@@ -111,3 +122,122 @@ func readAll(r *Replica) (all []stream.Batch, err error) {
 		all = append(all, got...)
 	}
 }
+
+// wantBatches checks that a replica has exactly these batches.
+func wantBatches(t testing.TB, r *Replica, want []stream.Batch) {
+	t.Helper()
+	got, err := readAll(r)
+	must(t, err, equal(got, want))
+}
+
+// succeeds returns a callback that must not get an error. wg waits for the callback.
+func succeeds(t testing.TB, wg *sync.WaitGroup) func(error) {
+	wg.Add(1)
+	return func(err error) {
+		if err != nil {
+			t.Error(err)
+		}
+		wg.Done()
+	}
+}
+
+func checkpointNow(l *Log) error {
+	l.segMu.Lock()
+	defer l.segMu.Unlock()
+	return l.checkpoint(0)
+}
+
+// flushNow writes a replica's batches to its segments.
+func flushNow(r *Replica) error {
+	r.log.segMu.Lock()
+	defer r.log.segMu.Unlock()
+	return r.log.flushReplica(r)
+}
+
+// dropTail removes a replica's batches from memory, so that reads use the segments.
+func dropTail(r *Replica) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.dropTailLocked(len(r.tail))
+}
+
+// holdSyncs blocks every sync until the test calls release.
+func holdSyncs(fs *vfs.Mem) (release func()) {
+	gate := make(chan struct{})
+	fs.OnSync(func() { <-gate })
+	return sync.OnceFunc(func() {
+		fs.OnSync(nil)
+		close(gate)
+	})
+}
+
+// onlyOnDisk moves a replica's batches from memory to its segments.
+func onlyOnDisk(t testing.TB, r *Replica) {
+	t.Helper()
+	r.log.segMu.Lock()
+	defer r.log.segMu.Unlock()
+	must(t, r.log.flushReplica(r))
+	dropTail(r)
+}
+
+// spilledReplica returns a replica with n batches in segments and none in
+// memory.
+func spilledReplica(t *testing.T, l *Log, n int) *Replica {
+	t.Helper()
+	r := create(t, l, key(1))
+	for i := range n {
+		add(t, r, int64(1000+i), 500)
+	}
+	onlyOnDisk(t, r)
+	return r
+}
+
+// waitIdle waits until the journal has written the empty frame after its last
+// op.
+func waitIdle(t *testing.T, l *Log) {
+	t.Helper()
+	waitFor(t, l.journal.empty.Load)
+}
+
+// waitFor polls until ok returns true. The timeout is long, so that a busy
+// machine does not fail the test.
+func waitFor(t *testing.T, ok func() bool) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	for !ok() {
+		select {
+		case <-ctx.Done():
+			t.Fatal("timed out waiting for the condition")
+		case <-time.After(time.Millisecond):
+		}
+	}
+}
+
+// crashed reopens the log after a power loss that discards all unsynced writes.
+func crashed(t *testing.T, l *Log, cfg Config) *Log {
+	t.Helper()
+	fs := cfg.FS.(*vfs.Mem)
+	left := fs.CrashClone(1, false)
+	fs.Kill()
+	l.Close()
+	cfg.FS = left
+	return open(t, cfg)
+}
+
+func content(t *testing.T, fs *vfs.Mem, name string) []byte {
+	t.Helper()
+	b, err := readFile(fs, name)
+	must(t, err)
+	return b
+}
+
+func overwrite(fs vfs.FS, name string, data []byte, pos int64) error {
+	f, err := fs.Open(name, vfs.Write)
+	if err == nil {
+		_, err = f.WriteAt(data, pos)
+	}
+	return err
+}
+
+func journalPath(seq uint64) string { return path.Join("/data/journal", journalName(seq)) }

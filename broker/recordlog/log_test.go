@@ -1,7 +1,6 @@
 package recordlog
 
 import (
-	"bytes"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,18 +8,6 @@ import (
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
-
-func sameBatches(t testing.TB, got, want []stream.Batch) {
-	t.Helper()
-	if len(got) != len(want) {
-		t.Fatalf("%d batches, want %d", len(got), len(want))
-	}
-	for i := range got {
-		if !bytes.Equal(got[i], want[i]) {
-			t.Fatalf("batch %d is [%d,%d), want [%d,%d)", i, got[i].Base(), got[i].End(), want[i].Base(), want[i].End())
-		}
-	}
-}
 
 func TestAppendReadReopen(t *testing.T) {
 	fs := vfs.NewMem()
@@ -37,11 +24,7 @@ func TestAppendReadReopen(t *testing.T) {
 	check := func(l *Log) {
 		t.Helper()
 		for i := range 3 {
-			got, err := readAll(l.Replica(key(i)))
-			if err != nil {
-				t.Fatal(err)
-			}
-			sameBatches(t, got, want[i])
+			wantBatches(t, l.Replica(key(i)), want[i])
 		}
 	}
 	check(l)
@@ -50,9 +33,7 @@ func TestAppendReadReopen(t *testing.T) {
 		t.Fatalf("the test does not reach checkpoints and spills within bounds: %+v", s)
 	}
 	for range 3 {
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Close())
 		l = open(t, small(fs))
 		if r := l.Recovery(); len(r.Damage) > 0 || r.TornFrames > 0 {
 			t.Fatalf("recovery after a clean stop: %+v", r)
@@ -94,9 +75,7 @@ func TestSmallerJournalBudget(t *testing.T) {
 	for r.End() < 1000 {
 		add(t, r, 1, 5000)
 	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	cfg.JournalBudget, cfg.JournalFileSize = 1<<20, 128<<10
 	l = open(t, cfg)
 	l.flush()

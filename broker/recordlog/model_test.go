@@ -251,20 +251,12 @@ func modelRun(mutant bool) func(t *rapid.T) {
 		cfg.MaxOpenFiles = 2
 		m := &model{replicas: map[stream.ReplicaKey]*modelReplica{}}
 		l, err := Open(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer func() {
 			if l != nil {
 				l.Close()
 			}
 		}()
-		must := func(err error) {
-			t.Helper()
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
 		pick := func(t *rapid.T) (*Replica, *modelReplica) {
 			if len(m.replicas) == 0 {
 				t.Skip("no replica")
@@ -308,7 +300,7 @@ func modelRun(mutant bool) func(t *rapid.T) {
 				epoch = last // a follower that catches up appends batches of old epochs
 			}
 			b := batch(r.key.Shard, epoch, d.end(), d.time, rapid.IntRange(1, 4).Draw(t, "records"), rapid.IntRange(0, 5000).Draw(t, "size"))
-			must(r.Append(b, ask(t, d, modelStep{what: entryAppend, batch: b})))
+			must(t, r.Append(b, ask(t, d, modelStep{what: entryAppend, batch: b})))
 		}
 		cut := func(t *rapid.T, r *Replica, d *modelReplica) (to stream.Offset) {
 			visible := d.now.from(d.start())
@@ -324,16 +316,16 @@ func modelRun(mutant bool) func(t *rapid.T) {
 				switch rapid.IntRange(0, 11).Draw(t, "what") {
 				case 0, 1:
 					to := cut(t, r, d)
-					must(r.CutAsync(to, ask(t, d, modelStep{what: entryCut, at: to})))
+					must(t, r.CutAsync(to, ask(t, d, modelStep{what: entryCut, at: to})))
 				case 2:
 					at := d.end() + stream.Offset(rapid.IntRange(-5, 20).Draw(t, "at"))
 					if int64(at) < 0 {
 						at = 0
 					}
-					must(r.Restart(at, ask(t, d, modelStep{what: entryRestart, at: at})))
+					must(t, r.Restart(at, ask(t, d, modelStep{what: entryRestart, at: at})))
 				case 3:
 					e := d.now.epoch + stream.Epoch(rapid.IntRange(0, 1).Draw(t, "epochs"))
-					must(r.Adopt(e, ask(t, d, modelStep{what: entryAdopt, epoch: e})))
+					must(t, r.Adopt(e, ask(t, d, modelStep{what: entryAdopt, epoch: e})))
 				case 4, 5:
 					if hw := r.DurableEnd(); hw <= d.end() {
 						r.SetHW(hw)
@@ -376,8 +368,8 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			fs = left
 			cfg.FS = fs
 			l, err = Open(cfg)
-			must(err)
-			must(m.adopt(l))
+			must(t, err)
+			must(t, m.adopt(l))
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"create": func(t *rapid.T) {
@@ -386,8 +378,8 @@ func modelRun(mutant bool) func(t *rapid.T) {
 				}
 				k := key(next)
 				next++
-				must(l.Create([]stream.ReplicaKey{k}))
-				must(l.Adopt([]Adoption{{k, 1}}))
+				must(t, l.Create([]stream.ReplicaKey{k}))
+				must(t, l.Adopt([]Adoption{{k, 1}}))
 				m.replicas[k] = &modelReplica{base: modelState{epoch: 1}, now: modelState{epoch: 1}, time: 1000}
 			},
 			"append": func(t *rapid.T) {
@@ -408,7 +400,7 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			"adopt": func(t *rapid.T) {
 				r, d := pick(t)
 				epoch := d.now.epoch + stream.Epoch(rapid.IntRange(0, 2).Draw(t, "epochs"))
-				must(l.Adopt([]Adoption{{r.key, epoch}}))
+				must(t, l.Adopt([]Adoption{{r.key, epoch}}))
 				if epoch > 0 && !errors.Is(l.Adopt([]Adoption{{r.key, epoch - 1}}), stream.Stale) {
 					t.Fatal("an epoch went back (I6)")
 				}
@@ -433,7 +425,7 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			"cut": func(t *rapid.T) {
 				r, d := pick(t)
 				to := cut(t, r, d)
-				must(r.Cut(to))
+				must(t, r.Cut(to))
 				d.now.apply(modelStep{what: entryCut, at: to})
 				settle()
 				if d.end() != to {
@@ -442,14 +434,12 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			},
 			"drop": func(t *rapid.T) {
 				r, _ := pick(t)
-				must(l.Drop([]stream.ReplicaKey{r.key}))
+				must(t, l.Drop([]stream.ReplicaKey{r.key}))
 				delete(m.replicas, r.key)
 			},
 			"flush": func(t *rapid.T) { l.flush() },
 			"checkpoint": func(t *rapid.T) {
-				l.segMu.Lock()
-				defer l.segMu.Unlock()
-				must(l.checkpoint(0))
+				must(t, checkpointNow(l))
 			},
 			"power loss": func(t *rapid.T) {
 				if rapid.Bool().Draw(t, "busy") && len(m.replicas) > 0 {
@@ -481,11 +471,11 @@ func modelRun(mutant bool) func(t *rapid.T) {
 			},
 			"kill": func(t *rapid.T) { reopen(t, fs.Clone(), func() {}) },
 			"stop": func(t *rapid.T) {
-				must(l.Close())
+				must(t, l.Close())
 				l, err = Open(cfg)
-				must(err)
+				must(t, err)
 			},
-			"": func(t *rapid.T) { must(m.compare(l)) },
+			"": func(t *rapid.T) { must(t, m.compare(l)) },
 		})
 	}
 }

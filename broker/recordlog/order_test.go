@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"path"
 	"strings"
 	"testing"
 	"time"
@@ -12,17 +11,6 @@ import (
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
-
-// crashed reopens the log after a power loss that discards all unsynced writes.
-func crashed(t *testing.T, l *Log, cfg Config) *Log {
-	t.Helper()
-	fs := cfg.FS.(*vfs.Mem)
-	left := fs.CrashClone(1, false)
-	fs.Kill()
-	l.Close()
-	cfg.FS = left
-	return open(t, cfg)
-}
 
 // TestTrimBeforeARestartOfTheLog calls Restart with a lower offset while the flusher deletes trimmed
 // segments. Recovery must not apply the old trim to the new records.
@@ -37,9 +25,7 @@ func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 	}
 	l.segMu.Lock()
 	for _, r := range []*Replica{first, second} {
-		if err := l.flushReplica(r); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.flushReplica(r))
 		r.TrimTo(r.End())
 	}
 	second.mu.Lock() // blocks deleteTrimmed after the first replica
@@ -51,24 +37,14 @@ func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 		return len(first.segs) == 0
 	})
 	restarted := make(chan error, 1)
-	if err := first.Restart(3, func(err error) { restarted <- err }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, first.Restart(3, func(err error) { restarted <- err }))
 	second.mu.Unlock()
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
+	must(t, <-done)
 	l.segMu.Unlock()
-	if err := <-restarted; err != nil {
-		t.Fatal(err)
-	}
+	must(t, <-restarted)
 	want := []stream.Batch{add(t, first, 50, 10), add(t, first, 50, 10)}
 	r := crashed(t, l, cfg).Replica(first.key)
-	got, err := readAll(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	sameBatches(t, got, want)
+	wantBatches(t, r, want)
 }
 
 func TestGiveUpAfterACut(t *testing.T) {
@@ -77,26 +53,16 @@ func TestGiveUpAfterACut(t *testing.T) {
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
 	l.cache.closeAll()
-	if err := cfg.FS.Remove(l.segmentPath(r.key, 0)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, cfg.FS.Remove(l.segmentPath(r.key, 0)))
 	if _, err := r.Read(0, 20, 1); err == nil {
 		t.Fatal("the damage is not found")
 	}
 	damage := l.Damage()
-	if err := r.Cut(0); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Cut(0))
 	want := []stream.Batch{add(t, r, 5000, 10), add(t, r, 5000, 10)}
-	if err := l.GiveUp(damage); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.GiveUp(damage))
 	for range 2 {
-		got, err := readAll(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		sameBatches(t, got, want)
+		wantBatches(t, r, want)
 		if r.End() != 2 {
 			t.Fatalf("the log ends at %d", r.End())
 		}
@@ -114,9 +80,7 @@ func TestLostSegmentDoesNotExpire_I17(t *testing.T) {
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
 	l.cache.closeAll()
-	if err := cfg.FS.Remove(l.segmentPath(r.key, 0)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, cfg.FS.Remove(l.segmentPath(r.key, 0)))
 	if start := r.TrimBefore(1010, r.End()); start > 10 {
 		t.Errorf("the log begins at %d, and the record at 10 has not expired", start)
 	}
@@ -136,9 +100,7 @@ func TestRetentionPassesALostSegment(t *testing.T) {
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 60)
 	l.cache.closeAll()
-	if err := cfg.FS.Remove(l.segmentPath(r.key, r.segs[len(r.segs)-1].base)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, cfg.FS.Remove(l.segmentPath(r.key, r.segs[len(r.segs)-1].base)))
 	l.scrub(nil)
 	if !r.Damaged() {
 		t.Fatal("the damage is not found")
@@ -159,28 +121,16 @@ func TestDropStaysDropped(t *testing.T) {
 			elsewhere := key(2)
 			elsewhere.Shard.Stream++
 			create(t, l, elsewhere)
-			checkpoint := func() {
-				t.Helper()
-				l.segMu.Lock()
-				defer l.segMu.Unlock()
-				if err := l.checkpoint(0); err != nil {
-					t.Fatal(err)
-				}
-			}
-			checkpoint()
-			if err := l.Drop([]stream.ReplicaKey{gone.key}); err != nil {
-				t.Fatal(err)
-			}
+			must(t, checkpointNow(l))
+			must(t, l.Drop([]stream.ReplicaKey{gone.key}))
 			if restarted {
-				if err := l.Close(); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.Close())
 				l = open(t, cfg)
 			}
 			for range 60 {
 				add(t, l.Replica(elsewhere), 1, 3000)
 			}
-			checkpoint()
+			must(t, checkpointNow(l))
 			l = crashed(t, l, cfg)
 			for name := range l.cfg.FS.(*vfs.Mem).Files() {
 				if strings.HasPrefix(name, "/data/trash/") {
@@ -209,25 +159,17 @@ func TestHoleSurvivesRecovery(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
-	if err := cfg.FS.(*vfs.Mem).Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8); err != nil {
-		t.Fatal(err)
-	}
+	must(t, cfg.FS.(*vfs.Mem).Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8))
 	l.scrub(nil)
 	if len(l.Damage()) != 1 {
 		t.Fatalf("damage %v", l.Damage())
 	}
-	if err := l.GiveUp(l.Damage()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.GiveUp(l.Damage()))
 	want, err := readAll(r)
 	if err != nil || len(want) != 19 {
 		t.Fatalf("%d batches: %v", len(want), err)
 	}
-	got, err := readAll(crashed(t, l, cfg).Replica(r.key))
-	if err != nil {
-		t.Fatal(err)
-	}
-	sameBatches(t, got, want)
+	wantBatches(t, crashed(t, l, cfg).Replica(r.key), want)
 }
 
 // TestManifestCopyAfterACrash simulates a crash between the writes of the two
@@ -240,27 +182,12 @@ func TestManifestCopyAfterACrash(t *testing.T) {
 	for i := range 60 {
 		add(t, r, int64(i), 3000)
 	}
-	older, err := readFile(fs, "/data/journal/MANIFEST.copy")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.segMu.Lock()
-	if err := l.checkpoint(0); err != nil {
-		t.Fatal(err)
-	}
-	l.segMu.Unlock()
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := replaceFile(fs, "/data/journal", "MANIFEST.copy", older); err != nil {
-		t.Fatal(err)
-	}
-	if err := open(t, cfg).Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := fs.Flip("/data/journal/MANIFEST", 800); err != nil {
-		t.Fatal(err)
-	}
+	older := content(t, fs, "/data/journal/MANIFEST.copy")
+	must(t, checkpointNow(l))
+	must(t, l.Close())
+	must(t, replaceFile(fs, "/data/journal", "MANIFEST.copy", older))
+	must(t, open(t, cfg).Close())
+	must(t, fs.Flip("/data/journal/MANIFEST", 800))
 	if l = open(t, cfg); l.Replica(r.key).End() != 60 || len(l.Damage()) > 0 {
 		t.Errorf("the log ends at %d, damage %v", l.Replica(r.key).End(), l.Damage())
 	}
@@ -271,9 +198,7 @@ func TestManifestCopyAfterACrash(t *testing.T) {
 func TestLastFrameBeforeAStop_I13(t *testing.T) {
 	for name, restart := range map[string]func(t *testing.T, l *Log, cfg Config) *vfs.Mem{
 		"stopped": func(t *testing.T, l *Log, _ Config) *vfs.Mem {
-			if err := l.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Close())
 			return l.fs.(*vfs.Mem)
 		},
 		"crashed, and idle since": func(t *testing.T, l *Log, cfg Config) *vfs.Mem {
@@ -289,11 +214,9 @@ func TestLastFrameBeforeAStop_I13(t *testing.T) {
 			add(t, r, 1, 500)
 			add(t, r, 1, 500)
 			left := restart(t, l, cfg)
-			journal := path.Join("/data/journal", journalName(1))
+			journal := journalPath(1)
 			last := int64(bytes.LastIndex(content(t, left, journal), batchMagic))
-			if err := left.Flip(journal, (last+200)*8); err != nil {
-				t.Fatal(err)
-			}
+			must(t, left.Flip(journal, (last+200)*8))
 			cfg.FS = left
 			l = open(t, cfg)
 			if d := l.Damage(); len(d) != 1 || d[0].Range.Start != 1 || l.Replica(r.key).End() != 2 {
@@ -314,12 +237,8 @@ func TestLostCut_I5(t *testing.T) {
 		add(t, r, 1, 500)
 	}
 	_, from := l.Position()
-	if err := l.Adopt([]Adoption{{r.key, 2}}); err != nil {
-		t.Fatal(err)
-	}
-	if err := r.Cut(5); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Adopt([]Adoption{{r.key, 2}}))
+	must(t, r.Cut(5))
 	for range 5 {
 		add(t, r, 1, 600)
 	}
@@ -343,17 +262,11 @@ func TestLostCut_I5(t *testing.T) {
 // destroyFrames overwrites frames of the first journal file with zeros.
 func destroyFrames(t *testing.T, fs *vfs.Mem, from, to uint64) {
 	t.Helper()
-	name := path.Join("/data/journal", journalName(1))
+	name := journalPath(1)
 	journal := content(t, fs, name)
-	f, err := fs.Open(name, vfs.Write)
-	if err != nil {
-		t.Fatal(err)
-	}
 	for at := 0; at < len(journal); at += pageSize {
 		if h, ok, _ := getHead(journal[at:], headMagic); ok && from <= h.frame && h.frame <= to {
-			if _, err := f.WriteAt(make([]byte, h.length), int64(at)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, overwrite(fs, name, make([]byte, h.length), int64(at)))
 		}
 	}
 }
@@ -364,9 +277,7 @@ func TestGiveUpOfADroppedReplica(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
 	r := spilledReplica(t, l, 20)
-	if err := cfg.FS.(*vfs.Mem).Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8); err != nil {
-		t.Fatal(err)
-	}
+	must(t, cfg.FS.(*vfs.Mem).Flip(l.segmentPath(r.key, 0), r.segs[0].bytes/2*8))
 	l.scrub(nil)
 	damage := l.Damage()
 	waitIdle(t, l)
@@ -379,13 +290,9 @@ func TestGiveUpOfADroppedReplica(t *testing.T) {
 		defer r.mu.Unlock()
 		return r.dropped
 	})
-	if err := r.giveUp(damage[0].Range); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.giveUp(damage[0].Range))
 	release()
-	if err := errors.Join(<-dropped, l.journal.barrier()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, <-dropped, l.journal.barrier())
 	if crashed(t, l, cfg).Replica(r.key) != nil {
 		t.Error("the replica is back")
 	}
@@ -400,9 +307,7 @@ func TestTwoLostFrames_I4(t *testing.T) {
 	r, other := create(t, l, key(1)), create(t, l, key(2))
 	var lost []uint64
 	for range 2 {
-		if err := appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 5000, 0)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 5000, 0)))
 		_, frame := l.Position()
 		lost = append(lost, frame)
 		add(t, other, 1, 10)
@@ -428,7 +333,7 @@ func TestPositionAfterABadLastSector(t *testing.T) {
 	add(t, create(t, l, key(1)), 1, 500)
 	waitIdle(t, l)
 	_, before := l.Position()
-	fs.BreakBlock(path.Join("/data/journal", journalName(1)), l.journal.pos-1)
+	fs.BreakBlock(journalPath(1), l.journal.pos-1)
 	cfg.idleFrame = time.Hour
 	l = crashed(t, l, cfg)
 	if _, after := l.Position(); after < before || len(l.Damage()) > 0 {
@@ -445,17 +350,13 @@ func TestLostFrameIsGivenUpOnce(t *testing.T) {
 	add(t, r, 1, 500)
 	waitIdle(t, l)
 	_, lost := l.Position()
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	destroyFrames(t, cfg.FS.(*vfs.Mem), lost, lost)
 	l = open(t, cfg)
 	if len(l.Damage()) == 0 {
 		t.Fatal("the damage is not found")
 	}
-	if err := l.GiveUp(l.Damage()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.GiveUp(l.Damage()))
 	add(t, l.Replica(r.key), 1, 500)
 	l.flush()
 	if d := crashed(t, l, cfg).Damage(); len(d) > 0 {
@@ -473,9 +374,7 @@ func TestLostCreation_I13(t *testing.T) {
 	waitIdle(t, l)
 	_, lost := l.Position()
 	r.SetHW(1)
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	destroyFrames(t, cfg.FS.(*vfs.Mem), 1, lost)
 	if r = open(t, cfg).Replica(r.key); !r.Damaged() {
 		t.Errorf("the log ends at %d, and nothing is damaged", r.End())

@@ -290,12 +290,8 @@ func stress(t *testing.T, seed uint64) error {
 		m.replicas[s.r.key] = &s.want
 		s.writing.Lock() // stops all further writes
 		s.pending.Wait()
-		l.segMu.Lock()
-		fail(l.flushReplica(s.r))
-		l.segMu.Unlock()
-		s.r.mu.Lock()
-		s.r.dropTailLocked(len(s.r.tail))
-		s.r.mu.Unlock()
+		fail(flushNow(s.r))
+		dropTail(s.r)
 	}
 	select {
 	case err := <-errs:

@@ -81,7 +81,7 @@ func TestContent(t *testing.T) {
 				p := bytes.Repeat([]byte{rapid.Byte().Draw(t, "fill")}, rapid.IntRange(1, 2*blockSize).Draw(t, "length"))
 				off := size.Draw(t, "offset")
 				now = written(now, p, off)
-				ok(t, c.write(m, p, int64(off)))
+				must(t, c.write(m, p, int64(off)))
 			},
 			"truncate": func(t *rapid.T) {
 				n := size.Draw(t, "size")
@@ -89,7 +89,7 @@ func TestContent(t *testing.T) {
 				c.truncate(int64(n))
 			},
 			"sync": func(t *rapid.T) {
-				ok(t, c.flush(m))
+				must(t, c.flush(m))
 				synced = now
 				if !bytes.Equal(m.data, now) || !c.clean() {
 					t.Fatal("the platter does not have the whole file")
@@ -97,11 +97,11 @@ func TestContent(t *testing.T) {
 			},
 			"cut": func(t *rapid.T) {
 				n := min(size.Draw(t, "size"), len(synced), len(now))
-				ok(t, c.cut(m, int64(n)))
+				must(t, c.cut(m, int64(n)))
 				now, synced = now[:n], synced[:n]
 			},
 			"power loss": func(t *rapid.T) {
-				ok(t, c.tear(m, rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1))))
+				must(t, c.tear(m, rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1))))
 				if wrong := torn(m.data, now, synced); wrong != "" {
 					t.Fatal(wrong)
 				}
@@ -112,7 +112,7 @@ func TestContent(t *testing.T) {
 			"": func(t *rapid.T) {
 				off, got := size.Draw(t, "from"), make([]byte, 3*blockSize)
 				n, err := c.read(m, got, int64(off))
-				ok(t, err)
+				must(t, err)
 				want := now[min(off, len(now)):min(off+len(got), len(now))]
 				if !bytes.Equal(got[:n], want) {
 					t.Fatalf("a read at %d returns %d bytes that differ from what was written", off, n)
@@ -132,10 +132,10 @@ func TestTear(t *testing.T) {
 	for seed := range uint64(200) {
 		m, c := &memory{}, &content{}
 		old, new := bytes.Repeat([]byte{1}, 2*blockSize), bytes.Repeat([]byte{2}, 3*blockSize)
-		ok(t, c.write(m, old, 0))
-		ok(t, c.flush(m))
-		ok(t, c.write(m, new, 0))
-		ok(t, c.tear(m, rand.New(rand.NewPCG(seed, 1))))
+		must(t, c.write(m, old, 0))
+		must(t, c.flush(m))
+		must(t, c.write(m, new, 0))
+		must(t, c.tear(m, rand.New(rand.NewPCG(seed, 1))))
 		first := m.data[:blockSize]
 		switch ones := bytes.Count(first, []byte{1}); {
 		case ones == 0:
@@ -155,11 +155,5 @@ func TestTear(t *testing.T) {
 	}
 	if len(seen) != 5 {
 		t.Errorf("only these outcomes occurred: %v", seen)
-	}
-}
-
-func ok(t interface{ Fatal(...any) }, err error) {
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -12,7 +12,6 @@ import (
 type command struct {
 	Do      string
 	Loss    Loss          `json:",omitzero"`
-	Scope   Scope         `json:",omitempty"`
 	Delay   time.Duration `json:",omitempty"`
 	Left    int64         `json:",omitempty"`
 	On      bool          `json:",omitempty"`
@@ -22,10 +21,10 @@ type command struct {
 }
 
 type answer struct {
-	Error string `json:",omitempty"`
-	Flip  Flip   `json:",omitzero"`
-	Cut   Cut    `json:",omitzero"`
-	Stats Stats  `json:",omitzero"`
+	Error   string `json:",omitempty"`
+	Flip    Flip   `json:",omitzero"`
+	Cut     Cut    `json:",omitzero"`
+	Waiting int    `json:",omitzero"`
 }
 
 func (m *Mount) execute(o command) (a answer) {
@@ -34,27 +33,25 @@ func (m *Mount) execute(o command) (a answer) {
 	case "power-loss":
 		err = m.PowerLoss(o.Loss)
 	case "power-on":
-		err = m.PowerOn()
+		m.PowerOn()
 	case "slow":
-		err = m.Slow(o.Scope, o.Delay)
+		m.Slow(o.Delay)
 	case "hang":
-		err = m.Hang(o.Scope)
-	case "unhang":
-		err = m.Unhang()
+		m.Hang()
 	case "full":
-		err = m.Full(o.Left)
+		m.Full(o.Left)
 	case "lie":
-		err = m.Lie(o.On)
+		m.Lie(o.On)
 	case "fail":
 		err = m.Fail(o.Failure)
 	case "heal":
-		err = m.Heal()
+		m.Heal()
 	case "flip":
 		a.Flip, err = m.FlipBit(o.Pattern, o.Seed)
 	case "cut":
 		a.Cut, err = m.CutFile(o.Pattern, o.Seed)
-	case "stats":
-		a.Stats, err = m.Stats()
+	case "waiting":
+		a.Waiting = m.Waiting()
 	default:
 		err = fmt.Errorf("there is no command %q", o.Do)
 	}
@@ -104,13 +101,11 @@ func (p *Process) PowerLoss(loss Loss) error { return p.only(command{Do: "power-
 
 func (p *Process) PowerOn() error { return p.only(command{Do: "power-on"}) }
 
-func (p *Process) Slow(scope Scope, delay time.Duration) error {
-	return p.only(command{Do: "slow", Scope: scope, Delay: delay})
+func (p *Process) Slow(delay time.Duration) error {
+	return p.only(command{Do: "slow", Delay: delay})
 }
 
-func (p *Process) Hang(scope Scope) error { return p.only(command{Do: "hang", Scope: scope}) }
-
-func (p *Process) Unhang() error { return p.only(command{Do: "unhang"}) }
+func (p *Process) Hang() error { return p.only(command{Do: "hang"}) }
 
 func (p *Process) Full(left int64) error { return p.only(command{Do: "full", Left: left}) }
 
@@ -130,7 +125,7 @@ func (p *Process) CutFile(pattern string, seed uint64) (Cut, error) {
 	return a.Cut, err
 }
 
-func (p *Process) Stats() (Stats, error) {
-	a, err := p.do(command{Do: "stats"})
-	return a.Stats, err
+func (p *Process) Waiting() (int, error) {
+	a, err := p.do(command{Do: "waiting"})
+	return a.Waiting, err
 }

@@ -217,7 +217,7 @@ func TestDev(t *testing.T) {
 	for round := range rounds {
 		loss := Loss{Torn: round%4 > 0, Seed: random.Uint64()}
 		// In every other round, syncs are slow, so that the power loss often interrupts a sync.
-		must(t, p.Slow(Syncs, time.Duration(round%2)*2*time.Millisecond))
+		must(t, p.Slow(time.Duration(round%2)*2*time.Millisecond))
 		d.loadAndLose(t, p, h, s, round, 1+random.Int64N(3000), loss)
 		d = startDev(t, program, p.Path())
 		for _, v := range append(h.Check(history.MustReadAll(t, d.client, streamName)), d.violations(t, s)...) {

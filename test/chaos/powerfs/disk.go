@@ -24,17 +24,15 @@ type disk struct {
 	// mu guards the fields below, and all nodes. Lock it before faults.mu.
 	mu     sync.Mutex
 	on     bool             // false: no power
-	boot   uint64           // number of power losses
 	nodes  map[uint64]*node // all nodes by id
 	nextID uint64
 	known  map[uint64]*node // nodes that the kernel knows
 	open   map[uint64]*handle
 	nextFH uint64
 
-	used  int64 // total bytes of all files that have a name
-	room  int64 // maximum of used; negative: no limit
-	lies  bool  // syncs do nothing and report success
-	stats Stats
+	used int64 // total bytes of all files that have a name
+	room int64 // maximum of used; negative: no limit
+	lies bool  // syncs do nothing and report success
 }
 
 // handle is an open file or directory.
@@ -42,15 +40,6 @@ type handle struct {
 	node    *node
 	flags   uint32          // of open(2)
 	entries []fuse.DirEntry // snapshot of a directory, taken when a program begins to read it
-}
-
-type Stats struct {
-	// Failed is the number of operations that failed because of a Failure.
-	Failed int64
-	// Losses is the number of power losses.
-	Losses int64
-	// Waiting is the number of operations that wait now, because the disk is slow or hangs.
-	Waiting int64
 }
 
 func newDisk(backing string) (*disk, error) {
@@ -231,19 +220,6 @@ func (d *disk) syncFile(n *node) error {
 	return n.content.flush(f)
 }
 
-// syncAll makes everything durable.
-func (d *disk) syncAll() error {
-	var errs []error
-	for _, n := range d.sorted() {
-		if n.isDir() {
-			errs = append(errs, d.syncDir(n))
-		} else if d.nodes[n.id] == n { // syncDir may have released the file
-			errs = append(errs, d.syncFile(n))
-		}
-	}
-	return errors.Join(errs...)
-}
-
 // sorted returns all nodes by id, so that the result of tear depends only on the seed.
 func (d *disk) sorted() []*node {
 	nodes := make([]*node, 0, len(d.nodes))
@@ -258,9 +234,7 @@ func (d *disk) lose(loss Loss) ([]uint64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.on = false
-	d.boot++
-	d.stats.Losses++
-	known := d.knownIDs()
+	known := slices.Collect(maps.Keys(d.known))
 	var errs []error
 	if loss.Torn {
 		errs = append(errs, d.tear(rand.New(rand.NewPCG(loss.Seed, 7))))
@@ -304,30 +278,8 @@ func (d *disk) tear(rng *rand.Rand) error {
 	return nil
 }
 
-func (d *disk) knownIDs() []uint64 { return slices.Collect(maps.Keys(d.known)) }
-
-func (d *disk) count() Stats {
-	s := d.stats
-	s.Failed, s.Waiting = d.faults.count()
-	return s
-}
-
 func (d *disk) powerOn() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.on = true
-}
-
-// close makes everything durable, and removes the files that only the mount needed.
-func (d *disk) close() error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	err := d.syncAll()
-	for _, n := range d.nodes {
-		if n.backing != nil {
-			err = errors.Join(err, n.backing.Close())
-			n.backing = nil
-		}
-	}
-	return errors.Join(err, os.RemoveAll(d.platter.looseRoot()))
 }

@@ -28,7 +28,7 @@
 // still see that data in the kernel's cache, and the next sync succeeds without it.
 //
 // The kernel's page cache works as usual, so MAP_SHARED, O_DIRECT and POSIX_FADV_DONTNEED do
-// what programs expect. Reads from the cache never fail. The kernel implements flock. There
+// what programs expect. Reads never hang. The kernel implements flock. There
 // are no links, device files or extended attributes. Times and modes are durable at once.
 // Data that is never synced stays in memory.
 //

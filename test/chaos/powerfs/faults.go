@@ -5,61 +5,32 @@ import (
 	"path"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 )
 
+// Op is an operation that can fail.
 type Op string
 
-// OpSync is fsync or fdatasync of a file. OpSyncDir is fsync of a directory.
 const (
-	OpLookup   Op = "lookup"
-	OpAttr     Op = "attr"
-	OpOpen     Op = "open"
-	OpRead     Op = "read"
-	OpWrite    Op = "write"
-	OpTruncate Op = "truncate"
-	OpSync     Op = "sync"
-	OpSyncDir  Op = "syncdir"
-	OpCreate   Op = "create" // of files and directories
-	OpRemove   Op = "remove"
-	OpRename   Op = "rename"
-	OpList     Op = "list"
+	OpWrite   Op = "write"
+	OpSync    Op = "sync"    // fsync or fdatasync of a file
+	OpSyncDir Op = "syncdir" // fsync of a directory
 )
 
-var ops = []Op{
-	OpLookup, OpAttr, OpOpen, OpRead, OpWrite, OpTruncate, OpSync, OpSyncDir,
-	OpCreate, OpRemove, OpRename, OpList,
-}
-
-// Scope selects the operations that are slow or hang.
-type Scope string
-
-// Syncs covers the syncs of both files and directories.
-const (
-	Syncs Scope = "syncs"
-	All   Scope = "all"
-)
-
-func (s Scope) has(op Op) bool { return s == All || s == Syncs && (op == OpSync || op == OpSyncDir) }
-
-// Failure selects the operations that Mount.Fail makes fail.
+// Failure selects the operations that Mount.Fail makes fail with EIO.
 type Failure struct {
 	Op Op
-	// Errno is the error of these operations; 0: EIO.
-	Errno syscall.Errno
 	// Pattern selects paths by their last parts, such as "J-*.log" or "journal/*". ""
 	// matches every path.
 	Pattern string
 	// Skip is the number of matching operations that succeed before the first failure.
 	Skip int
-	// Count is the number of operations that fail; 0: all. If a read-ahead fails, the
-	// kernel reads again, so a program often does not notice a single failed read.
+	// Count is the number of operations that fail; 0: all.
 	Count int
 }
 
 func (f Failure) validate() error {
-	if !slices.Contains(ops, f.Op) {
+	if !slices.Contains([]Op{OpWrite, OpSync, OpSyncDir}, f.Op) {
 		return fmt.Errorf("there is no operation %q", f.Op)
 	}
 	if _, err := path.Match(f.Pattern, ""); err != nil {
@@ -72,12 +43,10 @@ func (f Failure) validate() error {
 type faults struct {
 	mu       sync.Mutex
 	changed  chan struct{} // closed when the faults change
-	hang     Scope         // "": no operation
-	slow     Scope
-	delay    time.Duration
+	hang     bool          // syncs block
+	delay    time.Duration // of each sync
 	failures []*Failure
-	failed   int64 // number of operations that have failed
-	waiting  int64 // number of operations that wait now
+	waiting  int // number of syncs that wait now
 }
 
 func newFaults() *faults { return &faults{changed: make(chan struct{})} }
@@ -91,25 +60,12 @@ func (f *faults) set(change func()) {
 	f.changed = make(chan struct{})
 }
 
-// idle reports whether there are no faults.
-func (f *faults) idle() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.hang == "" && f.slow == "" && len(f.failures) == 0
-}
-
-func (f *faults) hangs(op Op) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.hang.has(op)
-}
-
-// wait delays an operation if the disk is slow or hangs. It returns early if gone reports a
+// wait delays a sync if the disk is slow or hangs. It returns early if gone reports a
 // power loss. As on a real disk, a signal does not end the wait.
-func (f *faults) wait(op Op, gone func() bool) {
+func (f *faults) wait(gone func() bool) {
 	f.mu.Lock()
-	slow, delay, hung := f.slow.has(op), f.delay, f.hang.has(op)
-	if slow || hung {
+	delay := f.delay
+	if delay > 0 || f.hang {
 		f.waiting++
 		defer func() {
 			f.mu.Lock()
@@ -119,12 +75,12 @@ func (f *faults) wait(op Op, gone func() bool) {
 	}
 	f.mu.Unlock()
 	var late <-chan time.Time
-	if slow {
+	if delay > 0 {
 		late = time.After(delay)
 	}
 	for {
 		f.mu.Lock()
-		hung, changed := f.hang.has(op), f.changed // read both under the lock, to miss no change
+		hung, changed := f.hang, f.changed // read both under the lock, to miss no change
 		f.mu.Unlock()
 		if gone() || late == nil && !hung {
 			return
@@ -137,8 +93,8 @@ func (f *faults) wait(op Op, gone func() bool) {
 	}
 }
 
-// fail returns the error to inject into the operation, or 0.
-func (f *faults) fail(op Op, name string) syscall.Errno {
+// fails reports whether the operation must fail.
+func (f *faults) fails(op Op, name string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, rule := range f.failures {
@@ -154,20 +110,7 @@ func (f *faults) fail(op Op, name string) syscall.Errno {
 				f.failures = slices.Delete(f.failures, i, i+1)
 			}
 		}
-		f.failed++
-		return rule.Errno
+		return true
 	}
-	return 0
-}
-
-func (f *faults) count() (failed, waiting int64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.failed, f.waiting
-}
-
-// glob reports whether name matches pattern, which must be valid.
-func glob(pattern, name string) bool {
-	ok, _ := path.Match(pattern, name)
-	return ok
+	return false
 }

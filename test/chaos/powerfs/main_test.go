@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"pgregory.net/rapid"
 )
 
 // roleVar makes the test binary act as a helper program. The tests serve a mount and map its files
@@ -35,23 +37,17 @@ func startOn(t testing.TB, mountPoint, backing string) *Process {
 	self, err := os.Executable()
 	must(t, err)
 	t.Setenv(roleVar, "powerfs")
+	t.Setenv("GORACE", "halt_on_error=1") // so that a race in the other process fails the test
 	p, err := Start(self, mountPoint, backing)
 	if errors.Is(err, ErrUnavailable) {
 		t.Skipf("SKIPPED: %v", err)
 	}
 	must(t, err)
-	t.Cleanup(func() {
-		select {
-		case <-p.exited:
-			must(t, p.Kill()) // removes the mount
-		default:
-			must(t, p.Close())
-		}
-	})
+	t.Cleanup(func() { must(t, p.Close()) })
 	return p
 }
 
-func must(t testing.TB, errs ...error) {
+func must(t rapid.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)

@@ -83,13 +83,6 @@ type model struct {
 	dirs map[string]*modelDir
 }
 
-func (m *model) ok(err error) {
-	m.t.Helper()
-	if err != nil {
-		m.t.Fatal(err)
-	}
-}
-
 func (m *model) dir() (string, *modelDir) {
 	name := rapid.SampledFrom([]string{"d", "e"}).Draw(m.t, "directory")
 	return filepath.Join(m.path, name), m.dirs[name]
@@ -111,8 +104,8 @@ func (m *model) create(*rapid.T) {
 	at, d := m.dir()
 	name := m.name()
 	f, err := os.OpenFile(filepath.Join(at, name), os.O_CREATE|os.O_RDWR, 0o644)
-	m.ok(err)
-	m.ok(f.Close())
+	must(m.t, err)
+	must(m.t, f.Close())
 	if d.now[name] == nil {
 		d.change(name, &modelFile{})
 	}
@@ -123,35 +116,35 @@ func (m *model) write(*rapid.T) {
 	p := bytes.Repeat([]byte{rapid.Byte().Draw(m.t, "fill")}, rapid.IntRange(1, 2*blockSize).Draw(m.t, "length"))
 	off := rapid.IntRange(0, 3*blockSize).Draw(m.t, "offset")
 	f, err := os.OpenFile(at, os.O_RDWR, 0)
-	m.ok(err)
+	must(m.t, err)
 	_, err = f.WriteAt(p, int64(off))
-	m.ok(err)
-	m.ok(f.Close())
+	must(m.t, err)
+	must(m.t, f.Close())
 	file.now = written(file.now, p, off)
 }
 
 func (m *model) truncate(*rapid.T) {
 	at, _, _, file := m.existing()
 	size := rapid.IntRange(0, 3*blockSize).Draw(m.t, "size")
-	m.ok(os.Truncate(at, int64(size)))
+	must(m.t, os.Truncate(at, int64(size)))
 	file.now = truncated(file.now, size)
 }
 
 func (m *model) sync(*rapid.T) {
 	at, _, _, file := m.existing()
-	m.ok(syncPath(at))
+	must(m.t, syncPath(at))
 	file.synced = file.now
 }
 
 func (m *model) syncDir(*rapid.T) {
 	at, d := m.dir()
-	m.ok(syncPath(at))
+	must(m.t, syncPath(at))
 	d.sync()
 }
 
 func (m *model) remove(*rapid.T) {
 	at, d, name, _ := m.existing()
-	m.ok(os.Remove(at))
+	must(m.t, os.Remove(at))
 	d.change(name, nil)
 }
 
@@ -159,7 +152,7 @@ func (m *model) rename(*rapid.T) {
 	at, from, name, file := m.existing()
 	toDir, to := m.dir()
 	newName := m.name()
-	m.ok(os.Rename(at, filepath.Join(toDir, newName)))
+	must(m.t, os.Rename(at, filepath.Join(toDir, newName)))
 	if to.now[newName] == file {
 		return // both names are the same file, so nothing happens
 	}
@@ -182,12 +175,12 @@ func (m *model) look() map[string]map[string]seenFile {
 	for name := range m.dirs {
 		seen[name] = map[string]seenFile{}
 		entries, err := os.ReadDir(filepath.Join(m.path, name))
-		m.ok(err)
+		must(m.t, err)
 		for _, e := range entries {
 			info, err := e.Info()
-			m.ok(err)
+			must(m.t, err)
 			data, err := os.ReadFile(filepath.Join(m.path, name, e.Name()))
-			m.ok(err)
+			must(m.t, err)
 			seen[name][e.Name()] = seenFile{data, info.Sys().(*syscall.Stat_t).Ino}
 		}
 	}
@@ -228,8 +221,8 @@ func differs(seen map[string]seenFile, state map[string]*modelFile, file func([]
 // powerLoss cuts the power, checks what is left, and continues from there.
 func (m *model) powerLoss(t *rapid.T) {
 	loss := Loss{Torn: rapid.Bool().Draw(t, "torn"), Seed: rapid.Uint64().Draw(t, "seed")}
-	m.ok(m.p.PowerLoss(loss))
-	m.ok(m.p.PowerOn())
+	must(m.t, m.p.PowerLoss(loss))
+	must(m.t, m.p.PowerOn())
 	left := m.look()
 	allowed := func(got []byte, f *modelFile) string {
 		if loss.Torn {
@@ -283,14 +276,14 @@ func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		round++
 		m := &model{t: t, p: p, path: filepath.Join(p.Dir, fmt.Sprint(round)), dirs: map[string]*modelDir{}}
-		m.ok(os.Mkdir(m.path, 0o755))
-		m.ok(syncPath(p.Dir))
+		must(m.t, os.Mkdir(m.path, 0o755))
+		must(m.t, syncPath(p.Dir))
 		for _, name := range []string{"d", "e"} {
-			m.ok(os.Mkdir(filepath.Join(m.path, name), 0o755))
+			must(m.t, os.Mkdir(filepath.Join(m.path, name), 0o755))
 			m.dirs[name] = &modelDir{durable: map[string]*modelFile{}, now: map[string]*modelFile{}}
 		}
-		m.ok(syncPath(m.path))
-		defer func() { m.ok(os.RemoveAll(m.path)) }()
+		must(m.t, syncPath(m.path))
+		defer func() { must(m.t, os.RemoveAll(m.path)) }()
 		t.Repeat(map[string]func(*rapid.T){
 			"create": m.create, "write": m.write, "write more": m.write, "truncate": m.truncate, "sync": m.sync,
 			"sync directory": m.syncDir, "remove": m.remove, "rename": m.rename, "rename again": m.rename,

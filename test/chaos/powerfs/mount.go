@@ -8,7 +8,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"time"
 
@@ -23,8 +22,7 @@ type Mount struct {
 	dir    string
 	disk   *disk
 	server *fuse.Server
-	served chan struct{}  // closed when the mount is gone
-	behind sync.WaitGroup // goroutines of invalidate
+	served chan struct{} // closed when the mount is gone
 }
 
 // Loss describes what a power loss leaves.
@@ -56,7 +54,7 @@ func New(mountPoint, backing string) (*Mount, error) {
 		Logger: log.New(io.Discard, "", 0), // otherwise go-fuse logs each interrupted request
 	})
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("mounting %s: %w", mountPoint, err), d.close())
+		return nil, fmt.Errorf("mounting %s: %w", mountPoint, err)
 	}
 	go func() {
 		defer close(m.served)
@@ -84,31 +82,16 @@ func Available() error {
 	return f.Close()
 }
 
-// Close makes everything durable, as a shutdown does, and unmounts the file system even if
-// files are open.
+// Close unmounts the file system, and waits until no file is open. Unsynced data is lost.
 func (m *Mount) Close() error {
-	_ = m.Heal() // waiting operations would block the unmount
+	m.Heal() // waiting operations would block the unmount
 	err := syscall.Unmount(m.dir, syscall.MNT_DETACH)
 	if err != nil {
 		return fmt.Errorf("unmounting %s: %w", m.dir, err)
 	}
 	<-m.served
-	m.behind.Wait()
-	return m.disk.close()
+	return nil
 }
-
-func (m *Mount) openFiles() []string {
-	m.disk.mu.Lock()
-	defer m.disk.mu.Unlock()
-	var paths []string
-	for _, h := range m.disk.open {
-		paths = append(paths, h.node.path())
-	}
-	return paths
-}
-
-// Gone returns a channel that is closed once the file system is unmounted and has no open files.
-func (m *Mount) Gone() <-chan struct{} { return m.served }
 
 // PowerLoss drops the unsynced data, or a random part of it with loss.Torn. All operations then fail
 // with EIO until PowerOn.
@@ -120,81 +103,51 @@ func (m *Mount) PowerLoss(loss Loss) error {
 }
 
 // PowerOn lets operations succeed again, except on files that were open at the power loss.
-func (m *Mount) PowerOn() error {
+func (m *Mount) PowerOn() {
 	m.disk.powerOn()
-	return nil
 }
 
-// Slow delays each operation of the scope. A delay of 0 ends this fault.
-func (m *Mount) Slow(scope Scope, delay time.Duration) error {
-	if scope != Syncs && scope != All {
-		return fmt.Errorf("there is no scope %q", scope)
-	}
-	if delay <= 0 {
-		scope = ""
-	}
-	m.disk.faults.set(func() { m.disk.faults.slow, m.disk.faults.delay = scope, delay })
-	return nil
+// Slow delays each sync of a file or directory. A delay of 0 ends this fault.
+func (m *Mount) Slow(delay time.Duration) {
+	m.disk.faults.set(func() { m.disk.faults.delay = delay })
 }
 
-// Hang blocks operations of the scope until Unhang, Heal or a power loss.
-func (m *Mount) Hang(scope Scope) error {
-	if scope != Syncs && scope != All {
-		return fmt.Errorf("there is no scope %q", scope)
-	}
-	m.disk.faults.set(func() { m.disk.faults.hang = scope })
-	return nil
+// Hang blocks each sync of a file or directory until Heal or a power loss.
+func (m *Mount) Hang() {
+	m.disk.faults.set(func() { m.disk.faults.hang = true })
 }
 
-// Unhang lets blocked operations continue.
-func (m *Mount) Unhang() error {
-	m.disk.faults.set(func() { m.disk.faults.hang = "" })
-	return nil
-}
-
-// Full lets all files together grow by left bytes and no more. A negative number removes the limit.
+// Full lets all files together grow by left bytes and no more.
 // A write that does not fit is cut short, and the next write fails with ENOSPC.
-func (m *Mount) Full(left int64) error {
+func (m *Mount) Full(left int64) {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
-	m.disk.room = -1
-	if left >= 0 {
-		m.disk.room = m.disk.used + left
-	}
-	return nil
+	m.disk.room = m.disk.used + left
 }
 
 // Lie makes syncs do nothing and report success.
-func (m *Mount) Lie(on bool) error {
+func (m *Mount) Lie(on bool) {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
 	m.disk.lies = on
-	return nil
 }
 
 // Fail makes operations fail. A sync that fails loses the data that it should have written. A
 // write that fails writes half of its data.
 func (m *Mount) Fail(f Failure) error {
-	if f.Errno == 0 {
-		f.Errno = syscall.EIO
-	}
 	if err := f.validate(); err != nil {
 		return err
 	}
 	m.disk.faults.set(func() { m.disk.faults.failures = append(m.disk.faults.failures, &f) })
-	if f.Op == OpRead {
-		m.dropCaches() // otherwise the kernel would answer reads from its cache
-	}
 	return nil
 }
 
 // Heal ends Slow, Hang, Full, Lie and Fail.
-func (m *Mount) Heal() error {
+func (m *Mount) Heal() {
 	m.disk.mu.Lock()
 	m.disk.room, m.disk.lies = -1, false
 	m.disk.mu.Unlock()
-	m.disk.faults.set(func() { m.disk.faults.hang, m.disk.faults.slow, m.disk.faults.failures = "", "", nil })
-	return nil
+	m.disk.faults.set(func() { m.disk.faults.hang, m.disk.faults.delay, m.disk.faults.failures = false, 0, nil })
 }
 
 // FlipBit inverts a bit on the platter, and makes it visible to readers. seed selects the bit
@@ -226,30 +179,17 @@ func (m *Mount) CutFile(pattern string, seed uint64) (Cut, error) {
 	return cut, err
 }
 
-func (m *Mount) Stats() (Stats, error) {
-	m.disk.mu.Lock()
-	defer m.disk.mu.Unlock()
-	return m.disk.count(), nil
+// Waiting returns the number of syncs that wait, because the disk is slow or hangs.
+func (m *Mount) Waiting() int {
+	m.disk.faults.mu.Lock()
+	defer m.disk.faults.mu.Unlock()
+	return m.disk.faults.waiting
 }
 
-func (m *Mount) dropCaches() {
-	m.disk.mu.Lock()
-	ids := m.disk.knownIDs()
-	m.disk.mu.Unlock()
-	m.invalidate(ids...)
-}
-
-// invalidate removes files from the kernel's cache. The kernel first waits for pending reads of the
-// files, so if reads hang, invalidate returns at once and finishes in the background.
+// invalidate removes files from the kernel's cache. The caller must not hold the disk's lock,
+// because the kernel first waits for pending reads of the files.
 func (m *Mount) invalidate(ids ...uint64) {
-	done := make(chan struct{})
-	m.behind.Go(func() {
-		defer close(done)
-		for _, id := range ids {
-			_ = m.server.InodeNotify(id, 0, 0) // fails if nothing is cached
-		}
-	})
-	if !m.disk.faults.hangs(OpRead) {
-		<-done
+	for _, id := range ids {
+		_ = m.server.InodeNotify(id, 0, 0) // fails if nothing is cached
 	}
 }

@@ -9,10 +9,8 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"strings"
 	"sync"
 	"syscall"
-	"time"
 )
 
 // Run is the main function of `powerfs MOUNT BACKING`. It reads commands from stdin and answers
@@ -39,14 +37,13 @@ func run(mountPoint, backing string) error {
 	go m.serveCommands(os.Stdin, os.Stdout) // ends with the process
 	select {
 	case <-ctx.Done():
-		defer time.AfterFunc(time.Minute, func() { fmt.Fprintln(os.Stderr, "powerfs: waiting for open files:", m.openFiles()) }).Stop()
 		return m.Close()
-	case <-m.Gone():
-		return m.disk.close()
+	case <-m.served:
+		return nil
 	}
 }
 
-// Process controls a mount that another process serves. Its fault methods and Stats call the methods
+// Process controls a mount that another process serves. Its fault methods and Waiting call the methods
 // of Mount with the same names. It is safe for concurrent use.
 type Process struct {
 	Dir     string // the mount point
@@ -84,8 +81,8 @@ func Start(program, mountPoint, backing string) (*Process, error) {
 		defer close(p.exited)
 		_ = p.cmd.Wait() // ProcessState has the result
 	}()
-	if _, err := p.Stats(); err != nil { // the process answers when the mount serves
-		return nil, errors.Join(fmt.Errorf("powerfs could not mount %s: %w", mountPoint, err), p.Kill())
+	if _, err := p.Waiting(); err != nil { // the process answers when the mount serves
+		return nil, errors.Join(fmt.Errorf("powerfs could not mount %s: %w", mountPoint, err), p.Close())
 	}
 	return p, nil
 }
@@ -94,20 +91,9 @@ func Start(program, mountPoint, backing string) (*Process, error) {
 // sync its parent.
 func (p *Process) Path() string { return filepath.Join(p.Dir, "data") }
 
-// Close makes everything durable, and ends the process when no file of the mount is open any
-// more. After a minute, the process prints the open files on stderr.
-func (p *Process) Close() error {
-	err := p.cmd.Process.Signal(syscall.SIGTERM)
-	<-p.exited
-	if state := p.cmd.ProcessState; !state.Success() {
-		err = errors.Join(err, fmt.Errorf("powerfs: %s", strings.TrimSpace(state.String())))
-	}
-	return err
-}
-
-// Kill kills the process and unmounts the file system. Unsynced data is lost. Programs that
+// Close kills the process and unmounts the file system. Unsynced data is lost. Programs that
 // have files open get errors.
-func (p *Process) Kill() error {
+func (p *Process) Close() error {
 	_ = p.cmd.Process.Kill() // fails if the process has ended already
 	<-p.exited
 	err := syscall.Unmount(p.Dir, syscall.MNT_DETACH)

@@ -116,7 +116,7 @@ func TestRecordLog(t *testing.T) {
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 2))
 	// Syncs are slow, so that most power losses fall between a write and its sync.
-	must(t, os.Mkdir(p.Path(), 0o755), syncPath(p.Dir), p.Slow(Syncs, time.Millisecond))
+	must(t, os.Mkdir(p.Path(), 0o755), syncPath(p.Dir), p.Slow(time.Millisecond))
 	l := openLog(t, p.Path())
 	var keys []stream.ReplicaKey
 	for i := range replicas {

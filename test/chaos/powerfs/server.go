@@ -34,26 +34,11 @@ func status(err error) fuse.Status {
 	return fuse.EIO
 }
 
-// enter waits as the faults demand, and then locks the disk and returns a node that the kernel
-// knows. After an error, the disk is not locked.
-func (s *server) enter(op Op, id uint64) (*node, error) {
+// enter locks the disk and returns a node that the kernel knows. After an error, the disk is not
+// locked.
+func (s *server) enter(id uint64) (*node, error) {
 	d := s.disk
 	d.mu.Lock()
-	if d.on && !d.faults.idle() {
-		boot := d.boot
-		d.mu.Unlock()
-		lost := func() bool {
-			d.mu.Lock()
-			defer d.mu.Unlock()
-			return !d.on || d.boot != boot
-		}
-		d.faults.wait(op, lost)
-		d.mu.Lock()
-		if d.boot != boot {
-			d.mu.Unlock()
-			return nil, syscall.EIO
-		}
-	}
 	n, err := d.known[id], error(nil)
 	if !d.on {
 		err = syscall.EIO
@@ -66,40 +51,20 @@ func (s *server) enter(op Op, id uint64) (*node, error) {
 	return n, err
 }
 
-// enterNode calls enter, and applies failures to the node's path.
-func (s *server) enterNode(op Op, id uint64) (*node, error) {
-	n, err := s.enter(op, id)
+// enterName calls enter for a directory, and checks a name in it.
+func (s *server) enterName(id uint64, name string) (*node, error) {
+	dir, err := s.enter(id)
 	if err != nil {
 		return nil, err
 	}
-	if errno := s.disk.faults.fail(op, n.path()); errno != 0 {
-		s.disk.mu.Unlock()
-		return nil, errno
-	}
-	return n, nil
-}
-
-// enterName calls enter for a directory, and applies failures to the path of a name in it.
-func (s *server) enterName(op Op, id uint64, name string) (*node, error) {
-	dir, err := s.enter(op, id)
-	if err != nil {
-		return nil, err
-	}
-	err = s.checkName(op, dir, name)
+	err = checkName(dir, name)
 	if err != nil {
 		s.disk.mu.Unlock()
 	}
 	return dir, err
 }
 
-func (s *server) checkName(op Op, dir *node, name string) error {
-	at := name
-	if p := dir.path(); p != "" {
-		at = p + "/" + name
-	}
-	if errno := s.disk.faults.fail(op, at); errno != 0 {
-		return errno
-	}
+func checkName(dir *node, name string) error {
 	switch {
 	case !dir.isDir():
 		return syscall.ENOTDIR
@@ -111,8 +76,8 @@ func (s *server) checkName(op Op, dir *node, name string) error {
 
 // enterHandle calls enter for an open file or directory. It returns EIO if the handle was opened
 // before a power loss.
-func (s *server) enterHandle(op Op, id, fh uint64) (*handle, error) {
-	_, err := s.enter(op, id)
+func (s *server) enterHandle(id, fh uint64) (*handle, error) {
+	_, err := s.enter(id)
 	if err == syscall.ESTALE {
 		return nil, syscall.EIO
 	}
@@ -125,6 +90,16 @@ func (s *server) enterHandle(op Op, id, fh uint64) (*handle, error) {
 		return nil, syscall.EIO
 	}
 	return h, nil
+}
+
+// enterSync waits while the disk is slow or hangs, and then calls enterHandle.
+func (s *server) enterSync(id, fh uint64) (*handle, error) {
+	s.disk.faults.wait(func() bool {
+		s.disk.mu.Lock()
+		defer s.disk.mu.Unlock()
+		return s.disk.open[fh] == nil // a power loss removes all handles
+	})
+	return s.enterHandle(id, fh)
 }
 
 // opened adds a handle for a node and returns its number.
@@ -167,7 +142,7 @@ func (s *server) entry(n *node, out *fuse.EntryOut) {
 }
 
 func (s *server) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
-	dir, err := s.enterName(OpLookup, in.NodeId, name)
+	dir, err := s.enterName(in.NodeId, name)
 	if err != nil {
 		return status(err)
 	}
@@ -195,7 +170,7 @@ func (s *server) Forget(id, count uint64) {
 }
 
 func (s *server) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
-	n, err := s.enterNode(OpAttr, in.NodeId)
+	n, err := s.enter(in.NodeId)
 	if err != nil {
 		return status(err)
 	}
@@ -205,17 +180,12 @@ func (s *server) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOu
 }
 
 func (s *server) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
-	op := OpAttr
-	size, resize := in.GetSize()
-	if resize {
-		op = OpTruncate
-	}
-	n, err := s.enterNode(op, in.NodeId)
+	n, err := s.enter(in.NodeId)
 	if err != nil {
 		return status(err)
 	}
 	defer s.disk.mu.Unlock()
-	if resize {
+	if size, ok := in.GetSize(); ok {
 		if errno := s.disk.truncate(n, int64(size)); errno != 0 {
 			return fuse.Status(errno)
 		}
@@ -234,7 +204,7 @@ func (s *server) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOu
 }
 
 func (s *server) StatFs(_ <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
-	if _, err := s.enter(OpAttr, in.NodeId); err != nil {
+	if _, err := s.enter(in.NodeId); err != nil {
 		return status(err)
 	}
 	defer s.disk.mu.Unlock()
@@ -257,5 +227,5 @@ func (s *server) StatFs(_ <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOu
 
 func (s *server) OnUnmount() {
 	// After the unmount, no program needs the operations that still wait.
-	s.disk.faults.set(func() { s.disk.faults.hang = "" })
+	s.disk.faults.set(func() { s.disk.faults.hang = false })
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func (s *server) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	n, err := s.enterNode(OpOpen, in.NodeId)
+	n, err := s.enter(in.NodeId)
 	if err != nil {
 		return status(err)
 	}
@@ -29,15 +29,12 @@ func (s *server) Release(_ <-chan struct{}, in *fuse.ReleaseIn) { s.closed(in.Fh
 func (s *server) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.OK }
 
 func (s *server) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
-	h, err := s.enterHandle(OpRead, in.NodeId, in.Fh)
+	h, err := s.enterHandle(in.NodeId, in.Fh)
 	if err != nil {
 		return nil, status(err)
 	}
 	d := s.disk
 	defer d.mu.Unlock()
-	if errno := d.faults.fail(OpRead, h.node.path()); errno != 0 {
-		return nil, fuse.Status(errno)
-	}
 	f, err := d.backing(h.node)
 	if err != nil {
 		return nil, status(err)
@@ -51,19 +48,19 @@ func (s *server) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Read
 
 // Write writes half of the data if a Failure applies, and as much as fits if the disk is full.
 func (s *server) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
-	h, err := s.enterHandle(OpWrite, in.NodeId, in.Fh)
+	h, err := s.enterHandle(in.NodeId, in.Fh)
 	if err != nil {
 		return 0, status(err)
 	}
 	d, n := s.disk, h.node
-	failed := d.faults.fail(OpWrite, n.path())
-	if failed != 0 {
+	failed := d.faults.fails(OpWrite, n.path())
+	if failed {
 		data = data[:len(data)/2]
 	}
 	written, errno := d.write(n, data, int64(in.Offset))
 	d.mu.Unlock()
-	if failed != 0 {
-		return 0, fuse.Status(failed)
+	if failed {
+		return 0, fuse.EIO
 	}
 	if errno != 0 {
 		return 0, fuse.Status(errno)
@@ -83,15 +80,15 @@ func (s *server) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 }
 
 func (s *server) sync(id, fh uint64) fuse.Status {
-	h, err := s.enterHandle(OpSync, id, fh)
+	h, err := s.enterSync(id, fh)
 	if err != nil {
 		return status(err)
 	}
 	d := s.disk
 	defer d.mu.Unlock()
-	if errno := d.faults.fail(OpSync, h.node.path()); errno != 0 {
+	if d.faults.fails(OpSync, h.node.path()) {
 		h.node.content.drop()
-		return fuse.Status(errno)
+		return fuse.EIO
 	}
 	if d.lies {
 		return fuse.OK
@@ -103,15 +100,12 @@ func (s *server) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status 
 	if in.Mode&^unix.FALLOC_FL_KEEP_SIZE != 0 {
 		return fuse.Status(syscall.EOPNOTSUPP)
 	}
-	h, err := s.enterHandle(OpTruncate, in.NodeId, in.Fh)
+	h, err := s.enterHandle(in.NodeId, in.Fh)
 	if err != nil {
 		return status(err)
 	}
 	d := s.disk
 	defer d.mu.Unlock()
-	if errno := d.faults.fail(OpTruncate, h.node.path()); errno != 0 {
-		return fuse.Status(errno)
-	}
 	end := int64(in.Offset + in.Length)
 	if in.Mode&unix.FALLOC_FL_KEEP_SIZE != 0 || end <= h.node.content.size {
 		return fuse.OK

@@ -10,7 +10,7 @@ import (
 )
 
 func (s *server) make(id uint64, name string, mode uint32, out *fuse.EntryOut) (*node, error) {
-	dir, err := s.enterName(OpCreate, id, name)
+	dir, err := s.enterName(id, name)
 	if err != nil {
 		return nil, err
 	}
@@ -37,18 +37,6 @@ func (s *server) Mkdir(_ <-chan struct{}, in *fuse.MkdirIn, name string, out *fu
 	return fuse.OK
 }
 
-func (s *server) Mknod(_ <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
-	if in.Mode&syscall.S_IFMT != syscall.S_IFREG {
-		return fuse.EPERM
-	}
-	_, err := s.make(in.NodeId, name, in.Mode, out)
-	if err != nil {
-		return status(err)
-	}
-	s.disk.mu.Unlock()
-	return fuse.OK
-}
-
 func (s *server) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	n, err := s.make(in.NodeId, name, syscall.S_IFREG|in.Mode&0o7777, &out.EntryOut)
 	if err != nil {
@@ -68,7 +56,7 @@ func (s *server) Rmdir(_ <-chan struct{}, in *fuse.InHeader, name string) fuse.S
 }
 
 func (s *server) remove(id uint64, name string, isDir bool) fuse.Status {
-	dir, err := s.enterName(OpRemove, id, name)
+	dir, err := s.enterName(id, name)
 	if err != nil {
 		return status(err)
 	}
@@ -92,7 +80,7 @@ func (s *server) Rename(_ <-chan struct{}, in *fuse.RenameIn, name, newName stri
 	if in.Flags&^unix.RENAME_NOREPLACE != 0 {
 		return fuse.EINVAL
 	}
-	from, err := s.enterName(OpRename, in.NodeId, name)
+	from, err := s.enterName(in.NodeId, name)
 	if err != nil {
 		return status(err)
 	}
@@ -101,7 +89,7 @@ func (s *server) Rename(_ <-chan struct{}, in *fuse.RenameIn, name, newName stri
 	if to == nil {
 		return fuse.Status(syscall.ESTALE)
 	}
-	if err := s.checkName(OpRename, to, newName); err != nil {
+	if err := checkName(to, newName); err != nil {
 		return status(err)
 	}
 	n, old := from.children[name], to.children[newName]
@@ -121,7 +109,7 @@ func (s *server) Rename(_ <-chan struct{}, in *fuse.RenameIn, name, newName stri
 }
 
 func (s *server) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	n, err := s.enterNode(OpOpen, in.NodeId)
+	n, err := s.enter(in.NodeId)
 	if err != nil {
 		return status(err)
 	}
@@ -133,14 +121,11 @@ func (s *server) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) 
 func (s *server) ReleaseDir(in *fuse.ReleaseIn) { s.closed(in.Fh) }
 
 func (s *server) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	h, err := s.enterHandle(OpList, in.NodeId, in.Fh)
+	h, err := s.enterHandle(in.NodeId, in.Fh)
 	if err != nil {
 		return status(err)
 	}
 	defer s.disk.mu.Unlock()
-	if errno := s.disk.faults.fail(OpList, h.node.path()); errno != 0 {
-		return fuse.Status(errno)
-	}
 	if in.Offset == 0 || h.entries == nil {
 		h.entries = h.node.list()
 	}
@@ -170,14 +155,14 @@ func (n *node) list() []fuse.DirEntry {
 }
 
 func (s *server) FsyncDir(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
-	h, err := s.enterHandle(OpSyncDir, in.NodeId, in.Fh)
+	h, err := s.enterSync(in.NodeId, in.Fh)
 	if err != nil {
 		return status(err)
 	}
 	d := s.disk
 	defer d.mu.Unlock()
-	if errno := d.faults.fail(OpSyncDir, h.node.path()); errno != 0 {
-		return fuse.Status(errno)
+	if d.faults.fails(OpSyncDir, h.node.path()) {
+		return fuse.EIO
 	}
 	if d.lies {
 		return fuse.OK

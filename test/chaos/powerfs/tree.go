@@ -2,6 +2,7 @@ package powerfs
 
 import (
 	"os"
+	"path"
 	"slices"
 	"strings"
 	"syscall"
@@ -117,7 +118,7 @@ func matches(pattern, name string) bool {
 		return false
 	}
 	for i, part := range parts[len(parts)-len(patterns):] {
-		if !glob(patterns[i], part) {
+		if ok, _ := path.Match(patterns[i], part); !ok {
 			return false
 		}
 	}

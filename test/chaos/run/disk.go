@@ -16,15 +16,6 @@ import (
 	"shardstream/test/chaos/powerfs"
 )
 
-// powerDisk is a disk with faults.
-type powerDisk struct {
-	*powerfs.Process
-	path string
-}
-
-func (d *powerDisk) Path() string { return d.path }
-func (d *powerDisk) Close() error { return d.Kill() }
-
 // powerDisks returns a function that creates disks for a lab. program is the powerfs binary.
 func powerDisks(program string) func(node, backing string) (lab.Disk, error) {
 	return func(node, backing string) (lab.Disk, error) {
@@ -36,19 +27,19 @@ func powerDisks(program string) func(node, backing string) (lab.Disk, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &powerDisk{p, filepath.Join(mount, "data")}, nil
+		return p, nil
 	}
 }
 
 // heal ends all faults of a disk.
 func heal(d lab.Disk) error {
-	if p, ok := d.(*powerDisk); ok {
+	if p, ok := d.(*powerfs.Process); ok {
 		return p.Heal()
 	}
 	return nil
 }
 
-func disk(b *lab.Broker) *powerDisk { return b.Disk.(*powerDisk) }
+func disk(b *lab.Broker) *powerfs.Process { return b.Disk.(*powerfs.Process) }
 
 // powerLoss cuts the power of brokers at the same moment, and restores it after a while.
 func (w *World) powerLoss(ctx context.Context, victims []*lab.Broker, torn bool, away time.Duration) error {
@@ -101,7 +92,7 @@ func powerNemeses() []Nemesis {
 			all := w.some(len(w.Brokers))
 			for _, b := range all[:1+w.Rand.IntN(2)] {
 				w.Events.Add("slow disk", b.Name)
-				if err := disk(b).Slow(powerfs.Syncs, w.span(100*time.Millisecond, 350*time.Millisecond)); err != nil {
+				if err := disk(b).Slow(w.span(100*time.Millisecond, 350*time.Millisecond)); err != nil {
 					return err
 				}
 			}
@@ -130,7 +121,7 @@ func powerNemeses() []Nemesis {
 					return err
 				}
 				w.Events.Add("slow disk", two[0].Name)
-				if err := disk(two[0]).Slow(powerfs.Syncs, 700*time.Millisecond); err != nil {
+				if err := disk(two[0]).Slow(700 * time.Millisecond); err != nil {
 					return err
 				}
 				wait.For(ctx, 2*time.Second)
@@ -192,24 +183,24 @@ func diskNemeses() []Nemesis {
 			return err
 		}},
 		{Name: "slow-disk", Needs: Disks, What: "each sync of one broker takes 50 to 500 ms", Strike: func(ctx context.Context, w *World) error {
-			return w.badDisk(ctx, "slow disk", func(d *powerDisk) error {
-				return d.Slow(powerfs.Syncs, w.span(50*time.Millisecond, 500*time.Millisecond))
+			return w.badDisk(ctx, "slow disk", func(d *powerfs.Process) error {
+				return d.Slow(w.span(50*time.Millisecond, 500*time.Millisecond))
 			}, w.span(time.Second, 6*time.Second))
 		}},
 		{Name: "hung-disk", Needs: Disks, Stall: hungDisk, What: "no sync of one broker returns for 1 to 15 s; after 10 s it exits by design", Strike: func(ctx context.Context, w *World) error {
-			return w.badDisk(ctx, "hung disk", func(d *powerDisk) error { return d.Hang(powerfs.Syncs) }, w.span(time.Second, 15*time.Second))
+			return w.badDisk(ctx, "hung disk", func(d *powerfs.Process) error { return d.Hang() }, w.span(time.Second, 15*time.Second))
 		}},
 		{Name: "failing-disk", Needs: Disks, What: "the syncs or writes of one broker fail; it exits by design", Strike: func(ctx context.Context, w *World) error {
 			op := []powerfs.Op{powerfs.OpSync, powerfs.OpWrite, powerfs.OpSyncDir}[w.Rand.IntN(3)]
-			return w.badDisk(ctx, "failing "+string(op), func(d *powerDisk) error {
+			return w.badDisk(ctx, "failing "+string(op), func(d *powerfs.Process) error {
 				return d.Fail(powerfs.Failure{Op: op, Skip: w.Rand.IntN(20), Count: 1})
 			}, w.span(time.Second, 3*time.Second))
 		}},
 		{Name: "full-disk", Needs: Disks, What: "the disk of one broker is full", Strike: func(ctx context.Context, w *World) error {
-			return w.badDisk(ctx, "full disk", func(d *powerDisk) error { return d.Full(w.Rand.Int64N(64 << 10)) }, w.span(time.Second, 6*time.Second))
+			return w.badDisk(ctx, "full disk", func(d *powerfs.Process) error { return d.Full(w.Rand.Int64N(64 << 10)) }, w.span(time.Second, 6*time.Second))
 		}},
 		{Name: "rot", Needs: Disks, What: "a bit in a file of one broker flips while the broker is down", Strike: func(ctx context.Context, w *World) error {
-			return w.damage(ctx, func(d *powerDisk) (string, error) {
+			return w.damage(ctx, func(d *powerfs.Process) (string, error) {
 				f, err := d.FlipBit(w.file(), w.Rand.Uint64())
 				return fmt.Sprintf("%s at %d", f.Path, f.Offset), err
 			})
@@ -250,7 +241,7 @@ func diskNemeses() []Nemesis {
 			},
 		},
 		{Name: "cut-files", Needs: Disks, What: "a file of one broker loses its end while the broker is down", Strike: func(ctx context.Context, w *World) error {
-			return w.damage(ctx, func(d *powerDisk) (string, error) {
+			return w.damage(ctx, func(d *powerfs.Process) (string, error) {
 				c, err := d.CutFile(w.file(), w.Rand.Uint64())
 				return fmt.Sprintf("%s from %d to %d", c.Path, c.Old, c.New), err
 			})
@@ -265,7 +256,7 @@ func (w *World) file() string {
 
 // badDisk gives one broker's disk a fault for a while. It starts the broker again if the
 // fault has ended it.
-func (w *World) badDisk(ctx context.Context, what string, do func(*powerDisk) error, length time.Duration) error {
+func (w *World) badDisk(ctx context.Context, what string, do func(*powerfs.Process) error, length time.Duration) error {
 	b := w.anyBroker()
 	w.Events.Add(what, b.Name)
 	w.impair(b)
@@ -292,7 +283,7 @@ func (w *World) restartEnded(ctx context.Context, b *lab.Broker) error {
 
 // damage kills a broker, damages one of its files and starts the broker again. The cluster must
 // become healthy without help.
-func (w *World) damage(ctx context.Context, do func(*powerDisk) (string, error)) error {
+func (w *World) damage(ctx context.Context, do func(*powerfs.Process) (string, error)) error {
 	b := w.anyBroker()
 	w.Events.Add("kill -9", b.Name)
 	b.Kill()

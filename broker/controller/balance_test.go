@@ -17,11 +17,9 @@ func rebalance() *pb.Command {
 func (w *planWorld) checkEven(nodes ...string) {
 	w.t.Helper()
 	replicas := map[string]int{}
-	for _, s := range w.state.Streams() {
-		for _, shard := range w.state.Shards(s.Id) {
-			for _, r := range shard.Replicas {
-				replicas[r.NodeId]++
-			}
+	for _, shard := range w.shards() {
+		for _, r := range shard.Replicas {
+			replicas[r.NodeId]++
 		}
 	}
 	for what, count := range map[string]map[string]int{"replicas": replicas, "leaders": w.leaders()} {
@@ -37,11 +35,8 @@ func (w *planWorld) checkEven(nodes ...string) {
 }
 
 func TestRebalanceOntoNewBrokersAndBack(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	w.create("s", 17)
-	w.settle()
-	w.register("d")
-	w.register("e")
+	w, _ := settledStream(t, 17, "a", "b", "c")
+	w.register("d", "e")
 	w.view.eligible = map[string]bool{} // a rebalance does not wait until new brokers are eligible
 	w.settle()
 	if n := w.planned["AddReplicas"]; n != 0 {
@@ -55,9 +50,8 @@ func TestRebalanceOntoNewBrokersAndBack(t *testing.T) {
 		t.Error("the rebalance does not end")
 	}
 
-	for _, n := range []string{"b", "e"} {
-		w.apply(&pb.Command{Op: &pb.Command_DrainBroker{DrainBroker: &pb.DrainBroker{NodeId: n}}})
-	}
+	w.drain("b")
+	w.drain("e")
 	w.settle()
 	w.check()
 	w.apply(rebalance())
@@ -71,12 +65,8 @@ func TestRebalanceOntoNewBrokersAndBack(t *testing.T) {
 // TestRebalanceMovesLeaders checks that a broker gives replicas away even if it leads all
 // of its shards.
 func TestRebalanceMovesLeaders(t *testing.T) {
-	w := newPlanWorld(t, "a")
-	w.create("s", 8)
-	w.settle()
-	w.register("b")
-	w.register("c")
-	w.register("d")
+	w, _ := settledStream(t, 8, "a")
+	w.register("b", "c", "d")
 	w.settle()
 	w.check()
 	w.apply(rebalance())
@@ -88,9 +78,7 @@ func TestRebalanceMovesLeaders(t *testing.T) {
 // TestRebalanceIsNotEndedByThePreviousOne checks that the end of a rebalance does not end the next
 // rebalance, which an operator has started after adding a broker.
 func TestRebalanceIsNotEndedByThePreviousOne(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	w.create("s", 40)
-	w.settle()
+	w, _ := settledStream(t, 40, "a", "b", "c")
 	w.apply(rebalance())
 	end := w.plan()
 	w.register("d")
@@ -103,9 +91,7 @@ func TestRebalanceIsNotEndedByThePreviousOne(t *testing.T) {
 }
 
 func TestRebalanceWaitsForCopies(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	w.create("s", 6)
-	w.settle()
+	w, _ := settledStream(t, 6, "a", "b", "c")
 	w.register("d")
 	w.apply(rebalance())
 	if w.step() == 0 {
@@ -121,9 +107,7 @@ func TestRebalanceWaitsForCopies(t *testing.T) {
 // TestRebalanceOutlastsARestart restarts an existing or a newly added broker during a rebalance.
 func TestRebalanceOutlastsARestart(t *testing.T) {
 	for _, node := range []string{"a", "d"} {
-		w := newPlanWorld(t, "a", "b", "c")
-		w.create("s", 40)
-		w.settle()
+		w, _ := settledStream(t, 40, "a", "b", "c")
 		w.register("d")
 		w.apply(rebalance())
 		w.step()
@@ -139,9 +123,7 @@ func TestRebalanceOutlastsARestart(t *testing.T) {
 // the first full disk have left the in-sync sets, and can't catch up.
 func TestRebalanceRelievesFullDisks(t *testing.T) {
 	for _, full := range [][]string{{"a"}, {"a", "b", "c"}} {
-		w := newPlanWorld(t, "a", "b", "c")
-		w.create("s", 40)
-		w.settle()
+		w, _ := settledStream(t, 40, "a", "b", "c")
 		for _, node := range full {
 			w.view.health[node] = link.Health{Full: true}
 		}
@@ -158,9 +140,7 @@ func TestRebalanceRelievesFullDisks(t *testing.T) {
 // TestRebalanceEndsWhenItFillsADisk adds a broker whose disk is too small for its share. The broker
 // must not drop its unfinished copies and restart them forever.
 func TestRebalanceEndsWhenItFillsADisk(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	w.create("s", 40)
-	w.settle()
+	w, _ := settledStream(t, 40, "a", "b", "c")
 	w.register("d")
 	w.apply(rebalance())
 	for range 20 {
@@ -174,21 +154,24 @@ func TestRebalanceEndsWhenItFillsADisk(t *testing.T) {
 }
 
 func TestOperatorsMayPropose(t *testing.T) {
-	for i, c := range []*pb.Command{
-		{Op: &pb.Command_DrainBroker{}},
-		{Op: &pb.Command_UndrainBroker{}},
-		{Op: &pb.Command_RemoveBroker{}},
-		{Op: &pb.Command_Rebalance{}},
-		{Op: &pb.Command_RecoverShard{}},
+	for c, want := range map[*pb.Command]bool{
+		{Op: &pb.Command_DrainBroker{}}:   true,
+		{Op: &pb.Command_UndrainBroker{}}: true,
+		{Op: &pb.Command_RemoveBroker{}}:  true,
+		{Op: &pb.Command_Rebalance{}}:     true,
+		{Op: &pb.Command_RecoverShard{}}:  true,
+		{Op: &pb.Command_Reshard{}}:       true,
+		{Op: &pb.Command_FenceBroker{}}:   false,
+		{Op: &pb.Command_NoteDemand{}}:    false,
+		{}:                                false,
+
+		// Only the controller scales on-demand streams.
+		{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{OnDemand: true}}}: false,
+		// Only the controller knows when raft has no server of a broker.
+		{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{Forget: true}}}: false,
 	} {
-		if !ForCallers(c) {
-			t.Error(i, link.CommandName(c))
+		if ForCallers(c) != want {
+			t.Errorf("ForCallers(%v) returns %v", c, !want)
 		}
-	}
-	if ForCallers(&pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{Forget: true}}}) {
-		t.Error("an operator may forget a broker, but only the controller knows when raft has no server of it")
-	}
-	if ForCallers(&pb.Command{Op: &pb.Command_FenceBroker{}}) || ForCallers(&pb.Command{}) {
-		t.Error("an operator may fence a broker, or propose an empty command")
 	}
 }

@@ -61,10 +61,7 @@ func TestFrozenBrokerIsFencedAndReadmitted(t *testing.T) {
 func TestBeatAnswerSaysFenced(t *testing.T) {
 	inControlWorld(t, func(w *controlWorld) {
 		pass(time.Second)
-		b := w.nodes["b"]
-		b.mu.Lock()
-		b.health.Stalled = true // otherwise the controller readmits the broker
-		b.mu.Unlock()
+		w.nodes["b"].health.Store(&link.Health{Stalled: true}) // otherwise the controller readmits the broker
 		pass(time.Second)
 		w.raft.apply(fenceCommand(decision{"b", w.broker("b").Incarnation, "test"}))
 		w.await("an answer says that the broker is fenced", func() bool {
@@ -79,7 +76,7 @@ func TestKilledRaftLeaderIsFencedByTheNext(t *testing.T) {
 		pass(3 * time.Second)
 		w.nodes["a"].end()
 		pass(time.Second)
-		if n := w.nodes["b"].suspected(); n == 0 {
+		if !w.nodes["b"].suspects.Load() {
 			t.Fatal("nobody suspects the raft leader, although its address refuses connections")
 		}
 		w.raft.appoint("b")
@@ -167,10 +164,7 @@ func TestAnswersStopWithTheLeader(t *testing.T) {
 func TestStoppingBrokerBecomesStopping(t *testing.T) {
 	inControlWorld(t, func(w *controlWorld) {
 		pass(time.Second)
-		n := w.nodes["b"]
-		n.mu.Lock()
-		n.health.Stopping = true
-		n.mu.Unlock()
+		w.nodes["b"].health.Store(&link.Health{Stopping: true})
 		if took := w.awaitState("b", pb.BrokerState_BROKER_STATE_STOPPING); took > 100*time.Millisecond {
 			t.Fatalf("after %v", took)
 		}
@@ -246,7 +240,12 @@ func TestOutdatedPlacementIsRepeated(t *testing.T) {
 // their disks.
 func (w *controlWorld) create(name string, delay time.Duration) (id uint64) {
 	w.t.Helper()
-	create := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: name, ShardCount: 2, TransitionAfterMs: time.Now().Add(delay).UnixMilli()}}}
+	return w.createStream(&pb.CreateStream{Name: name, ShardCount: 2, TransitionAfterMs: time.Now().Add(delay).UnixMilli()})
+}
+
+func (w *controlWorld) createStream(c *pb.CreateStream) (id uint64) {
+	w.t.Helper()
+	create := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: c}}
 	result, err := w.nodes["c"].control.Propose(w.ctx, create) // c forwards the command to the raft leader
 	if err != nil || result.Error != 0 {
 		w.t.Fatal(result, err)
@@ -274,15 +273,11 @@ func (w *controlWorld) active(name string) bool {
 func TestReplacedProcessIsTold(t *testing.T) {
 	inControlWorld(t, func(w *controlWorld) {
 		pass(time.Second)
-		w.raft.apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-			Broker: &pb.Broker{NodeId: "b", DiskId: "another", FeatureLevel: link.FeatureLevel},
-		}}})
+		w.raft.apply(registerCommand("b", "another", link.FeatureLevel))
 		n := w.nodes["b"]
-		w.await("the previous process learns that another one has registered", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.superseded != nil })
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if !errors.Is(n.superseded, stream.Stale) {
-			t.Fatal(n.superseded)
+		w.await("the previous process learns that another one has registered", func() bool { return n.superseded.Load() != nil })
+		if err := *n.superseded.Load(); !errors.Is(err, stream.Stale) {
+			t.Fatal(err)
 		}
 	})
 }
@@ -291,9 +286,7 @@ func TestSecondNodeWithTheIDOfALiveNodeIsRefused(t *testing.T) {
 	inControlWorld(t, func(w *controlWorld) {
 		pass(time.Second)
 		register := func(disk string) error {
-			_, err := w.nodes["b"].control.Propose(w.ctx, &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-				Broker: &pb.Broker{NodeId: "b", DiskId: disk, FeatureLevel: link.FeatureLevel},
-			}}})
+			_, err := w.nodes["b"].control.Propose(w.ctx, registerCommand("b", disk, link.FeatureLevel))
 			return err
 		}
 		if err := register("another"); !errors.Is(err, stream.AlreadyExists) {
@@ -342,10 +335,7 @@ func TestBrokersProposeOnlyCommandsAboutThemselves(t *testing.T) {
 func TestCommandsWaitForARaftLeader(t *testing.T) {
 	inControlWorld(t, func(w *controlWorld) {
 		w.raft.appoint("")
-		go func() {
-			pass(3 * time.Second)
-			w.raft.appoint("c")
-		}()
+		time.AfterFunc(3*time.Second, func() { w.raft.appoint("c") })
 		began := time.Now()
 		if _, err := w.nodes["b"].control.ReadIndex(w.ctx); err != nil {
 			t.Fatal(err)
@@ -372,26 +362,23 @@ func TestUnknownOutcomesAreNotRepeated(t *testing.T) {
 	for _, at := range []string{"a", "b"} { // a is the raft leader; b forwards to a
 		for _, c := range []struct {
 			name    string
-			command func() *pb.Command
+			command *pb.Command
 			kind    stream.Kind // of the first failure
 			tries   int
 			ok      bool
 		}{
-			{"unknown", func() *pb.Command { return deleteCommand("x") }, stream.Timeout, 1, false},
-			{"not applied", func() *pb.Command { return deleteCommand("x") }, stream.Unavailable, 2, true},
-			{"another leader", func() *pb.Command { return deleteCommand("x") }, stream.NotLeader, 2, true},
-			{"harmless", func() *pb.Command { return stopCommand(&pb.Broker{NodeId: at, Incarnation: 1}) }, stream.Timeout, 2, true},
-			{"registration", func() *pb.Command {
-				return &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: at, DiskId: "disk of " + at, FeatureLevel: link.FeatureLevel}}}}
-			}, stream.Timeout, 1, false},
-			{"fault", func() *pb.Command { return deleteCommand("x") }, stream.Internal, 1, false},
+			{"unknown", deleteCommand("x"), stream.Timeout, 1, false},
+			{"not applied", deleteCommand("x"), stream.Unavailable, 2, true},
+			{"another leader", deleteCommand("x"), stream.NotLeader, 2, true},
+			{"harmless", stopCommand(&pb.Broker{NodeId: at, Incarnation: 1}), stream.Timeout, 2, true},
+			{"registration", registerCommand(at, "disk of "+at, link.FeatureLevel), stream.Timeout, 1, false},
+			{"fault", deleteCommand("x"), stream.Internal, 1, false},
 		} {
 			inControlWorld(t, func(w *controlWorld) {
 				pass(time.Second)
-				command := c.command()
 				tries := 0
 				w.raft.after.Store(new(func(_ string, got *pb.Command) error {
-					if link.CommandName(got) != link.CommandName(command) {
+					if link.CommandName(got) != link.CommandName(c.command) {
 						return nil
 					}
 					if tries++; tries == 1 {
@@ -399,7 +386,7 @@ func TestUnknownOutcomesAreNotRepeated(t *testing.T) {
 					}
 					return nil
 				}))
-				_, err := w.nodes[at].control.Propose(w.ctx, command)
+				_, err := w.nodes[at].control.Propose(w.ctx, c.command)
 				if tries != c.tries || (err == nil) != c.ok {
 					t.Errorf("%s at %s: %d tries, %v", c.name, at, tries, err)
 				}
@@ -423,10 +410,7 @@ func TestUnreachableRaftLeaderDelaysOnlyUntilTheNext(t *testing.T) {
 				// Commands that are being sent at this moment have an unknown outcome.
 				pass(100 * time.Millisecond)
 			}
-			go func() {
-				pass(2 * time.Second)
-				w.raft.appoint("c")
-			}()
+			time.AfterFunc(2*time.Second, func() { w.raft.appoint("c") })
 			began := time.Now()
 			result, err := w.nodes["b"].control.Propose(w.ctx, deleteCommand("x"))
 			if err != nil || stream.Kind(result.Error) != stream.NotFound {

@@ -32,7 +32,7 @@ func newDetectorWorld(t testing.TB, n int, previousLeader string) *detectorWorld
 	w := &detectorWorld{t: t, d: newDetector("a", start), start: start, now: start, silent: map[string]bool{}}
 	for i := range n {
 		w.brokers = append(w.brokers, &pb.Broker{
-			NodeId: string(rune('a' + i)), Incarnation: 1, State: pb.BrokerState_BROKER_STATE_LIVE,
+			NodeId: string(rune('a' + i)), Incarnation: 1, State: stateLive,
 		})
 	}
 	w.watch(previousLeader)
@@ -75,11 +75,11 @@ func (w *detectorWorld) tick() verdict {
 	}
 	for _, f := range v.fence {
 		w.fenced = append(w.fenced, f.node)
-		w.set(f.node, pb.BrokerState_BROKER_STATE_FENCED, f.incarnation)
+		w.set(f.node, stateFenced, f.incarnation)
 	}
 	for _, f := range v.unfence {
 		w.readmitted = append(w.readmitted, f.node)
-		w.set(f.node, pb.BrokerState_BROKER_STATE_LIVE, f.incarnation)
+		w.set(f.node, stateLive, f.incarnation)
 	}
 	return v
 }
@@ -299,7 +299,7 @@ func TestFencedNodeIsReadmittedAfterTwoBeats(t *testing.T) {
 func TestFencedNodeWithAStalledDiskStaysFenced(t *testing.T) {
 	w := newDetectorWorld(t, 3, "")
 	w.run(time.Second)
-	w.set("b", pb.BrokerState_BROKER_STATE_FENCED, 1)
+	w.set("b", stateFenced, 1)
 	w.silent["b"] = true
 	for range 10 {
 		w.now = w.now.Add(link.BeatEvery)
@@ -318,7 +318,7 @@ func TestLeadershipsMoveBackLaterEachTime(t *testing.T) {
 		t.Fatal("a node that was always well is not eligible")
 	}
 	for i, want := range []time.Duration{10 * time.Second, 20 * time.Second, 40 * time.Second, 80 * time.Second, 160 * time.Second, 5 * time.Minute, 5 * time.Minute} {
-		w.set("b", pb.BrokerState_BROKER_STATE_FENCED, 1)
+		w.set("b", stateFenced, 1)
 		if w.d.eligibleForLeaderships("b", w.now) {
 			t.Fatal("a fenced node is eligible")
 		}
@@ -332,7 +332,7 @@ func TestLeadershipsMoveBackLaterEachTime(t *testing.T) {
 		}
 	}
 	w.run(forgetAfter)
-	w.set("b", pb.BrokerState_BROKER_STATE_LIVE, 2) // restarted
+	w.set("b", stateLive, 2) // restarted
 	w.run(time.Second)
 	if w.d.eligibleForLeaderships("b", w.now) {
 		t.Fatal("a restarted node is eligible at once")
@@ -347,10 +347,10 @@ func TestShortReturnsDontEndAnAbsence(t *testing.T) {
 	began := w.now
 	for i := range uint64(10) {
 		w.silent["b"] = true
-		w.set("b", pb.BrokerState_BROKER_STATE_FENCED, i+1)
+		w.set("b", stateFenced, i+1)
 		w.run(20 * time.Second)
 		w.silent["b"] = false
-		w.set("b", pb.BrokerState_BROKER_STATE_LIVE, i+2)
+		w.set("b", stateLive, i+2)
 		w.run(returnDelay - time.Second)
 		if got, want := w.d.away("b", w.now), w.now.Sub(began); got != want {
 			t.Fatalf("return %d: away for %v, want %v", i+1, got, want)
@@ -361,7 +361,7 @@ func TestShortReturnsDontEndAnAbsence(t *testing.T) {
 		t.Fatalf("away for %v, although it stays up", got)
 	}
 	w.silent["b"] = true
-	w.set("b", pb.BrokerState_BROKER_STATE_FENCED, 11)
+	w.set("b", stateFenced, 11)
 	w.run(time.Second)
 	if got := w.d.away("b", w.now); got != time.Second {
 		t.Fatalf("away for %v, want 1s", got)
@@ -372,11 +372,11 @@ func TestOldReturnsAreForgotten(t *testing.T) {
 	w := newDetectorWorld(t, 3, "")
 	w.run(time.Minute)
 	for range 3 {
-		w.set("b", pb.BrokerState_BROKER_STATE_FENCED, 1)
+		w.set("b", stateFenced, 1)
 		w.run(time.Second)
 	}
 	w.run(forgetAfter)
-	w.set("b", pb.BrokerState_BROKER_STATE_FENCED, 1)
+	w.set("b", stateFenced, 1)
 	w.run(returnDelay + time.Second)
 	if !w.d.eligibleForLeaderships("b", w.now) {
 		t.Fatal("old returns still delay leaderships")
@@ -395,11 +395,11 @@ func TestRareRestartsDontDelayLeaderships(t *testing.T) {
 				w.run(time.Second)
 				if fences {
 					w.silent["b"] = true
-					w.set("b", pb.BrokerState_BROKER_STATE_FENCED, life)
+					w.set("b", stateFenced, life)
 					w.run(time.Second)
 					w.silent["b"] = false
 				}
-				w.set("b", pb.BrokerState_BROKER_STATE_LIVE, life+1)
+				w.set("b", stateLive, life+1)
 				w.run(returnDelay + time.Second)
 				if !w.d.eligibleForLeaderships("b", w.now) {
 					t.Fatalf("not eligible after restart %d", life)
@@ -465,10 +465,7 @@ func TestDelayedDetector_Property(t *testing.T) {
 				next++
 			}
 		}
-		ticks := make([]time.Time, readLate) // times of the last ticks, the oldest first
-		for i := range ticks {
-			ticks[i] = w.start
-		}
+		ticks := slices.Repeat([]time.Time{w.start}, readLate) // times of the last ticks, the oldest first
 		for w.now.Before(w.start.Add(life)) {
 			delay := time.Duration(0)
 			if rapid.IntRange(1, oneIn).Draw(rt, "frozen") == oneIn {
@@ -513,7 +510,7 @@ func ago(times []time.Time, start time.Time) (text string) {
 // raft leader may have fenced that node just before losing the leadership.
 func TestFencedRaftLeaderIsReadmitted(t *testing.T) {
 	w := newDetectorWorld(t, 3, "")
-	w.set("a", pb.BrokerState_BROKER_STATE_FENCED, 1)
+	w.set("a", stateFenced, 1)
 	w.run(time.Second)
 	if !slices.Equal(w.readmitted, []string{"a"}) {
 		t.Errorf("readmitted: %v, want a", w.readmitted)

@@ -12,7 +12,6 @@ import (
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // try applies a command, which the metadata may refuse.
@@ -41,16 +40,10 @@ func (w *planWorld) rest() {
 	w.t.Fatalf("the plans do not end: %v", w.plan().commands)
 }
 
-// restart registers a node again, with its disk or with an empty disk.
-func (w *planWorld) restart(node string, emptied bool) {
-	if !emptied {
-		w.register(node)
-		return
-	}
+// emptyDisk registers a node again with an empty disk.
+func (w *planWorld) emptyDisk(node string) {
 	w.view.eligible[node] = true
-	w.try(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		Broker: &pb.Broker{NodeId: node, DiskId: fmt.Sprint("disk of ", w.state.Index()), Zone: node[1:], FeatureLevel: link.FeatureLevel},
-	}}})
+	w.try(registerCommand(node, fmt.Sprint("disk of ", w.state.Index()), link.FeatureLevel))
 }
 
 func (w *planWorld) damage(shard *pb.Shard, node string) {
@@ -67,18 +60,16 @@ func (w *planWorld) damage(shard *pb.Shard, node string) {
 // recover does what an operator does for offline shards: each shard continues with the first
 // replica that the metadata accepts. Replicas with an odd id have a hole.
 func (w *planWorld) recover() {
-	for _, s := range w.state.Streams() {
-		for _, shard := range w.state.Shards(s.Id) {
-			for _, r := range shard.Replicas {
-				if w.state.Shard(s.Id, shard.Number).Leader != 0 {
-					break
-				}
-				w.try(&pb.Command{Op: &pb.Command_RecoverShard{RecoverShard: &pb.RecoverShard{
-					StreamId: s.Id, Shard: shard.Number, Version: shard.Version, ReplicaId: r.Id,
-					NodeId: r.NodeId, Incarnation: w.state.Broker(r.NodeId).GetIncarnation(), By: "operator",
-					Damage: []*pb.LostRange{{Start: 3, End: 3 + r.Id%2}},
-				}}})
+	for _, shard := range w.shards() {
+		for _, r := range shard.Replicas {
+			if w.state.Shard(shard.StreamId, shard.Number).Leader != 0 {
+				break
 			}
+			w.try(&pb.Command{Op: &pb.Command_RecoverShard{RecoverShard: &pb.RecoverShard{
+				StreamId: shard.StreamId, Shard: shard.Number, Version: shard.Version, ReplicaId: r.Id,
+				NodeId: r.NodeId, Incarnation: w.state.Broker(r.NodeId).GetIncarnation(), By: "operator",
+				Damage: []*pb.LostRange{{Start: 3, End: 3 + r.Id%2}},
+			}}})
 		}
 	}
 }
@@ -86,17 +77,14 @@ func (w *planWorld) recover() {
 // TestRecoveredShardGetsReplicasOnNewBrokers recovers a shard that has only one replica
 // left, and then adds brokers.
 func TestRecoveredShardGetsReplicasOnNewBrokers(t *testing.T) {
-	w := newPlanWorld(t, "a", "b")
-	id := w.create("s", 1)
-	w.settle()
+	w, id := settledStream(t, 1, "a", "b")
 	w.damage(w.state.Shard(id, 0), "a")
 	w.fence("b") // b never returns
 	w.recover()
 	if shard := w.state.Shard(id, 0); metadata.LeaderNode(shard) != "a" || len(shard.Replicas) != 1 {
 		t.Fatal(shard)
 	}
-	w.register("c")
-	w.register("d")
+	w.register("c", "d")
 	w.settle()
 	w.check()
 }
@@ -112,9 +100,7 @@ func TestStreamFormsWithoutADamagedReplica(t *testing.T) {
 	}}})
 	w.damage(shard, "a")
 	w.settle()
-	if got := w.state.Stream(id).Status; got != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-		t.Fatalf("%v: %v", got, w.state.Shard(id, 0))
-	}
+	w.checkActive(id)
 	w.check()
 }
 
@@ -124,10 +110,8 @@ func TestRebalanceEndsWhileShardsAreOffline(t *testing.T) {
 	w := newPlanWorld(t, "a")
 	w.create("lost", 3)
 	w.settle()
-	w.restart("a", true)
-	for _, node := range []string{"b", "c", "d", "e"} {
-		w.register(node)
-	}
+	w.emptyDisk("a")
+	w.register("b", "c", "d", "e")
 	w.create("s", 20)
 	w.apply(rebalance())
 	w.settle()
@@ -142,10 +126,8 @@ func TestRepairContinuesWhileShardsAreOffline(t *testing.T) {
 	w := newPlanWorld(t, "a")
 	w.create("lost", 2*addsPerNode)
 	w.settle()
-	w.restart("a", true)
-	for _, node := range []string{"b", "c", "d"} {
-		w.register(node)
-	}
+	w.emptyDisk("a")
+	w.register("b", "c", "d")
 	id := w.create("s", 8)
 	w.settle()
 	w.fence("d")
@@ -158,19 +140,24 @@ func TestRepairContinuesWhileShardsAreOffline(t *testing.T) {
 	}
 }
 
-// giveUpRange damages all replicas of a stream's shards. It then recovers each shard with the
-// replica on node, which leaves a hole.
-func (w *planWorld) giveUpRange(id uint64, node string) {
+// withHoles creates a stream on the first nodes and damages all its replicas. It recovers each shard
+// on node a, which leaves a hole. The cluster then grows to five nodes.
+func withHoles(t *testing.T, shards int, first []string) (*planWorld, uint64) {
+	w := newPlanWorld(t, first...)
+	id := w.create("lost", shards)
+	w.settle()
 	for _, shard := range w.state.Shards(id) {
 		for _, r := range shard.Replicas {
 			w.damage(shard, r.NodeId)
 		}
 		w.apply(&pb.Command{Op: &pb.Command_RecoverShard{RecoverShard: &pb.RecoverShard{
-			StreamId: id, Shard: shard.Number, Version: w.state.Shard(id, shard.Number).Version, ReplicaId: metadata.ReplicaOn(shard, stream.NodeID(node)).Id,
-			NodeId: node, Incarnation: w.state.Broker(node).Incarnation, By: "operator",
+			StreamId: id, Shard: shard.Number, Version: w.state.Shard(id, shard.Number).Version, ReplicaId: metadata.ReplicaOn(shard, "a").Id,
+			NodeId: "a", Incarnation: w.state.Broker("a").Incarnation, By: "operator",
 			LostFrom: 9, LostTo: 9, Damage: []*pb.LostRange{{Start: 3, End: 5}},
 		}}})
 	}
+	w.register([]string{"a", "b", "c", "d", "e"}[len(first):]...)
+	return w, id
 }
 
 // TestRepairContinuesBesideShardsWithHoles checks that shards with holes delay neither
@@ -178,15 +165,7 @@ func (w *planWorld) giveUpRange(id uint64, node string) {
 // such a shard until the hole has expired.
 func TestRepairContinuesBesideShardsWithHoles(t *testing.T) {
 	for _, nodes := range [][]string{{"a"}, {"a", "b", "c"}} { // shards with one replica still take puts, others don't
-		w := newPlanWorld(t, nodes...)
-		lost := w.create("lost", 2*addsPerNode)
-		w.settle()
-		w.giveUpRange(lost, "a")
-		for _, node := range []string{"b", "c", "d", "e"} {
-			if w.state.Broker(node) == nil {
-				w.register(node)
-			}
-		}
+		w, _ := withHoles(t, 2*addsPerNode, nodes)
 		id := w.create("s", 8)
 		w.settle()
 		w.fence("d")
@@ -216,15 +195,7 @@ func TestRepairContinuesBesideShardsWithHoles(t *testing.T) {
 // drop them without a replacement.
 func TestBrokerLeavesBesideShardsWithHoles(t *testing.T) {
 	for _, nodes := range [][]string{{"a"}, {"a", "b", "c"}} {
-		w := newPlanWorld(t, nodes...)
-		lost := w.create("lost", 4)
-		w.settle()
-		w.giveUpRange(lost, "a")
-		for _, node := range []string{"b", "c", "d", "e"} {
-			if w.state.Broker(node) == nil {
-				w.register(node)
-			}
-		}
+		w, lost := withHoles(t, 4, nodes)
 		w.settle()
 		w.drain("b")
 		w.settle()
@@ -275,9 +246,7 @@ func TestPlansEnd_Property(t *testing.T) {
 		}
 		holes := false
 		for _, s := range w.state.Streams() {
-			if s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-				rt.Fatalf("%v, since %q", s, w.state.SealWaitsFor(s.Id))
-			}
+			w.checkActive(s.Id)
 			holes = holes || slices.ContainsFunc(w.state.Shards(s.Id), w.state.HasHole)
 		}
 		if holes {
@@ -287,15 +256,12 @@ func TestPlansEnd_Property(t *testing.T) {
 		w.fence("a1")
 		w.drain("b2")
 		w.settle()
-		if w.on("b2") > 0 {
-			rt.Fatalf("%d replicas on the drained broker while another one is down", w.on("b2"))
-		}
+		w.checkEmpty("b2")
 		w.nowMs += defaultReplaceAfter.Milliseconds()
 		w.rest()
 		w.check()
-		if w.on("a1")+w.on("b2") > 0 {
-			rt.Fatalf("%d replicas on a dead broker, %d on a drained one", w.on("a1"), w.on("b2"))
-		}
+		w.checkEmpty("a1")
+		w.checkEmpty("b2")
 	})
 }
 
@@ -341,7 +307,7 @@ func (w *planWorld) randomEvent(rt *rapid.T, node string, created *int) {
 	case "stop":
 		w.view.health[node] = link.Health{Stopping: true}
 	case "emptied":
-		w.restart(node, true)
+		w.emptyDisk(node)
 	case "damage":
 		w.damage(shard, node)
 		if rapid.Bool().Draw(rt, "and the new copy") {

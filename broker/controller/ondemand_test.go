@@ -64,10 +64,8 @@ func (w *onDemandWorld) tell(bytes uint64) {
 	w.nowMs += time.Minute.Milliseconds()
 	for _, node := range []string{"a", "b", "c"} {
 		report := &pb.LoadReport{NodeId: node, OverMs: time.Minute.Milliseconds()}
-		for _, st := range w.state.Streams() {
-			for _, shard := range w.state.Shards(st.Id) {
-				report.Loads = append(report.Loads, &pb.ShardLoad{StreamId: st.Id, Shard: shard.Number, Bytes: bytes, Records: 1})
-			}
+		for _, shard := range w.shards() {
+			report.Loads = append(report.Loads, &pb.ShardLoad{StreamId: shard.StreamId, Shard: shard.Number, Bytes: bytes, Records: 1})
 		}
 		w.scaler.addReport(w.state, report, w.nowMs)
 	}
@@ -112,9 +110,7 @@ func (w *onDemandWorld) pass(step time.Duration) {
 		w.settle()
 		w.seal(w.id)
 		w.settle()
-		if s := w.state.Stream(w.id); s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-			w.t.Fatalf("the reshard has not ended: %v", s)
-		}
+		w.checkActive(w.id)
 	}
 }
 
@@ -159,10 +155,7 @@ func TestDayOfOnDemandLoad(t *testing.T) {
 					w.load.even/1e6, w.load.key/1e6, n, w.splits, w.merges, busiest/1e3)
 			}
 		}
-		if day == 0 {
-			continue
-		}
-		if w.splits != splits || w.merges != 0 {
+		if day == 1 && (w.splits != splits || w.merges != 0) {
 			t.Errorf("the second day caused %d splits, and there were %d merges in all", w.splits-splits, w.merges)
 		}
 	}
@@ -274,27 +267,10 @@ func TestDeletedStreamIsNotScaled(t *testing.T) {
 // inOnDemandCluster runs f like inControlWorld, with an active on-demand stream.
 func inOnDemandCluster(t *testing.T, f func(w *controlWorld, id uint64), first ...*pb.Command) {
 	inControlWorld(t, func(w *controlWorld) {
-		create := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: "s", ShardCount: 4, Mode: pb.StreamMode_STREAM_MODE_ON_DEMAND}}}
 		w.await("the cluster has a controller", func() bool { return w.nodes["a"].service.current.Load() != nil })
-		result, err := w.nodes["a"].control.Propose(w.ctx, create)
-		if err != nil || result.Error != 0 {
-			t.Fatal(result, err)
-		}
-		for _, node := range []string{"a", "b", "c"} {
-			c := &pb.ReplicasCreated{NodeId: node, Incarnation: w.broker(node).Incarnation}
-			for _, shard := range w.nodes["a"].meta.State().Shards(result.StreamId) {
-				for _, r := range shard.Replicas {
-					if r.NodeId == node {
-						c.Replicas = append(c.Replicas, &pb.ReplicaRef{StreamId: result.StreamId, Shard: shard.Number, ReplicaId: r.Id})
-					}
-				}
-			}
-			w.raft.apply(&pb.Command{Op: &pb.Command_ReplicasCreated{ReplicasCreated: c}})
-		}
-		w.await("the stream is active", func() bool {
-			return w.nodes["a"].meta.State().Stream(result.StreamId).Status == pb.StreamStatus_STREAM_STATUS_ACTIVE
-		})
-		f(w, result.StreamId)
+		id := w.createStream(&pb.CreateStream{Name: "s", ShardCount: 4, Mode: pb.StreamMode_STREAM_MODE_ON_DEMAND})
+		w.await("the stream is active", func() bool { return w.active("s") })
+		f(w, id)
 	}, first...)
 }
 
@@ -370,18 +346,4 @@ func TestLoadReportsRefused(t *testing.T) {
 			}
 		}
 	})
-}
-
-// TestOnDemandReshardIsNotForCallers checks that only the controller scales on-demand
-// streams.
-func TestOnDemandReshardIsNotForCallers(t *testing.T) {
-	for onDemand, want := range map[bool]bool{false: true, true: false} {
-		c := &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{OnDemand: onDemand}}}
-		if ForCallers(c) != want {
-			t.Errorf("on demand %v: from the API: %v", onDemand, !want)
-		}
-	}
-	if ForCallers(&pb.Command{Op: &pb.Command_NoteDemand{}}) {
-		t.Error("callers may store demand peaks")
-	}
 }

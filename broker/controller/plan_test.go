@@ -32,34 +32,57 @@ func newPlanWorld(t testing.TB, nodes ...string) *planWorld {
 	w.apply(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{
 		ClusterId: "c", TokenKey: make([]byte, 32), AccountId: "0", Limits: &pb.Limits{Shards: 1 << 20, OnDemandStreams: 100},
 	}}})
-	for _, n := range nodes {
-		w.register(n)
-	}
+	w.register(nodes...)
 	return w
+}
+
+// settledStream returns a world at rest that has the stream "s", and the stream's id.
+func settledStream(t testing.TB, shards int, nodes ...string) (*planWorld, uint64) {
+	t.Helper()
+	w := newPlanWorld(t, nodes...)
+	id := w.create("s", shards)
+	w.settle()
+	return w, id
+}
+
+// shards returns the shards of all streams.
+func (w *planWorld) shards() (all []*pb.Shard) {
+	for _, s := range w.state.Streams() {
+		all = append(all, w.state.Shards(s.Id)...)
+	}
+	return all
+}
+
+// registerCommand returns a node's registration. The zone is the node's name without the first letter.
+func registerCommand(node, disk string, level uint32) *pb.Command {
+	return &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
+		Broker: &pb.Broker{NodeId: node, DiskId: disk, Zone: node[1:], FeatureLevel: level},
+	}}}
 }
 
 func (w *planWorld) apply(c *pb.Command) *pb.CommandResult {
 	w.t.Helper()
-	c.TimeMs = w.nowMs
-	var result *pb.CommandResult
-	w.state, result = w.state.Apply(w.state.Index()+1, c)
+	result := w.try(c)
 	if result.Error != 0 {
 		w.t.Fatalf("%v: %v", c, result)
 	}
 	return result
 }
 
-// register makes a node live. Its zone is its name without the first letter.
-func (w *planWorld) register(node string) {
-	w.view.eligible[node] = true
-	w.apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		Broker:          &pb.Broker{NodeId: node, DiskId: "disk of " + node, Zone: node[1:], FeatureLevel: link.FeatureLevel},
-		LastIncarnation: w.state.Broker(node).GetIncarnation(),
-	}}})
+// register makes nodes live.
+func (w *planWorld) register(nodes ...string) {
+	for _, node := range nodes {
+		w.view.eligible[node] = true
+		c := registerCommand(node, "disk of "+node, link.FeatureLevel)
+		c.GetRegisterBroker().LastIncarnation = w.state.Broker(node).GetIncarnation()
+		w.apply(c)
+	}
 }
 
-func (w *planWorld) fence(node string) {
-	w.apply(fenceCommand(decision{node, w.state.Broker(node).Incarnation, "test"}))
+func (w *planWorld) fence(nodes ...string) {
+	for _, node := range nodes {
+		w.apply(fenceCommand(decision{node, w.state.Broker(node).Incarnation, "test"}))
+	}
 }
 
 func (w *planWorld) create(name string, shards int) uint64 {
@@ -78,11 +101,9 @@ func (w *planWorld) creation(name string, shards int) *pb.Command {
 func (w *planWorld) runBrokers() {
 	w.t.Helper()
 	w.makeReplicas()
-	for _, s := range w.state.Streams() {
-		for _, shard := range w.state.Shards(s.Id) {
-			for _, r := range shard.Replicas {
-				w.expand(s.Id, shard.Number, r)
-			}
+	for _, shard := range w.shards() {
+		for _, r := range shard.Replicas {
+			w.expand(shard.StreamId, shard.Number, r)
 		}
 	}
 }
@@ -90,16 +111,14 @@ func (w *planWorld) runBrokers() {
 // makeReplicas makes the brokers create their new replicas, which are empty.
 func (w *planWorld) makeReplicas() {
 	w.t.Helper()
-	for _, s := range w.state.Streams() {
-		for _, shard := range w.state.Shards(s.Id) {
-			for _, r := range shard.Replicas {
-				b := w.state.Broker(r.NodeId)
-				if r.State == pb.ReplicaState_REPLICA_STATE_NEW && b.State != pb.BrokerState_BROKER_STATE_FENCED {
-					w.apply(&pb.Command{Op: &pb.Command_ReplicasCreated{ReplicasCreated: &pb.ReplicasCreated{
-						NodeId: r.NodeId, Incarnation: b.Incarnation,
-						Replicas: []*pb.ReplicaRef{{StreamId: s.Id, Shard: shard.Number, ReplicaId: r.Id}},
-					}}})
-				}
+	for _, shard := range w.shards() {
+		for _, r := range shard.Replicas {
+			b := w.state.Broker(r.NodeId)
+			if r.State == pb.ReplicaState_REPLICA_STATE_NEW && b.State != pb.BrokerState_BROKER_STATE_FENCED {
+				w.apply(&pb.Command{Op: &pb.Command_ReplicasCreated{ReplicasCreated: &pb.ReplicasCreated{
+					NodeId: r.NodeId, Incarnation: b.Incarnation,
+					Replicas: []*pb.ReplicaRef{{StreamId: shard.StreamId, Shard: shard.Number, ReplicaId: r.Id}},
+				}}})
 			}
 		}
 	}
@@ -111,11 +130,8 @@ func (w *planWorld) expand(id uint64, number uint32, r *pb.Replica) {
 		return
 	}
 	members := []uint64{r.Id}
-	var leader *pb.Broker
+	leader := w.state.Broker(metadata.LeaderNode(shard))
 	for _, m := range shard.Replicas {
-		if m.Id == shard.Leader {
-			leader = w.state.Broker(m.NodeId)
-		}
 		gone := m.State == pb.ReplicaState_REPLICA_STATE_LOST || w.state.Broker(m.NodeId).State == pb.BrokerState_BROKER_STATE_FENCED
 		if inSync(shard, m) && (m.Id == shard.Leader || !gone) {
 			members = append(members, m.Id)
@@ -148,7 +164,7 @@ func (w *planWorld) step() int {
 func (w *planWorld) carryOut(p planned) int {
 	w.t.Helper()
 	for _, c := range p.commands {
-		w.planned[kindOfCommand(c)]++
+		w.planned[link.CommandName(c)]++
 		for i, item := range w.apply(c).Items {
 			if item != 0 {
 				w.t.Fatalf("item %d of %v is refused: %v", i, c, item)
@@ -179,25 +195,23 @@ func (w *planWorld) settle() {
 // a shard twice. copied has the copies that were started since settle began.
 func (w *planWorld) compare(before *metadata.State, copied map[string]bool) {
 	w.t.Helper()
-	for _, s := range w.state.Streams() {
-		for _, shard := range w.state.Shards(s.Id) {
-			old := before.Shard(s.Id, shard.Number)
-			if old == shard || old.GetLeader() == 0 || shard.State == pb.ShardState_SHARD_STATE_EXPIRED {
+	for _, shard := range w.shards() {
+		old := before.Shard(shard.StreamId, shard.Number)
+		if old == shard || old.GetLeader() == 0 || shard.State == pb.ShardState_SHARD_STATE_EXPIRED {
+			continue
+		}
+		if had, has := w.healthyReplicas(old), w.healthyReplicas(shard); has < min(had, int(shard.ReplicationFactor)) {
+			w.t.Fatalf("%d healthy replicas instead of %d: %v, before %v", has, had, shard, old)
+		}
+		for _, r := range shard.Replicas {
+			if slices.ContainsFunc(old.Replicas, func(o *pb.Replica) bool { return o.Id == r.Id }) {
 				continue
 			}
-			if had, has := w.healthyReplicas(old), w.healthyReplicas(shard); has < min(had, int(shard.ReplicationFactor)) {
-				w.t.Fatalf("%d healthy replicas instead of %d: %v, before %v", has, had, shard, old)
+			place := fmt.Sprintf("%d/%d on %s", shard.StreamId, shard.Number, r.NodeId)
+			if copied[place] {
+				w.t.Fatalf("a second copy of %s: %v, before %v", place, shard, old)
 			}
-			for _, r := range shard.Replicas {
-				if slices.ContainsFunc(old.Replicas, func(o *pb.Replica) bool { return o.Id == r.Id }) {
-					continue
-				}
-				place := fmt.Sprintf("%d/%d on %s", s.Id, shard.Number, r.NodeId)
-				if copied[place] {
-					w.t.Fatalf("a second copy of %s: %v, before %v", place, shard, old)
-				}
-				copied[place] = true
-			}
+			copied[place] = true
 		}
 	}
 }
@@ -214,10 +228,6 @@ func (w *planWorld) healthyReplicas(shard *pb.Shard) (n int) {
 	return n
 }
 
-func kindOfCommand(c *pb.Command) string {
-	return fmt.Sprintf("%T", c.Op)[len("*shardstreamv1.Command_"):]
-}
-
 // check checks that all shards have as many replicas in sync as they should, each on a different node.
 func (w *planWorld) check() {
 	w.t.Helper()
@@ -227,38 +237,61 @@ func (w *planWorld) check() {
 			live++
 		}
 	}
-	for _, s := range w.state.Streams() {
-		for _, shard := range w.state.Shards(s.Id) {
-			if len(shard.Replicas) == 0 && shard.State >= pb.ShardState_SHARD_STATE_CLOSED {
-				continue // the shard has expired, or was closed before it took records
+	for _, shard := range w.shards() {
+		if len(shard.Replicas) == 0 && shard.State >= pb.ShardState_SHARD_STATE_CLOSED {
+			continue // the shard has expired, or was closed before it took records
+		}
+		nodes := map[string]bool{}
+		healthy := 0
+		for _, r := range shard.Replicas {
+			if nodes[r.NodeId] {
+				w.t.Fatalf("two replicas on %s: %v", r.NodeId, shard)
 			}
-			nodes := map[string]bool{}
-			healthy := 0
-			for _, r := range shard.Replicas {
-				if nodes[r.NodeId] {
-					w.t.Fatalf("two replicas on %s: %v", r.NodeId, shard)
-				}
-				nodes[r.NodeId] = true
-				if r.State == pb.ReplicaState_REPLICA_STATE_CREATED && inSync(shard, r) && w.state.Broker(r.NodeId).State == pb.BrokerState_BROKER_STATE_LIVE {
-					healthy++
-				}
-			}
-			if want := min(3, live); healthy < want && !w.state.HasHole(shard) {
-				w.t.Fatalf("%d of %d replicas are in sync: %v", healthy, want, shard)
+			nodes[r.NodeId] = true
+			if r.State == pb.ReplicaState_REPLICA_STATE_CREATED && inSync(shard, r) && w.state.Broker(r.NodeId).State == pb.BrokerState_BROKER_STATE_LIVE {
+				healthy++
 			}
 		}
+		if want := min(3, live); healthy < want && !w.state.HasHole(shard) {
+			w.t.Fatalf("%d of %d replicas are in sync: %v", healthy, want, shard)
+		}
+	}
+}
+
+func (w *planWorld) checkActive(id uint64) {
+	w.t.Helper()
+	if s := w.state.Stream(id); s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
+		w.t.Fatalf("%v waits for %q: %v", s, w.state.SealWaitsFor(id), w.state.Shards(id))
+	}
+}
+
+func (w *planWorld) checkEmpty(node string) {
+	w.t.Helper()
+	if n := w.on(node); n != 0 {
+		w.t.Fatalf("%s still has %d replicas", node, n)
+	}
+}
+
+func (w *planWorld) checkNoCommands(failure string) {
+	w.t.Helper()
+	if p := w.plan(); len(p.commands) != 0 {
+		w.t.Fatalf("%s: %+v", failure, p)
+	}
+}
+
+// checkWaits checks that the plan has no commands, and that the next plan is due after d.
+func (w *planWorld) checkWaits(d time.Duration) {
+	w.t.Helper()
+	if p := w.plan(); len(p.commands) != 0 || p.next != d {
+		w.t.Fatalf("the controller must wait for %v, but plans %+v", d, p)
 	}
 }
 
 func (w *planWorld) leaders() map[string]int {
 	count := map[string]int{}
-	for _, s := range w.state.Streams() {
-		for _, shard := range w.state.Shards(s.Id) {
-			for _, r := range shard.Replicas {
-				if r.Id == shard.Leader {
-					count[r.NodeId]++
-				}
-			}
+	for _, shard := range w.shards() {
+		if node := metadata.LeaderNode(shard); node != "" {
+			count[node]++
 		}
 	}
 	return count
@@ -269,30 +302,20 @@ func TestStreamBecomesActiveWhenFormedAndDue(t *testing.T) {
 	c := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: "s", ShardCount: 3, TransitionAfterMs: w.nowMs + 500}}}
 	stampCommand(w.state, w.nowMs, c)
 	id := w.apply(c).StreamId
-	if p := w.plan(); len(p.commands) != 0 || p.next != idle {
-		t.Fatalf("before its replicas are created: %+v", p)
-	}
+	w.checkWaits(idle) // until the replicas are created
 	w.runBrokers()
-	if p := w.plan(); len(p.commands) != 0 || p.next != 500*time.Millisecond {
-		t.Fatalf("before its time: %+v", p)
-	}
+	w.checkWaits(500 * time.Millisecond)
 	w.nowMs += 500
 	w.settle()
-	if got := w.state.Stream(id).Status; got != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-		t.Fatal(got)
-	}
+	w.checkActive(id)
 }
 
 func TestDeletedStreamIsRemovedWhenThisDiskHasDeletedIt_I16(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	id := w.create("s", 1)
-	w.settle()
+	w, id := settledStream(t, 1, "a", "b", "c")
 	w.apply(&pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "s", TransitionAfterMs: w.nowMs + 500}}})
 	holds := true
 	w.view.holds = func(stream uint64) bool { return stream == id && holds }
-	if p := w.plan(); len(p.commands) != 0 || p.next != 500*time.Millisecond {
-		t.Fatalf("%+v", p)
-	}
+	w.checkWaits(500 * time.Millisecond)
 	w.nowMs += 500
 	if p := w.plan(); len(p.commands) != 0 || p.next > time.Second {
 		t.Fatalf("%+v", p)
@@ -307,11 +330,8 @@ func TestDeletedStreamIsRemovedWhenThisDiskHasDeletedIt_I16(t *testing.T) {
 // TestNewBrokersRaiseReplication adds two brokers to a cluster of one broker. All 2,000 shards get
 // three replicas, and one command raises all their factors.
 func TestNewBrokersRaiseReplication(t *testing.T) {
-	w := newPlanWorld(t, "a")
-	w.create("s", 2000)
-	w.settle()
-	w.register("b")
-	w.register("c")
+	w, _ := settledStream(t, 2000, "a")
+	w.register("b", "c")
 	clear(w.planned)
 	w.step()
 	if w.planned["SetFactors"] != 1 {
@@ -319,18 +339,14 @@ func TestNewBrokersRaiseReplication(t *testing.T) {
 	}
 	w.settle()
 	w.check()
-	if p := w.plan(); len(p.commands) != 0 {
-		t.Fatal(p.commands)
-	}
+	w.checkNoCommands("the plans do not end")
 	if n := w.state.Shard(1, 7).MinInSync; n != 2 {
 		t.Fatalf("min-in-sync is %d", n)
 	}
 }
 
 func TestDeadBrokerIsReplacedWhenItStaysAway(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c", "d")
-	w.create("s", 40)
-	w.settle()
+	w, _ := settledStream(t, 40, "a", "b", "c", "d")
 	w.fence("b")
 	w.settle()
 	p := w.plan()
@@ -358,11 +374,8 @@ func TestDeadBrokerIsReplacedWhenItStaysAway(t *testing.T) {
 // TestReadmittedBrokerIsNotFencedByAnEarlierPlan readmits a broker after the controller has planned
 // to remove the broker from in-sync sets. When the plan is carried out, the broker must stay live.
 func TestReadmittedBrokerIsNotFencedByAnEarlierPlan(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	id := w.create("s", 1)
-	w.settle()
-	w.fence("b")
-	w.fence("c")
+	w, id := settledStream(t, 1, "a", "b", "c")
+	w.fence("b", "c")
 	w.apply(unfenceCommand(decision{node: "b", incarnation: w.state.Broker("b").Incarnation}))
 	shard := w.state.Shard(id, 0)
 	all := []uint64{shard.Replicas[0].Id, shard.Replicas[1].Id, shard.Replicas[2].Id}
@@ -389,9 +402,7 @@ func TestReadmittedBrokerIsNotFencedByAnEarlierPlan(t *testing.T) {
 // broker that starts later than the others has the usual time to return before others
 // copy its replicas.
 func TestOutageOfAllBrokersIsNoAbsence(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c", "d")
-	id := w.create("s", 40)
-	w.settle()
+	w, _ := settledStream(t, 40, "a", "b", "c", "d")
 	w.fence("b")
 	w.nowMs += time.Hour.Milliseconds()
 	w.apply(&pb.Command{TimeMayJump: true, Op: &pb.Command_NoteFrames{NoteFrames: &pb.NoteFrames{}}})
@@ -403,17 +414,13 @@ func TestOutageOfAllBrokersIsNoAbsence(t *testing.T) {
 	w.nowMs += defaultReplaceAfter.Milliseconds()
 	w.settle()
 	w.check()
-	if w.on("b") != 0 {
-		t.Fatalf("still on the dead broker: %v", w.state.Shards(id))
-	}
+	w.checkEmpty("b")
 }
 
 // TestSurplusOfAReturnedBrokerIsDropped checks that no shard keeps a fourth replica if a
 // broker returns while others copy its replicas.
 func TestSurplusOfAReturnedBrokerIsDropped(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c", "d")
-	w.create("s", 40)
-	w.settle()
+	w, _ := settledStream(t, 40, "a", "b", "c", "d")
 	w.fence("b")
 	w.nowMs += defaultReplaceAfter.Milliseconds()
 	w.step()
@@ -431,12 +438,8 @@ func TestSurplusOfAReturnedBrokerIsDropped(t *testing.T) {
 }
 
 func TestEmptiedDiskIsReplacedAtOnce(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	w.create("s", 20)
-	w.settle()
-	w.apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		Broker: &pb.Broker{NodeId: "b", DiskId: "another", FeatureLevel: link.FeatureLevel},
-	}}})
+	w, _ := settledStream(t, 20, "a", "b", "c")
+	w.apply(registerCommand("b", "another", link.FeatureLevel))
 	w.settle()
 	w.check()
 }
@@ -444,9 +447,7 @@ func TestEmptiedDiskIsReplacedAtOnce(t *testing.T) {
 func TestLeadershipsLeaveAnUnfitNodeInOneCommand(t *testing.T) {
 	for name, h := range map[string]link.Health{"stalled": {Stalled: true}, "full": {Full: true}} {
 		t.Run(name, func(t *testing.T) {
-			w := newPlanWorld(t, "a", "b", "c")
-			w.create("s", 2000)
-			w.settle()
+			w, _ := settledStream(t, 2000, "a", "b", "c")
 			clear(w.view.eligible) // any healthy node may take over
 			w.view.health["b"] = h
 			clear(w.planned)
@@ -459,19 +460,14 @@ func TestLeadershipsLeaveAnUnfitNodeInOneCommand(t *testing.T) {
 			}
 			w.settle()
 			w.view.health["a"], w.view.health["c"] = h, h
-			if p := w.plan(); len(p.commands) != 0 {
-				t.Fatalf("moved between unfit nodes: %v", p.commands)
-			}
+			w.checkNoCommands("moved between unfit nodes")
 		})
 	}
 }
 
 func TestStoppingBrokerIsReleasedAgainWhenMoreCanMove(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	w.create("s", 6)
-	w.settle()
-	w.fence("b")
-	w.fence("c") // a now leads all shards, and min-in-sync keeps b or c in each in-sync set
+	w, _ := settledStream(t, 6, "a", "b", "c")
+	w.fence("b", "c") // a now leads all shards, and min-in-sync keeps b or c in each in-sync set
 	w.settle()
 	w.view.health["a"] = link.Health{Stopping: true}
 	clear(w.planned)
@@ -492,11 +488,8 @@ func TestStoppingBrokerIsReleasedAgainWhenMoreCanMove(t *testing.T) {
 // TestDeadMemberLeavesWhenAnotherIsAdded checks that a fenced broker leaves the in-sync
 // sets as soon as min-in-sync allows it.
 func TestDeadMemberLeavesWhenAnotherIsAdded(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	w.create("s", 6)
-	w.settle()
-	w.fence("b")
-	w.fence("c")
+	w, _ := settledStream(t, 6, "a", "b", "c")
+	w.fence("b", "c")
 	w.register("b")
 	w.runBrokers()
 	w.settle()
@@ -513,9 +506,7 @@ func TestStreamFormsWithoutADeadBroker(t *testing.T) {
 		id := w.create("s", 12)
 		w.fence("b")
 		w.settle()
-		if got := w.state.Stream(id).Status; got != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-			t.Fatalf("%v: %v", nodes, got)
-		}
+		w.checkActive(id)
 		if len(nodes) == 4 {
 			w.check()
 		}
@@ -530,8 +521,7 @@ func TestStreamFormsWithoutADeadBroker(t *testing.T) {
 func TestNewShardsNeedTwoBrokers_I1(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c")
 	w.create("before", 1)
-	w.fence("b")
-	w.fence("c")
+	w.fence("b", "c")
 	w.try(w.creation("after", 1))
 	w.settle()
 	for _, s := range w.state.Streams() {
@@ -550,15 +540,11 @@ func TestOnlyReplicaOfANewShardMovesFromADeadBroker(t *testing.T) {
 	w.register("b")
 	w.fence("a")
 	w.settle()
-	if got := w.state.Stream(id).Status; got != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-		t.Fatal(got, w.state.Shards(id))
-	}
+	w.checkActive(id)
 }
 
 func TestLeadershipsReturnOnlyToEligibleNodes(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	w.create("s", 300)
-	w.settle()
+	w, _ := settledStream(t, 300, "a", "b", "c")
 	even := w.leaders()
 	w.fence("b")
 	w.register("b")
@@ -581,12 +567,8 @@ func TestLeadershipsReturnOnlyToEligibleNodes(t *testing.T) {
 }
 
 func TestOfflineShardKeepsAllItsReplicas(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c", "d")
-	w.create("s", 20)
-	w.settle()
-	for _, n := range []string{"a", "b", "c"} {
-		w.fence(n)
-	}
+	w, _ := settledStream(t, 20, "a", "b", "c", "d")
+	w.fence("a", "b", "c")
 	w.nowMs += 2 * defaultReplaceAfter.Milliseconds()
 	w.step()
 	for _, shard := range w.state.Shards(1) {
@@ -597,19 +579,11 @@ func TestOfflineShardKeepsAllItsReplicas(t *testing.T) {
 }
 
 func TestNewNodeCopiesFewReplicasAtATime(t *testing.T) {
-	w := newPlanWorld(t, "a", "b")
-	w.create("s", 500)
-	w.settle()
+	w, _ := settledStream(t, 500, "a", "b")
 	w.register("c")
 	w.step() // raises the factors
 	w.step()
-	n := 0
-	for _, shard := range w.state.Shards(1) {
-		if metadata.ReplicaOn(shard, "c") != nil {
-			n++
-		}
-	}
-	if n != addsPerNode {
+	if n := w.on("c"); n != addsPerNode {
 		t.Fatalf("%d replicas at once", n)
 	}
 	if w.step() != 0 {
@@ -620,9 +594,7 @@ func TestNewNodeCopiesFewReplicasAtATime(t *testing.T) {
 }
 
 func TestRepairKeepsZones(t *testing.T) {
-	w := newPlanWorld(t, "a1", "b1", "c2", "d2", "e3", "f3")
-	w.create("s", 60)
-	w.settle()
+	w, _ := settledStream(t, 60, "a1", "b1", "c2", "d2", "e3", "f3")
 	w.fence("c2")
 	w.nowMs += defaultReplaceAfter.Milliseconds()
 	w.fence("a1") // a1 restarts during the repair, and its replicas still count for their zone
@@ -696,14 +668,9 @@ func TestUrgentPlanCostsWhatChanges(t *testing.T) {
 // TestDamageIsRepairedFromAReplica_I13 uses only three nodes. So the new replica must be on the
 // same node as the damaged replica.
 func TestDamageIsRepairedFromAReplica_I13(t *testing.T) {
-	w := newPlanWorld(t, "n1", "n2", "n3")
-	id := w.create("s", 1)
-	w.settle()
+	w, id := settledStream(t, 1, "n1", "n2", "n3")
 	shard := w.state.Shard(id, 0)
-	for i, r := range shard.Replicas { // the first replica is the leader
-		if i == 2 {
-			break
-		}
+	for _, r := range shard.Replicas[:2] { // the first replica is the leader
 		w.apply(&pb.Command{Op: &pb.Command_MarkSuspect{MarkSuspect: &pb.MarkSuspect{
 			NodeId: r.NodeId, Incarnation: w.state.Broker(r.NodeId).Incarnation,
 			Replicas: []*pb.ReplicaRef{{StreamId: id, Shard: 0, ReplicaId: r.Id}},
@@ -726,9 +693,7 @@ func TestDamageIsRepairedFromAReplica_I13(t *testing.T) {
 // replaced.
 func TestDamageAtMinInSyncIsRepaired_I13(t *testing.T) {
 	for _, nodes := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
-		w := newPlanWorld(t, nodes...)
-		id := w.create("s", 1)
-		w.settle()
+		w, id := settledStream(t, 1, nodes...)
 		if len(nodes) == 3 {
 			w.fence("c")
 		}
@@ -750,9 +715,7 @@ func TestDamageAtMinInSyncIsRepaired_I13(t *testing.T) {
 // TestSecondDamageAtMinInSyncIsRepaired_I13 also damages the new replica before it has caught up.
 // Only the same broker can host the next replacement.
 func TestSecondDamageAtMinInSyncIsRepaired_I13(t *testing.T) {
-	w := newPlanWorld(t, "a", "b")
-	id := w.create("s", 1)
-	w.settle()
+	w, id := settledStream(t, 1, "a", "b")
 	w.damage(w.state.Shard(id, 0), "b")
 	w.step()
 	w.makeReplicas()

@@ -22,16 +22,11 @@ func (w *planWorld) reshard(c *pb.Reshard) *pb.CommandResult {
 func (w *planWorld) seal(id uint64) {
 	w.t.Helper()
 	for _, shard := range w.state.Shards(id) {
-		if shard.State != pb.ShardState_SHARD_STATE_SEALING || shard.Sealed {
-			continue
-		}
-		for _, r := range shard.Replicas {
-			if r.Id == shard.Leader {
-				w.apply(&pb.Command{Op: &pb.Command_SealShards{SealShards: &pb.SealShards{
-					NodeId: r.NodeId, Incarnation: w.state.Broker(r.NodeId).Incarnation,
-					Seals: []*pb.Seal{{StreamId: id, Shard: shard.Number, Epoch: shard.Epoch, Version: shard.Version, FinalOffset: 7}},
-				}}})
-			}
+		if node := metadata.LeaderNode(shard); node != "" && shard.State == pb.ShardState_SHARD_STATE_SEALING && !shard.Sealed {
+			w.apply(&pb.Command{Op: &pb.Command_SealShards{SealShards: &pb.SealShards{
+				NodeId: node, Incarnation: w.state.Broker(node).Incarnation,
+				Seals: []*pb.Seal{{StreamId: id, Shard: shard.Number, Epoch: shard.Epoch, Version: shard.Version, FinalOffset: 7}},
+			}}})
 		}
 	}
 }
@@ -43,12 +38,10 @@ func (w *planWorld) drain(node string) {
 
 // on returns the number of replicas on a node.
 func (w *planWorld) on(node string) (n int) {
-	for _, s := range w.state.Streams() {
-		for _, shard := range w.state.Shards(s.Id) {
-			for _, r := range shard.Replicas {
-				if r.NodeId == node {
-					n++
-				}
+	for _, shard := range w.shards() {
+		for _, r := range shard.Replicas {
+			if r.NodeId == node {
+				n++
 			}
 		}
 	}
@@ -56,9 +49,7 @@ func (w *planWorld) on(node string) (n int) {
 }
 
 func TestReshardIsSealedWhenDueAndChildrenCanLead(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c", "d")
-	id := w.create("s", 4)
-	w.settle()
+	w, id := settledStream(t, 4, "a", "b", "c", "d")
 	w.nowMs += 1000
 	w.reshard(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: 5, TransitionAfterMs: w.nowMs + 500})
 	led := map[string]int{}
@@ -70,29 +61,21 @@ func TestReshardIsSealedWhenDueAndChildrenCanLead(t *testing.T) {
 	if len(led) != 4 {
 		t.Fatalf("the children are placed on %v", led)
 	}
-	if p := w.plan(); len(p.commands) != 0 || p.next != 500*time.Millisecond {
-		t.Fatalf("before its time: %+v", p)
-	}
+	w.checkWaits(500 * time.Millisecond)
 	w.nowMs += 500
-	if p := w.plan(); len(p.commands) != 0 {
-		t.Fatalf("before the replicas are created: %+v", p)
-	}
+	w.checkNoCommands("before the replicas are created")
 	w.runBrokers()
 	clear(w.planned)
 	if w.step(); w.planned["SealParents"] != 1 || len(w.planned) != 1 {
 		t.Fatalf("planned %v", w.planned)
 	}
-	if p := w.plan(); len(p.commands) != 0 {
-		t.Fatalf("sealed again: %+v", p)
-	}
+	w.checkNoCommands("sealed again")
 	w.seal(id)
 	w.settle()
 	if s := w.state.Stream(id); s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE || w.state.OpenShards() != 5 {
 		t.Fatalf("%v, %d open", s, w.state.OpenShards())
 	}
-	if p := w.plan(); len(p.commands) != 0 {
-		t.Fatalf("the plans do not end: %+v", p)
-	}
+	w.checkNoCommands("the plans do not end")
 }
 
 // TestReshardWaitsForTheNextSecond checks that a shard is not split in the second of its creation. Its
@@ -105,9 +88,7 @@ func TestReshardWaitsForTheNextSecond(t *testing.T) {
 	w.nowMs += 200
 	w.reshard(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: 2})
 	w.runBrokers()
-	if p := w.plan(); len(p.commands) != 0 || p.next != 500*time.Millisecond {
-		t.Fatalf("in the parent's second: %+v", p)
-	}
+	w.checkWaits(500 * time.Millisecond)
 	w.nowMs += 500
 	w.settle()
 	w.seal(id)
@@ -120,24 +101,18 @@ func TestReshardWaitsForTheNextSecond(t *testing.T) {
 // TestReshardContinuesWithoutADeadBroker fences a broker before it has created the
 // replicas of the children.
 func TestReshardContinuesWithoutADeadBroker(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	id := w.create("s", 2)
-	w.settle()
+	w, id := settledStream(t, 2, "a", "b", "c")
 	w.nowMs += 1000
 	w.reshard(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_MERGE, Shard: 0, AdjacentShard: 1})
 	w.fence("a")
 	w.settle()
 	w.seal(id)
 	w.settle()
-	if s := w.state.Stream(id); s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-		t.Fatal(s, w.state.SealWaitsFor(id))
-	}
+	w.checkActive(id)
 }
 
 func TestClosedShardsExpire_I17(t *testing.T) {
-	w := newPlanWorld(t, "a")
-	id := w.create("s", 1)
-	w.settle()
+	w, id := settledStream(t, 1, "a")
 	w.nowMs += 2000
 	w.reshard(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_SPLIT, SplitAtHi: 9})
 	w.settle()
@@ -145,25 +120,19 @@ func TestClosedShardsExpire_I17(t *testing.T) {
 	w.settle()
 	day := (24 * time.Hour).Milliseconds()
 	w.nowMs = w.state.Shard(id, 0).ClosedMs + day
-	if p := w.plan(); len(p.commands) != 0 || p.next != time.Millisecond {
-		t.Fatalf("%+v", p)
-	}
+	w.checkWaits(time.Millisecond)
 	w.nowMs++
 	w.settle()
 	if shard := w.state.Shard(id, 0); shard.State != pb.ShardState_SHARD_STATE_EXPIRED || len(shard.Replicas) != 0 {
 		t.Fatal(shard)
 	}
-	if p := w.plan(); len(p.commands) != 0 {
-		t.Fatalf("the plans do not end: %+v", p)
-	}
+	w.checkNoCommands("the plans do not end")
 }
 
 // TestDrain checks that a draining broker first loses its leaderships, all at once. Then it loses
 // its replicas, a few at a time, each after its replacement is in sync.
 func TestDrain(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c", "d")
-	w.create("s", 100)
-	w.settle()
+	w, _ := settledStream(t, 100, "a", "b", "c", "d")
 	led := w.leaders()["a"]
 	if led == 0 {
 		t.Fatal("nothing to drain")
@@ -176,15 +145,13 @@ func TestDrain(t *testing.T) {
 	for range 1000 {
 		w.step()
 		adding := map[string]int{}
-		for _, s := range w.state.Streams() {
-			for _, shard := range w.state.Shards(s.Id) {
-				if n := len(shard.InSync); n < 3 {
-					t.Fatalf("%d copies in sync: %v", n, shard)
-				}
-				for _, r := range shard.Replicas {
-					if !inSync(shard, r) {
-						adding[r.NodeId]++
-					}
+		for _, shard := range w.shards() {
+			if n := len(shard.InSync); n < 3 {
+				t.Fatalf("%d copies in sync: %v", n, shard)
+			}
+			for _, r := range shard.Replicas {
+				if !inSync(shard, r) {
+					adding[r.NodeId]++
 				}
 			}
 		}
@@ -199,20 +166,14 @@ func TestDrain(t *testing.T) {
 	}
 	w.settle()
 	w.check()
-	if w.on("a") != 0 {
-		t.Fatalf("it still has %d", w.on("a"))
-	}
+	w.checkEmpty("a")
 	w.apply(&pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: "a"}}})
 	w.view.inRaft = map[string]bool{"a": true}
 	w.nowMs += goneFor.Milliseconds()
-	if p := w.plan(); len(p.commands) != 0 {
-		t.Fatalf("the metadata forgets the broker while raft has its server: %+v", p)
-	}
+	w.checkNoCommands("the metadata forgets the broker while raft has its server")
 	w.view.inRaft = nil
 	w.nowMs--
-	if p := w.plan(); len(p.commands) != 0 || p.next != time.Millisecond {
-		t.Fatalf("the metadata forgets the broker too early: %+v", p)
-	}
+	w.checkWaits(time.Millisecond)
 	w.nowMs++
 	w.settle()
 	if w.state.Broker("a") != nil {
@@ -225,7 +186,7 @@ func TestDrain(t *testing.T) {
 func TestNewDiskUnderARemovedName_I18(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c", "d")
 	register := func(disk string) *pb.Broker {
-		w.apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "a", DiskId: disk, FeatureLevel: link.FeatureLevel}}}})
+		w.apply(registerCommand("a", disk, link.FeatureLevel))
 		return w.state.Broker("a")
 	}
 	register("disk-1")
@@ -244,9 +205,7 @@ func TestNewDiskUnderARemovedName_I18(t *testing.T) {
 // TestDrainOfADeadBroker checks that other brokers copy the replicas of a dead broker at once if an
 // operator drains that broker.
 func TestDrainOfADeadBroker(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c", "d")
-	w.create("s", 20)
-	w.settle()
+	w, _ := settledStream(t, 20, "a", "b", "c", "d")
 	w.fence("a")
 	w.settle()
 	if w.on("a") == 0 {
@@ -255,20 +214,15 @@ func TestDrainOfADeadBroker(t *testing.T) {
 	w.drain("a")
 	w.settle()
 	w.check()
-	if w.on("a") != 0 {
-		t.Fatalf("it still has %d", w.on("a"))
-	}
+	w.checkEmpty("a")
 }
 
 // TestDrainBesideADeadBroker drains one broker while another broker is down. The drain must not
 // wait until the dead broker is given up, and each shard keeps at least two replicas in sync.
 func TestDrainBesideADeadBroker(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c")
-	id := w.create("s", 4)
-	w.settle()
+	w, id := settledStream(t, 4, "a", "b", "c")
 	w.fence("b")
-	w.register("d")
-	w.register("e")
+	w.register("d", "e")
 	w.drain("c")
 	for range 100 {
 		w.step()
@@ -279,9 +233,7 @@ func TestDrainBesideADeadBroker(t *testing.T) {
 			}
 		}
 	}
-	if w.on("c") != 0 {
-		t.Fatalf("it still has %d", w.on("c"))
-	}
+	w.checkEmpty("c")
 	w.settle()
 	w.check()
 }
@@ -289,9 +241,7 @@ func TestDrainBesideADeadBroker(t *testing.T) {
 // TestBrokerThatCantStayUpIsReplaced checks that other brokers copy the replicas of a broker whose
 // process crashes soon after each start, although the broker is live now.
 func TestBrokerThatCantStayUpIsReplaced(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c", "d")
-	w.create("s", 20)
-	w.settle()
+	w, _ := settledStream(t, 20, "a", "b", "c", "d")
 	w.fence("b")
 	w.nowMs += time.Minute.Milliseconds()
 	w.register("b")
@@ -303,15 +253,11 @@ func TestBrokerThatCantStayUpIsReplaced(t *testing.T) {
 	w.view.away["b"] = defaultReplaceAfter
 	w.settle()
 	w.check()
-	if w.on("b") != 0 {
-		t.Fatalf("it still has %d", w.on("b"))
-	}
+	w.checkEmpty("b")
 }
 
 func TestUndrainEndsTheMoves(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c", "d")
-	w.create("s", 200)
-	w.settle()
+	w, _ := settledStream(t, 200, "a", "b", "c", "d")
 	w.drain("a")
 	for range 3 {
 		w.step()
@@ -327,9 +273,7 @@ func TestUndrainEndsTheMoves(t *testing.T) {
 }
 
 func TestRaftLeaderStampsReshards(t *testing.T) {
-	w := newPlanWorld(t, "a", "b")
-	id := w.create("s", 2)
-	w.settle()
+	w, id := settledStream(t, 2, "a", "b")
 	c := &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{
 		StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_SPLIT, Shard: 0, SplitAtHi: 9, TransitionAfterMs: w.nowMs + time.Hour.Milliseconds(),
 		Placement: []*pb.ReplicaNodes{{NodeIds: []string{"mallory"}}},
@@ -353,11 +297,8 @@ func TestRaftLeaderStampsReshards(t *testing.T) {
 // can't commit, because min-in-sync keeps a dead broker in its in-sync set. Otherwise writes would
 // wait for that broker.
 func TestReshardWaitsForParentsThatCantCommit(t *testing.T) {
-	w := newPlanWorld(t, "a", "b", "c", "d", "e")
-	id := w.create("s", 5)
-	w.settle()
-	w.fence("a")
-	w.fence("b")
+	w, id := settledStream(t, 5, "a", "b", "c", "d", "e")
+	w.fence("a", "b")
 	w.reshard(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: 10})
 	w.nowMs += 1000
 	w.settle()
@@ -369,9 +310,7 @@ func TestReshardWaitsForParentsThatCantCommit(t *testing.T) {
 	w.nowMs += defaultReplaceAfter.Milliseconds()
 	w.settle()
 	w.seal(id)
-	if got := w.state.Stream(id).Status; got != pb.StreamStatus_STREAM_STATUS_ACTIVE {
-		t.Fatal(got)
-	}
+	w.checkActive(id)
 }
 
 // TestRefusedStreamIsNotPlaced checks that a refused CreateStream has no placement.
@@ -401,9 +340,7 @@ func TestRemovedDiskIsRefused(t *testing.T) {
 		w.raft.apply(&pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: "b"}}})
 		n := w.nodes["b"]
 		disk := n.meta.State().Broker("b").DiskId
-		_, err := n.control.Propose(w.ctx, &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-			Broker: &pb.Broker{NodeId: "b", DiskId: disk, FeatureLevel: link.FeatureLevel},
-		}}})
+		_, err := n.control.Propose(w.ctx, registerCommand("b", disk, link.FeatureLevel))
 		if !errors.Is(err, stream.AlreadyExists) {
 			t.Fatal(err)
 		}

@@ -17,9 +17,7 @@ import (
 func TestOlderVersionsGetNoNewCommands(t *testing.T) {
 	state := func(level uint32) *metadata.State {
 		s, _ := metadata.NewState().Apply(1, &pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{ClusterId: "c", TokenKey: make([]byte, 32), AccountId: "0", Limits: &pb.Limits{}}}})
-		s, _ = s.Apply(2, &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-			Broker: &pb.Broker{NodeId: "a", DiskId: "disk of a", FeatureLevel: level},
-		}}})
+		s, _ = s.Apply(2, registerCommand("a", "disk of a", level))
 		return s
 	}
 	older, newer := state(metadata.FeatureOnDemand-1), state(metadata.FeatureOnDemand)
@@ -84,9 +82,7 @@ var knownToOlder = map[protoreflect.Name]protoreflect.FieldNumber{
 // while such a broker is in the cluster.
 func TestOlderVersionsGetNoNewField(t *testing.T) {
 	w := newPlanWorld(t)
-	w.apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		Broker: &pb.Broker{NodeId: "a", DiskId: "disk of a", FeatureLevel: metadata.FeatureOnDemand - 1},
-	}}})
+	w.apply(registerCommand("a", "disk of a", metadata.FeatureOnDemand-1))
 	ops := (&pb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for i := range ops.Len() {
 		op := ops.Get(i)

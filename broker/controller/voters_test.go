@@ -25,8 +25,12 @@ type voterWorld struct {
 	changes []string
 }
 
-func newVoterWorld() *voterWorld {
-	return &voterWorld{keeper: newVoterKeeper(), now: time.Unix(1000, 0), brokers: map[string]*pb.Broker{}, well: map[string]bool{}}
+func newVoterWorld(voters ...string) *voterWorld {
+	w := &voterWorld{keeper: newVoterKeeper(), now: time.Unix(1000, 0), brokers: map[string]*pb.Broker{}, well: map[string]bool{}}
+	for _, node := range voters {
+		w.add(node, true)
+	}
+	return w
 }
 
 func diskOf(node string, n int) string { return fmt.Sprintf("%08d-%s", n, node) }
@@ -75,8 +79,7 @@ func (w *voterWorld) voters() (ids []string) {
 }
 
 func TestVotersGrowWithTheCluster(t *testing.T) {
-	w := newVoterWorld()
-	w.add("a1", true)
+	w := newVoterWorld("a1")
 	for i, want := range []string{"a1", "a1 b1 c1", "a1 b1 c1", "a1 b1 c1 d1 e1", "a1 b1 c1 d1 e1"} {
 		w.add(fmt.Sprintf("%c1", 'b'+i), false)
 		if got := w.run(voterPatience); len(got) != 0 {
@@ -90,10 +93,7 @@ func TestVotersGrowWithTheCluster(t *testing.T) {
 }
 
 func TestFoundersVoteBeforeTheyHaveRegistered(t *testing.T) {
-	w := newVoterWorld()
-	for _, n := range []string{"a1", "b1", "c1"} {
-		w.add(n, true)
-	}
+	w := newVoterWorld("a1", "b1", "c1")
 	for _, n := range []string{"b1", "c1"} {
 		delete(w.brokers, n)
 		delete(w.well, n)
@@ -104,14 +104,10 @@ func TestFoundersVoteBeforeTheyHaveRegistered(t *testing.T) {
 }
 
 func TestVotersAreInDifferentZones(t *testing.T) {
-	w := newVoterWorld()
-	w.add("a1", true)
-	for _, n := range []string{"b1", "c1", "d2", "e3"} {
+	w := newVoterWorld("a1")
+	for _, n := range []string{"b1", "d2", "e3"} { // four nodes need three voters
 		w.add(n, false)
 	}
-	delete(w.brokers, "c1") // four nodes remain, and need three voters
-	w.servers = slices.DeleteFunc(w.servers, func(s raftfsm.Server) bool { return s.NodeID == "c1" })
-	delete(w.well, "c1")
 	w.run(2 * time.Minute)
 	if got := strings.Join(w.voters(), " "); got != "a1 d2 e3" {
 		t.Fatal(got)
@@ -119,10 +115,7 @@ func TestVotersAreInDifferentZones(t *testing.T) {
 }
 
 func TestDeadVoterIsReplacedButNotAfterARestart(t *testing.T) {
-	w := newVoterWorld()
-	for _, n := range []string{"a1", "b1", "c1"} {
-		w.add(n, true)
-	}
+	w := newVoterWorld("a1", "b1", "c1")
 	w.add("d1", false)
 	w.run(time.Minute)
 	w.well["b1"] = false
@@ -142,10 +135,7 @@ func TestDeadVoterIsReplacedButNotAfterARestart(t *testing.T) {
 }
 
 func TestDeadVoterWithoutReplacementKeepsItsVote(t *testing.T) {
-	w := newVoterWorld()
-	for _, n := range []string{"a1", "b1", "c1"} {
-		w.add(n, true)
-	}
+	w := newVoterWorld("a1", "b1", "c1")
 	w.well["b1"] = false
 	if got := w.run(time.Hour); len(got) != 0 {
 		t.Fatal(got)
@@ -156,10 +146,7 @@ func TestDeadVoterWithoutReplacementKeepsItsVote(t *testing.T) {
 // leaves raft, but only after the node has registered with the new disk. Then the new
 // server gets the vote.
 func TestEmptiedVoterIsAnotherServer_I18(t *testing.T) {
-	w := newVoterWorld()
-	for _, n := range []string{"a1", "b1", "c1"} {
-		w.add(n, true)
-	}
+	w := newVoterWorld("a1", "b1", "c1")
 	w.run(time.Minute)
 	w.well["b1"] = false
 	next := raftfsm.Server{ID: raftfsm.ServerID("b1", diskOf("b1", 2)), NodeID: "b1"}
@@ -175,10 +162,7 @@ func TestEmptiedVoterIsAnotherServer_I18(t *testing.T) {
 }
 
 func TestRemovedBrokerLosesItsServer(t *testing.T) {
-	w := newVoterWorld()
-	for _, n := range []string{"a1", "b1", "c1"} {
-		w.add(n, true)
-	}
+	w := newVoterWorld("a1", "b1", "c1")
 	w.add("d1", false)
 	w.brokers["c1"].State = pb.BrokerState_BROKER_STATE_GONE
 	w.well["c1"] = false
@@ -194,8 +178,7 @@ func TestRemovedBrokerLosesItsServer(t *testing.T) {
 // votes.
 func TestVotersEnd_Property(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := newVoterWorld()
-		w.add("a1", true)
+		w := newVoterWorld("a1")
 		names := []string{"b1", "c2", "d2", "e3", "f3"}
 		majority := func() bool {
 			well, all := 0, 0

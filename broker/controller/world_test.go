@@ -34,11 +34,11 @@ type fakeRaft struct {
 	// before and after are called before and after a command is applied, if they are set.
 	// An error fails the proposal.
 	before, after atomic.Pointer[func(node string, c *pb.Command) error]
-	commands      []string
+	commands      map[string]int // counts the applied commands by name
 }
 
 func newFakeRaft() *fakeRaft {
-	return &fakeRaft{state: metadata.NewState(), changed: make(chan struct{})}
+	return &fakeRaft{state: metadata.NewState(), changed: make(chan struct{}), commands: map[string]int{}}
 }
 
 // becomesReady is how long a newly appointed leader takes to become ready.
@@ -57,21 +57,16 @@ func (r *fakeRaft) apply(c *pb.Command) *pb.CommandResult {
 	defer r.mu.Unlock()
 	var result *pb.CommandResult
 	r.state, result = r.state.Apply(r.state.Index()+1, c)
-	r.commands = append(r.commands, link.CommandName(c))
+	r.commands[link.CommandName(c)]++
 	close(r.changed)
 	r.changed = make(chan struct{})
 	return result
 }
 
-func (r *fakeRaft) times(name string) (n int) {
+func (r *fakeRaft) times(name string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, c := range r.commands {
-		if c == name {
-			n++
-		}
-	}
-	return n
+	return r.commands[name]
 }
 
 // fakeMeta is one node's access to fakeRaft.
@@ -193,19 +188,16 @@ type controlNode struct {
 	stopped chan struct{}
 	running sync.WaitGroup
 
-	mu         sync.Mutex
-	health     link.Health
-	frozen     bool
-	suspects   int
-	superseded error
+	health     atomic.Pointer[link.Health]
+	frozen     atomic.Bool
+	suspects   atomic.Bool // the node has reported that the raft leader seems dead
+	superseded atomic.Pointer[error]
 }
 
 // freeze simulates SIGSTOP or SIGCONT. A frozen node sends no beats and does not answer on new
 // connections. Its connections stay open.
 func (n *controlNode) freeze(on bool) {
-	n.mu.Lock()
-	n.frozen = on
-	n.mu.Unlock()
+	n.frozen.Store(on)
 	n.world.net.mu.Lock()
 	n.world.net.frozen[n.name] = on
 	n.world.net.mu.Unlock()
@@ -284,11 +276,12 @@ func (w *controlWorld) start(name string) *controlNode {
 	if err != nil || result.Error != 0 {
 		w.t.Fatal(result, err)
 	}
+	n.health.Store(&link.Health{})
 	n.session = link.NewSession(link.SessionConfig{
 		Control: n.control, Incarnation: result.Incarnation,
-		Health:        func() link.Health { n.waitThawed(); n.mu.Lock(); defer n.mu.Unlock(); return n.health },
-		LeaderSuspect: func() { n.mu.Lock(); n.suspects++; n.mu.Unlock() },
-		Superseded:    func(err error) { n.mu.Lock(); n.superseded = err; n.mu.Unlock() },
+		Health:        func() link.Health { n.waitThawed(); return *n.health.Load() },
+		LeaderSuspect: func() { n.suspects.Store(true) },
+		Superseded:    func(err error) { n.superseded.Store(&err) },
 		Logger:        slog.New(slog.DiscardHandler),
 	})
 	n.running.Go(func() { n.session.Run(ctx) })
@@ -296,21 +289,8 @@ func (w *controlWorld) start(name string) *controlNode {
 	return n
 }
 
-// suspected returns how often the node has reported that the raft leader seems dead.
-func (n *controlNode) suspected() int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.suspects
-}
-
 func (n *controlNode) waitThawed() {
-	for {
-		n.mu.Lock()
-		frozen := n.frozen
-		n.mu.Unlock()
-		if !frozen {
-			return
-		}
+	for n.frozen.Load() {
 		time.Sleep(time.Millisecond) // in the bubble, this takes no real time
 	}
 }

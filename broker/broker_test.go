@@ -28,14 +28,24 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")) // Node.await in raftfsm explains this leak
 }
 
-func open(t *testing.T, dir string) *Broker {
+func must(t *testing.T, err error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	b, err := Open(ctx, Config{DataDir: dir, DefaultNodeID: "test", Lone: true, JournalBudget: 64 << 20, DiskReserve: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// open opens a lone node.
+func open(t *testing.T, dir string, options ...func(*Config)) *Broker {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	cfg := Config{DataDir: dir, DefaultNodeID: "test", Lone: true, JournalBudget: 64 << 20, DiskReserve: 1}
+	for _, o := range options {
+		o(&cfg)
+	}
+	b, err := Open(ctx, cfg)
+	must(t, err)
 	return b
 }
 
@@ -43,16 +53,12 @@ func closeBroker(t *testing.T, b *Broker) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if err := b.Close(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must(t, b.Close(ctx))
 }
 
 func streamNamed(t *testing.T, b *Broker, name string, shards uint32) *pb.Stream {
 	t.Helper()
-	if err := b.EnsureStream(t.Context(), name, shards); err != nil {
-		t.Fatal(err)
-	}
+	must(t, b.EnsureStream(t.Context(), name, shards))
 	return b.meta.State().StreamByName(name)
 }
 
@@ -68,9 +74,7 @@ func put(t *testing.T, b *Broker, s *pb.Stream, shard uint32, data ...string) *p
 		r, err := b.Data().Append(t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{
 			Shard: &pb.ShardRef{StreamId: s.Id, Shard: shard}, Batch: batch,
 		}}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if kind := stream.Kind(r.Results[0].Error); kind != stream.Unavailable && kind != stream.NotLeader {
 			return r.Results[0]
 		}
@@ -80,9 +84,7 @@ func put(t *testing.T, b *Broker, s *pb.Stream, shard uint32, data ...string) *p
 
 func awaitServed(t *testing.T, b *Broker, s *pb.Stream) {
 	t.Helper()
-	if err := b.host.AwaitServed(t.Context(), s.Id); err != nil {
-		t.Fatal(err)
-	}
+	must(t, b.host.AwaitServed(t.Context(), s.Id))
 }
 
 // awaitRead waits until the shard can be read, and checks its records.
@@ -112,14 +114,10 @@ func readAll(t *testing.T, b *Broker, s *pb.Stream, shard uint32) (found []strin
 	r, rpcErr := b.Data().Read(t.Context(), &pb.ReadRequest{
 		Shard: &pb.ShardRef{StreamId: s.Id, Shard: shard}, MaxRecords: 10_000, MaxBytes: 10 << 20,
 	})
-	if rpcErr != nil {
-		t.Fatal(rpcErr)
-	}
+	must(t, rpcErr)
 	for _, raw := range r.Batches {
 		batch, err := stream.CheckBatch(raw)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, rec := range batch.Records() {
 			found = append(found, string(rec.Data))
 		}
@@ -153,9 +151,7 @@ func TestRecordsAndStreamsSurviveARestart_I1(t *testing.T) {
 			t.Fatalf("shard %d: %v, want %v", shard, got, want)
 		}
 	}
-	if r := put(t, b, s, 0, "after"); r.Error != 0 || r.BaseOffset != 8 {
-		t.Fatal(r)
-	}
+	mustStore(t, put(t, b, s, 0, "after"), 8)
 }
 
 func TestUnknownShardIsNotFound(t *testing.T) {
@@ -172,11 +168,7 @@ func TestDeletedStreamFreesItsDiskAndItsName(t *testing.T) {
 	defer closeBroker(t, b)
 	s := streamNamed(t, b, "gone", 1)
 	put(t, b, s, 0, "x")
-	if _, err := b.Cluster().Propose(t.Context(), &pb.ProposeRequest{Command: &pb.Command{
-		Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "gone"}},
-	}}); err != nil {
-		t.Fatal(err)
-	}
+	propose(t, b, &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "gone"}}})
 	for {
 		state, changed := b.meta.Watch()
 		if state.StreamByName("gone") == nil {
@@ -243,9 +235,7 @@ func TestDamagedShardIsOfflineUntilItsLossIsAccepted_I13(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitRead(t, b, s, 0, "[value-0 value-1 value-3 value-4]")
-	if r := put(t, b, s, 0, "new"); r.Error != 0 || r.BaseOffset != 5 {
-		t.Fatal(r)
-	}
+	mustStore(t, put(t, b, s, 0, "new"), 5)
 	closeBroker(t, b)
 	b = open(t, dir)
 	defer closeBroker(t, b)
@@ -262,13 +252,9 @@ func TestDamagedShardIsOfflineUntilItsLossIsAccepted_I13(t *testing.T) {
 // if the metadata does not have its data key.
 func TestEncryptedBatches_I22(t *testing.T) {
 	block, err := aes.NewCipher(make([]byte, 32))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	aead, err := cipher.NewGCMWithNonceSize(block, 24)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	dir := t.TempDir()
 	b := open(t, dir)
 	s := streamNamed(t, b, "hidden", 1)
@@ -283,22 +269,16 @@ func TestEncryptedBatches_I22(t *testing.T) {
 		r, err := b.Data().Append(t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{
 			Shard: shard, Batch: batch.Encrypt(aead, 2), Repeat: true,
 		}}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return r.Results[0]
 	}
 	if r := send(); stream.Kind(r.Error) != stream.Stale {
 		t.Fatalf("a batch with an unknown data key: %v", r)
 	}
 	start := &pb.UpdateStream{StreamId: s.Id, Change: &pb.UpdateStream_StartEncryption{StartEncryption: &pb.StartEncryption{KeyId: "k", Wrapped: []byte("w")}}}
-	if r, err := b.Cluster().Propose(t.Context(), &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_UpdateStream{UpdateStream: start}}}); err != nil || r.Result.Error != 0 {
-		t.Fatal(r, err)
-	}
+	propose(t, b, &pb.Command{Op: &pb.Command_UpdateStream{UpdateStream: start}})
 	for range 2 {
-		if r := send(); r.Error != 0 || r.BaseOffset != 1 {
-			t.Fatal(r)
-		}
+		mustStore(t, send(), 1)
 	}
 	closeBroker(t, b)
 	b = open(t, dir)
@@ -306,9 +286,7 @@ func TestEncryptedBatches_I22(t *testing.T) {
 	awaitServed(t, b, s)
 	for {
 		found, err := b.Data().FindRepeat(t.Context(), &pb.FindRepeatRequest{Shard: shard, RequestId: request[:], InvocationId: make([]byte, 16)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if stream.Kind(found.Error) == stream.Unavailable { // the node is still restoring the requests from its log
 			time.Sleep(time.Millisecond)
 			continue
@@ -323,13 +301,9 @@ func TestEncryptedBatches_I22(t *testing.T) {
 		t.Fatal(r, err)
 	}
 	batch, err := stream.CheckBatch(r.Batches[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	plain, err := batch.Decrypt(nil, aead)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for o, record := range plain.Records() {
 		if string(record.Data) != "secret" || int(record.Ordinal) != 6+int(o) {
 			t.Errorf("at %d: %+v", o, record)
@@ -341,22 +315,14 @@ func TestEncryptedBatches_I22(t *testing.T) {
 func flip(t *testing.T, dir, text string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "journal", "*.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, path := range files {
 		content, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i := range len(content) - len(text) {
-			if string(content[i:i+len(text)]) == text {
-				content[i] ^= 1
-				if err := os.WriteFile(path, content, 0o644); err != nil {
-					t.Fatal(err)
-				}
-				return
-			}
+		must(t, err)
+		if i := bytes.Index(content, []byte(text)); i >= 0 {
+			content[i] ^= 1
+			must(t, os.WriteFile(path, content, 0o644))
+			return
 		}
 	}
 	t.Fatalf("%q is not in the journal", text)
@@ -371,12 +337,7 @@ func TestNodeFollowsTheMetadataBelowItsDiskReserve(t *testing.T) {
 	put(t, b, old, 0, "a record")
 	closeBroker(t, b)
 	for range 3 {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		b, err := Open(ctx, Config{DataDir: dir, DefaultNodeID: "test", Lone: true, JournalBudget: 64 << 20, DiskReserve: 1 << 60})
-		if err != nil {
-			t.Fatal(err)
-		}
+		b := open(t, dir, func(c *Config) { c.DiskReserve = 1 << 60 })
 		created := streamNamed(t, b, "new", 2)
 		if r := put(t, b, created, 1, "refused"); stream.Kind(r.Error) != stream.DiskFull {
 			t.Errorf("a put below the reserve: %v", r)
@@ -414,9 +375,7 @@ func TestReadersSkipALossAtTheEnd(t *testing.T) {
 		r, err := b.Data().Read(t.Context(), &pb.ReadRequest{
 			Shard: &pb.ShardRef{StreamId: s.Id}, Offset: 1, MaxRecords: 10, MaxBytes: 1 << 20,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if r.Error == 0 {
 			if r.LogStart != 2 || r.HighWatermark != 2 || len(r.Batches) != 0 {
 				t.Fatalf("a reader at the lost record gets %v", r)

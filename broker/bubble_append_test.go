@@ -21,13 +21,11 @@ func (n *bubbleNode) appendTo(request byte, shards ...*pb.Shard) (kinds []stream
 	for _, s := range shards {
 		call.Batches = append(call.Batches, &pb.ShardBatch{
 			Shard: &pb.ShardRef{StreamId: s.StreamId, Shard: s.Number},
-			Batch: newBubbleBatch(stream.ShardID{Stream: stream.StreamID(s.StreamId), Number: s.Number}, id16(request), "a record"),
+			Batch: newBubbleBatch(stream.ShardID{Stream: stream.StreamID(s.StreamId), Number: s.Number}, [16]byte{request}, "a record"),
 		})
 	}
 	response, err := n.broker().Data().Append(ctx, call)
-	if err != nil {
-		n.cluster.t.Fatal(err)
-	}
+	must(n.cluster.t, err)
 	for _, r := range response.Results {
 		kinds = append(kinds, stream.Kind(r.Error))
 	}

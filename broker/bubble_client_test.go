@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/broker/link"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -115,13 +116,7 @@ func (s *bubbleShard) acknowledge(value string, offset uint64) {
 
 // leader returns the node that leads a shard according to the newest metadata.
 func (l *bubbleLoad) leader(shard uint32) string {
-	s := l.c.state().Shard(l.stream.Id, shard)
-	for _, r := range s.GetReplicas() {
-		if r.Id == s.Leader {
-			return r.NodeId
-		}
-	}
-	return ""
+	return metadata.LeaderNode(l.c.state().Shard(l.stream.Id, shard))
 }
 
 func (l *bubbleLoad) data(ctx context.Context, node string) (pb.DataClient, error) {

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -62,14 +61,7 @@ func TestBubbleWrongClock_I17(t *testing.T) {
 			third := c.nodes[(i+2)%3]
 			third.kill()
 			c.await("the other nodes serve all shards without the third", func() bool {
-				for _, s := range c.state().Streams() {
-					for _, shard := range c.state().Shards(s.Id) {
-						if len(shard.InSync) != 2 || shard.Leader == 0 {
-							return false
-						}
-					}
-				}
-				return true
+				return !slices.ContainsFunc(allShards(c.state()), func(s *pb.Shard) bool { return len(s.InSync) != 2 || s.Leader == 0 })
 			})
 			c.killAll()
 			c.nodes[i].setClock(wrong)
@@ -81,8 +73,7 @@ func TestBubbleWrongClock_I17(t *testing.T) {
 				c.nodes[(i+j)%3].awaitUp()
 			}
 			time.Sleep(time.Minute)
-			third.restart()
-			third.awaitUp()
+			bringUp(third)
 		}},
 		{"all restart", 3, 1, func(c *bubbleCluster, i int, wrong time.Duration) {
 			c.killAll()
@@ -158,7 +149,7 @@ func TestBubbleOneClockIsNoMajority_I17(t *testing.T) {
 		time.Sleep(time.Second) // until the nodes agree on the time
 		leader := c.raftLeader()
 		leader.setClock(wrongBy)
-		others := slices.DeleteFunc(slices.Clone(c.nodes), func(n *bubbleNode) bool { return n == leader })
+		others := c.followers()
 		others[0].kill()
 		time.Sleep(5 * time.Second)
 		others[1].broker().stop() // stops the broker's beats, but not raft
@@ -272,23 +263,12 @@ func (c *bubbleCluster) checkClocks() {
 func (c *bubbleCluster) checkCreateAndSplit(name string) {
 	c.t.Helper()
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), bubbleTimeout)
-	defer cancel()
-	b := c.raftLeader().broker()
-	if err := b.EnsureStream(ctx, name, 1); err != nil {
-		c.t.Fatal(err)
-	}
+	c.ensureStream(name, 1)
 	s := c.state().StreamByName(name)
 	if off := s.CreatedMs - began.UnixMilli(); off < -1000 || off > metadata.TimeSlack.Milliseconds() {
 		c.t.Errorf("the creation time of a new stream is off by %d ms", off)
 	}
-	r, err := b.Cluster().Propose(ctx, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{
-		StreamId: s.Id, Kind: pb.ReshardKind_RESHARD_KIND_SPLIT, SplitAtHi: 1 << 63,
-	}}}})
-	if err != nil || r.Result.Error != 0 {
-		c.t.Fatal(r, err)
-	}
-	c.await("the split is done", func() bool { return c.state().Stream(s.Id).Status == pb.StreamStatus_STREAM_STATUS_ACTIVE })
+	c.reshard(&pb.Reshard{StreamId: s.Id, Kind: pb.ReshardKind_RESHARD_KIND_SPLIT, SplitAtHi: 1 << 63})
 	if took := time.Since(began); took > 5*time.Second {
 		c.t.Errorf("it took %v to create and split a stream", took)
 	}

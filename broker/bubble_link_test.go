@@ -17,13 +17,10 @@ import (
 // although no writes reveal the fault.
 func TestBubbleLinkDown(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
-		defer cancel()
-		raft := c.raftLeader()
 		c.ensureStream("s", 6)
 		c.awaitHealthy()
 		id := c.state().StreamByName("s").Id
-		apart := slices.DeleteFunc(slices.Clone(c.nodes), func(n *bubbleNode) bool { return n == raft })
+		apart := c.followers()
 		link := func(cut bool) {
 			c.net.setCut(apart[0].machine, apart[1].machine, cut)
 			c.net.setCut(apart[1].machine, apart[0].machine, cut)
@@ -35,8 +32,7 @@ func TestBubbleLinkDown(t *testing.T) {
 		// previous process.
 		apart[0].kill()
 		time.Sleep(100 * time.Millisecond)
-		apart[0].restart()
-		apart[0].awaitUp()
+		bringUp(apart[0])
 		time.Sleep(time.Second)
 		before := c.state().Index()
 		time.Sleep(10 * time.Second)
@@ -45,21 +41,11 @@ func TestBubbleLinkDown(t *testing.T) {
 			t.Errorf("%d raft entries in 10 s without a change", n)
 		}
 
-		r, err := raft.broker().Cluster().Propose(ctx, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{
-			StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: 12,
-		}}}})
-		if err != nil || r.Result.Error != 0 {
-			t.Fatal(r, err)
-		}
-		if took := c.await("the reshard is done", func() bool { return !resharding(c.state(), id) }); took > 3*time.Second {
+		if took := c.reshard(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: 12}); took > 3*time.Second {
 			t.Errorf("the reshard took %v", took)
 		}
 		link(false)
 	})
-}
-
-func resharding(state *metadata.State, id uint64) bool {
-	return state.Stream(id).GetStatus() != pb.StreamStatus_STREAM_STATUS_ACTIVE
 }
 
 // TestBubbleStartAfterALongStop checks that a node starts quickly after it was down for about a
@@ -71,8 +57,7 @@ func TestBubbleStartAfterALongStop(t *testing.T) {
 			n.kill()
 			time.Sleep(stop)
 			began := time.Now()
-			n.restart()
-			n.awaitUp()
+			bringUp(n)
 			if took := time.Since(began); took > afterRestart {
 				t.Errorf("after a stop of %v, the node was up only after %v, want %v", stop, took, afterRestart)
 			}
@@ -104,8 +89,7 @@ func TestBubbleCatchUpUnderLoad(t *testing.T) {
 		for range missed / len(value) {
 			put()
 		}
-		follower.restart()
-		follower.awaitUp()
+		bringUp(follower)
 		began := time.Now()
 		for !c.healthy() {
 			if time.Since(began) > missed/rate*time.Second {

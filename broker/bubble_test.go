@@ -86,9 +86,11 @@ var victims = []struct {
 	name   string
 	leads  bool // whether the node is the raft leader
 	choose func(*bubbleCluster) *bubbleNode
+
+	afterKill, afterSilence time.Duration
 }{
-	{"of a raft follower", false, (*bubbleCluster).follower},
-	{"of the raft leader", true, (*bubbleCluster).raftLeader},
+	{"of a raft follower", false, (*bubbleCluster).follower, afterKill, afterSilence},
+	{"of the raft leader", true, (*bubbleCluster).raftLeader, afterKill + raftKill, afterSilence + raftSilence},
 }
 
 func TestBubbleKill(t *testing.T) {
@@ -97,15 +99,11 @@ func TestBubbleKill(t *testing.T) {
 			t.Run(fmt.Sprint(v.name, ", ", nodes, " nodes"), func(t *testing.T) {
 				longUnless(t, v.leads == (nodes == 3))
 				inLoadedCluster(t, nodes, func(c *bubbleCluster, l *bubbleLoad) {
-					n, bound := v.choose(c), afterKill
-					if v.leads {
-						bound += raftKill
-					}
+					n := v.choose(c)
 					fault := time.Now()
 					n.kill()
-					l.expectWritesWithin(fault, bound)
-					n.restart()
-					n.awaitUp()
+					l.expectWritesWithin(fault, v.afterKill)
+					bringUp(n)
 					if took := c.awaitHealthy(); took > afterRestart {
 						t.Errorf("the cluster was healthy only %v after the restart, want %v", took, afterRestart)
 					}
@@ -121,15 +119,11 @@ func TestBubblePowerCut(t *testing.T) {
 			t.Run(fmt.Sprint(v.name, ", keep ", keep), func(t *testing.T) {
 				longUnless(t, v.leads != keep)
 				inLoadedCluster(t, 3, func(c *bubbleCluster, l *bubbleLoad) {
-					n, bound := v.choose(c), afterSilence
-					if v.leads {
-						bound += raftSilence
-					}
+					n := v.choose(c)
 					fault := time.Now()
 					n.cutPower(1, keep)
-					l.expectWritesWithin(fault, bound)
-					n.restart()
-					n.awaitUp()
+					l.expectWritesWithin(fault, v.afterSilence)
+					bringUp(n)
 					if took := c.awaitHealthy(); took > afterRestart {
 						t.Errorf("the cluster was healthy only %v after the restart, want %v", took, afterRestart)
 					}
@@ -200,11 +194,8 @@ func TestBubblePartition(t *testing.T) {
 			t.Run(fmt.Sprint(v.name, ", ", way.name), func(t *testing.T) {
 				longUnless(t, way.to && v.leads == way.from)
 				inLoadedCluster(t, 3, func(c *bubbleCluster, l *bubbleLoad) {
-					n, bound := v.choose(c), afterSilence
-					switch {
-					case v.leads:
-						bound += raftSilence
-					case !way.from:
+					n, bound := v.choose(c), v.afterSilence
+					if !v.leads && !way.from {
 						bound = afterDeafness
 					}
 					fault := time.Now()
@@ -232,15 +223,12 @@ func TestBubblePause(t *testing.T) {
 			t.Run(fmt.Sprint(v.name, ", ", silence), func(t *testing.T) {
 				longUnless(t, !v.leads && silence == 3*time.Second)
 				inLoadedCluster(t, 3, func(c *bubbleCluster, l *bubbleLoad) {
-					n, bound := v.choose(c), afterSilence
-					if v.leads {
-						bound += raftSilence
-					}
+					n := v.choose(c)
 					fault := time.Now()
 					resumed := time.AfterFunc(silence, func() { n.stall(false) })
 					defer resumed.Stop()
 					n.stall(true)
-					l.expectWritesWithin(fault, bound)
+					l.expectWritesWithin(fault, v.afterSilence)
 					time.Sleep(time.Until(fault.Add(silence)) + time.Millisecond)
 				})
 			})
@@ -273,8 +261,7 @@ func TestBubbleDiskHangs_I15(t *testing.T) {
 				n.kill()
 				disk.OnSync(nil)
 				close(hang)
-				n.restart()
-				n.awaitUp()
+				bringUp(n)
 			})
 		})
 	}
@@ -286,23 +273,19 @@ func TestBubbleSyncFails_I15(t *testing.T) {
 		t.Run(v.name, func(t *testing.T) {
 			longUnless(t, !v.leads)
 			inLoadedCluster(t, 3, func(c *bubbleCluster, l *bubbleLoad) {
-				n, bound := v.choose(c), afterKill
-				if v.leads {
-					bound += raftKill
-				}
+				n := v.choose(c)
 				fault := time.Now()
 				n.expectErrors()
 				n.disk.FailSync(1, syscall.EIO)
 				c.await("the node ends", func() bool { return n.died() != nil })
-				l.expectWritesWithin(fault, bound)
+				l.expectWritesWithin(fault, v.afterKill)
 				for _, o := range c.nodes {
 					if err := o.died(); o != n && err != nil {
 						t.Errorf("%s ended too: %v", o.name, err)
 					}
 				}
 				n.cutPower(1, false) // the data of the failed fsync is lost
-				n.restart()
-				n.awaitUp()
+				bringUp(n)
 			})
 		})
 	}
@@ -323,8 +306,7 @@ func TestBubbleReplacement(t *testing.T) {
 			}
 			return true
 		})
-		n.restart()
-		n.awaitUp()
+		bringUp(n)
 	}, func(c *bubbleCluster) { c.replaceAfter = 5 * time.Second })
 }
 
@@ -358,8 +340,7 @@ func (n *bubbleNode) restartInSteps(prepare func() (change func()), check func()
 	defer onDurableStep.Store(nil)
 	for last := 1; ; last++ {
 		change := prepare()
-		n.kill()
-		n.process.Wait()
+		n.killAndWait()
 		change()
 		var steps atomic.Int64
 		var where atomic.Pointer[string]
@@ -515,8 +496,7 @@ func TestBubbleNoLeaderDuringRegistration(t *testing.T) {
 		}
 		onDurableStep.Store(&step)
 		defer onDurableStep.Store(nil)
-		n.restart()
-		n.awaitUp()
+		bringUp(n)
 		c.awaitHealthy()
 	})
 }
@@ -558,8 +538,7 @@ func TestBubbleNoRoomToRemember(t *testing.T) {
 		defer onDurableStep.Store(nil)
 		n := c.follower()
 		n.kill()
-		n.restart()
-		n.awaitUp()
+		bringUp(n)
 		time.Sleep(2 * recallEvery)
 		for _, o := range c.nodes {
 			if err := o.died(); err != nil {
@@ -585,11 +564,8 @@ func TestBubbleVoterWithoutItsRaftDirectory_I18(t *testing.T) {
 		c.awaitHealthy()
 		n := c.follower()
 		before := n.broker().meta.ID()
-		n.kill()
-		n.process.Wait()
-		if err := os.RemoveAll(filepath.Join(n.dir, "raft")); err != nil {
-			t.Fatal(err)
-		}
+		n.killAndWait()
+		must(t, os.RemoveAll(filepath.Join(n.dir, "raft")))
 		n.restartAsNewServer(before)
 	})
 }
@@ -601,21 +577,14 @@ func TestBubbleRaftDirectoryFromACopy_I18(t *testing.T) {
 		c.load(2).slow.Store(true)
 		c.awaitHealthy()
 		n := c.follower()
-		n.kill()
-		n.process.Wait()
+		n.killAndWait()
 		saved, raftDir := t.TempDir(), filepath.Join(n.dir, "raft")
-		if err := os.CopyFS(saved, os.DirFS(raftDir)); err != nil {
-			t.Fatal(err)
-		}
-		n.restart()
-		n.awaitUp()
+		must(t, os.CopyFS(saved, os.DirFS(raftDir)))
+		bringUp(n)
 		c.awaitHealthy()
 		before := n.broker().meta.ID()
-		n.kill()
-		n.process.Wait()
-		if err := errors.Join(os.RemoveAll(raftDir), os.CopyFS(raftDir, os.DirFS(saved))); err != nil {
-			t.Fatal(err)
-		}
+		n.killAndWait()
+		must(t, errors.Join(os.RemoveAll(raftDir), os.CopyFS(raftDir, os.DirFS(saved))))
 		n.restartAsNewServer(before)
 	})
 }
@@ -629,12 +598,9 @@ func TestBubbleDamagedFile(t *testing.T) {
 				c.load(2).slow.Store(true)
 				c.awaitHealthy()
 				n := c.follower()
-				n.kill()
-				n.process.Wait()
+				n.killAndWait()
 				path := filepath.Join(n.dir, file)
-				if err := os.WriteFile(path, []byte(`{"damaged`), 0o644); err != nil {
-					t.Fatal(err)
-				}
+				must(t, os.WriteFile(path, []byte(`{"damaged`), 0o644))
 				n.restart()
 				n.expectErrors()
 				n.awaitUp()
@@ -661,16 +627,13 @@ func TestBubbleOnlyVoterFromACopy_I18(t *testing.T) {
 		c.await("one voter is left", func() bool { return strings.Contains(c.raftServers(), "[") })
 		only := c.raftLeader()
 		other := c.follower()
-		only.kill()
-		only.process.Wait()
+		only.killAndWait()
 		restore := only.copyData()
-		only.restart()
-		only.awaitUp()
+		bringUp(only)
 		c.awaitHealthy()
 		c.ensureStream("later", 2)
 		time.Sleep(2*recallEvery + time.Second) // until the other broker knows the journal's new position
-		only.kill()
-		only.process.Wait()
+		only.killAndWait()
 		restore()
 		only.restart()
 		only.expectErrors()
@@ -696,23 +659,18 @@ func testPreviousOnlyVoter(t *testing.T, noPeers bool) {
 		c.await("one voter is left", func() bool { return strings.Contains(c.raftServers(), "[") })
 		only := c.raftLeader()
 		time.Sleep(recallEvery + time.Second) // until the node has saved that it is the only voter
-		only.kill()
-		only.process.Wait()
+		only.killAndWait()
 		restore := only.copyData()
-		only.restart()
-		only.awaitUp()
+		bringUp(only)
 		c.nodes[2].join()
 		c.nodes[2].awaitUp()
 		c.awaitRaftServers("n1 n2 n3")
 		c.awaitHealthy()
 		before := only.broker().meta.ID()
-		only.kill()
-		only.process.Wait()
+		only.killAndWait()
 		restore()
 		if noPeers {
-			if err := os.Remove(filepath.Join(only.dir, recallFile)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.Remove(filepath.Join(only.dir, recallFile)))
 		}
 		only.restartAsNewServer(before)
 	}, spares(1))
@@ -724,12 +682,10 @@ func TestBubbleDamagedCopyAtTheFloor_I13(t *testing.T) {
 	inLoadedCluster(t, 2, func(c *bubbleCluster, l *bubbleLoad) {
 		state := c.state()
 		suspects := make(map[string][]*pb.ReplicaRef)
-		for _, s := range state.Streams() {
-			for _, shard := range state.Shards(s.Id) {
-				for _, r := range shard.Replicas {
-					if r.Id != shard.Leader {
-						suspects[r.NodeId] = append(suspects[r.NodeId], &pb.ReplicaRef{StreamId: s.Id, Shard: shard.Number, ReplicaId: r.Id})
-					}
+		for _, shard := range allShards(state) {
+			for _, r := range shard.Replicas {
+				if r.Id != shard.Leader {
+					suspects[r.NodeId] = append(suspects[r.NodeId], &pb.ReplicaRef{StreamId: shard.StreamId, Shard: shard.Number, ReplicaId: r.Id})
 				}
 			}
 		}
@@ -766,8 +722,7 @@ func TestBubbleCaughtUp(t *testing.T) {
 		n := c.follower()
 		n.kill()
 		time.Sleep(2 * time.Second)
-		n.restart()
-		n.awaitUp()
+		bringUp(n)
 		if err := n.broker().CaughtUp(); err == nil {
 			t.Error("CaughtUp returns nil as soon as the node serves")
 		}
@@ -793,27 +748,16 @@ func TestBubbleCrashLoopIsReplaced(t *testing.T) {
 	inLoadedCluster(t, 4, func(c *bubbleCluster, l *bubbleLoad) {
 		l.slow.Store(true)
 		n := c.follower()
-		replicas := func() (held int) {
-			for _, s := range c.state().Streams() {
-				for _, shard := range c.state().Shards(s.Id) {
-					if metadata.ReplicaOn(shard, stream.NodeID(n.name)) != nil {
-						held++
-					}
-				}
-			}
-			return held
-		}
-		if replicas() == 0 {
+		if !holdsReplicas(c.state(), n.name) {
 			t.Fatal("nothing to replace")
 		}
-		for began := time.Now(); replicas() > 0; {
+		for began := time.Now(); holdsReplicas(c.state(), n.name); {
 			if time.Since(began) > 2*patience {
-				t.Fatalf("after %v, the node still has %d replicas", time.Since(began), replicas())
+				t.Fatalf("after %v, the node still has replicas", time.Since(began))
 			}
 			n.kill()
 			time.Sleep(2 * time.Second)
-			n.restart()
-			n.awaitUp()
+			bringUp(n)
 			time.Sleep(5 * time.Second) // too short for the node to lead shards again
 		}
 	}, func(c *bubbleCluster) { c.replaceAfter = patience })
@@ -862,9 +806,7 @@ func TestBubbleWatchersLearnOfACut(t *testing.T) {
 		for _, n := range c.nodes {
 			ctx, cancel := context.WithCancel(t.Context())
 			w, err := n.broker().Cluster().WatchMetadata(ctx, &pb.WatchMetadataRequest{})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			healed := false
 			awaitLeaderless := func(leaderless bool) (after time.Duration) {
 				for from := time.Now(); ; after = time.Since(from) {

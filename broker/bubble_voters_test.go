@@ -25,8 +25,7 @@ func spares(n int) func(*bubbleCluster) { return func(c *bubbleCluster) { c.spar
 
 // join starts a new broker with an empty disk on a machine that is not in the cluster.
 func (n *bubbleNode) join() {
-	n.kill()
-	n.process.Wait()
+	n.killAndWait()
 	n.mu.Lock()
 	n.dir += "+"
 	n.disk = vfs.NewMem()
@@ -97,14 +96,7 @@ func (n *bubbleNode) remove() (waited []string) {
 }
 
 func holdsReplicas(state *metadata.State, node string) bool {
-	for _, s := range state.Streams() {
-		for _, shard := range state.Shards(s.Id) {
-			if metadata.ReplicaOn(shard, stream.NodeID(node)) != nil {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(allShards(state), func(s *pb.Shard) bool { return metadata.ReplicaOn(s, stream.NodeID(node)) != nil })
 }
 
 // raftServers returns the names of raft's servers, with brackets around those that do not vote.
@@ -240,8 +232,7 @@ func TestBubbleOnlyVoterIsRemoved(t *testing.T) {
 // have just joined. The removed voter must keep its vote until the new brokers have theirs.
 func TestBubbleRemovalBesideADeadVoter(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
-		leader := c.raftLeader()
-		others := slices.DeleteFunc(slices.Clone(c.nodes[:3]), func(n *bubbleNode) bool { return n == leader })
+		others := c.followers()
 		others[0].kill()
 		for _, n := range c.nodes[3:] {
 			n.join()
@@ -251,8 +242,7 @@ func TestBubbleRemovalBesideADeadVoter(t *testing.T) {
 		others[1].remove()
 		others[1].kill()
 		c.await("the new brokers vote", func() bool { return strings.HasSuffix(c.raftServers(), " n4 n5") })
-		others[0].restart()
-		others[0].awaitUp()
+		bringUp(others[0])
 	}, spares(2))
 }
 
@@ -351,8 +341,7 @@ func TestBubbleReturnAfterVotersWereReplaced(t *testing.T) {
 			n.remove()
 			n.kill()
 		}
-		away.restart()
-		away.awaitUp()
+		bringUp(away)
 		c.awaitHealthy()
 	}, spares(2))
 }
@@ -370,12 +359,7 @@ func TestBubbleRestartRightAfterVotersChanged(t *testing.T) {
 		c.awaitRaftServers("n1 n2 n3")
 		time.Sleep(100 * time.Millisecond) // until all raft logs have the change
 		c.killAll()
-		for _, n := range added {
-			n.restart()
-		}
-		for _, n := range added {
-			n.awaitUp()
-		}
+		bringUp(added...)
 	}, spares(2))
 }
 

@@ -112,21 +112,15 @@ func makeDirs(t *testing.T, disk *vfs.Mem, dir string) {
 		return
 	}
 	makeDirs(t, disk, path.Dir(dir))
-	if err := disk.Mkdir(dir); err != nil {
-		t.Fatal(err)
-	}
-	if err := disk.SyncDir(path.Dir(dir)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, disk.Mkdir(dir))
+	must(t, disk.SyncDir(path.Dir(dir)))
 }
 
 func (c *bubbleCluster) end() {
 	for _, l := range c.loads {
 		l.end()
 	}
-	for _, n := range c.nodes {
-		n.kill()
-	}
+	c.killAll()
 	for _, n := range c.nodes {
 		n.process.Wait()
 	}
@@ -260,6 +254,12 @@ func (n *bubbleNode) kill() {
 	n.abandon(func(disk *vfs.Mem) *vfs.Mem { return disk.Clone() })
 }
 
+// killAndWait kills the process, and waits until it no longer uses its files.
+func (n *bubbleNode) killAndWait() {
+	n.kill()
+	n.process.Wait()
+}
+
 // cutPower stops the machine without notice to its peers. The disk loses unsynced data. If keep is
 // set, a part of that data survives, chosen by seed.
 func (n *bubbleNode) cutPower(seed uint64, keep bool) {
@@ -289,19 +289,26 @@ func (n *bubbleNode) restart() {
 	n.start()
 }
 
+// bringUp restarts the nodes, and waits until all of them serve.
+func bringUp(nodes ...*bubbleNode) {
+	nodes[0].cluster.t.Helper()
+	for _, n := range nodes {
+		n.restart()
+	}
+	for _, n := range nodes {
+		n.awaitUp()
+	}
+}
+
 // copyData copies the node's disk. It returns a function that restores the copy while the
 // node is down.
 func (n *bubbleNode) copyData() (restore func()) {
 	t := n.cluster.t
 	t.Helper()
 	saved, disk := t.TempDir(), n.disk.Clone()
-	if err := os.CopyFS(saved, os.DirFS(n.dir)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.CopyFS(saved, os.DirFS(n.dir)))
 	return func() {
-		if err := errors.Join(os.RemoveAll(n.dir), os.CopyFS(n.dir, os.DirFS(saved))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(os.RemoveAll(n.dir), os.CopyFS(n.dir, os.DirFS(saved))))
 		n.disk = disk
 	}
 }
@@ -412,24 +419,26 @@ func (c *bubbleCluster) raftLeader() (leader *bubbleNode) {
 	return leader
 }
 
-// follower returns a node that is not the raft leader.
-func (c *bubbleCluster) follower() *bubbleNode {
+// followers returns the nodes that are not the raft leader.
+func (c *bubbleCluster) followers() []*bubbleNode {
 	leader := c.raftLeader()
-	for _, n := range c.nodes {
-		if n != leader {
-			return n
-		}
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *bubbleNode) bool { return n == leader })
+}
+
+func (c *bubbleCluster) follower() *bubbleNode { return c.followers()[0] }
+
+func allShards(state *metadata.State) (all []*pb.Shard) {
+	for _, s := range state.Streams() {
+		all = append(all, state.Shards(s.Id)...)
 	}
-	return nil
+	return all
 }
 
 // leads returns the numbers of the stream's shards that a node leads.
 func leads(state *metadata.State, id uint64, node string) (numbers []uint32) {
 	for _, s := range state.Shards(id) {
-		for _, r := range s.Replicas {
-			if r.Id == s.Leader && r.NodeId == node {
-				numbers = append(numbers, s.Number)
-			}
+		if metadata.LeaderNode(s) == node {
+			numbers = append(numbers, s.Number)
 		}
 	}
 	return numbers
@@ -452,11 +461,9 @@ func (c *bubbleCluster) healthy() bool {
 	if live < 0 {
 		return false
 	}
-	for _, s := range state.Streams() {
-		for _, shard := range state.Shards(s.Id) {
-			if shard.Leader == 0 || len(shard.InSync) != int(shard.ReplicationFactor) || len(shard.Replicas) != len(shard.InSync) {
-				return false
-			}
+	for _, shard := range allShards(state) {
+		if shard.Leader == 0 || len(shard.InSync) != int(shard.ReplicationFactor) || len(shard.Replicas) != len(shard.InSync) {
+			return false
 		}
 	}
 	return true
@@ -466,9 +473,14 @@ func (c *bubbleCluster) ensureStream(name string, shards uint32) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), bubbleTimeout)
 	defer cancel()
-	if err := c.raftLeader().broker().EnsureStream(ctx, name, shards); err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, c.raftLeader().broker().EnsureStream(ctx, name, shards))
+}
+
+// reshard starts a reshard, and returns how long it took to finish.
+func (c *bubbleCluster) reshard(r *pb.Reshard) time.Duration {
+	c.t.Helper()
+	propose(c.t, c.raftLeader().broker(), &pb.Command{Op: &pb.Command_Reshard{Reshard: r}})
+	return c.await("the reshard is done", func() bool { return c.state().Stream(r.StreamId).GetStatus() == pb.StreamStatus_STREAM_STATUS_ACTIVE })
 }
 
 func (c *bubbleCluster) awaitHealthy() time.Duration {

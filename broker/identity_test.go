@@ -31,16 +31,12 @@ func TestEveryFlippedBitOfTheIdentityIsFound(t *testing.T) {
 	}
 	path := filepath.Join(dir, "identity.json")
 	good, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want, _ := loadIdentity(dir, "", "n", true)
 	for i := range len(good) * 8 {
 		bad := append([]byte(nil), good...)
 		bad[i/8] ^= 1 << (i % 8)
-		if err := os.WriteFile(path, bad, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(path, bad, 0o644))
 		// Changed white space does no harm, but a changed value must be found.
 		if got, err := loadIdentity(dir, "", "n", true); err == nil && got != want {
 			t.Fatalf("bit %d: accepted %+v", i, got)
@@ -50,9 +46,7 @@ func TestEveryFlippedBitOfTheIdentityIsFound(t *testing.T) {
 
 func TestDataWithoutIdentityIsRefused(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.Mkdir(filepath.Join(dir, "journal"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(filepath.Join(dir, "journal"), 0o755))
 	if _, err := loadIdentity(dir, "", "n", true); err == nil || !strings.Contains(err.Error(), "no identity.json") {
 		t.Fatal(err)
 	}
@@ -63,9 +57,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	id := identity{ClusterID: "c", NodeID: "n", DiskID: "d", FormatVersion: formatVersion + 1}
 	id.Checksum = id.checksum()
 	text := `{"cluster_id":"c","node_id":"n","disk_id":"d","format_version":2,"checksum":"` + id.Checksum + `"}`
-	if err := os.WriteFile(filepath.Join(dir, "identity.json"), []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(dir, "identity.json"), []byte(text), 0o644))
 	if _, err := loadIdentity(dir, "", "n", true); err == nil || !strings.Contains(err.Error(), "run the newer version") {
 		t.Fatal(err)
 	}
@@ -74,19 +66,13 @@ func TestNewerFormatIsRefused(t *testing.T) {
 func TestSecondProcessIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	unlock, err := lockDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := lockDir(dir); err == nil || !strings.Contains(err.Error(), "in use by another shardstream") {
 		t.Fatal(err)
 	}
-	if err := unlock(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, unlock())
 	unlock, err = lockDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	unlock()
 }
 
@@ -95,14 +81,10 @@ func TestSecondProcessIsRefused(t *testing.T) {
 func TestMakeDirDurably(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	for range 2 {
-		if err := makeDirDurably(dir); err != nil {
-			t.Fatal(err)
-		}
+		must(t, makeDirDurably(dir))
 	}
 	file := filepath.Join(dir, "file")
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, nil, 0o600))
 	for _, name := range []string{file, filepath.Join(file, "below")} {
 		if err := makeDirDurably(name); !errors.Is(err, syscall.ENOTDIR) {
 			t.Errorf("%s: %v", name, err)

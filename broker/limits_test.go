@@ -2,7 +2,6 @@ package broker
 
 import (
 	"bytes"
-	"context"
 	"testing"
 	"time"
 
@@ -14,12 +13,7 @@ import (
 // limited opens a node whose shards have limits, with a clock that the test sets.
 func limited(t *testing.T) (b *Broker, s *pb.Stream, now *time.Duration) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	b, err := Open(ctx, Config{DataDir: t.TempDir(), DefaultNodeID: "test", Lone: true, JournalBudget: 64 << 20, DiskReserve: 1, ShardLimits: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	b = open(t, t.TempDir(), func(c *Config) { c.ShardLimits = true })
 	t.Cleanup(func() { closeBroker(t, b) })
 	now = new(time.Duration)
 	b.host.Limits = shards.NewLimits(func() time.Duration { return *now })
@@ -31,17 +25,12 @@ func limited(t *testing.T) (b *Broker, s *pb.Stream, now *time.Duration) {
 	return b, s, now
 }
 
-func id16(n byte) (id [16]byte) {
-	id[0] = n
-	return id
-}
-
 // send appends count records of the given size in one batch. It retries until the node
 // serves the shard.
 func send(t *testing.T, b *Broker, s *pb.Stream, request, invocation byte, attempt uint16, count, size int, part bool) *pb.AppendResult {
 	t.Helper()
 	for {
-		batch := stream.NewBatch(nil, stream.ShardID{Stream: stream.StreamID(s.Id)}, id16(request), id16(invocation), attempt)
+		batch := stream.NewBatch(nil, stream.ShardID{Stream: stream.StreamID(s.Id)}, [16]byte{request}, [16]byte{invocation}, attempt)
 		for i := range count {
 			batch = batch.AppendRecord(stream.Record{PartitionKey: []byte("k"), Data: bytes.Repeat([]byte("d"), size-1), Ordinal: uint16(i)})
 		}
@@ -49,9 +38,7 @@ func send(t *testing.T, b *Broker, s *pb.Stream, request, invocation byte, attem
 		r, err := b.Data().Append(t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{
 			Shard: &pb.ShardRef{StreamId: s.Id}, Batch: batch, Part: part,
 		}}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if r.Results[0].Error != pb.ErrorKind_ERROR_KIND_UNAVAILABLE {
 			return r.Results[0]
 		}
@@ -130,9 +117,7 @@ func TestReadsAreLimited(t *testing.T) {
 		r, err := b.Data().Read(t.Context(), &pb.ReadRequest{
 			Shard: &pb.ShardRef{StreamId: s.Id}, Offset: from, MaxRecords: records, MaxBytes: 10 << 20,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return r.Error
 	}
 	const throttled = pb.ErrorKind_ERROR_KIND_THROTTLED
@@ -141,28 +126,23 @@ func TestReadsAreLimited(t *testing.T) {
 			t.Fatalf("empty read %d: %v", i, got)
 		}
 	}
-	*now += time.Minute
-	for i, want := range []pb.ErrorKind{0, throttled} {
-		if got := read(0, 10_000); got != want {
-			t.Fatalf("read %d of 10 MiB: %v", i, got)
+	for i, step := range []struct {
+		after   time.Duration
+		from    uint64
+		records uint32
+		want    pb.ErrorKind
+	}{
+		{time.Minute, 0, 10_000, 0}, // 10 MiB use up five seconds
+		{0, 0, 10_000, throttled},
+		{5*time.Second - 1, 3, 1, throttled},
+		{1, 1, 1, 0}, // only the records that the gateway returns count, not the whole batches
+		{2500*time.Millisecond - 1, 3, 1, throttled},
+		{1, 3, 1, 0},
+	} {
+		*now += step.after
+		if got := read(step.from, step.records); got != step.want {
+			t.Fatalf("step %d: %v, want %v", i, got, step.want)
 		}
-	}
-	*now += 5*time.Second - 1
-	if got := read(3, 1); got != throttled {
-		t.Fatalf("before five seconds are over: %v", got)
-	}
-	*now++
-	// Only the records that the gateway returns count, not the whole batches.
-	if got := read(1, 1); got != 0 {
-		t.Fatal(got)
-	}
-	*now += 2500*time.Millisecond - 1
-	if got := read(3, 1); got != throttled {
-		t.Fatalf("before the limit of bytes has recovered: %v", got)
-	}
-	*now++
-	if got := read(3, 1); got != 0 {
-		t.Fatal(got)
 	}
 }
 
@@ -171,9 +151,7 @@ func TestIteratorsAreLimited(t *testing.T) {
 	locate := func(p pb.Position, iterator bool) pb.ErrorKind {
 		t.Helper()
 		r, err := b.Data().Locate(t.Context(), &pb.LocateRequest{Shard: &pb.ShardRef{StreamId: s.Id}, Position: p, Iterator: iterator})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return r.Error
 	}
 	for i := range 6 {

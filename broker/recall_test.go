@@ -38,9 +38,7 @@ func TestOldCopiesOfADiskAreRecognised_I8_I18(t *testing.T) {
 // two such nodes could form a majority although neither has the metadata.
 func TestDamagedNodesDoNotAnswer(t *testing.T) {
 	r, err := loadRecalls(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, damaged := range []bool{true, false} {
 		r.damaged.Store(damaged)
 		if _, err := r.answer("a"); damaged != (stream.KindOf(err) == stream.Unavailable) || !damaged && err != nil {
@@ -52,9 +50,7 @@ func TestDamagedNodesDoNotAnswer(t *testing.T) {
 func TestRecallsAreSaved(t *testing.T) {
 	dir := t.TempDir()
 	r, err := loadRecalls(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := metadata.NewState()
 	for i, c := range []*pb.Command{
 		{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{ClusterId: "c", TokenKey: make([]byte, 32), AccountId: "0", Limits: &pb.Limits{}}}},
@@ -62,9 +58,7 @@ func TestRecallsAreSaved(t *testing.T) {
 	} {
 		s, _ = s.Apply(uint64(i+1), c)
 	}
-	if err := r.learn(fromMetadata(s, []raftfsm.Server{{NodeID: "a", Voter: true}})); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.learn(fromMetadata(s, []raftfsm.Server{{NodeID: "a", Voter: true}})))
 	// A new voter is news, even if it has not registered yet.
 	more := fromMetadata(s, []raftfsm.Server{{NodeID: "a", Voter: true}, {NodeID: "b", Voter: true}})
 	if r.hasNews(fromMetadata(s, []raftfsm.Server{{NodeID: "a", Voter: true}})) || !r.hasNews(more) || len(more) != 2 {

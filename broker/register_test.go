@@ -149,9 +149,7 @@ func TestIncarnationMarkIsSaved(t *testing.T) {
 	dir := t.TempDir()
 	for _, want := range []incarnationMark{{}, {1, 2}, {2, 2}} {
 		if want != (incarnationMark{}) {
-			if err := want.save(dir); err != nil {
-				t.Fatal(err)
-			}
+			must(t, want.save(dir))
 		}
 		if got, err := loadIncarnation(dir); err != nil || got != want {
 			t.Fatalf("%+v, %v, want %+v", got, err, want)

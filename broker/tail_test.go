@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -36,7 +35,7 @@ func startTail(t *testing.T, data pb.DataClient, s *pb.Stream, change ...func(*p
 	}
 	c, err := data.Tail(ctx, req)
 	if err != nil {
-		t.Fatal(err)
+		c = failed{err: err} // over gRPC, a refusal also arrives with the first Recv
 	}
 	return &tailClient{t, c}
 }
@@ -44,9 +43,7 @@ func startTail(t *testing.T, data pb.DataClient, s *pb.Stream, change ...func(*p
 func (r *tailClient) event() *pb.TailEvent {
 	r.t.Helper()
 	e, err := r.stream.Recv()
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	return e
 }
 
@@ -57,9 +54,7 @@ func (r *tailClient) records(n int) string {
 		e := r.event()
 		for _, raw := range e.Batches {
 			b, err := stream.CheckBatch(raw)
-			if err != nil {
-				r.t.Fatal(err)
-			}
+			must(r.t, err)
 			if b.End() > stream.Offset(e.HighWatermark) {
 				r.t.Errorf("I12: the event has records up to %d, above the high watermark %d", b.End(), e.HighWatermark)
 			}
@@ -102,19 +97,12 @@ func inProcessAndGRPC(t *testing.T, f func(t *testing.T, b *Broker, data pb.Data
 	})
 	t.Run("gRPC", func(t *testing.T) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		b, err := Open(t.Context(), Config{DataDir: t.TempDir(), DefaultNodeID: "test", Lone: true, GRPCListener: l, JournalBudget: 64 << 20, DiskReserve: 1})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		b := open(t, t.TempDir(), func(c *Config) { c.GRPCListener = l })
 		stop := sync.OnceFunc(func() { closeBroker(t, b) })
 		defer stop()
 		conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithInitialWindowSize(64<<10))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer conn.Close()
 		f(t, b, pb.NewDataClient(conn), stop)
 	})
@@ -150,11 +138,9 @@ func TestTailSendsCommittedRecords(t *testing.T) {
 		if e := empty.event(); len(e.Batches) > 0 || e.HighWatermark != 2 || e.LastArrivalMs == 0 || e.Ended {
 			t.Fatalf("the first event: %v", e)
 		}
+		var want []string
 		for i := range 100 { // a reader may be waiting or still busy
 			put(t, b, s, 0, fmt.Sprint(i))
-		}
-		var want []string
-		for i := range 100 {
 			want = append(want, fmt.Sprint(i))
 		}
 		for _, r := range []*tailClient{r, empty} {
@@ -274,10 +260,10 @@ func TestSubscriptionsAtTheLeader(t *testing.T) {
 		first := startTail(t, data, s, as(1, "c"))
 		first.event()
 		startTail(t, data, s, as(9, "d")).event() // another consumer
-		if k := refusedTail(t, data, s, as(2, "c")); k != stream.AlreadyExists {
+		if k := startTail(t, data, s, as(2, "c")).kind(); k != stream.AlreadyExists {
 			t.Fatal(k)
 		}
-		if k := refusedTail(t, data, s, as(3, "c")); k != stream.LimitExceeded {
+		if k := startTail(t, data, s, as(3, "c")).kind(); k != stream.LimitExceeded {
 			t.Fatal(k)
 		}
 		// A subscription that continues from another gateway replaces an older subscription.
@@ -311,20 +297,6 @@ func TestReplacedSubscriptionGetsNoMoreEvents(t *testing.T) {
 	}
 }
 
-// refusedTail returns the kind of the error with which a Tail call fails.
-func refusedTail(t *testing.T, data pb.DataClient, s *pb.Stream, change func(*pb.TailRequest)) stream.Kind {
-	t.Helper()
-	req := &pb.TailRequest{Shard: &pb.ShardRef{StreamId: s.Id}}
-	change(req)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	c, err := data.Tail(ctx, req)
-	if err == nil {
-		return (&tailClient{t, c}).kind()
-	}
-	return (&tailClient{t, failed{nil, err}}).kind()
-}
-
 // failed is a stream whose call failed at once.
 type failed struct {
 	grpc.ClientStream
@@ -336,10 +308,7 @@ func (f failed) Recv() (*pb.TailEvent, error) { return nil, f.err }
 func propose(t *testing.T, b *Broker, c *pb.Command) {
 	t.Helper()
 	r, err := b.Cluster().Propose(t.Context(), &pb.ProposeRequest{Command: c})
-	if err == nil && r.Result.Error != 0 {
-		err = errors.New(r.Result.Detail)
-	}
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || r.Result.Error != 0 {
+		t.Fatal(r, err)
 	}
 }

@@ -85,12 +85,7 @@ func newFormWorld(t *testing.T, seed uint64, nodes, expect int) *formWorld {
 }
 
 func (w *formWorld) node(id string) *formNode {
-	for _, n := range w.nodes {
-		if string(n.id) == id {
-			return n
-		}
-	}
-	return nil
+	return w.nodes[slices.IndexFunc(w.nodes, func(n *formNode) bool { return string(n.id) == id })]
 }
 
 // run starts the node again after each crash, until ctx ends.
@@ -311,7 +306,7 @@ func (n *formNode) Join(ctx context.Context, address string, req *pb.JoinRequest
 
 // finish waits until all nodes have joined the same cluster. It fails the test if two
 // clusters are formed.
-func (w *formWorld) finish(ctx context.Context) {
+func (w *formWorld) finish() {
 	w.t.Helper()
 	for start := time.Now(); ; {
 		w.mu.Lock()
@@ -339,11 +334,7 @@ func (w *formWorld) finish(ctx context.Context) {
 			w.t.Errorf("no cluster after ten minutes; formed %v\n%s", w.formed, strings.Join(disks, "\n"))
 			return
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(time.Second):
-		}
+		time.Sleep(time.Second)
 	}
 }
 
@@ -358,7 +349,7 @@ func (w *formWorld) play() {
 			n.run(ctx)
 		})
 	}
-	w.finish(ctx)
+	w.finish()
 	cancel()
 	lives.Wait()
 }
@@ -403,8 +394,7 @@ func TestFormingSurvivesACrashAtEachStep(t *testing.T) {
 }
 
 // TestFormingWithCrossedViews starts nodes that at first see only some of the others, so
-// that
-// their lists overlap, and that crash at random times. Each list has more than half of the
+// that their lists overlap, and that crash at random times. Each list has more than half of the
 // nodes, so only one cluster may be formed.
 func TestFormingWithCrossedViews(t *testing.T) {
 	seeds := 150
@@ -497,6 +487,13 @@ func foundingList(cluster string, ids ...string) *promise {
 		p.Founders = append(p.Founders, &pb.Founder{NodeId: id, DiskId: "d-" + id, RaftAddress: id + ":1"})
 	}
 	return p
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestNextStep(t *testing.T) {
@@ -639,17 +636,10 @@ func TestPromiseFile(t *testing.T) {
 	if p, err := loadPromise(dir); p != nil || err != nil {
 		t.Fatalf("empty directory: %v, %v", p, err)
 	}
-	want := &promise{ClusterID: "x", Founders: []*pb.Founder{
-		{NodeId: "a", DiskId: "d1", RaftAddress: "a:1"},
-		{NodeId: "b", DiskId: "d2", RaftAddress: "b:1"},
-	}}
-	if err := s.SavePromise(want); err != nil {
-		t.Fatal(err)
-	}
+	want := foundingList("x", "a", "b")
+	must(t, s.SavePromise(want))
 	got, err := loadPromise(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	same := func(a, b *pb.Founder) bool {
 		return a.NodeId == b.NodeId && a.DiskId == b.DiskId && a.RaftAddress == b.RaftAddress
 	}
@@ -658,26 +648,20 @@ func TestPromiseFile(t *testing.T) {
 	}
 	path := filepath.Join(dir, promiseFile)
 	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for i := range text {
 		if text[i] == '\n' || text[i] == ' ' {
 			continue
 		}
 		bad := slices.Clone(text)
 		bad[i] ^= 4
-		if err := os.WriteFile(path, bad, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(path, bad, 0o644))
 		if p, err := loadPromise(dir); !errors.Is(err, stream.Corrupt) {
 			t.Fatalf("byte %d flipped: %v, %v", i, p, err)
 		}
 	}
 	for range 2 {
-		if err := s.ClearPromise(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.ClearPromise())
 	}
 	if p, err := loadPromise(dir); p != nil || err != nil {
 		t.Errorf("after clearing: %v, %v", p, err)

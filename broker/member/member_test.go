@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -31,6 +32,13 @@ func bubble(t *testing.T, test func(*testing.T, *memnet.Network)) {
 
 func address(i int) string { return fmt.Sprintf("10.0.0.%d:7072", i) }
 
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func start(t *testing.T, n *memnet.Network, at string, facts Facts, options ...func(*Config)) *Group {
 	t.Helper()
 	if facts.DiskID == "" {
@@ -41,9 +49,7 @@ func start(t *testing.T, n *memnet.Network, at string, facts Facts, options ...f
 		o(&cfg)
 	}
 	g, err := Open(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() {
 		if err := g.Close(); err != nil {
 			t.Error(err)
@@ -93,9 +99,7 @@ func TestMembersFindEachOther(t *testing.T) {
 		if self := c.Self(); self.Facts != full || self.Gossip != address(3) {
 			t.Errorf("c sees itself as %+v", self)
 		}
-		if err := b.UpdateFacts(func(f *Facts) { f.ClusterID = "x" }); err != nil {
-			t.Fatal(err)
-		}
+		must(t, b.UpdateFacts(func(f *Facts) { f.ClusterID = "x" }))
 		for {
 			members, changed := a.Watch()
 			if m := members[1]; m.ClusterID == "x" {
@@ -121,14 +125,10 @@ func startThree(t *testing.T, n *memnet.Network) (a, b, c *Group) {
 func TestCloseAndLeave(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		a, b, c := startThree(t, n)
-		if err := c.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, c.Close())
 		await(t, a, "a=alive b=alive c=dead")
 		await(t, b, "a=alive b=alive c=dead")
-		if err := b.Leave(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, b.Leave(t.Context()))
 		await(t, a, "a=alive b=left c=dead")
 		time.Sleep(2 * time.Minute) // a slow stop: b's memberlist forgets b, which must not panic
 	})
@@ -141,25 +141,13 @@ func TestRestartWithAnotherAddress(t *testing.T) {
 		a := start(t, n, address(1), Facts{NodeID: "a"})
 		b := start(t, n, address(2), Facts{NodeID: "b"})
 		await(t, a, "a=alive b=alive")
-		if err := b.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, b.Close())
 		time.Sleep(10 * time.Millisecond)
 		b = start(t, n, address(4), Facts{NodeID: "b"})
 		moved := func() bool {
-			for _, m := range a.Members() {
-				if m.NodeID == "b" && m.State == Alive && m.Gossip == address(4) {
-					return true
-				}
-			}
-			return false
+			return slices.ContainsFunc(a.Members(), func(m Member) bool { return m.NodeID == "b" && m.State == Alive && m.Gossip == address(4) })
 		}
-		for start := time.Now(); !moved(); {
-			_, changed := a.Watch()
-			select {
-			case <-changed:
-			case <-time.After(time.Second):
-			}
+		for start := time.Now(); !moved(); time.Sleep(100 * time.Millisecond) {
 			if time.Since(start) > time.Minute {
 				t.Fatalf("a sees %+v", a.Members())
 			}
@@ -298,24 +286,18 @@ func TestRealSockets(t *testing.T) {
 	}
 	var log lockedBuffer
 	a, err := open("a", "127.0.0.1:0", key, &log)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := open("x", a.Self().Gossip, key, &log); err == nil || !strings.Contains(err.Error(), "another process listens") {
 		t.Errorf("a port in use: %v", err)
 	}
 	b, err := open("b", "localhost:0", key, &log, a.Self().Gossip)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	await(t, a, "a=alive b=alive")
 	await(t, b, "a=alive b=alive")
 
 	var keyless lockedBuffer
 	c, err := open("c", "127.0.0.1:0", nil, &keyless, a.Self().Gossip)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	keyless.await(t, "gossip key")
 	await(t, c, "c=alive")
 	await(t, a, "a=alive b=alive")
@@ -325,9 +307,7 @@ func TestRealSockets(t *testing.T) {
 // HTTP/2. Each must cause one log line with advice.
 func TestOtherProtocol(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		for {
@@ -347,16 +327,12 @@ func TestOtherProtocol(t *testing.T) {
 	cfg := Config{Facts: Facts{NodeID: "a"}, Bind: "127.0.0.1:0", Seeds: []string{l.Addr().String()}}
 	log.logs(&cfg)
 	g, err := Open(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer g.Close()
 	log.await(t, "--join takes a node's gossip port")
 
 	c, err := net.Dial("tcp", g.Self().Gossip)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer c.Close()
 	if _, err := c.Write([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")); err != nil {
 		t.Fatal(err)

@@ -29,16 +29,12 @@ import (
 func loneHost(t *testing.T) *Host {
 	t.Helper()
 	records, err := recordlog.Open(recordlog.Config{Dir: t.TempDir(), JournalBudget: 64 << 20, DiskReserve: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	meta, err := raftfsm.Open(raftfsm.Config{
 		Dir: filepath.Join(t.TempDir(), "raft"), NodeID: "test", DiskID: "disk-of-the-test", Bootstrap: true, LoneVoter: true,
 		OnFatal: func(err error) { t.Error(err) },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	t.Cleanup(func() {
@@ -48,9 +44,7 @@ func loneHost(t *testing.T) *Host {
 			t.Error(err)
 		}
 	})
-	if err := meta.WaitLeader(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, meta.WaitLeader(t.Context()))
 	c := &link.Control{Node: "test", ClusterID: func() string { return "c" }, Meta: meta, Clock: link.NewClock(), Conns: link.NewConns(nil)}
 	c.Clock.Lone, c.Clock.Metadata = true, func() (int64, bool) { return link.TimeOf(meta.State()) }
 	c.Here = &controller.Service{Control: c}
@@ -59,9 +53,7 @@ func loneHost(t *testing.T) *Host {
 	}}})
 	proposed(t, c, registration("test", "disk-of-the-test"))
 	h, err := Open(t.Context(), ctx, Config{Control: c, Incarnation: 1, Records: records, CatchUpRate: 1, LoadsEvery: time.Hour, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	running.Go(func() { h.Run(ctx); h.Wait() })
 	return h
 }
@@ -87,9 +79,7 @@ func (h *Host) createStream(t *testing.T, c *pb.CreateStream) uint64 {
 		<-changed
 	}
 	proposed(t, h.env.control, &pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: id}}})
-	if err := h.AwaitServed(t.Context(), id); err != nil {
-		t.Fatal(err)
-	}
+	must(t, h.AwaitServed(t.Context(), id))
 	return id
 }
 
@@ -180,9 +170,7 @@ func TestMetadataIsFollowedWhileReportsWait(t *testing.T) {
 	apply(&pb.Command{Op: &pb.Command_ReplicasCreated{ReplicasCreated: &pb.ReplicasCreated{
 		NodeId: "test", Incarnation: 1, Replicas: []*pb.ReplicaRef{{StreamId: id, ReplicaId: state.Shard(id, 0).Replicas[0].Id}},
 	}}})
-	if err := h.awaitLeading(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, h.awaitLeading(t.Context()))
 	if s := h.shard(stream.ShardID{Stream: stream.StreamID(id)}); !s.Leading() {
 		t.Error("the node does not lead its new shard")
 	}
@@ -201,17 +189,13 @@ func TestClosedTailsLeaveNoWatches(t *testing.T) {
 	defer server.Stop()
 	conns := link.NewConns(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) })
 	conn, err := conns.Open("test")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	for _, data := range []pb.DataClient{service.Client(), pb.NewDataClient(conn)} {
 		for range 20 {
 			ctx, end := context.WithCancel(t.Context())
 			tail, err := data.Tail(ctx, &pb.TailRequest{Shard: &pb.ShardRef{StreamId: id}})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if _, err := tail.Recv(); err != nil {
 				t.Fatal(err)
 			}
@@ -248,6 +232,13 @@ func TestNothingExpiresWithoutTheRaftLeader_I17(t *testing.T) {
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")) // Node.await in raftfsm explains this leak
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestReplicasOfMissingStreamsAreKeptForADay_I16(t *testing.T) {

@@ -15,13 +15,9 @@ import (
 func sized(t *testing.T, base stream.Offset, sizes ...int) (plain, encrypted stream.Batch) {
 	t.Helper()
 	block, err := aes.NewCipher(make([]byte, 32))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	aead, err := cipher.NewGCMWithNonceSize(block, 24)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	id := stream.ShardID{Stream: 1}
 	plain = stream.NewBatch(nil, id, [16]byte{}, [16]byte{}, 0)
 	encrypted = stream.NewEncryptedBatch(nil, id, [16]byte{}, [16]byte{}, 0, 1, len(sizes))

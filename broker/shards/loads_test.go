@@ -29,9 +29,7 @@ func TestLoadsAreReported(t *testing.T) {
 		stream.FinishBatch(batch, len(texts))
 		for {
 			result, err := data.Append(t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{Shard: &pb.ShardRef{StreamId: id, Shard: shard}, Batch: batch}}})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			switch stream.Kind(result.Results[0].Error) {
 			case 0:
 				return

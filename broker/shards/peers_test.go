@@ -41,14 +41,10 @@ func (s *answerStream) Send(f *pb.AnswerFrame) error {
 // newer stream has replaced it, because those answers would be lost.
 func TestAnswersLeaveOnTheNewestStream(t *testing.T) {
 	records, err := recordlog.Open(recordlog.Config{Dir: t.TempDir(), DiskReserve: -1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer records.Close()
 	key := stream.ReplicaKey{Shard: stream.ShardID{Stream: 1}, Replica: 1}
-	if err := records.Create([]stream.ReplicaKey{key}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, records.Create([]stream.ReplicaKey{key}))
 	log := records.Replica(key)
 	synctest.Test(t, func(t *testing.T) {
 		h := &Host{}

@@ -115,9 +115,7 @@ func TestCallWithoutAnEventDidNotSucceed(t *testing.T) {
 		return &pb.Subscription{Consumer: "c", Id: append(make([]byte, 15), id)}
 	}
 	h, err := s.start(sub(1), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s.end(sub(1), h, false)
 	if _, err := s.start(sub(2), 0); err != nil {
 		t.Fatal(err)

@@ -9,20 +9,21 @@ package cluster
 import (
 	"encoding/json"
 	"fmt"
-	"math/big"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
-
 	"shardstream/test/proctest"
 )
 
@@ -132,6 +133,14 @@ func (c *cluster) args(n *broker, expect int) []string {
 	return append(args, c.flags...)
 }
 
+// emptyDisk removes the data directory of a broker that is down.
+func (c *cluster) emptyDisk(t *testing.T, n *broker) {
+	t.Helper()
+	if err := os.RemoveAll(filepath.Join(c.dir, n.name)); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func (c *cluster) brokers() string {
 	var list []string
 	for _, n := range c.nodes {
@@ -166,27 +175,33 @@ func (c *cluster) status(t *testing.T) (status, error) {
 	return s, nil
 }
 
+// awaitStatus waits until check accepts the output of `cluster status`, and returns that output.
+func (c *cluster) awaitStatus(t *testing.T, check func(status) error) (s status) {
+	t.Helper()
+	proctest.Eventually(t, func() (err error) {
+		if s, err = c.status(t); err != nil {
+			return err
+		}
+		return check(s)
+	})
+	return s
+}
+
 // awaitHealthy waits until `cluster status` finds nothing wrong.
 func (c *cluster) awaitHealthy(t *testing.T) status {
 	t.Helper()
-	var s status
-	proctest.Eventually(t, func() (err error) {
-		if s, err = c.status(t); err == nil && !s.Healthy {
-			err = fmt.Errorf("not healthy: %+v", s.Findings)
+	return c.awaitStatus(t, func(s status) error {
+		if !s.Healthy {
+			return fmt.Errorf("not healthy: %+v", s.Findings)
 		}
-		return err
+		return nil
 	})
-	return s
 }
 
 // awaitFinding waits until `cluster status` reports a finding that contains what and do.
 func (c *cluster) awaitFinding(t *testing.T, what, do string) {
 	t.Helper()
-	proctest.Eventually(t, func() error {
-		s, err := c.status(t)
-		if err != nil {
-			return err
-		}
+	c.awaitStatus(t, func(s status) error {
 		for _, f := range s.Findings {
 			if strings.Contains(f.What, what) && strings.Contains(f.Do, do) {
 				return nil
@@ -209,24 +224,57 @@ func (c *cluster) createStream(t *testing.T, name string, shards int32) {
 	proctest.CreateStream(t, c.client(), name, shards)
 }
 
-// startLoad starts writers without retries.
-func (c *cluster) startLoad(t *testing.T, stream string, h *history.History, writers int) *history.Load {
-	return h.StartLoad(t, c.client(), stream, t.Name(), writers)
+// load is a group of writers, and the shards that their stream had when they started.
+type load struct {
+	*history.Load
+	shards []types.Shard
 }
 
-// hashKeys returns the starting hash key of each shard, by shard id.
-func (c *cluster) hashKeys(t *testing.T, stream string) map[string]string {
+func startLoad(t *testing.T, k *kinesis.Client, stream string, h *history.History, writers int) load {
 	t.Helper()
-	out, err := c.client().ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &stream})
-	if err != nil {
-		t.Fatal(err)
+	return load{shards: proctest.Shards(t, k, stream), Load: h.StartLoad(t, k, stream, t.Name(), writers)}
+}
+
+// createWithLoad creates the test's stream and starts writers without retries.
+func (c *cluster) createWithLoad(t *testing.T, shards int32, writers int) load {
+	t.Helper()
+	c.createStream(t, stream, shards)
+	return startLoad(t, c.client(), stream, history.New(), writers)
+}
+
+// putTo makes one attempt to put a value to a shard. The value is also the partition key.
+func (l load) putTo(shard types.Shard, value string) error {
+	return l.Put(types.PutRecordsRequestEntry{PartitionKey: &value, ExplicitHashKey: shard.HashKeyRange.StartingHashKey, Data: []byte(value)})
+}
+
+// writable puts one record to each shard concurrently, and retries until the puts succeed. It
+// returns the time of each shard's last answer. round must be unique.
+func (l load) writable(t *testing.T, round string) []time.Time {
+	t.Helper()
+	answered, deadline := make([]time.Time, len(l.shards)), time.Now().Add(proctest.MaxWait)
+	var probes sync.WaitGroup
+	for i, shard := range l.shards {
+		probes.Go(func() {
+			for attempt := 0; ; attempt++ {
+				err := l.putTo(shard, fmt.Sprintf("probe %s %s %d", round, *shard.ShardId, attempt))
+				if answered[i] = time.Now(); err == nil {
+					return
+				}
+				if answered[i].After(deadline) {
+					t.Errorf("round %s: %s accepts no records: %v", round, *shard.ShardId, err)
+					return
+				}
+			}
+		})
 	}
-	keys := make(map[string]string)
-	for _, s := range out.Shards {
-		if _, ok := new(big.Int).SetString(*s.HashKeyRange.StartingHashKey, 10); !ok {
-			t.Fatalf("shard %s begins at %q", *s.ShardId, *s.HashKeyRange.StartingHashKey)
-		}
-		keys[*s.ShardId] = *s.HashKeyRange.StartingHashKey
-	}
-	return keys
+	probes.Wait()
+	return answered
+}
+
+// verify stops the writers, and compares their stream with their history.
+func (c *cluster) verify(t *testing.T, l load) {
+	t.Helper()
+	l.Stop()
+	t.Log(l.Phase())
+	l.History.Verify(t, c.client(), l.Stream)
 }

@@ -5,9 +5,6 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
-
-	"shardstream/test/history"
 )
 
 // TestEmptiedDirectory empties a node's disk. The node must rejoin under its name and copy all its
@@ -43,18 +40,14 @@ func TestDamagedMetadata(t *testing.T) {
 func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	c.createStream(t, stream, shards)
-	keys := c.hashKeys(t, stream)
-	h := history.New()
-	l := c.startLoad(t, stream, h, writers)
-	l.Writable(t, keys, "before", time.Now())
+	l := c.createWithLoad(t, shards, writers)
+	l.writable(t, "before")
 
 	victim := c.nodes[2]
 	victim.Kill(t)
 	damage(t, filepath.Join(c.dir, victim.name))
-	l.Writable(t, keys, "without it", time.Now())
-	victim.start(t)
-	victim.awaitReady(t)
+	l.writable(t, "without it")
+	victim.startAndWait(t)
 	s := c.awaitHealthy(t)
 	for _, n := range s.Nodes {
 		if n.Replicas != shards || n.InSync != shards {
@@ -62,10 +55,8 @@ func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 		}
 	}
 	c.nodes[0].Kill(t)
-	l.Writable(t, keys, "in its place", time.Now())
-	l.Stop()
-	t.Log(l.Phase())
-	h.Verify(t, c.client(), stream)
+	l.writable(t, "in its place")
+	c.verify(t, l)
 }
 
 // TestRefusedDirectories starts a node on a directory that is in use, belongs to another node or
@@ -74,31 +65,15 @@ func TestRefusedDirectories(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	n := c.nodes[0]
-	refuse := func(want string, args ...string) {
-		t.Helper()
-		_, errs, code := shardstream(t, args...)
-		if err := oneLine(withoutLog(errs), want); code != 1 || err != nil {
-			t.Errorf("status %d, %v: %s", code, err, errs)
-		}
-	}
-	other := c.add(t)
-	on := func(dir string, more ...string) []string {
-		args := append(c.args(other, 0), more...)
-		for i, a := range args {
-			if a == "--data-dir" {
-				args[i+1] = dir
-			}
-		}
-		return args
-	}
 	dir := filepath.Join(c.dir, n.name)
-	refuse("is in use by another shardstream", on(dir)...)
+	args := append(c.args(c.add(t), 0), "--data-dir", dir)
+	refusesToStart(t, "is in use by another shardstream", args)
 	n.Kill(t)
-	refuse(`belongs to node "node-1", not to "node-2"`, on(dir)...)
+	refusesToStart(t, `belongs to node "node-1", not to "node-2"`, args)
 	if err := os.Remove(filepath.Join(dir, "identity.json")); err != nil {
 		t.Fatal(err)
 	}
-	refuse("holds data but no identity.json", on(dir)...)
+	refusesToStart(t, "holds data but no identity.json", args)
 }
 
 // TestForeignDirectory checks that a broker can't join with a directory from another cluster.
@@ -107,20 +82,8 @@ func TestForeignDirectory(t *testing.T) {
 	ours, other := startCluster(t, 1), startCluster(t, 1)
 	n := other.nodes[0]
 	n.Stop(t, syscall.SIGTERM)
-	guest := ours.add(t)
-	args := ours.args(guest, 0)
-	for i, a := range args {
-		switch a {
-		case "--data-dir":
-			args[i+1] = filepath.Join(other.dir, n.name)
-		case "--node-id":
-			args[i+1] = n.name
-		}
-	}
+	args := append(ours.args(ours.add(t), 0), "--data-dir", filepath.Join(other.dir, n.name), "--node-id", n.name)
 	ours.nodes = ours.nodes[:1]
-	_, errs, code := shardstream(t, args...)
-	if err := oneLine(withoutLog(errs), "belongs to another cluster than the nodes in --join"); code != 1 || err != nil {
-		t.Errorf("status %d, %v: %s", code, err, errs)
-	}
+	refusesToStart(t, "belongs to another cluster than the nodes in --join", args)
 	ours.awaitHealthy(t)
 }

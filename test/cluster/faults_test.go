@@ -13,9 +13,6 @@ import (
 
 	"github.com/aws/smithy-go"
 
-	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
-
-	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
 
@@ -46,16 +43,13 @@ func (s samples) String() string {
 // fault is a way in which a node fails and comes back.
 type fault struct {
 	name  string
-	begin func(*testing.T, *broker)
-	end   func(*testing.T, *broker)
+	begin func(*broker, *testing.T)
+	end   func(*broker, *testing.T)
 }
 
 var (
-	killed = fault{"kill -9", func(t *testing.T, n *broker) { n.Kill(t) }, func(t *testing.T, n *broker) {
-		n.start(t)
-		n.awaitReady(t)
-	}}
-	paused = fault{"pause", func(t *testing.T, n *broker) { n.Signal(t, syscall.SIGSTOP) }, func(t *testing.T, n *broker) {
+	killed = fault{"kill -9", (*broker).Kill, (*broker).startAndWait}
+	paused = fault{"pause", func(n *broker, t *testing.T) { n.Signal(t, syscall.SIGSTOP) }, func(n *broker, t *testing.T) {
 		time.Sleep(pauseFor)
 		n.Signal(t, syscall.SIGCONT)
 	}}
@@ -68,10 +62,7 @@ var (
 func TestClusterSurvivesKills(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	c.createStream(t, stream, shards)
-	keys := c.hashKeys(t, stream)
-	h := history.New()
-	l := c.startLoad(t, stream, h, writers)
+	l := c.createWithLoad(t, shards, writers)
 	found := make(samples)
 	n := proctest.Count(t, "SHARDSTREAM_ROUNDS", len(c.nodes))
 	for round := range n {
@@ -83,21 +74,22 @@ func TestClusterSurvivesKills(t *testing.T) {
 				kind += ", the victim led the metadata"
 			}
 			since := time.Now()
-			f.begin(t, victim)
-			got := l.Writable(t, keys, fmt.Sprintf("%d%s", round, f.name), since)
+			f.begin(victim, t)
+			var got []time.Duration
+			for _, at := range l.writable(t, fmt.Sprintf("%d%s", round, f.name)) {
+				got = append(got, at.Sub(since))
+			}
 			found[kind] = append(found[kind], got...)
-			f.end(t, victim)
-			t.Logf("round %d: %s of %s: %d shards, the last after %s", round+1, kind, victim.name, len(got), slices.Max(append(got, 0)).Round(time.Millisecond))
+			f.end(victim, t)
+			t.Logf("round %d: %s of %s: %d shards, the last after %s", round+1, kind, victim.name, len(got), slices.Max(got).Round(time.Millisecond))
 			if t.Failed() {
 				return
 			}
 		}
 	}
 	c.awaitHealthy(t)
-	l.Stop()
-	t.Log(l.Phase())
 	t.Logf("time until a shard takes writes again:%s", found)
-	h.Verify(t, c.client(), stream)
+	c.verify(t, l)
 	for _, p := range c.nodes {
 		p.Stop(t, syscall.SIGTERM)
 	}
@@ -109,33 +101,29 @@ func TestClusterSurvivesKills(t *testing.T) {
 func TestTwoOfThreeDown(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, "--request-timeout", "2s")
-	c.createStream(t, stream, shards)
-	keys := c.hashKeys(t, stream)
-	h := history.New()
-	l := c.startLoad(t, stream, h, 0) // no background writers
-	l.Writable(t, keys, "before", time.Now())
+	l := c.createWithLoad(t, shards, 0) // no background writers
+	l.writable(t, "before")
 
 	c.nodes[0].Kill(t)
 	c.nodes[1].Kill(t)
-	for shard, key := range keys {
-		value := "into the dark " + shard
-		err := l.Put(types.PutRecordsRequestEntry{PartitionKey: &value, ExplicitHashKey: &key, Data: []byte(value)})
+	for _, shard := range l.shards {
+		err := l.putTo(shard, "without a majority "+*shard.ShardId)
 		var api smithy.APIError
 		switch {
 		case err == nil:
-			t.Errorf("%s: one node of three has acknowledged a record", shard)
+			t.Errorf("%s: one node of three has acknowledged a record", *shard.ShardId)
 		case !errors.As(err, &api) || api.ErrorFault() == smithy.FaultClient && api.ErrorCode() != "ProvisionedThroughputExceededException":
-			t.Errorf("%s: SDKs do not retry this error: %v", shard, err)
+			t.Errorf("%s: SDKs do not retry this error: %v", *shard.ShardId, err)
 		}
 	}
 	c.awaitFinding(t, "the metadata has no majority: 1 of 3 voters answer", "start 1 of: node-1, node-2")
 	c.awaitFinding(t, "broker node-1 at "+c.nodes[0].grpc()+" does not answer", "start it")
 
 	c.nodes[1].start(t)
-	l.Writable(t, keys, "one is back", time.Now())
+	l.writable(t, "one is back")
 	c.nodes[0].start(t)
 	c.awaitHealthy(t)
-	h.Verify(t, c.client(), stream)
+	c.verify(t, l)
 }
 
 // TestFourthNodeJoinsAndMoves adds a node to a running cluster, and restarts it with other
@@ -147,13 +135,8 @@ func TestFourthNodeJoinsAndMoves(t *testing.T) {
 	n.args = c.args(n, 0)
 	live := func() {
 		t.Helper()
-		n.start(t)
-		n.awaitReady(t)
-		proctest.Eventually(t, func() error {
-			s, err := c.status(t)
-			if err != nil {
-				return err
-			}
+		n.startAndWait(t)
+		c.awaitStatus(t, func(s status) error {
 			for _, got := range s.Nodes {
 				if got.Node == n.name && got.State == "live" && got.Reachable && got.GRPCAddress == n.grpc() && s.Healthy {
 					return nil

@@ -4,17 +4,14 @@ package cluster
 
 import (
 	"errors"
-	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"shardstream/test/chaos/lab"
 	"shardstream/test/chaos/network"
+	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
 
@@ -34,59 +31,9 @@ func TestIsolatedBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	client := l.HTTP(time.Minute)
-	call := func(op, in string) (int, string) {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, l.Endpoint(0), strings.NewReader(in))
-		if err != nil {
-			t.Error(err)
-			return 0, ""
-		}
-		r.Header.Set("X-Amz-Target", "Kinesis_20131202."+op)
-		r.Header.Set("Content-Type", "application/x-amz-json-1.1")
-		resp, err := client.Do(r)
-		if err != nil {
-			return 0, err.Error()
-		}
-		defer resp.Body.Close()
-		body, _ := io.ReadAll(resp.Body) // a part of the body is enough for a message
-		return resp.StatusCode, string(body)
-	}
-	if code, body := call("CreateStream", `{"StreamName":"s","ShardCount":6}`); code != http.StatusOK {
-		t.Fatal(code, body)
-	}
-	// The first digits of a hash key in each of the six shards.
-	keys := []string{"28", "85", "141", "198", "255", "311"}
-	each := func() {
-		t.Helper()
-		var all sync.WaitGroup
-		for i, first := range keys {
-			all.Go(func() {
-				put := fmt.Sprintf(`{"StreamName":"s","PartitionKey":"k","Data":"eA==","ExplicitHashKey":"%s%s"}`, first, strings.Repeat("0", 36))
-				begun := time.Now()
-				for {
-					code, body := call("PutRecord", put)
-					if code == http.StatusOK {
-						break
-					}
-					t.Logf("shard %d, after %v: %d %s", i, time.Since(begun), code, body)
-					if time.Since(begun) > proctest.MaxWait {
-						t.Errorf("shard %d accepts no records while a broker is cut off", i)
-						return
-					}
-				}
-				if took := time.Since(begun); took > time.Second {
-					t.Logf("shard %d accepted a record after %v", i, took)
-				}
-			})
-		}
-		all.Wait()
-	}
-	proctest.Eventually(t, func() error {
-		if _, body := call("DescribeStreamSummary", `{"StreamName":"s"}`); !strings.Contains(body, "ACTIVE") {
-			return errors.New(body)
-		}
-		return nil
-	})
+	k := proctest.Client(l.Endpoint(0), l.HTTP(time.Minute))
+	proctest.CreateStream(t, k, stream, shards)
+	puts := startLoad(t, k, stream, history.New(), 0)
 	for _, b := range l.Brokers {
 		if err := l.Healthy(t.Context()); err != nil {
 			t.Fatal(err)
@@ -97,8 +44,9 @@ func TestIsolatedBroker(t *testing.T) {
 				l.Network.Both(b.Host, other.Host, network.Rule{Cut: true})
 			}
 		}
-		each()
-		each()
+		puts.writable(t, b.Name)
+		puts.writable(t, b.Name+" again")
+		t.Log(puts.Phase())
 		// Both sides must close their replication connections. An open connection would stay silent
 		// after the repair for as long as the cut lasted.
 		for _, other := range l.Brokers {

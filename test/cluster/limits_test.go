@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,15 +22,10 @@ import (
 func TestLimitsOfManyGateways(t *testing.T) {
 	t.Parallel()
 	c := startClusterOf(t, 3, []string{"--shard-limits", "aws"})
-	port := freePorts(t, 1)
-	second := &process{
-		name: "gateway-2", log: filepath.Join(c.dir, "gateway-2.log"), ready: "http://" + hostPort(port) + "/_shardstream/readyz",
-		args: []string{"gateway", "--listen", hostPort(port), "--brokers", c.brokers(), "--http-listen", ""},
-	}
-	second.start(t)
+	second, endpoint := c.startGateway(t, "gateway-2", program, "--http-listen", "")
 	second.awaitReady(t)
 	c.createStream(t, stream, 1)
-	gateways := []*kinesis.Client{c.client(), clientOf("http://"+hostPort(port), aws.NopRetryer{})}
+	gateways := []*kinesis.Client{c.client(), clientOf(endpoint, aws.NopRetryer{})}
 
 	h := history.New()
 	var accepted, refused atomic.Int64
@@ -65,9 +59,7 @@ func TestLimitsOfManyGateways(t *testing.T) {
 		})
 	}
 	<-half
-	leader, _, _ := c.placement(t)
-	victim := c.named(leader)
-	victim.Kill(t)
+	c.named(c.describe(t, stream)[0].Leader).Kill(t)
 	done.Wait()
 	took := time.Since(began)
 	if most := 2 * (1000 + int64(1000*took.Seconds())); accepted.Load() > most {
@@ -78,7 +70,5 @@ func TestLimitsOfManyGateways(t *testing.T) {
 	}
 	t.Logf("%d records accepted and %d refused in %v", accepted.Load(), refused.Load(), took)
 	patient := clientOf(c.endpoint, retry.NewStandard(func(o *retry.StandardOptions) { o.MaxAttempts = 20 }))
-	for _, v := range h.Check(history.MustReadAll(t, patient, stream)) {
-		t.Error(v)
-	}
+	history.Report(t, stream, h.Check(history.MustReadAll(t, patient, stream)))
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
 
@@ -30,9 +28,7 @@ func TestScaleLoop(t *testing.T) {
 	}
 	random := rand.New(rand.NewPCG(proctest.Seed(t), 0))
 	c := startCluster(t, 3, patientGateway...)
-	c.createStream(t, stream, shards)
-	h := history.New()
-	l := c.startLoad(t, stream, h, writers)
+	l := c.createWithLoad(t, shards, writers)
 	leaderless := c.watchLeader(t)
 	for range 4 {
 		c.add(t)
@@ -53,9 +49,7 @@ func TestScaleLoop(t *testing.T) {
 			}
 		}
 		for _, n := range all[3:] {
-			if err := os.RemoveAll(filepath.Join(c.dir, n.name)); err != nil {
-				t.Fatal(err)
-			}
+			c.emptyDisk(t, n)
 			n.args = c.args(n, 0)
 			n.start(t)
 		}
@@ -91,9 +85,7 @@ func TestScaleLoop(t *testing.T) {
 	}
 	c.nodes = all[:3]
 	c.awaitHealthy(t)
-	l.Stop()
-	t.Log(l.Phase())
-	h.Verify(t, c.client(), stream)
+	c.verify(t, l)
 }
 
 // repeat runs a command of `shardstream cluster` until it succeeds, because the cluster may

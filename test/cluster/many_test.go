@@ -51,7 +51,7 @@ func (c *cluster) timeActs(t *testing.T, size string) {
 				t.Errorf("%d shards have no leader after a stop", s.Shards.Offline)
 			}
 		})
-		c.timed(t, n.name+" starts and catches up", func() { n.start(t); n.awaitReady(t) })
+		c.timed(t, n.name+" starts and catches up", func() { n.startAndWait(t) })
 		c.timed(t, "all replicas are in sync again", func() { c.awaitHealthy(t) })
 	}
 }

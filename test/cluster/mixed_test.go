@@ -348,15 +348,8 @@ func (r *rollout) refusesOlder(t *testing.T) {
 // releasesOfLeaders returns the releases of the brokers that lead the stream's shards.
 func (r *rollout) releasesOfLeaders(t *testing.T, stream string) string {
 	t.Helper()
-	out, errs, code := shardstream(t, "stream", "describe", stream, "--json", "--broker", r.brokers())
-	var s struct {
-		ShardList []struct{ Leader string }
-	}
-	if err := json.Unmarshal([]byte(out), &s); err != nil || code != 0 {
-		t.Fatalf("stream describe: status %d, %v: %s%s", code, err, errs, out)
-	}
 	releases := make(map[string]bool)
-	for _, shard := range s.ShardList {
+	for _, shard := range r.describe(t, stream) {
 		release := oldRelease
 		if r.named(shard.Leader).program == program {
 			release = newRelease

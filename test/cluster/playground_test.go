@@ -10,9 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
-	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
 
@@ -32,14 +30,10 @@ func TestPlayground(t *testing.T) {
 	for i := range 3 {
 		c.nodes = append(c.nodes, &broker{process: process{name: fmt.Sprintf("node-%d", i+1)}, first: base + 10*(i+1)})
 	}
-	p.start(t)
-	p.awaitReady(t)
+	p.startAndWait(t)
 	c.awaitHealthy(t)
-	c.createStream(t, stream, shards)
-	keys := c.hashKeys(t, stream)
-	h := history.New()
-	l := c.startLoad(t, stream, h, 0)
-	l.Writable(t, keys, "first", time.Now())
+	l := c.createWithLoad(t, shards, 0)
+	l.writable(t, "first")
 
 	pids := make(map[string]int)
 	for _, name := range []string{"node-1", "node-2", "node-3", "gateway"} {
@@ -65,11 +59,10 @@ func TestPlayground(t *testing.T) {
 		})
 	}
 
-	p.start(t)
-	p.awaitReady(t)
+	p.startAndWait(t)
 	c.awaitHealthy(t)
-	l.Writable(t, keys, "second", time.Now())
-	h.Verify(t, c.client(), stream)
+	l.writable(t, "second")
+	c.verify(t, l)
 	p.Stop(t, syscall.SIGTERM)
 	if text := p.LastLines(100); !strings.Contains(text, "shardstream cluster status --watch --broker "+c.brokers()) {
 		t.Errorf("the output does not name the next command:\n%s", text)

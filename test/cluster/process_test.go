@@ -40,6 +40,13 @@ func (p *process) awaitReady(t *testing.T) {
 	p.AwaitReady(t, &http.Client{Timeout: 5 * time.Second}, p.ready)
 }
 
+// startAndWait starts the process and waits until it serves.
+func (p *process) startAndWait(t *testing.T) {
+	t.Helper()
+	p.start(t)
+	p.awaitReady(t)
+}
+
 // shardstream runs a command of the program.
 func shardstream(t *testing.T, args ...string) (stdout, stderr string, status int) {
 	t.Helper()

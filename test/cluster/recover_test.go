@@ -3,7 +3,6 @@ package cluster
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,24 +15,22 @@ import (
 	"shardstream/test/proctest"
 )
 
-// placement returns the nodes of the first shard's replicas, as `stream describe` reports them.
-func (c *cluster) placement(t *testing.T) (leader string, inSync, nodes []string) {
+// placement has the nodes of a shard's replicas.
+type placement struct {
+	Leader   string
+	InSync   []string
+	Replicas []struct{ Node string }
+}
+
+// describe returns the placement of each shard, as `stream describe` reports it.
+func (c *cluster) describe(t *testing.T, stream string) []placement {
 	t.Helper()
 	out, errs, code := shardstream(t, "stream", "describe", stream, "--json", "--broker", c.brokers())
-	var s struct {
-		ShardList []struct {
-			Leader   string
-			InSync   []string
-			Replicas []struct{ Node string }
-		}
-	}
+	var s struct{ ShardList []placement }
 	if err := json.Unmarshal([]byte(out), &s); err != nil || code != 0 || len(s.ShardList) == 0 {
 		t.Fatalf("stream describe: status %d, %v: %s%s", code, err, errs, out)
 	}
-	for _, r := range s.ShardList[0].Replicas {
-		nodes = append(nodes, r.Node)
-	}
-	return s.ShardList[0].Leader, s.ShardList[0].InSync, nodes
+	return s.ShardList
 }
 
 func (c *cluster) named(name string) *broker {
@@ -63,11 +60,15 @@ func TestBothInSyncDisksLost(t *testing.T) {
 	if err := put(0, kept); err != nil {
 		t.Fatal(err)
 	}
-	leader, _, nodes := c.placement(t)
-	third := nodes[slices.IndexFunc(nodes, func(n string) bool { return n != leader })]
+	shard := c.describe(t, stream)[0]
+	var nodes []string
+	for _, r := range shard.Replicas {
+		nodes = append(nodes, r.Node)
+	}
+	third := nodes[slices.IndexFunc(nodes, func(n string) bool { return n != shard.Leader })]
 	c.named(third).Kill(t)
 	proctest.Eventually(t, func() error {
-		if _, inSync, _ := c.placement(t); len(inSync) != 2 || slices.Contains(inSync, third) {
+		if inSync := c.describe(t, stream)[0].InSync; len(inSync) != 2 || slices.Contains(inSync, third) {
 			return fmt.Errorf("in sync: %v", inSync)
 		}
 		return nil
@@ -78,8 +79,7 @@ func TestBothInSyncDisksLost(t *testing.T) {
 	burnt := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == third })
 	c.named(burnt[0]).Kill(t)
 	c.named(burnt[1]).Kill(t)
-	c.named(third).start(t)
-	c.named(third).awaitReady(t)
+	c.named(third).startAndWait(t)
 	c.awaitFinding(t, "is offline", "start any of these brokers")
 	// The shard waits for brokers that have all records and may come back.
 	proctest.Eventually(t, func() error {
@@ -89,11 +89,8 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		return nil
 	})
 	emptied, away := c.named(burnt[0]), c.named(burnt[1])
-	if err := os.RemoveAll(filepath.Join(c.dir, emptied.name)); err != nil {
-		t.Fatal(err)
-	}
-	emptied.start(t)
-	emptied.awaitReady(t)
+	c.emptyDisk(t, emptied)
+	emptied.startAndWait(t)
 	c.awaitFinding(t, "is offline", "start broker "+away.name+": only its disk")
 	if err := put(0, 1); err == nil {
 		t.Error("a put was accepted")
@@ -128,17 +125,14 @@ func TestBothInSyncDisksLost(t *testing.T) {
 	if len(plan.Recovered) != 1 {
 		t.Errorf("recovered is %v", plan.Recovered)
 	}
-	if err := put(kept, kept+1); err != nil { // succeeds only when a second copy is in sync
-		proctest.Eventually(t, func() error { return put(kept, kept+1) })
-	}
+	proctest.Eventually(t, func() error { return put(kept, kept+1) }) // succeeds only when a second copy is in sync
 	proctest.Eventually(t, func() error {
-		if _, inSync, _ := c.placement(t); len(inSync) != 3 {
+		if inSync := c.describe(t, stream)[0].InSync; len(inSync) != 3 {
 			return fmt.Errorf("in sync: %v", inSync)
 		}
 		return nil
 	})
-	away.start(t)
-	away.awaitReady(t)
+	away.startAndWait(t)
 	proctest.Eventually(t, func() error {
 		if kept, _ := filepath.Glob(filepath.Join(c.dir, away.name, "trash", "aside-*", "*")); len(kept) == 0 {
 			return fmt.Errorf("trash/ of %s has no old copy", away.name)

@@ -1,13 +1,9 @@
 package cluster
 
 import (
-	"os"
-	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
-
-	"shardstream/test/history"
 )
 
 // TestReplaceDisksAndBrokers follows the steps of docs/operations.md without a pause, while writers
@@ -20,20 +16,12 @@ import (
 func TestReplaceDisksAndBrokers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, patientGateway...)
-	c.createStream(t, stream, shards)
-	h := history.New()
-	l := c.startLoad(t, stream, h, writers)
+	l := c.createWithLoad(t, shards, writers)
 	began := time.Now()
 	done := func(what string) { t.Logf("%s after %s", what, time.Since(began).Round(time.Millisecond)) }
-	empty := func(n *broker) {
-		t.Helper()
-		if err := os.RemoveAll(filepath.Join(c.dir, n.name)); err != nil {
-			t.Fatal(err)
-		}
-	}
 	for _, n := range c.nodes {
 		n.Stop(t, syscall.SIGTERM)
-		empty(n)
+		c.emptyDisk(t, n)
 		n.start(t)
 		n.awaitHealthyCluster(t)
 		done(n.name + " has another disk")
@@ -49,14 +37,14 @@ func TestReplaceDisksAndBrokers(t *testing.T) {
 	}
 	lost, running := c.nodes[0], c.nodes[1]
 	lost.Kill(t)
-	empty(lost)
+	c.emptyDisk(t, lost)
 	replace(lost, c.add(t))
 	replace(running, lost)
 	running.Wait(t) // a removed broker exits by itself
 	c.nodes = []*broker{c.nodes[0], c.nodes[2], c.nodes[3]}
 	c.awaitHealthy(t)
 	l.NoErrors(t)
-	h.Verify(t, c.client(), stream)
+	c.verify(t, l)
 	for _, n := range c.nodes {
 		n.Stop(t, syscall.SIGTERM)
 	}

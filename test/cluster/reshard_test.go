@@ -107,8 +107,8 @@ func (c *cluster) startReshards(t, nodes *testing.T, stream string, source *rand
 	t.Helper()
 	r := &reshards{c: c, nodes: nodes, k: c.client(), stream: stream, source: source, history: history.New(), open: 4}
 	c.createStream(t, stream, int32(r.open))
-	r.load = c.startLoad(t, stream, r.history, 0)
-	r.keys = newKeyTimes()
+	r.load = r.history.StartLoad(t, c.client(), stream, t.Name(), 0)
+	r.keys = &keyTimes{acks: make(map[string][]time.Time)}
 	for w := range reshardWriters {
 		// One writer puts one key per request, so that only the key's shard can delay it. The
 		// other one puts several keys per request, so that requests span shards.
@@ -157,8 +157,6 @@ type keyTimes struct {
 	mu   sync.Mutex
 	acks map[string][]time.Time
 }
-
-func newKeyTimes() *keyTimes { return &keyTimes{acks: make(map[string][]time.Time)} }
 
 func (k *keyTimes) acknowledged(keys ...string) {
 	now := time.Now()
@@ -308,46 +306,18 @@ func (r *reshards) merge(t *testing.T) {
 // latest returns the open shards in the order of their hash ranges.
 func (r *reshards) latest(t *testing.T) []types.Shard {
 	t.Helper()
-	shards, err := r.covering(t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtLatest})
+	shards, err := history.Covering(t, r.k, r.stream, types.ShardFilter{Type: types.ShardFilterTypeAtLatest})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return shards
 }
 
-// coverError describes a list of shards that does not cover the hash keys exactly once.
-type coverError string
-
-func (e coverError) Error() string { return string(e) }
-
-// covering lists shards that must cover the hash keys exactly once, in the order of their ranges.
-func (r *reshards) covering(ctx context.Context, filter *types.ShardFilter) ([]types.Shard, error) {
-	out, err := r.k.ListShards(ctx, &kinesis.ListShardsInput{StreamName: &r.stream, ShardFilter: filter})
-	if err != nil {
-		return nil, err
-	}
-	if wrong := history.CoverOnce(out.Shards); wrong != "" {
-		text := string(filter.Type)
-		if filter.Timestamp != nil {
-			text += " " + filter.Timestamp.Format(time.StampMilli)
-		}
-		return nil, coverError(text + ": " + wrong)
-	}
-	return out.Shards, nil
-}
-
 // list checks until ctx ends that the shards of each AT_ filter cover the hash keys exactly once.
 func (r *reshards) list(ctx context.Context, t *testing.T) {
 	lists, failed := 0, map[string]int{}
 	defer func() { t.Logf("%s: %d lists of shards, failed %v", r.stream, lists, failed) }()
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
+	for ticks := time.Tick(10 * time.Millisecond); ctx.Err() == nil; <-ticks {
 		now := time.Now()
 		then, just := r.created.Add(rand.N(now.Sub(r.created)+1)), now.Add(-rand.N(20*time.Millisecond))
 		for _, f := range []types.ShardFilter{
@@ -357,12 +327,7 @@ func (r *reshards) list(ctx context.Context, t *testing.T) {
 			{Type: types.ShardFilterTypeAtTimestamp, Timestamp: &just},
 		} {
 			lists++
-			_, err := r.covering(context.WithoutCancel(ctx), &f)
-			var hole coverError
-			switch {
-			case errors.As(err, &hole):
-				t.Error(hole)
-			case err != nil:
+			if _, err := history.Covering(t, r.k, r.stream, f); err != nil {
 				failed[proctest.Code(err)]++
 			}
 		}
@@ -375,11 +340,7 @@ func (r *reshards) at(t *testing.T, ms int64) string {
 	instant := time.UnixMilli(ms)
 	var shards []types.Shard
 	proctest.Eventually(t, func() (err error) {
-		shards, err = r.covering(t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTimestamp, Timestamp: &instant})
-		var hole coverError
-		if errors.As(err, &hole) {
-			t.Fatal(hole)
-		}
+		shards, err = history.Covering(t, r.k, r.stream, types.ShardFilter{Type: types.ShardFilterTypeAtTimestamp, Timestamp: &instant})
 		return err
 	})
 	return ids(shards)
@@ -429,8 +390,7 @@ func (r *reshards) consume(ctx context.Context, t *testing.T) {
 		t.Error(err)
 		return
 	}
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
+	ticks := time.Tick(50 * time.Millisecond)
 	for {
 		last := ctx.Err() != nil
 		idle, err := r.consumer.Round(context.WithoutCancel(ctx))
@@ -442,10 +402,7 @@ func (r *reshards) consume(ctx context.Context, t *testing.T) {
 			return
 		}
 		if idle {
-			select {
-			case <-ticker.C:
-			case <-ctx.Done():
-			}
+			<-ticks
 		}
 	}
 }
@@ -466,22 +423,9 @@ func (r *reshards) finish(t *testing.T) {
 	violations := r.history.Check(r.consumer.Values())
 	history.Report(t, "reading along", violations)
 
-	again := history.ReadFrom(t, r.k, r.stream, &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon})
-	history.Report(t, "reading afterwards", r.history.Check(again.Values()))
+	again := r.history.VerifyAsConsumer(t, r.k, r.stream)
 	if !slices.Equal(again.Sorted(), r.consumer.Sorted()) {
 		t.Errorf("two readers got different records: %d and %d", len(again.Reads), len(r.consumer.Reads))
-	}
-	listed, err := r.k.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &r.stream})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(listed.Shards) != len(again.Known) {
-		t.Errorf("read %d of %d shards", len(again.Known), len(listed.Shards))
-	}
-	acknowledged, unknown := r.history.Counts()
-	t.Logf("%s: %d records acknowledged, %d of unknown outcome, %d read from %d shards", r.stream, acknowledged, unknown, len(again.Reads), len(listed.Shards))
-	if len(again.Reads) < acknowledged || len(again.Reads) > acknowledged+unknown {
-		t.Errorf("%d records were read", len(again.Reads))
 	}
 
 	// The time of the last reshard may be up to a second late, because sequence numbers contain

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"shardstream/test/history"
-	"shardstream/test/proctest"
 )
 
 // TestRollingRestart stops each broker with SIGTERM and starts it again, one after the other, while
@@ -18,9 +17,7 @@ import (
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, patientGateway...)
-	c.createStream(t, stream, shards)
-	h := history.New()
-	l := c.startLoad(t, stream, h, writers)
+	l := c.createWithLoad(t, shards, writers)
 	times := 1
 	if long() {
 		times = 10
@@ -31,14 +28,13 @@ func TestRollingRestart(t *testing.T) {
 			began := time.Now()
 			n.Stop(t, syscall.SIGTERM)
 			stopped := time.Since(began)
-			n.start(t)
-			n.awaitReady(t)
+			n.startAndWait(t)
 			t.Logf("%s stopped within %s and was back after %s", n.name, stopped.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
 		}
 	}
 	c.awaitHealthy(t)
 	l.NoErrors(t)
-	h.Verify(t, c.client(), stream)
+	c.verify(t, l)
 }
 
 // TestClusterFromDevDirectory puts into `shardstream dev`, and then starts a broker with its directory. Two
@@ -57,36 +53,27 @@ func TestClusterFromDevDirectory(t *testing.T) {
 	}
 	ps := []*process{dev}
 	showLogs(t, dir, func() []*process { return ps })
-	dev.start(t)
-	dev.awaitReady(t)
-	keys := c.hashKeys(t, stream)
-	h := history.New()
-	l := c.startLoad(t, stream, h, 0)
-	l.Writable(t, keys, "dev", time.Now())
+	dev.startAndWait(t)
+	l := startLoad(t, c.client(), stream, history.New(), 0)
+	l.writable(t, "dev")
 	dev.Stop(t, syscall.SIGTERM)
 
 	// The directory has the node's name, which differs from the one in args.
 	first.args = slices.DeleteFunc(c.args(first, 1), func(a string) bool { return a == "--node-id" || a == first.name })
 	ps = append(ps, &first.process)
-	first.start(t)
-	first.awaitReady(t)
+	first.startAndWait(t)
 	gateway := &process{
 		name: "gateway", log: filepath.Join(dir, "gateway.log"), ready: dev.ready,
 		args: append([]string{"gateway", "--listen", hostPort(port), "--brokers", c.brokers(), "--http-listen", hostPort(port + 1)}, patientGateway...),
 	}
 	ps = append(ps, gateway)
-	gateway.start(t)
-	gateway.awaitReady(t)
+	gateway.startAndWait(t)
 	c.awaitHealthy(t)
-	l = c.startLoad(t, stream, h, writers)
+	l = startLoad(t, c.client(), stream, l.History, writers)
 	for range 2 {
 		n := c.grow(t)
 		ps = append(ps, &n.process)
-		proctest.Eventually(t, func() error {
-			s, err := c.status(t)
-			if err != nil {
-				return err
-			}
+		c.awaitStatus(t, func(s status) error {
 			for _, node := range s.Nodes {
 				if node.InSync != shards {
 					return fmt.Errorf("%s has %d replicas in sync", node.Node, node.InSync)
@@ -94,12 +81,12 @@ func TestClusterFromDevDirectory(t *testing.T) {
 			}
 			return nil
 		})
-		l.Writable(t, keys, n.name, time.Now())
+		l.writable(t, n.name)
 	}
 	c.awaitHealthy(t) // waits for three voters
 	l.NoErrors(t)
 	// The cluster survives the loss of any broker now.
 	first.Kill(t)
-	l.Writable(t, keys, "without the first", time.Now())
-	h.Verify(t, c.client(), stream)
+	l.writable(t, "without the first")
+	c.verify(t, l)
 }

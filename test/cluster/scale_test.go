@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
 
@@ -31,8 +30,7 @@ func (c *cluster) grow(t *testing.T) *broker {
 	t.Helper()
 	n := c.add(t)
 	n.args = c.args(n, 0)
-	n.start(t)
-	n.awaitReady(t)
+	n.startAndWait(t)
 	return n
 }
 
@@ -40,12 +38,8 @@ func (c *cluster) grow(t *testing.T) *broker {
 // leaderships on the named brokers differ by at most one.
 func (c *cluster) awaitEven(t *testing.T, nodes ...string) {
 	t.Helper()
-	proctest.Eventually(t, func() error {
-		s, err := c.status(t)
-		switch {
-		case err != nil:
-			return err
-		case s.Shards.Offline+s.Shards.BelowMinInSync+s.Shards.UnderReplicated > 0:
+	c.awaitStatus(t, func(s status) error {
+		if s.Shards.Offline+s.Shards.BelowMinInSync+s.Shards.UnderReplicated > 0 {
 			return fmt.Errorf("replicas are missing: %+v", s.Shards)
 		}
 		var replicas, leads []int
@@ -73,9 +67,7 @@ func TestScaleOutAndIn(t *testing.T) {
 	if long() {
 		n = 40
 	}
-	c.createStream(t, stream, int32(n))
-	h := history.New()
-	l := c.startLoad(t, stream, h, writers)
+	l := c.createWithLoad(t, int32(n), writers)
 
 	began := time.Now()
 	c.grow(t)
@@ -107,7 +99,7 @@ func TestScaleOutAndIn(t *testing.T) {
 	c.operate(t, "rebalance", "--wait", "--interval", "200ms")
 	c.awaitEven(t, "node-2", "node-3", "node-5")
 	l.NoErrors(t)
-	h.Verify(t, c.client(), stream)
+	c.verify(t, l)
 }
 
 // refused runs a command of `shardstream cluster` that must fail with status 1 and one line that
@@ -154,32 +146,24 @@ func TestOperatorMistakes(t *testing.T) {
 	}
 
 	// A second broker with a name that is in use.
-	twin := c.add(t)
-	args := c.args(twin, 0)
-	for i, a := range args {
-		if a == twin.name {
-			args[i] = "node-1"
-		}
-	}
+	args := append(c.args(c.add(t), 0), "--node-id", "node-1")
 	c.nodes = c.nodes[:3]
-	_, errs, code = shardstream(t, args...)
-	if err := oneLine(withoutLog(errs), "node-1"); code != 1 || err != nil {
-		t.Errorf("status %d, %v: %s", code, err, errs)
-	}
+	refusesToStart(t, "node-1", args)
 	c.awaitHealthy(t)
 	if after := c.streamText(t); after != before {
 		t.Errorf("the stream is\n%s\nand was\n%s", after, before)
 	}
 }
 
-func withoutLog(errs string) string {
-	var lines []string
-	for line := range strings.Lines(errs) {
-		if !strings.Contains(line, "level=") {
-			lines = append(lines, line)
-		}
+// refusesToStart runs a broker that must exit with status 1. Apart from its log, the broker must
+// print one line, which contains want.
+func refusesToStart(t *testing.T, want string, args []string) {
+	t.Helper()
+	_, errs, code := shardstream(t, args...)
+	lines := slices.DeleteFunc(strings.SplitAfter(errs, "\n"), func(line string) bool { return strings.Contains(line, "level=") })
+	if err := oneLine(strings.Join(lines, ""), want); code != 1 || err != nil {
+		t.Errorf("status %d, %v: %s", code, err, errs)
 	}
-	return strings.Join(lines, "")
 }
 
 // streamText waits until the cluster is healthy, and returns each node's state and replica counts.

@@ -25,18 +25,15 @@ func TestSubscriptionsSurviveKills(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, patientGateway...)
 	c.createStream(t, stream, shards)
-	keys := c.hashKeys(t, stream)
 	all := c.subscribeAll(t, stream)
-	h := history.New()
-	l := c.startLoad(t, stream, h, writers)
+	l := startLoad(t, c.client(), stream, history.New(), writers)
 	for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 1) {
 		for i, f := range []fault{killed, killed, killed, paused} {
 			victim := c.nodes[i%len(c.nodes)]
 			c.awaitHealthy(t)
-			since := time.Now()
-			f.begin(t, victim)
-			l.Writable(t, keys, fmt.Sprintf("%d%s%d", round, f.name, i), since)
-			f.end(t, victim)
+			f.begin(victim, t)
+			l.writable(t, fmt.Sprintf("%d%s%d", round, f.name, i))
+			f.end(victim, t)
 		}
 	}
 	c.awaitHealthy(t)
@@ -47,8 +44,8 @@ func TestSubscriptionsSurviveKills(t *testing.T) {
 	if !slices.Equal(pushed, stored) {
 		t.Errorf("the subscriptions got %d records, which differ from the %d stored ones", len(pushed), len(stored))
 	}
-	history.Report(t, "the subscribers", h.Check(pushed))
-	acknowledged, unknown := h.Counts()
+	history.Report(t, "the subscribers", l.History.Check(pushed))
+	acknowledged, unknown := l.History.Counts()
 	t.Logf("%d records acknowledged, %d of unknown outcome, %d pushed; longest silence of a subscription %s", acknowledged, unknown, len(pushed), all.silence())
 }
 
@@ -62,16 +59,6 @@ func TestSubscriptionLimitsOfManyGateways(t *testing.T) {
 	gateway, endpoint := c.startGateway(t, "gateway-2", program)
 	second := cluster{endpoint: endpoint}
 	gateway.awaitReady(t)
-	subscribe := func(c *cluster) *kinesis.SubscribeToShardEventStream {
-		t.Helper()
-		out, err := c.patientClient().SubscribeToShard(t.Context(), &kinesis.SubscribeToShardInput{
-			ConsumerARN: &arn, ShardId: aws.String("shardId-000000000000"), StartingPosition: &types.StartingPosition{Type: types.ShardIteratorTypeLatest},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return out.GetStream()
-	}
 	inUse := func(s *kinesis.SubscribeToShardEventStream) {
 		t.Helper()
 		for range s.Events() {
@@ -80,12 +67,11 @@ func TestSubscriptionLimitsOfManyGateways(t *testing.T) {
 			t.Fatalf("the stream ended with %v, want ResourceInUseException", err)
 		}
 	}
-	first := subscribe(c)
+	first := proctest.Subscribe(t, c.patientClient(), arn, types.ShardIteratorTypeLatest)
 	<-first.Events()
-	inUse(subscribe(&second))
+	inUse(proctest.Subscribe(t, second.patientClient(), arn, types.ShardIteratorTypeLatest))
 
-	leader, _, _ := c.placement(t)
-	c.named(leader).Kill(t)
+	c.named(c.describe(t, stream)[0].Leader).Kill(t)
 	proctest.Eventually(t, func() error {
 		_, err := c.client().PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String(stream), PartitionKey: aws.String("k"), Data: []byte("x")})
 		return err
@@ -96,7 +82,7 @@ func TestSubscriptionLimitsOfManyGateways(t *testing.T) {
 		}
 	}
 	time.Sleep(5 * time.Second) // the time after which a new subscription may replace the first one
-	took := subscribe(&second)
+	took := proctest.Subscribe(t, second.patientClient(), arn, types.ShardIteratorTypeLatest)
 	<-took.Events()
 	inUse(first)
 	if err := took.Close(); err != nil {
@@ -130,21 +116,13 @@ func (c *cluster) patientClient() *kinesis.Client {
 func (c *cluster) subscribeAll(t *testing.T, stream string) *followers {
 	t.Helper()
 	k, arn := c.patientClient(), proctest.RegisterConsumer(t, c.client(), stream, "follower")
-	listed, err := k.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &stream})
-	if err != nil {
-		t.Fatal(err)
-	}
 	fs := &followers{}
-	ctx, cancel := context.WithCancel(context.Background())
-	t.Cleanup(func() {
-		cancel()
-		fs.running.Wait()
-	})
-	for _, shard := range listed.Shards {
+	t.Cleanup(fs.running.Wait)
+	for _, shard := range proctest.Shards(t, k, stream) {
 		f := &follower{k: k, arn: arn, shard: *shard.ShardId}
 		fs.all = append(fs.all, f)
 		fs.running.Go(func() {
-			err := f.run(ctx)
+			err := f.run(t.Context())
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			f.ended = err

@@ -33,11 +33,11 @@ func TestUpdateAndRollback(t *testing.T) {
 	c := startClusterFrom(t, before, 3, nil, patientGateway...)
 	newer, endpoint := c.startGateway(t, "newer-gateway", program, patientGateway...)
 	newer.awaitReady(t)
-	var loads []*history.Load
+	var loads []load
 	for i, through := range []*cluster{c, {endpoint: endpoint}} {
 		name := fmt.Sprint(stream, i)
 		c.createStream(t, name, shards)
-		loads = append(loads, through.startLoad(t, name, history.New(), writers))
+		loads = append(loads, startLoad(t, through.client(), name, history.New(), writers))
 	}
 	update := func(binary string, nodes ...*broker) {
 		t.Helper()
@@ -67,7 +67,7 @@ func TestUpdateAndRollback(t *testing.T) {
 
 	for _, l := range loads {
 		l.NoErrors(t)
-		l.History.Verify(t, c.client(), l.Stream)
+		c.verify(t, l)
 	}
 	for _, p := range []*process{c.gateway, newer, &c.nodes[0].process, &c.nodes[1].process, &last.process} {
 		p.Stop(t, syscall.SIGTERM)

@@ -9,40 +9,27 @@ import (
 	"shardstream/test/proctest"
 )
 
-func TestBoto3(t *testing.T) {
-	python := pythonTool(t, "python")
-	n := start(t, "--ephemeral", "--transition-delay", "100ms")
-	runClient(t, n, python, repository("test", "clients", "python", "check.py"))
+// TestClientScripts runs scripts that use boto3 and the JS SDK. The JS SDK covers HTTP/2 without TLS
+// or an upgrade (h2c with prior knowledge).
+func TestClientScripts(t *testing.T) {
+	for script, flags := range map[string][]string{
+		"python/check.py":     {"--transition-delay", "100ms"},
+		"python/throttle.py":  {"--transition-delay", "0", "--shard-limits", "aws", "--stream", "s:2"},
+		"python/subscribe.py": {"--transition-delay", "0"},
+		"js/check.mjs":        {"--transition-delay", "100ms"},
+		"js/subscribe.mjs":    {"--transition-delay", "0"},
+	} {
+		t.Run(script, func(t *testing.T) { runClient(t, start(t, append(flags, "--ephemeral")...), script) })
+	}
 }
 
-func TestBoto3Throttled(t *testing.T) {
-	python := pythonTool(t, "python")
-	n := start(t, "--ephemeral", "--transition-delay", "0", "--shard-limits", "aws", "--stream", "s:2")
-	runClient(t, n, python, repository("test", "clients", "python", "throttle.py"))
-}
-
-func TestBoto3Subscribes(t *testing.T) {
-	python := pythonTool(t, "python")
-	n := start(t, "--ephemeral", "--transition-delay", "0")
-	runClient(t, n, python, repository("test", "clients", "python", "subscribe.py"))
-}
-
-// TestJSSDK covers HTTP/2 without TLS or an upgrade (h2c with prior knowledge), which this SDK uses.
-func TestJSSDK(t *testing.T) {
-	node := nodeTool(t)
-	n := start(t, "--ephemeral", "--transition-delay", "100ms")
-	runClient(t, n, node, repository("test", "clients", "js", "check.mjs"))
-}
-
-func TestJSSDKSubscribes(t *testing.T) {
-	node := nodeTool(t)
-	n := start(t, "--ephemeral", "--transition-delay", "0")
-	runClient(t, n, node, repository("test", "clients", "js", "subscribe.mjs"))
-}
-
-// nodeTool returns the path of Node.js. It ends the test if Node.js or the SDK is missing.
-func nodeTool(t *testing.T) string {
+// interpreter returns the program that runs a script. It ends the test if that program or its SDK
+// is missing.
+func interpreter(t *testing.T, script string) string {
 	t.Helper()
+	if filepath.Ext(script) == ".py" {
+		return pythonTool(t, "python")
+	}
 	node, err := exec.LookPath("node")
 	if err != nil {
 		t.Skip("SKIPPED: node is not installed")
@@ -55,15 +42,15 @@ func nodeTool(t *testing.T) string {
 
 // runClient runs a client's script, which exits with status 0 if all its checks pass. env has
 // additional environment variables.
-func runClient(t *testing.T, n *node, interpreter, script string, env ...string) {
+func runClient(t *testing.T, n *node, script string, env ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proctest.MaxWait)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, interpreter, script)
+	cmd := exec.CommandContext(ctx, interpreter(t, script), repository("test", "clients", script))
 	cmd.Env = clientEnv(append(env, "ENDPOINT="+n.endpoint)...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", filepath.Base(script), err, out)
+		t.Fatalf("%s: %v\n%s", script, err, out)
 	}
 	t.Logf("%s", out)
 }

@@ -104,19 +104,18 @@ func batchOf(key string, batch, count, size int) []types.PutRecordsRequestEntry 
 	return entries
 }
 
-// filled starts a node, puts records until some are in a segment, and stops the node.
-func filled(t *testing.T) (n *node, h *history.History) {
+// filled starts a node and puts batches of count records to the stream "flipped".
+func filled(t *testing.T, batches, count, size int, args ...string) (n *node, h *history.History) {
 	t.Helper()
-	n = startIn(t, t.TempDir(), "--transition-delay", "0s", "--journal-budget", strconv.Itoa(8<<20), "--tail-cache", strconv.Itoa(1<<20))
+	n = startIn(t, t.TempDir(), append(args, "--transition-delay", "0s")...)
 	c := client(n.endpoint, once)
 	proctest.CreateStream(t, c, "flipped", 1)
 	h = history.New()
-	for i := range 60 {
-		if !putOnce(t.Context(), c, "flipped", h, batchOf("k", i, 50, 10_000)) {
+	for i := range batches {
+		if !putOnce(t.Context(), c, "flipped", h, batchOf("k", i, count, size)) {
 			t.Fatal("a put failed")
 		}
 	}
-	n.Stop(t, syscall.SIGTERM)
 	return n, h
 }
 
@@ -167,10 +166,7 @@ type damage struct {
 
 func recoverJSON(t *testing.T, n *node, args ...string) (found, accepted []damage) {
 	t.Helper()
-	out, stderr, status := shardstream(t, nil, append([]string{"cluster", "recover", "--broker", n.operator, "--json"}, args...)...)
-	if status != 0 {
-		t.Fatalf("cluster recover: status %d: %s", status, stderr)
-	}
+	out := succeeds(t, append([]string{"cluster", "recover", "--broker", n.operator, "--json"}, args...)...)
 	var report struct{ Damage, Accepted []damage }
 	if err := json.Unmarshal([]byte(out), &report); err != nil {
 		t.Fatalf("%v in %s", err, out)
@@ -182,10 +178,10 @@ func recoverJSON(t *testing.T, n *node, args ...string) (found, accepted []damag
 // start, report the damaged range, and never serve the damaged records. After the operator has
 // given up the range, the node must serve the other records.
 func TestFlippedBitInSegment(t *testing.T) {
-	n, h := filled(t)
-	if out, stderr, status := shardstream(t, nil, "log", "verify", n.dir); status != 0 {
-		t.Fatalf("log verify of an undamaged directory: status %d: %s%s", status, out, stderr)
-	}
+	// The records do not fit the journal, so some are in a segment.
+	n, h := filled(t, 60, 50, 10_000, "--journal-budget", strconv.Itoa(8<<20), "--tail-cache", strconv.Itoa(1<<20))
+	n.Stop(t, syscall.SIGTERM)
+	succeeds(t, "log", "verify", n.dir)
 	segment := largest(t, n, "shards", "")
 	flip(t, segment, "k-30-7-")
 	out, stderr, status := shardstream(t, nil, "log", "verify", n.dir)
@@ -262,15 +258,7 @@ func onlyLost(t *testing.T, h *history.History, reads []history.Read, lost int) 
 // TestFlippedBitInJournal kills a node, flips a bit in the middle of its journal, and restarts the
 // node. The node must report damage, and not mistake the damage for a torn tail.
 func TestFlippedBitInJournal(t *testing.T) {
-	n := startIn(t, t.TempDir(), "--transition-delay", "0s")
-	c := client(n.endpoint, once)
-	proctest.CreateStream(t, c, "flipped", 1)
-	h := history.New()
-	for i := range 40 {
-		if !putOnce(t.Context(), c, "flipped", h, batchOf("k", i, 10, 1000)) {
-			t.Fatal("a put failed")
-		}
-	}
+	n, h := filled(t, 40, 10, 1000)
 	n.Kill(t)
 	flip(t, largest(t, n, "journal", "J-"), "k-20-7-")
 	if out, stderr, status := shardstream(t, nil, "log", "verify", n.dir); status != 1 || !strings.Contains(out, "journal") {
@@ -317,7 +305,10 @@ func TestFlippedBitInRaft(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused := 0
-	for at := bytes.Index(text, []byte("two")); at >= 0; {
+	for at := range text {
+		if !bytes.HasPrefix(text[at:], []byte("two")) {
+			continue
+		}
 		restore()
 		changed := slices.Clone(text)
 		changed[at] ^= 0x01
@@ -337,11 +328,6 @@ func TestFlippedBitInRaft(t *testing.T) {
 			}
 			n.Kill(t)
 		}
-		next := bytes.Index(text[at+1:], []byte("two"))
-		if next < 0 {
-			break
-		}
-		at += 1 + next
 	}
 	if refused == 0 {
 		t.Error("no flipped bit was detected")

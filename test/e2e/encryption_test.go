@@ -43,15 +43,20 @@ func holds(t *testing.T, dir, text string) bool {
 func awaitStream(t *testing.T, c *kinesis.Client, name string, encryption types.EncryptionType) {
 	t.Helper()
 	proctest.Eventually(t, func() error {
-		out, err := c.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &name})
-		if err != nil {
-			return err
-		}
-		if s := out.StreamDescriptionSummary; s.StreamStatus != types.StreamStatusActive || s.EncryptionType != encryption {
-			return fmt.Errorf("the stream is %s, encryption %s", s.StreamStatus, s.EncryptionType)
+		if got := proctest.AwaitActive(t, c, name).EncryptionType; got != encryption {
+			return fmt.Errorf("the stream has encryption %s", got)
 		}
 		return nil
 	})
+}
+
+// encrypt starts the encryption of a stream and waits until the stream is ACTIVE.
+func encrypt(t *testing.T, c *kinesis.Client, name, key string) {
+	t.Helper()
+	if _, err := c.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{StreamName: &name, KeyId: &key, EncryptionType: types.EncryptionTypeKms}); err != nil {
+		t.Fatal(err)
+	}
+	awaitStream(t, c, name, types.EncryptionTypeKms)
 }
 
 // TestEncryptionAtRest checks that records put under encryption never reach the disk as plaintext,
@@ -103,20 +108,12 @@ func TestEncryptionAtRest(t *testing.T) {
 	}
 
 	put("before", "")
-	if _, err := c.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{StreamName: &name, KeyId: &key, EncryptionType: kms}); err != nil {
-		t.Fatal(err)
-	}
-	awaitStream(t, c, name, kms)
+	encrypt(t, c, name, key)
 	put("hidden", kms)
 	// Rotate the key, so that the stream gets another data key.
 	keyring := filepath.Join(dir, "keyring.yaml")
-	if _, stderr, status := shardstream(t, nil, "keyring", "rotate", keyring, key); status != 0 {
-		t.Fatal(stderr)
-	}
-	if _, err := c.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{StreamName: &name, KeyId: &key, EncryptionType: kms}); err != nil {
-		t.Fatal(err)
-	}
-	awaitStream(t, c, name, kms)
+	succeeds(t, "keyring", "rotate", keyring, key)
+	encrypt(t, c, name, key)
 	put("rotated", kms)
 	if _, err := c.StopStreamEncryption(t.Context(), &kinesis.StopStreamEncryptionInput{StreamName: &name, KeyId: &key, EncryptionType: kms}); err != nil {
 		t.Fatal(err)
@@ -141,12 +138,6 @@ func TestEncryptionAtRest(t *testing.T) {
 
 	// Disable the key, and then remove the keyring.
 	c = client(n.endpoint, once)
-	set := func(state string) {
-		t.Helper()
-		if _, stderr, status := shardstream(t, nil, "keyring", "state", keyring, key, state); status != 0 {
-			t.Fatal(stderr)
-		}
-	}
 	refused := func(code string) {
 		t.Helper()
 		proctest.Eventually(t, func() error {
@@ -160,11 +151,11 @@ func TestEncryptionAtRest(t *testing.T) {
 			return nil
 		})
 	}
-	set("disabled")
+	succeeds(t, "keyring", "state", keyring, key, "disabled")
 	refused("KMSDisabledException")
-	set("pending-deletion")
+	succeeds(t, "keyring", "state", keyring, key, "pending-deletion")
 	refused("KMSInvalidStateException")
-	set("enabled")
+	succeeds(t, "keyring", "state", keyring, key, "enabled")
 	proctest.Eventually(t, func() error { _, err := read(); return err })
 	mustRead("enabled again")
 	aside := filepath.Join(t.TempDir(), "keyring.yaml")
@@ -225,10 +216,7 @@ func TestKeysOfAService(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s", "--kms-endpoint", server.URL, "--kms-region", "eu-central-1", "--stream", "s")
 	c := client(n.endpoint, once)
 	name := "s"
-	if _, err := c.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{StreamName: &name, KeyId: new("alias/k"), EncryptionType: types.EncryptionTypeKms}); err != nil {
-		t.Fatal(err)
-	}
-	awaitStream(t, c, name, types.EncryptionTypeKms)
+	encrypt(t, c, name, "alias/k")
 	put := func() (types.EncryptionType, error) {
 		out, err := c.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: &name, PartitionKey: new("k"), Data: []byte("x")})
 		if err != nil {

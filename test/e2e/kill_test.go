@@ -5,15 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
-
 	"github.com/aws/smithy-go"
 
 	"shardstream/test/history"
@@ -64,13 +63,7 @@ func TestKillUnderLoad(t *testing.T) {
 func write(ctx context.Context, endpoint, stream string, h *history.History, writer string, source *rand.Rand, progress chan<- struct{}) {
 	c := client(endpoint, once)
 	for batch := 0; ctx.Err() == nil; batch++ {
-		var entries []types.PutRecordsRequestEntry
-		for i := range 1 + source.IntN(20) {
-			entries = append(entries, types.PutRecordsRequestEntry{
-				PartitionKey: aws.String(fmt.Sprintf("%s-key-%d", writer, i%3)),
-				Data:         fmt.Appendf(nil, "%s-%d-%d-%0*d", writer, batch, i, 1+source.IntN(2000), 0),
-			})
-		}
+		entries := batchOf(writer, batch, 1+source.IntN(20), 1+source.IntN(2000))
 		for attempt := 0; attempt < 3; attempt++ {
 			if putOnce(ctx, c, stream, h, entries) {
 				select {
@@ -110,10 +103,6 @@ func TestBenchVerifiesUnderLoad(t *testing.T) {
 		{"e2e", "--rate", "500", "--verify"},
 		{"get", "--records", "20000"},
 	} {
-		out, stderr, status := shardstream(t, nil, append(append([]string{"bench"}, args...), "--duration", "2s", "--endpoint", n.endpoint)...)
-		if status != 0 {
-			t.Errorf("bench %v: status %d: %s%s", args, status, out, stderr)
-		}
-		t.Log(out)
+		t.Log(succeeds(t, slices.Concat([]string{"bench"}, args, []string{"--duration", "2s", "--endpoint", n.endpoint})...))
 	}
 }

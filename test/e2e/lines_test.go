@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bufio"
 	"crypto/md5"
 	"encoding/hex"
 	"encoding/json"
@@ -87,22 +86,16 @@ func TestLinesKeepTheirOrder(t *testing.T) {
 	// Restart the node, so that the lines come from the disk.
 	n.Kill(t)
 	n.restart(t)
-	out, stderr, status := shardstream(t, nil,
-		"tail", "lines", "--from", "trim-horizon", "--no-follow", "--format", "json", "--endpoint", n.endpoint)
-	if status != 0 {
-		t.Fatalf("tail: status %d: %s", status, stderr)
-	}
+	out := succeeds(t, "tail", "lines", "--from", "trim-horizon", "--no-follow", "--format", "json", "--endpoint", n.endpoint)
 
 	sent, got, shards := map[string][]string{}, map[string][]string{}, map[string]int{}
 	for _, line := range lines {
 		sent[keyOf(line)] = append(sent[keyOf(line)], line)
 	}
-	records := bufio.NewScanner(strings.NewReader(out))
-	records.Buffer(nil, 64<<20)
-	for records.Scan() {
+	for line := range strings.Lines(out) {
 		var r struct{ PartitionKey, ShardID, Data string }
-		if err := json.Unmarshal(records.Bytes(), &r); err != nil {
-			t.Fatalf("%v in %.200s", err, records.Text())
+		if err := json.Unmarshal([]byte(line), &r); err != nil {
+			t.Fatalf("%v in %.200s", err, line)
 		}
 		got[r.PartitionKey] = append(got[r.PartitionKey], r.Data)
 		shards[r.ShardID]++

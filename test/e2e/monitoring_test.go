@@ -7,13 +7,11 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/history"
-	"shardstream/test/proctest"
 )
 
 // shardMetrics returns the shard-level metrics of a scrape, by the metric's name and the last digit
@@ -85,14 +83,6 @@ func TestEnhancedMonitoring(t *testing.T) {
 		t.Fatal(err)
 	}
 	check(map[string]string{"incoming_bytes_total 0": "8", "incoming_bytes_total 1": "0"})
-	if _, err := c.DeleteStream(ctx, &kinesis.DeleteStreamInput{StreamName: &stream}); err != nil {
-		t.Fatal(err)
-	}
-	quick := func(o *kinesis.StreamNotExistsWaiterOptions) {
-		o.MinDelay, o.MaxDelay = 10*time.Millisecond, 100*time.Millisecond
-	}
-	if err := kinesis.NewStreamNotExistsWaiter(c, quick).Wait(ctx, &kinesis.DescribeStreamInput{StreamName: &stream}, proctest.MaxWait); err != nil {
-		t.Fatal(err)
-	}
+	deleteStream(t, c, &kinesis.DeleteStreamInput{StreamName: &stream})
 	check(nil)
 }

@@ -87,6 +87,16 @@ func shardstream(t *testing.T, stdin io.Reader, args ...string) (stdout, stderr 
 	return out.String(), errs.String(), cmd.ProcessState.ExitCode()
 }
 
+// succeeds runs a command of the program that must exit with status 0, and returns its stdout.
+func succeeds(t *testing.T, args ...string) string {
+	t.Helper()
+	out, stderr, status := shardstream(t, nil, args...)
+	if status != 0 {
+		t.Fatalf("%v: status %d: %.2000s%s", args, status, out, stderr)
+	}
+	return out
+}
+
 // repository returns the path of a file of the repository.
 func repository(path ...string) string {
 	return filepath.Join(append([]string{"..", ".."}, path...)...)

@@ -1,19 +1,14 @@
 package e2e
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os/exec"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/ratelimit"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -31,62 +26,34 @@ func patient(o *kinesis.Options) {
 	})
 }
 
-// writeSteadily puts batches until ctx ends. Each writer has its own keys. The SDK retries until
-// the outcome of a batch is known, and these retries must store nothing twice. longest receives the
-// duration of the longest call in nanoseconds.
-func writeSteadily(ctx context.Context, c *kinesis.Client, stream string, h *history.History, writer string, longest *atomic.Int64) error {
-	source := rand.New(rand.NewPCG(1, uint64(len(writer))))
-	for batch := 0; ctx.Err() == nil; batch++ {
-		var entries []types.PutRecordsRequestEntry
-		for i := range 1 + source.IntN(20) {
-			entries = append(entries, types.PutRecordsRequestEntry{
-				PartitionKey: aws.String(fmt.Sprintf("%s-key-%d", writer, i%7)), Data: fmt.Appendf(nil, "%s-%d-%d", writer, batch, i),
-			})
-		}
-		// Ignore the cancellation of ctx, because the outcome of the last batch must be known too.
-		began := time.Now()
-		done, cancel := context.WithTimeout(context.WithoutCancel(ctx), proctest.MaxWait)
-		stored := putOnce(done, c, stream, h, entries)
-		cancel()
-		longest.Store(max(longest.Load(), int64(time.Since(began))))
-		if !stored {
-			return fmt.Errorf("%s: batch %d was not stored", writer, batch)
-		}
-		select { // pause, so that there are not too many records to read
-		case <-ctx.Done():
-		case <-time.After(time.Duration(source.IntN(int(4 * time.Millisecond)))):
-		}
+// steadyLoad starts writers that put batches under their own keys. The SDK retries until the outcome
+// of a batch is known, and these retries must store nothing twice.
+func steadyLoad(t *testing.T, n *node, stream string, writers int) *history.Load {
+	l := history.New().StartLoad(t, client(n.endpoint, patient), stream, "", 0)
+	for w := range writers {
+		l.Every(4*time.Millisecond, func(batch int) {
+			_ = l.Put(batchOf(fmt.Sprint("writer-", w), batch, 2+rand.N(19), 1)...) // NoErrors reports the error
+		})
 	}
-	return nil
+	return l
 }
 
-// coversOnce checks that the shards of a filter cover the hash keys exactly once.
-func coversOnce(ctx context.Context, c *kinesis.Client, name string, filter *types.ShardFilter) error {
-	out, err := c.ListShards(ctx, &kinesis.ListShardsInput{StreamName: &name, ShardFilter: filter})
-	if err != nil {
-		return err
-	}
-	if wrong := history.CoverOnce(out.Shards); wrong != "" {
-		return fmt.Errorf("%v: %s", filter.Type, wrong)
-	}
-	return nil
-}
-
-// checkAsConsumer reads a stream like the KCL. The reader must reach every shard without a failed
-// call, and get exactly the acknowledged records.
-func checkAsConsumer(t *testing.T, c *kinesis.Client, name string, h *history.History) {
+// checkAsConsumer stops the writers and reads their stream like the KCL. No put or read may fail.
+func checkAsConsumer(t *testing.T, c *kinesis.Client, l *history.Load) {
 	t.Helper()
-	got := history.ReadFrom(t, c, name, &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon})
-	history.Report(t, "in the order of the KCL", h.Check(got.Values()))
-	listed, err := c.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &name})
-	if err != nil {
+	l.NoErrors(t)
+	if got := l.History.VerifyAsConsumer(t, c, l.Stream); len(got.Failed) > 0 {
+		t.Errorf("failed calls: %v", got.Failed)
+	}
+}
+
+// resize calls UpdateShardCount, and does not wait for the new shards.
+func resize(t *testing.T, c *kinesis.Client, stream string, to int32) {
+	t.Helper()
+	if _, err := c.UpdateShardCount(t.Context(), &kinesis.UpdateShardCountInput{
+		StreamName: &stream, TargetShardCount: &to, ScalingType: types.ScalingTypeUniformScaling,
+	}); err != nil {
 		t.Fatal(err)
-	}
-	if len(listed.Shards) != len(got.Known) || len(got.Failed) > 0 {
-		t.Errorf("read %d of %d shards; failed calls: %v", len(got.Known), len(listed.Shards), got.Failed)
-	}
-	if acknowledged, _ := h.Counts(); len(got.Reads) != acknowledged {
-		t.Errorf("%d records for %d acknowledged values", len(got.Reads), acknowledged)
 	}
 }
 
@@ -99,92 +66,45 @@ func TestReshardUnderLoad(t *testing.T) {
 	const name = "resharded"
 	c := client(n.endpoint, patient)
 	proctest.CreateStream(t, c, name, 4)
-	h := history.New()
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	var load sync.WaitGroup
-	var longest [8]atomic.Int64
-	failed := make(chan error, 16)
-	for w := range longest {
-		load.Go(func() {
-			if err := writeSteadily(ctx, client(n.endpoint, patient), name, h, strings.Repeat("w", w+1), &longest[w]); err != nil {
-				failed <- err
-			}
-		})
-	}
+	l := steadyLoad(t, n, name, 8)
 	began := time.Now()
-	load.Go(func() {
-		for ctx.Err() == nil {
-			at := began.Add(rand.N(time.Since(began)))
-			for _, f := range []types.ShardFilter{
-				{Type: types.ShardFilterTypeAtLatest},
-				{Type: types.ShardFilterTypeAtTrimHorizon},
-				{Type: types.ShardFilterTypeAtTimestamp, Timestamp: &at},
-			} {
-				if err := coversOnce(ctx, c, name, &f); err != nil && ctx.Err() == nil {
-					failed <- err
-					return
-				}
+	l.Every(time.Millisecond, func(int) {
+		at := began.Add(rand.N(time.Since(began)))
+		for _, f := range []types.ShardFilter{
+			{Type: types.ShardFilterTypeAtLatest},
+			{Type: types.ShardFilterTypeAtTrimHorizon},
+			{Type: types.ShardFilterTypeAtTimestamp, Timestamp: &at},
+		} {
+			if _, err := history.Covering(t, c, name, f); err != nil {
+				t.Error(err)
 			}
 		}
 	})
-	slowest := func() (d time.Duration) {
-		for w := range longest {
-			d = max(d, time.Duration(longest[w].Swap(0)))
-		}
-		return d
-	}
-	h.AwaitMore(t, 200)
-	t.Logf("the longest put before the reshards: %s", slowest())
-
-	act := func(what string, shards int32, f func() error) {
+	settle := func(what string, shards int32) {
 		t.Helper()
-		if err := f(); err != nil {
-			t.Fatalf("%s: %v", what, err)
-		}
 		proctest.AwaitShards(t, c, name, shards)
-		h.AwaitMore(t, 200)
-		t.Logf("%s: the longest put took %s", what, slowest())
+		l.History.AwaitMore(t, 200)
+		t.Logf("%s: %s", what, l.Phase())
 	}
-	resize := func(to int32) func() error {
-		return func() error {
-			_, err := c.UpdateShardCount(t.Context(), &kinesis.UpdateShardCountInput{
-				StreamName: aws.String(name), TargetShardCount: &to, ScalingType: types.ScalingTypeUniformScaling,
-			})
-			return err
-		}
-	}
-	act("split", 5, func() error {
-		_, err := c.SplitShard(t.Context(), &kinesis.SplitShardInput{
-			StreamName: aws.String(name), ShardToSplit: aws.String("shardId-000000000000"), NewStartingHashKey: aws.String("9876543210"),
-		})
-		return err
-	})
-	act("merge", 4, func() error {
-		_, err := c.MergeShards(t.Context(), &kinesis.MergeShardsInput{
-			StreamName: aws.String(name), ShardToMerge: aws.String("shardId-000000000001"), AdjacentShardToMerge: aws.String("shardId-000000000002"),
-		})
-		return err
-	})
-	act("4 to 8", 8, resize(8))
-	act("8 to 5", 5, resize(5))
-	act("5 to 3, with the node killed", 3, func() error {
-		err := resize(3)()
-		// Kill the node at a random moment: before, while or after the parents are sealed.
-		time.Sleep(inUpdating*3/4 + rand.N(inUpdating/2))
-		n.Kill(t)
-		n.restart(t)
-		return err
-	})
+	settle("before the reshards", 4)
+	proctest.Split(t, c, name, "shardId-000000000000", "9876543210")
+	settle("split", 5)
+	proctest.Merge(t, c, name, "shardId-000000000001", "shardId-000000000002")
+	settle("merge", 4)
+	resize(t, c, name, 8)
+	settle("4 to 8", 8)
+	resize(t, c, name, 5)
+	settle("8 to 5", 5)
 
-	stop()
-	load.Wait()
-	close(failed)
-	for err := range failed {
-		t.Error(err)
-	}
-	h.Verify(t, client(n.endpoint), name)
-	checkAsConsumer(t, c, name, h)
+	resize(t, c, name, 3)
+	// Kill the node at a random moment: before, while or after the parents are sealed.
+	time.Sleep(inUpdating*3/4 + rand.N(inUpdating/2))
+	n.Kill(t)
+	n.restart(t)
+	settle("5 to 3, with the node killed", 3)
+
+	checkAsConsumer(t, c, l)
+	l.History.Verify(t, client(n.endpoint), name)
 }
 
 // TestReshardCLI reshards with the AWS CLI, and checks the CLI's output.
@@ -196,12 +116,11 @@ func TestReshardCLI(t *testing.T) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), program, append([]string{"kinesis", "--endpoint-url", n.endpoint, "--output", "text"}, args...)...)
 		cmd.Env = clientEnv("AWS_MAX_ATTEMPTS=1")
-		var out bytes.Buffer
-		cmd.Stdout, cmd.Stderr = &out, &out
-		if err := cmd.Run(); err != nil && !errors.As(err, new(*exec.ExitError)) {
+		out, err := cmd.CombinedOutput()
+		if err != nil && !errors.As(err, new(*exec.ExitError)) {
 			t.Fatal(err)
 		}
-		if got := strings.Join(strings.Fields(out.String()), " "); !strings.HasSuffix(got, wants) || wants == "" && got != "" {
+		if got := strings.Join(strings.Fields(string(out)), " "); !strings.HasSuffix(got, wants) || wants == "" && got != "" {
 			t.Fatalf("%v:\n%s\nwant\n%s", args, got, wants)
 		}
 	}

@@ -72,9 +72,7 @@ func TestGoSDK(t *testing.T) {
 	if len(reads) != 101 {
 		t.Errorf("%d records read, want 101", len(reads))
 	}
-	for _, v := range h.Check(reads) {
-		t.Error(v)
-	}
+	history.Report(t, name, h.Check(reads))
 
 	it, err := c.GetShardIterator(ctx, &kinesis.GetShardIteratorInput{
 		StreamName: aws.String(name), ShardId: one.ShardId, ShardIteratorType: types.ShardIteratorTypeAtSequenceNumber,
@@ -97,12 +95,18 @@ func TestGoSDK(t *testing.T) {
 		t.Errorf("a put to a missing stream: %v, want ResourceNotFoundException", err)
 	}
 
-	if _, err := c.DeleteStream(ctx, &kinesis.DeleteStreamInput{StreamName: aws.String(name)}); err != nil {
+	deleteStream(t, c, &kinesis.DeleteStreamInput{StreamName: aws.String(name)})
+}
+
+// deleteStream deletes a stream and waits until it is gone.
+func deleteStream(t *testing.T, c *kinesis.Client, in *kinesis.DeleteStreamInput) {
+	t.Helper()
+	if _, err := c.DeleteStream(t.Context(), in); err != nil {
 		t.Fatal(err)
 	}
 	proctest.Eventually(t, func() error {
-		_, err := c.DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: aws.String(name)})
-		if proctest.Code(err) != "ResourceNotFoundException" {
+		_, err := c.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: in.StreamName})
+		if !errors.As(err, new(*types.ResourceNotFoundException)) {
 			return fmt.Errorf("after DeleteStream: %v", err)
 		}
 		return nil

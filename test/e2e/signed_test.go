@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bytes"
 	"errors"
 	"os"
 	"os/exec"
@@ -12,7 +11,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-	"github.com/aws/smithy-go"
 
 	"shardstream/test/proctest"
 )
@@ -51,18 +49,16 @@ func startSigned(t *testing.T, args ...string) (n *node, write func(text string)
 
 // TestSignedBoto3 runs boto3 against a node that requires signatures, with good and bad credentials.
 func TestSignedBoto3(t *testing.T) {
-	python := pythonTool(t, "python")
 	n, _ := startSigned(t, "--transition-delay", "100ms")
-	runClient(t, n, python, repository("test", "clients", "python", "check.py"), adminEnv...)
-	runClient(t, n, python, repository("test", "clients", "python", "refused.py"))
+	runClient(t, n, "python/check.py", adminEnv...)
+	runClient(t, n, "python/refused.py")
 }
 
 // TestSignedJSSDK checks the signatures of the JS SDK, which signs :authority over HTTP/2.
 func TestSignedJSSDK(t *testing.T) {
-	node := nodeTool(t)
 	n, _ := startSigned(t, "--transition-delay", "100ms")
-	runClient(t, n, node, repository("test", "clients", "js", "check.mjs"), adminEnv...)
-	runClient(t, n, node, repository("test", "clients", "js", "refused.mjs"))
+	runClient(t, n, "js/check.mjs", adminEnv...)
+	runClient(t, n, "js/refused.mjs")
 }
 
 func TestSignedAWSCLI(t *testing.T) {
@@ -71,10 +67,8 @@ func TestSignedAWSCLI(t *testing.T) {
 	list := func(env ...string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), cli, "kinesis", "list-streams", "--endpoint-url", n.endpoint)
 		cmd.Env = clientEnv(env...)
-		var out bytes.Buffer
-		cmd.Stdout, cmd.Stderr = &out, &out
-		err := cmd.Run()
-		return out.String(), err
+		out, err := cmd.CombinedOutput()
+		return string(out), err
 	}
 	if out, err := list(adminEnv...); err != nil || !strings.Contains(out, `"orders"`) {
 		t.Errorf("%v: %s", err, out)
@@ -101,8 +95,7 @@ func TestSignedGoSDK(t *testing.T) {
 	}
 	mustBe := func(what string, err error, code string) {
 		t.Helper()
-		var got smithy.APIError
-		if code == "" && err != nil || code != "" && (!errors.As(err, &got) || got.ErrorCode() != code) {
+		if proctest.Code(err) != code || code == "" && err != nil {
 			t.Errorf("%s: %v, want %q", what, err, code)
 		}
 	}

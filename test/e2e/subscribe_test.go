@@ -69,18 +69,16 @@ func TestGoSDKSubscribes(t *testing.T) {
 			}
 		}
 	}
-	split := make(chan error, 1)
+	split := false
 	put(0, 50)
 	records, children, err := follow(t.Context(), c, arn, "shardId-000000000000", func(records []string) bool {
-		if len(records) == 50 && cap(split) > len(split) {
-			_, err := c.SplitShard(t.Context(), &kinesis.SplitShardInput{
-				StreamName: aws.String(name), ShardToSplit: aws.String("shardId-000000000000"), NewStartingHashKey: aws.String("170141183460469231731687303715884105728"),
-			})
-			split <- err
+		if len(records) == 50 && !split {
+			split = true
+			proctest.Split(t, c, name, "shardId-000000000000", "170141183460469231731687303715884105728")
 		}
 		return false
 	})
-	if err := errors.Join(err, <-split); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
 	if len(records) != 50 || !slices.IsSorted(records) || len(children) != 2 {
@@ -93,12 +91,8 @@ func TestGoSDKSubscribes(t *testing.T) {
 			t.Errorf("parents %v", child.ParentShards)
 		}
 		// The child is open and has no end, so count its records to know when to stop.
-		listed, err := history.ReadAll(t.Context(), c, name)
-		if err != nil {
-			t.Fatal(err)
-		}
 		want := 0
-		for _, r := range listed {
+		for _, r := range history.MustReadAll(t, c, name) {
 			if r.ShardID == *child.ShardId {
 				want++
 			}
@@ -122,16 +116,6 @@ func TestSecondSubscription(t *testing.T) {
 	c := client(n.endpoint, wholeStreams)
 	proctest.CreateStream(t, c, "s", 1)
 	arn := proctest.RegisterConsumer(t, c, "s", "c")
-	subscribe := func() *kinesis.SubscribeToShardEventStream {
-		t.Helper()
-		out, err := c.SubscribeToShard(t.Context(), &kinesis.SubscribeToShardInput{
-			ConsumerARN: &arn, ShardId: aws.String("shardId-000000000000"), StartingPosition: &types.StartingPosition{Type: types.ShardIteratorTypeLatest},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return out.GetStream()
-	}
 	const text = "Another active subscription exists for this consumer: 000000000000:s:shardId-000000000000:c"
 	refused := func(s *kinesis.SubscribeToShardEventStream) {
 		t.Helper()
@@ -143,11 +127,11 @@ func TestSecondSubscription(t *testing.T) {
 		}
 	}
 	began := time.Now()
-	first := subscribe()
+	first := proctest.Subscribe(t, c, arn, types.ShardIteratorTypeLatest)
 	<-first.Events()
-	refused(subscribe())
+	refused(proctest.Subscribe(t, c, arn, types.ShardIteratorTypeLatest))
 	time.Sleep(time.Until(began.Add(5500 * time.Millisecond))) // waits out the five seconds
-	second := subscribe()
+	second := proctest.Subscribe(t, c, arn, types.ShardIteratorTypeLatest)
 	<-second.Events()
 	refused(first)
 	if err := second.Close(); err != nil {

@@ -47,21 +47,7 @@ func (tf *terraform) must(what string, err error) {
 func (tf *terraform) wait(what string, err error) {
 	tf.t.Helper()
 	tf.must(what, err)
-	proctest.Eventually(tf.t, func() error {
-		s, err := tf.summary()
-		if err == nil && s.StreamStatus != types.StreamStatusActive {
-			err = fmt.Errorf("%s after %s", s.StreamStatus, what)
-		}
-		return err
-	})
-}
-
-func (tf *terraform) summary() (*types.StreamDescriptionSummary, error) {
-	out, err := tf.c.DescribeStreamSummary(tf.t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &tf.name})
-	if err != nil {
-		return nil, err
-	}
-	return out.StreamDescriptionSummary, nil
+	proctest.AwaitActive(tf.t, tf.c, tf.name)
 }
 
 // create creates the stream. Settings that CreateStream does not accept need more calls.
@@ -75,10 +61,8 @@ func (tf *terraform) create(want streamConfig) {
 		in.ShardCount, in.StreamModeDetails.StreamMode = &want.shards, types.StreamModeProvisioned
 	}
 	_, err := tf.c.CreateStream(tf.t.Context(), in)
-	tf.wait("CreateStream", err)
-	s, err := tf.summary()
-	tf.must("DescribeStreamSummary", err)
-	tf.arn = *s.StreamARN
+	tf.must("CreateStream", err)
+	tf.arn = *proctest.AwaitActive(tf.t, tf.c, tf.name).StreamARN
 	// The provider also makes this call if the retention is the default of 24 hours.
 	tf.setRetention(0, want.retention)
 	tf.setMetrics(nil, want.metrics)
@@ -196,8 +180,7 @@ func (tf *terraform) setTags(from, to map[string]string) {
 // refresh reads the state and compares it with the configuration.
 func (tf *terraform) refresh(want streamConfig) {
 	tf.t.Helper()
-	s, err := tf.summary()
-	tf.must("DescribeStreamSummary", err)
+	s := proctest.AwaitActive(tf.t, tf.c, tf.name)
 	tags, err := tf.c.ListTagsForStream(tf.t.Context(), &kinesis.ListTagsForStreamInput{StreamName: &tf.name})
 	tf.must("ListTagsForStream", err)
 	got := streamConfig{
@@ -228,15 +211,7 @@ func (tf *terraform) refresh(want streamConfig) {
 // destroy deletes the stream with its consumers, and waits until it is gone.
 func (tf *terraform) destroy() {
 	tf.t.Helper()
-	_, err := tf.c.DeleteStream(tf.t.Context(), &kinesis.DeleteStreamInput{StreamName: &tf.name, EnforceConsumerDeletion: aws.Bool(true)})
-	tf.must("DeleteStream", err)
-	proctest.Eventually(tf.t, func() error {
-		s, err := tf.summary()
-		if errors.As(err, new(*types.ResourceNotFoundException)) {
-			return nil
-		}
-		return fmt.Errorf("after DeleteStream: %v, %v", s, err)
-	})
+	deleteStream(tf.t, tf.c, &kinesis.DeleteStreamInput{StreamName: &tf.name, EnforceConsumerDeletion: aws.Bool(true)})
 }
 
 // TestTerraform imitates the calls of Terraform's AWS provider during the life of a stream and a
@@ -255,12 +230,8 @@ func TestTerraform(t *testing.T) {
 	apply := func(change func(*streamConfig)) {
 		t.Helper()
 		to := current
-		to.metrics, to.tags = slices.Clone(current.metrics), map[string]string{}
-		maps.Copy(to.tags, current.tags)
+		to.tags = maps.Clone(current.tags)
 		change(&to)
-		if len(to.metrics) == 0 {
-			to.metrics = nil
-		}
 		tf.update(current, to)
 		tf.refresh(to)
 		current = to
@@ -279,8 +250,8 @@ func TestTerraform(t *testing.T) {
 	apply(func(s *streamConfig) { s.provisions, s.shards = true, 3 })
 	apply(func(s *streamConfig) { s.metrics, s.key, s.retention, s.shards = nil, key, 24, 6 })
 
-	t.Run("consumer", func(t *testing.T) { tf.consumer(t) })
-	t.Run("policy", func(t *testing.T) { tf.policy(t) })
+	t.Run("consumer", tf.consumer)
+	t.Run("policy", tf.policy)
 	tf.destroy()
 
 	// Reuse the name for a stream with the minimal configuration.

@@ -172,6 +172,37 @@ func ReadFrom(t *testing.T, k *kinesis.Client, stream string, filter *types.Shar
 	return c
 }
 
+// VerifyAsConsumer reads a whole stream like the KCL, and compares the records with the history.
+// The consumer must reach every shard. Each value must have had only one attempt.
+func (h *History) VerifyAsConsumer(t *testing.T, k *kinesis.Client, stream string) *Consumer {
+	t.Helper()
+	c := ReadFrom(t, k, stream, &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon})
+	Report(t, "in the order of the KCL", h.Check(c.Values()))
+	if shards := proctest.Shards(t, k, stream); len(shards) != len(c.Known) {
+		t.Errorf("read %d of %d shards", len(c.Known), len(shards))
+	}
+	acknowledged, unknown := h.Counts()
+	t.Logf("%s: %d records acknowledged, %d of unknown outcome, %d read from %d shards", stream, acknowledged, unknown, len(c.Reads), len(c.Known))
+	if len(c.Reads) < acknowledged || len(c.Reads) > acknowledged+unknown {
+		t.Errorf("%d records were read", len(c.Reads))
+	}
+	return c
+}
+
+// Covering returns the shards of a filter in the order of their hash ranges. It marks the test as
+// failed unless they cover every hash key exactly once.
+func Covering(t *testing.T, k *kinesis.Client, stream string, filter types.ShardFilter) ([]types.Shard, error) {
+	t.Helper()
+	out, err := k.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &stream, ShardFilter: &filter})
+	if err != nil {
+		return nil, err
+	}
+	if wrong := CoverOnce(out.Shards); wrong != "" {
+		t.Errorf("%s, timestamp %v: %s", filter.Type, filter.Timestamp, wrong)
+	}
+	return out.Shards, nil
+}
+
 // CoverOnce sorts shards in place by hash range, and describes the first gap or overlap. It returns
 // "" if the shards cover every hash key exactly once.
 func CoverOnce(shards []types.Shard) string {

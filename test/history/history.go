@@ -3,6 +3,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -80,6 +81,18 @@ func (h *History) Counts() (acknowledged, unknown int) {
 	return acknowledged, unknown
 }
 
+// Acknowledgements returns the acknowledged records, in no order.
+func (h *History) Acknowledgements() (records []Read) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for value, p := range h.puts {
+		for _, at := range p.acks {
+			records = append(records, Read{at, p.key, value})
+		}
+	}
+	return records
+}
+
 // Check compares the history with the records that one reader got, and returns all
 // violations. The reads must be in order, with the children of a shard after their parents.
 // The rules are:
@@ -99,7 +112,7 @@ func (h *History) Check(reads []Read) (violations []string) {
 	lastSeq := map[string]string{}   // by shard
 	lastValue := map[string]string{} // by key: the last new value
 	for _, r := range reads {
-		if last, ok := lastSeq[r.ShardID]; ok && !Less(last, r.SequenceNumber) {
+		if last, ok := lastSeq[r.ShardID]; ok && Compare(last, r.SequenceNumber) >= 0 {
 			bad("%s: sequence number %s is read after %s", r.ShardID, r.SequenceNumber, last)
 		}
 		lastSeq[r.ShardID] = r.SequenceNumber
@@ -138,10 +151,5 @@ func (h *History) Check(reads []Read) (violations []string) {
 // String returns "shard sequence-number".
 func (p Place) String() string { return p.ShardID + " " + p.SequenceNumber }
 
-// Less reports whether sequence number a is numerically less than b.
-func Less(a, b string) bool {
-	if len(a) != len(b) {
-		return len(a) < len(b)
-	}
-	return a < b
-}
+// Compare compares two sequence numbers numerically.
+func Compare(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) }

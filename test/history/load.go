@@ -155,40 +155,6 @@ func (l *Load) NoErrors(t *testing.T) {
 	}
 }
 
-// Writable puts one record to each shard concurrently, and retries until the puts succeed. keys
-// maps each shard to a hash key in its range. The results are the times from since to each success.
-func (l *Load) Writable(t *testing.T, keys map[string]string, round string, since time.Time) []time.Duration {
-	t.Helper()
-	var (
-		mu      sync.Mutex
-		samples []time.Duration
-		probes  sync.WaitGroup
-	)
-	ctx, cancel := context.WithTimeout(t.Context(), proctest.MaxWait)
-	defer cancel()
-	for shard, key := range keys {
-		probes.Go(func() {
-			for attempt := 0; ; attempt++ {
-				partition, value := fmt.Sprintf("%s-%s-%d", round, shard, attempt), fmt.Sprintf("probe %s %s %d", round, shard, attempt)
-				err := l.Put(types.PutRecordsRequestEntry{PartitionKey: &partition, ExplicitHashKey: &key, Data: []byte(value)})
-				if err == nil {
-					d := time.Since(since)
-					mu.Lock()
-					samples = append(samples, d)
-					mu.Unlock()
-					return
-				}
-				if ctx.Err() != nil {
-					t.Errorf("round %s: %s accepts no records: %v", round, shard, err)
-					return
-				}
-			}
-		})
-	}
-	probes.Wait()
-	return samples
-}
-
 // AwaitMore waits until the number of acknowledged values has grown by at least more.
 func (h *History) AwaitMore(t *testing.T, more int) {
 	t.Helper()

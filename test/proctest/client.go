@@ -9,7 +9,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
-
 	"github.com/aws/smithy-go"
 
 	"shardstream/test/plainbody"
@@ -35,45 +34,87 @@ func CreateStream(t *testing.T, k *kinesis.Client, name string, shards int32) {
 	AwaitActive(t, k, name)
 }
 
-// AwaitActive waits until a stream is ACTIVE.
-func AwaitActive(t *testing.T, k *kinesis.Client, name string) {
+// CreateOnDemand creates an on-demand stream and waits until it is ACTIVE with four shards.
+func CreateOnDemand(t *testing.T, k *kinesis.Client, name string) {
+	t.Helper()
+	mode := &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand}
+	if _, err := k.CreateStream(t.Context(), &kinesis.CreateStreamInput{StreamName: &name, StreamModeDetails: mode}); err != nil {
+		t.Fatal(err)
+	}
+	AwaitShards(t, k, name, 4)
+}
+
+// AwaitActive waits until a stream is ACTIVE, and returns its summary.
+func AwaitActive(t *testing.T, k *kinesis.Client, name string) (s *types.StreamDescriptionSummary) {
 	t.Helper()
 	Eventually(t, func() error {
 		out, err := k.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &name})
 		if err != nil {
 			return err
 		}
-		if status := out.StreamDescriptionSummary.StreamStatus; status != types.StreamStatusActive {
-			return fmt.Errorf("stream %s is %s", name, status)
+		if s = out.StreamDescriptionSummary; s.StreamStatus != types.StreamStatusActive {
+			return fmt.Errorf("stream %s is %s", name, s.StreamStatus)
 		}
 		return nil
 	})
+	return s
 }
 
 // AwaitShards waits until a stream is ACTIVE and has this number of open shards.
 func AwaitShards(t *testing.T, k *kinesis.Client, name string, shards int32) {
 	t.Helper()
 	Eventually(t, func() error {
-		out, err := k.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &name})
-		if err != nil {
-			return err
-		}
-		s := out.StreamDescriptionSummary
-		if s.StreamStatus != types.StreamStatusActive || *s.OpenShardCount != shards {
-			return fmt.Errorf("stream %s is %s with %d shards, want %d", name, s.StreamStatus, *s.OpenShardCount, shards)
+		if open := *AwaitActive(t, k, name).OpenShardCount; open != shards {
+			return fmt.Errorf("stream %s has %d shards, want %d", name, open, shards)
 		}
 		return nil
 	})
 }
 
-// RegisterConsumer registers a consumer and waits until it is ACTIVE.
-func RegisterConsumer(t *testing.T, k *kinesis.Client, stream, name string) (arn string) {
+// Shards returns the open and the closed shards of a stream.
+func Shards(t *testing.T, k *kinesis.Client, stream string) []types.Shard {
 	t.Helper()
-	described, err := k.DescribeStreamSummary(t.Context(), &kinesis.DescribeStreamSummaryInput{StreamName: &stream})
+	out, err := k.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &stream})
 	if err != nil {
 		t.Fatal(err)
 	}
-	streamARN := described.StreamDescriptionSummary.StreamARN
+	return out.Shards
+}
+
+// Split splits a shard at a hash key and waits until the stream is ACTIVE.
+func Split(t *testing.T, k *kinesis.Client, stream, shard, at string) {
+	t.Helper()
+	if _, err := k.SplitShard(t.Context(), &kinesis.SplitShardInput{StreamName: &stream, ShardToSplit: &shard, NewStartingHashKey: &at}); err != nil {
+		t.Fatal(err)
+	}
+	AwaitActive(t, k, stream)
+}
+
+// Merge merges two shards and waits until the stream is ACTIVE.
+func Merge(t *testing.T, k *kinesis.Client, stream, left, right string) {
+	t.Helper()
+	if _, err := k.MergeShards(t.Context(), &kinesis.MergeShardsInput{StreamName: &stream, ShardToMerge: &left, AdjacentShardToMerge: &right}); err != nil {
+		t.Fatal(err)
+	}
+	AwaitActive(t, k, stream)
+}
+
+// Subscribe subscribes a consumer to the first shard of its stream.
+func Subscribe(t *testing.T, k *kinesis.Client, arn string, from types.ShardIteratorType) *kinesis.SubscribeToShardEventStream {
+	t.Helper()
+	out, err := k.SubscribeToShard(t.Context(), &kinesis.SubscribeToShardInput{
+		ConsumerARN: &arn, ShardId: new("shardId-000000000000"), StartingPosition: &types.StartingPosition{Type: from},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out.GetStream()
+}
+
+// RegisterConsumer registers a consumer and waits until it is ACTIVE.
+func RegisterConsumer(t *testing.T, k *kinesis.Client, stream, name string) (arn string) {
+	t.Helper()
+	streamARN := AwaitActive(t, k, stream).StreamARN
 	registered, err := k.RegisterStreamConsumer(t.Context(), &kinesis.RegisterStreamConsumerInput{StreamARN: streamARN, ConsumerName: &name})
 	if err != nil {
 		t.Fatal(err)

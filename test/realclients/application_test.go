@@ -1,7 +1,9 @@
 package realclients
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -84,30 +86,16 @@ func (a *application) alive() error {
 func (a *application) processed() []history.Read {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	reads := make([]history.Read, 0, len(a.reads))
-	for _, r := range a.reads {
-		reads = append(reads, r)
-	}
-	slices.SortFunc(reads, func(x, y history.Read) int {
-		if c := strings.Compare(x.ShardID, y.ShardID); c != 0 {
-			return c
-		}
-		if history.Less(x.SequenceNumber, y.SequenceNumber) {
-			return -1
-		}
-		return 1
+	return slices.SortedFunc(maps.Values(a.reads), func(x, y history.Read) int {
+		return cmp.Or(cmp.Compare(x.ShardID, y.ShardID), history.Compare(x.SequenceNumber, y.SequenceNumber))
 	})
-	return reads
 }
 
 // awaitProgress waits until every worker has processed another record.
 func (a *application) awaitProgress(t *testing.T) {
 	t.Helper()
 	a.mu.Lock()
-	before := make(map[string]int)
-	for w := range a.workers {
-		before[w] = a.perWorker[w]
-	}
+	before := maps.Clone(a.perWorker)
 	a.mu.Unlock()
 	proctest.Eventually(t, func() error {
 		if err := a.alive(); err != nil {
@@ -115,8 +103,8 @@ func (a *application) awaitProgress(t *testing.T) {
 		}
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		for w, n := range before {
-			if a.perWorker[w] == n {
+		for w := range a.workers {
+			if a.perWorker[w] == before[w] {
 				return fmt.Errorf("worker %s processes no records; processed so far: %v", w, a.perWorker)
 			}
 		}
@@ -127,7 +115,7 @@ func (a *application) awaitProgress(t *testing.T) {
 // checkAll waits until the application has read the closed shards to their end and a record of each
 // open shard. Then it stops the load, waits until as many records are processed as the load has
 // put, and checks that the records match the load's history.
-func (a *application) checkAll(t *testing.T, c *kinesis.Client, stream string, l *load) {
+func (a *application) checkAll(t *testing.T, c *kinesis.Client, stream string, l *history.Load) {
 	t.Helper()
 	open, closed := listShards(t, c, stream)
 	proctest.Eventually(t, func() error {
@@ -153,7 +141,8 @@ func (a *application) checkAll(t *testing.T, c *kinesis.Client, stream string, l
 		}
 		return nil
 	})
-	put := l.stop(t)
+	l.NoErrors(t)
+	put, _ := l.History.Counts()
 	proctest.Eventually(t, func() error {
 		if err := a.alive(); err != nil {
 			return err
@@ -164,23 +153,21 @@ func (a *application) checkAll(t *testing.T, c *kinesis.Client, stream string, l
 		}
 		return nil
 	})
-	for _, v := range l.history.Check(a.processed()) {
-		t.Error(v)
-	}
+	history.Report(t, stream, l.History.Check(a.processed()))
 }
 
 // findPlaces moves each processed value to reads once the load has its acknowledgement. It does
 // nothing unless valuesOnly is set.
-func (a *application) findPlaces(l *load) {
+func (a *application) findPlaces(l *history.Load) {
 	if !a.valuesOnly {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for value := range a.values {
-		if read, acknowledged := l.read(value); acknowledged {
+	for _, read := range l.History.Acknowledgements() {
+		if a.values[read.Value] {
 			a.reads[read.Place] = read
-			delete(a.values, value)
+			delete(a.values, read.Value)
 		}
 	}
 }

@@ -5,9 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-
 	"shardstream/test/proctest"
 )
 
@@ -101,23 +98,13 @@ func follow(t *testing.T, r *row, f follower) {
 	a.workers["w1"] = p
 	a.awaitProgress(t)
 
-	if _, err := c.SplitShard(t.Context(), &kinesis.SplitShardInput{
-		StreamName: aws.String(stream), ShardToSplit: aws.String("shardId-000000000000"), NewStartingHashKey: aws.String("42535295865117307932921825928971026432"),
-	}); err != nil {
-		t.Fatal(err)
-	}
-	proctest.AwaitActive(t, c, stream)
-	if _, err := c.MergeShards(t.Context(), &kinesis.MergeShardsInput{
-		StreamName: aws.String(stream), ShardToMerge: aws.String("shardId-000000000001"), AdjacentShardToMerge: aws.String("shardId-000000000002"),
-	}); err != nil {
-		t.Fatal(err)
-	}
-	proctest.AwaitActive(t, c, stream)
+	proctest.Split(t, c, stream, "shardId-000000000000", "42535295865117307932921825928971026432")
+	proctest.Merge(t, c, stream, "shardId-000000000001", "shardId-000000000002")
 	began := time.Now()
 	a.checkAll(t, c, stream, l)
 	took := time.Since(began)
 	p.finish(t)
-	t.Logf("%d records put, processed %d times; all done %s after the merge", l.count(), a.deliveries, took)
+	t.Logf("%d records put, processed %d times; all done %s after the merge", len(l.History.Acknowledgements()), a.deliveries, took)
 	for _, line := range a.unknown {
 		t.Errorf("the consumer printed a line that is no event: %s", line)
 	}

@@ -6,9 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-
 	"shardstream/test/proctest"
 )
 
@@ -53,35 +50,14 @@ func runKCL(t *testing.T, r *row, module, retrieval string) {
 	a.awaitProgress(t)
 	t.Logf("all three workers processed records after %s", time.Since(began))
 
-	reshard := func(what string, err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatalf("%s: %v", what, err)
-		}
-		proctest.AwaitActive(t, c, stream)
-	}
-	split := func(shard, at string) {
-		t.Helper()
-		_, err := c.SplitShard(t.Context(), &kinesis.SplitShardInput{
-			StreamName: aws.String(stream), ShardToSplit: &shard, NewStartingHashKey: &at,
-		})
-		reshard("split", err)
-	}
-	merge := func(left, right string) {
-		t.Helper()
-		_, err := c.MergeShards(t.Context(), &kinesis.MergeShardsInput{
-			StreamName: aws.String(stream), ShardToMerge: &left, AdjacentShardToMerge: &right,
-		})
-		reshard("merge", err)
-	}
-	split("shardId-000000000000", "1234567890")           // makes 8 and 9
-	merge("shardId-000000000002", "shardId-000000000003") // makes 10
+	proctest.Split(t, c, stream, "shardId-000000000000", "1234567890")           // makes 8 and 9
+	proctest.Merge(t, c, stream, "shardId-000000000002", "shardId-000000000003") // makes 10
 	killed := "w1"
 	a.workers[killed].Kill(t)
 	delete(a.workers, killed)
-	split("shardId-000000000010", "127605887595351923798765477786913079296") // makes 11 and 12
-	merge("shardId-000000000008", "shardId-000000000009")                    // makes 13
-	split("shardId-000000000007", "319014718988379809496913694467282698240") // makes 14 and 15
+	proctest.Split(t, c, stream, "shardId-000000000010", "127605887595351923798765477786913079296") // makes 11 and 12
+	proctest.Merge(t, c, stream, "shardId-000000000008", "shardId-000000000009")                    // makes 13
+	proctest.Split(t, c, stream, "shardId-000000000007", "319014718988379809496913694467282698240") // makes 14 and 15
 	a.awaitProgress(t)
 
 	open, closed := listShards(t, c, stream)
@@ -111,7 +87,7 @@ func runKCL(t *testing.T, r *row, module, retrieval string) {
 	for _, line := range a.unknown {
 		t.Errorf("a worker printed a line that is no event: %s", line)
 	}
-	t.Logf("%d records put, processed %d times, by worker: %v", l.count(), a.deliveries, a.perWorker)
+	t.Logf("%d records put, processed %d times, by worker: %v", len(l.History.Acknowledgements()), a.deliveries, a.perWorker)
 }
 
 // leases returns the owner and the checkpoint of every shard's lease.

@@ -94,22 +94,31 @@ func (tb *table) publish() error {
 	return os.WriteFile(repository(".cache", "clients", "compatibility.md"), []byte(b.String()), 0o644)
 }
 
-// moduleVersion returns a function that reads a module's version from test/clients/go/go.mod.
-func moduleVersion(module string) func(*testing.T) string {
+// versionIn returns a function that reads a version from a file of the repository. The version is
+// the word after prefix at the start of a line.
+func versionIn(file, prefix string) func(*testing.T) string {
 	return func(t *testing.T) string {
 		t.Helper()
-		text, err := os.ReadFile(repository("test", "clients", "go", "go.mod"))
+		text, err := os.ReadFile(repository(file))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for line := range strings.Lines(string(text)) {
-			if f := strings.Fields(line); len(f) >= 2 && f[0] == module {
-				return f[1]
+			if rest, ok := strings.CutPrefix(strings.TrimSpace(line), prefix); ok {
+				return strings.Fields(rest)[0]
 			}
 		}
-		t.Fatalf("no %s in go.mod", module)
+		t.Fatalf("no line of %s begins with %q", file, prefix)
 		return ""
 	}
+}
+
+func moduleVersion(module string) func(*testing.T) string {
+	return versionIn("test/clients/go/go.mod", module+" ")
+}
+
+func pythonVersion(folder, name string) func(*testing.T) string {
+	return versionIn("test/clients/"+folder+"/requirements.txt", name+"==")
 }
 
 // packageVersion returns a function that reads an npm package's version in test/clients/FOLDER.
@@ -125,23 +134,5 @@ func packageVersion(folder, name string) func(*testing.T) string {
 			t.Fatal(err)
 		}
 		return p.Version
-	}
-}
-
-// pythonVersion returns a function that reads a version from test/clients/FOLDER/requirements.txt.
-func pythonVersion(folder, name string) func(*testing.T) string {
-	return func(t *testing.T) string {
-		t.Helper()
-		text, err := os.ReadFile(repository("test", "clients", folder, "requirements.txt"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for line := range strings.Lines(string(text)) {
-			if v, ok := strings.CutPrefix(line, name+"=="); ok {
-				return strings.TrimSpace(v)
-			}
-		}
-		t.Fatalf("test/clients/%s/requirements.txt doesn't name %s", folder, name)
-		return ""
 	}
 }

@@ -1,14 +1,11 @@
 package realclients
 
 import (
-	"encoding/json"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/proctest"
@@ -106,48 +103,36 @@ func TestAWSCLI(t *testing.T) {
 // over HTTP/2 with TLS.
 func TestGoSDK(t *testing.T) {
 	r := trial(t, "Go SDK v2", "JSON, event stream, HTTP/1.1, and HTTP/2 with TLS", "putting records, SubscribeToShard, through a split")
-	r.version = buildVersion(t, "github.com/aws/aws-sdk-go-v2/service/kinesis")
+	r.version = versionIn("go.mod", "github.com/aws/aws-sdk-go-v2/service/kinesis ")(t)
 	plainAndTLS(t, func(s *server, _ []string) {
 		c := s.client(t)
 		const stream = "go"
 		proctest.CreateStream(t, c, stream, 1)
 		arn := proctest.RegisterConsumer(t, c, stream, "go")
-		subscribed, err := c.SubscribeToShard(t.Context(), &kinesis.SubscribeToShardInput{
-			ConsumerARN: &arn, ShardId: aws.String("shardId-000000000000"),
-			StartingPosition: &types.StartingPosition{Type: types.ShardIteratorTypeTrimHorizon},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer subscribed.GetStream().Close()
+		subscribed := proctest.Subscribe(t, c, arn, types.ShardIteratorTypeTrimHorizon)
+		defer subscribed.Close()
 		l := startLoad(t, c, stream)
 		got, split := map[string]string{}, false
-		for event := range subscribed.GetStream().Events() {
+		for event := range subscribed.Events() {
 			e := event.(*types.SubscribeToShardEventStreamMemberSubscribeToShardEvent).Value
 			for _, record := range e.Records {
 				got[*record.SequenceNumber] = string(record.Data)
 			}
 			if len(got) >= batchSize && !split {
 				split = true
-				if _, err := c.SplitShard(t.Context(), &kinesis.SplitShardInput{
-					StreamName: aws.String(stream), ShardToSplit: aws.String("shardId-000000000000"), NewStartingHashKey: aws.String("17"),
-				}); err != nil {
-					t.Fatal(err)
-				}
+				proctest.Split(t, c, stream, "shardId-000000000000", "17")
 			}
 		}
-		if err := subscribed.GetStream().Err(); err != nil {
+		if err := subscribed.Err(); err != nil {
 			t.Errorf("the subscription: %v", err)
 		}
-		l.stop(t)
+		l.NoErrors(t)
 		want := 0
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		for value, read := range l.reads {
+		for _, read := range l.History.Acknowledgements() {
 			if read.ShardID == "shardId-000000000000" {
 				want++
-				if got[read.SequenceNumber] != value {
-					t.Errorf("%s was stored with sequence number %s; the subscription got %q there", value, read.SequenceNumber, got[read.SequenceNumber])
+				if got[read.SequenceNumber] != read.Value {
+					t.Errorf("%s was stored with sequence number %s; the subscription got %q there", read.Value, read.SequenceNumber, got[read.SequenceNumber])
 				}
 			}
 		}
@@ -155,18 +140,4 @@ func TestGoSDK(t *testing.T) {
 			t.Errorf("the subscription got %d records, and %d were put", len(got), want)
 		}
 	})
-}
-
-// buildVersion returns the version of a Go module that this test was built with.
-func buildVersion(t *testing.T, module string) string {
-	t.Helper()
-	var m struct{ Version string }
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-json", module).Output()
-	if err == nil {
-		err = json.Unmarshal(out, &m)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return m.Version
 }

@@ -8,11 +8,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/test/history"
+	"shardstream/test/proctest"
 )
 
 // server is a running `shardstream dev`.
@@ -57,11 +62,7 @@ func (s *server) client(t *testing.T) *kinesis.Client {
 // listShards returns the open and the closed shards of a stream.
 func listShards(t *testing.T, c *kinesis.Client, name string) (open, closed []string) {
 	t.Helper()
-	out, err := c.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: &name})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, s := range out.Shards {
+	for _, s := range proctest.Shards(t, c, name) {
 		if s.SequenceNumberRange.EndingSequenceNumber == nil {
 			open = append(open, *s.ShardId)
 		} else {
@@ -69,4 +70,25 @@ func listShards(t *testing.T, c *kinesis.Client, name string) (open, closed []st
 		}
 	}
 	return open, closed
+}
+
+// The load puts batchSize records per batchInterval: 200 records a second. The tests check that
+// consumers miss nothing, not that they are fast.
+const (
+	batchSize     = 40
+	batchInterval = 200 * time.Millisecond
+)
+
+// startLoad starts a writer whose keys spread the records over all shards.
+func startLoad(t *testing.T, c *kinesis.Client, stream string) *history.Load {
+	l := history.New().StartLoad(t, c, stream, "", 0)
+	l.Every(batchInterval, func(batch int) {
+		entries := make([]types.PutRecordsRequestEntry, batchSize)
+		for i := range entries {
+			key := fmt.Sprintf("key-%d-%d", batch%5, i)
+			entries[i] = types.PutRecordsRequestEntry{PartitionKey: &key, Data: fmt.Appendf(nil, "value-%d-%d", batch, i)}
+		}
+		_ = l.Put(entries...) // NoErrors reports the error
+	})
+	return l
 }

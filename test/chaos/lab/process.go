@@ -81,7 +81,18 @@ func (p *Process) Use(program string) {
 
 // Kill ends the process with SIGKILL, and waits for its end. It does nothing if the process
 // is not running.
-func (p *Process) Kill() { p.end(syscall.SIGKILL) }
+func (p *Process) Kill() {
+	p.mu.Lock()
+	cmd, exited, was := p.cmd, p.exited, p.running
+	p.running = false
+	p.mu.Unlock()
+	if was {
+		_ = cmd.Process.Kill()
+	}
+	if exited != nil {
+		<-exited
+	}
+}
 
 // Stop ends the process with SIGTERM. It returns an error if the exit status is not 0. If ctx
 // ends first, Stop kills the process and returns an error too.
@@ -104,19 +115,6 @@ func (p *Process) Stop(ctx context.Context) error {
 		_ = cmd.Process.Kill()
 		<-exited
 		return fmt.Errorf("%s did not end after SIGTERM", p.Name)
-	}
-}
-
-func (p *Process) end(s syscall.Signal) {
-	p.mu.Lock()
-	cmd, exited, was := p.cmd, p.exited, p.running
-	p.running = false
-	p.mu.Unlock()
-	if was {
-		_ = cmd.Process.Signal(s)
-	}
-	if exited != nil {
-		<-exited
 	}
 }
 

@@ -285,9 +285,7 @@ func (w *World) restartEnded(ctx context.Context, b *lab.Broker) error {
 // become healthy without help.
 func (w *World) damage(ctx context.Context, do func(*powerfs.Process) (string, error)) error {
 	b := w.anyBroker()
-	w.Events.Add("kill -9", b.Name)
-	b.Kill()
-	if err := w.awaitTwoCopies(ctx, b.Name); err != nil {
+	if err := w.killAndAwaitCopies(ctx, b); err != nil {
 		return err
 	}
 	what, err := do(disk(b))
@@ -300,9 +298,7 @@ func (w *World) damage(ctx context.Context, do func(*powerfs.Process) (string, e
 	if err := w.up(ctx, []*lab.Broker{b}); err != nil {
 		return err
 	}
-	healthy, cancel := w.within(ctx, 90*time.Second)
-	defer cancel()
-	return w.Healthy(healthy)
+	return w.healthyWithin(ctx, 90*time.Second)
 }
 
 // mayEnd reports whether a process may have ended by itself, because its disk had a fault.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -36,10 +37,7 @@ func lifeNemeses() []Nemesis {
 				if err := w.up(ctx, []*lab.Broker{b}); err != nil {
 					return err
 				}
-				healthy, cancel := w.within(ctx, time.Minute)
-				err = w.Healthy(healthy)
-				cancel()
-				if err != nil {
+				if err := w.healthyWithin(ctx, time.Minute); err != nil {
 					return fmt.Errorf("after the restart of %s: %w", b.Name, err)
 				}
 			}
@@ -87,9 +85,7 @@ func lifeNemeses() []Nemesis {
 		}},
 		{Name: "wipe", What: "a broker is killed, and starts again with an empty disk", Strike: func(ctx context.Context, w *World) error {
 			b := w.anyBroker()
-			w.Events.Add("kill -9", b.Name)
-			b.Kill()
-			if err := w.awaitTwoCopies(ctx, b.Name); err != nil {
+			if err := w.killAndAwaitCopies(ctx, b); err != nil {
 				return err
 			}
 			w.Events.Add("disk emptied", b.Name)
@@ -99,16 +95,13 @@ func lifeNemeses() []Nemesis {
 			if err := w.up(ctx, []*lab.Broker{b}); err != nil {
 				return err
 			}
-			ctx, cancel := w.within(ctx, 2*time.Minute)
-			defer cancel()
-			return w.Healthy(ctx)
+			return w.healthyWithin(ctx, 2*time.Minute)
 		}},
 		{Name: "alone-then-wiped", What: "two of three brokers are killed, then the third loses its disk, and all start again", Strike: func(ctx context.Context, w *World) error {
 			all := w.some(len(w.Brokers))
 			few := w.minority() + 1
 			for _, b := range all[few-1:] {
-				w.Events.Add("kill -9", b.Name)
-				b.Kill()
+				w.killOne(b)
 			}
 			wait.For(ctx, w.span(2*time.Second, 4*time.Second)) // with a bug, the last broker would accept puts alone now
 			if err := w.wipe(all[:1]); err != nil {
@@ -119,21 +112,15 @@ func lifeNemeses() []Nemesis {
 		{Name: "wipe-at-floor", What: "one of three brokers is down; then one of the other two loses its disk while the last one is down too", Strike: func(ctx context.Context, w *World) error {
 			all := w.some(len(w.Brokers))
 			third, wiped, other := all[2:], all[:1], all[1:2]
-			w.Events.Add("kill -9", third[0].Name)
-			third[0].Kill()
-			if err := w.awaitTwoCopies(ctx, third[0].Name); err != nil {
+			if err := w.killAndAwaitCopies(ctx, third[0]); err != nil {
 				return err
 			}
-			w.Events.Add("kill -9", other[0].Name)
-			other[0].Kill()
+			w.killOne(other[0])
 			if err := w.wipe(wiped); err != nil {
 				return err
 			}
-			for _, b := range append(wiped[:1:1], third...) {
-				w.Events.Add("start", b.Name)
-				if err := b.Start(); err != nil {
-					return err
-				}
+			if err := w.start(append(wiped[:1:1], third...)); err != nil {
+				return err
 			}
 			wait.For(ctx, w.span(2*time.Second, 5*time.Second))
 			return w.restore(ctx, all)
@@ -141,9 +128,7 @@ func lifeNemeses() []Nemesis {
 		{Name: "wipe-slow", Padding: 8 << 10, What: "one of three brokers is down; another one loses its disk, and the last one is killed before it has copied much to it", Strike: func(ctx context.Context, w *World) error {
 			all := w.some(len(w.Brokers))
 			third, wiped, other := all[2], all[0], all[1]
-			w.Events.Add("kill -9", third.Name)
-			third.Kill()
-			if err := w.awaitTwoCopies(ctx, third.Name); err != nil {
+			if err := w.killAndAwaitCopies(ctx, third); err != nil {
 				return err
 			}
 			if err := w.wipe(all[:1]); err != nil {
@@ -152,15 +137,11 @@ func lifeNemeses() []Nemesis {
 			slow := network.Rule{Rate: 150 << 10}
 			w.Network.Set(other.Host, wiped.Host, slow)
 			w.Network.Set(other.Host, third.Host, slow)
-			for _, b := range []*lab.Broker{wiped, third} {
-				w.Events.Add("start", b.Name)
-				if err := b.Start(); err != nil {
-					return err
-				}
+			if err := w.start([]*lab.Broker{wiped, third}); err != nil {
+				return err
 			}
 			wait.For(ctx, w.span(6*time.Second, 9*time.Second)) // until the broker with the new disk may vote again
-			w.Events.Add("kill -9", other.Name)
-			other.Kill()
+			w.killOne(other)
 			w.Network.Heal()
 			wait.For(ctx, w.span(2*time.Second, 5*time.Second))
 			return w.restore(ctx, all)
@@ -168,8 +149,7 @@ func lifeNemeses() []Nemesis {
 		{Name: "old-copy", What: "a broker's disk is restored from a copy that is some seconds old", Strike: func(ctx context.Context, w *World) error {
 			b := w.anyBroker()
 			copied := filepath.Join(filepath.Dir(b.Log), "copy-"+b.Name)
-			w.Events.Add("kill -9", b.Name)
-			b.Kill()
+			w.killOne(b)
 			if err := os.RemoveAll(copied); err != nil {
 				return err
 			}
@@ -186,8 +166,7 @@ func lifeNemeses() []Nemesis {
 				return err
 			}
 			wait.For(ctx, w.span(time.Second, 3*time.Second))
-			w.Events.Add("kill -9", b.Name)
-			b.Kill()
+			w.killOne(b)
 			w.Events.Add("old disk", b.Name)
 			if err := os.RemoveAll(b.Disk.Path()); err != nil {
 				return err
@@ -231,8 +210,7 @@ func lifeNemeses() []Nemesis {
 // wipe kills brokers and empties their disks.
 func (w *World) wipe(victims []*lab.Broker) error {
 	for _, b := range victims {
-		w.Events.Add("kill -9", b.Name)
-		b.Kill()
+		w.killOne(b)
 		w.Events.Add("disk emptied", b.Name)
 		w.impair(b)
 		if err := os.RemoveAll(b.Disk.Path()); err != nil {
@@ -244,23 +222,23 @@ func (w *World) wipe(victims []*lab.Broker) error {
 
 // restore starts the brokers that are down, and waits until the cluster is healthy.
 func (w *World) restore(ctx context.Context, all []*lab.Broker) error {
-	for _, b := range all {
-		if b.Running() {
-			continue
-		}
-		w.Events.Add("start", b.Name)
-		if err := b.Start(); err != nil {
-			return err
-		}
+	if err := w.start(slices.DeleteFunc(slices.Clone(all), (*lab.Broker).Running)); err != nil {
+		return err
 	}
-	ctx, cancel := w.within(ctx, 2*time.Minute)
+	return w.healthyWithin(ctx, 2*time.Minute)
+}
+
+// healthyWithin waits up to d until the cluster is healthy, even if ctx ends.
+func (w *World) healthyWithin(ctx context.Context, d time.Duration) error {
+	ctx, cancel := w.within(ctx, d)
 	defer cancel()
 	return w.Healthy(ctx)
 }
 
-// awaitTwoCopies waits until all shards have two copies without the broker that is down. Call it
-// before damaging that broker's disk, because the cluster survives the loss of only one disk.
-func (w *World) awaitTwoCopies(ctx context.Context, down string) error {
+// killAndAwaitCopies kills a broker and waits until all shards have two copies without it. Call it
+// before damaging a disk, because the cluster survives the loss of only one disk.
+func (w *World) killAndAwaitCopies(ctx context.Context, b *lab.Broker) error {
+	w.killOne(b)
 	ctx, cancel := w.within(ctx, time.Minute)
 	defer cancel()
 	for {
@@ -269,7 +247,7 @@ func (w *World) awaitTwoCopies(ctx context.Context, down string) error {
 			return nil
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("without %s, not all shards have two copies: %+v %w", down, s.Shards, ctx.Err())
+			return fmt.Errorf("without %s, not all shards have two copies: %+v %w", b.Name, s.Shards, ctx.Err())
 		}
 		wait.For(ctx, 50*time.Millisecond)
 	}

@@ -104,6 +104,8 @@ func (w *World) kill(victims []*lab.Broker, led map[string][]string) {
 	killed.Wait()
 }
 
+func (w *World) killOne(b *lab.Broker) { w.kill([]*lab.Broker{b}, nil) }
+
 // start starts brokers and does not wait until they serve.
 func (w *World) start(victims []*lab.Broker) error {
 	for _, b := range victims {
@@ -182,8 +184,7 @@ func processNemeses() []Nemesis {
 				if i > 0 {
 					wait.For(ctx, w.span(20*time.Millisecond, 400*time.Millisecond))
 				}
-				w.Events.Add("kill -9", b.Name)
-				b.Kill()
+				w.killOne(b)
 			}
 			wait.For(ctx, w.span(0, time.Second))
 			w.Network.Heal()
@@ -216,8 +217,7 @@ func processNemeses() []Nemesis {
 			w.Events.Add("SIGSTOP", two[0].Name)
 			two[0].Pause()
 			wait.For(ctx, w.span(500*time.Millisecond, 2*time.Second))
-			w.Events.Add("kill -9", two[1].Name)
-			two[1].Kill()
+			w.killOne(two[1])
 			w.Events.Add("SIGCONT", two[0].Name)
 			two[0].Resume()
 			wait.For(ctx, w.span(0, time.Second))
@@ -383,11 +383,8 @@ func networkNemeses() []Nemesis {
 
 func (w *World) all() []*network.Host {
 	list := []*network.Host{w.Clients}
-	for _, b := range w.Brokers {
-		list = append(list, b.Host)
-	}
-	for _, g := range w.Gateways {
-		list = append(list, g.Host)
+	for _, p := range w.Processes() {
+		list = append(list, p.Host)
 	}
 	return list
 }

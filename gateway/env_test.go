@@ -38,7 +38,8 @@ func newClock() *clock {
 func (c *clock) now() time.Time          { return time.UnixMilli(c.ms.Load()).UTC() }
 func (c *clock) advance(d time.Duration) { c.ms.Add(d.Milliseconds()) }
 
-// env is a gateway with a fake broker. The gateway listens on a real port.
+// env is a gateway with a fake broker. The gateway listens on a real port. Use env for tests
+// that need faults, an exact clock or the calls to brokers. test/conformance checks the rest of the API.
 type env struct {
 	t      testing.TB
 	clock  *clock
@@ -46,7 +47,6 @@ type env struct {
 	g      *Gateway
 	url    string
 	http   *http.Client
-	h2c    bool
 	sign   func(*http.Request) // if nil, requests are unsigned
 }
 
@@ -115,7 +115,7 @@ func newClient(h2c bool) *http.Client {
 // overH2C returns a copy of e that uses HTTP/2 with prior knowledge.
 func (e *env) overH2C() *env {
 	o := *e
-	o.h2c, o.http = true, newClient(true)
+	o.http = newClient(true)
 	e.t.Cleanup(o.http.CloseIdleConnections)
 	return &o
 }

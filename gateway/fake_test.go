@@ -41,7 +41,7 @@ type fakeBroker struct {
 	watchers map[*fakeWatch]bool
 	watches  int // number of watches opened so far
 
-	// creating keeps new streams in CREATING until activate.
+	// creating keeps new streams in CREATING.
 	creating bool
 	// silentWatches makes new watches send no events.
 	silentWatches bool
@@ -270,13 +270,6 @@ func (f *fakeBroker) addNode(id string) {
 	f.publishLocked(&pb.MetadataEvent{Brokers: f.nodes})
 }
 
-func (f *fakeBroker) activate(id uint64) {
-	defer f.settle()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.publishLocked(f.activateLocked(id))
-}
-
 func (f *fakeBroker) activateLocked(id uint64) *pb.MetadataEvent {
 	s := f.editStreamLocked(id, func(s *pb.Stream) { s.Status = pb.StreamStatus_STREAM_STATUS_ACTIVE })
 	shards := slices.Clone(f.shards[id])
@@ -356,29 +349,6 @@ func (f *fakeBroker) applyLocked(c *pb.Command) (*pb.CommandResult, *pb.Metadata
 		return f.reshardLocked(op.Reshard)
 	case *pb.Command_UpdateStream:
 		return f.updateLocked(op.UpdateStream)
-	case *pb.Command_SetRetention:
-		s := f.editStreamLocked(op.SetRetention.StreamId, func(s *pb.Stream) { s.RetentionHours = op.SetRetention.Hours })
-		return &pb.CommandResult{}, &pb.MetadataEvent{Streams: []*pb.Stream{s}}
-	case *pb.Command_AddTags:
-		tags := maps.Clone(f.streams[op.AddTags.StreamId].Tags)
-		if tags == nil {
-			tags = make(map[string]string)
-		}
-		maps.Copy(tags, op.AddTags.Tags)
-		if len(tags) > int(op.AddTags.Limit) {
-			r := refusal(stream.LimitExceeded)
-			r.Limit = uint64(op.AddTags.Limit)
-			return r, nil
-		}
-		s := f.editStreamLocked(op.AddTags.StreamId, func(s *pb.Stream) { s.Tags = tags })
-		return &pb.CommandResult{}, &pb.MetadataEvent{Streams: []*pb.Stream{s}}
-	case *pb.Command_RemoveTags:
-		s := f.editStreamLocked(op.RemoveTags.StreamId, func(s *pb.Stream) {
-			for _, k := range op.RemoveTags.Keys {
-				delete(s.Tags, k)
-			}
-		})
-		return &pb.CommandResult{}, &pb.MetadataEvent{Streams: []*pb.Stream{s}}
 	}
 	return refusal(stream.Invalid), nil
 }
@@ -386,11 +356,6 @@ func (f *fakeBroker) applyLocked(c *pb.Command) (*pb.CommandResult, *pb.Metadata
 func (f *fakeBroker) createLocked(c *pb.CreateStream) (*pb.CommandResult, *pb.MetadataEvent) {
 	if f.streamLocked(c.Name) != nil {
 		return refusal(stream.AlreadyExists), nil
-	}
-	if c.WarmMibps > 0 {
-		r := refusal(stream.Invalid)
-		r.Refusal = pb.Refusal_REFUSAL_WARM_THROUGHPUT
-		return r, nil
 	}
 	var open, onDemand uint64
 	for id, s := range f.streams {
@@ -412,7 +377,7 @@ func (f *fakeBroker) createLocked(c *pb.CreateStream) (*pb.CommandResult, *pb.Me
 	nowMs := f.now().UnixMilli()
 	s := &pb.Stream{
 		Id: f.cluster.NextStreamId, Name: c.Name, Status: pb.StreamStatus_STREAM_STATUS_CREATING, Mode: c.Mode,
-		CreatedMs: nowMs, RetentionHours: 24, Tags: c.Tags, MaxRecordKib: cmp.Or(c.MaxRecordKib, 1024),
+		CreatedMs: nowMs, RetentionHours: 24, MaxRecordKib: cmp.Or(c.MaxRecordKib, 1024),
 		NextShardNumber: c.ShardCount, TransitionAfterMs: c.TransitionAfterMs,
 	}
 	f.cluster = proto.Clone(f.cluster).(*pb.ClusterInfo)

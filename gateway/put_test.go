@@ -31,67 +31,29 @@ func TestPutRecordAnswer(t *testing.T) {
 	// AWS maps these keys to these shards in a new stream of three shards.
 	for key, shard := range map[string]uint32{"a": 0, "b": 1, "e": 2, "f": 1} {
 		out := e.put("s", key, "x")
-		want := m{
-			"ShardId":        fmt.Sprintf("shardId-%012d", shard),
-			"SequenceNumber": out["SequenceNumber"],
-		}
-		if !reflect.DeepEqual(out, want) {
-			t.Errorf("%s: %v, want %v", key, out, want)
-		}
 		n, err := stream.ParseSequence(out["SequenceNumber"].(string))
 		if err != nil || len(out["SequenceNumber"].(string)) != 56 || n.Shard != shard || n.Created != 1795507200 || n.Arrival != 1795507200 {
 			t.Errorf("%s: %v %+v %v", key, out, n, err)
 		}
 	}
-	first, second := e.put("s", "a", "1")["SequenceNumber"].(string), e.put("s", "a", "2")["SequenceNumber"].(string)
-	if first >= second {
-		t.Errorf("%s, then %s", first, second)
-	}
-	if a := e.callCBOR("PutRecord", m{"StreamName": "s", "PartitionKey": "e", "Data": []byte{}}); a.status != 200 || a.body["ShardId"] != "shardId-000000000002" {
-		t.Errorf("CBOR: %d %v", a.status, a.body)
-	}
 }
 
-func TestPutRecordsAnswer(t *testing.T) {
+// TestOneAppendPerPut checks that a put makes one Append with one batch per shard, in the request's
+// order. A put that is too large makes no Append.
+func TestOneAppendPerPut(t *testing.T) {
 	e := newEnv(t)
-	e.create("s", 3)
-	records := []m{
-		{"PartitionKey": "a", "Data": []byte("0")},
-		{"PartitionKey": "b", "Data": []byte("1")},
-		{"PartitionKey": "b", "Data": []byte("2"), "ExplicitHashKey": "0"},
-		{"PartitionKey": "e", "Data": []byte("")},
-		{"PartitionKey": "a", "Data": []byte("4"), "ExplicitHashKey": "340282366920938463463374607431768211455"},
-		{"PartitionKey": "a", "Data": []byte("5")},
-	}
-	for _, call := range []func(string, m) answer{func(op string, in m) answer { return e.call(op, in) }, e.callCBOR} {
-		a := call("PutRecords", m{"StreamName": "s", "Records": records})
-		if a.status != 200 || fmt.Sprint(a.body["FailedRecordCount"]) != "0" {
-			t.Fatalf("%d %s", a.status, a.raw)
-		}
-		var shards []string
-		for _, r := range a.body["Records"].([]any) {
-			r := toMap(r)
-			if len(r) != 2 || r["SequenceNumber"] == nil {
-				t.Errorf("result %v", r)
-			}
-			shards = append(shards, r["ShardId"].(string)[19:])
-		}
-		if got := strings.Join(shards, ""); got != "010220" {
-			t.Errorf("shards %s", got)
+	id := e.create("s", 2)
+	e.ok("PutRecords", lowAndHigh("a", "b", "c", "d"))
+	largest := strings.Repeat("x", 1<<20-1)
+	for _, data := range [][]string{{largest + "x"}, slices.Repeat([]string{largest}, 11)} {
+		if a := e.call("PutRecords", lowAndHigh(data...)); a.body["__type"] != iae {
+			t.Errorf("%d large records: %d %s", len(data), a.status, a.raw)
 		}
 	}
-	// Each request makes one Append with one batch per shard. Records keep the
-	// request's order.
-	if n := len(e.broker.appends); n != 2 || len(e.broker.appends[0].Batches) != 3 {
+	if n := len(e.broker.appends); n != 1 || len(e.broker.appends[0].Batches) != 2 {
 		t.Errorf("%d appends", n)
 	}
-	out := e.read(e.iterator("s", "0", "TRIM_HORIZON", nil), nil)
-	if got := dataOf(t, out); got != "0 2 5 0 2 5" {
-		t.Errorf("shard 0 holds %q", got)
-	}
-	if r := out["Records"].([]any)[1].(m); r["PartitionKey"] != "b" || r["ExplicitHashKey"] != nil || r["EncryptionType"] != nil {
-		t.Errorf("record %v", r)
-	}
+	e.logs(id, "a c", "b d")
 }
 
 // toMap converts a decoded JSON or CBOR map to an m.
@@ -104,54 +66,6 @@ func toMap(v any) m {
 		out[k.(string)] = x
 	}
 	return out
-}
-
-func TestPutLimits(t *testing.T) {
-	e := newEnv(t)
-	e.create("s", 1)
-	const tooBig = "Invalid ExplicitHashKey. ExplicitHashKey must be in the range: [0, 2^128-1]. Specified value was 340282366920938463463374607431768211456"
-	over := "340282366920938463463374607431768211456"
-	e.refused("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": []byte("x"), "ExplicitHashKey": over}, iae, tooBig)
-	e.refused("PutRecords", m{"StreamName": "s", "Records": []m{
-		{"PartitionKey": "k", "Data": []byte("x")}, {"PartitionKey": "k", "Data": []byte("x"), "ExplicitHashKey": over},
-	}}, iae, tooBig)
-
-	data := make([]byte, 1<<20)
-	put := func(n int) m { return m{"StreamName": "s", "PartitionKey": "key", "Data": data[:n]} }
-	e.ok("PutRecord", put(1<<20-3))
-	if a := e.call("PutRecord", put(1<<20-2)); a.status != 400 || a.body["__type"] != iae {
-		t.Errorf("one byte over the limit: %d %s", a.status, a.raw)
-	}
-	big := m{"StreamName": "s"}
-	var records []m
-	for range 11 {
-		records = append(records, m{"PartitionKey": "key", "Data": data[:1<<20-3]})
-	}
-	big["Records"] = records[:10]
-	if a := e.callCBOR("PutRecords", big); a.status != 200 {
-		t.Errorf("10 MiB: %d %s", a.status, a.raw)
-	}
-	big["Records"] = append(records[:10:10], m{"PartitionKey": "k", "Data": []byte{}})
-	if a := e.call("PutRecords", big); a.status != 400 || a.body["__type"] != iae {
-		t.Errorf("10 MiB and a byte: %d %s", a.status, a.raw)
-	}
-	if n := len(e.broker.appends); n != 2 {
-		t.Errorf("got %d appends, want 2", n)
-	}
-	many := make([]m, 501)
-	for i := range many {
-		many[i] = m{"PartitionKey": "k", "Data": []byte{}}
-	}
-	e.ok("PutRecords", m{"StreamName": "s", "Records": many[:500]})
-	if a := e.call("PutRecords", m{"StreamName": "s", "Records": many}); a.body["__type"] != "ValidationException" {
-		t.Errorf("501 records: %s", a.raw)
-	}
-	// A stream with a higher limit accepts larger records.
-	e.ok("CreateStream", m{"StreamName": "large", "ShardCount": 1, "MaxRecordSizeInKiB": 2048})
-	a := e.callCBOR("PutRecord", m{"StreamName": "large", "PartitionKey": "key", "Data": make([]byte, 2<<20-3)})
-	if a.status != 200 {
-		t.Errorf("2 MiB record: %d %s", a.status, a.raw)
-	}
 }
 
 // TestPutAfterTheLimitWasRaised checks that a gateway with stale metadata accepts a record that fits

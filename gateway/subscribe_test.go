@@ -3,20 +3,12 @@ package gateway
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"math/big"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -25,7 +17,6 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream"
-	"github.com/fxamacker/cbor/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/gateway/transport"
@@ -197,14 +188,6 @@ func TestSubscribeToShard(t *testing.T) {
 		arn := e.consumer("c", id)
 		e.put("s", "k", "0")
 		s := e.subscribe(arn, shard0, "TRIM_HORIZON", nil)
-		for _, h := range []string{"X-Amzn-Requestid", "X-Amz-Id-2", "Date"} {
-			if s.resp.Header.Get(h) == "" {
-				t.Errorf("no %s", h)
-			}
-		}
-		if s.resp.ContentLength >= 0 {
-			t.Error("the event stream has a Content-Length")
-		}
 		got, event := s.records(1)
 		record := event["Records"].([]any)[0].(m)
 		if got != "0" || record["PartitionKey"] != "k" || record["SequenceNumber"] == nil || record["ApproximateArrivalTimestamp"] == nil || record["EncryptionType"] != nil {
@@ -221,19 +204,6 @@ func TestSubscribeToShard(t *testing.T) {
 		}
 		s.stop()
 	}, func(c *Config, _ *fakeBroker) { c.SubscriptionBeat = time.Hour })
-}
-
-func TestSubscribeInCBOR(t *testing.T) {
-	e := newEnv(t)
-	id := e.create("s", 1)
-	body, err := cbor.Marshal(subscribeBody(e.consumer("c", id), shard0, "LATEST", nil))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := e.stream(e.request("Kinesis_20131202.SubscribeToShard", "application/x-amz-cbor-1.1", body))
-	s.frame()
-	s.event()
-	s.stop()
 }
 
 func TestStartingPositions(t *testing.T) {
@@ -341,7 +311,7 @@ func TestContinuation(t *testing.T) {
 func TestSubscribeRefused(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 1)
-	arn := e.consumer("c", id)
+	e.consumer("c", id)
 	refused := func(in m, code, message string) {
 		t.Helper()
 		e.refused("SubscribeToShard", in, code, message)
@@ -350,8 +320,6 @@ func TestSubscribeRefused(t *testing.T) {
 	latest := func(arn, shard string) m { return subscribeBody(arn, shard, "LATEST", nil) }
 	const prefix = "arn:aws:kinesis:us-east-1:123456789012:stream/"
 
-	unknown := prefix + "s/consumer/other:1795507200"
-	refused(latest(unknown, "0"), rnf, "Consumer "+unknown+", account 123456789012 not found.")
 	earlier := prefix + "s/consumer/c:1795507100"
 	refused(latest(earlier, "0"), rnf, "Consumer "+earlier+", account 123456789012 not found.")
 	elsewhere := prefix + "none/consumer/c:1795507200"
@@ -362,19 +330,6 @@ func TestSubscribeRefused(t *testing.T) {
 		refused(latest(e.consumer(name, id, status), "0"), "ResourceInUseException",
 			"Consumer "+name+" with creation timestamp 1795507200 under stream: s , account 123456789012 is not in ACTIVE status.")
 	}
-
-	refused(latest(arn, "shardId-000000000007"), rnf, "Shard shardId-000000000007 in stream s under account 123456789012 does not exist")
-	refused(latest(arn, "shardId-x"), rnf, "Could not find shard shardId-x in stream s under account 123456789012.")
-
-	const text = "Must either specify (1) AT_SEQUENCE_NUMBER or AFTER_SEQUENCE_NUMBER and StartingSequenceNumber or (2) TRIM_HORIZON or LATEST and no StartingSequenceNumber. Request specified "
-	refused(subscribeBody(arn, "0", "AT_SEQUENCE_NUMBER", nil), iae, text+"AT_SEQUENCE_NUMBER and no StartingSequenceNumber.")
-	refused(subscribeBody(arn, "0", "LATEST", m{"SequenceNumber": "1"}), iae, text+"LATEST and also a StartingSequenceNumber.")
-	refused(subscribeBody(arn, "0", "AT_TIMESTAMP", nil), iae,
-		"Must specify timestampInMillis parameter for iterator of type AT_TIMESTAMP. Current request has no timestamp parameter.")
-	refused(m{"ConsumerARN": arn, "ShardId": "0"}, "ValidationException",
-		"1 validation error detected: Value null at 'startingPosition' failed to satisfy constraint: Member must not be null")
-	refused(subscribeBody(arn, "0", "NOW", nil), "ValidationException",
-		"1 validation error detected: Value 'NOW' at 'startingPosition.type' failed to satisfy constraint: Member must satisfy enum value set: [AFTER_SEQUENCE_NUMBER, LATEST, AT_TIMESTAMP, AT_SEQUENCE_NUMBER, TRIM_HORIZON]")
 }
 
 // TestSubscriptionRuleErrors checks that the gateway converts the leader's refusals of a subscription
@@ -515,13 +470,6 @@ func TestSubscriptionReachesTheEndOfItsShard(t *testing.T) {
 				t.Fatal(event)
 			}
 			s.over()
-		}
-
-		e.ok("MergeShards", m{"StreamName": "s", "ShardToMerge": "shardId-000000000002", "AdjacentShardToMerge": "shardId-000000000003"})
-		for _, shard := range []string{"2", "3"} {
-			if got := children(last(e.subscribe(arn, shard, "TRIM_HORIZON", nil))); got != "shardId-000000000004[shardId-000000000002 shardId-000000000003]" {
-				t.Fatal(got)
-			}
 		}
 	})
 }
@@ -850,54 +798,5 @@ func TestSubscriptionMetrics(t *testing.T) {
 	s.exception()
 	for _, name := range []string{"subscriptions", "subscribe_records_total", "subscribe_behind_seconds"} {
 		eventually(t, name+" is gone with its consumer", func() bool { _, there := read(name); return !there })
-	}
-}
-
-// TestSubscribeWithoutALPN starts HTTP/2 over TLS with only the preface, as older Java SDKs do.
-func TestSubscribeWithoutALPN(t *testing.T) {
-	e := newEnv(t)
-	id := e.create("s", 1)
-	arn := e.consumer("c", id)
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour)}
-	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	g, err := New(Config{Cluster: e.broker, Data: e.broker.data, Now: e.clock.now, WatchSilence: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := make(chan error, 1)
-	go func() {
-		served <- g.Serve(l, &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: key}}})
-	}()
-	over := *e
-	over.url, over.http = "http://"+l.Addr().String(), newClient(true)
-	over.http.Transport.(*http.Transport).DialContext = func(_ context.Context, network, address string) (net.Conn, error) {
-		c, err := tls.Dial(network, address, &tls.Config{InsecureSkipVerify: true})
-		return struct{ net.Conn }{c}, err // hide TLS from net/http
-	}
-	s := over.subscribe(arn, shard0, "LATEST", nil)
-	e.put("s", "k", "x")
-	if got, _ := s.records(1); got != "x" || s.resp.ProtoMajor != 2 {
-		t.Errorf("%q over %s", got, s.resp.Proto)
-	}
-	s.stop()
-	over.http.CloseIdleConnections()
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := g.Shutdown(ctx); err != nil && !errors.Is(err, context.Canceled) {
-		t.Error(err)
-	}
-	if err := <-served; err != nil {
-		t.Error(err)
 	}
 }

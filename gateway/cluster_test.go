@@ -274,13 +274,6 @@ func (ce *clusterEnv) watched() *fakeNode {
 	return last
 }
 
-func (ce *clusterEnv) stored(want string) {
-	ce.t.Helper()
-	if got := dataOf(ce.t, ce.read(ce.iterator("s", "0", "TRIM_HORIZON", nil), nil)); got != want {
-		ce.t.Errorf("the shard holds %q, want %q", got, want)
-	}
-}
-
 func putX(ce *clusterEnv) <-chan answer {
 	got := make(chan answer, 1)
 	go func() { got <- ce.call("PutRecord", m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("x")}) }()
@@ -383,11 +376,7 @@ func TestWatchOfACutOffBroker(t *testing.T) {
 	ce.create("s", 1)
 	n := ce.watched()
 	n.set(func() { n.cut = true })
-	// Create the stream without going through the gateway.
-	ce.broker.mu.Lock()
-	_, e := ce.broker.createLocked(&pb.CreateStream{Name: "t", ShardCount: 1})
-	ce.broker.publishLocked(e)
-	ce.broker.mu.Unlock()
+	ce.broker.create("t")
 	if a := ce.call("DescribeStreamSummary", m{"StreamName": "t"}); a.status != 200 {
 		t.Fatalf("%d %s", a.status, a.raw)
 	}
@@ -689,10 +678,7 @@ func TestRestoredClusterIsSeenByPuts(t *testing.T) {
 	}
 	e.put("lost", "k", "x")
 	restore()
-	e.broker.mu.Lock()
-	_, event := e.broker.createLocked(&pb.CreateStream{Name: "after", ShardCount: 1})
-	index := e.broker.publishLocked(event)
-	e.broker.mu.Unlock()
+	index := e.broker.create("after")
 	if m, err := e.g.service.Mirror.Await(t.Context(), func(m *metadata.View) bool { return m.ByName["lost"] == nil }); err != nil || m.Index > index {
 		t.Fatal(err)
 	}

@@ -317,9 +317,7 @@ func TestEncryptedRetry(t *testing.T) {
 	if nonce := a[stream.BatchHeaderSize+4:][:24]; bytes.Contains(b, nonce) {
 		t.Error("a nonce was used twice")
 	}
-	if got := dataOf(t, e.read(e.iterator("s", "0", "TRIM_HORIZON", nil), nil)); got != "1 2" {
-		t.Errorf("the shard holds %q", got)
-	}
+	e.stored("1 2")
 }
 
 // TestEncryptedRetryAcrossAReshard checks that a closed parent recognises a repeated request even
@@ -343,9 +341,7 @@ func TestEncryptedRetryAcrossAReshard(t *testing.T) {
 			t.Errorf("%v", r)
 		}
 	}
-	if got := dataOf(t, e.read(e.iterator("s", "0", "TRIM_HORIZON", nil), nil)); got != "1 2" {
-		t.Errorf("the parent holds %q", got)
-	}
+	e.stored("1 2")
 }
 
 // TestDataKeyInNewerMetadata reads a batch whose data key is not yet in this gateway's metadata.
@@ -425,9 +421,7 @@ func TestSubscriptionsDecrypt(t *testing.T) {
 		t.Errorf("%v, %v", data, types)
 	}
 	e.put("s", "k", "more")
-	if got, _ := s.records(1); got != "more" {
-		t.Error(got)
-	}
+	s.delivers("more")
 	e.ok("StopStreamEncryption", m{"StreamName": "s", "EncryptionType": "KMS", "KeyId": "k"})
 	e.put("s", "k", "open")
 	if got, event := s.records(1); got != "open" || typesOf(event) != "-" {
@@ -435,16 +429,12 @@ func TestSubscriptionsDecrypt(t *testing.T) {
 	}
 	e.encrypt("s", "k")
 	e.put("s", "k", "last")
-	if got, _ := s.records(1); got != "last" {
-		t.Error(got)
-	}
+	s.delivers("last")
 	s.stop()
 
 	p.set(&kms.Error{Reason: kms.Disabled, Message: "k is disabled."})
 	s = e.subscribe(e.consumer("d", id), shard0, "TRIM_HORIZON", nil)
-	if got, _ := s.records(1); got != "plain" {
-		t.Error(got)
-	}
+	s.delivers("plain")
 	s.mustFail("KMSDisabledException", "k is disabled.")
 }
 

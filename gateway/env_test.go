@@ -295,3 +295,11 @@ func (e *env) allReleased() {
 	}
 	e.g.memory.Release(e.g.memory.Size)
 }
+
+// stored checks the data that a reader gets from the first shard of stream s.
+func (e *env) stored(want string) {
+	e.t.Helper()
+	if got := dataOf(e.t, e.read(e.iterator("s", "0", "TRIM_HORIZON", nil), nil)); got != want {
+		e.t.Errorf("the shard holds %q, want %q", got, want)
+	}
+}

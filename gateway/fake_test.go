@@ -353,6 +353,14 @@ func (f *fakeBroker) applyLocked(c *pb.Command) (*pb.CommandResult, *pb.Metadata
 	return refusal(stream.Invalid), nil
 }
 
+// create creates a stream of one shard without a gateway, and returns the index of the change.
+func (f *fakeBroker) create(name string) uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, e := f.createLocked(&pb.CreateStream{Name: name, ShardCount: 1})
+	return f.publishLocked(e)
+}
+
 func (f *fakeBroker) createLocked(c *pb.CreateStream) (*pb.CommandResult, *pb.MetadataEvent) {
 	if f.streamLocked(c.Name) != nil {
 		return refusal(stream.AlreadyExists), nil

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"bytes"
-	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -16,8 +15,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"google.golang.org/grpc"
 
 	"shardstream/gateway/transport"
 	"shardstream/metadata"
@@ -245,9 +242,7 @@ func TestPutFollowsTheLeader(t *testing.T) {
 	if request == ([16]byte{}) || stream.Batch(last.Batches[0].Batch).RequestID() != request {
 		t.Errorf("request ids differ")
 	}
-	if got := dataOf(t, e.read(e.iterator("s", "0", "TRIM_HORIZON", nil), nil)); got != "1 2" {
-		t.Errorf("shard 0 holds %q", got)
-	}
+	e.stored("1 2")
 	for o, r := range e.broker.logs[stream.ShardID{Stream: 1, Number: 0}].batches[0].Records() {
 		if int(r.Ordinal) != int(o)+1 {
 			t.Errorf("record %d has ordinal %d", o, r.Ordinal)
@@ -286,23 +281,38 @@ func TestPutWaitsForALeader(t *testing.T) {
 	}
 }
 
+// putInBubble makes one PutRecord to stream s through a new gateway. It uses no network, so it can
+// run under synctest.
+func putInBubble(t *testing.T, f *fakeBroker, cfg Config) *httptest.ResponseRecorder {
+	t.Helper()
+	cfg.Cluster, cfg.Data, cfg.WatchSilence = f, f.data, time.Hour
+	g, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"StreamName":"s","PartitionKey":"k","Data":""}`))
+	r.Header.Set("X-Amz-Target", "Kinesis_20131202.PutRecord")
+	r.Header.Set("Content-Type", typeJSON)
+	a := httptest.NewRecorder()
+	g.Handler().ServeHTTP(a, r)
+	if err := g.Shutdown(t.Context()); err != nil {
+		t.Error(err)
+	}
+	return a
+}
+
 // TestPutWaitsForTwoFailovers checks that OfflineWait restarts with each outage, so a put survives
 // two short outages.
 func TestPutWaitsForTwoFailovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeBroker(time.Now)
-		_, created := f.createLocked(&pb.CreateStream{Name: "s", ShardCount: 1})
-		f.publishLocked(created)
+		f.create("s")
 		ready := false
 		f.onAppend = func(string, stream.ShardID) (stream.Kind, error) {
 			if !ready {
 				return stream.NotLeader, nil
 			}
 			return 0, nil
-		}
-		g, err := New(Config{Cluster: f, Data: f.data, WatchSilence: time.Hour})
-		if err != nil {
-			t.Fatal(err)
 		}
 		lead := func(id uint64) { f.editShard(1, 0, func(s *pb.Shard) { s.Leader = id }) }
 		var failovers sync.WaitGroup
@@ -318,18 +328,11 @@ func TestPutWaitsForTwoFailovers(t *testing.T) {
 			f.mu.Unlock()
 		})
 		synctest.Wait()
-		r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"StreamName":"s","PartitionKey":"k","Data":""}`))
-		r.Header.Set("X-Amz-Target", "Kinesis_20131202.PutRecord")
-		r.Header.Set("Content-Type", "application/x-amz-json-1.1")
-		a := httptest.NewRecorder()
-		g.Handler().ServeHTTP(a, r)
+		a := putInBubble(t, f, Config{})
 		if a.Code != http.StatusOK {
 			t.Errorf("%d %s", a.Code, a.Body)
 		}
 		failovers.Wait()
-		if err := g.Shutdown(t.Context()); err != nil {
-			t.Error(err)
-		}
 	})
 }
 
@@ -353,6 +356,7 @@ func TestPutGivesUpInTime(t *testing.T) {
 func TestPutsAreRepeatedOnlyWithinTheWindow_I22(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeBroker(time.Now)
+		f.create("s")
 		var first, last time.Time
 		f.onAppend = func(string, stream.ShardID) (stream.Kind, error) {
 			if last = time.Now(); first.IsZero() {
@@ -360,24 +364,9 @@ func TestPutsAreRepeatedOnlyWithinTheWindow_I22(t *testing.T) {
 			}
 			return stream.Timeout, nil
 		}
-		g, err := New(Config{Cluster: f, Data: f.data, WatchSilence: time.Hour, RequestTimeout: time.Hour})
-		if err != nil {
-			t.Fatal(err)
-		}
-		f.mu.Lock()
-		_, e := f.createLocked(&pb.CreateStream{Name: "s", ShardCount: 1})
-		f.publishLocked(e)
-		f.mu.Unlock()
-		r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"StreamName":"s","PartitionKey":"k","Data":""}`))
-		r.Header.Set("X-Amz-Target", "Kinesis_20131202.PutRecord")
-		r.Header.Set("Content-Type", "application/x-amz-json-1.1")
-		a := httptest.NewRecorder()
-		g.Handler().ServeHTTP(a, r)
+		a := putInBubble(t, f, Config{RequestTimeout: time.Hour})
 		if took := last.Sub(first); a.Code != http.StatusInternalServerError || took > stream.RepeatWindow {
 			t.Errorf("%d %s after repeats for %v", a.Code, a.Body, took)
-		}
-		if err := g.Shutdown(t.Context()); err != nil {
-			t.Error(err)
 		}
 	})
 }
@@ -387,8 +376,7 @@ func TestPutsAreRepeatedOnlyWithinTheWindow_I22(t *testing.T) {
 func TestPutsAreNotRepeatedForEachChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeBroker(time.Now)
-		_, created := f.createLocked(&pb.CreateStream{Name: "s", ShardCount: 1})
-		f.publishLocked(created)
+		f.create("s")
 		begun, sent := time.Now(), 0
 		f.onAppend = func(string, stream.ShardID) (stream.Kind, error) {
 			if sent++; sent == 1000 || time.Since(begun) > time.Second {
@@ -397,20 +385,9 @@ func TestPutsAreNotRepeatedForEachChange(t *testing.T) {
 			f.publishLocked(&pb.MetadataEvent{})
 			return stream.Unavailable, nil
 		}
-		g, err := New(Config{Cluster: f, Data: f.data, WatchSilence: time.Hour})
-		if err != nil {
-			t.Fatal(err)
-		}
-		r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"StreamName":"s","PartitionKey":"k","Data":""}`))
-		r.Header.Set("X-Amz-Target", "Kinesis_20131202.PutRecord")
-		r.Header.Set("Content-Type", "application/x-amz-json-1.1")
-		a := httptest.NewRecorder()
-		g.Handler().ServeHTTP(a, r)
+		a := putInBubble(t, f, Config{})
 		if a.Code != http.StatusOK || sent > 30 {
 			t.Errorf("sent %d times within %v: %d %s", sent, time.Since(begun), a.Code, a.Body)
-		}
-		if err := g.Shutdown(t.Context()); err != nil {
-			t.Error(err)
 		}
 	})
 }
@@ -443,30 +420,13 @@ func TestPutToDeletedStream(t *testing.T) {
 	(<-got).mustBe(t, 400, rnf, "Stream s under account 123456789012 not found.")
 }
 
-// lossy loses the answer to the first Append, whose batches are stored.
-type lossy struct {
-	pb.DataClient
-	once *sync.Once
-}
-
-func (d lossy) Append(ctx context.Context, in *pb.AppendRequest, o ...grpc.CallOption) (*pb.AppendResponse, error) {
-	out, err := d.DataClient.Append(ctx, in, o...)
-	d.once.Do(func() { out, err = nil, stream.Errorf(stream.Timeout, "test", "lost") })
-	return out, err
-}
-
 // TestUnknownOutcome checks that if an Append's answer is lost, the gateway repeats the batch and the
 // leader stores it once (I22).
 func TestUnknownOutcome(t *testing.T) {
 	for _, kind := range []string{"JSON", "CBOR"} {
 		t.Run(kind, func(t *testing.T) {
-			var once sync.Once
-			e := newEnv(t, func(c *Config, f *fakeBroker) {
-				c.Data = func(node, address string) (pb.DataClient, error) {
-					d, err := f.data(node, address)
-					return lossy{d, &once}, err
-				}
-			})
+			e := newEnv(t)
+			e.broker.loses = func(*pb.AppendRequest) bool { return len(e.broker.appends) == 1 }
 			e.create("s", 1)
 			in := m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("x")}
 			call := func(op string, in m) answer { return e.call(op, in) }
@@ -479,9 +439,7 @@ func TestUnknownOutcome(t *testing.T) {
 			if e.broker.repeats != 1 || len(e.broker.appends) != 2 {
 				t.Errorf("%d repeats in %d calls", e.broker.repeats, len(e.broker.appends))
 			}
-			if got := dataOf(t, e.read(e.iterator("s", "0", "TRIM_HORIZON", nil), nil)); got != "x" {
-				t.Errorf("the shard holds %q", got)
-			}
+			e.stored("x")
 		})
 	}
 }

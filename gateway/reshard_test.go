@@ -331,7 +331,13 @@ func TestPutWaitsForChildren(t *testing.T) {
 	appends := len(e.broker.appends)
 	done := make(chan answer)
 	go func() { done <- e.call("PutRecords", lowAndHigh("e", "f", "g", "h")) }()
-	e.retried(registry, 3)
+	eventually(t, "the gateway has retried three times", func() bool {
+		retries := 0.0
+		for _, n := range shown(t, registry, "shardstream_gateway_retries_total") {
+			retries += n
+		}
+		return retries >= 3
+	})
 	e.broker.mu.Lock()
 	if len(e.broker.appends) != appends {
 		t.Error("the gateway sent records to a sealing shard")
@@ -345,34 +351,6 @@ func TestPutWaitsForChildren(t *testing.T) {
 	for _, b := range e.broker.appends[appends].Batches {
 		if b.Repeat {
 			t.Error("a first attempt is marked as a repeat")
-		}
-	}
-}
-
-func retries(t *testing.T, r *prometheus.Registry) (n float64) {
-	t.Helper()
-	families, err := r.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range families {
-		if strings.HasSuffix(f.GetName(), "retries_total") {
-			for _, m := range f.GetMetric() {
-				n += m.GetCounter().GetValue()
-			}
-		}
-	}
-	return n
-}
-
-// retried waits until the gateway has retried n times.
-func (e *env) retried(r *prometheus.Registry, n float64) {
-	e.t.Helper()
-	for retries(e.t.(*testing.T), r) < n {
-		select {
-		case <-e.t.Context().Done():
-			e.t.Fatal("the gateway did not retry")
-		case <-time.After(time.Millisecond):
 		}
 	}
 }

@@ -133,6 +133,14 @@ func (s *events) records(n int) (string, map[string]any) {
 	}
 }
 
+// delivers checks the data of the next records. If want is empty, the next event must be empty.
+func (s *events) delivers(want string) {
+	s.t.Helper()
+	if got, _ := s.records(len(strings.Fields(want))); got != want {
+		s.t.Fatalf("got records %q, want %q", got, want)
+	}
+}
+
 // exception reads up to the exception that ends the stream.
 func (s *events) exception() (code, message string) {
 	s.t.Helper()
@@ -198,9 +206,7 @@ func TestSubscribeToShard(t *testing.T) {
 		}
 		for i := 1; i < 20; i++ { // records must arrive without waiting for the hourly beat
 			e.put("s", "k", fmt.Sprint(i))
-			if got, _ := s.records(1); got != fmt.Sprint(i) {
-				t.Fatalf("%q after %d", got, i)
-			}
+			s.delivers(fmt.Sprint(i))
 		}
 		s.stop()
 	}, func(c *Config, _ *fakeBroker) { c.SubscriptionBeat = time.Hour })
@@ -237,11 +243,7 @@ func TestStartingPositions(t *testing.T) {
 			{"time long past", "AT_TIMESTAMP", m{"Timestamp": 1}, "0 1 2 3"},
 		} {
 			s := e.subscribe(arn, "0", c.kind, c.more)
-			if c.want == "" {
-				if got, _ := s.records(0); got != "" {
-					t.Errorf("%s: %q", c.name, got)
-				}
-			} else if got, _ := s.records(len(strings.Fields(c.want))); got != c.want {
+			if got, _ := s.records(len(strings.Fields(c.want))); got != c.want {
 				t.Errorf("%s: %q", c.name, got)
 			}
 			s.stop()
@@ -414,9 +416,7 @@ func TestSilentLeaderIsAskedAgain(t *testing.T) {
 		break
 	}
 	e.put("s", "k", "x")
-	if got, _ := s.records(1); got != "x" {
-		t.Fatal(got)
-	}
+	s.delivers("x")
 	s.stop()
 }
 
@@ -512,9 +512,7 @@ func TestSubscriptionEndsWithConsumerOrStream(t *testing.T) {
 		e.broker.editStream(id, func(s *pb.Stream) { s.Consumers[0].Status = pb.ConsumerStatus_CONSUMER_STATUS_DELETING })
 		s.mustFail(rnf, "Consumer "+arn+", account 123456789012 not found.")
 		e.put("s", "k", "x")
-		if got, _ := o.records(1); got != "x" {
-			t.Fatalf("the other consumer got %q", got)
-		}
+		o.delivers("x")
 		e.broker.editStream(id, func(s *pb.Stream) { s.Status = pb.StreamStatus_STREAM_STATUS_DELETING })
 		o.mustFail(rnf, "Stream s under account 123456789012 not found.")
 
@@ -562,13 +560,7 @@ func TestSubscriberDisconnects(t *testing.T) {
 
 func (e *env) awaitTails(n int) {
 	e.t.Helper()
-	for e.broker.openTails() != n {
-		select {
-		case <-time.After(time.Millisecond):
-		case <-e.t.Context().Done():
-			e.t.Fatal("tails are open")
-		}
-	}
+	eventually(e.t, fmt.Sprint(n, " tails are open"), func() bool { return e.broker.openTails() == n })
 }
 
 // TestSlowSubscriberIsCutOff checks that the gateway disconnects a subscriber that stops reading,
@@ -686,16 +678,10 @@ func TestNothingAboveTheHighWatermark_I12(t *testing.T) {
 	e.put("s", "k", "1")
 	e.broker.hide(id, 0, 1)
 	s := e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil)
-	if got, _ := s.records(1); got != "0" {
-		t.Fatal(got)
-	}
-	if got, _ := s.records(0); got != "" {
-		t.Fatal(got)
-	}
+	s.delivers("0")
+	s.delivers("")
 	e.broker.hide(id, 0, 0)
-	if got, _ := s.records(1); got != "1" {
-		t.Fatal(got)
-	}
+	s.delivers("1")
 	s.stop()
 }
 
@@ -722,9 +708,7 @@ func TestSubscriptionOutlivesItsLeader(t *testing.T) {
 			id := ce.create("s", 1)
 			ce.put("s", "k", "0")
 			s := ce.subscribe(ce.consumer("c", id), shard0, "TRIM_HORIZON", nil)
-			if got, _ := s.records(1); got != "0" {
-				t.Fatal(got)
-			}
+			s.delivers("0")
 			if how == "killed" {
 				ce.nodes[0].kill()
 			}
@@ -736,9 +720,7 @@ func TestSubscriptionOutlivesItsLeader(t *testing.T) {
 			})
 			for i := 1; i < 4; i++ {
 				ce.put("s", "k", fmt.Sprint(i))
-				if got, _ := s.records(1); got != fmt.Sprint(i) {
-					t.Fatalf("%q after %d", got, i)
-				}
+				s.delivers(fmt.Sprint(i))
 			}
 			ce.broker.mu.Lock()
 			last := ce.broker.tails[len(ce.broker.tails)-1]
@@ -775,20 +757,8 @@ func TestSubscriptionMetrics(t *testing.T) {
 	e.put("s", "kk", "abc")
 	s.records(1)
 	read := func(name string) (v float64, there bool) {
-		families, err := registry.Gather()
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, f := range families {
-			if f.GetName() == "shardstream_gateway_"+name {
-				for _, m := range f.GetMetric() {
-					if m.Label[0].GetValue() == "c" && m.Label[1].GetValue() == "s" {
-						return m.GetCounter().GetValue() + m.GetGauge().GetValue(), true
-					}
-				}
-			}
-		}
-		return 0, false
+		v, there = shown(t, registry, "shardstream_gateway_")[name+"{c,s}"]
+		return v, there
 	}
 	// Poll, because the gateway updates the metrics after it writes the event.
 	for name, want := range map[string]float64{"subscriptions": 1, "subscribe_total": 1, "subscribe_records_total": 1, "subscribe_bytes_total": 5} {

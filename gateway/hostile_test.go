@@ -254,11 +254,12 @@ func TestSlowClientsLeaveRoom(t *testing.T) {
 			e := newEnv(t, func(c *Config, _ *fakeBroker) {
 				c.MaxInFlight, c.BodyGrace, c.RequestTimeout = 64<<20, time.Hour, time.Minute
 			})
-			e.create("s", 1)
-			for range 10 {
-				e.callCBOR("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": make([]byte, 1<<20-10)})
-			}
-			text := request(e.iterator("s", "0", "TRIM_HORIZON", nil))
+			e.ok("CreateStream", m{"StreamName": "s", "ShardCount": 1, "MaxRecordSizeInKiB": 10240})
+			e.callCBOR("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": make([]byte, 1<<20-10)})
+			text := request(e.iterator("s", "0", "LATEST", nil))
+			// The slow clients read one large record. If they read several, a busy gateway could
+			// return so few that the answers fit the sockets' buffers and hold no memory.
+			e.callCBOR("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": make([]byte, 10<<20-100)})
 			var slow sync.WaitGroup
 			defer slow.Wait()
 			for range clients {
@@ -269,12 +270,7 @@ func TestSlowClientsLeaveRoom(t *testing.T) {
 				}
 				slow.Go(func() { _, _ = io.WriteString(c, text) }) // the gateway may block or refuse the write
 			}
-			for e.g.memory.InUse() < 48<<20 { // wait until large bodies hold their whole share
-				if err := t.Context().Err(); err != nil {
-					t.Fatal(err)
-				}
-				runtime.Gosched()
-			}
+			eventually(t, "large bodies hold their whole share", func() bool { return e.g.memory.InUse() >= 48<<20 })
 			if a := e.callCBOR("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": make([]byte, 500<<10)}); a.status != 200 {
 				t.Errorf("put: %d %s", a.status, a.raw)
 			}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	grpcmetadata "google.golang.org/grpc/metadata"
 
@@ -107,7 +108,7 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	if cfg.wall != nil {
 		b.clock.Wall = cfg.wall
 	}
-	b.data, b.cluster, b.push = &shards.Data{Stopped: b.stopped}, &clusterService{stopped: b.stopped, version: cfg.Version, startedMs: time.Now().UnixMilli()}, &shards.Replication{}
+	b.data, b.cluster, b.push = &shards.Data{Stopped: b.stopped}, &clusterService{stopped: b.stopped, tls: cfg.TLS, version: cfg.Version, startedMs: time.Now().UnixMilli()}, &shards.Replication{}
 	b.controller = &controller.Service{Stopped: b.stopped}
 	defer func() {
 		if err != nil {
@@ -126,6 +127,9 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	}
 	if b.identity, err = loadIdentity(cfg.DataDir, cfg.NodeID, cfg.DefaultNodeID, cfg.Lone); err != nil {
 		return b, err
+	}
+	if err := makePrivate(cfg.DataDir); err != nil {
+		b.logger.Warn("other users of this machine may be able to read the records: chmod 700 the data directory", "error", err)
 	}
 	if b.identity.Renewed {
 		if err := b.finishRenewal(); err != nil {
@@ -176,7 +180,8 @@ func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
 	if err != nil {
 		return c, err
 	}
-	c.Listener, c.Advertise, c.AddressOf, c.Dial = b.cfg.RaftListener, withPort(host, b.cfg.RaftListener), addressOf(b.group.Members), b.cfg.dial
+	c.Listener = b.cfg.TLS.Listener(b.cfg.RaftListener, brokers...)
+	c.Advertise, c.AddressOf, c.Dial = withPort(host, b.cfg.RaftListener), addressOf(b.group.Members), b.cfg.dial
 	for _, f := range place.Bootstrap {
 		c.Founders = append(c.Founders, raftfsm.Server{ID: raftfsm.ServerID(f.NodeId, f.DiskId), NodeID: f.NodeId, Addr: f.RaftAddress, Voter: true})
 	}
@@ -433,6 +438,7 @@ func (b *Broker) reportRecovery() {
 
 func (b *Broker) serveGRPC(l net.Listener) {
 	b.grpc = grpc.NewServer(
+		grpc.Creds(serverTLS{insecure.NewCredentials(), b.cfg.TLS}),
 		grpc.MaxRecvMsgSize(link.MaxMessage), grpc.MaxSendMsgSize(link.MaxMessage),
 		grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),
 		// If a peer's machine is gone, nothing else closes its connections.
@@ -440,6 +446,9 @@ func (b *Broker) serveGRPC(l net.Listener) {
 		// Even Stop waits for a connection that has sent nothing yet, by default for 2 minutes.
 		grpc.ConnectionTimeout(5*time.Second),
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+			if err := b.authorize(ctx, info.FullMethod, req); err != nil {
+				return nil, err
+			}
 			if info.FullMethod != pb.Controller_Promise_FullMethodName && info.FullMethod != pb.Controller_Recall_FullMethodName {
 				if err := b.admit(ctx); err != nil {
 					return nil, link.ToStatus(err)
@@ -447,7 +456,10 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			}
 			return link.Answer(handler(ctx, req))
 		}),
-		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+			if err := b.authorize(ss.Context(), info.FullMethod, nil); err != nil {
+				return err
+			}
 			if err := b.admit(ss.Context()); err != nil {
 				return link.ToStatus(err)
 			}

@@ -14,6 +14,7 @@ import (
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
 	"shardstream/metadata"
+	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
@@ -43,6 +44,7 @@ type clusterService struct {
 	stopped     <-chan struct{} // closed when the broker stops, which ends all watches
 	watches     sync.WaitGroup  // running watches of a gateway in this process
 
+	tls       *mtls.Identity
 	version   string
 	startedMs int64
 	members   func() []*pb.Member // according to gossip; nil on a lone node
@@ -286,6 +288,9 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		Version: s.version, StartedMs: s.startedMs, Raft: s.raftStatus(),
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
+	}
+	if s.tls != nil {
+		response.TlsMode, response.CertificateExpiryMs = string(s.tls.Mode()), s.tls.Expiry().UnixMilli()
 	}
 	if s.members != nil {
 		response.Members = s.members()

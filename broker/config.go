@@ -14,6 +14,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/mtls"
 	"shardstream/ondemand"
 	"shardstream/stream"
 	"shardstream/tcp"
@@ -51,7 +52,9 @@ type Config struct {
 	// BootstrapExpect is how many nodes form a new cluster together if there is none. With
 	// 0, this node only joins an existing cluster.
 	BootstrapExpect int
-	GossipKey       []byte // encrypts gossip; 16, 24 or 32 bytes, or nil for no encryption
+
+	TLS        *mtls.Identity // nil: anyone may call this node
+	GossipKeys *member.Keys   // nil: gossip is not encrypted
 
 	// ReplaceAfter is how long a broker must be dead before its replicas are copied to
 	// other brokers. It only matters while this node is the controller. Default 10 min.
@@ -101,6 +104,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.dial == nil {
 		c.dial = tcp.Dial
 	}
+	c.dial = c.TLS.Dialer(c.dial)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

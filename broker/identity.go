@@ -107,18 +107,39 @@ func (id *identity) setCluster(dir, cluster string) error {
 	return nil
 }
 
+// makePrivate gives mode 0700 to a data directory that an operator or an older release has created.
+// If the directory also has other content, as /tmp has, only the node's own folders get that mode.
+func makePrivate(dir string) error {
+	entries, err := os.ReadDir(dir)
+	info, statErr := os.Stat(dir)
+	shared := statErr != nil || info.Mode()&fs.ModeSticky != 0
+	for _, e := range entries {
+		switch e.Name() {
+		case "raft", "journal", "shards", "removed", "trash":
+			err = errors.Join(err, os.Chmod(filepath.Join(dir, e.Name()), 0o700))
+		case "LOCK", "identity.json", "incarnation.json", "promise.json", "peers.json", "keyring.yaml", "tls", "lost+found":
+		default:
+			shared = true
+		}
+	}
+	if !shared {
+		_ = os.Chmod(dir, 0o700) // a mounted volume often belongs to root
+	}
+	return err
+}
+
 // makeDirDurably creates a directory and its parents like os.MkdirAll, and syncs the parents, so
 // that a power loss does not remove the directory with everything in it. It also syncs the parent
 // of an existing directory, because the process that created it may have been killed before the
 // sync. In that case it ignores a parent that it cannot sync, because such a parent is not ours.
 func makeDirDurably(dir string) error {
 	parent := filepath.Dir(dir)
-	err := os.Mkdir(dir, 0o755)
+	err := os.Mkdir(dir, 0o700)
 	if errors.Is(err, fs.ErrNotExist) && parent != dir {
 		if err := makeDirDurably(parent); err != nil {
 			return err
 		}
-		err = os.Mkdir(dir, 0o755)
+		err = os.Mkdir(dir, 0o700)
 	}
 	if errors.Is(err, fs.ErrExist) {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {

@@ -165,7 +165,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}
 	cfg = cfg.withDefaults()
 	f := &failure{cfg: cfg, failed: make(chan struct{})}
-	if err := os.MkdirAll(cfg.Dir, 0o755); err != nil {
+	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, err
 	}
 	if err := durable.SyncDir(filepath.Dir(cfg.Dir)); err != nil {

@@ -58,7 +58,7 @@ type snapMeta struct {
 // openSnapStore opens or creates the directory. It removes unfinished snapshots
 // and verifies all others.
 func openSnapStore(dir string, fatal func(error)) (*snapStore, error) {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	s := &snapStore{dir: dir, fatal: fatal}

@@ -39,11 +39,19 @@ func addCommand(places []*pb.ReplicaPlace) *pb.Command {
 func ForCallers(c *pb.Command) bool {
 	switch o := c.GetOp().(type) {
 	case *pb.Command_CreateStream, *pb.Command_DeleteStream, *pb.Command_SetRetention, *pb.Command_AddTags, *pb.Command_RemoveTags,
-		*pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_SetPolicy, *pb.Command_UpdateStream, *pb.Command_SetCommitment,
-		*pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance, *pb.Command_RecoverShard:
+		*pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_SetPolicy, *pb.Command_UpdateStream, *pb.Command_SetCommitment:
 		return true
 	case *pb.Command_Reshard:
 		return !o.Reshard.GetOnDemand()
+	}
+	return ForOperators(c)
+}
+
+// ForOperators reports whether a command is one of 'shardstream cluster'.
+func ForOperators(c *pb.Command) bool {
+	switch o := c.GetOp().(type) {
+	case *pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance, *pb.Command_RecoverShard:
+		return true
 	case *pb.Command_RemoveBroker:
 		return !o.RemoveBroker.GetForget()
 	}

@@ -27,6 +27,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"shardstream/mtls"
 	"shardstream/stream"
 )
 
@@ -80,7 +81,10 @@ type Config struct {
 	// Seeds are gossip addresses of other nodes, HOST:PORT. The node keeps trying all
 	// addresses of each host, and resolves the names again each time.
 	Seeds []string
-	Key   []byte // encrypts gossip; 16, 24 or 32 bytes, the same on all nodes
+	Keys  *Keys // nil: gossip is not encrypted
+	// TLS protects the TCP connections of gossip. Keys alone would let an unknown client send
+	// megabytes before memberlist checks them.
+	TLS *mtls.Identity
 
 	Logger *slog.Logger
 
@@ -98,11 +102,6 @@ func (c Config) withDefaults() (Config, error) {
 		if host, port, err := net.SplitHostPort(s); err != nil || host == "" || port == "" {
 			errs = append(errs, fmt.Errorf("--join %s: want HOST:PORT, the gossip port of another node", s))
 		}
-	}
-	switch len(c.Key) {
-	case 0, 16, 24, 32:
-	default:
-		errs = append(errs, fmt.Errorf("a gossip key has 16, 24 or 32 bytes, this one has %d", len(c.Key)))
 	}
 	if len(errs) > 0 {
 		return c, stream.Errorf(stream.Invalid, "member.Open", "%w", errors.Join(errs...))
@@ -184,7 +183,9 @@ func (g *Group) memberlistConfig(ctx context.Context) (*memberlist.Config, error
 	conf.Name = g.self
 	conf.TCPTimeout = 3 * time.Second
 	conf.DeadNodeReclaimTime = 5 * time.Second
-	conf.SecretKey = g.cfg.Key
+	if k := g.cfg.Keys; k != nil {
+		conf.Keyring, conf.GossipVerifyIncoming, conf.GossipVerifyOutgoing = k.ring, k.mode == mtls.Require, k.mode != mtls.Accept
+	}
 	conf.Delegate, conf.Events, conf.Alive, conf.Merge = delegate{g}, events{g}, alive{g}, merge{g}
 	conf.Logger = log.New(&translator{logger: g.logger}, "", 0)
 	conf.AdvertiseAddr, conf.AdvertisePort = "", 0
@@ -192,7 +193,7 @@ func (g *Group) memberlistConfig(ctx context.Context) (*memberlist.Config, error
 	if conf.Transport != nil {
 		return conf, nil
 	}
-	t, err := listen(ctx, g.cfg.Bind, conf.Logger)
+	t, err := listen(ctx, g.cfg.Bind, g.cfg.TLS, conf.Logger)
 	if err != nil {
 		return nil, err
 	}

@@ -257,11 +257,11 @@ func TestSeedNameWithSeveralAddresses(t *testing.T) {
 }
 
 func TestOpenReportsAllMistakes(t *testing.T) {
-	_, err := Open(Config{Seeds: []string{"host", ":7072", "ok:1"}, Key: []byte("short")})
+	_, err := Open(Config{Seeds: []string{"host", ":7072", "ok:1"}})
 	if !errors.Is(err, stream.Invalid) {
 		t.Fatalf("%v", err)
 	}
-	for _, want := range []string{"no node id", "--join host", "--join :7072", "has 5"} {
+	for _, want := range []string{"no node id", "--join host", "--join :7072"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in %q", want, err)
 		}
@@ -274,9 +274,9 @@ func TestOpenReportsAllMistakes(t *testing.T) {
 
 // TestRealSockets runs nodes on loopback, with a free port, a port in use, and a key.
 func TestRealSockets(t *testing.T) {
-	key := []byte("0123456789abcdef")
-	open := func(id stream.NodeID, bind string, key []byte, log *lockedBuffer, seeds ...string) (*Group, error) {
-		cfg := Config{Facts: Facts{NodeID: id}, Bind: bind, Seeds: seeds, Key: key}
+	key := keysOf(t, "1")
+	open := func(id stream.NodeID, bind string, key *Keys, log *lockedBuffer, seeds ...string) (*Group, error) {
+		cfg := Config{Facts: Facts{NodeID: id}, Bind: bind, Seeds: seeds, Keys: key}
 		log.logs(&cfg)
 		g, err := Open(cfg)
 		if err == nil {

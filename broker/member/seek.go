@@ -146,7 +146,7 @@ func (g *Group) isAlive(address string) bool {
 }
 
 var (
-	errNoGossip = errors.New("the seed answers, but does not speak gossip: --join takes a node's gossip port (by default 7072), not its gRPC, raft or HTTP port")
+	errNoGossip = errors.New("the seed answers, but does not speak gossip: --join takes a node's gossip port (by default 7072), not its gRPC, raft or HTTP port; if the seed has --certs, this node needs --certs too")
 	errRefused  = errors.New("refused")
 	errForeign  = fmt.Errorf("%w: another cluster", errRefused)
 )
@@ -155,6 +155,9 @@ var (
 func explain(address string, err error) error {
 	text := err.Error()
 	switch {
+	case strings.Contains(text, "TLS handshake") && !strings.Contains(text, "deadline"), strings.Contains(text, "tls: "):
+		_, reason, _ := strings.Cut(text, "failed to join "+address+": ")
+		return fmt.Errorf("%w: %s", errRefused, strings.TrimSpace(reason))
 	case strings.Contains(text, "invalid msgType"), strings.Contains(text, "EOF"), strings.Contains(text, "connection reset"),
 		strings.Contains(text, "msgpack"), strings.Contains(text, "decode"):
 		return fmt.Errorf("%s: %w", address, errNoGossip)

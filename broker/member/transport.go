@@ -6,25 +6,33 @@ import (
 	"log"
 	"net"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-sockaddr"
 	"github.com/hashicorp/memberlist"
 
+	"shardstream/mtls"
 	"shardstream/stream"
+	"shardstream/tcp"
 )
 
-// transport is memberlist's NetTransport, except that its dials and connections end with
-// ctx. So Close does not wait for an address that does not answer.
+// transport is memberlist's NetTransport with TLS on its connections. Its dials and connections end
+// with ctx, so Close does not wait for an address that does not answer.
 type transport struct {
 	*memberlist.NetTransport
 	ctx  context.Context
 	bind net.IP // nil: all addresses
+	tls  *mtls.Identity
+
+	streams chan net.Conn
+	packets chan *memberlist.Packet
+	stop    func() // ends the goroutines that fill streams and packets, and waits for them
 }
 
 var _ memberlist.NodeAwareTransport = transport{}
 
-func listen(ctx context.Context, bind string, logger *log.Logger) (transport, error) {
+func listen(ctx context.Context, bind string, tls *mtls.Identity, logger *log.Logger) (transport, error) {
 	host, portText, err := net.SplitHostPort(bind)
 	if err != nil {
 		return transport{}, listenError(bind, fmt.Errorf("want HOST:PORT"))
@@ -33,7 +41,7 @@ func listen(ctx context.Context, bind string, logger *log.Logger) (transport, er
 	if err != nil {
 		return transport{}, listenError(bind, fmt.Errorf("port %q is not a number below 65536", portText))
 	}
-	t := transport{ctx: ctx}
+	t := transport{ctx: ctx, tls: tls, streams: make(chan net.Conn), packets: make(chan *memberlist.Packet)}
 	if host != "" {
 		// memberlist would listen on all addresses if it got a name.
 		a, err := net.ResolveIPAddr("ip", host)
@@ -56,7 +64,48 @@ func listen(ctx context.Context, bind string, logger *log.Logger) (transport, er
 	if err != nil {
 		return transport{}, listenError(bind, err)
 	}
+	var forwarding sync.WaitGroup
+	stopped := make(chan struct{})
+	t.stop = sync.OnceFunc(func() { close(stopped); forwarding.Wait() })
+	forwarding.Go(func() { forward(t.NetTransport.StreamCh(), t.streams, stopped, t.checkStream) })
+	forwarding.Go(func() { forward(t.NetTransport.PacketCh(), t.packets, stopped, t.checkPacket) })
 	return t, nil
+}
+
+// forward passes on the values that check accepts, until stopped is closed.
+func forward[T any](from <-chan T, to chan<- T, stopped <-chan struct{}, check func(T) (T, bool)) {
+	for {
+		select {
+		case v := <-from:
+			if v, ok := check(v); ok {
+				select {
+				case to <- v:
+				case <-stopped:
+				}
+			}
+		case <-stopped:
+			return
+		}
+	}
+}
+
+func (t transport) checkStream(c net.Conn) (net.Conn, bool) {
+	return t.tls.Server(c, mtls.Broker), true
+}
+
+// checkPacket drops packets of encryption version 0, which no node sends. memberlist 0.6.0 does not
+// authenticate the version byte, and panics if someone resends a recorded packet with version 0.
+func (t transport) checkPacket(p *memberlist.Packet) (*memberlist.Packet, bool) {
+	return p, t.tls.Mode() != mtls.Require || p.Buf[0] != 0 // NetTransport drops empty packets
+}
+
+func (t transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
+
+func (t transport) StreamCh() <-chan net.Conn { return t.streams }
+
+func (t transport) Shutdown() error {
+	defer t.stop() // NetTransport waits until forward has taken its last connection
+	return t.NetTransport.Shutdown()
 }
 
 // ip returns the address to advertise: the bound address, or the machine's private address if the
@@ -82,8 +131,9 @@ func PrivateIP() (net.IP, error) {
 }
 
 func (t transport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
-	d := net.Dialer{Timeout: timeout}
-	c, err := d.DialContext(t.ctx, "tcp", address)
+	ctx, cancel := context.WithTimeout(t.ctx, timeout)
+	defer cancel()
+	c, err := t.tls.Dialer(tcp.Dial)(ctx, address)
 	if err != nil {
 		return nil, err
 	}

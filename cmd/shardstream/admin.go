@@ -20,6 +20,13 @@ func newMetrics() *prometheus.Registry {
 	return metrics
 }
 
+// maxScrapes limits the concurrent requests for /metrics, because each one examines all shards.
+const maxScrapes = 4
+
+type adminFlags struct {
+	Pprof bool `help:"Serve Go's profiles at /debug/pprof of the admin port. Anyone who reaches that port can then slow this process down."`
+}
+
 // admin is the operator's HTTP port: health, metrics and profiles.
 type admin struct {
 	address net.Addr
@@ -30,7 +37,7 @@ type admin struct {
 
 // openAdmin serves the admin port in the background. It returns nil if address is "". ready returns
 // the reason why the process can't serve clients, or nil.
-func openAdmin(address string, metrics prometheus.Gatherer, ready func() error, logger *slog.Logger) (*admin, error) {
+func (f adminFlags) openAdmin(e *env, address string, ready func() error) (*admin, error) {
 	if address == "" {
 		return nil, nil
 	}
@@ -41,19 +48,24 @@ func openAdmin(address string, metrics prometheus.Gatherer, ready func() error, 
 	mux := http.NewServeMux()
 	mux.Handle("GET /healthz", probe(func() error { return nil }))
 	mux.Handle("GET /readyz", probe(ready))
-	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
-	mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+	mux.Handle("GET /metrics", promhttp.HandlerFor(e.metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes}))
+	if f.Pprof {
+		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
+		mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
+		mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
+		mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
+		mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+	}
 	a := &admin{
 		address: l.Addr(), mux: mux,
-		server: &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug)},
+		server: &http.Server{
+			Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10,
+			ErrorLog: slog.NewLogLogger(e.log.Handler(), slog.LevelDebug),
+		},
 	}
 	a.serving.Go(func() {
 		if err := a.server.Serve(l); err != nil && !errors.Is(err, http.ErrServerClosed) {
-			logger.Error("the admin port stopped serving", "error", err)
+			e.log.Error("the admin port stopped serving", "error", err)
 		}
 	})
 	return a, nil

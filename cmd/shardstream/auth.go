@@ -1,28 +1,25 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"io/fs"
-	"log/slog"
+	"fmt"
 	"net"
 	"os"
-	"sync/atomic"
-	"time"
 
 	"shardstream/gateway/credentials"
-	"shardstream/internal/wait"
+	"shardstream/internal/reload"
 )
 
 type authFlags struct {
 	Auth        string `enum:"none,sigv4" default:"none" help:"Who may call: everyone (none), or clients that sign with an access key of --credentials (sigv4)."`
 	Credentials string `placeholder:"FILE" help:"YAML file with access keys and their permissions. Changes take effect within seconds."`
 	AuthRegion  string `name:"auth-region" placeholder:"REGION" help:"Region that requests must be signed for (default: any)."`
+	Insecure    bool   `help:"Start even if other machines can reach a port that does not authenticate its clients."`
 }
 
-// open reads the credentials file. It returns nil if requests are not authenticated.
-func (f *authFlags) open(logger *slog.Logger) (*credentialsFile, error) {
+// open returns a function for the latest valid content of the credentials file. It
+// returns nil if requests are not authenticated.
+func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 	switch {
 	case f.Auth == "none" && f.Credentials != "":
 		return nil, usagef("--credentials %s has no effect without --auth sigv4: give --auth sigv4 too", f.Credentials)
@@ -33,83 +30,32 @@ func (f *authFlags) open(logger *slog.Logger) (*credentialsFile, error) {
 	case f.Credentials == "":
 		return nil, usagef("--auth sigv4 needs --credentials FILE, with the access keys that may call")
 	}
-	file := &credentialsFile{path: f.Credentials, logger: logger}
-	if err := file.load(); err != nil {
+	file, err := reload.Open(func(c [][]byte) (*credentials.Set, error) { return credentials.Parse(c[0]) }, f.Credentials)
+	if err != nil {
 		return nil, usagef("--credentials %s: %w", f.Credentials, err)
 	}
-	return file, nil
-}
-
-// warnIfOpen logs a warning if other machines can reach a gateway that does not
-// authenticate requests.
-func (f *authFlags) warnIfOpen(at net.Addr, logger *slog.Logger) {
-	if f.Auth == "none" && !isLoopback(at) {
-		logger.Warn("ANYONE WHO REACHES THIS PORT CAN READ, WRITE AND DELETE EVERY STREAM: requests are not authenticated. Use --auth sigv4, keep the port behind a firewall, or listen on 127.0.0.1",
-			"listen", at.String())
-	}
-}
-
-// credentialsCheck is how often the gateway rereads the credentials file. The modification time does
-// not show every change: Kubernetes replaces secrets by swapping a link.
-const credentialsCheck = 2 * time.Second
-
-// credentialsFile holds the latest valid content of the file that --credentials names.
-type credentialsFile struct {
-	path    string
-	logger  *slog.Logger
-	current atomic.Pointer[credentials.Set]
-
-	// After the first load, only the goroutine of watch uses these fields.
-	text   []byte // as last read, valid or not
-	failed string // the last error that was logged
-}
-
-// load reads the file and uses it if it has changed.
-func (f *credentialsFile) load() error {
-	text, err := os.ReadFile(f.path)
-	if err != nil {
-		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
-			err = pathErr.Err
+	warnIfReadable := func(*credentials.Set) {
+		if info, err := os.Stat(f.Credentials); err == nil && info.Mode().Perm()&0o004 != 0 {
+			e.log.Warn("every user of this machine can read the secret keys: chmod o-r the credentials file", "file", f.Credentials)
 		}
-		return err
 	}
-	if f.text != nil && bytes.Equal(text, f.text) {
-		return nil
+	warnIfReadable(nil)
+	e.background(func(ctx context.Context) { file.Watch(ctx, e.log, warnIfReadable) })
+	return file.Current, nil
+}
+
+// checkOpenPort decides about a port that does not authenticate its clients. If other machines can
+// reach the port, it returns an error, or logs a warning with --insecure.
+func (f *authFlags) checkOpenPort(e *env, flag, address, remedy string) error {
+	at, err := net.ResolveTCPAddr("tcp", address)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%s %s: %w", flag, address, err)
+	case at.IP.IsLoopback():
+	case f.Insecure:
+		e.log.Warn("--insecure: anyone who reaches this port can read, write and delete every stream", "flag", flag, "address", address)
+	default:
+		return usagef("%s %s would give anyone on the network full access: %s, or accept that with --insecure", flag, address, remedy)
 	}
-	f.text = append([]byte{}, text...)
-	set, err := credentials.Parse(text)
-	if err != nil {
-		return err
-	}
-	if info, err := os.Stat(f.path); err == nil && info.Mode().Perm()&0o004 != 0 {
-		f.logger.Warn("every user of this machine can read the secret keys: chmod o-r the credentials file", "file", f.path)
-	}
-	f.current.Store(set)
 	return nil
-}
-
-func (f *credentialsFile) watch(ctx context.Context, every time.Duration) {
-	for wait.For(ctx, every) == nil {
-		f.reload()
-	}
-}
-
-// reload loads the file. It logs each change, and each new error, once.
-func (f *credentialsFile) reload() {
-	before := f.current.Load()
-	err := f.load()
-	switch now := f.current.Load(); {
-	case err != nil && err.Error() != f.failed:
-		f.failed = err.Error()
-		f.logger.Error("the credentials file can't be used, the previous content stays in use", "file", f.path, "error", err)
-	case now != before:
-		f.failed = ""
-		f.logger.Info("the credentials file has changed and is in use", "file", f.path, "access_keys", now.Len())
-	}
-}
-
-// isLoopback reports whether only this machine reaches an address.
-func isLoopback(a net.Addr) bool {
-	t, ok := a.(*net.TCPAddr)
-	return ok && t.IP.IsLoopback()
 }

@@ -1,79 +1,71 @@
 package main
 
 import (
-	"context"
-	"log/slog"
+	"net/http"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"sync"
 	"testing"
 	"time"
+
+	"shardstream/mtls"
+	"shardstream/test/certs"
 )
 
-// TestCredentialsFile checks that a change of the file takes effect, and that a
-// mistake is logged once and leaves the previous content in use.
+// TestCredentialsFile checks that an authenticated port needs no --insecure, and that the gateway
+// follows its credentials file.
 func TestCredentialsFile(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "keys.yaml")
-	var log output
-	flags := authFlags{Auth: "sigv4", Credentials: path}
-	writeFile(t, path, "keys: [{access-key: A, secret-key: s}]")
-	f, err := flags.open(slog.New(slog.NewTextHandler(&log, nil)))
-	must(t, err)
-	ctx, stop := context.WithCancel(t.Context())
-	var watching sync.WaitGroup
-	watching.Go(func() { f.watch(ctx, time.Millisecond) })
-	until := func(ok func() bool) {
-		for !ok() {
-			runtime.Gosched()
-		}
-	}
-	has := func(key string) bool { return f.current.Load().Find([]byte(key)) != nil }
-
-	writeFile(t, path, "keys: [{access-key: B, secret-key: s}]")
-	until(func() bool { return has("B") && !has("A") })
-	writeFile(t, path, "keys: [{access-key: C}]")
-	until(func() bool { return strings.Contains(log.String(), "secret-key of C is missing") })
-	must(t, os.Remove(path))
-	until(func() bool { return strings.Contains(log.String(), "no such file") })
-	if !has("B") {
-		t.Error("the previous content is not in use any more")
-	}
-	writeFile(t, path, "keys: [{access-key: D, secret-key: s}]")
-	until(func() bool { return has("D") })
-	stop()
-	watching.Wait()
-	if n := strings.Count(log.String(), "level=ERROR"); n != 2 {
-		t.Errorf("%d errors are logged, want 2: %s", n, log.String())
-	}
-	if strings.Contains(log.String(), "chmod") {
-		t.Errorf("a warning about a file that only its owner can read: %s", log.String())
-	}
-}
-
-func TestReadableSecrets(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "keys.yaml")
-	writeFile(t, path, "keys: []")
-	must(t, os.Chmod(path, 0o644)) // Chmod ignores the umask
-	var log output
-	flags := authFlags{Auth: "sigv4", Credentials: path}
-	if _, err := flags.open(slog.New(slog.NewTextHandler(&log, nil))); err != nil || !strings.Contains(log.String(), "chmod o-r") {
-		t.Errorf("%v: %s", err, log.String())
-	}
-}
-
-func TestNoWarningWithAuthentication(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys.yaml")
 	writeFile(t, path, "keys: []")
 	d := startCommand(t, "dev", "--ephemeral", "--listen", ":0", "--grpc-listen", "127.0.0.1:0", "--auth", "sigv4", "--credentials", path)
-	endpoint := d.printed(`endpoint: (\S+)`)
-	d.printed(`Ctrl-C`)
-	if out := d.out.String() + d.err.String(); strings.Contains(out, "WARNING") || strings.Contains(out, "ANYONE") {
-		t.Errorf("a warning: %s", out)
-	}
-	endpoint = strings.Replace(endpoint, "[::]", "127.0.0.1", 1)
+	endpoint := strings.Replace(d.printed(`endpoint: (\S+)`), "[::]", "127.0.0.1", 1)
 	if code, body := callKinesis(t, endpoint, "ListStreams", `{}`); code != 400 || !strings.Contains(body, `"MissingAuthenticationTokenException"`) {
 		t.Errorf("%d %s", code, body)
+	}
+	if log := d.err.String(); strings.Contains(log, "--insecure") || strings.Contains(log, "chmod") {
+		t.Errorf("a warning: %s", log)
+	}
+	must(t, os.Chmod(path, 0o644))
+	must(t, os.WriteFile(path, []byte("keys: [{access-key: A, secret-key: s}]"), 0))
+	d.printed(`(?s)chmod o-r.*now in use`)
+}
+
+func TestUnsafeStartsAreRefused(t *testing.T) {
+	a := certs.New(t)
+	expired := a.Folder("old", mtls.Broker, -time.Hour)
+	const gateway = "gateway --brokers a:1 --http-listen= "
+	broker := "broker --bootstrap-expect 1 --http-listen= --grpc-listen 127.0.0.1:0 --raft-listen 127.0.0.1:0 --gossip-listen 127.0.0.1:0 --data-dir " + t.TempDir() + " "
+	good := " --certs " + a.Folder("b", mtls.Broker, time.Hour)
+	for args, want := range map[string]string{
+		gateway:                              "--listen :4567 would give anyone on the network full access: add --auth sigv4",
+		"dev --ephemeral --listen 0.0.0.0:0": "--insecure",
+		"dev --ephemeral --grpc-listen :0":   "--insecure",
+		broker + "--grpc-listen :0":          "add --certs",
+		broker + "--raft-listen [::]:0":      "add --certs",
+		broker + "--gossip-listen :0":        "add --certs",
+
+		broker + "--gateway-listen :0" + good:                "add --auth sigv4",
+		broker + "--grpc-listen :0 --tls-mode prefer" + good: "use --tls-mode require",
+		broker + "--tls-mode accept":                         "needs --certs",
+		broker + "--certs " + expired:                        `"old" expired at`,
+		broker + "--certs " + t.TempDir():                    "certs issue broker",
+		gateway + good:                                       "needs OU=shardstream-gateway",
+
+		gateway + "--tls-cert " + expired + "/tls.crt --tls-key " + expired + "/tls.key": "expired at",
+	} {
+		status, _, stderr := runCLI(t, "", strings.Fields(args)...)
+		if status == exitOK || !strings.Contains(stderr, want) || strings.Count(stderr, "\n") != 1 {
+			t.Errorf("%s: status %d: %s", args, status, stderr)
+		}
+	}
+	startCommand(t, strings.Fields(gateway+"--listen :0 --insecure")...).printed(`(?s)endpoint: .*anyone who reaches this port`)
+}
+
+func TestProfilesNeedAFlag(t *testing.T) {
+	for flag, want := range map[string]int{"--log-level=info": http.StatusNotFound, "--pprof": http.StatusOK} {
+		g := startCommand(t, "gateway", "--brokers", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", flag)
+		if got, _ := statusOf(t, g.printed(`admin: +(http://\S+)/metrics`)+"/debug/pprof/cmdline"); got != want {
+			t.Errorf("%s: status %d", flag, got)
+		}
 	}
 }

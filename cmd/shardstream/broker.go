@@ -1,19 +1,20 @@
 package main
 
 import (
-	"encoding/base64"
-	"encoding/hex"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
+	"path/filepath"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"shardstream/broker"
+	"shardstream/broker/member"
+	"shardstream/mtls"
 	"shardstream/ondemand"
 	"shardstream/stream"
 )
@@ -27,12 +28,14 @@ type brokerCmd struct {
 	GRPCListen   string `name:"grpc-listen" default:":7070" placeholder:"HOST:PORT" help:"Port for gateways, other brokers and 'shardstream cluster' (${default})."`
 	RaftListen   string `name:"raft-listen" default:":7071" placeholder:"HOST:PORT" help:"Port for the metadata's raft, between brokers only (${default})."`
 	GossipListen string `name:"gossip-listen" default:":7072" placeholder:"HOST:PORT" help:"Port by which brokers find each other, TCP and UDP (${default})."`
-	HTTPListen   string `name:"http-listen" default:":7073" placeholder:"HOST:PORT" help:"Admin port for health, metrics and profiles: /healthz, /readyz, /metrics, /debug/pprof (${default}). Off when empty."`
-	Advertise    string `placeholder:"HOST" help:"Hostname or address by which other nodes reach this one, without a port (default: the address it listens on, or its private address)."`
+	HTTPListen   string `name:"http-listen" default:":7073" placeholder:"HOST:PORT" help:"Admin port for health and metrics: /healthz, /readyz, /metrics (${default}). Off when empty."`
+	adminFlags
+	Advertise string `placeholder:"HOST" help:"Hostname or address by which other nodes reach this one, without a port (default: the address it listens on, or its private address)."`
 
-	Join            []string `placeholder:"HOST:PORT" help:"Gossip addresses of other nodes, repeatable or comma-separated. One that answers is enough. A DNS name stands for all its addresses. The node keeps trying."`
-	BootstrapExpect int      `placeholder:"N" help:"Form a new cluster when N nodes without one have found each other. Give all N nodes the same number. If a cluster exists, the node joins it and ignores this flag."`
-	GossipKeyFile   string   `type:"existingfile" placeholder:"FILE" help:"Key that encrypts gossip: 16, 24 or 32 bytes in hex or base64. All nodes need the same key."`
+	Join            []string  `placeholder:"HOST:PORT" help:"Gossip addresses of other nodes, repeatable or comma-separated. One that answers is enough. A DNS name stands for all its addresses. The node keeps trying."`
+	BootstrapExpect int       `placeholder:"N" help:"Form a new cluster when N nodes without one have found each other. Give all N nodes the same number. If a cluster exists, the node joins it and ignores this flag."`
+	GossipKeyFile   string    `type:"existingfile" placeholder:"FILE" help:"Keys of gossip, one on each line: 16, 24 or 32 bytes in hex or base64. The first key encrypts, all keys decrypt. Changes take effect within a second (default: gossip.key in --certs)."`
+	TLSMode         mtls.Mode `name:"tls-mode" enum:"accept,prefer,require" default:"require" help:"Moves a running cluster to --certs in three rolling restarts: accept (also answer TLS), prefer (also call by TLS), require (refuse all else)."`
 
 	GatewayListen string `name:"gateway-listen" placeholder:"HOST:PORT" help:"Also serve the Kinesis API in this process, like 'shardstream gateway' and with the same flags. Off when empty."`
 	tlsFlags
@@ -49,14 +52,15 @@ type brokerCmd struct {
 func (brokerCmd) Help() string {
 	return `Three nodes form a cluster that survives the loss of any one of them: a put is answered when at least two have it on
 disk. The first command below starts a node, the first time and after each stop. The second one adds a node later.
+'shardstream certs' creates the certificates.
 
 Examples:
-  shardstream broker --data-dir /var/lib/shardstream --join 10.0.0.1:7072,10.0.0.2:7072,10.0.0.3:7072 --bootstrap-expect 3
-  shardstream broker --data-dir /var/lib/shardstream --join brokers.example.org:7072
-  shardstream gateway --brokers 10.0.0.1:7070,10.0.0.2:7070,10.0.0.3:7070
+  shardstream broker --certs certs/broker-1 --join 10.0.0.1:7072,10.0.0.2:7072,10.0.0.3:7072 --bootstrap-expect 3
+  shardstream broker --certs certs/broker-4 --join brokers.example.org:7072
+  shardstream gateway --certs certs/gateway-1 --brokers 10.0.0.1:7070,10.0.0.2:7070 --auth sigv4 --credentials keys.yaml
 
 Then:
-  shardstream cluster status --broker 10.0.0.1:7070
+  shardstream cluster status --certs certs/alice --broker 10.0.0.1:7070
 
 For a cluster on this machine, to try out: shardstream playground`
 }
@@ -70,6 +74,9 @@ func (c *brokerCmd) Run(e *env) (err error) {
 	if err != nil {
 		return usageError{err}
 	}
+	if err := c.secure(e, &cfg); err != nil {
+		return err
+	}
 	for _, l := range []struct {
 		flag, address string
 		to            *net.Listener
@@ -82,9 +89,8 @@ func (c *brokerCmd) Run(e *env) (err error) {
 	var ready readiness
 	var opened atomic.Pointer[broker.Broker] // not nil once ready.get returns nil
 	ready.set(errors.New("starting: reading the disk and finding the cluster"))
-	metrics := newMetrics()
-	cfg.Registerer = metrics
-	a, err := openAdmin(c.HTTPListen, metrics, ready.get, e.log)
+	cfg.Registerer = e.metrics
+	a, err := c.openAdmin(e, c.HTTPListen, ready.get)
 	if err != nil {
 		return err
 	}
@@ -102,12 +108,12 @@ func (c *brokerCmd) Run(e *env) (err error) {
 	if c.GatewayListen != "" {
 		p = &kinesisPort{
 			flag: "--gateway-listen", listen: c.GatewayListen, shutdownTimeout: c.ShutdownTimeout,
-			brokers: []string{reachable(cfg.GRPCListener.Addr().String())},
+			brokers: []string{reachable(cfg.GRPCListener.Addr().String())}, identity: cfg.TLS,
 		}
-		if p.tls, err = c.tlsFlags.config(e.log); err != nil {
+		if p.tls, err = c.tlsFlags.config(e); err != nil {
 			return err
 		}
-		if err := p.open(e.ctx, &c.gatewayFlags, e.log); err != nil {
+		if err := p.open(e, &c.gatewayFlags); err != nil {
 			return err
 		}
 		defer p.close() // matters only if the broker does not start
@@ -127,7 +133,7 @@ func (c *brokerCmd) Run(e *env) (err error) {
 	fmt.Fprintf(e.stdout, "node:     %s\n", node.NodeID())
 	if p != nil {
 		defer func() { err = errors.Join(err, p.close()) }()
-		if err := p.start(node, metrics); err != nil {
+		if err := p.start(node, e.metrics); err != nil {
 			return err
 		}
 		fmt.Fprintf(e.stdout, "endpoint: %s\n", p.endpoint())
@@ -165,30 +171,42 @@ func (c *brokerCmd) config(logger *slog.Logger) (broker.Config, error) {
 			return cfg, errors.New("a new node needs --join (to find the others), --bootstrap-expect (to form a cluster), or both; on one machine, try 'shardstream playground'")
 		}
 	}
-	if c.GossipKeyFile != "" {
-		key, err := readKey(c.GossipKeyFile)
-		if err != nil {
-			return cfg, fmt.Errorf("--gossip-key-file %s: %w", c.GossipKeyFile, err)
-		}
-		cfg.GossipKey = key
-	}
 	return cfg, nil
 }
 
-func readKey(path string) ([]byte, error) {
-	text, err := os.ReadFile(path)
+// secure sets the certificates and gossip keys in cfg, and refuses ports that anyone could use.
+func (c *brokerCmd) secure(e *env, cfg *broker.Config) (err error) {
+	if c.Certs == "" && c.TLSMode != mtls.Require {
+		return usagef("--tls-mode %s needs --certs", c.TLSMode)
+	}
+	if cfg.TLS, err = c.identity(e, mtls.Broker, c.TLSMode); err != nil {
+		return err
+	}
+	if cfg.TLS.Mode() != mtls.Require {
+		remedy := "add --certs DIR ('shardstream certs --help' shows how), listen on 127.0.0.1"
+		if cfg.TLS != nil {
+			remedy = "use --tls-mode require"
+		}
+		for _, port := range [][2]string{{"--grpc-listen", c.GRPCListen}, {"--raft-listen", c.RaftListen}, {"--gossip-listen", c.GossipListen}} {
+			if err := c.checkOpenPort(e, port[0], port[1], remedy); err != nil {
+				return err
+			}
+		}
+	}
+	// A cluster that had --gossip-key-file before its move to TLS keeps its gossip encrypted.
+	path, mode := c.GossipKeyFile, mtls.Require
+	if path == "" && c.Certs == "" {
+		return nil
+	} else if path == "" {
+		path, mode = filepath.Join(c.Certs, mtls.GossipFile), c.TLSMode
+	}
+	keys, err := member.OpenKeys(path, mode)
 	if err != nil {
-		return nil, err
+		return usagef("all brokers need the same gossip key in %s: %w", path, err)
 	}
-	word := strings.TrimSpace(string(text))
-	key, err := hex.DecodeString(word)
-	if err != nil {
-		key, err = base64.StdEncoding.DecodeString(word)
-	}
-	if n := len(key); err != nil || n != 16 && n != 24 && n != 32 {
-		return nil, errors.New("want 16, 24 or 32 bytes in hex or base64 (try openssl rand -hex 32)")
-	}
-	return key, nil
+	cfg.GossipKeys = keys
+	e.background(func(ctx context.Context) { keys.Watch(ctx, e.log) })
+	return nil
 }
 
 // advertisedAddress returns the address at which other nodes reach the admin port, or "" if the host

@@ -12,6 +12,7 @@ import (
 	"text/tabwriter"
 
 	"shardstream/internal/health"
+	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -28,6 +29,19 @@ type clusterCmd struct {
 // brokerFlags name the brokers through which a command finds the cluster.
 type brokerFlags struct {
 	Broker []string `default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated. One that answers is enough (${default})."`
+	Certs  string   `placeholder:"DIR" help:"Your folder from 'shardstream certs issue operator', if the cluster uses TLS."`
+}
+
+// identity reads the directory of --certs. It returns nil without that flag.
+func (f *brokerFlags) identity() (*mtls.Identity, error) {
+	if f.Certs == "" {
+		return nil, nil
+	}
+	id, err := mtls.Open(mtls.Config{Dir: f.Certs, Roles: []mtls.Role{mtls.Operator, mtls.Broker}})
+	if err != nil {
+		return nil, fmt.Errorf("--certs %s: %w", f.Certs, err)
+	}
+	return id, nil
 }
 
 // look reads the metadata from the first broker that answers.
@@ -35,7 +49,11 @@ func (f *brokerFlags) look(ctx context.Context) (*health.View, error) {
 	if len(f.Broker) == 0 {
 		return nil, usagef("--broker: no broker is named")
 	}
-	return health.Look(ctx, f.Broker)
+	id, err := f.identity()
+	if err != nil {
+		return nil, err
+	}
+	return health.Look(ctx, id, f.Broker)
 }
 
 // lookAround reads the metadata and asks every node for its status, which includes the node's

@@ -10,6 +10,7 @@ import (
 	"shardstream/internal/health"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
+	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -177,9 +178,13 @@ func (f *actFlags) simple(e *env, cmd *pb.Command, message string) error {
 // act sends cmd through the first broker that answers, and returns the metadata index at which cmd
 // took effect. Commands are idempotent, so act can safely try the next broker after a failure.
 func (f *actFlags) act(ctx context.Context, cmd *pb.Command) (index uint64, err error) {
+	id, err := f.identity()
+	if err != nil {
+		return 0, err
+	}
 	var errs []error
 	for _, address := range f.Broker {
-		result, err := proposeAt(ctx, address, cmd)
+		result, err := proposeAt(ctx, id, address, cmd)
 		switch {
 		case err == nil && result.GetError() == pb.ErrorKind_ERROR_KIND_UNAVAILABLE:
 			return 0, notYet{fmt.Errorf("%s; nothing was changed yet", result.GetDetail())}
@@ -198,8 +203,8 @@ func (f *actFlags) act(ctx context.Context, cmd *pb.Command) (index uint64, err 
 	return 0, health.OneLine(errs...)
 }
 
-func proposeAt(ctx context.Context, address string, cmd *pb.Command) (*pb.CommandResult, error) {
-	conn, err := health.Dial(address)
+func proposeAt(ctx context.Context, id *mtls.Identity, address string, cmd *pb.Command) (*pb.CommandResult, error) {
+	conn, err := health.Dial(id, address, actTimeout)
 	if err != nil {
 		return nil, err
 	}

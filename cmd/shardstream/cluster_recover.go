@@ -61,13 +61,13 @@ func (c *recoverCmd) Run(e *env) error {
 	if c.AcceptLoss != nil || len(c.Gone) > 0 {
 		return usagef("--accept-loss and --gone are for a cluster, and this is a single node")
 	}
-	return c.recoverNode(e, v.AskedAt)
+	return c.recoverNode(e, v)
 }
 
 // recoverNode lists the damage of a single node, and gives up the damaged records if the operator
 // confirms.
-func (c *recoverCmd) recoverNode(e *env, address string) error {
-	conn, err := health.Dial(address)
+func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
+	conn, err := health.Dial(v.TLS, v.AskedAt, max(c.Timeout, health.MaxSilence))
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (c *recoverCmd) recoverNode(e *env, address string) error {
 	defer cancel()
 	list, err := client.ListDamage(ctx, &pb.ListDamageRequest{})
 	if err != nil {
-		return health.BrokerError(address, err)
+		return health.BrokerError(v.AskedAt, err)
 	}
 	report := recoverReport{ScanComplete: list.GetScanComplete(), Damage: damagedRanges(list.GetDamage()), Accepted: []damagedRange{}}
 	if !c.JSON {
@@ -102,7 +102,7 @@ func (c *recoverCmd) recoverNode(e *env, address string) error {
 	defer cancel()
 	answer, err := client.AcceptDamage(accepting, &pb.AcceptDamageRequest{By: c.name(), Damage: list.GetDamage()})
 	if err != nil {
-		return health.BrokerError(address, err)
+		return health.BrokerError(v.AskedAt, err)
 	}
 	report.Accepted = damagedRanges(answer.GetAccepted())
 	if !c.JSON {
@@ -231,7 +231,7 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 		if b.State == pb.BrokerState_BROKER_STATE_GONE {
 			continue
 		}
-		list, err := listDamage(e.ctx, b.GrpcAddress)
+		list, err := listDamage(e.ctx, v, b.GrpcAddress)
 		if v.Nodes[b.NodeId].Status == nil || err != nil || b.State == pb.BrokerState_BROKER_STATE_FENCED {
 			v.Nodes[b.NodeId].Status = nil // a copy whose damage is unknown can't be compared
 			report.Silent = append(report.Silent, b.NodeId)
@@ -283,8 +283,8 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 	return c.printJSON(e.stdout, report)
 }
 
-func listDamage(ctx context.Context, address string) (*pb.ListDamageResponse, error) {
-	conn, err := health.Dial(address, health.NoSilence)
+func listDamage(ctx context.Context, v *health.View, address string) (*pb.ListDamageResponse, error) {
+	conn, err := health.Dial(v.TLS, address, health.MaxSilence)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 
 	"shardstream/internal/health"
 	"shardstream/internal/text"
+	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -131,6 +133,8 @@ type nodeReport struct {
 	Applied   uint64 `json:"appliedIndex"`
 	Version   string `json:"version"`
 	StartedMs int64  `json:"startedMs"`
+	TLS       string `json:"tlsMode,omitempty"`
+	ExpiryMs  int64  `json:"certificateExpiryMs,omitempty"`
 }
 
 func statusJSON(v *health.View, h *health.Report) statusReport {
@@ -160,6 +164,7 @@ func statusJSON(v *health.View, h *health.Report) statusReport {
 			Zone: b.Zone, Address: b.GrpcAddress, RaftRole: raft.Role(b.NodeId),
 			Leads: leads[b.NodeId], Replicas: replicas[b.NodeId], InSync: inSync[b.NodeId],
 			DiskFree: n.Status.GetDiskFree(), Applied: n.Status.GetRaft().GetAppliedIndex(), Version: n.Status.GetVersion(), StartedMs: n.Status.GetStartedMs(),
+			TLS: n.Status.GetTlsMode(), ExpiryMs: n.Status.GetCertificateExpiryMs(),
 		})
 	}
 	return r
@@ -180,6 +185,7 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 		}
 	}
 	fmt.Fprintf(w, "\nmetadata: leader %s, term %d, voters %s%s\n", dash(r.Raft.Leader), r.Raft.Term, dash(strings.Join(r.Raft.Voters, ", ")), nonvoters(r.Raft.Nonvoters))
+	fmt.Fprintf(w, "tls:      %s\n", tlsSummary(r.Nodes))
 	fmt.Fprintf(w, "shards:   %d of %s; %d offline, %d below min-in-sync, %d under-replicated\n\n", r.Shards.Total,
 		text.Plural(r.Streams, "stream"), r.Shards.Offline, r.Shards.BelowMinInSync, r.Shards.UnderReplicated)
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -193,6 +199,25 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 			n.Leads, n.InSync, n.Replicas, free, up, dash(n.Zone), dash(n.Address), dash(n.Version))
 	}
 	return table.Flush()
+}
+
+// tlsSummary returns the TLS modes of the nodes that answer, and their first expiry.
+func tlsSummary(nodes []nodeReport) string {
+	var modes []string
+	var first nodeReport
+	for _, n := range nodes {
+		if mode := cmp.Or(n.TLS, string(mtls.Off)); n.Reachable && !slices.Contains(modes, mode) {
+			modes = append(modes, mode)
+		}
+		if n.TLS != "" && (first.TLS == "" || n.ExpiryMs < first.ExpiryMs) {
+			first = n
+		}
+	}
+	summary := dash(strings.Join(modes, ", "))
+	if first.TLS != "" {
+		summary += fmt.Sprintf("; the certificate of %s expires first, on %s", first.Node, time.UnixMilli(first.ExpiryMs).UTC().Format(time.DateOnly))
+	}
+	return summary
 }
 
 func nonvoters(nodes []string) string {

@@ -28,7 +28,8 @@ type devCmd struct {
 	gatewayFlags
 
 	TLS        bool   `name:"tls" help:"Serve HTTPS (HTTP/1.1 and h2) with a self-signed certificate, kept in DIR/tls for clients to trust."`
-	HTTPListen string `name:"http-listen" placeholder:"HOST:PORT" help:"Admin port for health, metrics and profiles (/healthz, /readyz, /metrics, /debug/pprof). Off when empty."`
+	HTTPListen string `name:"http-listen" placeholder:"HOST:PORT" help:"Admin port for health and metrics (/healthz, /readyz, /metrics). Off when empty."`
+	adminFlags
 	GRPCListen string `name:"grpc-listen" default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"Port for 'shardstream cluster' commands. If the default port is in use, dev opens a free one and prints it (${default})."`
 	NodeID     string `placeholder:"NAME" help:"Name of this node in a new data directory (default: the hostname)."`
 
@@ -94,6 +95,9 @@ func (c *devCmd) Run(e *env) (err error) {
 	if err != nil {
 		return usageError{err}
 	}
+	if err := c.checkOpenPort(e, "--grpc-listen", c.GRPCListen, "listen on 127.0.0.1"); err != nil {
+		return err
+	}
 	if c.Ephemeral {
 		if c.DataDir, err = os.MkdirTemp("", "shardstream-"); err != nil {
 			return fmt.Errorf("can't make a temporary data directory: %w", err)
@@ -116,14 +120,13 @@ func (c *devCmd) Run(e *env) (err error) {
 			return fmt.Errorf("can't set up TLS: %w", err)
 		}
 	}
-	if err := p.open(e.ctx, &c.gatewayFlags, e.log); err != nil {
+	if err := p.open(e, &c.gatewayFlags); err != nil {
 		return err
 	}
 	defer p.close() // matters only if the broker does not start
 
-	metrics := newMetrics()
 	cfg.DataDir, cfg.NodeID, cfg.Lone, cfg.GRPCListener = c.DataDir, stream.NodeID(c.NodeID), true, grpcListener
-	cfg.JournalBudget, cfg.DiskReserve, cfg.Registerer = c.JournalBudget, c.DiskReserve, metrics
+	cfg.JournalBudget, cfg.DiskReserve, cfg.Registerer = c.JournalBudget, c.DiskReserve, e.metrics
 	node, err := broker.Open(e.ctx, cfg)
 	if err != nil {
 		return err
@@ -137,10 +140,10 @@ func (c *devCmd) Run(e *env) (err error) {
 	var a *admin
 	defer func() { a.close() }()
 	defer func() { err = errors.Join(err, p.close()) }()
-	if err := p.start(node, metrics); err != nil {
+	if err := p.start(node, e.metrics); err != nil {
 		return err
 	}
-	if a, err = openAdmin(c.HTTPListen, metrics, p.gateway.Unready, e.log); err != nil {
+	if a, err = c.openAdmin(e, c.HTTPListen, p.gateway.Unready); err != nil {
 		return err
 	}
 	if err := serve(e.ctx, p, node, func() { c.banner(e.stdout, p.endpoint(), grpcListener.Addr(), certificate, node.NodeID()) }); err != nil {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"shardstream/mtls"
 )
 
 // gatewayCmd is `shardstream gateway`: the Kinesis API in front of brokers.
@@ -14,7 +16,8 @@ type gatewayCmd struct {
 	tlsFlags
 	gatewayFlags
 
-	HTTPListen string `name:"http-listen" default:":7083" placeholder:"HOST:PORT" help:"Admin port for health, metrics and profiles (/healthz, /readyz, /metrics, /debug/pprof). Off when empty."`
+	HTTPListen string `name:"http-listen" default:":7083" placeholder:"HOST:PORT" help:"Admin port for health and metrics (/healthz, /readyz, /metrics). Off when empty."`
+	adminFlags
 
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight."`
 }
@@ -24,29 +27,30 @@ func (gatewayCmd) Help() string {
 and each can be stopped or started at any time.
 
 Examples:
-  shardstream gateway --brokers 10.0.0.1:7070,10.0.0.2:7070,10.0.0.3:7070
-  shardstream gateway --brokers brokers.example.org:7070 --listen 127.0.0.1:4567
-  shardstream gateway --brokers brokers.example.org:7070 --auth sigv4 --credentials /etc/shardstream/keys.yaml`
+  shardstream gateway --brokers brokers.example.org:7070 --certs certs/gateway-1 --auth sigv4 --credentials keys.yaml
+  shardstream gateway --brokers 127.0.0.1:7110,127.0.0.1:7120 --listen 127.0.0.1:4568`
 }
 
 // Run serves until e.ctx ends. A request that arrives before the gateway knows the cluster
 // waits. The admin port closes last, so that /readyz reports the shutdown.
 func (c *gatewayCmd) Run(e *env) (err error) {
 	p := &kinesisPort{flag: "--listen", listen: c.Listen, brokers: c.Brokers, shutdownTimeout: c.ShutdownTimeout}
-	if p.tls, err = c.tlsFlags.config(e.log); err != nil {
+	if p.identity, err = c.identity(e, mtls.Gateway, mtls.Require); err != nil {
 		return err
 	}
-	if err := p.open(e.ctx, &c.gatewayFlags, e.log); err != nil {
+	if p.tls, err = c.tlsFlags.config(e); err != nil {
+		return err
+	}
+	if err := p.open(e, &c.gatewayFlags); err != nil {
 		return err
 	}
 	var a *admin
 	defer func() { a.close() }()
 	defer func() { err = errors.Join(err, p.close()) }()
-	metrics := newMetrics()
-	if err := p.start(nil, metrics); err != nil {
+	if err := p.start(nil, e.metrics); err != nil {
 		return err
 	}
-	if a, err = openAdmin(c.HTTPListen, metrics, p.gateway.Unready, e.log); err != nil {
+	if a, err = c.openAdmin(e, c.HTTPListen, p.gateway.Unready); err != nil {
 		return err
 	}
 	if a != nil {

@@ -3,10 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
-	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -132,7 +129,7 @@ func TestGatewayCommand(t *testing.T) {
 	if g.status != exitOK {
 		t.Errorf("status %d: %s", g.status, g.err.String())
 	}
-	if strings.Contains(g.err.String(), "ANYONE") {
+	if strings.Contains(g.err.String(), "--insecure") {
 		t.Errorf("a warning about a port that only this machine can reach: %s", g.err.String())
 	}
 }
@@ -154,65 +151,11 @@ func TestWrongGatewayFlags(t *testing.T) {
 		{[]string{"--brokers", "a:1", "--credentials", empty}, exitUsage, "give --auth sigv4 too"},
 		{[]string{"--brokers", "a:1", "--auth-region", "x"}, exitUsage, "give --auth sigv4 too"},
 		{[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", empty}, exitUsage, "--credentials " + empty + ": there is no list \"keys\""},
-		{[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", "no/such"}, exitUsage, "--credentials no/such: no such file"},
+		{[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", "no/such"}, exitUsage, "--credentials no/such: open no/such: no such file"},
 	} {
 		status, _, errs := runCLI(t, "", append([]string{"gateway", "--listen", "127.0.0.1:0", "--http-listen", ""}, c.args...)...)
 		if status != c.status || !strings.Contains(errs, c.text) || strings.Count(errs, "\n") != 1 {
 			t.Errorf("%q: %d %s", c.args, status, errs)
 		}
-	}
-}
-
-func TestWarningWithoutAuthentication(t *testing.T) {
-	g := startCommand(t, "gateway", "--brokers", "127.0.0.1:1", "--listen", ":0", "--http-listen", "")
-	g.printed(`(ANYONE WHO REACHES THIS PORT)`)
-}
-
-// TestRenewedCertificate checks that a new certificate is served without a restart, and
-// that the current pair stays in use while only one file has been replaced.
-func TestRenewedCertificate(t *testing.T) {
-	dir := t.TempDir()
-	certPath, keyPath := filepath.Join(dir, "c"), filepath.Join(dir, "k")
-	var versions int
-	write := func(both bool) []byte {
-		t.Helper()
-		cert, key, err := newCertificate("x")
-		must(t, err)
-		versions++
-		when := time.Unix(int64(1e9+versions), 0)
-		if both {
-			must(t, os.WriteFile(keyPath, key, 0o600))
-		}
-		must(t, os.WriteFile(certPath, cert, 0o600))
-		for _, p := range []string{certPath, keyPath} {
-			must(t, os.Chtimes(p, when, when))
-		}
-		return cert
-	}
-	write(true)
-	var log output
-	r := &reloader{certPath: certPath, keyPath: keyPath, logger: slog.New(slog.NewTextHandler(&log, nil))}
-	must(t, r.load())
-	serial := func() string {
-		t.Helper()
-		r.mu.Lock()
-		r.lastLook = time.Time{} // makes the next check due
-		r.mu.Unlock()
-		c, err := r.certificate(&tls.ClientHelloInfo{})
-		must(t, err)
-		return fmt.Sprint(c.Leaf.SerialNumber)
-	}
-	first := serial()
-	write(false)
-	if serial() != first || !strings.Contains(log.String(), "the current one stays") {
-		t.Errorf("the new certificate is in use without its key, or no error is logged: %s", log.String())
-	}
-	write(true)
-	if serial() == first {
-		t.Error("the new certificate is not in use")
-	}
-	must(t, os.Remove(certPath))
-	if serial() == first {
-		t.Error("the first certificate is in use again")
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"shardstream/gateway"
 	"shardstream/gateway/brokers"
 	"shardstream/gateway/kms"
+	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -67,10 +68,11 @@ func (f *gatewayFlags) keyProvider(ctx context.Context, ownKeyring string, logge
 // --gateway-listen. The command sets the first group of fields, calls open before it
 // starts anything else, and calls start when its broker runs.
 type kinesisPort struct {
-	flag, listen    string      // the flag that names the address, and the address
-	tls             *tls.Config // nil: plain HTTP
-	brokers         []string    // gRPC addresses
-	ownKeyring      string      // see gatewayFlags.keyProvider
+	flag, listen    string         // the flag that names the address, and the address
+	tls             *tls.Config    // nil: plain HTTP
+	brokers         []string       // gRPC addresses
+	identity        *mtls.Identity // for calls to brokers; nil: no TLS
+	ownKeyring      string         // see gatewayFlags.keyProvider
 	shutdownTimeout time.Duration
 
 	ready  chan struct{} // closed when the gateway knows the cluster
@@ -88,32 +90,30 @@ type kinesisPort struct {
 
 // open reads the files that the flags name and opens the port, so that a wrong setting
 // fails before anything runs.
-func (p *kinesisPort) open(ctx context.Context, f *gatewayFlags, logger *slog.Logger) error {
-	keys, err := f.keyProvider(ctx, p.ownKeyring, logger)
+func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
+	keys, err := f.keyProvider(e.ctx, p.ownKeyring, e.log)
 	if err != nil {
 		return err
 	}
-	credentials, err := f.authFlags.open(logger)
+	credentials, err := f.authFlags.open(e)
+	if err == nil && credentials == nil {
+		err = f.checkOpenPort(e, p.flag, p.listen, "add --auth sigv4 --credentials FILE, listen on 127.0.0.1")
+	}
 	if err != nil {
 		return err
 	}
-	if p.pool, err = brokers.New(brokers.Config{Seeds: p.brokers, Logger: logger}); err != nil {
+	if p.pool, err = brokers.New(brokers.Config{Seeds: p.brokers, TLS: p.identity, Logger: e.log}); err != nil {
 		return usagef("--brokers: %w", err)
 	}
 	if p.listener, err = listen(p.flag, p.listen); err != nil {
 		return err
 	}
-	f.warnIfOpen(p.listener.Addr(), logger)
 	p.config = gateway.Config{
 		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, TransitionDelay: f.TransitionDelay, AccountLimits: f.AccountLimits == "aws",
-		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, Logger: logger,
+		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.log,
 	}
 	p.ready, p.served = make(chan struct{}), make(chan error, 1)
 	p.life, p.end = context.WithCancel(context.Background())
-	if credentials != nil {
-		p.config.Credentials, p.config.SigningRegion = credentials.current.Load, f.AuthRegion
-		p.running.Go(func() { credentials.watch(p.life, credentialsCheck) })
-	}
 	return nil
 }
 

@@ -16,9 +16,11 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/alecthomas/kong"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // Exit statuses, part of the command line's contract.
@@ -45,6 +47,7 @@ type cli struct {
 	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
 	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`
 	Stream     streamCmd     `cmd:"" help:"List streams, and show where their shards are."`
+	Certs      certsCmd      `cmd:"" help:"Create and renew the certificates of a cluster."`
 	Keyring    keyringCmd    `cmd:"" help:"Create and change a file of encryption keys."`
 	Log        logCmd        `cmd:"" help:"Check the data directory of a stopped node."`
 	Version    versionCmd    `cmd:"" help:"Print the version."`
@@ -64,7 +67,13 @@ type env struct {
 	stdout io.Writer
 	stderr io.Writer
 	log    *slog.Logger
+
+	metrics *prometheus.Registry
+	running sync.WaitGroup
 }
+
+// background runs f until the command ends or is asked to stop.
+func (e *env) background(f func(context.Context)) { e.running.Go(func() { f(e.ctx) }) }
 
 // progress returns the writer for a progress line: stderr if the line is wanted.
 func (e *env) progress(wanted bool) io.Writer {
@@ -123,8 +132,11 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		return failUsage(stderr, err, selectedPath(err))
 	}
 	path := commandPath(command.Selected())
-	e := &env{ctx: ctx, stdin: stdin, stdout: stdout, stderr: stderr, log: newLogger(stderr, c.LogFormat, c.LogLevel)}
+	life, end := context.WithCancel(ctx)
+	e := &env{ctx: life, stdin: stdin, stdout: stdout, stderr: stderr, log: newLogger(stderr, c.LogFormat, c.LogLevel), metrics: newMetrics()}
 	err = command.Run(e)
+	end()
+	e.running.Wait()
 	var usage usageError
 	switch {
 	case err == nil:

@@ -24,6 +24,7 @@ type playgroundCmd struct {
 	Dir           string `default:"./shardstream-playground" placeholder:"DIR" help:"Directory for data, logs and process ids. The data is still there after a restart (${default})."`
 	BasePort      int    `default:"7100" placeholder:"PORT" help:"Node i listens on this port plus 10*i (gRPC) and on the next three ports (raft, gossip, HTTP) (${default})."`
 	GatewayListen string `name:"gateway-listen" default:"127.0.0.1:4567" placeholder:"HOST:PORT" help:"Address of the Kinesis API (${default}). No gateway when empty."`
+	Insecure      bool   `help:"Allow a --gateway-listen that other machines can reach. They get full access."`
 	Restart       bool   `help:"Restart a process one second after it ends, as systemd would."`
 }
 
@@ -61,7 +62,7 @@ func (c *playgroundCmd) Run(e *env) error {
 	if err != nil {
 		return fmt.Errorf("can't find this program's own file: %w", err)
 	}
-	if err := os.MkdirAll(c.Dir, 0o755); err != nil {
+	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return fmt.Errorf("--dir: %w", err)
 	}
 	release, err := lockPlayground(c.Dir)
@@ -174,6 +175,7 @@ func (c *playgroundCmd) broker(program string, i int) *child.Process {
 			"--grpc-listen", c.port(i, 0), "--raft-listen", c.port(i, 1), "--gossip-listen", c.port(i, 2), "--http-listen", c.port(i, 3),
 			"--advertise", playgroundHost, "--join", c.ports(2), "--bootstrap-expect", strconv.Itoa(c.Nodes),
 			"--journal-budget", "268435456", "--disk-reserve", "268435456", "--shutdown-timeout", "5s",
+			"--certs=", // ignores an operator's SHARDSTREAM_CERTS
 		},
 	}
 }
@@ -184,7 +186,7 @@ func (c *playgroundCmd) gateway(program string) *child.Process {
 		Ready: "http://" + reachable(c.GatewayListen) + "/_shardstream/readyz",
 		Args: []string{
 			"gateway", "--listen", c.GatewayListen, "--brokers", c.ports(0), "--kms-keyring", c.keyring(),
-			"--http-listen", "", "--shutdown-timeout", "5s",
+			"--http-listen", "", "--insecure=" + strconv.FormatBool(c.Insecure), "--certs=", "--shutdown-timeout", "5s",
 		},
 	}
 }

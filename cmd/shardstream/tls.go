@@ -1,96 +1,79 @@
 package main
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
+	"context"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/internal/reload"
+	"shardstream/mtls"
+	"shardstream/mtls/authority"
 )
 
+// tlsFlags name the certificates of a broker or a gateway.
 type tlsFlags struct {
-	TLSCert string `name:"tls-cert" type:"existingfile" placeholder:"FILE" help:"Serve HTTPS (HTTP/1.1 and h2) with this certificate chain, PEM. Changes take effect within a second."`
+	Certs   string `placeholder:"DIR" help:"Authenticate and encrypt all connections within the cluster. DIR is this node's folder from 'shardstream certs issue'. Changes take effect within a second."`
+	TLSCert string `name:"tls-cert" type:"existingfile" placeholder:"FILE" help:"Serve the Kinesis API by HTTPS (HTTP/1.1 and h2) with this certificate chain, PEM. Changes take effect within a second."`
 	TLSKey  string `name:"tls-key" type:"existingfile" placeholder:"FILE" help:"The certificate's private key, PEM."`
 }
 
+// identity reads the directory of --certs. It returns nil without that flag.
+func (f *tlsFlags) identity(e *env, role mtls.Role, mode mtls.Mode) (*mtls.Identity, error) {
+	if f.Certs == "" {
+		return nil, nil
+	}
+	id, err := mtls.Open(mtls.Config{Dir: f.Certs, Roles: []mtls.Role{role}, Mode: mode, Logger: e.log})
+	if err != nil {
+		return nil, fmt.Errorf("--certs %s: %w", f.Certs, err)
+	}
+	e.background(id.Watch)
+	e.metrics.MustRegister(expiryGauge("cluster", id.Expiry), prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "shardstream_refused_peers_total", Help: "Connections and calls that were refused for a missing or wrong certificate.",
+	}, func() float64 { return float64(id.Refused()) }))
+	return id, nil
+}
+
+func expiryGauge(use string, expiry func() time.Time) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "shardstream_certificate_expiry_timestamp_seconds", ConstLabels: prometheus.Labels{"use": use},
+		Help: "Unix time at which the certificate of --certs (cluster) or of --tls-cert (api) expires.",
+	}, func() float64 { return float64(expiry().Unix()) })
+}
+
 // config returns nil if the gateway serves plain HTTP.
-func (f *tlsFlags) config(logger *slog.Logger) (*tls.Config, error) {
+func (f *tlsFlags) config(e *env) (*tls.Config, error) {
 	if f.TLSCert == "" && f.TLSKey == "" {
 		return nil, nil
 	}
 	if f.TLSCert == "" || f.TLSKey == "" {
 		return nil, usagef("--tls-cert and --tls-key go together")
 	}
-	r := &reloader{certPath: f.TLSCert, keyPath: f.TLSKey, logger: logger}
-	if err := r.load(); err != nil {
+	files, err := reload.Open(parsePair, f.TLSCert, f.TLSKey)
+	if err != nil {
 		return nil, fmt.Errorf("--tls-cert %s: %w", f.TLSCert, err)
 	}
-	return &tls.Config{GetCertificate: r.certificate, MinVersion: tls.VersionTLS12}, nil
+	e.background(func(ctx context.Context) { files.Watch(ctx, e.log, nil) })
+	e.metrics.MustRegister(expiryGauge("api", func() time.Time { return files.Current().Leaf.NotAfter }))
+	current := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return files.Current(), nil }
+	return &tls.Config{GetCertificate: current, MinVersion: tls.VersionTLS12}, nil
 }
 
-// reloadCheck is the minimum time between two checks of the certificate's files.
-const reloadCheck = time.Second
-
-// reloader reads a certificate again when one of its files has changed: certificates
-// are renewed more often than gateways are restarted. If the new pair is unusable, for
-// example because only one file has been replaced so far, the current pair stays in use.
-type reloader struct {
-	certPath, keyPath string
-	logger            *slog.Logger
-
-	mu       sync.Mutex // guards the fields below
-	pair     *tls.Certificate
-	loaded   [2]time.Time // modification times at the last attempt to load
-	lastLook time.Time
-}
-
-func (r *reloader) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if time.Since(r.lastLook) >= reloadCheck {
-		if err := r.loadLocked(); err != nil {
-			r.logger.Error("the new TLS certificate can't be used, the current one stays in use", "cert", r.certPath, "error", err)
-		}
-	}
-	return r.pair, nil
-}
-
-func (r *reloader) load() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.loadLocked()
-}
-
-// loadLocked reads the pair if its files have changed.
-func (r *reloader) loadLocked() error {
-	r.lastLook = time.Now()
-	cert, certErr := os.Stat(r.certPath)
-	key, keyErr := os.Stat(r.keyPath)
-	if err := errors.Join(certErr, keyErr); err != nil {
-		return err
-	}
-	now := [2]time.Time{cert.ModTime(), key.ModTime()}
-	if now == r.loaded {
-		return nil
-	}
-	r.loaded = now
-	pair, err := tls.LoadX509KeyPair(r.certPath, r.keyPath)
+func parsePair(contents [][]byte) (*tls.Certificate, error) {
+	pair, err := tls.X509KeyPair(contents[0], contents[1])
 	if err != nil {
-		return err
+		return nil, err
 	}
-	r.pair = &pair
-	return nil
+	if err := mtls.CheckDates(pair.Leaf, time.Now()); err != nil {
+		return nil, fmt.Errorf("the certificate %w", err)
+	}
+	return &pair, nil
 }
 
 // selfSigned returns a TLS configuration with a self-signed certificate, and the path
@@ -107,7 +90,8 @@ func selfSigned(dir, host string) (*tls.Config, string, error) {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, "", err
 		}
-		certPEM, keyPEM, err := newCertificate(host)
+		machine, _ := os.Hostname()
+		certPEM, keyPEM, err := authority.SelfSigned([]string{"localhost", "127.0.0.1", "::1", machine, host}, time.Now().AddDate(2, 0, 0))
 		if err != nil {
 			return nil, "", err
 		}
@@ -119,40 +103,4 @@ func selfSigned(dir, host string) (*tls.Config, string, error) {
 		}
 	}
 	return &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, certPath, nil
-}
-
-func newCertificate(host string) (certPEM, keyPEM []byte, err error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, nil, err
-	}
-	template := &x509.Certificate{
-		Subject:               pkix.Name{CommonName: "shardstream dev", Organization: []string{"Shardstream self-signed"}},
-		NotBefore:             time.Now().Add(-time.Hour),
-		NotAfter:              time.Now().AddDate(2, 0, 0),
-		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
-		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-		BasicConstraintsValid: true,
-		IsCA:                  true,
-		DNSNames:              []string{"localhost"},
-		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
-	}
-	if name, err := os.Hostname(); err == nil && name != "localhost" {
-		template.DNSNames = append(template.DNSNames, name)
-	}
-	if ip := net.ParseIP(host); ip != nil {
-		template.IPAddresses = append(template.IPAddresses, ip)
-	} else if host != "" && host != "localhost" {
-		template.DNSNames = append(template.DNSNames, host)
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		return nil, nil, err
-	}
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return nil, nil, err
-	}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
-		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), nil
 }

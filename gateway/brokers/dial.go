@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"shardstream/mtls"
 	"shardstream/stream"
 	"shardstream/tcp"
 )
@@ -30,10 +31,10 @@ const (
 	dialTimeout = 2 * time.Second
 )
 
-func dialOptions() []grpc.DialOption {
+func dialOptions(tls *mtls.Identity) []grpc.DialOption {
 	return []grpc.DialOption{
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(tcp.Dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer adds TLS
+		grpc.WithContextDialer(tls.Dialer(tcp.Dial)),
 		grpc.WithNoProxy(),
 		grpc.WithInitialWindowSize(streamWindow),
 		grpc.WithInitialConnWindowSize(connWindow),

@@ -18,6 +18,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -26,7 +27,8 @@ type Config struct {
 	// Seeds are gRPC addresses of brokers, HOST:PORT. One reachable seed is enough. A DNS name stands
 	// for all its addresses, and the pool resolves the name each time it needs the seeds.
 	Seeds  []string
-	Logger *slog.Logger // default: no log
+	TLS    *mtls.Identity // default: no TLS
+	Logger *slog.Logger   // default: no log
 
 	// Lookup resolves a seed's name. Default: the system's resolver.
 	Lookup func(ctx context.Context, host string) ([]string, error)
@@ -93,7 +95,7 @@ func New(cfg Config) (*Pool, error) {
 		seeds: cfg.Seeds, lookup: cfg.Lookup, log: cfg.Logger,
 		data: make(map[string]*dataConn), control: make(map[string]*grpc.ClientConn), tried: make(map[string]uint64),
 	}
-	p.options = append(dialOptions(), p.identify()...)
+	p.options = append(dialOptions(cfg.TLS), p.identify()...)
 	if p.lookup == nil {
 		p.lookup = net.DefaultResolver.LookupHost
 	}

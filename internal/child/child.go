@@ -44,7 +44,7 @@ func (n *Process) LogPath() string { return filepath.Join(n.Dir, "log") }
 // Start starts the process. If the process ends before Stop, n is sent to ended. The channel must
 // have room for all processes that share it.
 func (n *Process) Start(s *Spawner, ended chan<- *Process) error {
-	if err := os.MkdirAll(n.Dir, 0o755); err != nil {
+	if err := os.MkdirAll(n.Dir, 0o700); err != nil {
 		return err
 	}
 	log, err := os.OpenFile(n.LogPath(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)

@@ -9,6 +9,7 @@ import (
 
 	"shardstream/internal/text"
 	"shardstream/metadata"
+	"shardstream/mtls"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -67,6 +68,7 @@ func Examine(v *View) *Report {
 	}
 	x.raft()
 	x.nodes()
+	x.certificates()
 	x.limits()
 	x.shards()
 	x.barred()
@@ -205,6 +207,42 @@ func (x *examiner) nodes() {
 		if x.brokers[m.NodeId] == nil && m.State == "alive" {
 			x.find(Warning, "look at its log", "broker %s is up (gossip at %s), but has not joined the cluster yet", m.NodeId, m.Address)
 		}
+	}
+}
+
+// certificates reports certificates that expire soon, and an unfinished move to TLS.
+func (x *examiner) certificates() {
+	var open []string
+	moving := false
+	for _, b := range x.v.Meta.Brokers {
+		s := x.v.Nodes[b.NodeId].Status
+		if s != nil && s.TlsMode != string(mtls.Require) {
+			open = append(open, b.NodeId)
+		}
+		if s.GetTlsMode() != "" {
+			moving = true
+			x.expiry(Warning, "broker "+b.NodeId, time.UnixMilli(s.CertificateExpiryMs))
+		}
+	}
+	if moving && len(open) > 0 {
+		x.find(Note, "finish the move to TLS with --tls-mode require (docs/tls.md)", "anyone can still call %s without a certificate", strings.Join(open, ", "))
+	}
+	if x.v.TLS != nil {
+		x.expiry(Note, "this command (--certs)", x.v.TLS.Expiry())
+	}
+}
+
+// expiryWarning is how long before its expiry a certificate causes a finding. The alert
+// ShardstreamCertificateExpires uses the same time.
+const expiryWarning = 14 * 24 * time.Hour
+
+func (x *examiner) expiry(s Severity, holder string, at time.Time) {
+	const do = "run 'shardstream certs renew' and copy the new files; no restart is needed"
+	switch left := time.Until(at); {
+	case left < 0:
+		x.find(Critical, do, "the certificate of %s expired at %s: new connections fail", holder, at.UTC().Format(time.RFC3339))
+	case left < expiryWarning:
+		x.find(s, do, "the certificate of %s expires at %s", holder, at.UTC().Format(time.RFC3339))
 	}
 }
 

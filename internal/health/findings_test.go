@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"shardstream/internal/health"
 	"shardstream/internal/health/healthtest"
@@ -45,6 +46,13 @@ func TestFindings(t *testing.T) {
 		{"limits on one broker only", func(v *health.View) { v.Meta.Brokers[1].ShardLimits = true }, []string{
 			"warning: brokers node-2 enforce shard limits, and node-1, node-3 do not|the same --shard-limits",
 		}, health.ShardCounts{Total: 6}},
+		{"certificates", func(v *health.View) {
+			for node, days := range map[string]int{"node-1": 15, "node-2": 13, "node-3": -1} {
+				s := v.Nodes[node].Status
+				s.TlsMode, s.CertificateExpiryMs = "require", time.Now().AddDate(0, 0, days).UnixMilli()
+			}
+			v.Nodes["node-1"].Status.TlsMode = "prefer"
+		}, []string{"critical: node-3 expired|certs renew", "warning: node-2 expires|certs renew", "note: call node-1 without|--tls-mode require"}, health.ShardCounts{Total: 6}},
 		{"wrong clocks", func(v *health.View) {
 			v.Nodes["node-1"].Status.ClockAheadMs = 4999
 			v.Nodes["node-2"].Status.ClockAheadMs = 10 * 24 * 3600 * 1000

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"shardstream/metadata"
+	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -39,7 +40,8 @@ var MaxSilence = 15 * time.Second
 
 // View is the metadata as one broker has it, and what each node reports.
 type View struct {
-	AskedAt string // address of the broker that sent the metadata
+	TLS     *mtls.Identity // the operator's certificate, or nil
+	AskedAt string         // address of the broker that sent the metadata
 	Meta    *metadata.View
 	Nodes   map[string]*Node // by node id, all brokers in the metadata
 }
@@ -51,12 +53,12 @@ type Node struct {
 
 // Look reads the metadata from the first address that answers. View.Nodes stays nil until AskNodes
 // is called.
-func Look(ctx context.Context, addresses []string) (*View, error) {
+func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, error) {
 	var errs []error
 	for _, a := range addresses {
-		meta, err := fetchMetadata(ctx, a)
+		meta, err := fetchMetadata(ctx, tls, a)
 		if err == nil {
-			return &View{AskedAt: a, Meta: meta}, nil
+			return &View{TLS: tls, AskedAt: a, Meta: meta}, nil
 		}
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
@@ -78,21 +80,20 @@ func (e oneLine) Error() string { return strings.ReplaceAll(e.error.Error(), "\n
 func (e oneLine) Unwrap() error { return e.error }
 
 // Dial returns a client for a broker's gRPC port. The client connects on its first call.
-func Dial(address string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+address, append(more, grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)))...)
+// The connection breaks if the broker sends nothing for the time silence.
+func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.ClientConn, error) {
+	dial := tls.Dialer(func(ctx context.Context, address string) (net.Conn, error) {
+		dialer := net.Dialer{Timeout: connectTimeout}
+		conn, err := dialer.DialContext(ctx, "tcp", address)
+		return &noSilenceConn{conn, min(greetTimeout, silence), silence}, err
+	})
+	return grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)))
 }
-
-// NoSilence breaks a connection once the broker has sent nothing for MaxSilence.
-var NoSilence = grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: connectTimeout}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
-	return &noSilenceConn{conn, min(greetTimeout, MaxSilence)}, err
-})
 
 type noSilenceConn struct {
 	net.Conn
-	limit time.Duration // timeout of the next read
+	limit, later time.Duration // timeouts of the next read, and of the reads after it
 }
 
 func (c *noSilenceConn) Read(p []byte) (int, error) {
@@ -100,13 +101,13 @@ func (c *noSilenceConn) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	n, err := c.Conn.Read(p)
-	c.limit = MaxSilence
+	c.limit = c.later
 	return n, err
 }
 
 // fetchMetadata opens a watch and reads its first step, which is a complete snapshot.
-func fetchMetadata(ctx context.Context, address string) (*metadata.View, error) {
-	conn, err := Dial(address, NoSilence)
+func fetchMetadata(ctx context.Context, tls *mtls.Identity, address string) (*metadata.View, error) {
+	conn, err := Dial(tls, address, MaxSilence)
 	if err != nil {
 		return nil, err
 	}
@@ -164,17 +165,17 @@ func (v *View) AskNodes(ctx context.Context, req *pb.NodeStatusRequest) {
 			if len(v.Meta.Brokers) == 1 {
 				address = v.AskedAt // a single node may not know the address that others use
 			}
-			n.Status, n.Problem = askNode(ctx, address, b.NodeId, req)
+			n.Status, n.Problem = v.askNode(ctx, address, b.NodeId, req)
 		})
 	}
 	asking.Wait()
 }
 
-func askNode(ctx context.Context, address, node string, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, string) {
+func (v *View) askNode(ctx context.Context, address, node string, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, string) {
 	if address == "" {
 		return nil, "its address is unknown"
 	}
-	conn, err := Dial(address, NoSilence)
+	conn, err := Dial(v.TLS, address, MaxSilence)
 	if err != nil {
 		return nil, err.Error()
 	}
@@ -204,8 +205,16 @@ func reasonOf(err error) string {
 	if s.Code() == codes.DeadlineExceeded || strings.Contains(text, "i/o timeout") {
 		return "no answer in time"
 	}
-	if slices.ContainsFunc([]string{"server preface", "first record does not look like a TLS handshake", "malformed HTTP", "unexpected HTTP status"},
-		func(mark string) bool { return strings.Contains(text, mark) }) {
+	has := func(marks ...string) bool {
+		return slices.ContainsFunc(marks, func(mark string) bool { return strings.Contains(text, mark) })
+	}
+	switch {
+	case has("TLS handshake"):
+	case has("remote error: tls"):
+		return "it refuses the certificate of --certs; its log has the reason"
+	case has("preface: EOF", "connection reset", "broken pipe"):
+		return "it closed the connection; if the cluster uses TLS, name an operator's certificate with --certs"
+	case has("server preface", "malformed HTTP", "unexpected HTTP status"):
 		return "another service answers there, not a broker's gRPC port (--grpc-listen, by default 7070)"
 	}
 	for _, mark := range []string{"transport: ", "rror while dialing: "} {
@@ -213,7 +222,7 @@ func reasonOf(err error) string {
 			text = rest
 		}
 	}
-	return strings.Trim(text, `"`)
+	return strings.ReplaceAll(strings.Trim(text, `"`), `\"`, `"`)
 }
 
 // Raft is the metadata's raft group as the nodes that answered report it.

@@ -138,7 +138,7 @@ func (Disk) Stat(name string) (Entry, error) {
 }
 
 func (Disk) Mkdir(dir string) error {
-	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return nil

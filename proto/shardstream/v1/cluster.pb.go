@@ -472,10 +472,12 @@ type NodeStatusResponse struct {
 	Members     []*Member              `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"` // as gossip sees them
 	// Copies on this node's disk that it does not serve, because they are damaged or
 	// the metadata no longer uses them.
-	OnDisk        []*ReplicaStatus `protobuf:"bytes,13,rep,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`
-	ClockAheadMs  int64            `protobuf:"varint,14,opt,name=clock_ahead_ms,json=clockAheadMs,proto3" json:"clock_ahead_ms,omitempty"` // how far the node's clock is ahead of the cluster's time; negative: behind
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OnDisk              []*ReplicaStatus `protobuf:"bytes,13,rep,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`
+	ClockAheadMs        int64            `protobuf:"varint,14,opt,name=clock_ahead_ms,json=clockAheadMs,proto3" json:"clock_ahead_ms,omitempty"`                      // how far the node's clock is ahead of the cluster's time; negative: behind
+	TlsMode             string           `protobuf:"bytes,15,opt,name=tls_mode,json=tlsMode,proto3" json:"tls_mode,omitempty"`                                        // value of --tls-mode; empty without TLS
+	CertificateExpiryMs int64            `protobuf:"varint,16,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // when the node's certificate or its authority expires; 0 without TLS
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -602,6 +604,20 @@ func (x *NodeStatusResponse) GetOnDisk() []*ReplicaStatus {
 func (x *NodeStatusResponse) GetClockAheadMs() int64 {
 	if x != nil {
 		return x.ClockAheadMs
+	}
+	return 0
+}
+
+func (x *NodeStatusResponse) GetTlsMode() string {
+	if x != nil {
+		return x.TlsMode
+	}
+	return ""
+}
+
+func (x *NodeStatusResponse) GetCertificateExpiryMs() int64 {
+	if x != nil {
+		return x.CertificateExpiryMs
 	}
 	return 0
 }
@@ -1393,7 +1409,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x11NodeStatusRequest\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\bR\breplicas\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
-	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\"\x99\x04\n" +
+	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\"\xe8\x04\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1411,7 +1427,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\breplicas\x18\v \x03(\v2\x1d.shardstream.v1.ReplicaStatusR\breplicas\x120\n" +
 	"\amembers\x18\f \x03(\v2\x16.shardstream.v1.MemberR\amembers\x126\n" +
 	"\aon_disk\x18\r \x03(\v2\x1d.shardstream.v1.ReplicaStatusR\x06onDisk\x12$\n" +
-	"\x0eclock_ahead_ms\x18\x0e \x01(\x03R\fclockAheadMs\"\xdc\x01\n" +
+	"\x0eclock_ahead_ms\x18\x0e \x01(\x03R\fclockAheadMs\x12\x19\n" +
+	"\btls_mode\x18\x0f \x01(\tR\atlsMode\x122\n" +
+	"\x15certificate_expiry_ms\x18\x10 \x01(\x03R\x13certificateExpiryMs\"\xdc\x01\n" +
 	"\n" +
 	"RaftStatus\x12\x1f\n" +
 	"\vleader_node\x18\x01 \x01(\tR\n" +

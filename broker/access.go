@@ -1,0 +1,93 @@
+package broker
+
+import (
+	"context"
+	"crypto/x509"
+	"net"
+	"path"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"shardstream/broker/controller"
+	"shardstream/mtls"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+var (
+	brokers   = []mtls.Role{mtls.Broker}
+	gateways  = []mtls.Role{mtls.Gateway, mtls.Broker} // a broker's process can contain a gateway
+	operators = []mtls.Role{mtls.Operator}
+	observers = []mtls.Role{mtls.Operator, mtls.Broker}
+)
+
+// callers lists the roles that may call a gRPC method, or all methods of a service. No certificate
+// may call what this table lacks (I23).
+var callers = map[string][]mtls.Role{
+	"/" + pb.Replication_ServiceDesc.ServiceName:  brokers,
+	"/" + pb.Controller_ServiceDesc.ServiceName:   brokers,
+	"/" + healthpb.Health_ServiceDesc.ServiceName: brokers,
+	"/" + pb.Data_ServiceDesc.ServiceName:         gateways,
+	pb.Cluster_Propose_FullMethodName:             gateways, // but see authorize
+	pb.Cluster_WatchMetadata_FullMethodName:       mtls.Roles,
+	pb.Cluster_ReadIndex_FullMethodName:           mtls.Roles,
+	pb.Cluster_NodeStatus_FullMethodName:          observers,
+	pb.Cluster_ListDamage_FullMethodName:          observers,
+	pb.Cluster_AcceptDamage_FullMethodName:        operators,
+}
+
+// authorize refuses a call that the role of the caller's certificate does not allow. It logs each
+// refusal and each change by an operator. request is nil for a streaming call.
+func (b *Broker) authorize(ctx context.Context, method string, request any) error {
+	from, _ := peer.FromContext(ctx)
+	who := from.AuthInfo.(caller)
+	if who.name == "" && b.cfg.TLS.Mode() != mtls.Require {
+		return nil
+	}
+	roles, listed := callers[method]
+	if !listed {
+		roles = callers[path.Dir(method)]
+	}
+	if r, ok := request.(*pb.ProposeRequest); ok && controller.ForOperators(r.GetCommand()) {
+		roles = operators
+	}
+	if !slices.Contains(roles, who.role) {
+		b.cfg.TLS.NoteRefusal("from", from.Addr.String(), "certificate", who.name, "reason", "its role may not call "+method)
+		return status.Errorf(codes.PermissionDenied, "this call needs a certificate with the role %v, but the caller is %s", roles, who.name)
+	}
+	if slices.Equal(roles, operators) {
+		b.logger.Info("an operator sends a command", "from", from.Addr.String(), "certificate", who.name, "request", request)
+	}
+	return nil
+}
+
+// caller identifies the client of a gRPC connection. It is empty for a client without TLS.
+type caller struct {
+	name string // role and common name, such as "operator alice"
+	role mtls.Role
+}
+
+func (caller) AuthType() string { return "mtls" }
+
+// serverTLS makes gRPC's server run the handshake of package mtls.
+type serverTLS struct {
+	credentials.TransportCredentials
+	id *mtls.Identity
+}
+
+func (s serverTLS) ServerHandshake(socket net.Conn) (_ net.Conn, _ credentials.AuthInfo, err error) {
+	conn := s.id.Server(socket, mtls.Roles...)
+	var cert *x509.Certificate
+	if c, ok := conn.(*mtls.Conn); ok {
+		cert, err = c.Peer()
+	}
+	if cert == nil {
+		return conn, caller{}, err
+	}
+	role := mtls.RoleOf(cert)
+	return conn, caller{string(role) + " " + cert.Subject.CommonName, role}, nil
+}

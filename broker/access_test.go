@@ -1,0 +1,142 @@
+package broker
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"shardstream/broker/link"
+	"shardstream/mtls"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/tcp"
+	"shardstream/test/certs"
+)
+
+// openWithTLS opens a cluster of one broker that listens on all three ports.
+func openWithTLS(t *testing.T, a *certs.Authority) *Broker {
+	grpcPort, grpcErr := net.Listen("tcp", "127.0.0.1:0")
+	raftPort, raftErr := net.Listen("tcp", "127.0.0.1:0")
+	must(t, errors.Join(grpcErr, raftErr))
+	b := open(t, t.TempDir(), func(c *Config) {
+		c.Lone, c.BootstrapExpect, c.TLS = false, 1, a.Identity(mtls.Broker, mtls.Require)
+		c.GRPCListener, c.RaftListener, c.GossipBind = grpcPort, raftPort, "127.0.0.1:0"
+	})
+	t.Cleanup(func() { closeBroker(t, b) })
+	return b
+}
+
+// TestUnknownPeersAreRefused_I23 connects to each port with each kind of wrong certificate. The
+// broker must refuse the connection and send no data.
+func TestUnknownPeersAreRefused_I23(t *testing.T) {
+	a := certs.New(t)
+	b := openWithTLS(t, a)
+	pair := func(dir string) []tls.Certificate {
+		p, err := tls.LoadX509KeyPair(filepath.Join(dir, mtls.CertFile), filepath.Join(dir, mtls.KeyFile))
+		must(t, err)
+		return []tls.Certificate{p}
+	}
+	foreign, keyless := pair(certs.New(t).Folder("x", mtls.Broker, time.Hour)), pair(a.Folder("x", mtls.Broker, time.Hour))
+	keyless[0].PrivateKey = foreign[0].PrivateKey
+	self := b.group.Self()
+	all := []string{self.GRPC, self.Raft, self.Gossip}
+	for name, attack := range map[string]struct {
+		certs []tls.Certificate
+		ports []string
+	}{
+		"no TLS":                      {nil, all},
+		"no certificate":              {nil, all},
+		"foreign certificate":         {foreign, all},
+		"certificate without its key": {keyless, all},
+		"expired certificate":         {pair(a.Folder("old", mtls.Broker, -time.Hour)), all},
+		"certificate without a role":  {pair(a.Folder("web", "web", time.Hour)), all},
+		"gateway votes or gossips":    {pair(a.Folder("g", mtls.Gateway, time.Hour)), all[1:]},
+		"operator votes or gossips":   {pair(a.Folder("o", mtls.Operator, time.Hour)), all[1:]},
+	} {
+		for _, port := range attack.ports {
+			before := b.cfg.TLS.Refused()
+			socket, err := net.Dial("tcp", port)
+			must(t, err)
+			conn := socket
+			if name != "no TLS" {
+				conn = tls.Client(socket, &tls.Config{Certificates: attack.certs, InsecureSkipVerify: true})
+			}
+			_, _ = io.WriteString(conn, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+			answer, _ := io.ReadAll(conn)
+			_, _ = io.ReadAll(socket) // the broker counts the refusal before it closes the socket
+			socket.Close()
+			if refused := b.cfg.TLS.Refused() - before; len(answer) > 0 || refused != 1 {
+				t.Errorf("%s at %s: %d refusals, answer %q", name, port, refused, answer)
+			}
+		}
+	}
+}
+
+// TestRoles_I23 calls every gRPC method, and proposes the commands of operators, with each role.
+func TestRoles_I23(t *testing.T) {
+	a := certs.New(t)
+	b := openWithTLS(t, a)
+	for role, allowed := range map[mtls.Role]string{
+		mtls.Gateway:  `Data/|Cluster/(Propose|WatchMetadata|ReadIndex)`,
+		mtls.Operator: `Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|^command`,
+		mtls.Broker:   `(Data|Replication|Controller|Health)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)`,
+	} {
+		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(b.group.Self().GRPC)
+		must(t, err)
+		defer conn.Close()
+		check := func(name, method string, request any) {
+			call, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, method, grpc.WaitForReady(true))
+			must(t, err)
+			_ = call.SendMsg(request)
+			err = call.RecvMsg(&emptypb.Empty{})
+			if (status.Code(err) == codes.PermissionDenied) == regexp.MustCompile(allowed).MatchString(name) {
+				t.Errorf("%s calls %s: %v", role, name, err)
+			}
+		}
+		for service, info := range b.grpc.GetServiceInfo() {
+			for _, m := range info.Methods {
+				method := "/" + service + "/" + m.Name
+				check(method, method, &emptypb.Empty{})
+			}
+		}
+		for _, c := range []*pb.Command{
+			{Op: &pb.Command_DrainBroker{}},
+			{Op: &pb.Command_UndrainBroker{}},
+			{Op: &pb.Command_RemoveBroker{}},
+			{Op: &pb.Command_Rebalance{}},
+			{Op: &pb.Command_RecoverShard{}},
+		} {
+			check("command "+link.CommandName(c), pb.Cluster_Propose_FullMethodName, &pb.ProposeRequest{Command: c})
+		}
+	}
+}
+
+func TestDataDirectoryIsPrivate(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	startAndCheck := func(top os.FileMode) {
+		t.Helper()
+		closeBroker(t, open(t, dir))
+		for name, want := range map[string]os.FileMode{"": top, "raft": 0o700, "journal": 0o700} {
+			info, err := os.Stat(filepath.Join(dir, name))
+			must(t, err)
+			if info.Mode().Perm() != want {
+				t.Errorf("%s has mode %v, want %v", info.Name(), info.Mode(), want)
+			}
+			must(t, os.Chmod(filepath.Join(dir, name), 0o755)) // as older releases left it
+		}
+	}
+	startAndCheck(0o700)
+	startAndCheck(0o700)
+	must(t, os.WriteFile(filepath.Join(dir, "someone else's"), nil, 0o644))
+	startAndCheck(0o755)
+}

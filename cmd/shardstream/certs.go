@@ -1,0 +1,169 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"shardstream/mtls"
+	"shardstream/mtls/authority"
+)
+
+// certsCmd is `shardstream certs`: a small certificate authority for one cluster.
+type certsCmd struct {
+	Dir string `default:"./certs" env:"-" placeholder:"DIR" help:"The authority's directory (${default})."`
+
+	Init   certsInitCmd   `cmd:"" help:"Create the authority of a cluster."`
+	Issue  certsIssueCmd  `cmd:"" help:"Create certificates for brokers, gateways or operators."`
+	Renew  certsRenewCmd  `cmd:"" help:"Extend certificates."`
+	List   certsListCmd   `cmd:"" help:"List the certificates and their expiry."`
+	Rotate certsRotateCmd `cmd:"" help:"Replace the authority, all keys and the gossip key while the cluster runs."`
+}
+
+func (certsCmd) Help() string {
+	return `Each broker, gateway and operator gets a folder. Copy the folder to its machine and name it with --certs.
+
+Examples:
+  shardstream certs init
+  shardstream certs issue broker broker-1 broker-2 broker-3
+  shardstream certs issue gateway gateway-1 --host kinesis.example.org
+  shardstream certs issue operator alice
+
+Then:
+  shardstream broker --certs certs/broker-1 ...
+  shardstream cluster status --certs certs/alice`
+}
+
+// change opens the authority, calls f, and lists the certificates with these names, or all
+// certificates if names is empty.
+func (c *certsCmd) change(out io.Writer, names []string, advice string, f func(*authority.Authority) error) error {
+	a, err := authority.Open(c.Dir)
+	if err != nil {
+		return err
+	}
+	if err := f(a); err != nil {
+		return err
+	}
+	holders, err := a.Holders()
+	if err != nil {
+		return err
+	}
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "FOLDER\tROLE\tEXPIRES\tHOSTS")
+	for _, h := range holders {
+		if len(names) == 0 || slices.Contains(names, h.Name) {
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", filepath.Join(c.Dir, h.Name), h.Role, h.Expiry.Format(time.DateOnly), dash(strings.Join(h.Hosts, ",")))
+		}
+	}
+	fmt.Fprint(table, advice)
+	if last := a.LastStep(); last != authority.Retire {
+		fmt.Fprintf(table, "A rotation is under way. When all machines have their new files, run 'shardstream certs rotate %s'.\n", last.Next())
+	}
+	return table.Flush()
+}
+
+const copyAgain = "\nCopy each folder to its machine again. Brokers and gateways use new files within a second, without a restart.\n"
+
+type certsInitCmd struct{}
+
+func (certsInitCmd) Run(e *env, c *certsCmd) error {
+	secrets := filepath.Join(c.Dir, authority.SecretsFile)
+	switch _, err := authority.Init(c.Dir); {
+	case err == fs.ErrExist:
+		fmt.Fprintf(e.stdout, "The authority %s exists already. Nothing has changed.\n", secrets)
+	case err != nil:
+		return err
+	default:
+		fmt.Fprintf(e.stdout, "Created %s. Whoever has this file can join the cluster: keep it safe, and away from the nodes.\n", secrets)
+		fmt.Fprintln(e.stdout, "Next: shardstream certs issue broker|gateway|operator NAME...")
+	}
+	return nil
+}
+
+type validityFlags struct {
+	Days int `default:"365" env:"-" placeholder:"N" help:"How many days the certificates are valid from now (${default})."`
+}
+
+func (f validityFlags) Validate() error {
+	if f.Days < 1 || f.Days >= 3650 {
+		return errors.New("--days: want 1 to 3649")
+	}
+	return nil
+}
+
+func (f validityFlags) expiry() time.Time { return time.Now().AddDate(0, 0, f.Days) }
+
+type certsIssueCmd struct {
+	Role  mtls.Role `arg:"" enum:"broker,gateway,operator" help:"broker (replicates and votes), gateway (serves the Kinesis API) or operator (runs 'shardstream cluster')."`
+	Names []string  `arg:"" name:"name" help:"A name for each certificate and its folder. Logs show this name."`
+	Host  []string  `env:"-" placeholder:"HOST" help:"DNS names or IP addresses by which clients reach the Kinesis API. Only a certificate for --tls-cert needs them."`
+	validityFlags
+}
+
+func (i *certsIssueCmd) Run(e *env, c *certsCmd) error {
+	return c.change(e.stdout, i.Names, "\nCopy each folder to its machine, and name it with --certs.\n", func(a *authority.Authority) error {
+		for _, name := range i.Names {
+			if err := a.Issue(authority.Holder{Name: name, Role: i.Role, Hosts: i.Host, Expiry: i.expiry()}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+type certsRenewCmd struct {
+	Names []string `arg:"" name:"name" optional:"" help:"The certificates to renew (default: all)."`
+	validityFlags
+}
+
+func (r *certsRenewCmd) Run(e *env, c *certsCmd) error {
+	return c.change(e.stdout, r.Names, copyAgain, func(a *authority.Authority) error {
+		holders, err := a.Holders()
+		if err != nil {
+			return err
+		}
+		for _, name := range r.Names {
+			if !slices.ContainsFunc(holders, func(h authority.Holder) bool { return h.Name == name }) {
+				return fmt.Errorf("%s has no certificate named %s: see 'shardstream certs list'", c.Dir, name)
+			}
+		}
+		for _, h := range holders {
+			if h.Expiry = r.expiry(); len(r.Names) == 0 || slices.Contains(r.Names, h.Name) {
+				if err := a.Issue(h); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+type certsListCmd struct{}
+
+func (certsListCmd) Run(e *env, c *certsCmd) error {
+	return c.change(e.stdout, nil, "", func(*authority.Authority) error { return nil })
+}
+
+type certsRotateCmd struct {
+	Step authority.Step `arg:"" enum:"add,use,retire" help:"The step to take: add, use or retire."`
+}
+
+func (certsRotateCmd) Help() string {
+	return `Rotate if a key was stolen, if an operator leaves, or before the authority expires. First delete the folders of those who
+must lose their access. After each step, copy all folders to their machines before you take the next step.
+
+Examples:
+  shardstream certs rotate add      # everyone also trusts a new authority and gossip key
+  shardstream certs rotate use      # everyone uses new keys and certificates
+  shardstream certs rotate retire   # old certificates and the old gossip key stop working`
+}
+
+func (r *certsRotateCmd) Run(e *env, c *certsCmd) error {
+	return c.change(e.stdout, nil, copyAgain, func(a *authority.Authority) error { return a.Rotate(r.Step) })
+}

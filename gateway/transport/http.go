@@ -8,6 +8,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net/http"
+	"net/netip"
 	"net/textproto"
 	"strconv"
 	"strings"
@@ -38,6 +39,7 @@ type Request struct {
 	server  *Server
 	Client  context.Context // ends when the client disconnects, except on the quick path
 	Started time.Time
+	From    netip.AddrPort // the other end of the connection; zero if that is not TCP
 	Header  Header
 	Path    string // not decoded
 	Query   string // the URL's raw query
@@ -92,6 +94,7 @@ func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c := &Request{server: s, Client: r.Context(), Started: started, Body: b.bytes, Header: httpFields{r}, Path: sentPath(r), Query: r.URL.RawQuery, ID: id}
+	c.From, _ = netip.ParseAddrPort(r.RemoteAddr)
 	defer c.freeAnswer()
 	answer := s.cfg.Serve(c)
 	if c.Events == nil {

@@ -375,6 +375,9 @@ func (q *quickConn) serveOne() (err error) {
 		}
 	}
 	c := &Request{server: s, Client: context.Background(), Started: started, Body: b.bytes, Header: &q.head, Path: "/", ID: id}
+	if from, ok := q.RemoteAddr().(*net.TCPAddr); ok {
+		c.From = from.AddrPort()
+	}
 	defer c.freeAnswer()
 	return q.answer(id, s.cfg.Serve(c), false)
 }

@@ -61,8 +61,8 @@ func TestShort(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Logf("seed %d: %d faults, %d records put, %d of unknown outcome, longest time without writes %s, with a majority %s; load %q",
-				r.Seed, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, r.Load)
+			t.Logf("seed %d, TLS %s: %d faults, %d records put, %d of unknown outcome, longest time without writes %s, with a majority %s; load %q",
+				r.Seed, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, r.Load)
 			if r.OK() {
 				return
 			}

@@ -35,6 +35,8 @@ type Config struct {
 	// variables of a broker.
 	Args []string
 	Env  func(node string) []string
+	// Insecure turns off TLS between the nodes.
+	Insecure bool
 	// Keyring gives the gateways a keyring, so that they can encrypt streams.
 	Keyring bool
 	// Disks returns a broker's disk. If Disks is nil, the disk is a plain directory.
@@ -58,11 +60,13 @@ type Lab struct {
 	Brokers  []*Broker
 	Gateways []*Process
 	Clients  *network.Host
+	TLS      bool // false with Config.Insecure, or if the program has no --certs
 
-	cfg  Config
-	made int          // number of brokers that were ever added
-	http *http.Client // on the clients' host
-	mu   sync.Mutex   // guards changes of Brokers
+	cfg      Config
+	operator []string     // environment variables of commands
+	made     int          // number of brokers that were ever added
+	http     *http.Client // on the clients' host
+	mu       sync.Mutex   // guards changes of Brokers
 }
 
 // DiskReserve is the free disk space below which brokers refuse puts, in bytes.
@@ -95,8 +99,11 @@ func (l *Lab) build(ctx context.Context) error {
 	}
 	l.Clients = clients
 	l.http = l.HTTP(30 * time.Second)
+	if err := l.initTLS(ctx); err != nil {
+		return err
+	}
 	for range l.cfg.Brokers {
-		if _, err := l.addBroker(); err != nil {
+		if _, err := l.addBroker(ctx); err != nil {
 			return err
 		}
 	}
@@ -112,7 +119,7 @@ func (l *Lab) build(ctx context.Context) error {
 		}
 	}
 	for i := range l.cfg.Gateways {
-		if err := l.addGateway(fmt.Sprintf("gateway-%d", i+1)); err != nil {
+		if err := l.addGateway(ctx, fmt.Sprintf("gateway-%d", i+1)); err != nil {
 			return err
 		}
 	}
@@ -125,7 +132,7 @@ func (l *Lab) build(ctx context.Context) error {
 }
 
 // addBroker prepares a broker with a new name, without starting it.
-func (l *Lab) addBroker() (*Broker, error) {
+func (l *Lab) addBroker(ctx context.Context) (*Broker, error) {
 	l.made++
 	name := fmt.Sprintf("node-%d", l.made)
 	host, err := l.Network.AddHost(name)
@@ -137,8 +144,11 @@ func (l *Lab) addBroker() (*Broker, error) {
 		return nil, err
 	}
 	b := &Broker{Process: l.process(name, host, "http://"+host.Address+":"+httpPort+"/readyz"), Disk: directory(backing)}
+	if b.env, err = l.issue(ctx, "broker", name); err != nil {
+		return nil, err
+	}
 	if l.cfg.Env != nil {
-		b.env = l.cfg.Env(name)
+		b.env = append(b.env, l.cfg.Env(name)...)
 	}
 	if l.cfg.Disks != nil {
 		if b.Disk, err = l.cfg.Disks(name, backing); err != nil {
@@ -153,7 +163,7 @@ func (l *Lab) addBroker() (*Broker, error) {
 
 // AddBroker starts another broker, and returns when it has joined the cluster.
 func (l *Lab) AddBroker(ctx context.Context) (*Broker, error) {
-	b, err := l.addBroker()
+	b, err := l.addBroker(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -184,12 +194,16 @@ func (l *Lab) brokerArgs(b *Broker) []string {
 	}, l.cfg.Args...)
 }
 
-func (l *Lab) addGateway(name string) error {
+func (l *Lab) addGateway(ctx context.Context, name string) error {
 	host, err := l.Network.AddHost(name)
 	if err != nil {
 		return err
 	}
 	p := l.process(name, host, "http://"+host.Address+":"+apiPort+"/_shardstream/readyz")
+	if p.env, err = l.issue(ctx, "gateway", name); err != nil {
+		return err
+	}
+	p.env = append(p.env, insecure) // the gateway checks no signatures
 	p.args = []string{
 		"gateway", "--listen", host.Address + ":" + apiPort, "--brokers", l.brokers(), "--http-listen", host.Address + ":" + httpPort,
 		"--transition-delay", "0s", "--shutdown-timeout", "5s",
@@ -249,6 +263,7 @@ func (l *Lab) HTTP(timeout time.Duration) *http.Client {
 // Run runs a command of the program on the clients' host, and returns its output.
 func (l *Lab) Run(ctx context.Context, args ...string) (stdout string, err error) {
 	cmd := exec.CommandContext(ctx, l.cfg.Program, args...)
+	cmd.Env = append(os.Environ(), l.operator...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := l.Clients.Start(cmd); err != nil {
@@ -270,7 +285,7 @@ type Status struct {
 	Healthy bool
 	Raft    struct{ Leader string }
 	Nodes   []struct {
-		Node, State             string
+		Node, State, TLSMode    string
 		Reachable               bool
 		Replicas, InSync, Leads int
 	}
@@ -326,7 +341,7 @@ func (l *Lab) Healthy(ctx context.Context) error {
 	return err
 }
 
-// Metric returns the value of a metric that has no labels.
+// Metric returns the value of a metric. name includes the labels.
 func (l *Lab) Metric(ctx context.Context, p *Process, name string) (float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.Host.Address+":"+httpPort+"/metrics", nil)
 	if err != nil {

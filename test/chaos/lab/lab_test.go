@@ -27,6 +27,9 @@ func TestLab(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
+	if s, err := l.Status(ctx); err != nil || s.Nodes[0].TLSMode != "require" {
+		t.Fatal("the cluster does not require TLS:", s, err)
+	}
 	b := l.RaftLeader(ctx)
 	if b == nil {
 		t.Fatal("there is no raft leader")

@@ -18,7 +18,7 @@ import (
 
 // Row has the totals of a nemesis.
 type Row struct {
-	Nemesis, What      string
+	Nemesis, What, TLS string
 	Episodes, Strikes  int
 	Took               time.Duration
 	Put, Acknowledged  int
@@ -39,7 +39,7 @@ func Rows(results []*run.Result) []*Row {
 	for _, r := range results {
 		row := of[r.Nemesis]
 		if row == nil {
-			row = &Row{Nemesis: r.Nemesis, What: r.What}
+			row = &Row{Nemesis: r.Nemesis, What: r.What, TLS: r.TLS}
 			of[r.Nemesis] = row
 			rows = append(rows, row)
 		}
@@ -79,14 +79,14 @@ func Rows(results []*run.Result) []*Row {
 // Table writes the rows in Markdown.
 func Table(w io.Writer, results []*run.Result) error {
 	var b strings.Builder
-	b.WriteString("| nemesis | time | records put | read | faults | lost | twice | out of order | other | longest time without writes | a shard accepts writes again: p50 / p99 / max |\n")
-	b.WriteString("| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |\n")
+	b.WriteString("| nemesis | TLS | time | records put | read | faults | lost | twice | out of order | other | longest time without writes | a shard accepts writes again: p50 / p99 / max |\n")
+	b.WriteString("| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |\n")
 	for _, r := range Rows(results) {
 		again := ""
 		if n := len(r.Failovers); n > 0 {
 			again = fmt.Sprintf("%s / %s / %s of %d", round(r.FailoverP50), round(r.P99), round(r.Slowest), n)
 		}
-		fmt.Fprintf(&b, "| %s | %s | %d | %d | %d | %d | %d | %d | %d | %s | %s |\n", r.Nemesis, r.Took.Round(time.Second), r.Put, r.Read,
+		fmt.Fprintf(&b, "| %s | %s | %s | %d | %d | %d | %d | %d | %d | %d | %s | %s |\n", r.Nemesis, r.TLS, r.Took.Round(time.Second), r.Put, r.Read,
 			r.Strikes, r.Lost, r.Twice, r.Order, r.Other, round(r.LongestGap), again)
 	}
 	_, err := io.WriteString(w, b.String())

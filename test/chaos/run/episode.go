@@ -36,12 +36,15 @@ type Config struct {
 	Healing time.Duration // how long the cluster may take to become healthy afterwards; default 90 s
 	Probe   time.Duration // see load.Config
 	Tell    func(string)  // gets a line for each event; may be nil
+
+	Insecure bool // turns off TLS between the nodes
 }
 
 type Result struct {
 	Nemesis, What string
 	Seed          uint64
 	Load          string    // the load.Style
+	TLS           string    // between the nodes: "on" or "off"
 	Started       time.Time // time 0 of the events
 	Took          time.Duration
 	Strikes       int // number of faults
@@ -78,6 +81,8 @@ func (c Config) Playable(n Nemesis) bool {
 		return c.Clocks != ""
 	case Previous:
 		return c.Before != ""
+	case TLS:
+		return !c.Insecure
 	}
 	return true
 }
@@ -101,7 +106,7 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	starting, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	c := lab.Config{
-		Dir: dir, Program: cfg.Program, Brokers: cfg.Brokers, Gateways: 2, Seed: seed, Args: slices.Clone(n.Args),
+		Dir: dir, Program: cfg.Program, Brokers: cfg.Brokers, Gateways: 2, Seed: seed, Args: slices.Clone(n.Args), Insecure: cfg.Insecure,
 	}
 	style := drawStyle(n, seed)
 	r.Load, c.Keyring = style.String(), style.Encrypted
@@ -122,6 +127,9 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 		return nil, fmt.Errorf("starting the cluster (see %s): %w", dir, err)
 	}
 	defer l.Close()
+	if r.TLS = "off"; l.TLS {
+		r.TLS = "on"
+	}
 	condition, err := newCondition(l, dir)
 	if err != nil {
 		return nil, err
@@ -206,7 +214,7 @@ func removeData(dir string) error {
 // writeEvidence writes episode.txt, which has the events and the findings.
 func (r *Result) writeEvidence() error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, seed %d, load: %s\nstarted %s\n\n", r.Nemesis, r.Seed, r.Load, r.Started.UTC().Format(time.RFC3339Nano))
+	fmt.Fprintf(&b, "%s, seed %d, TLS %s, load: %s\nstarted %s\n\n", r.Nemesis, r.Seed, r.TLS, r.Load, r.Started.UTC().Format(time.RFC3339Nano))
 	for _, e := range r.Events {
 		fmt.Fprintf(&b, "%8.2fs  %s: %s %s\n", e.At.Seconds(), e.What, e.Whom, strings.Join(e.Led, " "))
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // lifeNemeses returns nemeses that imitate operators: restarts, upgrades, reshards, and replacements
-// of brokers and disks.
+// of brokers, disks and certificates.
 func lifeNemeses() []Nemesis {
 	return []Nemesis{
 		{Name: "rolling-restart", What: "each broker in turn is stopped with SIGTERM and started again", Strike: func(ctx context.Context, w *World) error {
@@ -65,6 +65,7 @@ func lifeNemeses() []Nemesis {
 			}
 			return nil
 		}},
+		{Name: "certificates", Needs: TLS, What: "certificates are renewed, and the authority and the gossip key are rotated, while brokers are killed", Strike: rotateCertificates},
 		{Name: "reshard", What: "one reshard after the other", Strike: func(ctx context.Context, w *World) error {
 			w.Events.Add("reshard", "stream")
 			if err := w.Reshard(ctx); err != nil && ctx.Err() == nil {
@@ -205,6 +206,26 @@ func lifeNemeses() []Nemesis {
 			return errors.Join(err, failed)
 		}},
 	}
+}
+
+// rotateCertificates takes the next step of a rotation and renews all certificates. One broker is down
+// while its files change. Another kill follows while the processes read their new files.
+func rotateCertificates(ctx context.Context, w *World) error {
+	ctx, cancel := w.within(ctx, 2*time.Minute)
+	defer cancel()
+	step, days := []string{"add", "use", "retire"}[w.renewals%3], 400+w.renewals
+	w.renewals++
+	absent := w.some(1)
+	w.kill(absent, w.led(ctx))
+	w.Events.Add("rotate "+step+" and renew", "all certificates")
+	if err := errors.Join(w.Certs(ctx, "rotate", step), w.Certs(ctx, "renew", "--days", fmt.Sprint(days)), w.up(ctx, absent)); err != nil {
+		return err
+	}
+	if err := w.down(ctx, w.some(1), w.span(0, time.Second)); err != nil {
+		return err
+	}
+	// The later expiry shows that a process has read the files of this step.
+	return w.AwaitCertificates(ctx, time.Now().AddDate(0, 0, days-1))
 }
 
 // wipe kills brokers and empties their disks.

@@ -39,6 +39,7 @@ const (
 	Disks    Need = "disks"    // disks with faults, by powerfs
 	Clocks   Need = "clocks"   // a binary with SetClocks
 	Previous Need = "previous" // the binary of the previous release, with which the episode starts
+	TLS      Need = "TLS"      // certificates between the nodes
 )
 
 // World is the cluster and the clients of an episode, as a nemesis sees them.
@@ -56,8 +57,9 @@ type World struct {
 	dir   string         // of the episode
 	ended []*lab.Process // may have ended by themselves, because their disks had faults
 
-	damaged *lab.Broker // for rot-live: the broker whose segments get damaged
-	flips   int         // for rot-live: number of flipped bits
+	damaged  *lab.Broker // for rot-live: the broker whose segments get damaged
+	flips    int         // for rot-live: number of flipped bits
+	renewals int         // for certificates: number of strikes so far
 }
 
 // span returns a random duration in a range.

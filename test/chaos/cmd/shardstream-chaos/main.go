@@ -36,6 +36,7 @@ type options struct {
 	brokers, writers int
 	shards           int
 	once, verbose    bool
+	insecure         bool
 	saboteurs        string
 	before           string
 	probe            time.Duration
@@ -59,6 +60,7 @@ func command(args []string) int {
 	f.StringVar(&o.saboteurs, "saboteurs", "", "check that the run detects builds that lack one protection each: \"all\", or names separated by commas")
 	f.DurationVar(&o.probe, "probe", 500*time.Millisecond, "time between two puts to each shard through each gateway, which measure how long shards accept no writes")
 	f.StringVar(&o.before, "before", "", "binary of the previous release, for nemeses that update the cluster")
+	f.BoolVar(&o.insecure, "insecure", false, "run without TLS between the nodes")
 	f.BoolVar(&o.verbose, "v", false, "print each event")
 	if err := f.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
@@ -114,7 +116,7 @@ func (o options) run(ctx context.Context) (failed bool, err error) {
 	if cfg.Clocks, err = o.buildMutant(ctx, run.SetClocks); err != nil {
 		return false, err
 	}
-	cfg.Before, cfg.Probe = o.before, o.probe
+	cfg.Before, cfg.Probe, cfg.Insecure = o.before, o.probe, o.insecure
 	if o.verbose {
 		cfg.Tell = func(s string) { fmt.Println("  ", s) }
 	}
@@ -194,8 +196,8 @@ func printResult(r *run.Result) {
 	if !r.OK() {
 		verdict = "FAILED"
 	}
-	fmt.Printf("%-20s seed %-8d %3d faults %7d put %6d unknown, without writes %8s, of that with a majority %6s, machine %3.0f%%, load %q: %s\n",
-		r.Nemesis, r.Seed, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, 100*r.Pace, r.Load, verdict)
+	fmt.Printf("%-20s seed %-8d TLS %-3s %3d faults %7d put %6d unknown, without writes %8s, of that with a majority %6s, machine %3.0f%%, load %q: %s\n",
+		r.Nemesis, r.Seed, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, 100*r.Pace, r.Load, verdict)
 	for _, p := range r.Problems {
 		fmt.Println("    problem:", p)
 	}

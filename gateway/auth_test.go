@@ -55,6 +55,7 @@ type signing struct {
 	access, secret, token string
 	at                    time.Time
 	service, region       string
+	expires               string // X-Amz-Expires
 	query                 bool
 }
 
@@ -75,6 +76,9 @@ func (e *env) signWith(r *http.Request, s signing) {
 		if err != nil {
 			e.t.Fatal(err)
 		}
+	}
+	if s.expires != "" {
+		r.URL.RawQuery = "X-Amz-Expires=" + s.expires
 	}
 	sum := sha256.Sum256(body)
 	keys := aws.Credentials{AccessKeyID: s.access, SecretAccessKey: s.secret, SessionToken: s.token}
@@ -119,6 +123,9 @@ func TestAuthentication(t *testing.T) {
 		return s
 	}
 	inQuery := with(func(s *signing) { s.query = true })
+	presigned := func(expires string, age time.Duration) signing {
+		return with(func(s *signing) { s.query, s.expires, s.at = true, expires, now.Add(-age) })
+	}
 	const incomplete, invalid, unknown = "IncompleteSignatureException", "InvalidSignatureException", "UnrecognizedClientException"
 	const mismatch = "The request signature we calculated does not match the signature you provided. Check your AWS Secret Access Key and signing method. Consult the service documentation for details."
 	header := func(h string) func(*http.Request) {
@@ -174,6 +181,10 @@ func TestAuthentication(t *testing.T) {
 			name: "in the future", signed: with(func(s *signing) { s.at = now.Add(301 * time.Second) }), code: invalid,
 			message: "Signature not yet current: 20261124T080501Z is still later than 20261124T080500Z (20261124T080000Z + 5 min.)",
 		},
+		{name: "presigned for an hour", signed: presigned("3600", time.Hour)},
+		{name: "presigned and expired", signed: presigned("30", 31*time.Second), code: invalid, message: "Signature expired: 20261124T075929Z is now earlier than 20261124T075930Z (20261124T080000Z - 30 sec.)"},
+		{name: "presigned, expiry removed", signed: presigned("30", 31*time.Second), change: dropParameter("X-Amz-Expires"), code: invalid, message: mismatch},
+		{name: "presigned for over a week", signed: presigned("604801", 0), code: incomplete, message: "X-Amz-Expires must be a number of seconds from 0 to 604800."},
 		{name: "wrong secret", signed: with(func(s *signing) { s.secret = "S" }), code: invalid, message: mismatch},
 		{name: "wrong secret in the query", signed: with(func(s *signing) { s.secret, s.query = "S", true }), code: invalid, message: mismatch},
 		{name: "another operation", signed: good, change: func(r *http.Request) { r.Header.Set("X-Amz-Target", "Kinesis_20131202.ListStreams") }, code: invalid, message: mismatch},

@@ -10,6 +10,11 @@ func BadSignatureDate(date string) *Error {
 	return newError(CodeIncompleteSignature, "Date must be in ISO-8601 'basic format'. Got '%s'. See http://en.wikipedia.org/wiki/ISO_8601", date)
 }
 
+// BadExpires returns the error for an invalid X-Amz-Expires. The text is our own.
+func BadExpires() *Error {
+	return newError(CodeIncompleteSignature, "X-Amz-Expires must be a number of seconds from 0 to 604800.")
+}
+
 // HostNotSigned returns the error for a signature that does not cover the host.
 func HostNotSigned() *Error {
 	return newError(CodeInvalidSignature, "'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.")

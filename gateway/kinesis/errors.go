@@ -143,11 +143,15 @@ const ClockSkew = 5 * time.Minute
 
 const signatureTime = "20060102T150405Z"
 
-// SignatureExpired returns the error for a request that is older than ClockSkew.
-func SignatureExpired(request, now time.Time) *Error {
+// SignatureExpired returns the error for a request whose time is more than life ago.
+func SignatureExpired(request, now time.Time, life time.Duration) *Error {
 	request, now = request.UTC(), now.UTC()
-	return newError(CodeInvalidSignature, "Signature expired: %s is now earlier than %s (%s - 5 min.)",
-		request.Format(signatureTime), now.Add(-ClockSkew).Format(signatureTime), now.Format(signatureTime))
+	count, unit := life/time.Minute, "min"
+	if life%time.Minute != 0 {
+		count, unit = life/time.Second, "sec"
+	}
+	return newError(CodeInvalidSignature, "Signature expired: %s is now earlier than %s (%s - %d %s.)",
+		request.Format(signatureTime), now.Add(-life).Format(signatureTime), now.Format(signatureTime), count, unit)
 }
 
 // SignatureNotYetCurrent returns the error for a request whose time is more than

@@ -320,8 +320,9 @@ var refusals = map[sigv4.Reason]func(*sigv4.Refusal, time.Time) *kinesis.Error{
 	sigv4.Double:     func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.DoubleAuthentication() },
 	sigv4.Incomplete: func(r *sigv4.Refusal, _ time.Time) *kinesis.Error { return incomplete(r) },
 	sigv4.BadDate:    func(r *sigv4.Refusal, _ time.Time) *kinesis.Error { return kinesis.BadSignatureDate(r.Value) },
+	sigv4.BadExpires: func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.BadExpires() },
 	sigv4.Expired: func(r *sigv4.Refusal, now time.Time) *kinesis.Error {
-		return kinesis.SignatureExpired(r.Time, now)
+		return kinesis.SignatureExpired(r.Time, now, r.Life)
 	},
 	sigv4.NotYetCurrent: func(r *sigv4.Refusal, now time.Time) *kinesis.Error {
 		return kinesis.SignatureNotYetCurrent(r.Time, now)

@@ -2,6 +2,7 @@ package sigv4
 
 import (
 	"bytes"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -96,6 +97,18 @@ func (w *work) readQuery() *Refusal {
 		return &Refusal{Reason: Incomplete, Lacks: lacks}
 	}
 	return nil
+}
+
+// life returns for how long the signature is valid. It returns false if X-Amz-Expires is not a
+// number of seconds up to a week, which is AWS's limit.
+func (w *work) life() (time.Duration, bool) {
+	text, there := w.find("X-Amz-Expires")
+	if !there || !w.query {
+		return Skew, true
+	}
+	seconds, err := strconv.ParseUint(text, 10, 32)
+	life := time.Duration(seconds) * time.Second
+	return life, err == nil && life <= 7*24*time.Hour
 }
 
 // find returns the value of the first parameter with this name.

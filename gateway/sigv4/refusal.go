@@ -10,6 +10,7 @@ const (
 	Double                             // a signature in the header and another in the query
 	Incomplete                         // the signature lacks the parts in Lacks
 	BadDate                            // the time in Value is invalid
+	BadExpires                         // X-Amz-Expires is invalid
 	Expired                            // Time is too long ago
 	NotYetCurrent                      // Time is too far in the future
 	HostNotSigned                      // the signature covers neither host nor :authority
@@ -26,10 +27,11 @@ const (
 // are set.
 type Refusal struct {
 	Reason Reason
-	Header string    // the Authorization header; "" if the query has the signature
-	Lacks  Parts     // true for each missing part
-	Value  string    // the invalid text, as sent
-	Time   time.Time // the request's time
+	Header string        // the Authorization header; "" if the query has the signature
+	Lacks  Parts         // true for each missing part
+	Value  string        // the invalid text, as sent
+	Time   time.Time     // the request's time
+	Life   time.Duration // for how long the signature was valid
 	Scope  ScopeFaults
 
 	// Canonical and ToSign are the canonical request and the string to sign, if Verify got far enough

@@ -5,8 +5,8 @@
 // If Verify accepts a request, the owner of the secret key has signed it, the signed parts are
 // unchanged, and its time is within Skew of now. The signed parts are the method, path, query, host,
 // time and body. The signer decides which other header fields to sign, and can exclude the body with
-// UNSIGNED-PAYLOAD in x-amz-content-sha256. Verify ignores X-Amz-Expires: a signature in the query is
-// valid for as long as a signature in the header.
+// UNSIGNED-PAYLOAD in x-amz-content-sha256. For a signature in the query, X-Amz-Expires replaces Skew
+// as the greatest age.
 //
 // https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html
 package sigv4
@@ -112,8 +112,12 @@ func (s Scope) judge(w *work, now time.Time) *Refusal {
 		return &Refusal{Reason: BadDate, Value: string(w.date)}
 	}
 	w.date = w.time.AppendFormat(w.date[:0], isoBasic)
-	if w.time.Before(now.Add(-Skew)) {
-		return &Refusal{Reason: Expired, Time: w.time}
+	life, ok := w.life()
+	if !ok {
+		return &Refusal{Reason: BadExpires}
+	}
+	if w.time.Before(now.Add(-life)) {
+		return &Refusal{Reason: Expired, Time: w.time, Life: life}
 	}
 	if w.time.After(now.Add(Skew)) {
 		return &Refusal{Reason: NotYetCurrent, Time: w.time}

@@ -17,6 +17,17 @@ import (
 // retry of the batch again (I22).
 const RepeatWindow = 2 * time.Minute
 
+// ReplayWindow is the longest time for which a signature in a header is valid: its own second, and
+// 5 minutes before and after.
+const ReplayWindow = 10*time.Minute + time.Second
+
+// SignedID marks a request id as derived from a signature, with UUID version 8. Random request ids
+// have version 4. Shards try to remember a marked id for ReplayWindow.
+func SignedID(id [16]byte) [16]byte {
+	id[6] = id[6]&0x0f | 0x80
+	return id
+}
+
 // StreamID identifies a stream. It is never reused, so data of a deleted stream
 // cannot be taken for data of a new stream with the same name.
 type StreamID uint64

@@ -263,12 +263,18 @@ func (t *repeats) forgetFirst() {
 }
 
 func (t *repeats) expire(now time.Duration) {
-	for len(t.list) > 0 && t.list[0].since < now-stream.RepeatWindow {
+	for len(t.list) > 0 && t.list[0].since < now-stream.RepeatWindow && !t.awaitsReplay(&t.list[0], now) {
 		t.forgetFirst()
 	}
 	if len(t.list) < t.peak/4 {
 		t.rebuild()
 	}
+}
+
+// awaitsReplay reports whether to keep s after RepeatWindow, because its signature may still be
+// valid. Such batches go when half of the memory is in use, because retries matter more.
+func (t *repeats) awaitsReplay(s *remembered, now time.Duration) bool {
+	return s.request == stream.SignedID(s.request) && s.since >= now-stream.ReplayWindow && t.memory.Used() < t.memory.Limit/2
 }
 
 // rebuild allocates the list and the map at the size that they need now. Neither shrinks by itself.

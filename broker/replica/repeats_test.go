@@ -358,3 +358,25 @@ func TestRestoreKeepsTheMemoryLimit_I22(t *testing.T) {
 		t.Error("the newest request is not remembered")
 	}
 }
+
+func TestSignedBatchesStayWhileTheirSignatureIsValid(t *testing.T) {
+	signed := stream.SignedID([16]byte{1})
+	for _, c := range []struct {
+		id   [16]byte
+		age  time.Duration
+		room int64 // batches
+		kept bool
+	}{
+		{signed, stream.ReplayWindow, 10, true},
+		{signed, stream.ReplayWindow + 1, 10, false},
+		{signed, stream.RepeatWindow + 1, 2, false},
+		{[16]byte{1}, stream.RepeatWindow + 1, 10, false},
+	} {
+		table := repeats{memory: &Memory{Limit: c.room * rememberedSize}}
+		table.push(remembered{request: c.id, end: 1}, 0)
+		table.expire(c.age)
+		if _, kept := table.findRequest(c.id, [16]byte{}, 1); kept != c.kept {
+			t.Errorf("%+v: kept is %v", c, kept)
+		}
+	}
+}

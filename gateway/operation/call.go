@@ -130,6 +130,9 @@ func (c *Call) run() (failure *kinesis.Error) {
 		}
 		return failure
 	}
+	if failure := c.refuseReplay(); failure != nil {
+		return failure
+	}
 	failure = c.served[c.Op](c)
 	if c.Missing != nil && c.IsDeleted(c.Missing) {
 		// The metadata was stale. Retry, because a new stream may have the same

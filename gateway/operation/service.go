@@ -187,6 +187,8 @@ type Service struct {
 	sealer   sealer
 	policies policyCache
 	Inflight inflight
+
+	signatures signatures
 }
 
 // New returns a service for the given operations. The caller must close its

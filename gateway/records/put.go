@@ -95,6 +95,7 @@ type put struct {
 	key   cipher.AEAD
 	keyID uint32
 
+	request [16]byte // see Call.BatchID
 	// invocation and attempt identify the SDK's call and its retry; see
 	// invocationOf.
 	invocation [16]byte
@@ -219,6 +220,7 @@ func (p *put) tooLarge(failure *kinesis.Error) *kinesis.Error {
 // calls any broker.
 func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) bool {
 	defer p.count(c, v)
+	p.request = c.BatchID()
 	p.invocation, p.attempt = invocationOf(c)
 	// Normally build finds invalid data before anything is sent. After an SDK's
 	// retry or a reshard, the first build may skip records, so check all data
@@ -364,10 +366,10 @@ func (p *put) build(c *operation.Call, v *metadata.Stream) bool {
 		id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: g.shard.Number}
 		if p.key != nil {
 			size := g.size + stream.EncryptedSize(g.count)
-			g.batch = stream.NewEncryptedBatch(make([]byte, 0, size+decodeSlack), id, c.ID, p.invocation, p.attempt, p.keyID, g.count)
+			g.batch = stream.NewEncryptedBatch(make([]byte, 0, size+decodeSlack), id, p.request, p.invocation, p.attempt, p.keyID, g.count)
 			continue
 		}
-		g.batch = stream.NewBatch(make([]byte, 0, g.size+decodeSlack), id, c.ID, p.invocation, p.attempt)
+		g.batch = stream.NewBatch(make([]byte, 0, g.size+decodeSlack), id, p.request, p.invocation, p.attempt)
 	}
 	for i := range p.records {
 		r := &p.records[i]

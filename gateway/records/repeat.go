@@ -103,7 +103,7 @@ func (q *inquiry) askShard(number uint32) stream.Kind {
 	c, id := q.c, stream.ShardID{Stream: stream.StreamID(q.v.Id), Number: number}
 	request := &pb.FindRepeatRequest{
 		Shard:     &pb.ShardRef{StreamId: q.v.Id, Shard: number},
-		RequestId: c.ID[:], InvocationId: q.p.invocation[:], Attempt: uint32(q.p.attempt),
+		RequestId: q.p.request[:], InvocationId: q.p.invocation[:], Attempt: uint32(q.p.attempt),
 	}
 	var found *pb.FindRepeatResponse
 	err := c.OnceAtLeader(q.m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {

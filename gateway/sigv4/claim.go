@@ -1,0 +1,30 @@
+package sigv4
+
+import "bytes"
+
+// Claim is what a request says about its signature. Only a verification proves it.
+type Claim struct {
+	AccessKey string
+	Signature [64]byte // hexadecimal; a valid signature has only one spelling
+	Presigned bool     // the query has the signature
+	// SignsAttempt means that the signature covers the SDK's invocation id and attempt number.
+	SignsAttempt bool
+}
+
+// ClaimOf returns the parts of a request's signature that it can parse.
+func ClaimOf(query string, fields Fields) Claim {
+	w := works.Get().(*work)
+	defer works.Put(w)
+	w.reset()
+	w.read(&Request{Query: query, Fields: fields})
+	key, _, _ := bytes.Cut(w.credential, []byte{'/'})
+	c := Claim{AccessKey: string(key), Presigned: w.query}
+	copy(c.Signature[:], w.signature)
+	var id, attempt bool
+	for name := range bytes.SplitSeq(w.signed, []byte{';'}) {
+		id = id || string(name) == "amz-sdk-invocation-id"
+		attempt = attempt || string(name) == "amz-sdk-request"
+	}
+	c.SignsAttempt = id && attempt
+	return c
+}

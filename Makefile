@@ -73,7 +73,7 @@ test-soak: build ## The long form of the cluster tests and simulations: 20 round
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./broker/recordlog ./raftfsm ./test/conformance
 
 # Needs root, because it makes network namespaces. They end with the test.
-test-statefulset: ## Replay the life of the Kubernetes pods in network namespaces (root; under two minutes).
+test-statefulset: ## Replay the life of the Kubernetes pods in network namespaces (root; a few minutes).
 	SHARDSTREAM_NETNS=1 $(GO) test -v -count=1 -timeout 20m ./test/statefulset
 
 # Everything is installed below .cache/ and test/clients. Clients that can't be installed

@@ -1,10 +1,10 @@
 # An image that has little more than the static binary. Build it in the repository's root:
 #
 #   docker build -f deploy/Dockerfile --build-arg VERSION="$(git describe --always --dirty)" -t shardstream .
-#   docker run --rm -p 127.0.0.1:4567:4567 -v shardstream:/var/lib/shardstream shardstream
 #
-# Without arguments, the container runs a single node (shardstream dev). To run another
-# command, add it: "docker run shardstream broker ...".
+# Without arguments, the container runs a single node (shardstream dev) that requires HTTPS and
+# signed requests. docs/install.md shows how to give it access keys. To run another command, add
+# it: "docker run shardstream broker ...".
 
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 WORKDIR /src
@@ -20,9 +20,16 @@ RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -ldflags "-s -w" -o /out/healthcheck ./deploy/healthcheck
 # A new volume gets the owner of the directory in the image, so create the directories here.
 RUN mkdir -p /root-fs/etc/ssl/certs /root-fs/var/lib/shardstream /root-fs/tmp \
+    /setup-fs/certs/broker /setup-fs/certs/gateway /setup-fs/certs/operator /setup-fs/certs/keys \
  && cp /etc/ssl/certs/ca-certificates.crt /root-fs/etc/ssl/certs/ \
  && echo 'shardstream:x:65532:65532:shardstream:/var/lib/shardstream:/sbin/nologin' > /root-fs/etc/passwd \
  && echo 'shardstream:x:65532:' > /root-fs/etc/group
+
+# compose.yaml creates its secrets with this image, because setup.sh needs a shell.
+FROM busybox:1.37 AS setup
+COPY --from=build --chown=65532:65532 /setup-fs/ /
+COPY --from=build --chmod=755 /out/shardstream /src/deploy/setup.sh /bin/
+USER 65532:65532
 
 FROM scratch
 COPY --from=build --chown=65532:65532 /root-fs/ /
@@ -36,4 +43,4 @@ VOLUME /var/lib/shardstream
 # (admin). A gateway has 7083 (admin).
 EXPOSE 4567 7070 7071 7072/tcp 7072/udp 7073 7083
 ENTRYPOINT ["/shardstream"]
-CMD ["dev", "--listen=:4567"]
+CMD ["dev", "--listen=:4567", "--tls=true", "--auth=sigv4", "--credentials=/etc/shardstream/keys/keys.yaml"]

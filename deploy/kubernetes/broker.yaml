@@ -82,8 +82,10 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
+        # This group may write to the root of the disk, and read the Secrets.
         fsGroup: 65532
-        # Without this, each start changes the owner of all files, which can take long.
+        # Without this, each start opens all files to the group, which can take long. Kubernetes
+        # checks only the root of the disk, so --data-dir, which has mode 0700, must be below it.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
@@ -115,6 +117,7 @@ spec:
             # The number of brokers that form the cluster at the first start. It has no effect
             # later. If you increase replicas above, the new brokers join the existing cluster.
             - --bootstrap-expect=3
+            - --certs=/etc/shardstream/broker
             - --shutdown-timeout=30s
             - --log-format=json
           env:
@@ -137,6 +140,8 @@ spec:
             - {name: gossip, containerPort: 7072}
             - {name: gossip-udp, containerPort: 7072, protocol: UDP}
             - {name: admin, containerPort: 7073}
+          # The probes need no certificate, because the admin port serves plain HTTP.
+          #
           # This probe succeeds as long as the process runs, even during a long recovery. It
           # does not depend on other brokers, because killing a broker while its peers are down
           # would make the failure worse. If the disk hangs, the broker exits by itself.
@@ -167,6 +172,17 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/shardstream
+            # Do not use subPath. Kubernetes would not update the files after a renewal.
+            - {name: certs, mountPath: /etc/shardstream/broker, readOnly: true}
+      volumes:
+        - name: certs
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret: {name: shardstream-broker}
+              # cert-manager can't add gossip.key to the first Secret. A broker does not start
+              # unless one of the two Secrets has that file.
+              - secret: {name: shardstream-gossip, optional: true}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,8 +1,7 @@
 # The gateways, which serve the Kinesis API. They are stateless; run as many as the load needs.
 #
-# Clients in the Kubernetes cluster use http://shardstream:4567. With these settings, requests
-# are not authenticated. Before you make this Service reachable from outside, set --auth sigv4
-# and mount a Secret with the --credentials file.
+# Clients in the Kubernetes cluster use https://shardstream.NAMESPACE.svc:4567. They need the
+# authority's ca.crt, and an access key from the Secret shardstream-keys.
 apiVersion: v1
 kind: Service
 metadata:
@@ -59,6 +58,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
+        fsGroup: 65532 # lets the process read the Secrets
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
@@ -73,6 +73,11 @@ spec:
           args:
             - gateway
             - --brokers=shardstream-broker:7070
+            - --certs=/etc/shardstream/gateway
+            - --tls-cert=/etc/shardstream/gateway/tls.crt
+            - --tls-key=/etc/shardstream/gateway/tls.key
+            - --auth=sigv4
+            - --credentials=/etc/shardstream/keys/keys.yaml
             - --max-in-flight=268435456
             - --shutdown-timeout=30s
             - --log-format=json
@@ -107,3 +112,12 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+          # Do not use subPath. Kubernetes would not update the files when a Secret changes.
+          volumeMounts:
+            - {name: certs, mountPath: /etc/shardstream/gateway, readOnly: true}
+            - {name: keys, mountPath: /etc/shardstream/keys, readOnly: true}
+      volumes:
+        - name: certs
+          secret: {secretName: shardstream-gateway, defaultMode: 0440}
+        - name: keys
+          secret: {secretName: shardstream-keys, defaultMode: 0440}

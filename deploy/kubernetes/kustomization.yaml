@@ -1,5 +1,5 @@
-# kubectl create namespace shardstream
-# kubectl apply --namespace shardstream --kustomize deploy/kubernetes
+# The pods need Secrets with certificates and access keys. docs/install.md has the steps. If your
+# cluster runs without TLS, follow "Moving an installation to TLS" in docs/operations.md instead.
 #
 # Set the name and tag of your image below. To try this on a single node (kind, minikube),
 # remove the podAntiAffinity from broker.yaml, so that all three brokers can run there.
@@ -8,6 +8,7 @@ kind: Kustomization
 resources:
   - broker.yaml
   - gateway.yaml
+  - operator.yaml
   - networkpolicy.yaml
 images:
   - name: shardstream

@@ -1,6 +1,6 @@
-# This policy allows brokers to reach each other on all ports, gateways to reach the gRPC port,
-# and everyone to reach the admin port, for Prometheus. Brokers do not authenticate requests,
-# so nothing else protects them. The policy needs a network plugin that enforces it.
+# This policy allows brokers to reach each other on all ports, gateways and operators to reach the
+# gRPC port, and everyone to reach the admin port, for Prometheus. It needs a network plugin that
+# enforces it. Brokers require certificates with or without this policy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -26,6 +26,10 @@ spec:
             matchLabels:
               app.kubernetes.io/name: shardstream
               app.kubernetes.io/component: gateway
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: shardstream
+              app.kubernetes.io/component: operator
       ports:
         - {port: grpc}
     - ports:

@@ -218,3 +218,28 @@ groups:
         annotations:
           summary: "Gateway {{ $labels.instance }} has lost its connection to the brokers' metadata {{ $value | humanize }} times within 10 minutes."
           runbook_url: docs/alerts.md#shardstreammetadatawatchbreaks
+
+  - name: shardstream-security
+    rules:
+      - alert: ShardstreamCertificateExpires
+        expr: shardstream_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: ticket}
+        annotations:
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
+          runbook_url: docs/alerts.md#shardstreamcertificateexpires
+
+      - alert: ShardstreamCertificateAboutToExpire
+        expr: shardstream_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        labels: {severity: page}
+        annotations:
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left. After that, new connections fail."
+          runbook_url: docs/alerts.md#shardstreamcertificateabouttoexpire
+
+      - alert: ShardstreamPeersRefused
+        expr: increase(shardstream_refused_peers_total[10m]) > 0
+        # Ignore a single port scan, or a command that lacked --certs.
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing peers whose certificate is missing or wrong."
+          runbook_url: docs/alerts.md#shardstreampeersrefused

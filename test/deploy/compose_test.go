@@ -22,18 +22,22 @@ type composeFile struct {
 type composeService struct {
 	Image string
 	Build struct {
-		Context, Dockerfile string
-		Args                map[string]string
+		Context, Dockerfile, Target string
+		Args                        map[string]string
 	}
-	Command         []string
-	Restart         string
-	ReadOnly        bool     `yaml:"read_only"`
-	CapDrop         []string `yaml:"cap_drop"`
-	SecurityOpt     []string `yaml:"security_opt"`
-	StopGracePeriod string   `yaml:"stop_grace_period"`
-	Ulimits         struct{ Nofile int }
-	Ports, Volumes  []string
-	Healthcheck     struct {
+	Command, Profiles []string
+	Environment       map[string]string
+	DependsOn         map[string]struct{ Condition string } `yaml:"depends_on"`
+	NetworkMode       string                                `yaml:"network_mode"`
+	Logging           struct{ Driver string }
+	Restart           string
+	ReadOnly          bool     `yaml:"read_only"`
+	CapDrop           []string `yaml:"cap_drop"`
+	SecurityOpt       []string `yaml:"security_opt"`
+	StopGracePeriod   string   `yaml:"stop_grace_period"`
+	Ulimits           struct{ Nofile int }
+	Ports, Volumes    []string
+	Healthcheck       struct {
 		Test              []string
 		Interval, Timeout string
 		Retries           int
@@ -51,13 +55,25 @@ func checkCompose(t *testing.T, text string) (problems []string) {
 	count := map[string]int{}
 	expect, published := "", map[string]string{}
 	for name, s := range f.Services {
+		if name == "setup" {
+			continue
+		}
 		cmd, err := commandOf(s.Command)
 		if err != nil {
 			bad("%s: %v", name, err)
 			continue
 		}
 		count[cmd.name]++
-		problems = append(problems, cmd.unknownFlags(t)...)
+		for variable, value := range s.Environment {
+			cmd.setDefault(settingFlag(variable), value)
+		}
+		problems = slices.Concat(problems, cmd.unknownFlags(t), cmd.unprotected(), cmd.wrongSecrets(f.secretsOf(s)))
+		if name == "operator" {
+			continue
+		}
+		if s.DependsOn["setup"].Condition != "service_completed_successfully" {
+			bad("%s: starts before its secrets exist", name)
+		}
 		if grace, err := time.ParseDuration(s.StopGracePeriod); err != nil || grace < cmd.shutdownTimeout(t)+5*time.Second {
 			bad("%s: stop_grace_period %s (%v) is not above --shutdown-timeout %s", name, s.StopGracePeriod, err, cmd.shutdownTimeout(t))
 		}
@@ -86,7 +102,7 @@ func checkCompose(t *testing.T, text string) (problems []string) {
 			bad("%s: calls itself %s and %s", name, cmd.flags["node-id"], cmd.flags["advertise"])
 		}
 		_, declared := f.Volumes[name]
-		if !declared || !slices.Equal(s.Volumes, []string{name + ":/var/lib/shardstream"}) {
+		if !declared || !slices.Contains(s.Volumes, name+":/var/lib/shardstream") {
 			bad("%s: has volumes %v, want its own", name, s.Volumes)
 		}
 	}
@@ -94,6 +110,20 @@ func checkCompose(t *testing.T, text string) (problems []string) {
 		bad("%v with --bootstrap-expect=%s, want three brokers and two gateways", count, expect)
 	}
 	return problems
+}
+
+// secretsOf returns the folders of setup.sh that a service mounts, by mount path.
+func (f composeFile) secretsOf(s composeService) map[string]string {
+	folders := map[string]string{}
+	for _, written := range f.Services["setup"].Volumes {
+		volume, folder, _ := strings.Cut(written, ":")
+		for _, v := range s.Volumes {
+			if at, ok := strings.CutPrefix(v, volume+":"); ok {
+				folders[strings.TrimSuffix(at, ":ro")] = strings.TrimPrefix(folder, "/certs/")
+			}
+		}
+	}
+	return folders
 }
 
 // checkPeers checks that a flag lists all brokers, each with the right port.
@@ -114,7 +144,11 @@ func checkPeers(t *testing.T, f composeFile, who, flag, list string) (problems [
 }
 
 func TestCompose(t *testing.T) {
-	breakIt(t, read(t, "deploy/compose.yaml"), func(text string) []string { return checkCompose(t, text) }, []mistake{
+	breakIt(t, read(t, "deploy/compose.yaml"), func(text string) []string { return checkCompose(t, text) }, append([]mistake{
+		{"the authority on a node", `"keys:`, `"authority:/a", "keys:`, "mounts the secrets"},
+		{"another role's certificate", `"broker-certs:`, `"operator-certs:`, "mounts the secrets"},
+		{"insecure by a variable", "  read_only:", "  environment: {SHARDSTREAM_INSECURE: 1}\n  read_only:", "--insecure weakens"},
+		{"no wait for the secrets", "service_completed_successfully", "service_started", "before its secrets"},
 		{"an unknown key", "stop_grace_period", "stop_grace", "stop_grace"},
 		{"a flag that does not exist", "--advertise=", "--announce=", "no flag --announce"},
 		{"killed during the shutdown", "stop_grace_period: 45s", "stop_grace_period: 10s", "not above --shutdown-timeout"},
@@ -126,5 +160,5 @@ func TestCompose(t *testing.T) {
 		{"the same port twice", "127.0.0.1:4568:4567", "127.0.0.1:4567:4567", "publish 127.0.0.1:4567:4567"},
 		{"the wrong admin port", "http://127.0.0.1:7083/readyz", "http://127.0.0.1:7073/readyz", "its health check"},
 		{"the wrong number of brokers", "--bootstrap-expect=3", "--bootstrap-expect=2", "--bootstrap-expect=2"},
-	})
+	}, unsafeArguments...))
 }

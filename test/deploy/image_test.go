@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -61,7 +62,19 @@ func checkImage(t *testing.T, text string) (problems []string) {
 			bad("does not expose %s", p)
 		}
 	}
-	return problems
+	var args []string
+	_, line, _ := strings.Cut(last, "\nCMD ")
+	if err := json.Unmarshal([]byte(line), &args); err != nil {
+		return append(problems, "CMD: "+err.Error())
+	}
+	cmd, err := commandOf(args)
+	if err != nil {
+		bad("%v", err)
+	}
+	for _, m := range regexp.MustCompile(`(SHARDSTREAM_\w+)=(\S+)`).FindAllStringSubmatch(last, -1) {
+		cmd.setDefault(settingFlag(m[1]), m[2])
+	}
+	return slices.Concat(problems, cmd.unknownFlags(t), cmd.unprotected())
 }
 
 func TestImage(t *testing.T) {
@@ -71,10 +84,15 @@ func TestImage(t *testing.T) {
 		{"with cgo", "CGO_ENABLED=0 ", "", "cgo"},
 		{"root", "USER 65532:65532", "USER root", "runs as root"},
 		{"data outside of the volume", "VOLUME /var/lib/shardstream", "VOLUME /data", "not below the volume"},
+		{"no signatures", "--auth=sigv4", "--auth=none", "want --auth=sigv4"},
+		{"insecure for all commands", "\nVOLUME", "\nENV SHARDSTREAM_INSECURE=true\nVOLUME", "--insecure weakens"},
 		{"a missing port", "7071 ", "", "does not expose 7071"},
 	})
 	// The build must not need files that Docker ignores.
 	ignored := strings.Fields(read(t, "deploy/Dockerfile.dockerignore"))
+	if !slices.Contains(ignored, "**/certs") {
+		t.Error("the build would copy the secrets of setup.sh")
+	}
 	for _, needed := range []string{"cmd", "deploy", "proto", "go.sum", "go.mod", "stream"} {
 		if slices.Contains(ignored, needed) {
 			t.Errorf("the build needs %s, but Dockerfile.dockerignore excludes it", needed)

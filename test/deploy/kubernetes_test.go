@@ -46,6 +46,9 @@ type object struct {
 		// For a NetworkPolicy.
 		PodSelector struct{ MatchLabels map[string]string }
 		Ingress     []struct {
+			From []struct {
+				PodSelector struct{ MatchLabels map[string]string }
+			}
 			Ports []struct{ Port, Protocol string }
 		}
 	}
@@ -55,6 +58,18 @@ type podSpec struct {
 	TerminationGracePeriodSeconds int
 	EnableServiceLinks            *bool
 	Containers                    []container
+	SecurityContext               struct{ FSGroup int }
+	Volumes                       []struct {
+		Name   string
+		Secret struct {
+			SecretName  string
+			DefaultMode int
+		}
+		Projected struct {
+			Sources     []struct{ Secret struct{ Name string } }
+			DefaultMode int
+		}
+	}
 }
 
 type container struct {
@@ -76,8 +91,10 @@ type container struct {
 		PeriodSeconds, FailureThreshold int
 	}
 	Resources    struct{ Limits map[string]string }
-	VolumeMounts []struct{ Name, MountPath string }
+	VolumeMounts []mount
 }
+
+type mount struct{ Name, MountPath, SubPath string }
 
 func (o object) String() string { return o.Kind + " " + o.Metadata.Name }
 
@@ -173,8 +190,8 @@ func checkManifests(t *testing.T, s schemas, text string) (problems []string) {
 			problems = append(problems, checkWorkload(t, o, all)...)
 		}
 	}
-	if workloads != 2 {
-		problems = append(problems, fmt.Sprintf("%d workloads, not a StatefulSet and a Deployment", workloads))
+	if workloads != 3 {
+		problems = append(problems, fmt.Sprintf("%d workloads, not a StatefulSet and two Deployments", workloads))
 	}
 	return problems
 }
@@ -203,6 +220,7 @@ func checkWorkload(t *testing.T, w object, all []object) (problems []string) {
 	problems = append(problems, cmd.unknownFlags(t)...)
 	for _, e := range c.Env {
 		if f := settingFlag(e.Name); f != "" {
+			cmd.setDefault(f, e.Value)
 			if _, ok := flagsOf(t, cmd.name)[f]; !ok {
 				bad("%s sets no flag of 'shardstream %s'", e.Name, cmd.name)
 			}
@@ -210,6 +228,18 @@ func checkWorkload(t *testing.T, w object, all []object) (problems []string) {
 		if e.Name == "GOMEMLIMIT" {
 			problems = append(problems, checkMemory(w.String(), e.Value, c.Resources.Limits["memory"])...)
 		}
+	}
+	problems = slices.Concat(problems, cmd.unprotected(), checkSecrets(w, cmd))
+	if !reachesBrokers(all, labels) {
+		bad("the network policy blocks its calls to the brokers")
+	}
+	for _, flag := range []string{"broker", "brokers"} {
+		if brokers, ok := cmd.flags[flag]; ok && !serviceHas(all, brokers, "grpc") {
+			bad("--%s=%s is no Service's port of gRPC", flag, brokers)
+		}
+	}
+	if cmd.name == "cluster status" {
+		return problems // the operators' pod serves nothing
 	}
 
 	preStop := time.Duration(c.Lifecycle.PreStop.Sleep.Seconds) * time.Second
@@ -233,10 +263,47 @@ func checkWorkload(t *testing.T, w object, all []object) (problems []string) {
 	if cmd.name == "broker" {
 		problems = append(problems, checkBroker(w, c, cmd, all)...)
 	}
-	if brokers, ok := cmd.flags["brokers"]; ok && !serviceHas(all, brokers, "grpc") {
-		bad("--brokers=%s is no Service's port of gRPC", brokers)
-	}
 	return problems
+}
+
+// checkSecrets checks that a pod has only its own Secrets, can read them, and gets their changes.
+func checkSecrets(w object, cmd command) (problems []string) {
+	pod, folders := w.Spec.Template.Spec, map[string]string{}
+	for _, v := range pod.Volumes {
+		secret := v.Secret.SecretName
+		for _, s := range v.Projected.Sources {
+			if cmd.name != "broker" || s.Secret.Name != "shardstream-gossip" {
+				secret += s.Secret.Name
+			}
+		}
+		if v.Secret.DefaultMode|v.Projected.DefaultMode != 0o440 || pod.SecurityContext.FSGroup == 0 {
+			problems = append(problems, fmt.Sprintf("%s: %s needs mode 0440 and an fsGroup", w, secret))
+		}
+		for _, m := range pod.Containers[0].VolumeMounts {
+			if m.Name != v.Name {
+				continue
+			}
+			folders[m.MountPath] = strings.TrimPrefix(secret, "shardstream-")
+			if m.SubPath != "" {
+				problems = append(problems, fmt.Sprintf("%s: a subPath hides renewals of %s", w, secret))
+			}
+		}
+	}
+	return append(problems, cmd.wrongSecrets(folders)...)
+}
+
+// reachesBrokers reports whether a rule of the network policy names the pods with these labels.
+func reachesBrokers(all []object, labels map[string]string) bool {
+	for _, o := range all {
+		for _, in := range o.Spec.Ingress {
+			for _, from := range in.From {
+				if maps.Equal(from.PodSelector.MatchLabels, labels) {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 // checkBroker checks the settings that the brokers need to form a cluster and survive an update.
@@ -275,7 +342,7 @@ func checkBroker(w object, c container, cmd command, all []object) (problems []s
 	if got := env[cmd.flags["advertise"]]; got != "status.podIP" {
 		bad("--advertise=%s is %q, want the pod's address", cmd.flags["advertise"], got)
 	}
-	mounted := slices.ContainsFunc(c.VolumeMounts, func(m struct{ Name, MountPath string }) bool {
+	mounted := slices.ContainsFunc(c.VolumeMounts, func(m mount) bool {
 		return strings.HasPrefix(cmd.flags["data-dir"], m.MountPath+"/") &&
 			len(w.Spec.VolumeClaimTemplates) == 1 && w.Spec.VolumeClaimTemplates[0].Metadata.Name == m.Name
 	})
@@ -425,7 +492,15 @@ func manifests(t *testing.T) string {
 
 func TestKubernetes(t *testing.T) {
 	s := kubernetesSchemas(t)
-	breakIt(t, manifests(t), func(text string) []string { return checkManifests(t, s, text) }, []mistake{
+	breakIt(t, manifests(t), func(text string) []string { return checkManifests(t, s, text) }, append([]mistake{
+		{"insecure by a variable", "SHARDSTREAM_ZONE", "SHARDSTREAM_INSECURE", "--insecure weakens"},
+		{"the authority on a node", "name: shardstream-gossip", "name: shardstream-authority", "mounts the secrets"},
+		{"another role's certificate", "secretName: shardstream-gateway", "secretName: shardstream-broker", "mounts the secrets"},
+		{"keys for all users", "0440", "0444", "needs mode 0440"},
+		{"unreadable keys", "fsGroup: 65532", "", "an fsGroup"},
+		{"a subPath", "readOnly: true}", "subPath: x}", "hides renewals"},
+		{"blocked operators", "operator\n      ports:", "other\n      ports:", "blocks its calls"},
+		{"a private root of the disk", "/var/lib/shardstream/data", "/var/lib/shardstream", "not below the claimed volume"},
 		{"no YAML", "kind: StatefulSet", "kind: [", "did not find"},
 		{"an anchor of another document", "matchLabels: *labels\n---", "matchLabels: *lables\n---", "unknown anchor"},
 		{"a doubled key", "  replicas: 3", "  replicas: 3\n  replicas: 3", "already defined"},
@@ -459,5 +534,5 @@ func TestKubernetes(t *testing.T) {
 		{"advertising a name", "--advertise=$(POD_IP)", "--advertise=$(POD_NAME)", "want the pod's address"},
 		{"GOMEMLIMIT above the memory limit", "GOMEMLIMIT\n              value: 3480MiB", "GOMEMLIMIT\n              value: 8GiB", "want some 85 %"},
 		{"environment variables of Services", "enableServiceLinks: false", "enableServiceLinks: true", "taken for settings"},
-	})
+	}, unsafeArguments...))
 }

@@ -57,7 +57,7 @@ func strictly(text string, to any) error {
 
 // command is a command of the program with its flags, as a container or unit runs it.
 type command struct {
-	name  string            // such as "broker"
+	name  string            // such as "broker" or "cluster status"
 	flags map[string]string // without the leading dashes
 }
 
@@ -67,8 +67,8 @@ func commandOf(args []string) (command, error) {
 	for _, a := range args {
 		name, value, hasValue := strings.Cut(strings.TrimPrefix(a, "--"), "=")
 		switch {
-		case !strings.HasPrefix(a, "-") && c.name == "":
-			c.name = a
+		case !strings.HasPrefix(a, "-"):
+			c.name = strings.TrimSpace(c.name + " " + a)
 		case !strings.HasPrefix(a, "--") || !hasValue:
 			return c, fmt.Errorf("%q is neither the command nor --flag=value", a)
 		default:
@@ -76,6 +76,13 @@ func commandOf(args []string) (command, error) {
 		}
 	}
 	return c, nil
+}
+
+// setDefault adds a setting from the environment or a file, unless flag is empty or already set.
+func (c command) setDefault(flag, value string) {
+	if _, set := c.flags[flag]; !set && flag != "" {
+		c.flags[flag] = value
+	}
 }
 
 // unknownFlags returns a problem for each flag that the command does not have.
@@ -127,7 +134,7 @@ func flagsOf(t *testing.T, name string) map[string]string {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, program, name, "--help").Output()
+	out, err := exec.CommandContext(ctx, program, strings.Fields(name+" --help")...).Output()
 	if err != nil {
 		t.Fatalf("shardstream %s --help: %v", name, err)
 	}
@@ -142,7 +149,7 @@ func flagsOf(t *testing.T, name string) map[string]string {
 // defaultsOf reads the defaults from the struct tags of the command.
 func defaultsOf(t *testing.T, name string) map[string]string {
 	t.Helper()
-	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, "cmd/shardstream", name+".go"), nil, parser.SkipObjectResolution)
+	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, "cmd/shardstream", strings.Fields(name)[0]+".go"), nil, parser.SkipObjectResolution)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -71,18 +71,25 @@ func checkUnit(t *testing.T, name, text, settings string) (problems []string) {
 	if dir := cmd.flags["data-dir"]; name == "broker" && !strings.HasPrefix(dir, "/var/lib/"+service["StateDirectory"]+"/") {
 		bad("the data directory %s is not in StateDirectory=%s", dir, service["StateDirectory"])
 	}
+	if service["UMask"] != "0077" || name == "broker" && service["StateDirectoryMode"] != "0700" {
+		bad("other users can read its files")
+	}
+	if service["Environment"]+service["EnvironmentFile"] != "" {
+		bad("its environment can override the settings")
+	}
 	var config map[string]map[string]any
 	if err := strictly(settings, &config); err != nil {
 		return append(problems, err.Error())
 	}
 	for section, values := range config {
-		for key := range values {
+		for key, value := range values {
+			cmd.setDefault(key, fmt.Sprint(value))
 			if _, ok := flagsOf(t, name)[key]; !ok || section != name {
 				bad("the settings have %s.%s, which is none", section, key)
 			}
 		}
 	}
-	return problems
+	return append(problems, cmd.unprotected()...)
 }
 
 func TestSystemd(t *testing.T) {
@@ -92,11 +99,15 @@ func TestSystemd(t *testing.T) {
 			{"a flag that does not exist", "--shutdown-timeout 30s", "--stop-timeout 30s", "no flag --stop-timeout"},
 			{"killed during the shutdown", "TimeoutStopSec=45s", "TimeoutStopSec=30s", "not above"},
 			{"another settings file", "/etc/shardstream/" + name, "/etc/shardstream/x", "reads /etc/shardstream/x"},
+			{"files for the group", "UMask=0077", "UMask=0027", "other users"},
+			{"insecure by a variable", "Type=exec", "Type=exec\nEnvironment=SHARDSTREAM_INSECURE=true", "can override"},
 			{"a repeated setting", "Type=exec", "Type=exec\nType=exec", "twice"},
 			{"restarts after a usage error", "RestartPreventExitStatus=2\n", "", "status 2"},
 		})
 		breakIt(t, settings, func(settings string) []string { return checkUnit(t, name, text, settings) }, []mistake{
 			{"a key that is no flag", name + ":", name + ":\n  colour: blue", "colour"},
+			{"no certificates", "  certs:", "  # certs:", "want --certs="},
+			{"insecure", "  certs:", "  insecure: true\n  certs:", "--insecure weakens"},
 			{"another section", name + ":", "dev:", "the settings have dev."},
 		})
 	}

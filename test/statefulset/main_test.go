@@ -3,7 +3,7 @@
 // Package statefulset tests how the pods of deploy/kubernetes start, stop and move, without
 // Kubernetes. Each pod is a process with the arguments of its manifest, in its own network namespace.
 // A replaced pod has another address and the same disk. Writers without retries put meanwhile,
-// through a gateway in another namespace.
+// through a gateway in another namespace. The pods read the secrets of deploy/setup.sh.
 //
 // The tests need root and ip(8), and run only if SHARDSTREAM_NETNS is set, as `make test-statefulset`
 // does. The namespaces have no connection to other networks.

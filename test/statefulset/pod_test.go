@@ -4,17 +4,25 @@ package statefulset
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/mtls"
+	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
 
@@ -26,6 +34,8 @@ type pod struct {
 	readyPath   string
 	net         *network
 	environment []string
+	secrets     string    // the directory from setup.sh
+	mode        mtls.Mode // the step of the move to TLS; Require leaves the manifest unchanged
 
 	at                *namespace // the namespace of the current run
 	*proctest.Process            // the current run
@@ -36,8 +46,14 @@ func (p *pod) start(t *testing.T) {
 	t.Helper()
 	p.at = p.net.plug(t, p.name[strings.LastIndex(p.name, "-")+1:])
 	args, readyPath := manifestContainer(t, p.file, map[string]string{
-		"$(POD_NAME)": p.name, "$(POD_IP)": p.at.address, "/var/lib/shardstream/data": p.disk,
+		"$(POD_NAME)": p.name, "$(POD_IP)": p.at.address, "/var/lib/shardstream/data": p.disk, "/etc/shardstream": p.secrets,
 	})
+	switch p.mode {
+	case mtls.Off:
+		args = append(slices.DeleteFunc(args, regexp.MustCompile(`^--certs=`).MatchString), "--insecure")
+	case mtls.Accept, mtls.Prefer:
+		args = append(args, "--insecure", "--tls-mode="+string(p.mode))
+	}
 	t.Logf("%s starts at %s", p.name, p.at.address)
 	cmd := p.at.command(context.Background(), args...)
 	cmd.Env = append(os.Environ(), p.environment...)
@@ -75,20 +91,23 @@ func (p *pod) kill(t *testing.T) {
 	p.net.unplug(t, p.at)
 }
 
+const apiHost = "shardstream" // the gateways' Service
+
 // cluster has the pods of the manifests, and a namespace for clients.
 type cluster struct {
 	net     *network
 	brokers []*pod
 	gateway *pod
 	clients *namespace
+	secrets string // the directory from setup.sh
 }
 
 // startCluster starts all pods at once and waits until the cluster is healthy.
-func startCluster(t *testing.T) *cluster {
+func startCluster(t *testing.T, mode mtls.Mode) *cluster {
 	t.Helper()
 	needsNamespaces(t)
 	dir := t.TempDir()
-	c := &cluster{net: newNetwork(t)}
+	c := &cluster{net: newNetwork(t), secrets: proctest.Setup(t, program, dir, apiHost)}
 	t.Cleanup(func() {
 		if t.Failed() {
 			for _, p := range append(c.brokers, c.gateway) {
@@ -108,10 +127,10 @@ func startCluster(t *testing.T) *cluster {
 	c.gateway = &pod{
 		name: "shardstream-gateway", file: "gateway.yaml", log: filepath.Join(dir, "gateway.log"), readyPort: "7083", net: c.net, environment: small,
 	}
-	for _, p := range c.brokers {
+	for _, p := range append(c.brokers, c.gateway) {
+		p.secrets, p.mode = c.secrets, mode
 		p.start(t)
 	}
-	c.gateway.start(t)
 	for _, p := range append(c.brokers, c.gateway) {
 		p.awaitReady(t)
 	}
@@ -119,13 +138,31 @@ func startCluster(t *testing.T) *cluster {
 	return c
 }
 
+// update replaces the brokers' pods like a StatefulSet, which begins with the highest ordinal.
+func (c *cluster) update(t *testing.T, mode mtls.Mode, l *history.Load) {
+	t.Helper()
+	for _, p := range slices.Backward(c.brokers) {
+		took := p.stop(t)
+		started := time.Now()
+		p.mode = mode
+		p.start(t)
+		p.awaitReady(t)
+		t.Logf("%s: stopped within %s, ready again after %s: %s", p.name, took.Round(time.Millisecond), time.Since(started).Round(time.Millisecond), l.Phase())
+	}
+	c.awaitHealthy(t)
+}
+
 // awaitHealthy waits until `cluster status` finds nothing wrong.
 func (c *cluster) awaitHealthy(t *testing.T) {
 	t.Helper()
+	args := []string{"cluster", "status", "--json", "--broker", service + ":7070"}
+	if c.brokers[0].mode != mtls.Off {
+		args = append(args, "--certs", filepath.Join(c.secrets, "operator"))
+	}
 	proctest.Eventually(t, func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), proctest.MaxWait)
 		defer cancel()
-		out, err := c.clients.command(ctx, "cluster", "status", "--json", "--broker", service+":7070").Output()
+		out, err := c.clients.command(ctx, args...).Output()
 		var s struct {
 			Healthy  bool
 			Findings []struct{ What string }
@@ -141,6 +178,20 @@ func (c *cluster) awaitHealthy(t *testing.T) {
 }
 
 // kinesis returns a client without retries, so that the test sees every error of the gateway.
-func (c *cluster) kinesis() *kinesis.Client {
-	return proctest.Client("http://"+c.gateway.at.address+":4567", c.clients.client(proctest.MaxWait))
+func (c *cluster) kinesis(t *testing.T) *kinesis.Client {
+	t.Helper()
+	read := func(name string) []byte {
+		text, err := os.ReadFile(filepath.Join(c.secrets, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
+	}
+	client, roots := c.clients.client(proctest.MaxWait), x509.NewCertPool()
+	roots.AppendCertsFromPEM(read("ca.crt"))
+	client.Transport.(*http.Transport).TLSClientConfig = &tls.Config{RootCAs: roots, ServerName: apiHost}
+	_, secret, _ := strings.Cut(string(read("admin.env")), "AWS_SECRET_ACCESS_KEY=")
+	return proctest.Client("https://"+c.gateway.at.address+":4567", client, func(o *kinesis.Options) {
+		o.Credentials = credentials.NewStaticCredentialsProvider("admin", strings.TrimSpace(secret), "")
+	})
 }

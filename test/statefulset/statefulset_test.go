@@ -3,10 +3,10 @@
 package statefulset
 
 import (
-	"slices"
 	"testing"
 	"time"
 
+	"shardstream/mtls"
 	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
@@ -20,10 +20,10 @@ const (
 // replaces the broker pods one after the other. Each pod comes back with another address and the
 // same disk. No client may get an error, and the history must have no violations.
 func TestStatefulSetLife(t *testing.T) {
-	c := startCluster(t)
-	proctest.CreateStream(t, c.kinesis(), stream, 12)
+	c := startCluster(t, mtls.Require)
+	proctest.CreateStream(t, c.kinesis(t), stream, 12)
 	h := history.New()
-	l := h.StartLoad(t, c.kinesis(), stream, "all", writers)
+	l := h.StartLoad(t, c.kinesis(t), stream, "all", writers)
 	h.AwaitMore(t, 1600)
 	t.Logf("before: %s", l.Phase())
 
@@ -34,26 +34,18 @@ func TestStatefulSetLife(t *testing.T) {
 	c.awaitHealthy(t)
 	t.Logf("a machine is lost: %s", l.Phase())
 
-	// A StatefulSet updates the pod with the highest ordinal first.
-	for _, p := range slices.Backward(c.brokers) {
-		took := p.stop(t)
-		started := time.Now()
-		p.start(t)
-		p.awaitReady(t)
-		t.Logf("%s: stopped within %s, ready again after %s: %s", p.name, took.Round(time.Millisecond), time.Since(started).Round(time.Millisecond), l.Phase())
-	}
-	c.awaitHealthy(t)
+	c.update(t, mtls.Require, l)
 	l.NoErrors(t)
-	h.Verify(t, c.kinesis(), stream)
+	h.Verify(t, c.kinesis(t), stream)
 }
 
 // TestAllPodsAtOnce kills all broker pods at the same time and starts them with new addresses. The
 // brokers and the gateway then know no valid address, and must find each other by the Service's name.
 func TestAllPodsAtOnce(t *testing.T) {
-	c := startCluster(t)
-	proctest.CreateStream(t, c.kinesis(), stream, 6)
+	c := startCluster(t, mtls.Require)
+	proctest.CreateStream(t, c.kinesis(t), stream, 6)
 	h := history.New()
-	l := h.StartLoad(t, c.kinesis(), stream, "before", writers)
+	l := h.StartLoad(t, c.kinesis(t), stream, "before", writers)
 	h.AwaitMore(t, 1600)
 	for _, p := range c.brokers {
 		p.kill(t)
@@ -71,8 +63,29 @@ func TestAllPodsAtOnce(t *testing.T) {
 	t.Logf("healthy again %s after the pods started: %s", healthy, l.Phase())
 
 	// Puts must succeed without errors now.
-	after := h.StartLoad(t, c.kinesis(), stream, "after", writers)
+	after := h.StartLoad(t, c.kinesis(t), stream, "after", writers)
 	h.AwaitMore(t, 1600)
 	after.NoErrors(t)
-	h.Verify(t, c.kinesis(), stream)
+	h.Verify(t, c.kinesis(t), stream)
+}
+
+// TestPodsMoveToTLS follows "Moving an installation to TLS" in docs/operations.md. Clients sign and
+// use HTTPS from the start, and must get no error.
+func TestPodsMoveToTLS(t *testing.T) {
+	c := startCluster(t, mtls.Off)
+	proctest.CreateStream(t, c.kinesis(t), stream, 6)
+	h := history.New()
+	l := h.StartLoad(t, c.kinesis(t), stream, "before", writers)
+	c.update(t, mtls.Accept, l)
+	c.update(t, mtls.Prefer, l)
+	l.NoErrors(t)
+
+	c.gateway.stop(t)
+	c.gateway.mode = mtls.Require
+	c.gateway.start(t)
+	c.gateway.awaitReady(t)
+	l = h.StartLoad(t, c.kinesis(t), stream, "after", writers)
+	c.update(t, mtls.Require, l)
+	l.NoErrors(t)
+	h.Verify(t, c.kinesis(t), stream)
 }

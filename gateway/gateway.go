@@ -86,11 +86,15 @@ func (g *Gateway) Unready() error {
 }
 
 // Shutdown stops accepting connections and waits for running requests until ctx
-// ends. It then stops the gateway's goroutines.
+// ends. It then writes the rest of the audit log, for up to RequestTimeout, and stops
+// the gateway's goroutines.
 func (g *Gateway) Shutdown(ctx context.Context) error {
 	g.stopping.Store(true)
 	g.drain()
 	err := g.Server.Shutdown(ctx)
+	if g.service.Audit != nil {
+		g.service.Audit.Close(g.service.Config.RequestTimeout)
+	}
 	g.service.Mirror.Close()
 	g.service.Keys.Close()
 	g.service.Metrics.Unregister()

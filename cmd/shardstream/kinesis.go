@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"net/url"
+	"os"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -16,6 +18,7 @@ import (
 
 	"shardstream/broker"
 	"shardstream/gateway"
+	"shardstream/gateway/audit"
 	"shardstream/gateway/brokers"
 	"shardstream/gateway/kms"
 	"shardstream/mtls"
@@ -25,6 +28,7 @@ import (
 // gatewayFlags are the flags that dev, gateway and broker share for their gateway.
 type gatewayFlags struct {
 	authFlags
+	AuditLog        string        `placeholder:"FILE|-|stream:NAME" help:"Write a JSON line for each control operation and each refused request: to a file, to standard output (-), or to a stream of this cluster."`
 	KMSKeyring      string        `name:"kms-keyring" placeholder:"FILE" help:"Keys for StartStreamEncryption, in a file made by 'shardstream keyring'. Changes take effect within a second. All gateways need the same keys."`
 	KMSEndpoint     string        `name:"kms-endpoint" placeholder:"URL" help:"Use the keys of AWS KMS ('aws') or of a service with the same API at this URL, with the usual AWS credentials."`
 	KMSRegion       string        `name:"kms-region" placeholder:"REGION" help:"Region of AWS KMS (default: from the environment or the AWS profile)."`
@@ -62,6 +66,23 @@ func (f *gatewayFlags) keyProvider(ctx context.Context, ownKeyring string, logge
 		return kms.OpenKeyring(ownKeyring, true, logger)
 	}
 	return kms.None{}, nil
+}
+
+// auditLog returns the sink or the stream that --audit-log names.
+func (f *gatewayFlags) auditLog(e *env) (sink audit.Sink, stream string, err error) {
+	switch name, isStream := strings.CutPrefix(f.AuditLog, "stream:"); {
+	case isStream && !streamName.MatchString(name):
+		err = usagef("--audit-log %s: a stream's name has 1 to 128 letters, digits, _ . or -", f.AuditLog)
+	case isStream:
+		stream = name
+	case name == "-":
+		sink = audit.Writer(e.stdout)
+	case name != "":
+		if sink, err = audit.File(name); err != nil {
+			err = usagef("--audit-log %s: %w: name a file that this user can read and write, - or stream:NAME", name, err)
+		}
+	}
+	return sink, stream, err
 }
 
 // kinesisPort serves the Kinesis API: for dev, for gateway, and for broker
@@ -102,6 +123,10 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 	if err != nil {
 		return err
 	}
+	sink, auditStream, err := f.auditLog(e)
+	if err != nil {
+		return err
+	}
 	if p.pool, err = brokers.New(brokers.Config{Seeds: p.brokers, TLS: p.identity, Logger: e.log}); err != nil {
 		return usagef("--brokers: %w", err)
 	}
@@ -112,6 +137,9 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, TransitionDelay: f.TransitionDelay, AccountLimits: f.AccountLimits == "aws",
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.log,
 	}
+	host, _ := os.Hostname()
+	_, port, _ := net.SplitHostPort(p.listener.Addr().String())
+	p.config.Audit, p.config.AuditStream, p.config.Name = sink, auditStream, host+":"+port
 	p.ready, p.served = make(chan struct{}), make(chan error, 1)
 	p.life, p.end = context.WithCancel(context.Background())
 	return nil

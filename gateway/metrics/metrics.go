@@ -29,6 +29,8 @@ var (
 	descFailed      = opts("put_record_failures_total", "Records of puts that were not stored, by error code.")
 	descRetries     = opts("retries_total", "Calls of brokers repeated inside a request, by reason.")
 	descWatchBreaks = opts("metadata_watch_breaks_total", "Times that the metadata watch broke or was silent for too long.")
+	descKeyLastUsed = opts("access_key_last_used_timestamp_seconds", "When this gateway last accepted a signature, by access key.")
+	descAuditDrops  = opts("audit_dropped_lines_total", "Lines that the audit log dropped, by event.")
 	descKeyCalls    = opts("key_service_calls_total", "Calls of the key service, by call (generate, unwrap) and by outcome: ok, failed, or the reason of a refusal.")
 	descInFlight    = opts("body_bytes_in_flight", "Bytes reserved for the bodies of requests and answers.")
 	descConnections = opts("connections", "Open client connections.")
@@ -55,6 +57,9 @@ type Metrics struct {
 	WatchBreaks prometheus.Counter
 	KeyCalls    *prometheus.CounterVec
 	Connections prometheus.Gauge
+
+	KeyLastUsed  *prometheus.GaugeVec
+	AuditDropped *prometheus.CounterVec
 
 	byStream streamVectors
 
@@ -114,12 +119,14 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 		byStream:    newStreamVectors(),
 		consumers:   make(map[string]map[string]*Consumer),
 	}
+	m.KeyLastUsed = prometheus.NewGaugeVec(prometheus.GaugeOpts(descKeyLastUsed), []string{"access_key"})
+	m.AuditDropped = counter(descAuditDrops, "event")
 	m.ok = make(map[string]okMetrics, len(kinesis.Ops()))
 	for _, op := range kinesis.Ops() {
 		m.ok[string(op)] = okMetrics{m.requests.WithLabelValues(string(op), "ok"), m.seconds.WithLabelValues(string(op))}
 	}
 	m.all = []prometheus.Collector{
-		m.requests, m.seconds, m.inRecords, m.inBytes, m.outRecords, m.outBytes, m.age,
+		m.requests, m.seconds, m.inRecords, m.inBytes, m.outRecords, m.outBytes, m.age, m.KeyLastUsed, m.AuditDropped,
 		m.Throttled, m.Failed, m.Retries, m.WatchBreaks, m.KeyCalls, m.Connections,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descInFlight), func() float64 { return float64(inFlight()) }),
 	}

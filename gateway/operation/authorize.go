@@ -81,6 +81,7 @@ func (n mention) resource(region, ours string) credentials.Resource {
 // AuthorizeStream refuses the call unless the caller has rights to the named
 // stream.
 func (c *Call) AuthorizeStream(name, arn string) *kinesis.Error {
+	c.streamName, c.streamARN = name, arn
 	if c.who == nil {
 		return nil
 	}

@@ -43,6 +43,11 @@ type Call struct {
 	Format   kinesis.Format
 	who      *credentials.Credential // the caller; nil if authentication is off
 
+	// These fields are for the audit log. Most puts have no decoded input.
+	input                 any
+	streamName, streamARN string
+	isReplay              bool
+
 	// waiting is nil until the first call of Context. Most puts never need it,
 	// because they wait only for their Append.
 	waiting context.Context
@@ -96,6 +101,7 @@ func (s *Service) Answer(r *transport.Request) transport.Reply {
 	format, answer := s.sortOut(c.Header.Get("Content-Type"), t, c.Body, c.authenticate)
 	if answer.Status != 0 {
 		s.Metrics.Observe(t.label(), "BadRequest", c.Started)
+		c.auditCall(t.op, answer.Status, "BadRequest")
 		return answer
 	}
 	c.Op, c.Format, c.Out = t.op, format, transport.GetBuffer(0)
@@ -112,6 +118,7 @@ func (s *Service) Answer(r *transport.Request) transport.Reply {
 	// Measure before writing, so that a slow client does not count as a slow
 	// operation.
 	s.Metrics.Observe(string(t.op), code, c.Started)
+	c.auditCall(t.op, answer.Status, code)
 	return answer
 }
 
@@ -272,6 +279,7 @@ type Table map[kinesis.Op]Handler
 // Decode decodes a call's body, authorizes the call, and validates the input.
 func Decode[In any](c *Call) (*In, *kinesis.Error) {
 	in, failure := kinesis.Decode(c.Op, c.Format, c.Body)
+	c.input = in
 	if failure = c.permit(in, failure); failure != nil {
 		return nil, failure
 	}

@@ -75,6 +75,7 @@ func (c *Call) refuseReplay() *kinesis.Error {
 	now := time.Duration(c.Clock.NowMs()) * time.Millisecond
 	first, seen := c.signatures.note(signer{c.who.AccessKey, c.Op}, xxhash.Sum64(claim.Signature[:]), now)
 	if seen && (c.isUnique(claim) || now-first > twinDelay) {
+		c.who, c.isReplay = nil, true // a replay does not prove who sent it
 		return replayed
 	}
 	return nil

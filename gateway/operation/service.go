@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
+	"shardstream/gateway/audit"
 	"shardstream/gateway/credentials"
 	"shardstream/gateway/kms"
 	"shardstream/gateway/metrics"
@@ -84,6 +86,11 @@ type Config struct {
 	// SigningRegion is the region that signatures must name. If it is empty, any
 	// region is valid.
 	SigningRegion string
+	// Audit receives the audit log. AuditStream names a stream that receives the log instead; the
+	// gateway creates that stream if necessary. Default: no audit log.
+	Audit       audit.Sink
+	AuditStream string
+	Name        string // identifies the gateway in the audit log
 	// WatchSilence is how long the metadata watch may be silent before the
 	// gateway reopens it. The limit doubles if reopening does not help. Default
 	// 300 ms.
@@ -189,10 +196,12 @@ type Service struct {
 	Inflight inflight
 
 	signatures signatures
+	Audit      *audit.Log // nil without an audit log
+	keyUses    sync.Map   // *keyUse by access key
 }
 
 // New returns a service for the given operations. The caller must close its
-// Mirror and Keys.
+// Audit, Mirror and Keys.
 func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table) *Service {
 	s := &Service{
 		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served,
@@ -213,5 +222,11 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table)
 		Silence: cfg.WatchSilence, Timeout: cfg.RequestTimeout, Changed: s.Inflight.moved,
 	})
 	s.Clock = &s.Mirror.Clock
+	if cfg.AuditStream != "" {
+		cfg.Audit = (&auditStream{Service: s}).write
+	}
+	if cfg.Audit != nil {
+		s.Audit = audit.Start(audit.Config{Sink: cfg.Audit, Gateway: cfg.Name, Now: s.Clock.Now, Logger: s.Log, Dropped: m.AuditDropped})
+	}
 	return s
 }

@@ -43,4 +43,4 @@ VOLUME /var/lib/shardstream
 # (admin). A gateway has 7083 (admin).
 EXPOSE 4567 7070 7071 7072/tcp 7072/udp 7073 7083
 ENTRYPOINT ["/shardstream"]
-CMD ["dev", "--listen=:4567", "--tls=true", "--auth=sigv4", "--credentials=/etc/shardstream/keys/keys.yaml"]
+CMD ["dev", "--listen=:4567", "--tls=true", "--auth=sigv4", "--credentials=/etc/shardstream/keys/keys.yaml", "--audit-log=-"]

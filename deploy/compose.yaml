@@ -1,4 +1,4 @@
-# Three brokers and two gateways on one machine, with TLS and signed requests:
+# Three brokers and two gateways on one machine, with TLS, signed requests and an audit log:
 #
 #   docker compose -f deploy/compose.yaml up --build --detach
 #   docker compose -f deploy/compose.yaml run --rm operator cluster status
@@ -49,6 +49,7 @@ x-gateway: &gateway
     - --tls-key=/etc/shardstream/gateway/tls.key
     - --auth=sigv4
     - --credentials=/etc/shardstream/keys/keys.yaml
+    - --audit-log=-
   volumes: ["gateway-certs:/etc/shardstream/gateway:ro", "keys:/etc/shardstream/keys:ro"]
   stop_grace_period: 45s
   ulimits: {nofile: 65536}

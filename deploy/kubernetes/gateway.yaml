@@ -78,6 +78,7 @@ spec:
             - --tls-key=/etc/shardstream/gateway/tls.key
             - --auth=sigv4
             - --credentials=/etc/shardstream/keys/keys.yaml
+            - --audit-log=-
             - --max-in-flight=268435456
             - --shutdown-timeout=30s
             - --log-format=json

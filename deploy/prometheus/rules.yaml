@@ -243,3 +243,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps refusing peers whose certificate is missing or wrong."
           runbook_url: docs/alerts.md#shardstreampeersrefused
+
+      - alert: ShardstreamAuditLinesDropped
+        # The log limits the lines about refusals on purpose, and anyone can reach that limit.
+        expr: increase(shardstream_gateway_audit_dropped_lines_total{event!~"refused|unauthenticated"}[15m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} has lost {{ $value | humanize }} {{ $labels.event }} lines within 15 minutes."
+          runbook_url: docs/alerts.md#shardstreamauditlinesdropped

@@ -7,3 +7,5 @@ gateway:
   tls-key: /etc/shardstream/gateway/tls.key
   auth: sigv4
   credentials: /etc/shardstream/keys/keys.yaml
+  # The audit log goes to stdout: journalctl -u shardstream-gateway
+  audit-log: "-"

@@ -22,10 +22,10 @@ const etc = "/etc/shardstream/"
 var protections = map[string]map[string]string{
 	"broker":         {"certs": etc + "broker"},
 	"cluster status": {"certs": etc + "operator"},
-	"dev":            {"tls": "true", "auth": "sigv4", "credentials": etc + "keys/keys.yaml"},
+	"dev":            {"tls": "true", "auth": "sigv4", "credentials": etc + "keys/keys.yaml", "audit-log": "-"},
 	"gateway": {
 		"certs": etc + "gateway", "tls-cert": etc + "gateway/tls.crt", "tls-key": etc + "gateway/tls.key",
-		"auth": "sigv4", "credentials": etc + "keys/keys.yaml",
+		"auth": "sigv4", "credentials": etc + "keys/keys.yaml", "audit-log": "-",
 	},
 }
 
@@ -67,6 +67,7 @@ var unsafeArguments = []mistake{
 	{"no certificates", "- --certs=", "# ", "want --certs="},
 	{"no HTTPS", "- --tls-", "# ", "want --tls-cert="},
 	{"no signatures", "--auth=sigv4", "--auth=none", "want --auth=sigv4"},
+	{"no audit log", "- --audit-log=", "# ", "want --audit-log="},
 	{"insecure", "--bootstrap-expect=3", "--insecure=true", "--insecure weakens"},
 	{"optional TLS", "--bootstrap-expect=3", "--tls-mode=prefer", "--tls-mode weakens"},
 	{"profiles", "--bootstrap-expect=3", "--pprof=true", "--pprof weakens"},

@@ -13,6 +13,7 @@ case ${1:--} in -*)
 	;;
 esac
 
+[ -e certs/authority.json ] || echo "Creating a new authority. A cluster that already has certificates will not trust it."
 shardstream certs init >/dev/null
 echo '*' >certs/.gitignore
 shardstream certs issue broker broker >/dev/null

@@ -417,6 +417,17 @@ func (f *fakeBroker) data(node, address string) (pb.DataClient, error) {
 	return fakeData{f, node}, nil
 }
 
+// Stored counts 100 bytes for each record.
+func (d fakeData) Stored(_ context.Context, _ *pb.StoredRequest, _ ...grpc.CallOption) (*pb.StoredResponse, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	out := &pb.StoredResponse{Bytes: make(map[uint64]uint64)}
+	for id, l := range d.logs {
+		out.Bytes[uint64(id.Stream)] += 100 * uint64(l.end-l.start)
+	}
+	return out, nil
+}
+
 func shardOf(ref *pb.ShardRef) stream.ShardID {
 	return stream.ShardID{Stream: stream.StreamID(ref.StreamId), Number: ref.Shard}
 }

@@ -110,6 +110,8 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.setCommitment(op.SetCommitment)
 	case *pb.Command_NoteDemand:
 		return d.noteDemand(op.NoteDemand)
+	case *pb.Command_SetQuotas:
+		return d.setQuotas(op.SetQuotas)
 	}
 	panic(fmt.Sprintf("metadata: command at index %d has no known op", d.index))
 }

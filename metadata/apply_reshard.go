@@ -113,6 +113,9 @@ func (s *State) planReshard(c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 	if res != nil {
 		return nil, res
 	}
+	if res := s.checkTenant(e.stream.GetName(), 0, len(plan.children())-len(plan.parents)); res != nil {
+		return nil, res
+	}
 	if len(plan.made) > math.MaxInt32-len(e.shards) { // shard numbers must fit in an int32
 		return nil, refuse(stream.LimitExceeded, "stream %q has run out of shard numbers after %d shards", e.stream.GetName(), len(e.shards))
 	}

@@ -95,6 +95,9 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 			return limited(pb.Refusal_REFUSAL_CREATING_LIMIT, creating, limit, "streams CREATING")
 		}
 	}
+	if res := d.checkTenant(c.GetName(), 1, int(c.GetShardCount())); res != nil {
+		return res
+	}
 	if res := d.checkShardQuota(uint64(c.GetShardCount())); res != nil {
 		return res
 	}

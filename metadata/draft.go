@@ -53,7 +53,7 @@ func (d *draft) editCluster() *pb.ClusterInfo {
 		Id: c.GetId(), FormatVersion: c.GetFormatVersion(), TokenKey: c.GetTokenKey(), NowMs: c.GetNowMs(),
 		NextStreamId: c.GetNextStreamId(), NextReplicaId: c.GetNextReplicaId(),
 		AccountId: c.GetAccountId(), Limits: c.GetLimits(), RebalancingSinceMs: c.GetRebalancingSinceMs(),
-		Commitment: c.GetCommitment(), GapsMs: c.GetGapsMs(), LatestMs: c.GetLatestMs(),
+		Commitment: c.GetCommitment(), GapsMs: c.GetGapsMs(), LatestMs: c.GetLatestMs(), Quotas: c.GetQuotas(),
 	}
 	return d.cluster
 }

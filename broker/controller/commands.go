@@ -39,7 +39,8 @@ func addCommand(places []*pb.ReplicaPlace) *pb.Command {
 func ForCallers(c *pb.Command) bool {
 	switch o := c.GetOp().(type) {
 	case *pb.Command_CreateStream, *pb.Command_DeleteStream, *pb.Command_SetRetention, *pb.Command_AddTags, *pb.Command_RemoveTags,
-		*pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_SetPolicy, *pb.Command_UpdateStream, *pb.Command_SetCommitment:
+		*pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_SetPolicy, *pb.Command_UpdateStream, *pb.Command_SetCommitment,
+		*pb.Command_SetQuotas:
 		return true
 	case *pb.Command_Reshard:
 		return !o.Reshard.GetOnDemand()

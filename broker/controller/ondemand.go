@@ -114,6 +114,11 @@ func (s *scaler) look(state *metadata.State, nowMs int64) (reshards []*pb.Reshar
 	if limit := int(state.Cluster().GetLimits().GetShards()); limit > 0 {
 		room = limit - state.OpenShards()
 	}
+	tenantRoom := make(map[*pb.Quota]int)
+	for _, q := range state.Cluster().GetQuotas() {
+		_, used := state.QuotaUse(q)
+		tenantRoom[q] = int(q.Shards) - used
+	}
 	known := make(map[uint64]*ondemand.History)
 	for _, st := range state.Streams() {
 		h := s.histories[st.Id]
@@ -123,12 +128,17 @@ func (s *scaler) look(state *metadata.State, nowMs int64) (reshards []*pb.Reshar
 		known[st.Id] = h
 		if st.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE {
 			need := ondemand.Need{Room: room}
+			q := state.QuotaOf(st.Name)
+			if q.GetShards() > 0 {
+				need.Room = min(room, tenantRoom[q])
+			}
 			if metadata.CommitmentInForce(state.Cluster(), nowMs) {
 				need.WarmRate = int64(st.WarmMibps) << 20
 			}
 			plan := h.Look(s.rules, openShards(state.Shards(st.Id)), need, nowMs)
 			if re := reshardOf(st.Id, plan); re != nil {
 				room -= len(plan.Splits)
+				tenantRoom[q] -= len(plan.Splits)
 				reshards = append(reshards, re)
 			}
 		}

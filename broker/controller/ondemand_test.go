@@ -237,6 +237,22 @@ func TestOnDemandWithinTheQuota(t *testing.T) {
 	}
 }
 
+func TestOnDemandWithinATenantsQuota(t *testing.T) {
+	w := newOnDemandWorld(t)
+	w.onDemand("clocks")
+	w.onDemand("views")
+	quotas := []*pb.Quota{{Tenant: "t", Patterns: []string{"cl*"}, Shards: 2*ondemand.MinShards + 5}}
+	w.apply(&pb.Command{Op: &pb.Command_SetQuotas{SetQuotas: &pb.SetQuotas{Quotas: quotas}}})
+	w.tell(1e9)
+	reshards, _ := w.scaler.look(w.state, w.nowMs)
+	if len(reshards) != 3 || len(reshards[0].Splits)+len(reshards[1].Splits) != 5 || len(reshards[2].Splits) != ondemand.MinShards {
+		t.Fatalf("of two streams with room for five more, and one without a quota: %v", reshards)
+	}
+	for _, re := range reshards {
+		w.reshard(re)
+	}
+}
+
 // TestPeaksAreStoredTogether checks that one command stores the peaks of all streams, and that the
 // next command follows at least five minutes later.
 func TestPeaksAreStoredTogether(t *testing.T) {

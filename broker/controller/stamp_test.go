@@ -39,6 +39,9 @@ func TestOlderVersionsGetNoNewCommands(t *testing.T) {
 			t.Errorf("%T: %v", c.Op, err)
 		}
 	}
+	if link.CheckFeature(state(metadata.FeatureQuotas-1), &pb.Command{Op: &pb.Command_SetQuotas{}}) == nil {
+		t.Error("SetQuotas is proposed to an older version")
+	}
 	retention := &pb.SetRetention{Hours: 48, TransitionAfterMs: 5}
 	create, reshard := &pb.CreateStream{CreatingLimit: 5, WarmMibps: 5}, &pb.Reshard{DailyLimit: 10}
 	for _, c := range []*pb.Command{

@@ -14,7 +14,7 @@ import (
 // proposes such a command until all brokers have registered with the feature level that it needs.
 
 // FeatureLevel is the feature level of this release. Package metadata lists the levels.
-const FeatureLevel = metadata.FeatureGaps
+const FeatureLevel = metadata.FeatureQuotas
 
 // CommandName returns a command's name for logs and errors.
 func CommandName(c *pb.Command) string {
@@ -48,7 +48,7 @@ func AllWillHave(state *metadata.State, c *pb.Command, level uint32) bool {
 // is Stale and not Unavailable, because callers would wait after Unavailable, and an update
 // takes too long for that.
 func CheckFeature(state *metadata.State, c *pb.Command) error {
-	newer := false
+	newer, level := false, uint32(metadata.FeatureOnDemand)
 	switch op := c.GetOp().(type) {
 	case *pb.Command_Reshard:
 		newer = op.Reshard.GetOnDemand()
@@ -59,8 +59,10 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 	case *pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_AdvanceConsumers, *pb.Command_SetPolicy,
 		*pb.Command_UpdateStream, *pb.Command_EndUpdate, *pb.Command_SetCommitment, *pb.Command_NoteDemand:
 		newer = true
+	case *pb.Command_SetQuotas:
+		newer, level = true, metadata.FeatureQuotas
 	}
-	if !newer || AllHave(state, metadata.FeatureOnDemand) {
+	if !newer || AllHave(state, level) {
 		return nil
 	}
 	return stream.Errorf(stream.Stale, "broker.propose", "%s is not possible until all brokers run a release that knows it", CommandName(c))

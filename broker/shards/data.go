@@ -257,6 +257,21 @@ func (s *Data) findRepeat(req *pb.FindRepeatRequest) (stream.Batch, error) {
 	return h.FindRepeat(request, invocation, uint16(req.Attempt))
 }
 
+// Stored returns about how many bytes some streams have in the shards that this node leads. It reads
+// nothing from the disk.
+func (s *Data) Stored(_ context.Context, req *pb.StoredRequest) (*pb.StoredResponse, error) {
+	response, state := &pb.StoredResponse{Bytes: make(map[uint64]uint64)}, s.Host.meta.State()
+	for _, id := range req.StreamIds {
+		for _, shard := range state.Shards(id) {
+			leader := stream.ReplicaKey{Shard: stream.ShardID{Stream: stream.StreamID(id), Number: shard.Number}, Replica: stream.ReplicaID(shard.Leader)}
+			if log := s.Host.records.Replica(leader); log != nil {
+				response.Bytes[id] += uint64(max(0, log.Bytes()))
+			}
+		}
+	}
+	return response, nil
+}
+
 // Client returns a client that calls this service directly.
 func (s *Data) Client() pb.DataClient { return inProcessData{s} }
 
@@ -277,4 +292,8 @@ func (c inProcessData) Locate(ctx context.Context, in *pb.LocateRequest, _ ...gr
 
 func (c inProcessData) FindRepeat(ctx context.Context, in *pb.FindRepeatRequest, _ ...grpc.CallOption) (*pb.FindRepeatResponse, error) {
 	return link.Answer(c.service.FindRepeat(ctx, in))
+}
+
+func (c inProcessData) Stored(ctx context.Context, in *pb.StoredRequest, _ ...grpc.CallOption) (*pb.StoredResponse, error) {
+	return link.Answer(c.service.Stored(ctx, in))
 }

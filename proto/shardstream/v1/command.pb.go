@@ -103,6 +103,8 @@ const (
 	Refusal_REFUSAL_CONSUMER_LIMIT   Refusal = 16 // LIMIT_EXCEEDED; limit: of consumers of a stream
 	Refusal_REFUSAL_WARM_THROUGHPUT  Refusal = 17 // INVALID: the stream is not on-demand, or there is no commitment
 	Refusal_REFUSAL_ON_DEMAND_LIMIT  Refusal = 18 // LIMIT_EXCEEDED; limit: of on-demand streams
+	Refusal_REFUSAL_TENANT_STREAMS   Refusal = 19 // LIMIT_EXCEEDED; tenant, current, limit, additional
+	Refusal_REFUSAL_TENANT_SHARDS    Refusal = 20 // LIMIT_EXCEEDED; tenant, current, limit, additional
 )
 
 // Enum value maps for Refusal.
@@ -127,6 +129,8 @@ var (
 		16: "REFUSAL_CONSUMER_LIMIT",
 		17: "REFUSAL_WARM_THROUGHPUT",
 		18: "REFUSAL_ON_DEMAND_LIMIT",
+		19: "REFUSAL_TENANT_STREAMS",
+		20: "REFUSAL_TENANT_SHARDS",
 	}
 	Refusal_value = map[string]int32{
 		"REFUSAL_NONE":             0,
@@ -148,6 +152,8 @@ var (
 		"REFUSAL_CONSUMER_LIMIT":   16,
 		"REFUSAL_WARM_THROUGHPUT":  17,
 		"REFUSAL_ON_DEMAND_LIMIT":  18,
+		"REFUSAL_TENANT_STREAMS":   19,
+		"REFUSAL_TENANT_SHARDS":    20,
 	}
 )
 
@@ -227,6 +233,7 @@ type Command struct {
 	//	*Command_EndUpdate
 	//	*Command_SetCommitment
 	//	*Command_NoteDemand
+	//	*Command_SetQuotas
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -625,6 +632,15 @@ func (x *Command) GetNoteDemand() *NoteDemand {
 	return nil
 }
 
+func (x *Command) GetSetQuotas() *SetQuotas {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetQuotas); ok {
+			return x.SetQuotas
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -781,6 +797,10 @@ type Command_NoteDemand struct {
 	NoteDemand *NoteDemand `protobuf:"bytes,47,opt,name=note_demand,json=noteDemand,proto3,oneof"`
 }
 
+type Command_SetQuotas struct {
+	SetQuotas *SetQuotas `protobuf:"bytes,48,opt,name=set_quotas,json=setQuotas,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -856,6 +876,8 @@ func (*Command_EndUpdate) isCommand_Op() {}
 func (*Command_SetCommitment) isCommand_Op() {}
 
 func (*Command_NoteDemand) isCommand_Op() {}
+
+func (*Command_SetQuotas) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -2474,6 +2496,51 @@ func (x *SetCommitment) GetMinimumMs() int64 {
 	return 0
 }
 
+// SetQuotas replaces the quotas of all tenants. Feature level 6.
+type SetQuotas struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Quotas        []*Quota               `protobuf:"bytes,1,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetQuotas) Reset() {
+	*x = SetQuotas{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetQuotas) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetQuotas) ProtoMessage() {}
+
+func (x *SetQuotas) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetQuotas.ProtoReflect.Descriptor instead.
+func (*SetQuotas) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *SetQuotas) GetQuotas() []*Quota {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
 // MarkSuspect reports replicas with damaged data. If a damaged replica leads its
 // shard, an in-sync replica takes over. If there is none, the shard goes offline.
 type MarkSuspect struct {
@@ -2487,7 +2554,7 @@ type MarkSuspect struct {
 
 func (x *MarkSuspect) Reset() {
 	*x = MarkSuspect{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2566,7 @@ func (x *MarkSuspect) String() string {
 func (*MarkSuspect) ProtoMessage() {}
 
 func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2579,7 @@ func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkSuspect.ProtoReflect.Descriptor instead.
 func (*MarkSuspect) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MarkSuspect) GetNodeId() string {
@@ -2548,7 +2615,7 @@ type AcceptLoss struct {
 
 func (x *AcceptLoss) Reset() {
 	*x = AcceptLoss{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2560,7 +2627,7 @@ func (x *AcceptLoss) String() string {
 func (*AcceptLoss) ProtoMessage() {}
 
 func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2573,7 +2640,7 @@ func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
 func (*AcceptLoss) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AcceptLoss) GetBy() string {
@@ -2602,7 +2669,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2681,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2694,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LostRange) GetReplica() *ReplicaRef {
@@ -2675,7 +2742,7 @@ type FenceBroker struct {
 
 func (x *FenceBroker) Reset() {
 	*x = FenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2687,7 +2754,7 @@ func (x *FenceBroker) String() string {
 func (*FenceBroker) ProtoMessage() {}
 
 func (x *FenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2700,7 +2767,7 @@ func (x *FenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceBroker.ProtoReflect.Descriptor instead.
 func (*FenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FenceBroker) GetNodeId() string {
@@ -2743,7 +2810,7 @@ type UnfenceBroker struct {
 
 func (x *UnfenceBroker) Reset() {
 	*x = UnfenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2755,7 +2822,7 @@ func (x *UnfenceBroker) String() string {
 func (*UnfenceBroker) ProtoMessage() {}
 
 func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2768,7 +2835,7 @@ func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfenceBroker.ProtoReflect.Descriptor instead.
 func (*UnfenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UnfenceBroker) GetNodeId() string {
@@ -2800,7 +2867,7 @@ type AlterInSync struct {
 
 func (x *AlterInSync) Reset() {
 	*x = AlterInSync{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +2879,7 @@ func (x *AlterInSync) String() string {
 func (*AlterInSync) ProtoMessage() {}
 
 func (x *AlterInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +2892,7 @@ func (x *AlterInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterInSync.ProtoReflect.Descriptor instead.
 func (*AlterInSync) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AlterInSync) GetNodeId() string {
@@ -2864,7 +2931,7 @@ type InSyncChange struct {
 
 func (x *InSyncChange) Reset() {
 	*x = InSyncChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2876,7 +2943,7 @@ func (x *InSyncChange) String() string {
 func (*InSyncChange) ProtoMessage() {}
 
 func (x *InSyncChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2889,7 +2956,7 @@ func (x *InSyncChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncChange.ProtoReflect.Descriptor instead.
 func (*InSyncChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *InSyncChange) GetStreamId() uint64 {
@@ -2950,7 +3017,7 @@ type MoveLeaders struct {
 
 func (x *MoveLeaders) Reset() {
 	*x = MoveLeaders{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +3029,7 @@ func (x *MoveLeaders) String() string {
 func (*MoveLeaders) ProtoMessage() {}
 
 func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +3042,7 @@ func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaders.ProtoReflect.Descriptor instead.
 func (*MoveLeaders) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MoveLeaders) GetMoves() []*ReplicaChange {
@@ -2998,7 +3065,7 @@ type ReplicaChange struct {
 
 func (x *ReplicaChange) Reset() {
 	*x = ReplicaChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3077,7 @@ func (x *ReplicaChange) String() string {
 func (*ReplicaChange) ProtoMessage() {}
 
 func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3023,7 +3090,7 @@ func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
 func (*ReplicaChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReplicaChange) GetStreamId() uint64 {
@@ -3063,7 +3130,7 @@ type AddReplicas struct {
 
 func (x *AddReplicas) Reset() {
 	*x = AddReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3142,7 @@ func (x *AddReplicas) String() string {
 func (*AddReplicas) ProtoMessage() {}
 
 func (x *AddReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3155,7 @@ func (x *AddReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplicas.ProtoReflect.Descriptor instead.
 func (*AddReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AddReplicas) GetPlaces() []*ReplicaPlace {
@@ -3110,7 +3177,7 @@ type ReplicaPlace struct {
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3122,7 +3189,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3135,7 +3202,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReplicaPlace) GetStreamId() uint64 {
@@ -3175,7 +3242,7 @@ type DropReplicas struct {
 
 func (x *DropReplicas) Reset() {
 	*x = DropReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3187,7 +3254,7 @@ func (x *DropReplicas) String() string {
 func (*DropReplicas) ProtoMessage() {}
 
 func (x *DropReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3200,7 +3267,7 @@ func (x *DropReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplicas.ProtoReflect.Descriptor instead.
 func (*DropReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DropReplicas) GetReplicas() []*ReplicaChange {
@@ -3222,7 +3289,7 @@ type StopBroker struct {
 
 func (x *StopBroker) Reset() {
 	*x = StopBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3234,7 +3301,7 @@ func (x *StopBroker) String() string {
 func (*StopBroker) ProtoMessage() {}
 
 func (x *StopBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3247,7 +3314,7 @@ func (x *StopBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBroker.ProtoReflect.Descriptor instead.
 func (*StopBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StopBroker) GetNodeId() string {
@@ -3274,7 +3341,7 @@ type NoteFrames struct {
 
 func (x *NoteFrames) Reset() {
 	*x = NoteFrames{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3353,7 @@ func (x *NoteFrames) String() string {
 func (*NoteFrames) ProtoMessage() {}
 
 func (x *NoteFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3366,7 @@ func (x *NoteFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteFrames.ProtoReflect.Descriptor instead.
 func (*NoteFrames) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *NoteFrames) GetNotes() []*FrameNote {
@@ -3320,7 +3387,7 @@ type FrameNote struct {
 
 func (x *FrameNote) Reset() {
 	*x = FrameNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3399,7 @@ func (x *FrameNote) String() string {
 func (*FrameNote) ProtoMessage() {}
 
 func (x *FrameNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3412,7 @@ func (x *FrameNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameNote.ProtoReflect.Descriptor instead.
 func (*FrameNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FrameNote) GetNodeId() string {
@@ -3378,7 +3445,7 @@ type SetFactors struct {
 
 func (x *SetFactors) Reset() {
 	*x = SetFactors{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3390,7 +3457,7 @@ func (x *SetFactors) String() string {
 func (*SetFactors) ProtoMessage() {}
 
 func (x *SetFactors) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3403,7 +3470,7 @@ func (x *SetFactors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFactors.ProtoReflect.Descriptor instead.
 func (*SetFactors) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetFactors) GetChanges() []*FactorChange {
@@ -3426,7 +3493,7 @@ type FactorChange struct {
 
 func (x *FactorChange) Reset() {
 	*x = FactorChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3505,7 @@ func (x *FactorChange) String() string {
 func (*FactorChange) ProtoMessage() {}
 
 func (x *FactorChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3518,7 @@ func (x *FactorChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactorChange.ProtoReflect.Descriptor instead.
 func (*FactorChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FactorChange) GetStreamId() uint64 {
@@ -3520,7 +3587,7 @@ type Reshard struct {
 
 func (x *Reshard) Reset() {
 	*x = Reshard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3532,7 +3599,7 @@ func (x *Reshard) String() string {
 func (*Reshard) ProtoMessage() {}
 
 func (x *Reshard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3545,7 +3612,7 @@ func (x *Reshard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reshard.ProtoReflect.Descriptor instead.
 func (*Reshard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Reshard) GetStreamId() uint64 {
@@ -3650,7 +3717,7 @@ type ShardPair struct {
 
 func (x *ShardPair) Reset() {
 	*x = ShardPair{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3662,7 +3729,7 @@ func (x *ShardPair) String() string {
 func (*ShardPair) ProtoMessage() {}
 
 func (x *ShardPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3675,7 +3742,7 @@ func (x *ShardPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardPair.ProtoReflect.Descriptor instead.
 func (*ShardPair) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ShardPair) GetLow() uint32 {
@@ -3703,7 +3770,7 @@ type NoteDemand struct {
 
 func (x *NoteDemand) Reset() {
 	*x = NoteDemand{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3715,7 +3782,7 @@ func (x *NoteDemand) String() string {
 func (*NoteDemand) ProtoMessage() {}
 
 func (x *NoteDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3728,7 +3795,7 @@ func (x *NoteDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteDemand.ProtoReflect.Descriptor instead.
 func (*NoteDemand) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NoteDemand) GetNotes() []*DemandNote {
@@ -3749,7 +3816,7 @@ type DemandNote struct {
 
 func (x *DemandNote) Reset() {
 	*x = DemandNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3761,7 +3828,7 @@ func (x *DemandNote) String() string {
 func (*DemandNote) ProtoMessage() {}
 
 func (x *DemandNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3774,7 +3841,7 @@ func (x *DemandNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandNote.ProtoReflect.Descriptor instead.
 func (*DemandNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DemandNote) GetStreamId() uint64 {
@@ -3808,7 +3875,7 @@ type SealParents struct {
 
 func (x *SealParents) Reset() {
 	*x = SealParents{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3820,7 +3887,7 @@ func (x *SealParents) String() string {
 func (*SealParents) ProtoMessage() {}
 
 func (x *SealParents) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3833,7 +3900,7 @@ func (x *SealParents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealParents.ProtoReflect.Descriptor instead.
 func (*SealParents) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SealParents) GetStreamId() uint64 {
@@ -3859,7 +3926,7 @@ type SealShards struct {
 
 func (x *SealShards) Reset() {
 	*x = SealShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +3938,7 @@ func (x *SealShards) String() string {
 func (*SealShards) ProtoMessage() {}
 
 func (x *SealShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +3951,7 @@ func (x *SealShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealShards.ProtoReflect.Descriptor instead.
 func (*SealShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SealShards) GetNodeId() string {
@@ -3922,7 +3989,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3934,7 +4001,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3947,7 +4014,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Seal) GetStreamId() uint64 {
@@ -4005,7 +4072,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4017,7 +4084,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4030,7 +4097,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -4059,7 +4126,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4071,7 +4138,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4084,7 +4151,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -4103,7 +4170,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4115,7 +4182,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4128,7 +4195,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -4151,7 +4218,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4230,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4243,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -4207,7 +4274,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4219,7 +4286,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4232,7 +4299,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -4273,7 +4340,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4285,7 +4352,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4298,7 +4365,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -4392,14 +4459,15 @@ type CommandResult struct {
 	Items         []ErrorKind            `protobuf:"varint,9,rep,packed,name=items,proto3,enum=shardstream.v1.ErrorKind" json:"items,omitempty"` // of a command with a list: the result of each item, in order
 	Refusal       Refusal                `protobuf:"varint,10,opt,name=refusal,proto3,enum=shardstream.v1.Refusal" json:"refusal,omitempty"`
 	Shard         uint32                 `protobuf:"varint,11,opt,name=shard,proto3" json:"shard,omitempty"`           // the shard that caused the refusal
-	Additional    uint64                 `protobuf:"varint,12,opt,name=additional,proto3" json:"additional,omitempty"` // REFUSAL_SHARD_QUOTA: number of shards that the command would add
+	Additional    uint64                 `protobuf:"varint,12,opt,name=additional,proto3" json:"additional,omitempty"` // number of shards or streams that the command would add
+	Tenant        string                 `protobuf:"bytes,13,opt,name=tenant,proto3" json:"tenant,omitempty"`          // the tenant whose quota caused the refusal
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4411,7 +4479,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4424,7 +4492,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -4511,6 +4579,13 @@ func (x *CommandResult) GetAdditional() uint64 {
 	return 0
 }
 
+func (x *CommandResult) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
 // SnapshotChunk is a part of a snapshot. A snapshot contains the whole metadata as
 // length-delimited chunks: first the header, then streams, shards and brokers.
 type SnapshotChunk struct {
@@ -4529,7 +4604,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4541,7 +4616,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4554,7 +4629,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -4654,7 +4729,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4666,7 +4741,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4679,7 +4754,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -4714,7 +4789,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4726,7 +4801,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4739,7 +4814,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -4767,7 +4842,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\"\xd6\x14\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\"\x92\x15\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -4818,7 +4893,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"end_update\x18- \x01(\v2\x19.shardstream.v1.EndUpdateH\x00R\tendUpdate\x12F\n" +
 	"\x0eset_commitment\x18. \x01(\v2\x1d.shardstream.v1.SetCommitmentH\x00R\rsetCommitment\x12=\n" +
 	"\vnote_demand\x18/ \x01(\v2\x1a.shardstream.v1.NoteDemandH\x00R\n" +
-	"noteDemandB\x04\n" +
+	"noteDemand\x12:\n" +
+	"\n" +
+	"set_quotas\x180 \x01(\v2\x19.shardstream.v1.SetQuotasH\x00R\tsetQuotasB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -4949,7 +5026,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\rSetCommitment\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x1d\n" +
 	"\n" +
-	"minimum_ms\x18\x02 \x01(\x03R\tminimumMs\"\x80\x01\n" +
+	"minimum_ms\x18\x02 \x01(\x03R\tminimumMs\":\n" +
+	"\tSetQuotas\x12-\n" +
+	"\x06quotas\x18\x01 \x03(\v2\x15.shardstream.v1.QuotaR\x06quotas\"\x80\x01\n" +
 	"\vMarkSuspect\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x126\n" +
@@ -5087,7 +5166,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\tlost_from\x18\t \x01(\x04R\blostFrom\x12\x17\n" +
 	"\alost_to\x18\n" +
 	" \x01(\x04R\x06lostTo\x121\n" +
-	"\x06damage\x18\v \x03(\v2\x19.shardstream.v1.LostRangeR\x06damage\"\xad\x03\n" +
+	"\x06damage\x18\v \x03(\v2\x19.shardstream.v1.LostRangeR\x06damage\"\xc5\x03\n" +
 	"\rCommandResult\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12/\n" +
 	"\x05error\x18\x02 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
@@ -5103,7 +5182,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x05shard\x18\v \x01(\rR\x05shard\x12\x1e\n" +
 	"\n" +
 	"additional\x18\f \x01(\x04R\n" +
-	"additional\"\x95\x02\n" +
+	"additional\x12\x16\n" +
+	"\x06tenant\x18\r \x01(\tR\x06tenant\"\x95\x02\n" +
 	"\rSnapshotChunk\x128\n" +
 	"\x06header\x18\x01 \x01(\v2\x1e.shardstream.v1.SnapshotHeaderH\x00R\x06header\x120\n" +
 	"\x06stream\x18\x02 \x01(\v2\x16.shardstream.v1.StreamH\x00R\x06stream\x12-\n" +
@@ -5124,7 +5204,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x12RESHARD_KIND_SPLIT\x10\x01\x12\x16\n" +
 	"\x12RESHARD_KIND_MERGE\x10\x02\x12\x16\n" +
 	"\x12RESHARD_KIND_COUNT\x10\x03\x12\x15\n" +
-	"\x11RESHARD_KIND_LIST\x10\x04*\xff\x03\n" +
+	"\x11RESHARD_KIND_LIST\x10\x04*\xb6\x04\n" +
 	"\aRefusal\x12\x10\n" +
 	"\fREFUSAL_NONE\x10\x00\x12\x19\n" +
 	"\x15REFUSAL_SHARD_UNKNOWN\x10\x01\x12\x1a\n" +
@@ -5145,7 +5225,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x17REFUSAL_CONSUMER_EXISTS\x10\x0f\x12\x1a\n" +
 	"\x16REFUSAL_CONSUMER_LIMIT\x10\x10\x12\x1b\n" +
 	"\x17REFUSAL_WARM_THROUGHPUT\x10\x11\x12\x1b\n" +
-	"\x17REFUSAL_ON_DEMAND_LIMIT\x10\x12B\xab\x01\n" +
+	"\x17REFUSAL_ON_DEMAND_LIMIT\x10\x12\x12\x1a\n" +
+	"\x16REFUSAL_TENANT_STREAMS\x10\x13\x12\x19\n" +
+	"\x15REFUSAL_TENANT_SHARDS\x10\x14B\xab\x01\n" +
 	"\x12com.shardstream.v1B\fCommandProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -5161,7 +5243,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -5191,53 +5273,55 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*StopEncryption)(nil),     // 25: shardstream.v1.StopEncryption
 	(*EndUpdate)(nil),          // 26: shardstream.v1.EndUpdate
 	(*SetCommitment)(nil),      // 27: shardstream.v1.SetCommitment
-	(*MarkSuspect)(nil),        // 28: shardstream.v1.MarkSuspect
-	(*AcceptLoss)(nil),         // 29: shardstream.v1.AcceptLoss
-	(*LostRange)(nil),          // 30: shardstream.v1.LostRange
-	(*FenceBroker)(nil),        // 31: shardstream.v1.FenceBroker
-	(*UnfenceBroker)(nil),      // 32: shardstream.v1.UnfenceBroker
-	(*AlterInSync)(nil),        // 33: shardstream.v1.AlterInSync
-	(*InSyncChange)(nil),       // 34: shardstream.v1.InSyncChange
-	(*MoveLeaders)(nil),        // 35: shardstream.v1.MoveLeaders
-	(*ReplicaChange)(nil),      // 36: shardstream.v1.ReplicaChange
-	(*AddReplicas)(nil),        // 37: shardstream.v1.AddReplicas
-	(*ReplicaPlace)(nil),       // 38: shardstream.v1.ReplicaPlace
-	(*DropReplicas)(nil),       // 39: shardstream.v1.DropReplicas
-	(*StopBroker)(nil),         // 40: shardstream.v1.StopBroker
-	(*NoteFrames)(nil),         // 41: shardstream.v1.NoteFrames
-	(*FrameNote)(nil),          // 42: shardstream.v1.FrameNote
-	(*SetFactors)(nil),         // 43: shardstream.v1.SetFactors
-	(*FactorChange)(nil),       // 44: shardstream.v1.FactorChange
-	(*Reshard)(nil),            // 45: shardstream.v1.Reshard
-	(*ShardPair)(nil),          // 46: shardstream.v1.ShardPair
-	(*NoteDemand)(nil),         // 47: shardstream.v1.NoteDemand
-	(*DemandNote)(nil),         // 48: shardstream.v1.DemandNote
-	(*SealParents)(nil),        // 49: shardstream.v1.SealParents
-	(*SealShards)(nil),         // 50: shardstream.v1.SealShards
-	(*Seal)(nil),               // 51: shardstream.v1.Seal
-	(*ExpireShards)(nil),       // 52: shardstream.v1.ExpireShards
-	(*DrainBroker)(nil),        // 53: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 54: shardstream.v1.UndrainBroker
-	(*RemoveBroker)(nil),       // 55: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 56: shardstream.v1.Rebalance
-	(*RecoverShard)(nil),       // 57: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 58: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 59: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 60: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 61: shardstream.v1.SnapshotEnd
-	nil,                        // 62: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 63: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 64: shardstream.v1.RegisterConsumer.TagsEntry
-	(*Limits)(nil),             // 65: shardstream.v1.Limits
-	(*Broker)(nil),             // 66: shardstream.v1.Broker
-	(StreamMode)(0),            // 67: shardstream.v1.StreamMode
-	(ShardMetric)(0),           // 68: shardstream.v1.ShardMetric
-	(*DemandPeak)(nil),         // 69: shardstream.v1.DemandPeak
-	(ErrorKind)(0),             // 70: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 71: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 72: shardstream.v1.Stream
-	(*Shard)(nil),              // 73: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 74: shardstream.v1.ClusterInfo
+	(*SetQuotas)(nil),          // 28: shardstream.v1.SetQuotas
+	(*MarkSuspect)(nil),        // 29: shardstream.v1.MarkSuspect
+	(*AcceptLoss)(nil),         // 30: shardstream.v1.AcceptLoss
+	(*LostRange)(nil),          // 31: shardstream.v1.LostRange
+	(*FenceBroker)(nil),        // 32: shardstream.v1.FenceBroker
+	(*UnfenceBroker)(nil),      // 33: shardstream.v1.UnfenceBroker
+	(*AlterInSync)(nil),        // 34: shardstream.v1.AlterInSync
+	(*InSyncChange)(nil),       // 35: shardstream.v1.InSyncChange
+	(*MoveLeaders)(nil),        // 36: shardstream.v1.MoveLeaders
+	(*ReplicaChange)(nil),      // 37: shardstream.v1.ReplicaChange
+	(*AddReplicas)(nil),        // 38: shardstream.v1.AddReplicas
+	(*ReplicaPlace)(nil),       // 39: shardstream.v1.ReplicaPlace
+	(*DropReplicas)(nil),       // 40: shardstream.v1.DropReplicas
+	(*StopBroker)(nil),         // 41: shardstream.v1.StopBroker
+	(*NoteFrames)(nil),         // 42: shardstream.v1.NoteFrames
+	(*FrameNote)(nil),          // 43: shardstream.v1.FrameNote
+	(*SetFactors)(nil),         // 44: shardstream.v1.SetFactors
+	(*FactorChange)(nil),       // 45: shardstream.v1.FactorChange
+	(*Reshard)(nil),            // 46: shardstream.v1.Reshard
+	(*ShardPair)(nil),          // 47: shardstream.v1.ShardPair
+	(*NoteDemand)(nil),         // 48: shardstream.v1.NoteDemand
+	(*DemandNote)(nil),         // 49: shardstream.v1.DemandNote
+	(*SealParents)(nil),        // 50: shardstream.v1.SealParents
+	(*SealShards)(nil),         // 51: shardstream.v1.SealShards
+	(*Seal)(nil),               // 52: shardstream.v1.Seal
+	(*ExpireShards)(nil),       // 53: shardstream.v1.ExpireShards
+	(*DrainBroker)(nil),        // 54: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 55: shardstream.v1.UndrainBroker
+	(*RemoveBroker)(nil),       // 56: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 57: shardstream.v1.Rebalance
+	(*RecoverShard)(nil),       // 58: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 59: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 60: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 61: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 62: shardstream.v1.SnapshotEnd
+	nil,                        // 63: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 64: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 65: shardstream.v1.RegisterConsumer.TagsEntry
+	(*Limits)(nil),             // 66: shardstream.v1.Limits
+	(*Broker)(nil),             // 67: shardstream.v1.Broker
+	(StreamMode)(0),            // 68: shardstream.v1.StreamMode
+	(ShardMetric)(0),           // 69: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 70: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 71: shardstream.v1.DemandPeak
+	(ErrorKind)(0),             // 72: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 73: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 74: shardstream.v1.Stream
+	(*Shard)(nil),              // 75: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 76: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -5250,26 +5334,26 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	12, // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
 	13, // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
 	14, // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
-	28, // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
-	29, // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
-	31, // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
-	32, // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
-	33, // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
-	35, // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
-	37, // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
-	39, // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
-	40, // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
-	43, // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
-	41, // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
-	45, // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
-	49, // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
-	50, // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	52, // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	53, // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	54, // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	55, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	56, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	57, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	29, // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
+	30, // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
+	32, // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
+	33, // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
+	34, // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
+	36, // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
+	38, // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
+	40, // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
+	41, // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
+	44, // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
+	42, // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
+	46, // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
+	50, // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
+	51, // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
+	53, // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	54, // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	55, // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	56, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	57, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	58, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
 	16, // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
 	17, // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
 	18, // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
@@ -5277,57 +5361,59 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	20, // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
 	26, // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
 	27, // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
-	47, // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
-	65, // 38: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	66, // 39: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	67, // 40: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	62, // 41: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	6,  // 42: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	8,  // 43: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	63, // 44: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	15, // 45: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	15, // 46: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	64, // 47: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	15, // 48: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	15, // 49: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	21, // 50: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	22, // 51: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	23, // 52: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	24, // 53: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	25, // 54: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	67, // 55: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	68, // 56: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	8,  // 57: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	30, // 58: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	8,  // 59: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	34, // 60: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	36, // 61: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	38, // 62: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	36, // 63: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	42, // 64: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	44, // 65: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,  // 66: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	6,  // 67: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	46, // 68: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	48, // 69: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	69, // 70: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	51, // 71: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	30, // 72: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	70, // 73: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	71, // 74: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	70, // 75: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,  // 76: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	60, // 77: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	72, // 78: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	73, // 79: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	66, // 80: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	61, // 81: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	74, // 82: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	83, // [83:83] is the sub-list for method output_type
-	83, // [83:83] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	48, // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
+	28, // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
+	66, // 39: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	67, // 40: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	68, // 41: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	63, // 42: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	6,  // 43: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	8,  // 44: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	64, // 45: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	15, // 46: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	15, // 47: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	65, // 48: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	15, // 49: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	15, // 50: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	21, // 51: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	22, // 52: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	23, // 53: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	24, // 54: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	25, // 55: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	68, // 56: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	69, // 57: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	70, // 58: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	8,  // 59: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	31, // 60: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	8,  // 61: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	35, // 62: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	37, // 63: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	39, // 64: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	37, // 65: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	43, // 66: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	45, // 67: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,  // 68: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	6,  // 69: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	47, // 70: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	49, // 71: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	71, // 72: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	52, // 73: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	31, // 74: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	72, // 75: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	73, // 76: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	72, // 77: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,  // 78: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	61, // 79: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	74, // 80: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	75, // 81: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	67, // 82: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	62, // 83: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	76, // 84: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	85, // [85:85] is the sub-list for method output_type
+	85, // [85:85] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -5375,6 +5461,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_EndUpdate)(nil),
 		(*Command_SetCommitment)(nil),
 		(*Command_NoteDemand)(nil),
+		(*Command_SetQuotas)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[6].OneofWrappers = []any{}
@@ -5386,7 +5473,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_StartEncryption)(nil),
 		(*UpdateStream_StopEncryption)(nil),
 	}
-	file_shardstream_v1_command_proto_msgTypes[57].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[58].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -5399,7 +5486,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   63,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

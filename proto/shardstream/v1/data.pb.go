@@ -78,6 +78,94 @@ func (Position) EnumDescriptor() ([]byte, []int) {
 	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{0}
 }
 
+type StoredRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamIds     []uint64               `protobuf:"varint,1,rep,packed,name=stream_ids,json=streamIds,proto3" json:"stream_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredRequest) Reset() {
+	*x = StoredRequest{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredRequest) ProtoMessage() {}
+
+func (x *StoredRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredRequest.ProtoReflect.Descriptor instead.
+func (*StoredRequest) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *StoredRequest) GetStreamIds() []uint64 {
+	if x != nil {
+		return x.StreamIds
+	}
+	return nil
+}
+
+type StoredResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bytes         map[uint64]uint64      `protobuf:"bytes,1,rep,name=bytes,proto3" json:"bytes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by stream id
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredResponse) Reset() {
+	*x = StoredResponse{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredResponse) ProtoMessage() {}
+
+func (x *StoredResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredResponse.ProtoReflect.Descriptor instead.
+func (*StoredResponse) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *StoredResponse) GetBytes() map[uint64]uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return nil
+}
+
 type FindRepeatRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Shard        *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -93,7 +181,7 @@ type FindRepeatRequest struct {
 
 func (x *FindRepeatRequest) Reset() {
 	*x = FindRepeatRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	mi := &file_shardstream_v1_data_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -105,7 +193,7 @@ func (x *FindRepeatRequest) String() string {
 func (*FindRepeatRequest) ProtoMessage() {}
 
 func (x *FindRepeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	mi := &file_shardstream_v1_data_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -118,7 +206,7 @@ func (x *FindRepeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRepeatRequest.ProtoReflect.Descriptor instead.
 func (*FindRepeatRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{0}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *FindRepeatRequest) GetShard() *ShardRef {
@@ -170,7 +258,7 @@ type FindRepeatResponse struct {
 
 func (x *FindRepeatResponse) Reset() {
 	*x = FindRepeatResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	mi := &file_shardstream_v1_data_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -182,7 +270,7 @@ func (x *FindRepeatResponse) String() string {
 func (*FindRepeatResponse) ProtoMessage() {}
 
 func (x *FindRepeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	mi := &file_shardstream_v1_data_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -195,7 +283,7 @@ func (x *FindRepeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRepeatResponse.ProtoReflect.Descriptor instead.
 func (*FindRepeatResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{1}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *FindRepeatResponse) GetError() ErrorKind {
@@ -250,7 +338,7 @@ type ShardRef struct {
 
 func (x *ShardRef) Reset() {
 	*x = ShardRef{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[2]
+	mi := &file_shardstream_v1_data_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -262,7 +350,7 @@ func (x *ShardRef) String() string {
 func (*ShardRef) ProtoMessage() {}
 
 func (x *ShardRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[2]
+	mi := &file_shardstream_v1_data_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -275,7 +363,7 @@ func (x *ShardRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRef.ProtoReflect.Descriptor instead.
 func (*ShardRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ShardRef) GetStreamId() uint64 {
@@ -311,7 +399,7 @@ type ShardBatch struct {
 
 func (x *ShardBatch) Reset() {
 	*x = ShardBatch{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[3]
+	mi := &file_shardstream_v1_data_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -323,7 +411,7 @@ func (x *ShardBatch) String() string {
 func (*ShardBatch) ProtoMessage() {}
 
 func (x *ShardBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[3]
+	mi := &file_shardstream_v1_data_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -336,7 +424,7 @@ func (x *ShardBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardBatch.ProtoReflect.Descriptor instead.
 func (*ShardBatch) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ShardBatch) GetShard() *ShardRef {
@@ -383,7 +471,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[4]
+	mi := &file_shardstream_v1_data_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -395,7 +483,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[4]
+	mi := &file_shardstream_v1_data_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -408,7 +496,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AppendRequest) GetBatches() []*ShardBatch {
@@ -427,7 +515,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[5]
+	mi := &file_shardstream_v1_data_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -439,7 +527,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[5]
+	mi := &file_shardstream_v1_data_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -452,7 +540,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -477,7 +565,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[6]
+	mi := &file_shardstream_v1_data_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -489,7 +577,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[6]
+	mi := &file_shardstream_v1_data_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -502,7 +590,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AppendResult) GetError() ErrorKind {
@@ -552,7 +640,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[7]
+	mi := &file_shardstream_v1_data_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -564,7 +652,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[7]
+	mi := &file_shardstream_v1_data_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -577,7 +665,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadRequest) GetShard() *ShardRef {
@@ -627,7 +715,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	mi := &file_shardstream_v1_data_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +727,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	mi := &file_shardstream_v1_data_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +740,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReadResponse) GetError() ErrorKind {
@@ -717,7 +805,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[9]
+	mi := &file_shardstream_v1_data_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +817,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[9]
+	mi := &file_shardstream_v1_data_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +830,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TailRequest) GetShard() *ShardRef {
@@ -793,7 +881,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[10]
+	mi := &file_shardstream_v1_data_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -805,7 +893,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[10]
+	mi := &file_shardstream_v1_data_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -818,7 +906,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Subscription) GetConsumer() string {
@@ -873,7 +961,7 @@ type TailEvent struct {
 
 func (x *TailEvent) Reset() {
 	*x = TailEvent{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[11]
+	mi := &file_shardstream_v1_data_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +973,7 @@ func (x *TailEvent) String() string {
 func (*TailEvent) ProtoMessage() {}
 
 func (x *TailEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[11]
+	mi := &file_shardstream_v1_data_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +986,7 @@ func (x *TailEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEvent.ProtoReflect.Descriptor instead.
 func (*TailEvent) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TailEvent) GetBatches() [][]byte {
@@ -955,7 +1043,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[12]
+	mi := &file_shardstream_v1_data_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -967,7 +1055,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[12]
+	mi := &file_shardstream_v1_data_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -980,7 +1068,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LocateRequest) GetShard() *ShardRef {
@@ -1022,7 +1110,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[13]
+	mi := &file_shardstream_v1_data_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1122,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[13]
+	mi := &file_shardstream_v1_data_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1135,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LocateResponse) GetError() ErrorKind {
@@ -1075,7 +1163,16 @@ var File_shardstream_v1_data_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\n" +
-	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\"\xbb\x01\n" +
+	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\".\n" +
+	"\rStoredRequest\x12\x1d\n" +
+	"\n" +
+	"stream_ids\x18\x01 \x03(\x04R\tstreamIds\"\x8b\x01\n" +
+	"\x0eStoredResponse\x12?\n" +
+	"\x05bytes\x18\x01 \x03(\v2).shardstream.v1.StoredResponse.BytesEntryR\x05bytes\x1a8\n" +
+	"\n" +
+	"BytesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbb\x01\n" +
 	"\x11FindRepeatRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x1d\n" +
 	"\n" +
@@ -1160,14 +1257,15 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x15POSITION_TRIM_HORIZON\x10\x01\x12\x13\n" +
 	"\x0fPOSITION_LATEST\x10\x02\x12\x14\n" +
 	"\x10POSITION_AT_TIME\x10\x03\x12\x11\n" +
-	"\rPOSITION_NONE\x10\x042\xf2\x02\n" +
+	"\rPOSITION_NONE\x10\x042\xbb\x03\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12@\n" +
 	"\x04Tail\x12\x1b.shardstream.v1.TailRequest\x1a\x19.shardstream.v1.TailEvent0\x01\x12G\n" +
 	"\x06Locate\x12\x1d.shardstream.v1.LocateRequest\x1a\x1e.shardstream.v1.LocateResponse\x12S\n" +
 	"\n" +
-	"FindRepeat\x12!.shardstream.v1.FindRepeatRequest\x1a\".shardstream.v1.FindRepeatResponseB\xa8\x01\n" +
+	"FindRepeat\x12!.shardstream.v1.FindRepeatRequest\x1a\".shardstream.v1.FindRepeatResponse\x12G\n" +
+	"\x06Stored\x12\x1d.shardstream.v1.StoredRequest\x1a\x1e.shardstream.v1.StoredResponseB\xa8\x01\n" +
 	"\x12com.shardstream.v1B\tDataProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -1183,54 +1281,60 @@ func file_shardstream_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_shardstream_v1_data_proto_goTypes = []any{
 	(Position)(0),              // 0: shardstream.v1.Position
-	(*FindRepeatRequest)(nil),  // 1: shardstream.v1.FindRepeatRequest
-	(*FindRepeatResponse)(nil), // 2: shardstream.v1.FindRepeatResponse
-	(*ShardRef)(nil),           // 3: shardstream.v1.ShardRef
-	(*ShardBatch)(nil),         // 4: shardstream.v1.ShardBatch
-	(*AppendRequest)(nil),      // 5: shardstream.v1.AppendRequest
-	(*AppendResponse)(nil),     // 6: shardstream.v1.AppendResponse
-	(*AppendResult)(nil),       // 7: shardstream.v1.AppendResult
-	(*ReadRequest)(nil),        // 8: shardstream.v1.ReadRequest
-	(*ReadResponse)(nil),       // 9: shardstream.v1.ReadResponse
-	(*TailRequest)(nil),        // 10: shardstream.v1.TailRequest
-	(*Subscription)(nil),       // 11: shardstream.v1.Subscription
-	(*TailEvent)(nil),          // 12: shardstream.v1.TailEvent
-	(*LocateRequest)(nil),      // 13: shardstream.v1.LocateRequest
-	(*LocateResponse)(nil),     // 14: shardstream.v1.LocateResponse
-	(ErrorKind)(0),             // 15: shardstream.v1.ErrorKind
+	(*StoredRequest)(nil),      // 1: shardstream.v1.StoredRequest
+	(*StoredResponse)(nil),     // 2: shardstream.v1.StoredResponse
+	(*FindRepeatRequest)(nil),  // 3: shardstream.v1.FindRepeatRequest
+	(*FindRepeatResponse)(nil), // 4: shardstream.v1.FindRepeatResponse
+	(*ShardRef)(nil),           // 5: shardstream.v1.ShardRef
+	(*ShardBatch)(nil),         // 6: shardstream.v1.ShardBatch
+	(*AppendRequest)(nil),      // 7: shardstream.v1.AppendRequest
+	(*AppendResponse)(nil),     // 8: shardstream.v1.AppendResponse
+	(*AppendResult)(nil),       // 9: shardstream.v1.AppendResult
+	(*ReadRequest)(nil),        // 10: shardstream.v1.ReadRequest
+	(*ReadResponse)(nil),       // 11: shardstream.v1.ReadResponse
+	(*TailRequest)(nil),        // 12: shardstream.v1.TailRequest
+	(*Subscription)(nil),       // 13: shardstream.v1.Subscription
+	(*TailEvent)(nil),          // 14: shardstream.v1.TailEvent
+	(*LocateRequest)(nil),      // 15: shardstream.v1.LocateRequest
+	(*LocateResponse)(nil),     // 16: shardstream.v1.LocateResponse
+	nil,                        // 17: shardstream.v1.StoredResponse.BytesEntry
+	(ErrorKind)(0),             // 18: shardstream.v1.ErrorKind
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
-	3,  // 0: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
-	15, // 1: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
-	3,  // 2: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
-	4,  // 3: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
-	7,  // 4: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
-	15, // 5: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
-	3,  // 6: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
-	15, // 7: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
-	3,  // 8: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
-	11, // 9: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
-	3,  // 10: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
-	0,  // 11: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
-	15, // 12: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
-	5,  // 13: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
-	8,  // 14: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
-	10, // 15: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
-	13, // 16: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
-	1,  // 17: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
-	6,  // 18: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	9,  // 19: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	12, // 20: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	14, // 21: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	2,  // 22: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	18, // [18:23] is the sub-list for method output_type
-	13, // [13:18] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	17, // 0: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
+	5,  // 1: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
+	18, // 2: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
+	5,  // 3: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
+	6,  // 4: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
+	9,  // 5: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
+	18, // 6: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
+	5,  // 7: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
+	18, // 8: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
+	5,  // 9: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
+	13, // 10: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
+	5,  // 11: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
+	0,  // 12: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
+	18, // 13: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
+	7,  // 14: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
+	10, // 15: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
+	12, // 16: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
+	15, // 17: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
+	3,  // 18: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
+	1,  // 19: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
+	8,  // 20: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	11, // 21: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	14, // 22: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
+	16, // 23: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	4,  // 24: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	2,  // 25: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	20, // [20:26] is the sub-list for method output_type
+	14, // [14:20] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_data_proto_init() }
@@ -1245,7 +1349,7 @@ func file_shardstream_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_data_proto_rawDesc), len(file_shardstream_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

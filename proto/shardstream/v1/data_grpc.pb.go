@@ -26,6 +26,7 @@ const (
 	Data_Tail_FullMethodName       = "/shardstream.v1.Data/Tail"
 	Data_Locate_FullMethodName     = "/shardstream.v1.Data/Locate"
 	Data_FindRepeat_FullMethodName = "/shardstream.v1.Data/FindRepeat"
+	Data_Stored_FullMethodName     = "/shardstream.v1.Data/Stored"
 )
 
 // DataClient is the client API for Data service.
@@ -47,6 +48,9 @@ type DataClient interface {
 	// a retry goes to a child shard, which does not know the parents' records. So the
 	// gateway first asks the parents (I22).
 	FindRepeat(ctx context.Context, in *FindRepeatRequest, opts ...grpc.CallOption) (*FindRepeatResponse, error)
+	// Stored returns about how many bytes some streams have in the shards that the node
+	// leads. The sum over all nodes counts each record once.
+	Stored(ctx context.Context, in *StoredRequest, opts ...grpc.CallOption) (*StoredResponse, error)
 }
 
 type dataClient struct {
@@ -116,6 +120,16 @@ func (c *dataClient) FindRepeat(ctx context.Context, in *FindRepeatRequest, opts
 	return out, nil
 }
 
+func (c *dataClient) Stored(ctx context.Context, in *StoredRequest, opts ...grpc.CallOption) (*StoredResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StoredResponse)
+	err := c.cc.Invoke(ctx, Data_Stored_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DataServer is the server API for Data service.
 // All implementations must embed UnimplementedDataServer
 // for forward compatibility.
@@ -135,6 +149,9 @@ type DataServer interface {
 	// a retry goes to a child shard, which does not know the parents' records. So the
 	// gateway first asks the parents (I22).
 	FindRepeat(context.Context, *FindRepeatRequest) (*FindRepeatResponse, error)
+	// Stored returns about how many bytes some streams have in the shards that the node
+	// leads. The sum over all nodes counts each record once.
+	Stored(context.Context, *StoredRequest) (*StoredResponse, error)
 	mustEmbedUnimplementedDataServer()
 }
 
@@ -159,6 +176,9 @@ func (UnimplementedDataServer) Locate(context.Context, *LocateRequest) (*LocateR
 }
 func (UnimplementedDataServer) FindRepeat(context.Context, *FindRepeatRequest) (*FindRepeatResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FindRepeat not implemented")
+}
+func (UnimplementedDataServer) Stored(context.Context, *StoredRequest) (*StoredResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Stored not implemented")
 }
 func (UnimplementedDataServer) mustEmbedUnimplementedDataServer() {}
 func (UnimplementedDataServer) testEmbeddedByValue()              {}
@@ -264,6 +284,24 @@ func _Data_FindRepeat_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Data_Stored_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StoredRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).Stored(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_Stored_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).Stored(ctx, req.(*StoredRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Data_ServiceDesc is the grpc.ServiceDesc for Data service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -286,6 +324,10 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FindRepeat",
 			Handler:    _Data_FindRepeat_Handler,
+		},
+		{
+			MethodName: "Stored",
+			Handler:    _Data_Stored_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

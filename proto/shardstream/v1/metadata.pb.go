@@ -529,8 +529,9 @@ type ClusterInfo struct {
 	// Gaps in the cluster's time, in order: two numbers each, Unix ms, for the beginning
 	// and the end. The cluster was down then, or a clock jumped. Retention does not
 	// count gaps.
-	GapsMs        []int64 `protobuf:"varint,11,rep,packed,name=gaps_ms,json=gapsMs,proto3" json:"gaps_ms,omitempty"`
-	LatestMs      int64   `protobuf:"varint,12,opt,name=latest_ms,json=latestMs,proto3" json:"latest_ms,omitempty"` // the largest now_ms that was corrected to an earlier time
+	GapsMs        []int64  `protobuf:"varint,11,rep,packed,name=gaps_ms,json=gapsMs,proto3" json:"gaps_ms,omitempty"`
+	LatestMs      int64    `protobuf:"varint,12,opt,name=latest_ms,json=latestMs,proto3" json:"latest_ms,omitempty"` // the largest now_ms that was corrected to an earlier time
+	Quotas        []*Quota `protobuf:"bytes,13,rep,name=quotas,proto3" json:"quotas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -649,6 +650,83 @@ func (x *ClusterInfo) GetLatestMs() int64 {
 	return 0
 }
 
+func (x *ClusterInfo) GetQuotas() []*Quota {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
+// Quota limits the streams and shards of a tenant. No two patterns of a cluster's
+// quotas match the same name.
+type Quota struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Patterns      []string               `protobuf:"bytes,2,rep,name=patterns,proto3" json:"patterns,omitempty"` // names of the tenant's streams; a final * matches any ending
+	Streams       uint32                 `protobuf:"varint,3,opt,name=streams,proto3" json:"streams,omitempty"`  // 0: no limit
+	Shards        uint32                 `protobuf:"varint,4,opt,name=shards,proto3" json:"shards,omitempty"`    // open shards; 0: no limit
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Quota) Reset() {
+	*x = Quota{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Quota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Quota) ProtoMessage() {}
+
+func (x *Quota) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Quota.ProtoReflect.Descriptor instead.
+func (*Quota) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Quota) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *Quota) GetPatterns() []string {
+	if x != nil {
+		return x.Patterns
+	}
+	return nil
+}
+
+func (x *Quota) GetStreams() uint32 {
+	if x != nil {
+		return x.Streams
+	}
+	return 0
+}
+
+func (x *Quota) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
 // Commitment is the account's commitment to a minimum of throughput. The Kinesis API
 // calls it MinimumThroughputBillingCommitment. While it is in force, on-demand streams
 // can have warm throughput and more consumers.
@@ -664,7 +742,7 @@ type Commitment struct {
 
 func (x *Commitment) Reset() {
 	*x = Commitment{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -676,7 +754,7 @@ func (x *Commitment) String() string {
 func (*Commitment) ProtoMessage() {}
 
 func (x *Commitment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -689,7 +767,7 @@ func (x *Commitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commitment.ProtoReflect.Descriptor instead.
 func (*Commitment) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{1}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Commitment) GetEnabled() bool {
@@ -731,7 +809,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +821,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +834,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Limits) GetShards() uint32 {
@@ -797,7 +875,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +887,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +900,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Broker) GetNodeId() string {
@@ -967,7 +1045,7 @@ type Stream struct {
 
 func (x *Stream) Reset() {
 	*x = Stream{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1057,7 @@ func (x *Stream) String() string {
 func (*Stream) ProtoMessage() {}
 
 func (x *Stream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1070,7 @@ func (x *Stream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stream.ProtoReflect.Descriptor instead.
 func (*Stream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Stream) GetId() uint64 {
@@ -1176,7 +1254,7 @@ type DemandPeak struct {
 
 func (x *DemandPeak) Reset() {
 	*x = DemandPeak{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1188,7 +1266,7 @@ func (x *DemandPeak) String() string {
 func (*DemandPeak) ProtoMessage() {}
 
 func (x *DemandPeak) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1201,7 +1279,7 @@ func (x *DemandPeak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandPeak.ProtoReflect.Descriptor instead.
 func (*DemandPeak) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DemandPeak) GetFromMs() int64 {
@@ -1241,7 +1319,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1331,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1344,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Consumer) GetName() string {
@@ -1326,7 +1404,7 @@ type DataKey struct {
 
 func (x *DataKey) Reset() {
 	*x = DataKey{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1416,7 @@ func (x *DataKey) String() string {
 func (*DataKey) ProtoMessage() {}
 
 func (x *DataKey) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1429,7 @@ func (x *DataKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKey.ProtoReflect.Descriptor instead.
 func (*DataKey) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DataKey) GetId() uint32 {
@@ -1405,7 +1483,7 @@ type Resharding struct {
 
 func (x *Resharding) Reset() {
 	*x = Resharding{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1495,7 @@ func (x *Resharding) String() string {
 func (*Resharding) ProtoMessage() {}
 
 func (x *Resharding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1508,7 @@ func (x *Resharding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resharding.ProtoReflect.Descriptor instead.
 func (*Resharding) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Resharding) GetParents() []uint32 {
@@ -1473,7 +1551,7 @@ type HashRange struct {
 
 func (x *HashRange) Reset() {
 	*x = HashRange{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1485,7 +1563,7 @@ func (x *HashRange) String() string {
 func (*HashRange) ProtoMessage() {}
 
 func (x *HashRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1498,7 +1576,7 @@ func (x *HashRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRange.ProtoReflect.Descriptor instead.
 func (*HashRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HashRange) GetStartHi() uint64 {
@@ -1540,7 +1618,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1630,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1643,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -1617,7 +1695,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1707,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +1720,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Shard) GetStreamId() uint64 {
@@ -1792,7 +1870,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1882,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1895,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Recovery) GetAtMs() int64 {
@@ -1880,7 +1958,7 @@ var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\"\xb9\x03\n" +
+	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\"\xe8\x03\n" +
 	"\vClusterInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\rR\rformatVersion\x12\x1b\n" +
@@ -1897,7 +1975,13 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	" \x01(\v2\x1a.shardstream.v1.CommitmentR\n" +
 	"commitment\x12\x17\n" +
 	"\agaps_ms\x18\v \x03(\x03R\x06gapsMs\x12\x1b\n" +
-	"\tlatest_ms\x18\f \x01(\x03R\blatestMs\"\x88\x01\n" +
+	"\tlatest_ms\x18\f \x01(\x03R\blatestMs\x12-\n" +
+	"\x06quotas\x18\r \x03(\v2\x15.shardstream.v1.QuotaR\x06quotas\"m\n" +
+	"\x05Quota\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1a\n" +
+	"\bpatterns\x18\x02 \x03(\tR\bpatterns\x12\x18\n" +
+	"\astreams\x18\x03 \x01(\rR\astreams\x12\x16\n" +
+	"\x06shards\x18\x04 \x01(\rR\x06shards\"\x88\x01\n" +
 	"\n" +
 	"Commitment\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x1d\n" +
@@ -2113,7 +2197,7 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ErrorKind)(0),      // 0: shardstream.v1.ErrorKind
 	(StreamStatus)(0),   // 1: shardstream.v1.StreamStatus
@@ -2124,45 +2208,47 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ConsumerStatus)(0), // 6: shardstream.v1.ConsumerStatus
 	(ShardMetric)(0),    // 7: shardstream.v1.ShardMetric
 	(*ClusterInfo)(nil), // 8: shardstream.v1.ClusterInfo
-	(*Commitment)(nil),  // 9: shardstream.v1.Commitment
-	(*Limits)(nil),      // 10: shardstream.v1.Limits
-	(*Broker)(nil),      // 11: shardstream.v1.Broker
-	(*Stream)(nil),      // 12: shardstream.v1.Stream
-	(*DemandPeak)(nil),  // 13: shardstream.v1.DemandPeak
-	(*Consumer)(nil),    // 14: shardstream.v1.Consumer
-	(*DataKey)(nil),     // 15: shardstream.v1.DataKey
-	(*Resharding)(nil),  // 16: shardstream.v1.Resharding
-	(*HashRange)(nil),   // 17: shardstream.v1.HashRange
-	(*Replica)(nil),     // 18: shardstream.v1.Replica
-	(*Shard)(nil),       // 19: shardstream.v1.Shard
-	(*Recovery)(nil),    // 20: shardstream.v1.Recovery
-	nil,                 // 21: shardstream.v1.Stream.TagsEntry
-	nil,                 // 22: shardstream.v1.Consumer.TagsEntry
+	(*Quota)(nil),       // 9: shardstream.v1.Quota
+	(*Commitment)(nil),  // 10: shardstream.v1.Commitment
+	(*Limits)(nil),      // 11: shardstream.v1.Limits
+	(*Broker)(nil),      // 12: shardstream.v1.Broker
+	(*Stream)(nil),      // 13: shardstream.v1.Stream
+	(*DemandPeak)(nil),  // 14: shardstream.v1.DemandPeak
+	(*Consumer)(nil),    // 15: shardstream.v1.Consumer
+	(*DataKey)(nil),     // 16: shardstream.v1.DataKey
+	(*Resharding)(nil),  // 17: shardstream.v1.Resharding
+	(*HashRange)(nil),   // 18: shardstream.v1.HashRange
+	(*Replica)(nil),     // 19: shardstream.v1.Replica
+	(*Shard)(nil),       // 20: shardstream.v1.Shard
+	(*Recovery)(nil),    // 21: shardstream.v1.Recovery
+	nil,                 // 22: shardstream.v1.Stream.TagsEntry
+	nil,                 // 23: shardstream.v1.Consumer.TagsEntry
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
-	10, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
-	9,  // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
-	5,  // 2: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
-	1,  // 3: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
-	2,  // 4: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	21, // 5: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	16, // 6: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	14, // 7: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
-	7,  // 8: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	15, // 9: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	13, // 10: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	6,  // 11: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	22, // 12: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 13: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	17, // 14: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 15: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	18, // 16: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	20, // 17: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	11, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
+	10, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
+	9,  // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
+	5,  // 3: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
+	1,  // 4: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
+	2,  // 5: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
+	22, // 6: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	17, // 7: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	15, // 8: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	7,  // 9: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
+	16, // 10: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	14, // 11: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	6,  // 12: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	23, // 13: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 14: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	18, // 15: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 16: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	19, // 17: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	21, // 18: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -2176,7 +2262,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -10,6 +10,7 @@ package gateway
 import (
 	"context"
 	"maps"
+	"sync"
 	"sync/atomic"
 
 	"shardstream/gateway/consumers"
@@ -39,6 +40,7 @@ type Gateway struct {
 	memory   *transport.Budget // limits the memory of all request and answer bodies
 	stopping atomic.Bool
 	drain    context.CancelFunc
+	tasks    sync.WaitGroup // goroutines that drain ends
 }
 
 // New returns a gateway and starts its metadata watch. The caller must call
@@ -65,6 +67,7 @@ func New(cfg Config) (*Gateway, error) {
 		MaxBody: cfg.MaxBody, MaxConnections: cfg.MaxConnections, BodyRate: cfg.BodyRate, RequestTimeout: cfg.RequestTimeout,
 		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout,
 	})
+	g.tasks.Go(func() { g.service.FollowTenants(draining) })
 	return g, nil
 }
 
@@ -95,6 +98,7 @@ func (g *Gateway) Shutdown(ctx context.Context) error {
 	if g.service.Audit != nil {
 		g.service.Audit.Close(g.service.Config.RequestTimeout)
 	}
+	g.tasks.Wait()
 	g.service.Mirror.Close()
 	g.service.Keys.Close()
 	g.service.Metrics.Unregister()

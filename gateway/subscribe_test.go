@@ -66,6 +66,9 @@ func (e *env) subscribe(arn, shard, kind string, more m) *events {
 
 func (e *env) stream(r *http.Request) *events {
 	e.t.Helper()
+	if e.sign != nil {
+		e.sign(r)
+	}
 	ctx, cancel := context.WithCancel(e.t.Context())
 	e.t.Cleanup(cancel)
 	resp, err := e.http.Do(r.WithContext(ctx))

@@ -321,7 +321,7 @@ const (
 // deliver sends the client one event with the next pending records.
 func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	e := s.pending
-	run, err := records.Choose(e.Batches, s.next, maxEventRecords, maxEventBytes, func(b stream.Batch) (stream.Batch, error) {
+	run, err := records.Choose(e.Batches, s.next, maxEventRecords, s.c.ReadLimit(maxEventBytes), func(b stream.Batch) (stream.Batch, error) {
 		return records.Decrypt(s.c, s.ctx, s.t.Metadata, s.t.Stream, b)
 	})
 	if err != nil {
@@ -335,6 +335,10 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		if s.given && time.Since(w.Spoke) < s.c.Config.SubscriptionBeat/2 {
 			return nil
 		}
+	}
+	if !s.c.ChargeEvent(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat), run.Bytes) {
+		s.speak(w)
+		return nil
 	}
 	size := run.Bytes*4/3 + run.Records*256 + 1024
 	if size > smallEvent {

@@ -6,11 +6,15 @@ import (
 	"strings"
 
 	"shardstream/gateway/policy"
+	"shardstream/gateway/quota"
 	"shardstream/gateway/sigv4"
 )
 
 // Set is the content of a credentials file. It is immutable.
-type Set struct{ byKey map[string]*Credential }
+type Set struct {
+	Tenants quota.Tenants
+	byKey   map[string]*Credential
+}
 
 // Find returns the credential of an access key, nil if there is none.
 func (s *Set) Find(accessKey []byte) *Credential { return s.byKey[string(accessKey)] }
@@ -21,6 +25,7 @@ func (s *Set) Len() int { return len(s.byKey) }
 type Credential struct {
 	AccessKey string
 	Secret    sigv4.Secret
+	Tenant    string // name of the tenant whose rates the key shares; "" if none
 
 	user    string   // name or ARN
 	actions []string // kinesis:PATTERN; nil allows all

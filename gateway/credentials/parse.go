@@ -15,6 +15,7 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/policy"
+	"shardstream/gateway/quota"
 )
 
 // file is a credentials file in YAML. Only access-key and secret-key are required:
@@ -26,9 +27,13 @@ import (
 //	    expires: 2027-01-01T00:00:00Z    # default: never
 //	    user: orders-writer              # name or ARN; default: the access key
 //	    actions: [Put*, kinesis:ListShards]                          # default: all
-//	    streams: [orders, team-a-*, "arn:aws:kinesis:*:*:stream/x"]  # default: all
+//	    streams: [orders, team-a-*, "arn:aws:kinesis:*:*:stream/x"]  # default: the tenant's, or all
+//	    tenant: team-a                   # default: none
+//	tenants:
+//	  - {name: team-a, streams: [team-a-*], quotas: {shards: 100}}
 type file struct {
-	Keys *[]entry `yaml:"keys"`
+	Keys    *[]entry      `yaml:"keys"`
+	Tenants []quota.Entry `yaml:"tenants"`
 }
 
 type entry struct {
@@ -37,6 +42,7 @@ type entry struct {
 	SessionToken string    `yaml:"session-token"`
 	Expires      string    `yaml:"expires"`
 	User         string    `yaml:"user"`
+	Tenant       string    `yaml:"tenant"`
 	Actions      *[]string `yaml:"actions"`
 	Streams      *[]string `yaml:"streams"`
 }
@@ -66,9 +72,13 @@ func Parse(text []byte) (*Set, error) {
 	if err := d.Decode(new(any)); err != io.EOF {
 		return nil, errors.New("the file has more than one document")
 	}
-	s := &Set{byKey: make(map[string]*Credential, len(*f.Keys))}
+	tenants, err := quota.Parse(f.Tenants)
+	if err != nil {
+		return nil, err
+	}
+	s := &Set{Tenants: tenants, byKey: make(map[string]*Credential, len(*f.Keys))}
 	for i, e := range *f.Keys {
-		c, err := e.credential()
+		c, err := e.credential(&tenants)
 		if err != nil {
 			return nil, fmt.Errorf("key %d: %w", i+1, err)
 		}
@@ -80,7 +90,7 @@ func Parse(text []byte) (*Set, error) {
 	return s, nil
 }
 
-func (e *entry) credential() (*Credential, error) {
+func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 	switch {
 	case e.AccessKey == "":
 		return nil, errors.New("access-key is missing")
@@ -116,6 +126,13 @@ func (e *entry) credential() (*Credential, error) {
 			}
 			c.actions = append(c.actions, a)
 		}
+	}
+	if e.Tenant != "" {
+		t := tenants.ByName[e.Tenant]
+		if t == nil {
+			return nil, fmt.Errorf("tenant %q of %s is not in the list \"tenants\"", e.Tenant, e.AccessKey)
+		}
+		c.Tenant, c.streams = t.Name, t.Patterns
 	}
 	if e.Streams != nil {
 		c.streams = make([]string, 0, len(*e.Streams))

@@ -43,6 +43,7 @@ func opts(name, help string) prometheus.Opts {
 type Metrics struct {
 	registerer prometheus.Registerer
 	all        []prometheus.Collector
+	quotas     quotaCollector
 
 	requests    *prometheus.CounterVec
 	seconds     *prometheus.HistogramVec
@@ -131,7 +132,7 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descInFlight), func() float64 { return float64(inFlight()) }),
 	}
 	m.all = append(m.all, m.fanout.all()...)
-	m.all = append(append(m.all, m.byStream.collectors()...), newShardCollector(m))
+	m.all = append(append(m.all, m.byStream.collectors()...), newShardCollector(m), &m.quotas)
 	if r == nil {
 		return m, nil
 	}

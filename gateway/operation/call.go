@@ -56,6 +56,7 @@ type Call struct {
 	// Missing is set if the call's stream turns out to be deleted. run then
 	// repeats the operation, because a new stream may have the same name.
 	Missing *metadata.Stream
+	charged bool // ChargePut has charged this call
 }
 
 // Context returns a context that ends at the call's deadline, or with c.Client.
@@ -138,6 +139,9 @@ func (c *Call) run() (failure *kinesis.Error) {
 		return failure
 	}
 	if failure := c.refuseReplay(); failure != nil {
+		return failure
+	}
+	if failure := c.chargeRequest(); failure != nil {
 		return failure
 	}
 	failure = c.served[c.Op](c)

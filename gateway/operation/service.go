@@ -17,6 +17,7 @@ import (
 	"shardstream/gateway/kms"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/mirror"
+	"shardstream/gateway/quota"
 	"shardstream/gateway/transport"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -95,6 +96,8 @@ type Config struct {
 	// gateway reopens it. The limit doubles if reopening does not help. Default
 	// 300 ms.
 	WatchSilence time.Duration
+	// QuotaInterval is the shortest pause between two measurements of what tenants use. Default 2 s.
+	QuotaInterval time.Duration
 }
 
 func (c Config) WithDefaults() Config {
@@ -113,6 +116,7 @@ func (c Config) WithDefaults() Config {
 	setDefault(&c.IdleTimeout, 3*time.Minute)
 	setDefault(&c.MaxConnections, min(20_000, maxOpenFiles()/2))
 	setDefault(&c.WatchSilence, 300*time.Millisecond)
+	setDefault(&c.QuotaInterval, 2*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -153,7 +157,7 @@ func (c Config) Validate() error {
 	for name, d := range map[string]time.Duration{
 		"RequestTimeout": c.RequestTimeout, "OfflineWait": c.OfflineWait, "BodyGrace": c.BodyGrace, "SubscriptionLife": c.SubscriptionLife, "SubscriptionBeat": c.SubscriptionBeat,
 		"HeaderTimeout": c.HeaderTimeout, "IdleTimeout": c.IdleTimeout,
-		"TransitionDelay": c.TransitionDelay, "WatchSilence": c.WatchSilence,
+		"TransitionDelay": c.TransitionDelay, "WatchSilence": c.WatchSilence, "QuotaInterval": c.QuotaInterval,
 	} {
 		if d < 0 {
 			errs = append(errs, fmt.Errorf("%s is negative", name))
@@ -198,6 +202,9 @@ type Service struct {
 	signatures signatures
 	Audit      *audit.Log // nil without an audit log
 	keyUses    sync.Map   // *keyUse by access key
+
+	meters  quota.Meters
+	elapsed func() time.Duration // the meters' clock
 }
 
 // New returns a service for the given operations. The caller must close its
@@ -211,6 +218,8 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table)
 	s.policies.damaged = func(text string, err error) {
 		s.Log.Error("cannot parse a resource policy; denying access until the policy is replaced", "policy", text, "error", err)
 	}
+	s.elapsed = stopwatch(cfg.Now)
+	m.ExportTenants(s.eachTenant)
 	if cfg.AccountLimits {
 		s.calls = newCalls(cfg.Now)
 	}

@@ -139,7 +139,7 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 			}
 			response, err = data.Read(ctx, &pb.ReadRequest{
 				Shard:  &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number},
-				Offset: uint64(i.Offset), MaxRecords: uint32(limit), MaxBytes: uint32(held),
+				Offset: uint64(i.Offset), MaxRecords: uint32(limit), MaxBytes: uint32(c.ReadLimit(held)),
 			})
 			if err != nil || response.Error != pb.ErrorKind_ERROR_KIND_NONE {
 				c.Reads.Release(int64(held)) // hold no memory while waiting for a leader
@@ -151,11 +151,14 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 			return run, 0, c.Fail(err, about)
 		}
 	}
-	run, err := Choose(response.Batches, i.Offset, limit, held, func(b stream.Batch) (stream.Batch, error) {
+	run, err := Choose(response.Batches, i.Offset, limit, c.ReadLimit(held), func(b stream.Batch) (stream.Batch, error) {
 		return Decrypt(c, c.Context(), t.Metadata, t.Stream, b)
 	})
 	if err != nil {
 		return run, 0, c.Fail(err, t.Subject())
+	}
+	if failure := c.ChargeRead(run.Bytes); failure != nil {
+		return run, 0, failure
 	}
 	next := max(i.Offset, stream.Offset(response.LogStart))
 	switch {

@@ -85,6 +85,7 @@ type put struct {
 	scan    kinesis.PutScan
 	records []putRecordState
 	results []kinesis.PutResult
+	bytes   int // size of all records; prepare sets it
 
 	groups []putGroup
 	slots  []int32 // for each route, 1 + its index in groups, or 0
@@ -201,6 +202,7 @@ func (p *put) prepare(v *metadata.Stream) *kinesis.Error {
 	if total > kinesis.MaxRequestSize {
 		return p.tooLarge(kinesis.RequestTooLarge())
 	}
+	p.bytes = total
 	p.results = slices.Grow(p.results[:0], len(p.records))[:len(p.records)]
 	return nil
 }

@@ -79,6 +79,9 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	if failure := p.prepare(v); failure != nil {
 		return failure
 	}
+	if failure := c.ChargePut(v.Name, p.bytes); failure != nil {
+		return failure
+	}
 	if failure := takeKey(c, p, m, v, account); failure != nil {
 		return failure
 	}

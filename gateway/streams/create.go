@@ -41,9 +41,9 @@ func createStream(c *operation.Call, in *kinesis.CreateStreamInput) (*operation.
 	if command.WarmMibps > maxWarmMibps {
 		return nil, kinesis.WarmThroughputTooHigh(command.WarmMibps, maxWarmMibps)
 	}
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}})
-	if err != nil {
-		return nil, c.Fail(err, operation.Subject{Name: name, Account: account})
+	r, failure := c.ProposeWithinQuota(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}}, operation.Subject{Name: name, Account: account})
+	if failure != nil {
+		return nil, failure
 	}
 	switch r.Refusal {
 	case pb.Refusal_REFUSAL_ON_DEMAND_LIMIT:

@@ -89,9 +89,9 @@ func reshard(c *operation.Call, name, arn *string, command *pb.Reshard, key stri
 	}
 	t = updateTarget{v: v, account: m.Cluster.AccountId, cluster: m.Cluster.Id}
 	command.StreamId, command.TransitionAfterMs = v.Id, c.TransitionEnd()
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_Reshard{Reshard: command}})
-	if err != nil {
-		return t, 0, c.Fail(err, operation.Subject{Name: v.Name, Account: t.account})
+	r, failure := c.ProposeWithinQuota(&pb.Command{Op: &pb.Command_Reshard{Reshard: command}}, operation.Subject{Name: v.Name, Account: t.account})
+	if failure != nil {
+		return t, 0, failure
 	}
 	if r.Error != pb.ErrorKind_ERROR_KIND_NONE {
 		return t, 0, reshardRefused(c, t, command, r, key)

@@ -208,6 +208,11 @@ func setRetention(c *operation.Call, name, arn *string, hours int32, increase bo
 	if failure := checkRetention(v.Name, hours, int32(v.RetentionHours), increase); failure != nil {
 		return failure
 	}
+	if increase {
+		if failure := c.CheckRetentionQuota(v.Name, hours); failure != nil {
+			return failure
+		}
+	}
 	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetRetention{SetRetention: &pb.SetRetention{
 		StreamId: v.Id, Hours: uint32(hours), Increase: increase, TransitionAfterMs: c.TransitionEnd(),
 	}}})

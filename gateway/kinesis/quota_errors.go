@@ -1,0 +1,28 @@
+package kinesis
+
+// AWS has no tenants, so these errors have AWS's codes and our own texts.
+
+// throttlingCode returns the code with which AWS throttles an operation. SDKs back off after both
+// codes.
+func throttlingCode(op Op) string {
+	switch op {
+	case PutRecord, PutRecords, GetRecords, GetShardIterator:
+		return CodeProvisionedThroughputExceeded
+	}
+	return CodeLimitExceeded
+}
+
+// TenantRateExceeded returns the error for a tenant that has used up one of its rates.
+func TenantRateExceeded(op Op, tenant, quota string, limit int64) *Error {
+	return newError(throttlingCode(op), "Rate exceeded for tenant %s: its quota %s is %d.", tenant, quota, limit)
+}
+
+// TenantQuotaExceeded returns the error for a request that would take a tenant above a quota.
+func TenantQuotaExceeded(op Op, tenant, quota string, limit, needed int64) *Error {
+	return newError(throttlingCode(op), "Quota exceeded for tenant %s: its quota %s is %d, and this request needs a total of %d.", tenant, quota, limit, needed)
+}
+
+// NotOfTenant returns the error for a tenant that would get shards that its quotas do not count.
+func NotOfTenant(name, tenant string) *Error {
+	return newError(CodeAccessDenied, "Stream %s does not belong to tenant %s, which may create and reshard only its own streams.", name, tenant)
+}

@@ -71,12 +71,29 @@ func newReader(f Format, body []byte) reader {
 	return &jsonReader{b: body}
 }
 
+// nextToken calls r.next. A call through the interface would move t to the heap, and a hostile body
+// has millions of tokens.
+func nextToken(r reader, t *token) bool {
+	if c, ok := r.(*cborReader); ok {
+		return c.next(t)
+	}
+	return r.(*jsonReader).next(t)
+}
+
+// hasMore calls r.more, and keeps t on the stack as nextToken does.
+func hasMore(r reader, t *token) (more, ok bool) {
+	if c, ok := r.(*cborReader); ok {
+		return c.more(t)
+	}
+	return r.(*jsonReader).more(t)
+}
+
 // CheckSyntax returns an error unless the body is exactly one object. AWS checks this
 // before the signature, and types only after it.
 func CheckSyntax(f Format, body []byte) *Error {
 	r := newReader(f, body)
 	var t token
-	if !r.next(&t) || t.kind != tokenMap || !skip(r, &t, 1) || r.rest() {
+	if !nextToken(r, &t) || t.kind != tokenMap || !skip(r, &t, 1) || r.rest() {
 		return MalformedBody()
 	}
 	return nil
@@ -90,8 +107,9 @@ func skip(r reader, t *token, depth int) bool {
 	if depth > maxDepth {
 		return false
 	}
+	var e token
 	for {
-		more, ok := r.more(t)
+		more, ok := hasMore(r, t)
 		if !ok || !more {
 			return ok
 		}
@@ -100,8 +118,7 @@ func skip(r reader, t *token, depth int) bool {
 				return false
 			}
 		}
-		var e token
-		if !r.next(&e) || !skip(r, &e, depth+1) {
+		if !nextToken(r, &e) || !skip(r, &e, depth+1) {
 			return false
 		}
 	}
@@ -114,7 +131,7 @@ func decode(s *shape, f Format, body []byte, v reflect.Value) *Error {
 	}
 	r := newReader(f, body)
 	var t token
-	if !r.next(&t) {
+	if !nextToken(r, &t) {
 		return MalformedBody()
 	}
 	return decodeStructure(s, r, &t, v)
@@ -219,7 +236,7 @@ func decodeValue(s *shape, r reader, t *token, v reflect.Value) *Error {
 // the element is null, v stays zero.
 func decodeElement(s *shape, r reader, v reflect.Value) (null bool, err *Error) {
 	var t token
-	if !r.next(&t) {
+	if !nextToken(r, &t) {
 		return false, MalformedBody()
 	}
 	if t.kind == tokenNull {
@@ -237,7 +254,7 @@ func decodeStructure(s *shape, r reader, t *token, v reflect.Value) *Error {
 		return typeError("Expected null")
 	}
 	for {
-		more, ok := r.more(t)
+		more, ok := hasMore(r, t)
 		if !ok {
 			return MalformedBody()
 		}
@@ -251,7 +268,7 @@ func decodeStructure(s *shape, r reader, t *token, v reflect.Value) *Error {
 		m := s.lookup(name)
 		if m == nil {
 			var e token
-			if !r.next(&e) || !skip(r, &e, 1) {
+			if !nextToken(r, &e) || !skip(r, &e, 1) {
 				return MalformedBody()
 			}
 			continue
@@ -273,25 +290,24 @@ func decodeList(s *shape, r reader, t *token, v reflect.Value) *Error {
 		return typeError("Expected list or null")
 	}
 	// Do not preallocate, because a CBOR body can declare any length.
-	list := reflect.MakeSlice(v.Type(), 0, 0)
-	zero := reflect.Zero(v.Type().Elem())
+	v.Set(reflect.MakeSlice(v.Type(), 0, 0))
 	for {
-		more, ok := r.more(t)
+		more, ok := hasMore(r, t)
 		if !ok {
 			return MalformedBody()
 		}
 		if !more {
-			v.Set(list)
+			v.SetLen(min(v.Len(), maxElements))
 			return nil
 		}
-		if list.Len() == maxElements {
-			if _, err := decodeElement(s.elem, r, reflect.New(zero.Type()).Elem()); err != nil {
-				return err
-			}
-			continue
+		if v.Len() <= maxElements { // all elements after maxElements share one place
+			v.Grow(1)
+			v.SetLen(v.Len() + 1)
 		}
-		list = reflect.Append(list, zero)
-		if _, err := decodeElement(s.elem, r, list.Index(list.Len()-1)); err != nil {
+		last := v.Index(v.Len() - 1)
+		last.SetZero()
+		if _, err := decodeElement(s.elem, r, last); err != nil {
+			v.SetZero()
 			return err
 		}
 	}
@@ -307,7 +323,7 @@ func decodeMap(s *shape, r reader, t *token, v reflect.Value) *Error {
 	}
 	m := map[string]string{}
 	for {
-		more, ok := r.more(t)
+		more, ok := hasMore(r, t)
 		if !ok {
 			return MalformedBody()
 		}

@@ -328,3 +328,23 @@ func TestDecodeLimitsMemory(t *testing.T) {
 		t.Errorf("a name of a megabyte: %.200v", err)
 	}
 }
+
+func TestTokensAllocateNothing(t *testing.T) {
+	for _, c := range []struct {
+		format                 Format
+		before, element, after string
+	}{
+		{CBOR, "\xa1\x61x\x9f", "\x00\x81\x80", "\xff"},
+		{CBOR, "\xa1\x67Records\x9f", "\xf6\xa0", "\xff"},
+		{JSON, `{`, `"x":[[1]],`, `"x":0}`},
+	} {
+		body := []byte(c.before + strings.Repeat(c.element, 2*maxElements) + c.after)
+		if n := testing.AllocsPerRun(1, func() {
+			if _, err := Decode(PutRecords, c.format, body); err != nil {
+				t.Error(err)
+			}
+		}); n > 100 {
+			t.Errorf("%q: %v allocations", c.element, n)
+		}
+	}
+}

@@ -65,7 +65,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.Server = transport.New(transport.Config{
 		Serve: g.service.Answer, Unready: g.Unready, AppendDate: g.service.Clock.AppendDate, Log: g.service.Log, Metrics: m, Memory: g.memory,
 		MaxBody: cfg.MaxBody, MaxConnections: cfg.MaxConnections, BodyRate: cfg.BodyRate, RequestTimeout: cfg.RequestTimeout,
-		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout,
+		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout, CORSOrigins: cfg.CORSOrigins,
 	})
 	g.tasks.Go(func() { g.service.FollowTenants(draining) })
 	return g, nil

@@ -143,3 +143,23 @@ func TestNotReadyWithoutMetadata(t *testing.T) {
 		t.Errorf("readyz: %d", a.status)
 	}
 }
+
+func TestCORSAnswersOnlyConfiguredOrigins(t *testing.T) {
+	for _, c := range []struct {
+		origins []string
+		want    string
+	}{
+		{nil, ""},
+		{[]string{"https://page", "http://page.example"}, ""},
+		{[]string{"http://other", "http://page"}, "http://page"},
+	} {
+		e := newEnv(t, func(cfg *Config, _ *fakeBroker) { cfg.CORSOrigins = c.origins })
+		for _, method := range []string{http.MethodOptions, http.MethodPost} {
+			r := e.request("", "", nil, "Origin", "http://page")
+			r.Method = method
+			if got := e.do(r).header.Get("Access-Control-Allow-Origin"); got != c.want {
+				t.Errorf("%s with %q allows %q, want %q", method, c.origins, got, c.want)
+			}
+		}
+	}
+}

@@ -147,6 +147,7 @@ func TestWrongGatewayFlags(t *testing.T) {
 		{[]string{"--brokers", "a:1", "--tls-cert", empty}, exitUsage, "go together"},
 		{[]string{"--brokers", "a:1", "--tls-cert", empty, "--tls-key", empty}, exitFailure, "--tls-cert"},
 		{[]string{"--brokers", "a:1", "--max-in-flight", "5"}, exitUsage, "cannot hold a body"},
+		{[]string{"--brokers", "a:1", "--cors-origin", "https://page/"}, exitUsage, "without a path"},
 		{[]string{"--brokers", "a:1", "--auth", "sigv4"}, exitUsage, "--auth sigv4 needs --credentials FILE"},
 		{[]string{"--brokers", "a:1", "--credentials", empty}, exitUsage, "give --auth sigv4 too"},
 		{[]string{"--brokers", "a:1", "--auth-region", "x"}, exitUsage, "give --auth sigv4 too"},

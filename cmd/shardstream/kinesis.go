@@ -36,6 +36,7 @@ type gatewayFlags struct {
 	AccountLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's quotas for an account (aws): calls per second of each operation at each gateway, streams and consumers being created, consumers per stream, changes per day. Shard quotas are separate."`
 	RequestTimeout  time.Duration `default:"10s" help:"How long a request waits for a failover before its client gets a retryable error. At most 2m."`
 	MaxInFlight     int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait."`
+	CORSOrigin      []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
 }
 
 // keyProvider returns the provider of the keys that wrap data keys. The default is the keyring file
@@ -112,6 +113,11 @@ type kinesisPort struct {
 // open reads the files that the flags name and opens the port, so that a wrong setting
 // fails before anything runs.
 func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
+	for _, origin := range f.CORSOrigin {
+		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || strings.Contains(origin, "*") || origin != strings.ToLower(u.Scheme+"://"+u.Host)) {
+			return usagef("--cors-origin %s: want '*', or SCHEME://HOST[:PORT] in lower case and without a path", origin)
+		}
+	}
 	keys, err := f.keyProvider(e.ctx, p.ownKeyring, e.log)
 	if err != nil {
 		return err
@@ -135,7 +141,7 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 	}
 	p.config = gateway.Config{
 		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, TransitionDelay: f.TransitionDelay, AccountLimits: f.AccountLimits == "aws",
-		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.log,
+		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.log,
 	}
 	host, _ := os.Hostname()
 	_, port, _ := net.SplitHostPort(p.listener.Addr().String())

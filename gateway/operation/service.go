@@ -92,6 +92,9 @@ type Config struct {
 	Audit       audit.Sink
 	AuditStream string
 	Name        string // identifies the gateway in the audit log
+	// CORSOrigins lists the origins whose web pages may call the API. "*" allows
+	// all origins, as AWS does. Default: none.
+	CORSOrigins []string
 	// WatchSilence is how long the metadata watch may be silent before the
 	// gateway reopens it. The limit doubles if reopening does not help. Default
 	// 300 ms.

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/textproto"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -65,9 +66,9 @@ func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	setIDs(h, id)
 	h["Date"] = []string{string(s.cfg.AppendDate(nil))}
-	setCORS(h, r)
+	allowed := s.setCORS(h, r)
 
-	if r.Method == http.MethodOptions && r.Header.Get("Origin") != "" {
+	if r.Method == http.MethodOptions && allowed {
 		servePreflight(h, r)
 		s.finish(w, r, Reply{Status: http.StatusOK})
 		return
@@ -259,14 +260,24 @@ func appendExtendedID(dst []byte) []byte {
 	return base64.StdEncoding.AppendEncode(dst, extended[:])
 }
 
-func setCORS(h http.Header, r *http.Request) {
-	if r.Header.Get("Origin") == "" {
-		return
+// setCORS reports whether the request has an allowed origin, and if so sets the CORS headers.
+func (s *Server) setCORS(h http.Header, r *http.Request) bool {
+	origin := r.Header.Get("Origin")
+	switch {
+	case origin == "":
+		return false
+	case slices.Contains(s.cfg.CORSOrigins, "*"):
+		origin = "*"
+	case slices.Contains(s.cfg.CORSOrigins, origin):
+		h.Set("Vary", "Origin")
+	default:
+		return false
 	}
-	h.Set("Access-Control-Allow-Origin", "*")
+	h.Set("Access-Control-Allow-Origin", origin)
 	if r.Method != http.MethodOptions {
 		h.Set("Access-Control-Expose-Headers", exposedHeaders)
 	}
+	return true
 }
 
 func servePreflight(h http.Header, r *http.Request) {

@@ -27,6 +27,7 @@ type Config struct {
 	Metrics    *metrics.Metrics
 	Memory     *Budget // limits the memory of all request and answer bodies
 
+	CORSOrigins                                           []string
 	MaxBody, MaxConnections, BodyRate                     int
 	RequestTimeout, BodyGrace, HeaderTimeout, IdleTimeout time.Duration
 }

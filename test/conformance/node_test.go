@@ -105,6 +105,7 @@ func (n *node) start() error {
 	}
 	args := append([]string{
 		"dev", "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--log-level", "warn",
+		"--cors-origin", "*",
 	}, n.args...)
 	for i := range args {
 		args[i] = strings.ReplaceAll(args[i], "<dir>", dir)

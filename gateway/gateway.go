@@ -62,10 +62,14 @@ func New(cfg Config) (*Gateway, error) {
 	draining, drain := context.WithCancel(context.Background())
 	g.drain = drain
 	g.service = operation.New(cfg, m, draining, served)
+	var screen func(*transport.Request) string
+	if cfg.Credentials != nil {
+		screen = g.service.Screen
+	}
 	g.Server = transport.New(transport.Config{
 		Serve: g.service.Answer, Unready: g.Unready, AppendDate: g.service.Clock.AppendDate, Log: g.service.Log, Metrics: m, Memory: g.memory,
 		MaxBody: cfg.MaxBody, MaxConnections: cfg.MaxConnections, BodyRate: cfg.BodyRate, RequestTimeout: cfg.RequestTimeout,
-		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout, CORSOrigins: cfg.CORSOrigins,
+		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout, CORSOrigins: cfg.CORSOrigins, Screen: screen,
 	})
 	g.tasks.Go(func() { g.service.FollowTenants(draining) })
 	return g, nil

@@ -34,6 +34,8 @@ var (
 	descKeyCalls    = opts("key_service_calls_total", "Calls of the key service, by call (generate, unwrap) and by outcome: ok, failed, or the reason of a refusal.")
 	descInFlight    = opts("body_bytes_in_flight", "Bytes reserved for the bodies of requests and answers.")
 	descConnections = opts("connections", "Open client connections.")
+	descEvicted     = opts("evicted_connections_total", "Connections without a valid signature that were closed to make room.")
+	descPaced       = opts("paced_reads_total", "Times that a connection without a valid signature waited for its turn during a flood.")
 )
 
 func opts(name, help string) prometheus.Opts {
@@ -58,6 +60,8 @@ type Metrics struct {
 	WatchBreaks prometheus.Counter
 	KeyCalls    *prometheus.CounterVec
 	Connections prometheus.Gauge
+	Evicted     prometheus.Counter
+	Paced       prometheus.Counter
 
 	KeyLastUsed  *prometheus.GaugeVec
 	AuditDropped *prometheus.CounterVec
@@ -116,6 +120,8 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 		KeyCalls:    counter(descKeyCalls, "call", "outcome"),
 		WatchBreaks: prometheus.NewCounter(prometheus.CounterOpts(descWatchBreaks)),
 		Connections: prometheus.NewGauge(prometheus.GaugeOpts(descConnections)),
+		Evicted:     prometheus.NewCounter(prometheus.CounterOpts(descEvicted)),
+		Paced:       prometheus.NewCounter(prometheus.CounterOpts(descPaced)),
 		fanout:      newConsumerVecs(),
 		byStream:    newStreamVectors(),
 		consumers:   make(map[string]map[string]*Consumer),
@@ -128,7 +134,7 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 	}
 	m.all = []prometheus.Collector{
 		m.requests, m.seconds, m.inRecords, m.inBytes, m.outRecords, m.outBytes, m.age, m.KeyLastUsed, m.AuditDropped,
-		m.Throttled, m.Failed, m.Retries, m.WatchBreaks, m.KeyCalls, m.Connections,
+		m.Throttled, m.Failed, m.Retries, m.WatchBreaks, m.KeyCalls, m.Connections, m.Evicted, m.Paced,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descInFlight), func() float64 { return float64(inFlight()) }),
 	}
 	m.all = append(m.all, m.fanout.all()...)

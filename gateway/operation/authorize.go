@@ -1,6 +1,7 @@
 package operation
 
 import (
+	"log/slog"
 	"net/http"
 	"reflect"
 	"regexp"
@@ -297,7 +298,7 @@ func (c *Call) authenticate() *kinesis.Error {
 	}
 	set, now := c.Config.Credentials(), c.Clock.Now()
 	scope := sigv4.Scope{Service: signingService, Region: c.Config.SigningRegion}
-	r := sigv4.Request{Method: http.MethodPost, Path: c.Path, Query: c.Query, Fields: c.Header, Body: c.Body}
+	r := sigv4.Request{Method: http.MethodPost, Path: c.Path, Query: c.Query, Fields: c.Header, Body: c.Body, BodyHash: c.DroppedHash}
 	refusal := scope.Verify(&r, func(accessKey []byte) *sigv4.Secret {
 		if c.who = set.Find(accessKey); c.who == nil {
 			return nil
@@ -305,14 +306,30 @@ func (c *Call) authenticate() *kinesis.Error {
 		return &c.who.Secret
 	}, now)
 	if refusal == nil {
+		c.Prove(c.who.AccessKey)
 		return nil
 	}
-	if refusal.Reason == sigv4.Mismatch && refusal.Canonical != "" {
+	if refusal.Reason == sigv4.Mismatch && refusal.Canonical != "" && c.Log.Enabled(c.Client, slog.LevelDebug) {
 		c.Log.Debug("signature does not match", "request", c.RequestID(), "access_key", c.who.AccessKey,
 			"canonical", sessionToken.ReplaceAllString(refusal.Canonical, "$1(not shown)"), "to_sign", refusal.ToSign)
 	}
 	c.who = nil
 	return refusals[refusal.Reason](refusal, now)
+}
+
+// Screen implements transport.Config.Screen. It needs Config.Credentials.
+func (s *Service) Screen(c *transport.Request) string {
+	var who *credentials.Credential
+	scope := sigv4.Scope{Service: signingService, Region: s.Config.SigningRegion}
+	if !scope.Plausible(&sigv4.Request{Query: c.Query, Fields: c.Header}, func(accessKey []byte) *sigv4.Secret {
+		if who = s.Config.Credentials().Find(accessKey); who == nil {
+			return nil
+		}
+		return &who.Secret
+	}, s.Clock.Now()) {
+		return ""
+	}
+	return who.AccessKey
 }
 
 // refusals maps each reason for refusing a signature to AWS's error.

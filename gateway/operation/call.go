@@ -99,7 +99,7 @@ func (s *Service) Answer(r *transport.Request) transport.Reply {
 	c := &Call{Request: r, Service: s}
 	defer c.StopWaiting()
 	t := parseTarget(c.Header.Get("X-Amz-Target"))
-	format, answer := s.sortOut(c.Header.Get("Content-Type"), t, c.Body, c.authenticate)
+	format, answer := c.sortOut(t)
 	if answer.Status != 0 {
 		s.Metrics.Observe(t.label(), "BadRequest", c.Started)
 		c.auditCall(t.op, answer.Status, "BadRequest")
@@ -133,10 +133,13 @@ func (c *Call) run() (failure *kinesis.Error) {
 		}
 	}()
 	if failure := c.authenticate(); failure != nil {
-		if !isObject(c.Format, c.Body) {
+		if c.isMalformed(c.Format) {
 			return kinesis.MalformedBody() // AWS checks the syntax before the signature
 		}
 		return failure
+	}
+	if c.DroppedHash != nil {
+		return transport.Busy() // the retry will get memory from its key's share
 	}
 	if failure := c.refuseReplay(); failure != nil {
 		return failure
@@ -158,9 +161,9 @@ func (c *Call) RequestID() string { return transport.FormatID(c.ID) }
 // sortOut returns the request's format. If the request is not a Kinesis call,
 // it also returns the error reply. Otherwise the reply has status 0, and the
 // caller must still authenticate the request.
-func (s *Service) sortOut(contentType string, t target, b []byte, authenticate func() *kinesis.Error) (kinesis.Format, transport.Reply) {
-	contentType = transport.MediaType(contentType)
-	if len(b) == 0 {
+func (c *Call) sortOut(t target) (kinesis.Format, transport.Reply) {
+	contentType := transport.MediaType(c.Header.Get("Content-Type"))
+	if len(c.Body) == 0 && c.DroppedHash == nil {
 		// AWS answers in CBOR unless the request has AWS's JSON content type.
 		f := kinesis.CBOR
 		if contentType == kinesis.JSON.ContentType() {
@@ -175,7 +178,7 @@ func (s *Service) sortOut(contentType string, t target, b []byte, authenticate f
 	switch contentType {
 	case kinesis.JSON.ContentType(), kinesis.CBOR.ContentType():
 	case contentTypePlainJSON:
-		if !isObject(kinesis.JSON, b) {
+		if c.isMalformed(kinesis.JSON) {
 			return 0, transport.Reply{Status: http.StatusBadRequest, ContentType: contentTypePlainJSON, Body: []byte(coralSerialization)}
 		}
 		return 0, transport.Reply{Status: http.StatusNotFound, ContentType: contentTypePlainJSON, Body: []byte(coralUnknown)}
@@ -183,16 +186,16 @@ func (s *Service) sortOut(contentType string, t target, b []byte, authenticate f
 		if t.service == "" || t.operation == "" {
 			return 0, transport.Reply{Status: http.StatusForbidden, Body: []byte(transport.AccessDenied)}
 		}
-		if failure := authenticate(); failure != nil {
+		if failure := c.authenticate(); failure != nil {
 			return 0, asXML(failure)
 		}
 		return 0, transport.Reply{Status: http.StatusNotFound, Body: []byte(xmlUnknown)}
 	}
 	f := transport.FormatOf(contentType)
-	if t.known && s.served[t.op] != nil {
+	if t.known && c.served[t.op] != nil {
 		return f, transport.Reply{} // the operation's decoder checks the body
 	}
-	if !isObject(f, b) {
+	if c.isMalformed(f) {
 		return f, errorReply(kinesis.MalformedBody(), f)
 	}
 	return f, errorReply(kinesis.UnknownOperation(), f)
@@ -202,11 +205,13 @@ func errorReply(e *kinesis.Error, f kinesis.Format) transport.Reply {
 	return transport.Reply{Status: e.Status, ContentType: f.ContentType(), Body: e.AppendBody(nil, f)}
 }
 
-// isObject reports whether a body is a well-formed object. DescribeLimits has
-// no members, so its decoder accepts any object.
-func isObject(f kinesis.Format, b []byte) bool {
-	_, err := kinesis.Decode(kinesis.DescribeLimits, f, b)
-	return err == nil
+// isMalformed reports whether the body of a refused request is not an object. With authentication it
+// parses only small bodies, because the caller may be anybody.
+func (c *Call) isMalformed(f kinesis.Format) bool {
+	if c.Config.Credentials != nil && (c.DroppedHash != nil || len(c.Body) > transport.SmallBody) {
+		return false
+	}
+	return kinesis.CheckSyntax(f, c.Body) != nil
 }
 
 // target is the X-Amz-Target header, split at the first dot.

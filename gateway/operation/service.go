@@ -72,7 +72,8 @@ type Config struct {
 	HeaderTimeout time.Duration
 	IdleTimeout   time.Duration
 	// MaxConnections limits the open connections. Further clients wait in the
-	// accept queue. Default 20,000, but at most half of the open file limit.
+	// accept queue, or with Credentials replace connections that have carried no
+	// valid signature. Default 20,000, but at most half of the open file limit.
 	MaxConnections int
 	// TransitionDelay is the minimum time that streams and consumers stay
 	// CREATING, UPDATING or DELETING. Set it for clients that expect to see these

@@ -128,7 +128,7 @@ func read(c *operation.Call, t operation.Target, i operation.Iterator, limit int
 func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, limit int) (run ReadRun, behindMs int64, failure *kinesis.Error) {
 	response := &pb.ReadResponse{}
 	held, about := 0, t.Subject()
-	defer func() { c.Reads.Release(int64(held)) }()
+	defer func() { c.Reads.For(c.Owner).Release(int64(held)) }()
 	// At the end of a closed shard, the metadata alone can answer. The passing shards of an
 	// UpdateShardCount have no leader to ask.
 	if !IsAtEnd(t.Shard, i.Offset) {
@@ -142,7 +142,7 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 				Offset: uint64(i.Offset), MaxRecords: uint32(limit), MaxBytes: uint32(c.ReadLimit(held)),
 			})
 			if err != nil || response.Error != pb.ErrorKind_ERROR_KIND_NONE {
-				c.Reads.Release(int64(held)) // hold no memory while waiting for a leader
+				c.Reads.For(c.Owner).Release(int64(held)) // hold no memory while waiting for a leader
 				held = 0
 			}
 			return response.GetError(), response.GetDetail(), err
@@ -196,8 +196,8 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 // the read may request. If many consumers catch up at once, most of them get
 // smaller answers or wait. Other operations do not use this budget.
 func holdRead(c *operation.Call, limit int) (records, bytes int, err error) {
-	reads := c.Reads
-	if c.HasRoom(maxReadBytes) && reads.Has(reads.Size/2) && reads.TryAcquire(maxReadBytes) {
+	reads := c.Reads.For(c.Owner)
+	if c.HasRoom(maxReadBytes) && reads.Has(c.Reads.Size/2) && reads.TryAcquire(maxReadBytes) {
 		return limit, maxReadBytes, nil
 	}
 	if err := reads.Acquire(c.Context(), busyReadBytes); err != nil {

@@ -19,9 +19,19 @@ import (
 //	SignedHeaders \n
 //	hash of the body
 
+// SignedHeaders may repeat a name. Without these limits, a head of 64 KiB could expand to a canonical
+// request of 512 MiB.
+const (
+	maxSignedFields = 128
+	maxCanonical    = 128 << 10
+)
+
 // appendCanonical writes the canonical request to w.canonical. It returns false if no
-// signature can be valid, because of an invalid field name or the wrong hash of the body.
+// signature can be valid, because of an invalid field name, the wrong hash of the body, or its size.
 func (w *work) appendCanonical(r *Request) bool {
+	if bytes.Count(w.signed, []byte{';'}) >= maxSignedFields {
+		return false
+	}
 	b := append(w.canonical[:0], r.Method...)
 	b = append(b, '\n')
 	b = appendPath(b, r.Path)
@@ -33,7 +43,7 @@ func (w *work) appendCanonical(r *Request) bool {
 	for rest, more := w.signed, true; more; {
 		var name []byte
 		name, rest, more = bytes.Cut(rest, []byte{';'})
-		if !isFieldName(name) {
+		if !isFieldName(name) || len(b) > maxCanonical {
 			return false
 		}
 		b = appendField(b, r.Fields, name)
@@ -61,6 +71,7 @@ func (w *work) appendHash(dst []byte, r *Request) ([]byte, bool) {
 	}
 	var text [2 * sha256.Size]byte
 	sum := sha256.Sum256(r.Body)
+	copy(sum[:], r.BodyHash)
 	hex.Encode(text[:], sum[:])
 	if said {
 		return dst, bytes.Equal(dst[from:], text[:])

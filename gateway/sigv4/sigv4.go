@@ -36,11 +36,12 @@ type Fields interface {
 }
 
 type Request struct {
-	Method string
-	Path   string // as sent, with its escapes
-	Query  string // as sent, without the question mark
-	Fields Fields
-	Body   []byte
+	Method   string
+	Path     string // as sent, with its escapes
+	Query    string // as sent, without the question mark
+	Fields   Fields
+	Body     []byte
+	BodyHash []byte // if set, the SHA-256 of the body, which replaces Body
 }
 
 // Scope is the service and region that signatures must be for.
@@ -53,6 +54,16 @@ type Scope struct {
 // failure in AWS's order of checks. find returns the secret of an access key, nil if there is none.
 // find must not keep its argument.
 func (s Scope) Verify(r *Request, find func(accessKey []byte) *Secret, now time.Time) *Refusal {
+	return s.check(r, find, now, true)
+}
+
+// Plausible reports whether a request passes the checks of Verify that do not need the body: time,
+// scope, access key and session token. That proves nothing about the sender.
+func (s Scope) Plausible(r *Request, find func(accessKey []byte) *Secret, now time.Time) bool {
+	return s.check(r, find, now, false) == nil
+}
+
+func (s Scope) check(r *Request, find func(accessKey []byte) *Secret, now time.Time, signature bool) *Refusal {
 	w := works.Get().(*work)
 	defer works.Put(w)
 	w.reset()
@@ -66,8 +77,10 @@ func (s Scope) Verify(r *Request, find func(accessKey []byte) *Secret, now time.
 	if secret == nil {
 		return &Refusal{Reason: UnknownKey}
 	}
-	if refusal := w.verify(r, secret, s.Service); refusal != nil {
-		return refusal
+	if signature {
+		if refusal := w.verify(r, secret, s.Service); refusal != nil {
+			return refusal
+		}
 	}
 	return secret.admit(w.token, now)
 }

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"io"
@@ -86,6 +85,10 @@ type body struct {
 	bytes []byte
 	held  int64
 	large int64
+	owner string // whose shares those bytes count against
+	// unproven is the bytes that the body has reserved from the share of source in Server.unproven.
+	unproven int64
+	source   string
 	// window is how many bytes of an HTTP/2 connection's window the body can use while the server is
 	// not reading. The value is 0 for HTTP/1.1.
 	window int64
@@ -96,9 +99,10 @@ func (s *Server) releaseBody(b *body) {
 		PutBuffer(b.bytes)
 		b.bytes = nil
 	}
-	s.cfg.Memory.Release(b.held)
-	s.large.Release(b.large)
-	b.held, b.large = 0, 0
+	s.cfg.Memory.For(b.owner).Release(b.held)
+	s.large.For(b.owner).Release(b.large)
+	s.unproven.For(b.source).Release(b.unproven)
+	b.held, b.large, b.unproven = 0, 0, 0
 }
 
 type bodyReader interface {
@@ -165,7 +169,7 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 				next = limit
 				// Don't wait: the body already holds memory that others may wait for.
 				n := min(bufferSize(limit), s.large.Size)
-				if !s.large.TryAcquire(n) {
+				if !s.large.For(b.owner).TryAcquire(n) {
 					return stream.Errorf(stream.Throttled, "gateway.readBody", "no room for a body of unknown length")
 				}
 				b.large = n
@@ -204,7 +208,7 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 
 // acquire reserves n bytes from a budget, waiting up to RequestTimeout. It
 // calls ctx only if it must wait.
-func (s *Server) acquire(ctx func() context.Context, b *Budget, n int64) error {
+func (s *Server) acquire(ctx func() context.Context, b Share, n int64) error {
 	if b.TryAcquire(n) {
 		return nil
 	}
@@ -216,14 +220,14 @@ func (s *Server) acquire(ctx func() context.Context, b *Budget, n int64) error {
 // acquireFor acquires memory for a body that has unread bytes. It fails instead of waiting if the
 // waiting bodies could then use more than maxUnread.
 func (s *Server) acquireFor(ctx func() context.Context, b *body, from *Budget, n int64) error {
-	if from.TryAcquire(n) {
+	if from.For(b.owner).TryAcquire(n) {
 		return nil
 	}
-	if !s.unread.TryAcquire(b.window) {
+	if !s.unread.For(b.owner).TryAcquire(b.window) {
 		return stream.Errorf(stream.Throttled, "gateway.readBody", "too many bodies wait for memory")
 	}
-	defer s.unread.Release(b.window)
-	return s.acquire(ctx, from, n)
+	defer s.unread.For(b.owner).Release(b.window)
+	return s.acquire(ctx, from.For(b.owner), n)
 }
 
 // growBody moves the body to a buffer with room for n bytes.
@@ -233,13 +237,17 @@ func (s *Server) growBody(ctx func() context.Context, b *body, n int) error {
 		return err
 	}
 	b.held = need
-	larger := GetBuffer(n) // allocate only after acquire, because any number of requests may be waiting
+	b.move(n) // allocate only after acquire, because any number of requests may be waiting
+	return nil
+}
+
+func (b *body) move(n int) {
+	larger := GetBuffer(n)
 	if b.bytes != nil {
 		larger = append(larger, b.bytes...)
 		PutBuffer(b.bytes)
 	}
 	b.bytes = larger
-	return nil
 }
 
 // pace computes transfer deadlines from a grace period and a minimum rate in
@@ -257,108 +265,4 @@ func (s *Server) newPace() pace {
 
 func (p pace) deadline(n int) time.Time {
 	return p.start.Add(p.grace + time.Duration(n)*time.Second/time.Duration(p.rate))
-}
-
-// Budget limits the total bytes that requests hold in memory. If too few bytes
-// are free, callers wait in order of arrival.
-type Budget struct {
-	Size int64 // total bytes; never changes
-
-	mu struct {
-		sync.Mutex
-		used    int64
-		waiters list.List // elements are *budgetWaiter
-	}
-}
-
-type budgetWaiter struct {
-	n     int64
-	ready chan struct{} // closed once the n bytes are reserved
-}
-
-func NewBudget(size int64) *Budget { return &Budget{Size: size} }
-
-// TryAcquire reserves n bytes without waiting, and reports whether it
-// succeeded.
-func (b *Budget) TryAcquire(n int64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if !b.hasLocked(n) {
-		return false
-	}
-	b.mu.used += n
-	return true
-}
-
-// Has reports whether TryAcquire(n) would succeed.
-func (b *Budget) Has(n int64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.hasLocked(n)
-}
-
-func (b *Budget) hasLocked(n int64) bool { return b.mu.waiters.Len() == 0 && b.mu.used+n <= b.Size }
-
-// Acquire waits until it can reserve n bytes. n must not exceed Size. Acquire
-// fails with Kind Throttled if ctx ends first.
-func (b *Budget) Acquire(ctx context.Context, n int64) error {
-	b.mu.Lock()
-	if b.hasLocked(n) {
-		b.mu.used += n
-		b.mu.Unlock()
-		return nil
-	}
-	w := &budgetWaiter{n: n, ready: make(chan struct{})}
-	place := b.mu.waiters.PushBack(w)
-	b.mu.Unlock()
-	select {
-	case <-w.ready:
-		return nil
-	case <-ctx.Done():
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	select {
-	case <-w.ready: // the bytes were granted just as ctx ended
-		b.mu.used -= n
-	default:
-		b.mu.waiters.Remove(place)
-	}
-	b.wakeLocked()
-	return stream.Errorf(stream.Throttled, "gateway.budget", "%d bytes of bodies are in flight", b.mu.used)
-}
-
-func (b *Budget) Release(n int64) {
-	if n == 0 {
-		return
-	}
-	b.mu.Lock()
-	b.mu.used -= n
-	b.wakeLocked()
-	b.mu.Unlock()
-}
-
-func (b *Budget) wakeLocked() {
-	for e := b.mu.waiters.Front(); e != nil; e = b.mu.waiters.Front() {
-		w := e.Value.(*budgetWaiter)
-		if b.mu.used+w.n > b.Size {
-			return
-		}
-		b.mu.used += w.n
-		b.mu.waiters.Remove(e)
-		close(w.ready)
-	}
-}
-
-// Waiting returns the number of callers that are blocked in Acquire.
-func (b *Budget) Waiting() int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.mu.waiters.Len()
-}
-
-func (b *Budget) InUse() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.mu.used
 }

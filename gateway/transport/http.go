@@ -38,6 +38,7 @@ type Header interface {
 // Request is a request whose body has been read, and the buffer of its answer.
 type Request struct {
 	server  *Server
+	peer    *peer           // nil without authentication
 	Client  context.Context // ends when the client disconnects, except on the quick path
 	Started time.Time
 	From    netip.AddrPort // the other end of the connection; zero if that is not TCP
@@ -46,6 +47,11 @@ type Request struct {
 	Query   string // the URL's raw query
 	Body    []byte
 	ID      [16]byte // the request id, which puts pass to the brokers
+
+	// DroppedHash is the SHA-256 of a body that got no memory, or nil. If it is set, Body is nil, and
+	// Config.Serve must refuse the request.
+	DroppedHash []byte
+	Owner       string // the access key that Prove has recorded, or ""
 
 	Events *Events // if set, replaces the Reply; the quick path does not support it
 	Out    []byte  // the answer's body; starts empty, may be replaced
@@ -60,7 +66,8 @@ type Reply struct {
 	Body        []byte
 }
 
-func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request) {
+// serveKinesis answers a request, or returns the event stream that answers it.
+func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request, p *peer) *Events {
 	started := time.Now()
 	id := newRequestID()
 	h := w.Header()
@@ -71,7 +78,7 @@ func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodOptions && allowed {
 		servePreflight(h, r)
 		s.finish(w, r, Reply{Status: http.StatusOK})
-		return
+		return nil
 	}
 	if r.Method != http.MethodPost {
 		text := xmlMissingToken
@@ -80,7 +87,7 @@ func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request) {
 		}
 		s.finish(w, r, Reply{Status: http.StatusForbidden, Body: []byte(text)})
 		s.cfg.Metrics.Observe("none", "BadMethod", started)
-		return
+		return nil
 	}
 
 	var b body
@@ -90,29 +97,30 @@ func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	defer s.releaseBody(&b)
-	if err := s.readBody(r.Context(), httpBody{r.Body, http.NewResponseController(w)}, r.ContentLength, &b); err != nil {
-		s.refuseBody(w, r, err, started)
-		return
-	}
-	c := &Request{server: s, Client: r.Context(), Started: started, Body: b.bytes, Header: httpFields{r}, Path: sentPath(r), Query: r.URL.RawQuery, ID: id}
+	c := &Request{server: s, peer: p, Client: r.Context(), Started: started, Header: httpFields{r}, Path: sentPath(r), Query: r.URL.RawQuery, ID: id}
 	c.From, _ = netip.ParseAddrPort(r.RemoteAddr)
-	defer c.freeAnswer()
-	answer := s.cfg.Serve(c)
-	if c.Events == nil {
-		s.finish(w, r, answer)
-		return
+	if p.isUnproven() && r.ProtoMajor == 1 {
+		p.inBody.Store(true)
+		defer p.inBody.Store(false)
 	}
-	s.releaseBody(&b) // release now, because the event stream runs for minutes
-	PutBuffer(c.Out)
-	c.Body, c.Out = nil, nil
-	s.serveEvents(w, c.Events)
+	if err := s.receive(c, httpBody{r.Body, http.NewResponseController(w)}, r.ContentLength, &b); err != nil {
+		s.releaseBody(&b)
+		s.refuseBody(w, r, err, started)
+		return nil
+	}
+	defer c.freeAnswer()
+	if answer := s.serve(c); c.Events == nil {
+		s.finish(w, r, answer)
+	}
+	c.Body = nil
+	return c.Events
 }
 
 func (c *Request) freeAnswer() {
 	PutBuffer(c.Out)
 	c.Out = nil
-	c.server.cfg.Memory.Release(c.held)
-	c.server.large.Release(c.large)
+	c.server.cfg.Memory.For(c.Owner).Release(c.held)
+	c.server.large.For(c.Owner).Release(c.large)
 	c.held, c.large = 0, 0
 }
 
@@ -125,13 +133,13 @@ func (c *Request) Reserve(ctx func() context.Context, n int) error {
 	c.freeAnswer() // waiting while holding memory could deadlock
 	if n > firstRead {
 		need := min(bufferSize(n), c.server.large.Size)
-		if err := c.server.acquire(ctx, c.server.large, need); err != nil {
+		if err := c.server.acquire(ctx, c.server.large.For(c.Owner), need); err != nil {
 			return err
 		}
 		c.large = need
 	}
 	need := min(bufferSize(n), c.server.cfg.Memory.Size)
-	if err := c.server.acquire(ctx, c.server.cfg.Memory, need); err != nil {
+	if err := c.server.acquire(ctx, c.server.cfg.Memory.For(c.Owner), need); err != nil {
 		return err
 	}
 	c.held = need
@@ -141,7 +149,7 @@ func (c *Request) Reserve(ctx func() context.Context, n int) error {
 
 // HasRoom reports whether a large answer of n bytes could be reserved without waiting.
 func (c *Request) HasRoom(n int) bool {
-	return c.server.large.Has(min(bufferSize(n), c.server.large.Size))
+	return c.server.large.For(c.Owner).Has(min(bufferSize(n), c.server.large.Size))
 }
 
 func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error, started time.Time) {

@@ -53,6 +53,7 @@ type quickSet struct {
 type quickConn struct {
 	net.Conn
 	server *Server
+	peer   *peer // nil without authentication
 
 	// Only the reading goroutine uses these fields.
 	given    bool   // net/http has taken over the connection
@@ -65,6 +66,7 @@ type quickConn struct {
 	served   bool   // the connection has served at least one request
 	readBy   time.Time
 	writeBy  time.Time
+	meter    meter
 
 	state atomic.Int32
 }
@@ -77,23 +79,6 @@ const (
 	quickClosing // busy, and will close after the answer
 	quickClosed
 )
-
-type quickListener struct {
-	net.Listener
-	server *Server
-}
-
-func (l quickListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	q := &quickConn{Conn: c, server: l.server}
-	if s := &l.server.quick; !s.add(q) {
-		q.Close()
-	}
-	return q, nil
-}
 
 func newQuickSet() quickSet {
 	return quickSet{conns: make(map[*quickConn]struct{}), drained: make(chan struct{})}
@@ -178,7 +163,7 @@ func (q *quickConn) Close() error {
 }
 
 // Read serves plain requests until other bytes arrive, and returns those bytes.
-func (q *quickConn) Read(p []byte) (int, error) {
+func (q *quickConn) Read(p []byte) (n int, err error) {
 	if q.err != nil {
 		return 0, q.err
 	}
@@ -197,13 +182,20 @@ func (q *quickConn) Read(p []byte) (int, error) {
 		_ = q.Conn.SetWriteDeadline(time.Time{})
 	}
 	if q.from < q.to {
-		n := copy(p, q.buf[q.from:q.to])
+		n = copy(p, q.buf[q.from:q.to])
 		if q.from += n; q.from == q.to {
 			q.buf = nil
 		}
-		return n, nil
+	} else {
+		n, err = q.Conn.Read(p)
 	}
-	return q.Conn.Read(p)
+	if q.peer.isUnproven() {
+		cost := q.meter.cost(p[:n], q.peer.inBody.Load())
+		if !q.peer.charge(cost, cost) {
+			return 0, io.EOF // TLS may still have buffered thousands of frames
+		}
+	}
+	return n, err
 }
 
 // SetReadDeadline ignores net/http's deadlines until net/http takes over the
@@ -356,15 +348,15 @@ func (q *quickConn) serveOne() (err error) {
 	}()
 	s, started := q.server, time.Now()
 	id := newRequestID()
+	c := &Request{server: s, peer: q.peer, Client: context.Background(), Started: started, From: addrPort(q.RemoteAddr()), Header: &q.head, Path: "/", ID: id}
 	var b body
 	defer s.releaseBody(&b)
 	if q.head.length <= q.to-q.from {
-		b.bytes = q.buf[q.from : q.from+q.head.length]
+		c.Body = q.buf[q.from : q.from+q.head.length]
 		q.from += q.head.length
-		defer func() { b.bytes = nil }() // releaseBody must not put q.buf into the pool
 	} else {
 		q.left = q.head.length
-		if err := s.readBody(context.Background(), quickBody{q}, int64(q.head.length), &b); err != nil {
+		if err := s.receive(c, quickBody{q}, int64(q.head.length), &b); err != nil {
 			if !errors.Is(err, stream.Throttled) {
 				s.cfg.Metrics.Observe("none", "BodyFailed", started)
 				return err // the client is too slow or has disconnected, so send no answer
@@ -374,12 +366,8 @@ func (q *quickConn) serveOne() (err error) {
 			return err
 		}
 	}
-	c := &Request{server: s, Client: context.Background(), Started: started, Body: b.bytes, Header: &q.head, Path: "/", ID: id}
-	if from, ok := q.RemoteAddr().(*net.TCPAddr); ok {
-		c.From = from.AddrPort()
-	}
 	defer c.freeAnswer()
-	return q.answer(id, s.cfg.Serve(c), false)
+	return q.answer(id, s.serve(c), false)
 }
 
 // smallAnswer is the size in bytes of the largest body that answer copies into the head's buffer.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"hash/maphash"
 	"log/slog"
 	"net"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/gateway/kinesis"
 	"shardstream/gateway/metrics"
 )
 
@@ -26,6 +28,11 @@ type Config struct {
 	Log        *slog.Logger
 	Metrics    *metrics.Metrics
 	Memory     *Budget // limits the memory of all request and answer bodies
+
+	// Screen checks a signature as far as it can without the body. It returns the access key, or "" if
+	// the signature cannot be valid. Screen is nil without authentication. Otherwise Serve must call
+	// Request.Prove for each valid signature.
+	Screen func(*Request) string
 
 	CORSOrigins                                           []string
 	MaxBody, MaxConnections, BodyRate                     int
@@ -41,6 +48,15 @@ const (
 	connWindow   = maxUnread + streamWindow
 )
 
+const (
+	maxHead  = 64 << 10
+	maxFrame = 1 << 20
+	maxHeads = 512 << 20 // limits the total headCost of requests on proven connections
+)
+
+// peerKey is the context key of a request's *peer.
+type peerKey struct{}
+
 // Server serves HTTP/1.1 and HTTP/2 on one port.
 type Server struct {
 	cfg    Config
@@ -48,11 +64,21 @@ type Server struct {
 	unread *Budget // enforces maxUnread
 	http   *http.Server
 	quick  quickSet
+
+	// Only a server with authentication uses these fields.
+	guard    *guard
+	unproven *Budget // the part of Memory for unproven bodies, by address
+	heads    *Budget // enforces maxHeads
+	retries  retries
 }
 
 // New returns a server. Start it with Serve and stop it with Shutdown.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, large: NewBudget(largeBudget(cfg.Memory.Size, cfg.MaxBody)), unread: NewBudget(maxUnread), quick: newQuickSet()}
+	if cfg.Screen != nil {
+		s.guard, s.unproven, s.heads = newGuard(cfg.MaxConnections, cfg.Metrics), NewBudget(cfg.Memory.Size/2), NewBudget(maxHeads)
+		s.retries.seed = maphash.MakeSeed()
+	}
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	protocols.SetUnencryptedHTTP2(true)
@@ -61,11 +87,12 @@ func New(cfg Config) *Server {
 		Protocols:         protocols,
 		ReadHeaderTimeout: s.cfg.HeaderTimeout,
 		IdleTimeout:       s.cfg.IdleTimeout,
-		MaxHeaderBytes:    64 << 10,
+		MaxHeaderBytes:    maxHead,
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 		HTTP2: &http.HTTP2Config{
 			// The KCL opens one HTTP/2 stream per subscribed shard.
 			MaxConcurrentStreams:      5000,
+			MaxReadFrameSize:          maxFrame,
 			MaxReceiveBufferPerStream: streamWindow,
 			// net/http documents a maximum of 4 MiB, but accepts more. A test depends on that.
 			MaxReceiveBufferPerConnection: connWindow,
@@ -74,6 +101,9 @@ func New(cfg Config) *Server {
 			SendPingTimeout:  time.Minute,
 		},
 		ConnState: s.countConnections,
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return context.WithValue(ctx, peerKey{}, c.(*quickConn).peer)
+		},
 	}
 	return s
 }
@@ -102,7 +132,6 @@ func (s *Server) countConnections(_ net.Conn, state http.ConnState) {
 // h2 and http/1.1. Without a config, it serves cleartext HTTP/1.1, and HTTP/2 with prior knowledge.
 // Serve closes l.
 func (s *Server) Serve(l net.Listener, config *tls.Config) error {
-	l = &boundedListener{Listener: l, slots: make(chan struct{}, s.cfg.MaxConnections), closed: make(chan struct{})}
 	if config != nil {
 		config = config.Clone()
 		for _, proto := range []string{"h2", "http/1.1"} {
@@ -110,53 +139,56 @@ func (s *Server) Serve(l net.Listener, config *tls.Config) error {
 				config.NextProtos = append(config.NextProtos, proto)
 			}
 		}
-		l = tlsListener{l, config}
 	}
-	if err := s.http.Serve(quickListener{l, s}); !errors.Is(err, http.ErrServerClosed) {
+	l = &listener{Listener: l, server: s, tls: config, slots: make(chan struct{}, s.cfg.MaxConnections), closed: make(chan struct{})}
+	if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil
 }
 
-// tlsListener terminates TLS below net/http, so that net/http detects HTTP/2 by
-// its preface. Older Java SDKs send the preface without ALPN. The handshake
-// runs in the first read, within HeaderTimeout.
-type tlsListener struct {
+// listener limits the number of connections, and wraps each in the guard, TLS and the quick path.
+type listener struct {
 	net.Listener
-	config *tls.Config
-}
-
-func (l tlsListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	// The wrapper hides from net/http that this is TLS.
-	return struct{ net.Conn }{tls.Server(c, l.config)}, nil
-}
-
-type boundedListener struct {
-	net.Listener
+	server *Server
+	tls    *tls.Config
 	slots  chan struct{} // a semaphore with one element per open connection
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (l *boundedListener) Accept() (net.Conn, error) {
+func (l *listener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	g := l.server.guard
+	if g != nil && len(l.slots) == cap(l.slots) {
+		g.evict(0)
+	}
 	select {
 	case l.slots <- struct{}{}:
 	case <-l.closed:
+		c.Close()
 		return nil, net.ErrClosed
 	}
-	c, err := l.Listener.Accept()
-	if err != nil {
-		<-l.slots
-		return nil, err
+	q := &quickConn{Conn: &boundedConn{Conn: c, release: sync.OnceFunc(func() { <-l.slots })}, server: l.server}
+	if g != nil {
+		q.peer = g.add(q.Conn)
+		q.Conn = q.peer
 	}
-	return &boundedConn{Conn: c, release: sync.OnceFunc(func() { <-l.slots })}, nil
+	if l.tls != nil {
+		// TLS ends below net/http, so that net/http detects HTTP/2 by its preface. Older Java SDKs send
+		// the preface without ALPN. The handshake runs in the first read, within HeaderTimeout.
+		q.Conn = tls.Server(q.Conn, l.tls)
+	}
+	if !l.server.quick.add(q) {
+		q.Close()
+	}
+	return q, nil
 }
 
-func (l *boundedListener) Close() error {
+func (l *listener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return l.Listener.Close()
 }
@@ -180,12 +212,28 @@ func (s *Server) Handler() http.Handler {
 			// this connection.
 			_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
 		}
-		if path, own := strings.CutPrefix(r.URL.Path, "/_shardstream/"); own {
-			s.serveOwn(w, path)
-			return
+		// An event stream runs for minutes, so it starts after route has released the request's memory.
+		if events := s.route(w, r); events != nil {
+			s.serveEvents(w, events)
 		}
-		s.serveKinesis(w, r)
 	})
+}
+
+func (s *Server) route(w http.ResponseWriter, r *http.Request) *Events {
+	p, _ := r.Context().Value(peerKey{}).(*peer)
+	if key := p.provenKey(); key != "" {
+		share, cost := s.heads.For(key), headCost(r)
+		if !share.TryAcquire(cost) {
+			s.cfg.Metrics.Observe("none", kinesis.CodeServiceUnavailable, time.Now())
+			panic(http.ErrAbortHandler) // an answer would hold memory until the client reads it
+		}
+		defer share.Release(cost)
+	}
+	if path, own := strings.CutPrefix(r.URL.Path, "/_shardstream/"); own {
+		s.serveOwn(w, path)
+		return nil
+	}
+	return s.serveKinesis(w, r, p)
 }
 
 // serveOwn answers the liveness probe (healthz) and the readiness probe

@@ -1,0 +1,180 @@
+package transport
+
+import (
+	"container/list"
+	"context"
+	"sync"
+
+	"shardstream/stream"
+)
+
+// shareFactor sets an owner's share of a budget: an owner gets more only while it holds at most
+// shareFactor times what is free. So a lone owner can use three quarters, and n owners that take all
+// they can leave 1/(3n+1) for the next.
+const shareFactor = 3
+
+// Budget limits the total bytes that requests hold in memory. If too few bytes are free, callers
+// wait. The owner that holds the least goes first, and its callers go in order of arrival. The
+// budget's own methods act for the owner "", who may use everything.
+type Budget struct {
+	Share
+	Size int64 // total bytes; never changes
+
+	mu struct {
+		sync.Mutex
+		used    int64
+		held    map[string]int64      // by owner, except ""
+		waiters map[string]*list.List // by owner; elements are *budgetWaiter, and no list is empty
+	}
+}
+
+// Share is one owner's access to a Budget.
+type Share struct {
+	budget *Budget
+	owner  string
+}
+
+type budgetWaiter struct {
+	n     int64
+	ready chan struct{} // closed once the n bytes are reserved
+}
+
+func NewBudget(size int64) *Budget {
+	b := &Budget{Size: size}
+	b.Share = b.For("")
+	b.mu.held, b.mu.waiters = make(map[string]int64), make(map[string]*list.List)
+	return b
+}
+
+// For returns the share of an owner, such as an access key or an address.
+func (b *Budget) For(owner string) Share { return Share{b, owner} }
+
+// TryAcquire reserves n bytes without waiting, and reports whether it
+// succeeded.
+func (s Share) TryAcquire(n int64) bool {
+	s.budget.mu.Lock()
+	defer s.budget.mu.Unlock()
+	if !s.hasLocked(n) {
+		return false
+	}
+	s.addLocked(n)
+	return true
+}
+
+// Has reports whether TryAcquire(n) would succeed.
+func (s Share) Has(n int64) bool {
+	s.budget.mu.Lock()
+	defer s.budget.mu.Unlock()
+	return s.hasLocked(n)
+}
+
+func (s Share) hasLocked(n int64) bool {
+	next, queue := s.budget.nextLocked()
+	return (queue == nil || s.heldLocked() < next.heldLocked()) && s.fitsLocked(n)
+}
+
+func (s Share) heldLocked() int64 { return s.budget.mu.held[s.owner] }
+
+func (s Share) fitsLocked(n int64) bool {
+	free := s.budget.Size - s.budget.mu.used
+	return n <= free && s.heldLocked()/shareFactor <= free
+}
+
+func (s Share) addLocked(n int64) {
+	b := s.budget
+	b.mu.used += n
+	if s.owner == "" {
+		return
+	}
+	if b.mu.held[s.owner] += n; s.heldLocked() == 0 {
+		delete(b.mu.held, s.owner)
+	}
+}
+
+// Acquire waits until it can reserve n bytes. n must not exceed Size. Acquire
+// fails with Kind Throttled if ctx ends first.
+func (s Share) Acquire(ctx context.Context, n int64) error {
+	b := s.budget
+	b.mu.Lock()
+	if s.hasLocked(n) {
+		s.addLocked(n)
+		b.mu.Unlock()
+		return nil
+	}
+	if b.mu.waiters[s.owner] == nil {
+		b.mu.waiters[s.owner] = list.New()
+	}
+	w := &budgetWaiter{n: n, ready: make(chan struct{})}
+	place := b.mu.waiters[s.owner].PushBack(w)
+	b.mu.Unlock()
+	select {
+	case <-w.ready:
+		return nil
+	case <-ctx.Done():
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	select {
+	case <-w.ready: // the bytes were granted just as ctx ended
+		s.addLocked(-n)
+	default:
+		s.dequeueLocked(place)
+	}
+	b.wakeLocked()
+	return stream.Errorf(stream.Throttled, "gateway.budget", "%d bytes of bodies are in flight", b.mu.used)
+}
+
+func (s Share) dequeueLocked(place *list.Element) {
+	queue := s.budget.mu.waiters[s.owner]
+	if queue.Remove(place); queue.Len() == 0 {
+		delete(s.budget.mu.waiters, s.owner)
+	}
+}
+
+func (s Share) Release(n int64) {
+	if n == 0 {
+		return
+	}
+	s.budget.mu.Lock()
+	s.addLocked(-n)
+	s.budget.wakeLocked()
+	s.budget.mu.Unlock()
+}
+
+// nextLocked returns the waiting owner that holds the least. The queue is nil if nobody waits.
+func (b *Budget) nextLocked() (next Share, queue *list.List) {
+	for owner, q := range b.mu.waiters {
+		if s := b.For(owner); queue == nil || s.heldLocked() < next.heldLocked() {
+			next, queue = s, q
+		}
+	}
+	return next, queue
+}
+
+func (b *Budget) wakeLocked() {
+	for s, queue := b.nextLocked(); queue != nil; s, queue = b.nextLocked() {
+		w := queue.Front().Value.(*budgetWaiter)
+		if !s.fitsLocked(w.n) {
+			return
+		}
+		s.addLocked(w.n)
+		s.dequeueLocked(queue.Front())
+		close(w.ready)
+	}
+}
+
+// Waiting returns the number of callers that are blocked in Acquire.
+func (b *Budget) Waiting() (n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, queue := range b.mu.waiters {
+		n += queue.Len()
+	}
+	return n
+}
+
+func (b *Budget) InUse() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.used
+}

@@ -1,0 +1,152 @@
+package transport
+
+import (
+	"crypto/sha256"
+	"hash"
+	"hash/maphash"
+	"io"
+	"sync/atomic"
+	"time"
+)
+
+// SmallBody is the size in bytes up to which a server with authentication reads anybody's body. That
+// memory is part of connCost and requestCost.
+const SmallBody = 16 << 10
+
+// unprovenOwner owns all unproven bodies in Config.Memory. No access key contains a slash.
+const unprovenOwner = "/unproven"
+
+// receive reads a request's body into b, and sets c.Body or c.DroppedHash. The caller must call
+// releaseBody. The errors are those of readBody.
+//
+// A signature covers the body, and access key ids are not secret. So a body uses a key's share only
+// if its sender has already signed correctly with that key.
+func (s *Server) receive(c *Request, r bodyReader, length int64, b *body) (err error) {
+	switch {
+	case s.guard == nil || length == 0 || length > int64(s.cfg.MaxBody):
+		err = s.readBody(c.Client, r, length, b)
+	case 0 < length && length <= SmallBody:
+		err = s.readUnproven(c, r, length, b, false)
+	default:
+		key := s.cfg.Screen(c)
+		if key != "" && (key == c.peer.provenKey() || s.retries.take(key, c)) {
+			c.peer.prove(key)
+			b.owner = key
+			err = s.readBody(c.Client, r, length, b)
+			break
+		}
+		if key == "" {
+			c.peer.refuse()
+		}
+		err = s.readUnproven(c, r, length, b, key != "")
+	}
+	if c.DroppedHash == nil {
+		c.Body = b.bytes
+	}
+	return err
+}
+
+// readUnproven reads a body without ever waiting for memory. If grow is set, the buffer grows as bytes
+// arrive, within the share of the client's address. If the body does not fit, readUnproven keeps only
+// its hash, which is enough to verify the signature.
+func (s *Server) readUnproven(c *Request, r bodyReader, length int64, b *body, grow bool) error {
+	b.bytes = GetBuffer(SmallBody)
+	var dropped hash.Hash
+	pace := s.newPace()
+	for total := 0; int64(total) != length; {
+		if len(b.bytes) == cap(b.bytes) && (dropped != nil || !grow || !s.growUnproven(c, b)) {
+			if dropped == nil {
+				dropped = sha256.New()
+			}
+			dropped.Write(b.bytes)
+			s.releaseBody(b)
+			b.bytes = GetBuffer(SmallBody)
+		}
+		_ = r.SetReadDeadline(pace.deadline(total))
+		n, err := r.Read(b.bytes[len(b.bytes):min(cap(b.bytes), len(b.bytes)+turnWork)])
+		b.bytes = b.bytes[:len(b.bytes)+n]
+		c.peer.charge(-n, 0) // the bytes have left the connection's buffers
+		if total += n; total > s.cfg.MaxBody {
+			return errBodyTooLarge
+		}
+		if err == io.EOF && int64(total) >= length {
+			break
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if dropped != nil {
+		dropped.Write(b.bytes)
+		c.DroppedHash = dropped.Sum(nil)
+	}
+	_ = r.SetReadDeadline(time.Time{})
+	return nil
+}
+
+// growUnproven moves a body to the next larger buffer, and reports whether there was memory for it.
+func (s *Server) growUnproven(c *Request, b *body) bool {
+	size := bufferSize(cap(b.bytes) + 1)
+	if sizeClass(int(size)) == len(bufferSizes) {
+		return false
+	}
+	b.owner, b.source = unprovenOwner, sourceOf(c.From.Addr())
+	if !s.unproven.For(b.source).TryAcquire(size - b.unproven) {
+		return false
+	}
+	b.unproven = size
+	if !s.cfg.Memory.For(b.owner).TryAcquire(size - b.held) {
+		return false
+	}
+	b.held = size
+	b.move(int(size))
+	return true
+}
+
+// Prove records that the request has a valid signature of this access key. From then on, the answer
+// and the connection use the key's shares.
+func (c *Request) Prove(key string) {
+	c.Owner = key
+	c.peer.prove(key)
+	if c.DroppedHash != nil {
+		c.server.retries.expect(key, c)
+	}
+}
+
+// serve calls Config.Serve, and informs the guard if the request had no valid signature.
+func (s *Server) serve(c *Request) Reply {
+	reply := s.cfg.Serve(c)
+	if c.Owner == "" {
+		c.peer.refuse()
+	}
+	return reply
+}
+
+// retries remembers correctly signed requests whose bodies were dropped. An SDK may retry on a new
+// connection. Its random invocation id then proves that connection. A newer entry may replace an older
+// entry.
+type retries struct {
+	seed maphash.Seed
+	sums [4096]atomic.Uint64
+}
+
+// place returns the entry of a request and its value, or nil if the request has no invocation id.
+func (r *retries) place(key string, c *Request) (*atomic.Uint64, uint64) {
+	id := c.Header.Get("Amz-Sdk-Invocation-Id")
+	if id == "" {
+		return nil, 0
+	}
+	sum := maphash.Comparable(r.seed, [2]string{key, id})
+	return &r.sums[sum%uint64(len(r.sums))], sum
+}
+
+func (r *retries) expect(key string, c *Request) {
+	if entry, sum := r.place(key, c); entry != nil {
+		entry.Store(sum)
+	}
+}
+
+func (r *retries) take(key string, c *Request) bool {
+	entry, sum := r.place(key, c)
+	return entry != nil && entry.CompareAndSwap(sum, 0)
+}

@@ -16,7 +16,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-chaos test-saboteurs test-soak test-long test-clients clients lint format proto fuzz bench bench-peers clean race-note
+.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients clients lint format proto fuzz bench bench-peers clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -39,7 +39,7 @@ ifeq ($(RACE),)
 endif
 
 test-unit: race-note ## Tests of every package, with the race detector.
-	$(GO) test $(RACE) -timeout 20m $$($(GO) list ./... | grep -vE '/(metadata|ondemand|placement|test/(sim|conformance|e2e|cluster|chaos|chaos/powerfs))$$')
+	$(GO) test $(RACE) -timeout 20m $$($(GO) list ./... | grep -vE '/(metadata|ondemand|placement|test/(sim|conformance|e2e|cluster|flood|chaos|chaos/powerfs))$$')
 	$(GO) test -timeout 20m ./metadata ./ondemand ./placement ./test/sim # no goroutines, so no races
 	$(GO) test -timeout 20m -run Bubble ./broker # most of these are too slow under the race detector
 
@@ -55,7 +55,11 @@ test-long: clients ## The long form of test-e2e: 100 rounds of kill -9, larger i
 	SHARDSTREAM_KILL_ROUNDS=100 SHARDSTREAM_LOG_LINES=1000000 $(GO) test -v -count=1 -timeout 60m ./test/e2e
 
 test-cluster: ## Kill, pause and break clusters of real processes under load, in the short form.
-	$(GO) test -v -count=1 -timeout 20m ./test/cluster ./test/chaos ./test/chaos/powerfs
+	$(GO) test -v -count=1 -timeout 20m ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
+
+# PROGRAM is the absolute path of another binary to measure. RUN selects floods.
+test-floods: ## Flood the API without a key, and print memory and the latency of good clients (two minutes).
+	SHARDSTREAM_LONG=1 SHARDSTREAM_PROGRAM=$(PROGRAM) $(GO) test -v -count=1 -timeout 20m -run 'TestFloods/$(RUN)' ./test/flood
 
 # Needs root, because it makes network namespaces and mounts. It prints its seed. See
 # `go run ./test/chaos/cmd/shardstream-chaos --help` for more.

@@ -91,6 +91,7 @@ var arrows = map[string][]string{
 	"test/conformance":                 {},
 	"test/chaos/powerfs":               {},
 	"test/chaos/powerfs/cmd/powerfs":   {"test/chaos/powerfs", "test/mutants"},
+	"test/flood":                       {},
 	"test/e2e":                         {},
 	"test/cluster":                     {},
 	"test/deploy":                      {},

@@ -17,8 +17,7 @@ import (
 
 const (
 	handshakeTimeout = 5 * time.Second
-	// maxHandshakes limits the sockets and the memory that unknown clients can hold. A further
-	// client closes the oldest handshake of the host that has the most.
+	// maxHandshakes limits the sockets and the memory that unknown clients can hold.
 	maxHandshakes = 256
 	// tlsHandshake is the first byte that a TLS client sends. gRPC, raft and gossip begin with
 	// other bytes.
@@ -37,7 +36,6 @@ type DialFunc = func(ctx context.Context, address string) (net.Conn, error)
 type Conn struct {
 	net.Conn
 	id        *Identity
-	host      string       // of the client; empty if this process has dialled
 	handshake func() error // runs once, and sets the next three fields
 
 	stream   io.ReadWriter
@@ -81,9 +79,9 @@ func (id *Identity) Server(socket net.Conn, roles ...Role) net.Conn {
 		return socket
 	}
 	c := &Conn{Conn: socket, id: id}
-	c.host, _, _ = net.SplitHostPort(socket.RemoteAddr().String())
 	c.handshake = sync.OnceValue(func() error {
-		defer id.beginHandshake(c)()
+		id.handshakes.Add(c)
+		defer id.handshakes.Remove(c)
 		if err := c.accept(roles); err != nil {
 			defer c.Close()
 			if err != io.EOF { // a health check connects and sends nothing
@@ -195,33 +193,6 @@ func (l listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	return l.id.Server(socket, l.roles...), nil
-}
-
-// beginHandshake enforces maxHandshakes. The caller calls end after the handshake.
-func (id *Identity) beginHandshake(c *Conn) (end func()) {
-	id.mu.Lock()
-	var evicted *Conn
-	if id.handshakes = append(id.handshakes, c); len(id.handshakes) > maxHandshakes {
-		perHost := make(map[string]int)
-		for _, h := range id.handshakes {
-			perHost[h.host]++
-		}
-		evicted = slices.MaxFunc(id.handshakes, func(a, b *Conn) int { return perHost[a.host] - perHost[b.host] })
-		id.endHandshakeLocked(evicted)
-	}
-	id.mu.Unlock()
-	if evicted != nil {
-		_ = evicted.Close()
-	}
-	return func() {
-		id.mu.Lock()
-		defer id.mu.Unlock()
-		id.endHandshakeLocked(c)
-	}
-}
-
-func (id *Identity) endHandshakeLocked(c *Conn) {
-	id.handshakes = slices.DeleteFunc(id.handshakes, func(h *Conn) bool { return h == c })
 }
 
 // NoteRefusal counts a refused connection or call. It logs the attributes of at most one refusal

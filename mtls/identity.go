@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"shardstream/internal/reload"
+	"shardstream/tcp"
 )
 
 // These are the files in the directory of --certs. cert-manager uses the same names for the first
@@ -89,9 +90,10 @@ type Identity struct {
 	refused  atomic.Uint64
 	loggedAt atomic.Int64 // Unix second of the last log line about a refusal
 
-	mu         sync.Mutex
-	handshakes []*Conn            // connections that wait for a client's handshake, oldest first
-	conns      map[*Conn]struct{} // open connections whose peer has sent a certificate
+	handshakes tcp.Limit // connections that wait for a client's handshake
+
+	mu    sync.Mutex
+	conns map[*Conn]struct{} // open connections whose peer has sent a certificate
 }
 
 // Open reads and checks the files in cfg.Dir. Run Watch to follow their changes.
@@ -106,7 +108,7 @@ func Open(cfg Config) (*Identity, error) {
 	}
 	return &Identity{
 		mode: cmp.Or(cfg.Mode, Require), logger: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
-		files: files, conns: make(map[*Conn]struct{}),
+		files: files, handshakes: tcp.Limit{Max: maxHandshakes}, conns: make(map[*Conn]struct{}),
 	}, nil
 }
 

@@ -1,4 +1,5 @@
-// Package tcp dials brokers so that the kernel quickly closes a dead connection.
+// Package tcp closes connections that would only hold resources: those to a dead broker, and those
+// of too many unknown clients.
 package tcp
 
 import (

@@ -23,7 +23,7 @@ var arrows = map[string][]string{
 	"throttle":             {},
 	"internal/durable":     {},
 	"internal/reload":      {},
-	"mtls":                 {"internal/reload"},
+	"mtls":                 {"internal/reload", "tcp"},
 	"mtls/authority":       {"internal/durable", "mtls"},
 	"proto":                {},
 	"proto/shardstream/v1": {},
@@ -67,7 +67,7 @@ var arrows = map[string][]string{
 	"internal/health/healthtest": {"internal/health", "metadata", "proto/shardstream/v1"},
 	"internal/bench":             {"internal/bench/client", "internal/text", "internal/wait"},
 	"internal/bench/client":      {},
-	"cmd/shardstream":            {"broker", "broker/member", "broker/recordlog", "gateway", "gateway/audit", "gateway/brokers", "gateway/credentials", "gateway/kms", "internal/bench", "internal/bench/client", "internal/child", "internal/health", "internal/pipe", "internal/reload", "internal/text", "internal/wait", "metadata", "mtls", "mtls/authority", "ondemand", "proto/shardstream/v1", "stream"},
+	"cmd/shardstream":            {"broker", "broker/member", "broker/recordlog", "gateway", "gateway/audit", "gateway/brokers", "gateway/credentials", "gateway/kms", "internal/bench", "internal/bench/client", "internal/child", "internal/health", "internal/pipe", "internal/reload", "internal/text", "internal/wait", "metadata", "mtls", "mtls/authority", "ondemand", "proto/shardstream/v1", "stream", "tcp"},
 	// Tests, and the programs that they run.
 	"test":                             {},
 	"test/certs":                       {"mtls", "mtls/authority"},

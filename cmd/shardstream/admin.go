@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"shardstream/tcp"
 )
 
 func newMetrics() *prometheus.Registry {
@@ -22,6 +24,9 @@ func newMetrics() *prometheus.Registry {
 
 // maxScrapes limits the concurrent requests for /metrics, because each one examines all shards.
 const maxScrapes = 4
+
+// maxAdminConns keeps clients of the admin port from taking the file descriptors that storage needs.
+const maxAdminConns = 128
 
 type adminFlags struct {
 	Pprof bool `help:"Serve Go's profiles at /debug/pprof of the admin port. Anyone who reaches that port can then slow this process down."`
@@ -56,11 +61,20 @@ func (f adminFlags) openAdmin(e *env, address string, ready func() error) (*admi
 		mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 		mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	}
+	conns := tcp.Limit{Max: maxAdminConns}
 	a := &admin{
 		address: l.Addr(), mux: mux,
 		server: &http.Server{
 			Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10,
 			ErrorLog: slog.NewLogLogger(e.log.Handler(), slog.LevelDebug),
+			ConnState: func(c net.Conn, state http.ConnState) {
+				switch state {
+				case http.StateNew:
+					conns.Add(c)
+				case http.StateClosed:
+					conns.Remove(c)
+				}
+			},
 		},
 	}
 	a.serving.Go(func() {

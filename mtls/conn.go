@@ -67,6 +67,8 @@ func (id *Identity) Dialer(dial DialFunc) DialFunc {
 		_ = c.Close()
 		if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
 			err = errors.New("it answers without TLS: start the broker with --certs, or leave out --certs here")
+		} else if errors.Is(err, io.EOF) {
+			err = errors.New("it closed the connection: check that the broker runs with --certs")
 		}
 		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
 	}
@@ -85,7 +87,8 @@ func (id *Identity) Server(socket net.Conn, roles ...Role) net.Conn {
 		if err := c.accept(roles); err != nil {
 			defer c.Close()
 			if err != io.EOF { // a health check connects and sends nothing
-				id.NoteRefusal("from", c.RemoteAddr().String(), "to", c.LocalAddr().String(), "reason", err)
+				// The error can quote a whole certificate.
+				id.NoteRefusal("from", c.RemoteAddr().String(), "to", c.LocalAddr().String(), "reason", fmt.Sprintf("%.300v", err))
 			}
 			return io.EOF // gRPC, raft and gossip would log any other error, once for each client
 		}
@@ -124,8 +127,12 @@ func (r rewound) Read(p []byte) (int, error) { return r.all.Read(p) }
 // config returns the settings for either side of c. VerifyConnection replaces TLS's own checks of
 // the certificate, which would require a host name.
 func (c *Conn) config(roles []Role) *tls.Config {
+	own := c.id.files.Current()
+	if time.Now().After(own.expiry) && !own.expiryLogged.Swap(true) {
+		c.id.logger.Error("the certificate of --certs has expired, so new connections fail: renew it ('shardstream certs renew')", "expired", own.expiry)
+	}
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{c.id.files.Current().pair},
+		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{own.pair},
 		ClientAuth: tls.RequireAnyClientCert, InsecureSkipVerify: true,
 		VerifyConnection:       func(s tls.ConnectionState) error { return c.admit(s.PeerCertificates, roles) },
 		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,

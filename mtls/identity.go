@@ -19,6 +19,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"shardstream/internal/reload"
@@ -100,8 +101,11 @@ type Identity struct {
 func Open(cfg Config) (*Identity, error) {
 	files, err := reload.Open(func(c [][]byte) (*bundle, error) { return parseBundle(c[0], c[1], c[2], cfg.Roles) },
 		filepath.Join(cfg.Dir, AuthorityFile), filepath.Join(cfg.Dir, CertFile), filepath.Join(cfg.Dir, KeyFile))
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, fmt.Errorf("%w: name a directory that 'shardstream certs issue %s NAME' has made", err, cfg.Roles[0])
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("%w: give the folder to the user that runs this process (chown -R)", err)
 	}
 	if err != nil {
 		return nil, err
@@ -134,7 +138,13 @@ type bundle struct {
 	pair   tls.Certificate
 	roots  *x509.CertPool
 	expiry time.Time
+
+	expiryLogged atomic.Bool
 }
+
+// maxChain limits the certificates that a peer may send. Six certificates that sign each other
+// already cost 100 checks of a signature.
+const maxChain = 4
 
 // parseBundle checks this process's certificate as peers will, so that a mistake shows here and not
 // in the logs of other machines.
@@ -160,6 +170,9 @@ func parseBundle(authorities, cert, key []byte, roles []Role) (*bundle, error) {
 func (b *bundle) verify(chain []*x509.Certificate, roles []Role, now time.Time) (expiry time.Time, err error) {
 	leaf := chain[0]
 	name := fmt.Sprintf("the certificate of %.64q", leaf.Subject.CommonName)
+	if len(chain) > maxChain {
+		return expiry, fmt.Errorf("%s comes in a chain of %d certificates: want at most %d", name, len(chain), maxChain)
+	}
 	if err := CheckDates(leaf, now); err != nil {
 		return expiry, fmt.Errorf("%s %w", name, err)
 	}

@@ -2,10 +2,18 @@ package mtls_test
 
 import (
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"io"
+	"log/slog"
 	"net"
+	"net/url"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -125,3 +133,53 @@ func TestSilentClientsAreBounded(t *testing.T) {
 type fromAttacker struct{ net.Conn }
 
 func (fromAttacker) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} }
+
+// logging returns a broker whose certificate expires in an hour, and its log.
+func logging(t *testing.T, a *certs.Authority) (*mtls.Identity, *strings.Builder) {
+	log := new(strings.Builder)
+	id, err := mtls.Open(mtls.Config{Dir: a.Folder("b", mtls.Broker, time.Hour), Roles: mtls.Roles, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return id, log
+}
+
+func TestOwnExpiryIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := certs.New(t)
+		id, log := logging(t, a)
+		other := a.Identity(mtls.Broker, mtls.Require)
+		old := connect(t, id, other)
+		time.Sleep(2 * time.Hour) // simulated time
+		if !works(old) || works(connect(t, id, other)) || works(connect(t, id, other)) || strings.Count(log.String(), "certs renew") != 1 {
+			t.Errorf("want only the open connection to work, and one line with advice: %s", log)
+		}
+	})
+}
+
+// TestHostileCertificates sends certificates that are made to fill the log or to use processor time.
+func TestHostileCertificates(t *testing.T) {
+	key, _ := ecdsa.GenerateKey(elliptic.P521(), rand.Reader)
+	selfSigned := func(host string) []byte {
+		c := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true, URIs: []*url.URL{{Scheme: "x", Host: host}}}
+		der, _ := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
+		return der
+	}
+	var long [][]byte
+	for _, host := range "abcdef" {
+		long = append(long, selfSigned(string(host)))
+	}
+	for want, chain := range map[string][][]byte{"cannot parse URI": {selfSigned(strings.Repeat(".", 200_000))}, "a chain of 6": long} {
+		server, log := logging(t, certs.New(t))
+		l := bufconn.Listen(1 << 20)
+		go func() {
+			far, _ := l.Dial()
+			_ = tls.Client(far, &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{{Certificate: chain, PrivateKey: key}}}).Handshake()
+		}()
+		near, _ := l.Accept()
+		_, err := server.Server(near, mtls.Roles...).Read(nil)
+		if err == nil || log.Len() > 1000 || !strings.Contains(log.String(), want) {
+			t.Errorf("%v; want %q in a short line, got %d bytes: %.400s", err, want, log.Len(), log)
+		}
+	}
+}

@@ -69,3 +69,16 @@ func TestForgedGossipPackets(t *testing.T) {
 		t.Errorf("the first answer is %q, %v", ack, err)
 	}
 }
+
+func TestSeedWithoutTLS(t *testing.T) {
+	seed, err := Open(Config{Facts: Facts{NodeID: "a"}, Bind: "127.0.0.1:0"})
+	must(t, err)
+	defer seed.Close()
+	g, err := Open(Config{Facts: Facts{NodeID: "b"}, Bind: "127.0.0.1:0", TLS: certs.New(t).Identity(mtls.Broker, mtls.Require)})
+	must(t, err)
+	defer g.Close()
+	_, err = g.list.Join([]string{seed.address})
+	if err = explain(seed.address, err); !strings.Contains(err.Error(), "--certs") {
+		t.Error(err)
+	}
+}

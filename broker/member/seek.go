@@ -165,7 +165,7 @@ func explain(address string, err error) error {
 		_, reason, _ := strings.Cut(text, "failed to join "+address+": ")
 		return fmt.Errorf("%w: %s", errForeign, strings.TrimSpace(reason))
 	case strings.Contains(text, "not encrypted"), strings.Contains(text, "encrypt"), strings.Contains(text, "decrypt"):
-		return fmt.Errorf("%w: %s has another gossip key, or only one of the two nodes has one", errRefused, address)
+		return fmt.Errorf("%w: %s has another gossip key, or only one of the two nodes has one, or this is not a gossip port (by default 7072)", errRefused, address)
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op

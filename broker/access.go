@@ -6,6 +6,7 @@ import (
 	"net"
 	"path"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -48,6 +49,11 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 	if who.name == "" && b.cfg.TLS.Mode() != mtls.Require {
 		return nil
 	}
+	// Brokers and gateways keep their connections after a renewal, so their expiry here can be old.
+	if who.role == mtls.Operator && time.Now().After(who.expiry) {
+		b.cfg.TLS.NoteRefusal("from", from.Addr.String(), "certificate", who.name, "reason", "it has expired")
+		return status.Errorf(codes.PermissionDenied, "the certificate of %s has expired: renew it ('shardstream certs renew')", who.name)
+	}
 	roles, listed := callers[method]
 	if !listed {
 		roles = callers[path.Dir(method)]
@@ -67,8 +73,9 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 
 // caller identifies the client of a gRPC connection. It is empty for a client without TLS.
 type caller struct {
-	name string // role and common name, such as "operator alice"
-	role mtls.Role
+	name   string // role and common name, such as "operator alice"
+	role   mtls.Role
+	expiry time.Time
 }
 
 func (caller) AuthType() string { return "mtls" }
@@ -89,5 +96,5 @@ func (s serverTLS) ServerHandshake(socket net.Conn) (_ net.Conn, _ credentials.A
 		return conn, caller{}, err
 	}
 	role := mtls.RoleOf(cert)
-	return conn, caller{string(role) + " " + cert.Subject.CommonName, role}, nil
+	return conn, caller{string(role) + " " + cert.Subject.CommonName, role, cert.NotAfter}, nil
 }

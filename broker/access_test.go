@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -8,11 +9,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -139,4 +143,45 @@ func TestDataDirectoryIsPrivate(t *testing.T) {
 	startAndCheck(0o700)
 	must(t, os.WriteFile(filepath.Join(dir, "someone else's"), nil, 0o644))
 	startAndCheck(0o755)
+}
+
+// TestHostileGateway sends requests that no gateway builds. The broker must refuse them and keep
+// running.
+func TestHostileGateway(t *testing.T) {
+	b := open(t, t.TempDir())
+	defer closeBroker(t, b)
+	unknown := &pb.CreateStream{Name: "s", ShardCount: 1}
+	unknown.ProtoReflect().SetUnknown([]byte{0xf8, 0x7f, 1})
+	for name, c := range map[string]*pb.CreateStream{
+		"a huge tag":       {Name: "t", ShardCount: 1, Tags: map[string]string{"k": strings.Repeat("v", 17<<20)}},
+		"2^31 shards":      {Name: "u", ShardCount: 1 << 31},
+		"an unknown field": unknown,
+	} {
+		r, err := b.Cluster().Propose(t.Context(), &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_CreateStream{CreateStream: c}}})
+		if err == nil && r.Result.Error == 0 || len(b.failed) > 0 {
+			t.Errorf("a stream with %s is accepted, or stops the broker: %v", name, err)
+		}
+	}
+}
+
+// TestExpiredOperatorIsRefused calls over a connection that is older than the certificate's expiry.
+func TestExpiredOperatorIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := certs.New(t)
+		b := &Broker{cfg: Config{TLS: a.Identity(mtls.Broker, mtls.Require)}}
+		callers := make(map[mtls.Role]context.Context)
+		for _, role := range mtls.Roles {
+			near, far := net.Pipe()
+			go a.Identity(role, mtls.Require).Dialer(func(context.Context, string) (net.Conn, error) { return far, nil })(t.Context(), "")
+			_, who, err := serverTLS{id: b.cfg.TLS}.ServerHandshake(near)
+			must(t, err)
+			callers[role] = peer.NewContext(t.Context(), &peer.Peer{Addr: near.RemoteAddr(), AuthInfo: who})
+		}
+		time.Sleep(366 * 24 * time.Hour) // simulated time
+		for role, ctx := range callers {
+			if err := b.authorize(ctx, pb.Cluster_ReadIndex_FullMethodName, nil); (err != nil) != (role == mtls.Operator) {
+				t.Errorf("%s: %v", role, err)
+			}
+		}
+	})
 }

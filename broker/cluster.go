@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 	grpcmetadata "google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/controller"
 	"shardstream/broker/link"
@@ -54,12 +55,19 @@ type clusterService struct {
 	votersWait func() string
 }
 
+// maxCallerCommand limits a command from a gateway or an operator, in bytes. The metadata does not
+// limit every field, and no broker can read a snapshot that has a stream of more than 16 MiB.
+const maxCallerCommand = 1 << 20
+
 // Propose applies a command from a gateway or an operator. It refuses commands that only brokers
 // may propose.
 func (s *clusterService) Propose(ctx context.Context, req *pb.ProposeRequest) (*pb.ProposeResponse, error) {
 	c := req.GetCommand()
 	if !controller.ForCallers(c) {
 		return nil, stream.Errorf(stream.Invalid, "broker.Propose", "only brokers may propose %T", c.GetOp())
+	}
+	if size := proto.Size(c); size > maxCallerCommand {
+		return nil, stream.Errorf(stream.Invalid, "broker.Propose", "the command has %d bytes, and the limit is %d", size, maxCallerCommand)
 	}
 	result, err := s.control.Propose(ctx, c)
 	if err != nil {

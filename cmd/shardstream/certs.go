@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"text/tabwriter"
 	"time"
 
@@ -40,9 +42,21 @@ Then:
   shardstream cluster status --certs certs/alice`
 }
 
+// lock waits until no other command uses the directory. It ignores errors: the caller explains a
+// missing directory, and some network file systems can't lock a directory.
+func (c *certsCmd) lock() (unlock func()) {
+	dir, err := os.Open(c.Dir)
+	if err != nil {
+		return func() {}
+	}
+	_ = syscall.Flock(int(dir.Fd()), syscall.LOCK_EX)
+	return func() { dir.Close() }
+}
+
 // change opens the authority, calls f, and lists the certificates with these names, or all
 // certificates if names is empty.
 func (c *certsCmd) change(out io.Writer, names []string, advice string, f func(*authority.Authority) error) error {
+	defer c.lock()()
 	a, err := authority.Open(c.Dir)
 	if err != nil {
 		return err
@@ -61,6 +75,14 @@ func (c *certsCmd) change(out io.Writer, names []string, advice string, f func(*
 			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", filepath.Join(c.Dir, h.Name), h.Role, h.Expiry.Format(time.DateOnly), dash(strings.Join(h.Hosts, ",")))
 		}
 	}
+	if err := a.CheckStep(holders); err != nil {
+		return errors.Join(table.Flush(), err)
+	}
+	for _, h := range holders {
+		if time.Now().After(h.Expiry) {
+			fmt.Fprintf(table, "The certificate of %s has expired, so no process loads its folder: run 'shardstream certs renew %[1]s', or delete the folder.\n", h.Name)
+		}
+	}
 	fmt.Fprint(table, advice)
 	if last := a.LastStep(); last != authority.Retire {
 		fmt.Fprintf(table, "A rotation is under way. When all machines have their new files, run 'shardstream certs rotate %s'.\n", last.Next())
@@ -73,6 +95,10 @@ const copyAgain = "\nCopy each folder to its machine again. Brokers and gateways
 type certsInitCmd struct{}
 
 func (certsInitCmd) Run(e *env, c *certsCmd) error {
+	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+		return err
+	}
+	defer c.lock()()
 	secrets := filepath.Join(c.Dir, authority.SecretsFile)
 	switch _, err := authority.Init(c.Dir); {
 	case err == fs.ErrExist:

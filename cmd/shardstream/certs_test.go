@@ -1,24 +1,37 @@
 package main
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"shardstream/mtls"
+	"shardstream/mtls/authority"
 )
 
-// TestCerts follows docs/tls.md with one broker and one gateway, and makes an operator's mistakes.
-func TestCerts(t *testing.T) {
+// inEmptyDir changes to an empty directory. It returns a function that runs a command and checks its result.
+func inEmptyDir(t *testing.T) func(args string, status int, want string) {
 	t.Chdir(t.TempDir())
-	expect := func(args string, status int, want string) {
+	return func(args string, status int, want string) {
 		t.Helper()
 		if got, stdout, stderr := runCLI(t, "", strings.Fields(args)...); got != status || !strings.Contains(stdout+stderr, want) {
 			t.Errorf("%s: status %d: %s%s", args, got, stdout, stderr)
 		}
 	}
+}
+
+// TestCerts follows docs/tls.md with one broker and one gateway, and makes an operator's mistakes.
+func TestCerts(t *testing.T) {
+	expect := inEmptyDir(t)
 	expect("certs issue broker b", exitFailure, "certs init")
 	expect("certs init", exitOK, "Created")
 	expect("certs issue broker b --days 3", exitOK, "certs/b")
@@ -64,4 +77,72 @@ func TestCerts(t *testing.T) {
 			t.Errorf("the metrics lack the expiry %s", want)
 		}
 	}
+}
+
+// TestInterruptedRotation puts a folder back to its state before each step. The next step would lock
+// its holder out.
+func TestInterruptedRotation(t *testing.T) {
+	expect := inEmptyDir(t)
+	expect("certs init", exitOK, "")
+	expect("certs issue broker a b", exitOK, "")
+	for _, steps := range [][2]string{{"add", "use"}, {"use", "retire"}, {"retire", "add"}} {
+		must(t, os.CopyFS("before", os.DirFS("certs/b")))
+		expect("certs rotate "+steps[0], exitOK, "")
+		must(t, errors.Join(os.RemoveAll("certs/b"), os.Rename("before", "certs/b")))
+		expect("certs list", exitFailure, "rotate "+steps[0]+"' again")
+		expect("certs rotate "+steps[1], exitFailure, "rotate "+steps[0]+"' again")
+		expect("certs rotate "+steps[0], exitOK, "")
+	}
+}
+
+func TestConcurrentCertsCommands(t *testing.T) {
+	expect := inEmptyDir(t)
+	var running sync.WaitGroup
+	for range 8 {
+		running.Go(func() {
+			expect("certs init", exitOK, "")
+			expect("certs issue operator a b c", exitOK, "")
+			expect("certs rotate add", exitOK, "")
+		})
+	}
+	running.Wait()
+	expect("certs rotate use", exitOK, "")
+}
+
+// TestRenewalInPlace renews a folder that belongs to another user. That user must keep access, and
+// must not get another role by replacing the certificate.
+func TestRenewalInPlace(t *testing.T) {
+	expect := inEmptyDir(t)
+	expect("certs init", exitOK, "")
+	expect("certs issue gateway g", exitOK, "")
+	const path = "certs/g/tls.crt"
+	owner := cmp.Or(os.Getuid(), 65534) // only root can give a file away
+	must(t, errors.Join(os.Chown(path, owner, -1), os.Chmod(path, 0o640)))
+	expect("certs renew", exitOK, "")
+	info, err := os.Stat(path)
+	must(t, err)
+	if got := int(info.Sys().(*syscall.Stat_t).Uid); got != owner || info.Mode() != 0o640 {
+		t.Errorf("the new certificate has owner %d and mode %v", got, info.Mode())
+	}
+	expect("certs init --dir other", exitOK, "")
+	expect("certs issue broker g --dir other", exitOK, "")
+	must(t, os.Rename("other/g/tls.crt", path))
+	expect("certs renew", exitFailure, "not from this authority")
+	expect("certs issue gateway g", exitOK, "")
+}
+
+func TestRotationAfterTheAuthorityHasExpired(t *testing.T) {
+	expect := inEmptyDir(t)
+	synctest.Test(t, func(*testing.T) { // in the year 2000
+		a, err := authority.Init("certs")
+		must(t, err)
+		must(t, a.Issue(authority.Holder{Name: "b", Role: mtls.Broker, Expiry: time.Now()}))
+	})
+	expect("certs renew", exitFailure, "certs rotate")
+	expect("certs rotate add", exitOK, "")
+	expect("certs rotate use", exitOK, "certs renew b")
+	expect("certs renew b", exitOK, "")
+	expect("certs rotate retire", exitOK, "")
+	_, err := mtls.Open(mtls.Config{Dir: "certs/b", Roles: mtls.Roles})
+	must(t, err)
 }

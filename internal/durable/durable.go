@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // SyncDir makes the creations, renames and removals in a directory durable.
@@ -18,13 +19,27 @@ func SyncDir(dir string) error {
 }
 
 // WriteFile creates or replaces a file that only its owner can read.
-func WriteFile(path string, content []byte) error {
+func WriteFile(path string, content []byte) error { return write(path, content, nil) }
+
+// Rewrite is like WriteFile, but an existing file keeps its owner, group and permissions.
+func Rewrite(path string, content []byte) error {
+	if old, err := os.Lstat(path); err == nil && old.Mode().IsRegular() {
+		return write(path, content, old)
+	}
+	return WriteFile(path, content)
+}
+
+func write(path string, content []byte, old os.FileInfo) error {
 	tmp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".tmp*")
 	if err != nil {
 		return err
 	}
 	defer os.Remove(tmp.Name())
 	_, err = tmp.Write(content)
+	if err == nil && old != nil {
+		owner := old.Sys().(*syscall.Stat_t)
+		err = errors.Join(tmp.Chmod(old.Mode().Perm()), tmp.Chown(int(owner.Uid), int(owner.Gid)))
+	}
 	if err == nil {
 		err = tmp.Sync()
 	}

@@ -116,16 +116,23 @@ func (a *Authority) save() error {
 	return a.writeTrust(a.dir, "")
 }
 
-// writeTrust writes what a holder with this role needs to recognise its peers.
-func (a *Authority) writeTrust(dir string, role mtls.Role) error {
-	var certs, keys []byte
+// trust returns the files, by name, that a holder with this role needs to recognise its peers.
+func (a *Authority) trust(role mtls.Role) map[string][]byte {
+	files := make(map[string][]byte)
 	for _, g := range a.generations {
-		certs, keys = append(certs, g.Cert...), fmt.Appendf(keys, "%x\n", g.GossipKey)
+		files[mtls.AuthorityFile] = append(files[mtls.AuthorityFile], g.Cert...)
+		if role == mtls.Broker {
+			files[mtls.GossipFile] = fmt.Appendf(files[mtls.GossipFile], "%x\n", g.GossipKey)
+		}
 	}
-	if err := write(dir, mtls.AuthorityFile, certs); err != nil || role != mtls.Broker {
-		return err
+	return files
+}
+
+func (a *Authority) writeTrust(dir string, role mtls.Role) (err error) {
+	for name, content := range a.trust(role) {
+		err = errors.Join(err, write(dir, name, content))
 	}
-	return write(dir, mtls.GossipFile, keys)
+	return err
 }
 
 // Holder describes a certificate.
@@ -134,6 +141,8 @@ type Holder struct {
 	Role   mtls.Role
 	Hosts  []string // names and addresses for which the certificate can serve HTTPS
 	Expiry time.Time
+
+	signer int // index of the generation that has signed the certificate
 }
 
 // Holders returns the holders that have a folder, sorted by name.
@@ -159,18 +168,31 @@ func (a *Authority) Holder(name string) (Holder, error) {
 	if err != nil {
 		return Holder{}, err
 	}
-	var cert *x509.Certificate
-	if block, _ := pem.Decode(text); block != nil {
-		cert, _ = x509.ParseCertificate(block.Bytes)
-	}
+	cert := parseCert(text)
 	if cert == nil || mtls.RoleOf(cert) == "" {
 		return Holder{}, fmt.Errorf("%s is not a certificate with a role: remove its folder, or issue it again", path)
 	}
 	h := Holder{Name: name, Role: mtls.RoleOf(cert), Hosts: cert.DNSNames, Expiry: cert.NotAfter}
+	// Whoever can write to the folder must not choose the role or the hosts of the next certificate.
+	h.signer = slices.IndexFunc(a.generations, func(g generation) bool {
+		issuer := parseCert([]byte(g.Cert))
+		return issuer != nil && cert.CheckSignatureFrom(issuer) == nil
+	})
+	if h.signer < 0 {
+		return Holder{}, fmt.Errorf("%s is not from this authority: remove its folder, or issue it again", path)
+	}
 	for _, ip := range cert.IPAddresses {
 		h.Hosts = append(h.Hosts, ip.String())
 	}
 	return h, nil
+}
+
+// parseCert returns the first certificate in PEM text, or nil.
+func parseCert(text []byte) (cert *x509.Certificate) {
+	if block, _ := pem.Decode(text); block != nil {
+		cert, _ = x509.ParseCertificate(block.Bytes)
+	}
+	return cert
 }
 
 var (
@@ -268,10 +290,27 @@ func (a *Authority) LastStep() Step {
 // Next returns the step that follows s.
 func (s Step) Next() Step { return map[Step]Step{Add: Use, Use: Retire, Retire: Add}[s] }
 
+// CheckStep returns an error if a holder's folder lacks the result of the last step. The next step
+// would lock that holder out.
+func (a *Authority) CheckStep(holders []Holder) error {
+	for _, h := range holders {
+		dir := filepath.Join(a.dir, h.Name)
+		for name, content := range a.trust(h.Role) {
+			if h.signer != 0 || !hasContent(filepath.Join(dir, name), content) {
+				return fmt.Errorf("%s is out of date: run 'shardstream certs rotate %s' again, and copy all folders", dir, a.LastStep())
+			}
+		}
+	}
+	return nil
+}
+
 // Rotate takes one step towards a new authority and a new gossip key. The last step may be repeated.
 func (a *Authority) Rotate(step Step) error {
 	holders, err := a.Holders()
 	if err != nil {
+		return err
+	}
+	if err := a.CheckStep(holders); err != nil && step != a.LastStep() {
 		return err
 	}
 	switch last := a.LastStep(); {
@@ -332,8 +371,13 @@ func sign(template, issuer *x509.Certificate, key *ecdsa.PrivateKey, issuerKey a
 // write replaces a file if its content differs.
 func write(dir, name string, content []byte) error {
 	path := filepath.Join(dir, name)
-	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, content) {
+	if hasContent(path, content) {
 		return nil
 	}
-	return durable.WriteFile(path, content)
+	return durable.Rewrite(path, content)
+}
+
+func hasContent(path string, content []byte) bool {
+	old, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(old, content)
 }

@@ -81,8 +81,8 @@ func (id *Identity) Server(socket net.Conn, roles ...Role) net.Conn {
 		return socket
 	}
 	c := &Conn{Conn: socket, id: id}
+	id.handshakes.Add(c) // now, because a flood delays the first use
 	c.handshake = sync.OnceValue(func() error {
-		id.handshakes.Add(c)
 		defer id.handshakes.Remove(c)
 		if err := c.accept(roles); err != nil {
 			defer c.Close()

@@ -183,3 +183,16 @@ func TestHostileCertificates(t *testing.T) {
 		}
 	}
 }
+
+// TestUnreadConnectionsAreBounded accepts connections faster than the server reads them.
+func TestUnreadConnectionsAreBounded(t *testing.T) {
+	server := certs.New(t).Identity(mtls.Broker, mtls.Require)
+	conns := make([]net.Conn, 1000)
+	for i := range conns {
+		_, socket := net.Pipe()
+		conns[i] = server.Server(socket)
+	}
+	if conns[0].SetDeadline(time.Time{}) == nil {
+		t.Error("the oldest connection is still open")
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"hash/maphash"
+	"math/bits"
 	"net"
 	"net/netip"
 	"runtime"
@@ -26,10 +27,12 @@ const (
 	wasteRate   = 8 << 20
 	wasteBurst  = 32 << 20
 	floodTime   = time.Minute
-	refusalWork = 32 << 10
+	refusalWork = turnWork
 	// During a flood, unproven connections share floodRate a second and processor. A connection waits
-	// for its turn after each turnWork, so a small first request never waits.
+	// for its turn after turnBytes from the socket or turnWork of work, so a small first request never
+	// waits.
 	floodRate = 32 << 20
+	turnBytes = 32 << 10
 	turnWork  = 128 << 10
 )
 
@@ -75,6 +78,7 @@ type peer struct {
 	settle  context.CancelFunc
 
 	received int64        // bytes since the last turn; only Read uses it
+	turns    uint         // turns so far; only Read uses it
 	debt     atomic.Int64 // work since the last turn
 
 	// guard.mu protects these fields.
@@ -234,10 +238,10 @@ func (p *peer) Read(b []byte) (int, error) {
 	if !p.isUnproven() {
 		return p.Conn.Read(b)
 	}
-	if p.debt.Load() >= turnWork {
+	if p.received >= turnBytes || p.debt.Load() >= turnWork {
 		p.awaitTurn()
 	}
-	n, err := p.Conn.Read(b)
+	n, err := p.Conn.Read(b[:min(len(b), turnBytes)])
 	p.received += int64(n)
 	p.charge(n, n)
 	return n, err
@@ -246,12 +250,18 @@ func (p *peer) Read(b []byte) (int, error) {
 // awaitTurn waits during a flood until the connection may read again.
 func (p *peer) awaitTurn() {
 	g, debt := p.guard, p.debt.Swap(0)
-	// Suspect connections use another lane, because they may share their address with good clients.
+	// Good clients may share their address with attackers. So an address has several lanes, and a
+	// connection moves on after 4, 32 and 256 turns. Refusals and floods of frames lead to the last lane.
+	const last = 3
 	type laneKey struct {
-		source  string
-		suspect bool
+		source string
+		level  int
 	}
-	key := laneKey{p.source, p.refused.Load() || debt > 4*p.received}
+	key := laneKey{p.source, min(bits.Len(p.turns)/3, last)}
+	if p.refused.Load() || debt > 16*p.received {
+		key.level = last
+	}
+	p.turns++
 	p.received = 0
 	if end := g.floodEnd.Load(); end == nil || time.Until(*end) < 0 {
 		return

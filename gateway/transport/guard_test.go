@@ -1,8 +1,12 @@
 package transport
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
@@ -69,14 +73,14 @@ func TestOnlyUnprovenConnectionsWaitDuringAFlood(t *testing.T) {
 		}
 		conn := endless{from: "192.0.2.1"}
 		attacker, good := g.add(conn), g.add(conn)
-		check("before the flood", attacker, wasteBurst/turnWork, false)
+		check("before the flood", attacker, wasteBurst/turnBytes, false)
 		attacker.refuse()
-		check("attacker", attacker, 20, true)
+		check("attacker", attacker, 100, true)
 		check("small first request", good, 1, false)
 		good.prove("key")
-		check("proven", good, 20, false)
+		check("proven", good, 100, false)
 		time.Sleep(floodTime)
-		check("after the flood", g.add(conn), 20, false)
+		check("after the flood", g.add(conn), 100, false)
 	})
 }
 
@@ -92,5 +96,26 @@ func TestMeter(t *testing.T) {
 				t.Errorf("%q cut at %d costs %d, want %d", in, cut, got, want)
 			}
 		}
+	}
+}
+
+func TestTenantsShareTheMemoryForHeads(t *testing.T) {
+	s := New(Config{
+		Screen: func(*Request) string { return "" }, Memory: NewBudget(0), MaxConnections: 2,
+		Metrics: testGuard(t).metrics, Log: slog.New(slog.DiscardHandler),
+	})
+	must(t, s.heads.For("greedy").Acquire(t.Context(), maxHeads/5*4))
+	for key, want := range map[string]any{"greedy": http.ErrAbortHandler, "other": nil} {
+		t.Run(key, func(t *testing.T) {
+			defer func() {
+				if got := recover(); got != want {
+					t.Errorf("got %v, want %v", got, want)
+				}
+			}()
+			p := s.guard.add(endless{from: "192.0.2.1"})
+			p.prove(key)
+			ctx := context.WithValue(t.Context(), peerKey{}, p)
+			s.route(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/_shardstream/healthz", nil))
+		})
 	}
 }

@@ -63,7 +63,7 @@ func (s *Server) readUnproven(c *Request, r bodyReader, length int64, b *body, g
 			b.bytes = GetBuffer(SmallBody)
 		}
 		_ = r.SetReadDeadline(pace.deadline(total))
-		n, err := r.Read(b.bytes[len(b.bytes):min(cap(b.bytes), len(b.bytes)+turnWork)])
+		n, err := r.Read(b.bytes[len(b.bytes):cap(b.bytes)])
 		b.bytes = b.bytes[:len(b.bytes)+n]
 		c.peer.charge(-n, 0) // the bytes have left the connection's buffers
 		if total += n; total > s.cfg.MaxBody {

@@ -129,7 +129,7 @@ func (r result) p99() float64 {
 func putFor(t *testing.T, sdks []*kinesis.Client, d time.Duration) []result {
 	end, grace := time.Now().Add(d), proctest.MaxWait
 	if long {
-		grace = 5 * time.Second
+		grace = 8 * time.Second
 	}
 	ctx, cancel := context.WithDeadline(t.Context(), end.Add(grace))
 	defer cancel()

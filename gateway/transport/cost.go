@@ -5,10 +5,11 @@ import (
 	"net/http"
 )
 
-// These are upper estimates in bytes of the memory that a client can make the server hold.
+// These are estimates in bytes of the memory that a client can make the server hold.
 const (
 	connCost    = 48 << 10              // a goroutine, buffers, and a small body
 	requestCost = 32 << 10              // the same for a request in net/http
+	byteCost    = 2                     // a received byte, because buffers grow by doubling
 	fieldCost   = 128                   // an entry of a header map
 	frameCost   = 1 << 10               // an HTTP/2 frame, which may queue an answer
 	streamCost  = requestCost + maxHead // HPACK can expand a few bytes to a whole head

@@ -83,7 +83,7 @@ type peer struct {
 
 	// guard.mu protects these fields.
 	arrival int64
-	cost    int64  // an upper estimate of the connection's memory
+	cost    int64  // an estimate of the connection's memory
 	work    int64  // work that has not yet counted as waste
 	counted string // the owner in guard.proven, or ""
 }
@@ -243,7 +243,7 @@ func (p *peer) Read(b []byte) (int, error) {
 	}
 	n, err := p.Conn.Read(b[:min(len(b), turnBytes)])
 	p.received += int64(n)
-	p.charge(n, n)
+	p.charge(n*byteCost, n)
 	return n, err
 }
 

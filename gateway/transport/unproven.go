@@ -65,7 +65,7 @@ func (s *Server) readUnproven(c *Request, r bodyReader, length int64, b *body, g
 		_ = r.SetReadDeadline(pace.deadline(total))
 		n, err := r.Read(b.bytes[len(b.bytes):cap(b.bytes)])
 		b.bytes = b.bytes[:len(b.bytes)+n]
-		c.peer.charge(-n, 0) // the bytes have left the connection's buffers
+		c.peer.charge(-n*byteCost, 0) // the bytes have left the connection's buffers
 		if total += n; total > s.cfg.MaxBody {
 			return errBodyTooLarge
 		}

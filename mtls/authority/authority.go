@@ -181,6 +181,9 @@ func (a *Authority) Holder(name string) (Holder, error) {
 	if h.signer < 0 {
 		return Holder{}, fmt.Errorf("%s is not from this authority: remove its folder, or issue it again", path)
 	}
+	if cert.Subject.CommonName != name {
+		return Holder{}, fmt.Errorf("%s belongs to %s: remove its folder, or issue it again", path, cert.Subject.CommonName)
+	}
 	for _, ip := range cert.IPAddresses {
 		h.Hosts = append(h.Hosts, ip.String())
 	}

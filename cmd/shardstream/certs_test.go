@@ -53,6 +53,7 @@ func TestCerts(t *testing.T) {
 	g := startCommand(t, strings.Fields("gateway --certs certs/g --tls-cert certs/g/tls.crt --tls-key certs/g/tls.key "+
 		"--listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --brokers "+address)...)
 	endpoint := g.printed(`(?s)endpoint: https://(\S+).*ready`)
+	startCommand(t, "gateway", "--listen", "127.0.0.1:0", "--http-listen=", "--brokers", address).printed(`this gateway needs --certs`)
 	t.Setenv("SHARDSTREAM_BROKER", address)
 	expect("cluster status", exitFailure, "name an operator's certificate with --certs")
 	expect("cluster status --certs other/eve", exitFailure, `"b" is not signed by an authority in ca.crt`)
@@ -128,6 +129,10 @@ func TestRenewalInPlace(t *testing.T) {
 	expect("certs issue broker g --dir other", exitOK, "")
 	must(t, os.Rename("other/g/tls.crt", path))
 	expect("certs renew", exitFailure, "not from this authority")
+	expect("certs issue gateway g", exitOK, "")
+	expect("certs issue broker b", exitOK, "")
+	must(t, os.Rename("certs/b/tls.crt", path))
+	expect("certs renew", exitFailure, "belongs to b")
 	expect("certs issue gateway g", exitOK, "")
 }
 

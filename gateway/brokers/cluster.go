@@ -3,6 +3,7 @@ package brokers
 import (
 	"context"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -140,7 +141,11 @@ func (p *Pool) WatchMetadata(ctx context.Context, in *pb.WatchMetadataRequest, o
 	p.chosen(address)
 	w, err := pb.NewClusterClient(conn).WatchMetadata(ctx, in, o...)
 	if err != nil {
-		return nil, stream.Errorf(KindOf(err), "brokers.WatchMetadata", "%s: %w", address, err)
+		advice := ""
+		if p.plaintext && !strings.Contains(err.Error(), "while dialing") {
+			advice = "; if the brokers have --certs, this gateway needs --certs too"
+		}
+		return nil, stream.Errorf(KindOf(err), "brokers.WatchMetadata", "%s: %w%s", address, err, advice)
 	}
 	return &watch{ServerStreamingClient: w, pool: p, address: address}, nil
 }

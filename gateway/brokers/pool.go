@@ -38,10 +38,11 @@ type Config struct {
 // broker that answers. Data returns a client for one broker.
 type Pool struct {
 	// These fields never change after New.
-	seeds   []string
-	options []grpc.DialOption
-	lookup  func(ctx context.Context, host string) ([]string, error)
-	log     *slog.Logger
+	seeds     []string
+	plaintext bool
+	options   []grpc.DialOption
+	lookup    func(ctx context.Context, host string) ([]string, error)
+	log       *slog.Logger
 
 	mu      sync.Mutex // protects all below
 	closed  bool
@@ -92,7 +93,7 @@ func New(cfg Config) (*Pool, error) {
 		return nil, &stream.Error{Kind: stream.Invalid, Op: "brokers.New", Err: errors.Join(errs...)}
 	}
 	p := &Pool{
-		seeds: cfg.Seeds, lookup: cfg.Lookup, log: cfg.Logger,
+		seeds: cfg.Seeds, plaintext: cfg.TLS == nil, lookup: cfg.Lookup, log: cfg.Logger,
 		data: make(map[string]*dataConn), control: make(map[string]*grpc.ClientConn), tried: make(map[string]uint64),
 	}
 	p.options = append(dialOptions(cfg.TLS), p.identify()...)

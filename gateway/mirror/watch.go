@@ -42,6 +42,7 @@ type watching struct {
 // watch keeps the mirror up to date until ctx ends. It replaces a watch that breaks or falls silent.
 func (r *Mirror) watch(ctx context.Context) {
 	pause, silence, broken := minWatchPause, r.cfg.Silence, false
+	var warned time.Time
 	for {
 		started := time.Now()
 		received, cause := r.watchOnce(ctx, silence, func() {
@@ -64,11 +65,11 @@ func (r *Mirror) watch(ctx context.Context) {
 			pause = minWatchPause
 		}
 		r.cfg.Metrics.WatchBreaks.Inc()
-		if broken {
+		if broken && time.Since(warned) < time.Minute { // the cause can change
 			r.cfg.Log.Debug("metadata watch did not open", "error", cause)
 		} else {
 			r.cfg.Log.Warn("metadata watch broke, trying another broker", "error", cause)
-			broken = true
+			broken, warned = true, time.Now()
 		}
 		select {
 		case <-ctx.Done():
@@ -199,7 +200,7 @@ func (r *Mirror) watchElsewhere() {
 func (r *Mirror) Unready() error {
 	const op = "gateway.Unready"
 	if r.Load().Cluster == nil {
-		return stream.Errorf(stream.Unavailable, op, "the gateway has not received the cluster's metadata yet")
+		return stream.Errorf(stream.Unavailable, op, "the gateway has not received the cluster's metadata yet; its log has the reason")
 	}
 	w := &r.watching
 	w.mu.Lock()

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -43,6 +44,7 @@ func (b *broker) gossip() string { return hostPort(b.first + 2) }
 type cluster struct {
 	dir      string
 	flags    []string // additional flags of each broker
+	certs    string   // the folder for `cluster status --certs`; empty without TLS
 	nodes    []*broker
 	gateway  *process
 	endpoint string // http://HOST:PORT
@@ -67,6 +69,9 @@ func startClusterOf(t *testing.T, nodes int, flags []string, gatewayArgs ...stri
 func startClusterFrom(t *testing.T, binary string, nodes int, flags []string, gatewayArgs ...string) *cluster {
 	t.Helper()
 	c := &cluster{dir: t.TempDir(), flags: flags}
+	if i := slices.Index(flags, "--certs"); i >= 0 {
+		c.certs = flags[i+1] // a broker's certificate may read the status
+	}
 	showLogs(t, c.dir, func() (ps []*process) {
 		for _, n := range c.nodes {
 			ps = append(ps, &n.process)
@@ -155,6 +160,8 @@ type status struct {
 	Raft    struct{ Leader string }
 	Nodes   []struct {
 		Node, State, GRPCAddress, RaftRole string
+		TLSMode                            string
+		CertificateExpiryMs                int64
 		Reachable                          bool
 		Replicas, InSync, Leads            int
 	}
@@ -165,7 +172,7 @@ type status struct {
 func (c *cluster) status(t *testing.T) (status, error) {
 	t.Helper()
 	var s status
-	out, errs, code := shardstream(t, "cluster", "status", "--json", "--broker", c.brokers())
+	out, errs, code := shardstream(t, "cluster", "status", "--json", "--broker", c.brokers(), "--certs="+c.certs)
 	if err := json.Unmarshal([]byte(out), &s); err != nil {
 		return s, fmt.Errorf("cluster status: status %d: %s%s", code, errs, out)
 	}

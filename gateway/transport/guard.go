@@ -3,7 +3,6 @@ package transport
 import (
 	"cmp"
 	"context"
-	"hash/maphash"
 	"math/bits"
 	"net"
 	"net/netip"
@@ -44,26 +43,31 @@ type guard struct {
 
 	waste, turns *rate.Limiter
 	floodEnd     atomic.Pointer[time.Time]
-	// lanes are semaphores, chosen by a hash of the address. Only a lane's holder waits for a turn, so
-	// an address gains nothing from more connections.
-	lanes [1024]chan struct{}
-	seed  maphash.Seed
 
 	mu       sync.Mutex // protects the fields below
+	lanes    map[laneKey]*lane
 	unproven map[*peer]struct{}
 	cost     int64 // the total of unproven
 	arrivals int64 // counts connections, as a clock for their age
 }
 
+// lane is a queue of connections from one address. Only the connection at the front waits for a turn,
+// so an address gains nothing from more connections.
+type lane struct {
+	front chan struct{} // a semaphore
+	users int           // protected by guard.mu
+}
+
+type laneKey struct {
+	source string
+	level  int
+}
+
 func newGuard(connections int, m *metrics.Metrics) *guard {
-	g := &guard{
-		metrics: m, proven: NewBudget(int64(connections)), seed: maphash.MakeSeed(), unproven: make(map[*peer]struct{}),
+	return &guard{
+		metrics: m, proven: NewBudget(int64(connections)), lanes: make(map[laneKey]*lane), unproven: make(map[*peer]struct{}),
 		waste: rate.NewLimiter(wasteRate, wasteBurst), turns: rate.NewLimiter(floodRate*rate.Limit(runtime.GOMAXPROCS(0)), 8*turnWork),
 	}
-	for i := range g.lanes {
-		g.lanes[i] = make(chan struct{}, 1)
-	}
-	return g
 }
 
 // peer is a guarded connection, below TLS. The methods that requests call accept a nil peer.
@@ -253,10 +257,6 @@ func (p *peer) awaitTurn() {
 	// Good clients may share their address with attackers. So an address has several lanes, and a
 	// connection moves on after 4, 32 and 256 turns. Refusals and floods of frames lead to the last lane.
 	const last = 3
-	type laneKey struct {
-		source string
-		level  int
-	}
 	key := laneKey{p.source, min(bits.Len(p.turns)/3, last)}
 	if p.refused.Load() || debt > 16*p.received {
 		key.level = last
@@ -267,13 +267,25 @@ func (p *peer) awaitTurn() {
 		return
 	}
 	g.metrics.Paced.Inc()
-	lane := g.lanes[maphash.Comparable(g.seed, key)%uint64(len(g.lanes))]
+	g.mu.Lock()
+	l := g.lanes[key]
+	if l == nil {
+		l = &lane{front: make(chan struct{}, 1)}
+		g.lanes[key] = l
+	}
+	l.users++
+	g.mu.Unlock()
 	select {
-	case lane <- struct{}{}:
+	case l.front <- struct{}{}:
 		_ = g.turns.WaitN(p.pending, min(int(debt), g.turns.Burst())) // fails only if p.pending ends
-		<-lane
+		<-l.front
 	case <-p.pending.Done():
 	}
+	g.mu.Lock()
+	if l.users--; l.users == 0 {
+		delete(g.lanes, key)
+	}
+	g.mu.Unlock()
 }
 
 func (p *peer) Close() error {

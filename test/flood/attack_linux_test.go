@@ -15,7 +15,7 @@ type flood struct {
 	name      string
 	conns     int
 	addresses int            // 0 means the address of the good clients, as behind a load balancer
-	attack    func(net.Conn) // returns when the connection fails or the attack has nothing more to send
+	attack    func(net.Conn) // if nil, the attacker connects once and sends nothing
 }
 
 var floods = []flood{
@@ -33,7 +33,8 @@ var floods = []flood{
 	{"h2 rapid reset", 20, 10, streams("", func(id uint32) net.Buffers {
 		return net.Buffers{frameHead(4, reset, 0, id), zeros[:4]}
 	})},
-	{"idle connections", 20_000, 20_000, func(net.Conn) {}},
+	{"idle connections", 20_000, 20_000, nil},
+	{"idle connections that reconnect", 20_000, 20_000, func(net.Conn) {}},
 }
 
 var zeros = make([]byte, 1<<20)
@@ -62,6 +63,10 @@ func (f flood) run(target string, process, conns int) {
 				}
 				_ = c.(*net.TCPConn).SetLinger(0)
 				_ = c.(*net.TCPConn).SetWriteBuffer(64 << 10) // the server shares the kernel's memory for sockets
+				if f.attack == nil {
+					_, _ = io.Copy(io.Discard, c)
+					return
+				}
 				go f.attack(c)
 				_, _ = io.Copy(io.Discard, c)
 				c.Close()

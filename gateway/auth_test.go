@@ -235,6 +235,24 @@ func TestAuthentication(t *testing.T) {
 	}
 }
 
+// TestOperationMustBeSigned checks that nobody can turn a signed read into a DeleteStream.
+func TestOperationMustBeSigned(t *testing.T) {
+	e := newSignedEnv(t)
+	e.create("s", 1)
+	in := m{"StreamName": "s"}
+	// By default, the presigner of the SDK for Go moves the header into the query.
+	for _, query := range []string{"", "X-Amz-Target=Kinesis_20131202.ListShards"} {
+		e.sign = func(r *http.Request) {
+			defer r.Header.Set("X-Amz-Target", r.Header.Get("X-Amz-Target"))
+			r.Header.Del("X-Amz-Target")
+			r.URL.RawQuery = query
+			e.signWith(r, signing{access: "ADMIN", secret: "s", at: e.clock.now(), service: "kinesis", region: "eu-west-1", query: query != ""})
+		}
+		e.refused("DeleteStream", in, "InvalidSignatureException", "'X-Amz-Target' must be a 'SignedHeader' in the AWS Authorization.")
+	}
+	e.ok("ListShards", in)
+}
+
 // TestSigningRegion checks that with SigningRegion set, the gateway refuses signatures for other
 // regions.
 func TestSigningRegion(t *testing.T) {

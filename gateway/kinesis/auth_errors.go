@@ -20,6 +20,11 @@ func HostNotSigned() *Error {
 	return newError(CodeInvalidSignature, "'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.")
 }
 
+// TargetNotSigned returns the error for a signature that does not cover the operation. The text is our own.
+func TargetNotSigned() *Error {
+	return newError(CodeInvalidSignature, "'X-Amz-Target' must be a 'SignedHeader' in the AWS Authorization.")
+}
+
 // UnsupportedAlgorithm returns the error for a signature that does not use AWS4-HMAC-SHA256.
 func UnsupportedAlgorithm(algorithm string) *Error {
 	return newError(CodeIncompleteSignature, "Unsupported AWS 'algorithm': '%s' (only AWS4-HMAC-SHA256 for now). ", algorithm)

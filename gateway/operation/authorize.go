@@ -283,7 +283,6 @@ func (p *policyCache) of(text string) *policy.Document {
 }
 
 // signingService is the service that a signature's credential scope must name.
-
 const signingService = "kinesis"
 
 // sessionToken matches the session token in a canonical request's headers or
@@ -345,7 +344,8 @@ var refusals = map[sigv4.Reason]func(*sigv4.Refusal, time.Time) *kinesis.Error{
 	sigv4.NotYetCurrent: func(r *sigv4.Refusal, now time.Time) *kinesis.Error {
 		return kinesis.SignatureNotYetCurrent(r.Time, now)
 	},
-	sigv4.HostNotSigned: func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.HostNotSigned() },
+	sigv4.HostNotSigned:   func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.HostNotSigned() },
+	sigv4.TargetNotSigned: func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.TargetNotSigned() },
 	sigv4.UnknownAlgorithm: func(r *sigv4.Refusal, _ time.Time) *kinesis.Error {
 		return kinesis.UnsupportedAlgorithm(r.Value)
 	},

@@ -2,7 +2,6 @@ package operation
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
 	"strings"
 	"sync"
 	"time"
@@ -36,8 +35,7 @@ func (c *Call) BatchID() [16]byte {
 	if !c.isUnique(claim) {
 		return c.ID
 	}
-	// With UNSIGNED-PAYLOAD, one signature fits different records (I19).
-	sum := sha256.Sum256(binary.LittleEndian.AppendUint64(claim.Signature[:], xxhash.Sum64(c.Body)))
+	sum := sha256.Sum256(claim.Signature[:])
 	return stream.SignedID([16]byte(sum[:]))
 }
 

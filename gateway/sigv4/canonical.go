@@ -57,7 +57,7 @@ func (w *work) appendCanonical(r *Request) bool {
 }
 
 // appendHash appends the hash of the body. If the request names a hash, appendHash returns false
-// unless that hash is correct or is UNSIGNED-PAYLOAD.
+// unless that hash is correct. So it refuses UNSIGNED-PAYLOAD: the body names the stream.
 func (w *work) appendHash(dst []byte, r *Request) ([]byte, bool) {
 	from := len(dst)
 	dst, said := r.Fields.Append(dst, fieldHash, 0)
@@ -65,9 +65,6 @@ func (w *work) appendHash(dst []byte, r *Request) ([]byte, bool) {
 		var value string
 		value, said = w.find(queryHash)
 		dst = append(dst, value...)
-	}
-	if said && string(dst[from:]) == unsignedPayload {
-		return dst, true
 	}
 	var text [2 * sha256.Size]byte
 	sum := sha256.Sum256(r.Body)

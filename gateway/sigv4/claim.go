@@ -20,11 +20,6 @@ func ClaimOf(query string, fields Fields) Claim {
 	key, _, _ := bytes.Cut(w.credential, []byte{'/'})
 	c := Claim{AccessKey: string(key), Presigned: w.query}
 	copy(c.Signature[:], w.signature)
-	var id, attempt bool
-	for name := range bytes.SplitSeq(w.signed, []byte{';'}) {
-		id = id || string(name) == "amz-sdk-invocation-id"
-		attempt = attempt || string(name) == "amz-sdk-request"
-	}
-	c.SignsAttempt = id && attempt
+	c.SignsAttempt = w.signs([]byte("amz-sdk-invocation-id")) && w.signs([]byte("amz-sdk-request"))
 	return c
 }

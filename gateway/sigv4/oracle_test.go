@@ -110,11 +110,7 @@ func drawSigned(t *rapid.T) signedCase {
 	}
 	r.Header.Set("X-Amz-Target", "Kinesis_20131202.PutRecord")
 	hash := hashOf(body)
-	switch rapid.IntRange(0, 2).Draw(t, "hash") {
-	case 1:
-		r.Header.Set("X-Amz-Content-Sha256", hash)
-	case 2:
-		hash = unsignedPayload
+	if rapid.Bool().Draw(t, "hash") {
 		r.Header.Set("X-Amz-Content-Sha256", hash)
 	}
 	region := rapid.StringMatching(`[a-z]{2}-[a-z]{4,9}-[1-9]`).Draw(t, "region")
@@ -185,11 +181,7 @@ func (c *signedCase) spoil(t *rapid.T) string {
 		return s[:i] + string(with) + s[i+1:]
 	}
 	fields := c.r.Fields.(sent)
-	parts := []string{"method", "path", "host", "query"}
-	unsigned := fields.Get("X-Amz-Content-Sha256") == unsignedPayload
-	if !unsigned {
-		parts = append(parts, "body")
-	}
+	parts := []string{"method", "path", "host", "query", "body"}
 	if fields.Get("Authorization") != "" {
 		parts = append(parts, "Authorization")
 	}

@@ -2,6 +2,7 @@ package sigv4
 
 import (
 	"bytes"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +19,7 @@ var (
 	fieldDate          = []byte("date")
 	fieldToken         = []byte("x-amz-security-token")
 	fieldHash          = []byte("x-amz-content-sha256")
+	fieldTarget        = []byte("x-amz-target")
 	fieldHost          = []byte("host")
 	fieldAuthority     = []byte(":authority")
 )
@@ -195,14 +197,24 @@ func parseTime(b []byte) (time.Time, bool) {
 	return t, bytes.Equal(t.AppendFormat(back[:0], isoBasic), b)
 }
 
-// signsHost reports whether host or :authority is among the signed headers.
-func signsHost(signed []byte) bool {
-	for len(signed) > 0 {
-		var name []byte
-		name, signed, _ = bytes.Cut(signed, []byte{';'})
-		if bytes.EqualFold(name, fieldHost) || bytes.EqualFold(name, fieldAuthority) {
+// signs reports whether a field is among the signed headers.
+func (w *work) signs(field []byte) bool {
+	for name := range bytes.SplitSeq(w.signed, []byte{';'}) {
+		if bytes.EqualFold(name, field) {
 			return true
 		}
 	}
 	return false
+}
+
+// signsTarget reports whether the signature covers the header X-Amz-Target, which names the
+// operation. Some presigners sign its value as a parameter of the query.
+func (w *work) signsTarget(r *Request) bool {
+	if w.signs(fieldTarget) {
+		return true
+	}
+	sent, _ := r.Fields.Append(nil, fieldTarget, 0)
+	return len(sent) == 0 || slices.ContainsFunc(w.params, func(p param) bool {
+		return strings.EqualFold(p.name, string(fieldTarget)) && p.value == string(sent)
+	})
 }

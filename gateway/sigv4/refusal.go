@@ -19,6 +19,7 @@ const (
 	WrongScope                         // Scope lists the parts that are wrong
 	UnknownKey                         // there is no such access key
 	Mismatch                           // the signature is wrong
+	TargetNotSigned                    // the signature does not cover X-Amz-Target
 	BadToken                           // the session token is missing or wrong
 	KeyExpired                         // the access key has expired
 )

@@ -4,9 +4,8 @@
 //
 // If Verify accepts a request, the owner of the secret key has signed it, the signed parts are
 // unchanged, and its time is within Skew of now. The signed parts are the method, path, query, host,
-// time and body. The signer decides which other header fields to sign, and can exclude the body with
-// UNSIGNED-PAYLOAD in x-amz-content-sha256. For a signature in the query, X-Amz-Expires replaces Skew
-// as the greatest age.
+// time, X-Amz-Target and body. The signer decides which other header fields to sign. For a signature
+// in the query, X-Amz-Expires replaces Skew as the greatest age.
 //
 // https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html
 package sigv4
@@ -24,9 +23,8 @@ import (
 const Skew = 5 * time.Minute
 
 const (
-	algorithm       = "AWS4-HMAC-SHA256"
-	terminator      = "aws4_request"
-	unsignedPayload = "UNSIGNED-PAYLOAD"
+	algorithm  = "AWS4-HMAC-SHA256"
+	terminator = "aws4_request"
 )
 
 type Fields interface {
@@ -135,7 +133,7 @@ func (s Scope) judge(w *work, now time.Time) *Refusal {
 	if w.time.After(now.Add(Skew)) {
 		return &Refusal{Reason: NotYetCurrent, Time: w.time}
 	}
-	if !signsHost(w.signed) {
+	if !w.signs(fieldHost) && !w.signs(fieldAuthority) {
 		return &Refusal{Reason: HostNotSigned}
 	}
 	if string(w.algorithm) != algorithm {
@@ -204,6 +202,9 @@ func (w *work) verify(r *Request, secret *Secret, service string) *Refusal {
 	hex.Encode(text[:], key.sign(sum[:0], w.canonical[request:]))
 	if subtle.ConstantTimeCompare(text[:], w.signature) != 1 {
 		return &Refusal{Reason: Mismatch, Canonical: string(w.canonical[:request]), ToSign: string(w.canonical[request:])}
+	}
+	if !w.signsTarget(r) {
+		return &Refusal{Reason: TargetNotSigned}
 	}
 	secret.keep(key)
 	return nil

@@ -181,7 +181,7 @@ func TestBody(t *testing.T) {
 		ok         bool
 	}{
 		{"hash", hashOf([]byte("body")), true},
-		{"not signed at all", unsignedPayload, true},
+		{"not signed at all", "UNSIGNED-PAYLOAD", false},
 		{"of another body", hashOf([]byte("x")), false},
 		{"chunks", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD", false},
 		{"nothing", "", false},

@@ -21,7 +21,7 @@ func newTenantEnv(t *testing.T, quotas string, change ...func(*Config, *fakeBrok
 tenants: [{name: a, streams: [a-*], quotas: {%s}}]
 keys:
   - {access-key: ADMIN, secret-key: s}
-  - {access-key: A, secret-key: s, tenant: a}
+  - {access-key: A, secret-key: s, tenant: a, actions: ["*"]}
   - {access-key: WIDE, secret-key: s, tenant: a, streams: ["*"]}`, quotas))
 		if err != nil {
 			t.Fatal(err)
@@ -47,6 +47,15 @@ func TestKeysOfATenantShareItsRequestRate(t *testing.T) {
 	e.as("A").ok("DeleteStream", in)
 	e.clock.advance(time.Second)
 	e.as("A").create("a-2", 1)
+}
+
+func TestTenantCannotChangeTheAccount(t *testing.T) {
+	e, _ := newTenantEnv(t, "")
+	e.as("A").ok("ListStreams", m{})
+	in := m{"MinimumThroughputBillingCommitment": m{"Status": "ENABLED"}}
+	if a := e.as("A").call("UpdateAccountSettings", in); a.body["__type"] != kinesis.CodeAccessDenied {
+		t.Errorf("%d %s", a.status, a.raw)
+	}
 }
 
 func TestTenantByteRates(t *testing.T) {

@@ -75,7 +75,8 @@ func (c *Credential) Allows(action string, r Resource) bool {
 		return true
 	}
 	if r.Account {
-		return c.actions != nil
+		// The account's settings apply to all tenants.
+		return c.actions != nil && (c.Tenant == "" || action != "kinesis:UpdateAccountSettings")
 	}
 	return slices.ContainsFunc(c.streams, func(p string) bool {
 		if !strings.HasPrefix(p, "arn:") {

@@ -116,6 +116,7 @@ func TestMistakes(t *testing.T) {
 		"keys: [{secret-key: hunter2}]": "key 1: access-key is missing",
 		"keys: [{access-key: a}]":       "secret-key of a is missing",
 		"keys: [{access-key: a, secret-key: hunter2, tenant: t}]":                             "is not in the list",
+		"{tenants: [{name: t}], keys: [{access-key: a, secret-key: hunter2, tenant: t}]}":     "needs a list of streams",
 		"keys: [{access-key: a/b, secret-key: hunter2}]":                                      "access-key must be",
 		"keys: [{access-key: a, secret-key: hunter2}, {access-key: a, secret-key: hunter2}]":  "key 2: access-key a occurs twice",
 		"keys: [{access-key: a, secret-key: hunter2, secret-key: hunter2}]":                   "already defined",

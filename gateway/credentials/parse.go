@@ -132,6 +132,9 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 		if t == nil {
 			return nil, fmt.Errorf("tenant %q of %s is not in the list \"tenants\"", e.Tenant, e.AccessKey)
 		}
+		if t.Patterns == nil && e.Streams == nil {
+			return nil, fmt.Errorf("%s or its tenant %q needs a list of streams; for all streams, give the key streams: [\"*\"]", e.AccessKey, t.Name)
+		}
 		c.Tenant, c.streams = t.Name, t.Patterns
 	}
 	if e.Streams != nil {

@@ -61,7 +61,7 @@ type remembered struct {
 	since               time.Duration // when the table got the batch, by Env.Elapsed
 	length              uint32        // bytes of the records before encryption
 	attempt             uint16        // see stream.Batch.Attempt
-	first, last         uint16        // ordinals of its first and last record
+	ordinals
 }
 
 // repeats is a table of the batches that the log got in the last minutes, by the ids of their
@@ -95,19 +95,33 @@ func describe(b stream.Batch) remembered {
 		request: b.RequestID(), invocation: b.InvocationID(), base: b.Base(), end: b.End(), arrival: b.Arrival(),
 		length: uint32(b.RecordBytes()), attempt: b.Attempt(),
 	}
-	s.first, s.last = lastOrdinal(b, 1), lastOrdinal(b, b.Count())
+	s.ordinals = ordinalsOf(b, b.Count())
 	return s
 }
 
-// lastOrdinal returns the last ordinal among the first n records of b.
-func lastOrdinal(b stream.Batch, n int) (last uint16) {
-	for last = range b.Ordinals() {
-		if n--; n <= 0 {
+// ordinals summarises which records of a request a batch has.
+type ordinals struct {
+	first, last uint16
+	hash        uint32 // FNV-1a
+}
+
+// ordinalsOf returns the summary of the first n records of b.
+func ordinalsOf(b stream.Batch, n int) ordinals {
+	o, i := ordinals{hash: 2166136261}, 0
+	for o.last = range b.Ordinals() {
+		if i == 0 {
+			o.first = o.last
+		}
+		o.hash = (o.hash ^ uint32(o.last)) * 16777619
+		if i++; i >= n {
 			break
 		}
 	}
-	return last
+	return o
 }
+
+// consecutive reports whether n records have no gaps between their ordinals.
+func (o ordinals) consecutive(n int) bool { return int(o.last-o.first) == n-1 }
 
 // find returns the batch that b repeats, and how many of b's leading records that batch has. It returns
 // 0 if b is not a repeat. The SDK's invocation id counts only if one of the two batches is marked as a
@@ -149,8 +163,8 @@ func (t *repeats) at(m map[uint64]uint64, key uint64) (remembered, bool) {
 // in each attempt. Encryption may also have been switched on or off between the two attempts.
 func (s remembered) commonRecords(b stream.Batch, part bool) int {
 	n := int(s.end - s.base)
-	switch last := lastOrdinal(b, n); {
-	case lastOrdinal(b, 1) != s.first, last > s.last, last < s.last && n <= b.Count():
+	switch o := ordinalsOf(b, n); {
+	case o.first != s.first, o.last > s.last, o != s.ordinals && n <= b.Count():
 		// The attempts have different records, because a parent shard told only one of them what
 		// it has stored. To store records twice is better than to acknowledge missing ones (I19).
 		return 0
@@ -160,7 +174,10 @@ func (s remembered) commonRecords(b stream.Batch, part bool) int {
 		return n
 	case n > b.Count() && part:
 		// b is a part of a late attempt. A later attempt of the SDK was stored as a whole.
-		return b.Count()
+		if s.consecutive(n) && o.consecutive(b.Count()) {
+			return b.Count()
+		}
+		return 1 // the gaps may differ, so only the first record is certain (I19)
 	}
 	return 0
 }

@@ -24,6 +24,7 @@ import (
 
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
+	"shardstream/gateway/credentials"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
 	"shardstream/gateway/transport"
@@ -155,10 +156,13 @@ type modelWorld struct {
 	// restoring does not check first attempts for repeats, so in this mode
 	// clients never abandon a first attempt.
 	restarts bool
-	broker   *fakeBroker
-	stream   uint64
-	memory   replica.Memory
-	running  sync.WaitGroup
+	// signed makes clients sign their requests, with a key whose tenant has a write rate. With
+	// replays, a proxy also sends some attempts twice, and the client gets the faster answer.
+	signed, replays bool
+	broker          *fakeBroker
+	stream          uint64
+	memory          replica.Memory
+	running         sync.WaitGroup
 
 	mu     sync.Mutex // protects shards, logs
 	shards map[stream.ShardID]*modelShard
@@ -303,11 +307,18 @@ func (w *modelWorld) reshard() {
 	}
 }
 
+func (w *modelWorld) sign(r *http.Request, at time.Time) {
+	if w.signed {
+		(&env{t: w.t}).signWith(r, signing{access: "A", secret: "s", at: at, service: "kinesis", region: "eu-west-1"})
+	}
+}
+
 func (w *modelWorld) encrypt(g *Gateway) {
 	op := []string{"StartStreamEncryption", "StopStreamEncryption"}[w.draw(2)]
-	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"StreamName":"s","EncryptionType":"KMS","KeyId":"k"}`))
+	r, _ := http.NewRequest(http.MethodPost, "http://balancer/", strings.NewReader(`{"StreamName":"s","EncryptionType":"KMS","KeyId":"k"}`))
 	r.Header.Set("X-Amz-Target", "Kinesis_20131202."+op)
 	r.Header.Set("Content-Type", "application/x-amz-json-1.1")
+	w.sign(r, time.Now())
 	a := httptest.NewRecorder()
 	g.Handler().ServeHTTP(a, r)
 	if a.Code != http.StatusOK {
@@ -522,19 +533,20 @@ func (c *modelClient) request(n int) (body string, all []string, bad bool) {
 // attempts can still arrive or keep running in a gateway.
 func (c *modelClient) insist(body, invocation string) (answer, bool) {
 	for attempt := 1; attempt <= 12; attempt++ {
-		answers := make(chan answer, 1)
-		late := time.Duration(c.world.draw(int(3 * time.Millisecond)))
-		if c.world.draw(5) == 0 {
-			late = time.Duration(c.world.draw(int(3 * time.Second)))
-		}
-		g := c.gateways[c.world.draw(len(c.gateways))]
-		c.world.running.Go(func() {
+		answers, signedAt := make(chan answer, 2), time.Now()
+		send := func() {
+			late := time.Duration(c.world.draw(int(3 * time.Millisecond)))
+			if c.world.draw(5) == 0 {
+				late = time.Duration(c.world.draw(int(3 * time.Second)))
+			}
+			g := c.gateways[c.world.draw(len(c.gateways))]
 			time.Sleep(late)
-			r := httptest.NewRequest(http.MethodPost, "/", bytes.NewReader([]byte(body)))
+			r, _ := http.NewRequest(http.MethodPost, "http://balancer/", bytes.NewReader([]byte(body)))
 			r.Header.Set("X-Amz-Target", "Kinesis_20131202.PutRecords")
 			r.Header.Set("Content-Type", "application/x-amz-json-1.1")
 			r.Header.Set("Amz-Sdk-Invocation-Id", invocation)
 			r.Header.Set("Amz-Sdk-Request", "attempt="+strconv.Itoa(attempt)+"; max=12")
+			c.world.sign(r, signedAt)
 			w := httptest.NewRecorder()
 			g.Handler().ServeHTTP(w, r)
 			a := answer{status: w.Code, header: w.Header(), raw: w.Body.Bytes()}
@@ -542,14 +554,20 @@ func (c *modelClient) insist(body, invocation string) (answer, bool) {
 				c.world.t.Errorf("%d %s: %v", a.status, a.raw, err)
 			}
 			answers <- a
-		})
+		}
+		c.world.running.Go(send)
+		if c.world.replays && c.world.draw(2) == 0 {
+			c.world.running.Go(send)
+		}
 		patience := 15 * time.Second
 		if attempt < 8 && (attempt > 1 || !c.world.restarts) && c.world.draw(2) == 0 {
 			patience = time.Duration(c.world.draw(int(200 * time.Millisecond)))
 		}
 		select {
 		case a := <-answers:
-			if a.status < 500 {
+			if a.body["__type"] == exceeded { // the tenant's rate
+				c.world.pause(time.Second)
+			} else if a.status < 500 {
 				return a, true
 			}
 		case <-time.After(patience):
@@ -605,13 +623,24 @@ func runSeeds(t *testing.T, seeds uint64, run func(*testing.T, uint64)) {
 
 func runModel(t *testing.T, seed uint64) {
 	w := &modelWorld{t: t, random: rand.New(rand.NewPCG(seed, 0)), shards: make(map[stream.ShardID]*modelShard), limited: seed%3 == 0, calm: seed%6 == 0, restarts: seed%4 == 0}
+	w.signed, w.replays = seed%5 >= 2, seed%5 >= 3
+	var keys func() *credentials.Set
+	if w.signed {
+		set, err := credentials.Parse([]byte(`
+tenants: [{name: a, streams: [s], quotas: {write-bytes-per-second: 2KiB}}]
+keys: [{access-key: A, secret-key: s, tenant: a}]`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		keys = func() *credentials.Set { return set }
+	}
 	w.broker = newFakeBroker(time.Now)
 	w.broker.resharding = true
 	w.broker.addNode("n2")
 	var gateways []*Gateway
 	for _, cluster := range []pb.ClusterClient{w.broker, lateCluster{w.broker, w}} {
 		g, err := New(Config{
-			Cluster: cluster, WatchSilence: time.Hour, KeyProvider: &testProvider{},
+			Cluster: cluster, WatchSilence: time.Hour, KeyProvider: &testProvider{}, Credentials: keys,
 			Data: func(node, _ string) (pb.DataClient, error) { return modelData{world: w, node: node}, nil },
 		})
 		if err != nil {
@@ -709,6 +738,13 @@ func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 				last[r.hash] = r.at
 			}
 			counts[r.told]++
+			if w.replays && r.told != "refused" && (!w.calm || r.told == exceeded) {
+				// A replay can be stored after a reshard, a restart or a refusal.
+				if r.at != "" && !slices.Contains(at, r.at) {
+					w.t.Errorf("%s was acknowledged as %s, but its copies are at %v", data, r.at, at)
+				}
+				continue
+			}
 			switch r.told {
 			case "stored":
 				if len(at) != 1 || at[0] != r.at {

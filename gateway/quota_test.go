@@ -11,6 +11,7 @@ import (
 
 	"shardstream/gateway/credentials"
 	"shardstream/gateway/kinesis"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // newTenantEnv returns an env that signs as ADMIN, and a function that replaces the quotas of tenant a.
@@ -55,6 +56,20 @@ func TestTenantCannotChangeTheAccount(t *testing.T) {
 	in := m{"MinimumThroughputBillingCommitment": m{"Status": "ENABLED"}}
 	if a := e.as("A").call("UpdateAccountSettings", in); a.body["__type"] != kinesis.CodeAccessDenied {
 		t.Errorf("%d %s", a.status, a.raw)
+	}
+}
+
+func TestTenantCannotLockOutTheOperator(t *testing.T) {
+	e, _ := newTenantEnv(t, "")
+	e.broker.editStream(e.create("a-1", 1), func(s *pb.Stream) {
+		s.Policy = `{"Statement":{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*"}}`
+	})
+	denied := func(key, op string) bool {
+		return e.as(key).call(op, m{"ResourceARN": "arn:aws:kinesis:eu-west-1:123456789012:stream/a-1"}).body["__type"] == kinesis.CodeAccessDenied
+	}
+	eventually(t, "the policy applies", func() bool { return denied("ADMIN", "ListTagsForResource") })
+	if !denied("A", "DeleteResourcePolicy") || denied("ADMIN", "DeleteResourcePolicy") {
+		t.Error("exactly the key without lists must be able to delete the policy")
 	}
 }
 

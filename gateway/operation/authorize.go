@@ -21,7 +21,8 @@ import (
 
 // A caller's rights come from its access key's lists, and from the policies of
 // the streams and consumers that the request names.
-//   - A Deny in a resource's policy always wins.
+//   - A Deny in a resource's policy wins. But a key without lists can always
+//     delete the policy, so that nobody can lock the operator out.
 //   - A key of the cluster's account needs permission from its lists or from
 //     the policy.
 //   - A key of another account needs permission from both.
@@ -124,7 +125,7 @@ func (c *Call) authorizeAll(m *metadata.View, all []mention) *kinesis.Error {
 
 func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 	ours, text := m.Cluster.AccountId, n.policy(m)
-	if text == "" && c.who.IsFree(ours) {
+	if (text == "" || c.Op == kinesis.DeleteResourcePolicy) && c.who.IsFree(ours) {
 		return nil
 	}
 	about := n.resource(c.Region(), ours)

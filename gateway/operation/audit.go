@@ -75,8 +75,8 @@ func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
 	return line
 }
 
-// claimedKey returns the access key that the request names. Of an unknown key it returns only the
-// end, because a client may have swapped its access key and its secret.
+// claimedKey returns the access key that the request names. If the key is unknown, it returns only
+// the end, because a client may have swapped its access key and its secret.
 func (c *Call) claimedKey() string {
 	key := sigv4.ClaimOf(c.Query, c.Header).AccessKey
 	if key == "" || c.Config.Credentials != nil && c.Config.Credentials().Find([]byte(key)) != nil {

@@ -8,6 +8,10 @@ BIN     := bin/shardstream
 FUZZTIME ?= 20s
 BENCHTIME ?= 10s
 
+# All targets use the Go that go.mod names as its toolchain, because the standard library is part of
+# the program and has vulnerabilities too. `make GOTOOLCHAIN=local` uses the installed Go.
+export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' go.mod)
+
 # The race detector needs cgo and a C compiler. Without a C compiler, the tests run
 # without it and print a note.
 CC_FOUND := $(shell CGO_ENABLED=1 $(GO) env CC 2>/dev/null | cut -d' ' -f1 | xargs -r which 2>/dev/null)

@@ -15,7 +15,7 @@ import (
 func checkImage(t *testing.T, text string) (problems []string) {
 	t.Helper()
 	bad := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
-	if m := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindStringSubmatch(read(t, "go.mod")); m == nil || !strings.Contains(text, "golang:"+m[1]+" ") {
+	if m := regexp.MustCompile(`(?m)^toolchain go(\S+)`).FindStringSubmatch(read(t, "go.mod")); m == nil || !strings.Contains(text, "golang:"+m[1]+" ") {
 		bad("is not built with the Go of go.mod")
 	}
 	for _, m := range regexp.MustCompile(`\./((?:cmd|deploy)/\S+)`).FindAllStringSubmatch(text, -1) {
@@ -79,7 +79,7 @@ func checkImage(t *testing.T, text string) (problems []string) {
 
 func TestImage(t *testing.T) {
 	breakIt(t, read(t, "deploy/Dockerfile"), func(text string) []string { return checkImage(t, text) }, []mistake{
-		{"another version of Go", "golang:1.26 ", "golang:1.20 ", "the Go of go.mod"},
+		{"another version of Go", "golang:1.", "golang:0.", "the Go of go.mod"},
 		{"a package that does not exist", "./cmd/shardstream", "./cmd/shardstreamd", "is not there"},
 		{"with cgo", "CGO_ENABLED=0 ", "", "cgo"},
 		{"root", "USER 65532:65532", "USER root", "runs as root"},

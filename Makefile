@@ -20,7 +20,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients clients lint format proto fuzz bench bench-peers clean race-note
+.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients clients lint vuln licences format proto fuzz bench bench-peers clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -123,6 +123,12 @@ lint: ## Check formatting, vet, staticcheck, protos and white space.
 	@! git grep -lI "$$(printf '\r')" || { echo "CRLF line ends"; exit 1; }
 	@bad=$$(git ls-files -z ':!*/testdata/*' | xargs -0 -r sh -c 'for f; do test ! -s "$$f" || test -z "$$(tail -c1 "$$f")" || echo "$$f"; done' sh); \
 	  test -z "$$bad" || { echo "no line end at the end of:"; echo "$$bad"; exit 1; }
+
+vuln: ## Check that the program calls no code with a known vulnerability.
+	GO=$(GO) tools/vuln.sh ./cmd/shardstream
+
+licences: ## List and check the licences of all imported modules.
+	GO=$(GO) tools/licences.sh
 
 format: ## Format all Go files.
 	@$(TOOL) gofumpt -l -w $(GO_FILES)

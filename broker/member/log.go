@@ -24,12 +24,12 @@ var advices = []struct {
 	advice string
 }{
 	{
-		regexp.MustCompile(`invalid msgType|msg type .* not supported|Message type .* not supported|failed to receive: |Failed to decode|missing message type byte|packet too short`),
-		"a client that does not speak gossip connects to this node's gossip port; check which port it should use",
-	},
-	{
 		regexp.MustCompile(`[Dd]ecrypt|not encrypted|Encryption|is encrypted`),
 		"cannot decrypt gossip of another node; all nodes of a cluster need the same gossip key",
+	},
+	{
+		regexp.MustCompile(`invalid msgType|msg type .* not supported|Message type .* not supported|failed to receive: |Failed to decode|missing message type byte|packet too short`),
+		"a client that does not speak gossip connects to this node's gossip port; check which port it should use",
 	},
 	{
 		regexp.MustCompile(`over TCP but UDP probes failed`),

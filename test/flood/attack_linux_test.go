@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -42,8 +43,11 @@ var zeros = make([]byte, 1<<20)
 // attackers is the number of processes that share a flood, because each has a limit of open files.
 const attackers = 2
 
-// run attacks until standard input closes. It prints a line when every connection has had its first
-// attempt, and replaces a closed connection after a second.
+// connected and sent count an attacker's connections and bytes.
+var connected, sent atomic.Int64
+
+// run attacks until standard input closes, and then prints its counts. It prints a line when every
+// connection has had its first attempt, and replaces a closed connection after a second.
 func (f flood) run(target string, process, conns int) {
 	var started sync.WaitGroup
 	for i := process; i < conns; i += attackers {
@@ -61,6 +65,7 @@ func (f flood) run(target string, process, conns int) {
 				if err != nil {
 					continue
 				}
+				connected.Add(1)
 				_ = c.(*net.TCPConn).SetLinger(0)
 				_ = c.(*net.TCPConn).SetWriteBuffer(64 << 10) // the server shares the kernel's memory for sockets
 				if f.attack == nil {
@@ -78,6 +83,7 @@ func (f flood) run(target string, process, conns int) {
 		fmt.Println("attacking")
 	}()
 	_, _ = io.Copy(io.Discard, os.Stdin)
+	fmt.Println("achieved", connected.Load(), sent.Load())
 }
 
 // fields returns the header fields of a put of 1 MiB. A forged signature passes every check that does
@@ -103,7 +109,8 @@ func head(forged bool) []byte {
 }
 
 func send(c net.Conn, out ...[]byte) bool {
-	_, err := (*net.Buffers)(&out).WriteTo(c)
+	n, err := (*net.Buffers)(&out).WriteTo(c)
+	sent.Add(n)
 	return err == nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -50,25 +51,28 @@ var clients = []struct {
 }{
 	{"32 KiB, one connection", 32 << 10, false, 10 * time.Millisecond},
 	{"1 KiB, new connections", 1 << 10, true, 10 * time.Millisecond},
-	{"128 KiB, new connections", 128 << 10, true, 50 * time.Millisecond},
+	{"128 KiB, new connections", 128 << 10, true, 20 * time.Millisecond},
 }
 
 // TestFloods checks that puts succeed and memory stays limited during each flood. The short form uses
 // a twentieth of the connections.
 func TestFloods(t *testing.T) {
-	table := "| flood | connections | peak RSS, MiB |"
+	table := "| flood | connections | achieved: connects, MiB in finished writes | peak RSS, MiB |"
 	for _, c := range clients {
 		table += " " + c.name + " |"
 	}
-	table += "\n|" + strings.Repeat(" --- |", 3+len(clients))
+	table += "\n|" + strings.Repeat(" --- |", 4+len(clients))
 	for i, f := range floods {
 		t.Run(f.name, func(t *testing.T) { table += "\n" + measureFlood(t, i) })
 	}
-	fmt.Printf("\nBefore → during the flood. Clients: p99 in ms (puts during the flood/retried/failed).\n\n%s\n\n", table)
+	fmt.Printf("\nClients: p99 in ms before → in the first 3 s → in the next 7 s (puts during the flood/retried/failed).\n\n%s\n\n", table)
 }
 
 // measureFlood runs a flood against a new server, and returns its row of the table.
 func measureFlood(t *testing.T, index int) string {
+	if long {
+		t.Setenv("TMPDIR", "/dev/shm") // keeps the disk's latency out of the figures
+	}
 	dir := t.TempDir()
 	keys := filepath.Join(dir, "keys.yaml")
 	must(t, os.WriteFile(keys, []byte("keys: [{access-key: dev, secret-key: dev}]"), 0o600))
@@ -84,18 +88,22 @@ func measureFlood(t *testing.T, index int) string {
 		}))
 	}
 	proctest.CreateStream(t, sdks[0], "s", 32)
-	f, calm, flooded := floods[index], 2*time.Second, 9*time.Second
+	f, calm, onset, steady := floods[index], 2*time.Second, 3*time.Second, 7*time.Second
 	if !long {
-		f.conns, calm, flooded = f.conns/20, 0, 300*time.Millisecond
+		f.conns, calm, onset, steady = f.conns/20, 0, 0, 100*time.Millisecond
 	}
 	before, memoryBefore := putFor(t, sdks, calm), peakMemory(t, server)
+	inputs := make(map[*proctest.Process]io.Closer)
 	for process := range attackers {
 		cmd := exec.Command(os.Args[0])
+		if long { // real attackers do not use the server's processors
+			cmd = exec.Command("nice", "-n", "10", os.Args[0])
+		}
 		cmd.Env = append(os.Environ(), fmt.Sprintf("SHARDSTREAM_ATTACK=%s %d %d %d", strings.TrimPrefix(endpoint, "http://"), index, process, f.conns))
-		_, err := cmd.StdinPipe() // ends the attacker if this process dies
+		input, err := cmd.StdinPipe() // ends the attacker if this process dies
 		must(t, err)
 		attacker := proctest.Start(t, "attacker", filepath.Join(dir, fmt.Sprint("attacker", process)), cmd)
-		defer func() { must(t, attacker.Err()) }()
+		inputs[attacker] = input
 		if !long { // the long form also measures the flood's beginning
 			proctest.Eventually(t, func() error {
 				_, err := fmt.Sscanf(attacker.Output(), "attacking")
@@ -103,13 +111,26 @@ func measureFlood(t *testing.T, index int) string {
 			})
 		}
 	}
-	during, memory := putFor(t, sdks, flooded), peakMemory(t, server)
+	first, during, memory := putFor(t, sdks, onset), putFor(t, sdks, steady), peakMemory(t, server)
 	if memory > maxMemory {
 		t.Errorf("the program used %d MiB, want at most %d", memory, maxMemory)
 	}
-	row := fmt.Sprintf("| %s | %d | %d → %d |", f.name, f.conns, memoryBefore, memory)
+	var connects, bytes int
+	for attacker, input := range inputs {
+		must(t, attacker.Err())
+		must(t, input.Close())
+		var c, b int
+		proctest.Eventually(t, func() error {
+			_, counts, _ := strings.Cut(attacker.Output(), "achieved")
+			_, err := fmt.Sscan(counts, &c, &b)
+			return err
+		})
+		connects, bytes = connects+c, bytes+b
+	}
+	row := fmt.Sprintf("| %s | %d | %d, %d | %d → %d |", f.name, f.conns, connects, bytes>>20, memoryBefore, memory)
 	for i, r := range during {
-		row += fmt.Sprintf(" %.1f → %.1f (%d/%d/%d) |", before[i].p99(), r.p99(), len(r.times), r.retried, r.failed)
+		o := first[i]
+		row += fmt.Sprintf(" %.0f → %.0f → %.0f (%d/%d/%d) |", before[i].p99(), o.p99(), r.p99(), len(o.times)+len(r.times), o.retried+r.retried, o.failed+r.failed)
 	}
 	return row
 }

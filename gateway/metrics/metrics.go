@@ -35,7 +35,7 @@ var (
 	descInFlight    = opts("body_bytes_in_flight", "Bytes reserved for the bodies of requests and answers.")
 	descConnections = opts("connections", "Open client connections.")
 	descEvicted     = opts("evicted_connections_total", "Connections without a valid signature that were closed to make room.")
-	descPaced       = opts("paced_reads_total", "Times that a connection without a valid signature waited for its turn during a flood.")
+	descPaced       = opts("paced_reads_total", "Times that a connection without a valid signature waited for its turn to read.")
 )
 
 func opts(name, help string) prometheus.Opts {

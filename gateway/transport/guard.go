@@ -3,71 +3,35 @@ package transport
 import (
 	"cmp"
 	"context"
-	"math/bits"
 	"net"
 	"net/netip"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/time/rate"
 
 	"shardstream/gateway/metrics"
 )
 
-const (
-	// maxUnproven limits the total cost in bytes of unproven connections.
-	maxUnproven = 256 << 20
-
-	// Work is measured in bytes, like costs. Work that leads to no valid signature is waste. A flood
-	// begins when waste exceeds wasteRate a second by wasteBurst, and ends after floodTime without that.
-	wasteRate   = 8 << 20
-	wasteBurst  = 32 << 20
-	floodTime   = time.Minute
-	refusalWork = turnWork
-	// During a flood, unproven connections share floodRate a second and processor. A connection waits
-	// for its turn after turnBytes from the socket or turnWork of work, so a small first request never
-	// waits.
-	floodRate = 32 << 20
-	turnBytes = 32 << 10
-	turnWork  = 128 << 10
-)
+// maxUnproven limits the total cost in bytes of unproven connections.
+const maxUnproven = 256 << 20
 
 // guard limits the memory and processor time of unproven connections. A connection is unproven until
 // it has carried a valid signature. A server without authentication has no guard.
 type guard struct {
 	metrics *metrics.Metrics
 	proven  *Budget // counts the proven connections of each access key
-
-	waste, turns *rate.Limiter
-	floodEnd     atomic.Pointer[time.Time]
+	turns   *turns
 
 	mu       sync.Mutex // protects the fields below
-	lanes    map[laneKey]*lane
 	unproven map[*peer]struct{}
 	cost     int64 // the total of unproven
 	arrivals int64 // counts connections, as a clock for their age
 }
 
-// lane is a queue of connections from one address. Only the connection at the front waits for a turn,
-// so an address gains nothing from more connections.
-type lane struct {
-	front chan struct{} // a semaphore
-	users int           // protected by guard.mu
-}
-
-type laneKey struct {
-	source string
-	level  int
-}
-
 func newGuard(connections int, m *metrics.Metrics) *guard {
-	return &guard{
-		metrics: m, proven: NewBudget(int64(connections)), lanes: make(map[laneKey]*lane), unproven: make(map[*peer]struct{}),
-		waste: rate.NewLimiter(wasteRate, wasteBurst), turns: rate.NewLimiter(floodRate*rate.Limit(runtime.GOMAXPROCS(0)), 8*turnWork),
-	}
+	return &guard{metrics: m, proven: NewBudget(int64(connections)), turns: newTurns(), unproven: make(map[*peer]struct{})}
 }
 
 // peer is a guarded connection, below TLS. The methods that requests call accept a nil peer.
@@ -76,19 +40,18 @@ type peer struct {
 	guard   *guard
 	source  string                 // see sourceOf
 	key     atomic.Pointer[string] // the access key of the latest valid signature; nil while unproven
-	refused atomic.Bool            // the connection has carried an invalid signature
 	inBody  atomic.Bool            // a handler is reading an HTTP/1.1 body
 	pending context.Context        // ends when the connection is proven or closed
 	settle  context.CancelFunc
 
-	received int64        // bytes since the last turn; only Read uses it
-	turns    uint         // turns so far; only Read uses it
-	debt     atomic.Int64 // work since the last turn
+	allowance *rate.Limiter
+	debt      atomic.Int64 // work since the last turn
+	paid      atomic.Int64 // work that a valid signature would refund
+	declared  atomic.Int64 // the total work that the connection's large bodies need
 
 	// guard.mu protects these fields.
 	arrival int64
 	cost    int64  // an estimate of the connection's memory
-	work    int64  // work that has not yet counted as waste
 	counted string // the owner in guard.proven, or ""
 }
 
@@ -107,6 +70,7 @@ func sourceOf(a netip.Addr) string {
 
 func (g *guard) add(c net.Conn) *peer {
 	p := &peer{Conn: c, guard: g, source: sourceOf(addrPort(c.RemoteAddr()).Addr())}
+	p.allowance = g.turns.allowance(p.source)
 	p.pending, p.settle = context.WithCancel(context.Background())
 	g.mu.Lock()
 	g.arrivals++
@@ -139,7 +103,6 @@ func (p *peer) charge(cost, work int) bool {
 	_, there := g.unproven[p]
 	if there {
 		p.setCostLocked(max(connCost, p.cost+int64(cost)))
-		p.work += int64(work)
 	}
 	full := g.cost > maxUnproven
 	g.mu.Unlock()
@@ -208,7 +171,8 @@ func (p *peer) prove(key string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if _, there := g.unproven[p]; there {
-		p.work, p.arrival = 0, g.arrivals
+		g.turns.refund(p)
+		p.arrival = g.arrivals
 		if !g.proven.For(key).TryAcquire(1) {
 			p.setCostLocked(connCost)
 			return
@@ -219,80 +183,20 @@ func (p *peer) prove(key string) {
 	p.key.Store(new(key))
 }
 
-// refuse records a request without a valid signature.
-func (p *peer) refuse() {
-	if !p.isUnproven() {
-		return
-	}
-	p.refused.Store(true)
-	p.charge(0, refusalWork)
-	p.guard.mu.Lock()
-	defer p.guard.mu.Unlock()
-	p.wasteLocked()
-}
-
-func (p *peer) wasteLocked() {
-	if now := time.Now(); p.work > 0 && !p.guard.waste.AllowN(now, int(p.work)) {
-		p.guard.floodEnd.Store(new(now.Add(floodTime)))
-	}
-	p.work = 0
-}
-
 func (p *peer) Read(b []byte) (int, error) {
 	if !p.isUnproven() {
 		return p.Conn.Read(b)
 	}
-	if p.received >= turnBytes || p.debt.Load() >= turnWork {
-		p.awaitTurn()
-	}
-	n, err := p.Conn.Read(b[:min(len(b), turnBytes)])
-	p.received += int64(n)
-	p.charge(n*byteCost, n)
+	p.awaitTurn()
+	n, err := p.Conn.Read(b[:min(len(b), turnWork)])
+	p.charge(n*byteCost, max(n, readWork))
 	return n, err
-}
-
-// awaitTurn waits during a flood until the connection may read again.
-func (p *peer) awaitTurn() {
-	g, debt := p.guard, p.debt.Swap(0)
-	// Good clients may share their address with attackers. So an address has several lanes, and a
-	// connection moves on after 4, 32 and 256 turns. Refusals and floods of frames lead to the last lane.
-	const last = 3
-	key := laneKey{p.source, min(bits.Len(p.turns)/3, last)}
-	if p.refused.Load() || debt > 16*p.received {
-		key.level = last
-	}
-	p.turns++
-	p.received = 0
-	if end := g.floodEnd.Load(); end == nil || time.Until(*end) < 0 {
-		return
-	}
-	g.metrics.Paced.Inc()
-	g.mu.Lock()
-	l := g.lanes[key]
-	if l == nil {
-		l = &lane{front: make(chan struct{}, 1)}
-		g.lanes[key] = l
-	}
-	l.users++
-	g.mu.Unlock()
-	select {
-	case l.front <- struct{}{}:
-		_ = g.turns.WaitN(p.pending, min(int(debt), g.turns.Burst())) // fails only if p.pending ends
-		<-l.front
-	case <-p.pending.Done():
-	}
-	g.mu.Lock()
-	if l.users--; l.users == 0 {
-		delete(g.lanes, key)
-	}
-	g.mu.Unlock()
 }
 
 func (p *peer) Close() error {
 	g := p.guard
 	g.mu.Lock()
 	p.removeLocked()
-	p.wasteLocked()
 	if p.counted != "" {
 		g.proven.For(p.counted).Release(1)
 		p.counted = ""

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,29 +60,141 @@ func TestEvictionSparesOtherAddresses(t *testing.T) {
 	}
 }
 
+// readTime returns how long p needs to read a large body.
+func readTime(p *peer, length int) time.Duration {
+	began, buf := time.Now(), make([]byte, turnWork)
+	p.declare(int64(length))
+	for range length / len(buf) {
+		_, _ = p.Read(buf)
+	}
+	return time.Since(began)
+}
+
 func TestOnlyUnprovenConnectionsWaitDuringAFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, buf := testGuard(t), make([]byte, turnWork)
-		check := func(what string, p *peer, reads int, want bool) {
-			began := time.Now()
-			for range reads {
-				_, _ = p.Read(buf)
-			}
-			if waited := time.Since(began) > 0; waited != want {
+		g, known, unknown := testGuard(t), endless{from: "192.0.2.1"}, endless{from: "192.0.2.2"}
+		check := func(what string, p *peer, length int, want bool) {
+			if waited := readTime(p, length) > 0; waited != want {
 				t.Errorf("%s: waited is %v", what, waited)
 			}
 		}
-		conn := endless{from: "192.0.2.1"}
-		attacker, good := g.add(conn), g.add(conn)
-		check("before the flood", attacker, wasteBurst/turnBytes, false)
-		attacker.refuse()
-		check("attacker", attacker, 100, true)
-		check("small first request", good, 1, false)
+		for range 10 {
+			p := g.add(known)
+			check("signed bodies", p, workBurst/2, false)
+			p.prove("key")
+		}
+		check("a body that never ends", g.add(unknown), 2*workBurst, true)
+		check("known address", g.add(known), 1<<20, false)
+		good, began := g.add(unknown), time.Now()
+		if _, _ = good.Read(make([]byte, SmallBody)); time.Since(began) > 0 {
+			t.Error("a small first request waited")
+		}
 		good.prove("key")
-		check("proven", good, 100, false)
-		time.Sleep(floodTime)
-		check("after the flood", g.add(conn), 100, false)
+		check("proven", good, 2*workBurst, false)
 	})
+}
+
+func TestSmallBodiesPassAFloodFromTheirAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, conn := testGuard(t), endless{from: "192.0.2.1"}
+		readTime(g.add(conn), workBurst)
+		alone := readTime(g.add(conn), 256<<10)
+		var attackers sync.WaitGroup
+		for range 100 {
+			attackers.Go(func() { readTime(g.add(conn), 1<<20) })
+		}
+		synctest.Wait()
+		if got := readTime(g.add(conn), 256<<10); got > 10*alone {
+			t.Errorf("needed %v during the flood, and %v alone", got, alone)
+		}
+		g.evict(0)
+		if attackers.Wait(); len(g.turns.lanes) > 0 {
+			t.Error("a lane remains")
+		}
+	})
+}
+
+func TestSmallBodiesCannotStarveALargeBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, conn := testGuard(t), endless{from: "192.0.2.1"}
+		readTime(g.add(conn), workBurst)
+		var attackers sync.WaitGroup
+		for range 4 {
+			attackers.Go(func() {
+				for range 500 {
+					p := g.add(conn)
+					readTime(p, turnWork)
+					p.Close()
+				}
+			})
+		}
+		synctest.Wait()
+		began, got := time.Now(), readTime(g.add(conn), 256<<10)
+		if attackers.Wait(); got > time.Since(began)/2 {
+			t.Errorf("needed %v during a flood of %v", got, time.Since(began))
+		}
+	})
+}
+
+func TestUnknownAddressesLeaveMemoryForKnownAddresses(t *testing.T) {
+	s := New(Config{
+		Screen: func(*Request) string { return "" }, Memory: NewBudget(4 << 20), MaxConnections: 2, Log: slog.New(slog.DiscardHandler),
+	})
+	grow := func(from string) bool {
+		p := s.guard.add(endless{from: from})
+		return s.growUnproven(&Request{peer: p, From: addrPort(p.RemoteAddr())}, &body{})
+	}
+	s.guard.add(endless{from: "192.0.2.1"}).prove("key")
+	for i := range 200 {
+		grow(fmt.Sprint("198.51.100.", i))
+	}
+	if !grow("192.0.2.1") {
+		t.Error("the known address got no memory")
+	}
+}
+
+func TestTinyReadsAndProbesCountAsWork(t *testing.T) {
+	s := New(Config{Memory: NewBudget(0), Log: slog.New(slog.DiscardHandler)})
+	for name, act := range map[string]func(*peer){
+		"reads": func(p *peer) { _, _ = p.Read(make([]byte, 1)) },
+		"probes": func(p *peer) {
+			ctx := context.WithValue(t.Context(), peerKey{}, p)
+			s.route(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/_shardstream/healthz", nil))
+		},
+	} {
+		p := testGuard(t).add(endless{from: "192.0.2.1"})
+		for range 100 {
+			act(p)
+		}
+		if p.awaitTurn(); p.paid.Load() == 0 {
+			t.Errorf("100 %s were free", name)
+		}
+	}
+}
+
+// TestSignedBodiesLeaveTheirAddressShare matters if many clients start at once while puts are slow.
+func TestSignedBodiesLeaveTheirAddressShare(t *testing.T) {
+	const size = 64 << 10
+	s := New(Config{
+		Screen: func(*Request) string { return "key" }, Memory: NewBudget(16 * size), MaxBody: size, BodyRate: 1,
+		Log: slog.New(slog.DiscardHandler),
+	})
+	var bodies [12]*body
+	for i := range bodies {
+		c := &Request{server: s, Header: &quickHead{}}
+		r := httpBody{strings.NewReader(strings.Repeat("x", size)), http.NewResponseController(httptest.NewRecorder())}
+		must(t, s.receive(c, r, size))
+		bodies[i] = &c.body
+		if c.Prove("key"); c.Body == nil {
+			t.Fatalf("body %d got no memory", i)
+		}
+	}
+	for i := range bodies {
+		s.releaseBody(bodies[i])
+	}
+	if len(s.cfg.Memory.mu.held) > 0 || s.unproven.InUse() != 0 {
+		t.Errorf("memory remains reserved: %v", s.cfg.Memory.mu.held)
+	}
 }
 
 func TestMeter(t *testing.T) {

@@ -39,6 +39,7 @@ type Header interface {
 type Request struct {
 	server  *Server
 	peer    *peer           // nil without authentication
+	body    body            // the memory of Body
 	Client  context.Context // ends when the client disconnects, except on the quick path
 	Started time.Time
 	From    netip.AddrPort // the other end of the connection; zero if that is not TCP
@@ -90,21 +91,21 @@ func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request, p *peer) *
 		return nil
 	}
 
-	var b body
+	c := &Request{server: s, peer: p, Client: r.Context(), Started: started, Header: httpFields{r}, Path: sentPath(r), Query: r.URL.RawQuery, ID: id}
+	b := &c.body
 	if r.ProtoMajor == 2 {
 		if b.window = streamWindow; r.ContentLength >= 0 {
 			b.window = min(r.ContentLength, streamWindow)
 		}
 	}
-	defer s.releaseBody(&b)
-	c := &Request{server: s, peer: p, Client: r.Context(), Started: started, Header: httpFields{r}, Path: sentPath(r), Query: r.URL.RawQuery, ID: id}
+	defer s.releaseBody(b)
 	c.From, _ = netip.ParseAddrPort(r.RemoteAddr)
 	if p.isUnproven() && r.ProtoMajor == 1 {
 		p.inBody.Store(true)
 		defer p.inBody.Store(false)
 	}
-	if err := s.receive(c, httpBody{r.Body, http.NewResponseController(w)}, r.ContentLength, &b); err != nil {
-		s.releaseBody(&b)
+	if err := s.receive(c, httpBody{r.Body, http.NewResponseController(w)}, r.ContentLength); err != nil {
+		s.releaseBody(b)
 		s.refuseBody(w, r, err, started)
 		return nil
 	}

@@ -190,8 +190,9 @@ func (q *quickConn) Read(p []byte) (n int, err error) {
 		n, err = q.Conn.Read(p)
 	}
 	if q.peer.isUnproven() {
+		q.peer.awaitTurn() // one TLS record can hold many frames
 		cost := q.meter.cost(p[:n], q.peer.inBody.Load())
-		if !q.peer.charge(cost, cost) {
+		if !q.peer.charge(cost, min(cost, requestCost)) {
 			return 0, io.EOF // TLS may still have buffered thousands of frames
 		}
 	}
@@ -349,14 +350,13 @@ func (q *quickConn) serveOne() (err error) {
 	s, started := q.server, time.Now()
 	id := newRequestID()
 	c := &Request{server: s, peer: q.peer, Client: context.Background(), Started: started, From: addrPort(q.RemoteAddr()), Header: &q.head, Path: "/", ID: id}
-	var b body
-	defer s.releaseBody(&b)
+	defer s.releaseBody(&c.body)
 	if q.head.length <= q.to-q.from {
 		c.Body = q.buf[q.from : q.from+q.head.length]
 		q.from += q.head.length
 	} else {
 		q.left = q.head.length
-		if err := s.receive(c, quickBody{q}, int64(q.head.length), &b); err != nil {
+		if err := s.receive(c, quickBody{q}, int64(q.head.length)); err != nil {
 			if !errors.Is(err, stream.Throttled) {
 				s.cfg.Metrics.Observe("none", "BodyFailed", started)
 				return err // the client is too slow or has disconnected, so send no answer

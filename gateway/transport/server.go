@@ -229,6 +229,9 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request) *Events {
 		}
 		defer share.Release(cost)
 	}
+	if r.ProtoMajor == 1 { // the meter counts HTTP/2 requests
+		p.charge(0, requestCost)
+	}
 	if path, own := strings.CutPrefix(r.URL.Path, "/_shardstream/"); own {
 		s.serveOwn(w, path)
 		return nil

@@ -16,12 +16,13 @@ const SmallBody = 16 << 10
 // unprovenOwner owns all unproven bodies in Config.Memory. No access key contains a slash.
 const unprovenOwner = "/unproven"
 
-// receive reads a request's body into b, and sets c.Body or c.DroppedHash. The caller must call
+// receive reads a request's body into c.body, and sets c.Body or c.DroppedHash. The caller must call
 // releaseBody. The errors are those of readBody.
 //
 // A signature covers the body, and access key ids are not secret. So a body uses a key's share only
 // if its sender has already signed correctly with that key.
-func (s *Server) receive(c *Request, r bodyReader, length int64, b *body) (err error) {
+func (s *Server) receive(c *Request, r bodyReader, length int64) (err error) {
+	b := &c.body
 	switch {
 	case s.guard == nil || length == 0 || length > int64(s.cfg.MaxBody):
 		err = s.readBody(c.Client, r, length, b)
@@ -35,9 +36,7 @@ func (s *Server) receive(c *Request, r bodyReader, length int64, b *body) (err e
 			err = s.readBody(c.Client, r, length, b)
 			break
 		}
-		if key == "" {
-			c.peer.refuse()
-		}
+		c.peer.declare(length)
 		err = s.readUnproven(c, r, length, b, key != "")
 	}
 	if c.DroppedHash == nil {
@@ -90,6 +89,9 @@ func (s *Server) growUnproven(c *Request, b *body) bool {
 	if sizeClass(int(size)) == len(bufferSizes) {
 		return false
 	}
+	if c.peer != nil && c.peer.allowance == s.guard.turns.unknown && !s.unproven.Has(s.unproven.Size/4) {
+		return false // the last quarter is for known addresses
+	}
 	b.owner, b.source = unprovenOwner, sourceOf(c.From.Addr())
 	if !s.unproven.For(b.source).TryAcquire(size - b.unproven) {
 		return false
@@ -103,11 +105,17 @@ func (s *Server) growUnproven(c *Request, b *body) bool {
 	return true
 }
 
-// Prove records that the request has a valid signature of this access key. From then on, the answer
-// and the connection use the key's shares.
+// Prove records that the request has a valid signature of this access key. From then on, the body,
+// the answer and the connection use the key's shares.
 func (c *Request) Prove(key string) {
 	c.Owner = key
 	c.peer.prove(key)
+	if s, b := c.server, &c.body; b.unproven > 0 && b.held <= firstRead && s.cfg.Memory.For(key).TryAcquire(b.held) {
+		// A larger body stays in its address's share, because it has reserved nothing from Server.large.
+		s.cfg.Memory.For(b.owner).Release(b.held)
+		s.unproven.For(b.source).Release(b.unproven)
+		b.owner, b.unproven = key, 0
+	}
 	if c.DroppedHash != nil {
 		c.server.retries.expect(key, c)
 	}
@@ -117,7 +125,7 @@ func (c *Request) Prove(key string) {
 func (s *Server) serve(c *Request) Reply {
 	reply := s.cfg.Serve(c)
 	if c.Owner == "" {
-		c.peer.refuse()
+		c.peer.charge(0, refusalWork)
 	}
 	return reply
 }

@@ -76,8 +76,8 @@ func (g *guard) add(c net.Conn) *peer {
 	g.arrivals++
 	p.arrival = g.arrivals
 	g.unproven[p] = struct{}{}
+	p.setCostLocked(connCost)
 	g.mu.Unlock()
-	p.charge(connCost, 0)
 	return p
 }
 

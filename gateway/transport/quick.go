@@ -220,6 +220,7 @@ func (q *quickConn) SetDeadline(t time.Time) error {
 // serve serves plain requests. It returns nil if net/http must take over, and
 // an error if the connection has ended.
 func (q *quickConn) serve() error {
+	q.peer.charge(0, 0) // evict here, because the accept loop must not wait for connections to close
 	q.buf = make([]byte, quickBuffer)
 	for {
 		size, err := q.awaitHead()

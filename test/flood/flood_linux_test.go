@@ -63,9 +63,18 @@ func TestFloods(t *testing.T) {
 	}
 	table += "\n|" + strings.Repeat(" --- |", 4+len(clients))
 	for i, f := range floods {
-		t.Run(f.name, func(t *testing.T) { table += "\n" + measureFlood(t, i) })
+		t.Run(f.name, func(t *testing.T) {
+			if !long {
+				t.Parallel()
+			}
+			if row := measureFlood(t, i); long {
+				table += "\n" + row
+			}
+		})
 	}
-	fmt.Printf("\nClients: p99 in ms before → in the first 3 s → in the next 7 s (puts during the flood/retried/failed).\n\n%s\n\n", table)
+	if long {
+		fmt.Printf("\nClients: p99 in ms before → in the first 3 s → in the next 7 s (puts during the flood/retried/failed).\n\n%s\n\n", table)
+	}
 }
 
 // measureFlood runs a flood against a new server, and returns its row of the table.

@@ -26,8 +26,8 @@ var (
 	observers = []mtls.Role{mtls.Operator, mtls.Broker}
 )
 
-// callers lists the roles that may call a gRPC method, or all methods of a service. No certificate
-// may call what this table lacks (I23).
+// callers lists the roles that may call a gRPC method, or all methods of a service. authorize
+// refuses methods that this table lacks (I23).
 var callers = map[string][]mtls.Role{
 	"/" + pb.Replication_ServiceDesc.ServiceName:  brokers,
 	"/" + pb.Controller_ServiceDesc.ServiceName:   brokers,

@@ -48,7 +48,7 @@ func ForCallers(c *pb.Command) bool {
 	return ForOperators(c)
 }
 
-// ForOperators reports whether a command is one of 'shardstream cluster'.
+// ForOperators reports whether a command needs an operator's certificate.
 func ForOperators(c *pb.Command) bool {
 	switch o := c.GetOp().(type) {
 	case *pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance, *pb.Command_RecoverShard:

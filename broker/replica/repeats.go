@@ -289,7 +289,7 @@ func (t *repeats) expire(now time.Duration) {
 }
 
 // awaitsReplay reports whether to keep s after RepeatWindow, because its signature may still be
-// valid. Such batches go when half of the memory is in use, because retries matter more.
+// valid. It returns false once half of the memory is in use, to leave room for retries.
 func (t *repeats) awaitsReplay(s *remembered, now time.Duration) bool {
 	return s.request == stream.SignedID(s.request) && s.since >= now-stream.ReplayWindow && t.memory.Used() < t.memory.Limit/2
 }

@@ -32,7 +32,7 @@ type adminFlags struct {
 	Pprof bool `help:"Serve Go's profiles at /debug/pprof of the admin port. Anyone who reaches that port can then slow this process down."`
 }
 
-// admin is the operator's HTTP port: health, metrics and profiles.
+// admin is the operator's HTTP port: health, metrics and, with --pprof, profiles.
 type admin struct {
 	address net.Addr
 	mux     *http.ServeMux

@@ -44,7 +44,7 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 	return file.Current, nil
 }
 
-// checkOpenPort decides about a port that does not authenticate its clients. If other machines can
+// checkOpenPort checks a port that does not authenticate its clients. If other machines can
 // reach the port, it returns an error, or logs a warning with --insecure.
 func (f *authFlags) checkOpenPort(e *env, flag, address, remedy string) error {
 	at, err := net.ResolveTCPAddr("tcp", address)

@@ -24,7 +24,8 @@ type quotaCollector struct {
 	each atomic.Pointer[func(func(*quota.Tenant, *quota.Meter))]
 }
 
-// ExportTenants exports the quotas and the use of the tenants that each lists.
+// ExportTenants exports the quotas and the use of all tenants. Each scrape calls the given
+// function to list the tenants.
 func (m *Metrics) ExportTenants(each func(func(*quota.Tenant, *quota.Meter))) {
 	m.quotas.each.Store(&each)
 }

@@ -21,7 +21,7 @@ func (ms *Meters) Of(tenant string) *Meter {
 	return m.(*Meter)
 }
 
-// Keep deletes the meters of all other tenants.
+// Keep deletes the meters of tenants that are not in ts.
 func (ms *Meters) Keep(ts *Tenants) {
 	for name := range ms.byName.Range {
 		if ts.ByName[name.(string)] == nil {

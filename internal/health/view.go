@@ -80,7 +80,7 @@ func (e oneLine) Error() string { return strings.ReplaceAll(e.error.Error(), "\n
 func (e oneLine) Unwrap() error { return e.error }
 
 // Dial returns a client for a broker's gRPC port. The client connects on its first call.
-// The connection breaks if the broker sends nothing for the time silence.
+// silence is how long the broker may send nothing before the connection breaks.
 func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.ClientConn, error) {
 	dial := tls.Dialer(func(ctx context.Context, address string) (net.Conn, error) {
 		dialer := net.Dialer{Timeout: connectTimeout}

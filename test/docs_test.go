@@ -1,6 +1,7 @@
 package test
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -63,4 +64,33 @@ func hasHeading(text, anchor string) bool {
 func slug(title string) string {
 	title = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(title)), " ", "-")
 	return regexp.MustCompile(`[^\p{L}\p{N}_-]`).ReplaceAllString(title, "")
+}
+
+// TestThreatModelNamesItsTests checks that each claim in the threat model names a test that exists.
+func TestThreatModelNamesItsTests(t *testing.T) {
+	var defined []byte
+	for _, pattern := range []string{"../Makefile", "../*/*_test.go", "../*/*/*_test.go"} {
+		paths, _ := filepath.Glob(pattern)
+		for _, path := range paths {
+			text, _ := os.ReadFile(path)
+			defined = append(defined, text...)
+		}
+	}
+	page, err := os.ReadFile("../docs/security.md")
+	claims := regexp.MustCompile(`(?m)^\| [A-Z0-9][^|]+\|[^|\n]+\|([^|\n]*)\|$`).FindAllStringSubmatch(string(page), -1)
+	if len(claims) < 20 {
+		t.Fatalf("found only %d claims: %v", len(claims), err)
+	}
+	for _, claim := range claims {
+		for name := range strings.SplitSeq(claim[1], ",") {
+			name = strings.Trim(name, "` ")
+			want := "\nfunc " + name + "(t "
+			if target, ok := strings.CutPrefix(name, "make "); ok {
+				want = "\n" + target + ":"
+			}
+			if name == "" || !bytes.Contains(defined, []byte(want)) {
+				t.Errorf("there is no test %q for %s", name, claim[0])
+			}
+		}
+	}
 }

@@ -45,7 +45,7 @@ func TestGossipKeysFollowTheirFile(t *testing.T) {
 // encryption. The node must survive, and answer only the encrypted ping that follows.
 func TestForgedGossipPackets(t *testing.T) {
 	keys := keysOf(t, "1")
-	g, err := Open(Config{Facts: Facts{NodeID: "a"}, Bind: "127.0.0.1:0", Keys: keys, TLS: certs.New(t).Identity(mtls.Broker, mtls.Require)})
+	g, err := Open(Config{Facts: Facts{NodeID: "a"}, Bind: "127.0.0.1:0", Keys: keys})
 	must(t, err)
 	defer g.Close()
 	c, err := net.Dial("udp", g.Self().Gossip)

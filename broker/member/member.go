@@ -193,7 +193,7 @@ func (g *Group) memberlistConfig(ctx context.Context) (*memberlist.Config, error
 	if conf.Transport != nil {
 		return conf, nil
 	}
-	t, err := listen(ctx, g.cfg.Bind, g.cfg.TLS, conf.Logger)
+	t, err := listen(ctx, g.cfg.Bind, g.cfg.TLS, g.cfg.Keys, conf.Logger)
 	if err != nil {
 		return nil, err
 	}

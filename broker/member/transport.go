@@ -24,6 +24,7 @@ type transport struct {
 	ctx  context.Context
 	bind net.IP // nil: all addresses
 	tls  *mtls.Identity
+	keys *Keys
 
 	streams chan net.Conn
 	packets chan *memberlist.Packet
@@ -32,7 +33,7 @@ type transport struct {
 
 var _ memberlist.NodeAwareTransport = transport{}
 
-func listen(ctx context.Context, bind string, tls *mtls.Identity, logger *log.Logger) (transport, error) {
+func listen(ctx context.Context, bind string, tls *mtls.Identity, keys *Keys, logger *log.Logger) (transport, error) {
 	host, portText, err := net.SplitHostPort(bind)
 	if err != nil {
 		return transport{}, listenError(bind, fmt.Errorf("want HOST:PORT"))
@@ -41,7 +42,7 @@ func listen(ctx context.Context, bind string, tls *mtls.Identity, logger *log.Lo
 	if err != nil {
 		return transport{}, listenError(bind, fmt.Errorf("port %q is not a number below 65536", portText))
 	}
-	t := transport{ctx: ctx, tls: tls, streams: make(chan net.Conn), packets: make(chan *memberlist.Packet)}
+	t := transport{ctx: ctx, tls: tls, keys: keys, streams: make(chan net.Conn), packets: make(chan *memberlist.Packet)}
 	if host != "" {
 		// memberlist would listen on all addresses if it got a name.
 		a, err := net.ResolveIPAddr("ip", host)
@@ -96,7 +97,7 @@ func (t transport) checkStream(c net.Conn) (net.Conn, bool) {
 // checkPacket drops packets of encryption version 0, which no node sends. memberlist 0.6.0 does not
 // authenticate the version byte, and panics if someone resends a recorded packet with version 0.
 func (t transport) checkPacket(p *memberlist.Packet) (*memberlist.Packet, bool) {
-	return p, t.tls.Mode() != mtls.Require || p.Buf[0] != 0 // NetTransport drops empty packets
+	return p, t.keys == nil || t.keys.mode != mtls.Require || p.Buf[0] != 0 // NetTransport drops empty packets
 }
 
 func (t transport) PacketCh() <-chan *memberlist.Packet { return t.packets }

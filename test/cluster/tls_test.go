@@ -65,7 +65,7 @@ func TestMoveToTLSAndRotate(t *testing.T) {
 				t.Fatalf("%s has the mode %q, want %q", n.name, got, mode)
 			}
 		}
-		if mode != "accept" {
+		if mode != "prefer" {
 			continue
 		}
 		c.certs = a.copy(t, "alice")
@@ -191,14 +191,20 @@ func (a authority) copy(t *testing.T, name string) string {
 	return filepath.Join(a.copies, name)
 }
 
-// install copies the folder of a running process, and waits until the process has read the new certificate.
+// install copies the folder of a running process, and waits until the process has read the new files.
 func (a authority) install(t *testing.T, p *process) {
 	t.Helper()
-	old, inUse := len(p.Output()), regexp.MustCompile(`is now in use.*tls\.crt`)
+	old, files := len(p.Output()), []string{mtls.CertFile}
+	issued, _ := os.ReadFile(filepath.Join(a.dir, p.name, mtls.GossipFile))
+	if installed, _ := os.ReadFile(filepath.Join(a.copies, p.name, mtls.GossipFile)); !slices.Equal(issued, installed) {
+		files = append(files, mtls.GossipFile)
+	}
 	a.copy(t, p.name)
 	proctest.Eventually(t, func() error {
-		if !inUse.MatchString(p.Output()[old:]) {
-			return fmt.Errorf("%s has not read its new files:\n%s", p.name, p.LastLines(5))
+		for _, file := range files {
+			if !regexp.MustCompile(`is now in use.*` + file).MatchString(p.Output()[old:]) {
+				return fmt.Errorf("%s has not read its new %s:\n%s", p.name, file, p.LastLines(5))
+			}
 		}
 		return nil
 	})

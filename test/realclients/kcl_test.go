@@ -46,6 +46,10 @@ func runKCL(t *testing.T, r *row, module, retrieval string) {
 	began := time.Now()
 	for _, worker := range []string{"w1", "w2", "w3"} {
 		a.startWorker(t, worker, module, env)
+		if module == "kcl3" && worker == "w1" {
+			// If two workers of KCL 3.5.1 create the item Migration3.0 at once, the loser gives up.
+			a.awaitProgress(t)
+		}
 	}
 	a.awaitProgress(t)
 	t.Logf("all three workers processed records after %s", time.Since(began))

@@ -136,6 +136,7 @@ var (
 		{name: "Limit", path: "limit", field: 1, shape: shapeGetRecordsInputLimit},
 		{name: "StreamARN", path: "streamARN", field: 2, shape: shapeStreamARN},
 		{name: "StreamId", path: "streamId", field: 3, shape: shapeStreamId},
+		{name: "DryRun", path: "dryRun", field: 4, shape: shapeBooleanObject},
 	}}
 	shapeGetRecordsInputLimit = &shape{name: "GetRecordsInputLimit", kind: kindInteger, min: at(1), max: at(10000)}
 	shapeGetRecordsOutput     = &shape{name: "GetRecordsOutput", kind: kindStructure, goType: reflect.TypeFor[GetRecordsOutput](), members: []member{
@@ -159,7 +160,8 @@ var (
 		{name: "Timestamp", path: "timestamp", field: 4, shape: shapeTimestamp},
 		{name: "StreamARN", path: "streamARN", field: 5, shape: shapeStreamARN},
 		{name: "StreamId", path: "streamId", field: 6, shape: shapeStreamId},
-	}, order: []int{1, 2, 3, 0, 4, 5, 6}}
+		{name: "DryRun", path: "dryRun", field: 7, shape: shapeBooleanObject},
+	}, order: []int{1, 2, 3, 0, 4, 5, 6, 7}}
 	shapeGetShardIteratorOutput = &shape{name: "GetShardIteratorOutput", kind: kindStructure, goType: reflect.TypeFor[GetShardIteratorOutput](), members: []member{
 		{name: "ShardIterator", path: "shardIterator", field: 0, shape: shapeShardIterator},
 	}}
@@ -270,7 +272,8 @@ var (
 		{name: "SequenceNumberForOrdering", path: "sequenceNumberForOrdering", field: 4, shape: shapeSequenceNumber},
 		{name: "StreamARN", path: "streamARN", field: 5, shape: shapeStreamARN},
 		{name: "StreamId", path: "streamId", field: 6, shape: shapeStreamId},
-	}, order: []int{4, 2, 3, 1, 0, 5, 6}}
+		{name: "DryRun", path: "dryRun", field: 7, shape: shapeBooleanObject},
+	}, order: []int{4, 2, 3, 1, 0, 5, 6, 7}}
 	shapePutRecordOutput = &shape{name: "PutRecordOutput", kind: kindStructure, goType: reflect.TypeFor[PutRecordOutput](), members: []member{
 		{name: "ShardId", path: "shardId", field: 0, shape: shapeShardId, required: true},
 		{name: "SequenceNumber", path: "sequenceNumber", field: 1, shape: shapeSequenceNumber, required: true},
@@ -281,6 +284,7 @@ var (
 		{name: "StreamName", path: "streamName", field: 1, shape: shapeStreamName},
 		{name: "StreamARN", path: "streamARN", field: 2, shape: shapeStreamARN},
 		{name: "StreamId", path: "streamId", field: 3, shape: shapeStreamId},
+		{name: "DryRun", path: "dryRun", field: 4, shape: shapeBooleanObject},
 	}}
 	shapePutRecordsOutput = &shape{name: "PutRecordsOutput", kind: kindStructure, goType: reflect.TypeFor[PutRecordsOutput](), members: []member{
 		{name: "FailedRecordCount", path: "failedRecordCount", field: 0, shape: shapePositiveIntegerObject},
@@ -439,6 +443,7 @@ var (
 		{name: "StreamId", path: "streamId", field: 1, shape: shapeStreamId},
 		{name: "ShardId", path: "shardId", field: 2, shape: shapeShardId, required: true},
 		{name: "StartingPosition", path: "startingPosition", field: 3, shape: shapeStartingPosition, required: true},
+		{name: "DryRun", path: "dryRun", field: 4, shape: shapeBooleanObject},
 	}}
 	shapeSubscribeToShardOutput = &shape{name: "SubscribeToShardOutput", kind: kindStructure, goType: reflect.TypeFor[SubscribeToShardOutput](), members: []member{}}
 	shapeTag                    = &shape{name: "Tag", kind: kindStructure, goType: reflect.TypeFor[Tag](), members: []member{

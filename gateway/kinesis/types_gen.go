@@ -286,6 +286,7 @@ type GetRecordsInput struct {
 	Limit         *int32
 	StreamARN     *string
 	StreamId      *string
+	DryRun        *bool
 }
 
 // GetRecordsOutput is the shape of that name.
@@ -316,6 +317,7 @@ type GetShardIteratorInput struct {
 	Timestamp              *Timestamp
 	StreamARN              *string
 	StreamId               *string
+	DryRun                 *bool
 }
 
 // GetShardIteratorOutput is the shape of that name.
@@ -442,6 +444,7 @@ type PutRecordInput struct {
 	SequenceNumberForOrdering *string
 	StreamARN                 *string
 	StreamId                  *string
+	DryRun                    *bool
 }
 
 // PutRecordOutput is the shape of that name.
@@ -457,6 +460,7 @@ type PutRecordsInput struct {
 	StreamName *string
 	StreamARN  *string
 	StreamId   *string
+	DryRun     *bool
 }
 
 // PutRecordsOutput is the shape of that name.
@@ -635,6 +639,7 @@ type SubscribeToShardInput struct {
 	StreamId         *string
 	ShardId          *string           // required
 	StartingPosition *StartingPosition // required
+	DryRun           *bool
 }
 
 // SubscribeToShardOutput is the shape of that name.

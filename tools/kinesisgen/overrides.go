@@ -2,7 +2,10 @@ package main
 
 import (
 	"fmt"
+	"maps"
+	"regexp"
 	"slices"
+	"strings"
 )
 
 // This file corrects the model where the service behaves differently.
@@ -28,7 +31,24 @@ var printedOrders = map[string][]string{
 	"SplitShardInput":        {"NewStartingHashKey", "StreamName", "ShardToSplit"},
 }
 
+// leftOut matches the names of the operations and members that Shardstream does not serve yet.
+var leftOut = regexp.MustCompile(`Queue|Channel|RecordDistributionStrategy`)
+
+func (m *model) leaveOut() {
+	maps.DeleteFunc(m.Operations, func(name string, _ operation) bool { return leftOut.MatchString(name) })
+	for _, s := range m.Shapes {
+		s.Members = slices.DeleteFunc(s.Members, func(mem member) bool { return leftOut.MatchString(mem.name) })
+	}
+	arn := m.Shapes["ResourceARN"]
+	arn.Pattern = strings.Replace(arn.Pattern, "(stream|channel|queue)", "stream", 1)
+	// Only a RecordDistributionStrategy makes the partition key optional.
+	for _, name := range []string{"PutRecordInput", "PutRecordsRequestEntry", "Record"} {
+		m.Shapes[name].Required = append(m.Shapes[name].Required, "PartitionKey")
+	}
+}
+
 func (m *model) override() error {
+	m.leaveOut()
 	for name, values := range printedEnums {
 		s := m.Shapes[name]
 		a, b := slices.Clone(s.Enum), slices.Clone(values)
@@ -38,6 +58,12 @@ func (m *model) override() error {
 			return fmt.Errorf("the values of %s have changed: %v", name, s.Enum)
 		}
 		s.Enum = values
+	}
+
+	// Recorded errors of the service print these patterns without anchors.
+	for _, name := range []string{"HashKey", "SequenceNumber"} {
+		s := m.Shapes[name]
+		s.Pattern = strings.TrimSuffix(strings.TrimPrefix(s.Pattern, "^("), ")$")
 	}
 
 	// The service limits the shard count of CreateStream and UpdateShardCount.

@@ -45,6 +45,7 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
+	c.DryRun = operation.Deref(in.DryRun)
 	a, ref, ok := operation.ParseConsumerARN(*in.ConsumerARN)
 	if !ok {
 		return kinesis.ForeignARN(*in.ConsumerARN)
@@ -64,6 +65,9 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 	offset, failure := records.Position(c, t, *at.Type, at.SequenceNumber, at.Timestamp)
 	if failure != nil {
 		return failure
+	}
+	if c.DryRun {
+		return kinesis.DryRunPassed()
 	}
 	s := newSubscription(c, t, ref, *in.ConsumerARN, offset)
 	if failure := s.start(); failure != nil {

@@ -203,3 +203,8 @@ func PolicyTooLarge(size int) *Error {
 func InvalidPolicy(why string) *Error {
 	return newError(CodeInvalidArgument, "The resource policy is not valid: %s.", why)
 }
+
+// DryRunPassed returns the answer to a dry run that has passed all checks.
+func DryRunPassed() *Error {
+	return newError(CodeDryRun, "The request would have succeeded, but DryRun is set.")
+}

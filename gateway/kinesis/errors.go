@@ -13,6 +13,7 @@ import (
 
 const (
 	CodeAccessDenied                  = "AccessDeniedException"
+	CodeDryRun                        = "DryRunOperationException"
 	CodeExpiredIterator               = "ExpiredIteratorException"
 	CodeExpiredNextToken              = "ExpiredNextTokenException"
 	CodeExpiredToken                  = "ExpiredTokenException"

@@ -41,7 +41,10 @@ type Call struct {
 	Deadline time.Time
 	Op       kinesis.Op
 	Format   kinesis.Format
-	who      *credentials.Credential // the caller; nil if authentication is off
+	// DryRun is the input's member of that name. The operation sets it, makes its checks, and then
+	// returns kinesis.DryRunPassed.
+	DryRun bool
+	who    *credentials.Credential // the caller; nil if authentication is off
 
 	// These fields are for the audit log. Most puts have no decoded input.
 	input                 any

@@ -86,6 +86,9 @@ func (c *Call) ChargePut(stream string, bytes int) *kinesis.Error {
 			return c.overQuota(t.Name, quota.StoredBytes, limit, used+int64(bytes))
 		}
 	}
+	if c.DryRun {
+		return nil
+	}
 	failure := c.charge(quota.WriteBytes, bytes)
 	c.charged = failure == nil
 	return failure

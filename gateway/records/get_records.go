@@ -44,6 +44,7 @@ func getRecords(c *operation.Call) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
+	c.DryRun = operation.Deref(in.DryRun)
 	m, failure := c.Cached()
 	if failure != nil {
 		return failure
@@ -61,6 +62,9 @@ func getRecords(c *operation.Call) *kinesis.Error {
 	t, failure := iteratorTarget(c, m, i)
 	if failure != nil {
 		return failure
+	}
+	if c.DryRun {
+		return kinesis.DryRunPassed()
 	}
 	limit := maxReadRecords
 	if in.Limit != nil {

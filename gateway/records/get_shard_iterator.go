@@ -29,6 +29,7 @@ import (
 // the metadata can answer do not count.
 
 func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*kinesis.GetShardIteratorOutput, *kinesis.Error) {
+	c.DryRun = operation.Deref(in.DryRun)
 	a, failure := operation.AddressOf(operation.Deref(in.StreamName), operation.Deref(in.StreamARN))
 	if failure != nil {
 		return nil, failure
@@ -44,6 +45,9 @@ func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*ki
 	offset, failure := Position(c, t, *in.ShardIteratorType, in.StartingSequenceNumber, in.Timestamp)
 	if failure != nil {
 		return nil, failure
+	}
+	if c.DryRun {
+		return nil, kinesis.DryRunPassed()
 	}
 	if in.StartingSequenceNumber != nil {
 		if failure := countIterator(c, t); failure != nil {
@@ -174,7 +178,7 @@ func locateOffset(c *operation.Call, t operation.Target, p pb.Position, ms int64
 	var offset stream.Offset
 	request := &pb.LocateRequest{
 		Shard: &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}, Position: p, TimeMs: ms,
-		Iterator: c.Op == kinesis.GetShardIterator,
+		Iterator: c.Op == kinesis.GetShardIterator && !c.DryRun,
 	}
 	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 		r, err := data.Locate(ctx, request)

@@ -38,11 +38,12 @@ func putRecords(c *operation.Call, retries *closedRetries) *kinesis.Error {
 			return exactFailure[kinesis.PutRecordsInput](c, failure)
 		}
 	}
-	// Fall back to the exact decoder, which has AWS's error texts.
+	// Fall back to the exact decoder, which has AWS's error texts and knows DryRun.
 	in, failure := operation.Decode[kinesis.PutRecordsInput](c)
 	if failure != nil {
 		return failure
 	}
+	c.DryRun = operation.Deref(in.DryRun)
 	p.records = p.records[:0]
 	for i := range in.Records {
 		r := &in.Records[i]
@@ -81,6 +82,9 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	}
 	if failure := c.ChargePut(v.Name, p.bytes); failure != nil {
 		return failure
+	}
+	if c.DryRun { // as on AWS, a dry run does not ask the key service
+		return kinesis.DryRunPassed()
 	}
 	if failure := takeKey(c, p, m, v, account); failure != nil {
 		return failure
@@ -135,6 +139,7 @@ func putRecord(c *operation.Call, retries *closedRetries) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
+	c.DryRun = operation.Deref(in.DryRun)
 	p.records = p.records[:0]
 	p.add(*in.PartitionKey, in.ExplicitHashKey, in.Data)
 	return putAll(c, p, operation.Deref(in.StreamName), operation.Deref(in.StreamARN), operation.Deref(in.SequenceNumberForOrdering))

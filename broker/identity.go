@@ -107,7 +107,7 @@ func (id *identity) setCluster(dir, cluster string) error {
 	return nil
 }
 
-// makePrivate gives mode 0700 to a data directory that an operator or an older release has created.
+// makePrivate sets mode 0700 on a data directory that an operator or an older release has created.
 // If the directory also has other content, as /tmp has, only the node's own folders get that mode.
 func makePrivate(dir string) error {
 	entries, err := os.ReadDir(dir)

@@ -18,8 +18,8 @@ import (
 // Kind is one of the quotas that a tenant can have.
 type Kind int
 
-// The kinds before WriteBytes limit a tenant's streams, whoever calls. The other kinds are rates,
-// and limit a tenant's access keys, whichever stream they use.
+// The kinds before WriteBytes limit a tenant's streams, for all callers. The other kinds are rates,
+// and limit a tenant's access keys on all streams.
 const (
 	Streams Kind = iota
 	Shards

@@ -124,7 +124,7 @@ func (p *peer) removeLocked() {
 }
 
 // evict closes unproven connections if their total cost is above limit. It frees a sixteenth of the
-// cost, so that it rarely has to sort.
+// cost, so that few calls have to sort the connections.
 //
 // A connection's score is its cost times its age, plus the score of the next younger connection from
 // its address. So the address that holds the most loses its oldest connections first. If all

@@ -47,7 +47,7 @@ type Request struct {
 	Path    string // not decoded
 	Query   string // the URL's raw query
 	Body    []byte
-	ID      [16]byte // the request id, which puts pass to the brokers
+	ID      [16]byte // the request id
 
 	// DroppedHash is the SHA-256 of a body that got no memory, or nil. If it is set, Body is nil, and
 	// Config.Serve must refuse the request.

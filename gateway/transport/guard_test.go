@@ -136,6 +136,29 @@ func TestSmallBodiesCannotStarveALargeBody(t *testing.T) {
 	})
 }
 
+func TestClosedConnectionsDelayNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, good := testGuard(t), endless{from: "192.0.2.1"}
+		previous := g.add(good)
+		readTime(previous, workBurst)
+		alone := readTime(g.add(good), 256<<10)
+		for i := range 2000 {
+			p := g.add(endless{from: fmt.Sprint("198.51.100.", i%2)})
+			p.charge(0, refusalWork)
+			go p.awaitTurn()
+			synctest.Wait()
+			previous.Close()
+			synctest.Wait()
+			previous = p
+		}
+		previous.Close()
+		synctest.Wait()
+		if got := readTime(g.add(good), 256<<10); got > 2*alone {
+			t.Errorf("needed %v after the flood, and %v before", got, alone)
+		}
+	})
+}
+
 func TestUnknownAddressesLeaveMemoryForKnownAddresses(t *testing.T) {
 	s := New(Config{
 		Screen: func(*Request) string { return "" }, Memory: NewBudget(4 << 20), MaxConnections: 2, Log: slog.New(slog.DiscardHandler),

@@ -93,10 +93,16 @@ func (p *peer) awaitTurn() {
 	defer g.turns.leave(p.source, mine)
 	select {
 	case <-mine.first:
-		if p.allowance.WaitN(p.pending, int(debt)) == nil {
-			p.paid.Add(debt)
-		}
 	case <-p.pending.Done():
+		return
+	}
+	select {
+	case <-time.After(p.allowance.ReserveN(time.Now(), int(debt)).Delay()):
+		p.paid.Add(debt)
+	case <-p.pending.Done():
+		// Limiter.WaitN would keep this reservation if later reservations exist. Closed connections could
+		// then overdraw the allowance without limit.
+		p.allowance.ReserveN(time.Now(), -int(debt))
 	}
 }
 

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -192,6 +193,26 @@ func TestTinyReadsAndProbesCountAsWork(t *testing.T) {
 		if p.awaitTurn(); p.paid.Load() == 0 {
 			t.Errorf("100 %s were free", name)
 		}
+	}
+}
+
+func TestPipelinedRefusalsCountAsWork(t *testing.T) {
+	const requests = 80
+	s := New(Config{
+		Serve: func(*Request) Reply { return Reply{Status: http.StatusForbidden} }, AppendDate: func(b []byte) []byte { return b },
+		Memory: NewBudget(0), MaxBody: 1, BodyRate: 1, BodyGrace: time.Hour, HeaderTimeout: time.Hour, Log: slog.New(slog.DiscardHandler),
+	})
+	client, server := net.Pipe()
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		_, _ = io.WriteString(client, strings.Repeat("POST / HTTP/1.1\r\nHost:a\r\nContent-Length:1\r\n\r\nx", requests))
+		_, _ = io.Copy(io.Discard, client)
+	})
+	p := testGuard(t).add(server)
+	_ = (&quickConn{Conn: p, peer: p, server: s}).serve() // ends after the requests, because IdleTimeout is 0
+	p.Close()
+	if sender.Wait(); p.paid.Load() < requests*refusalWork {
+		t.Errorf("paid for %d of %d refusals", p.paid.Load()/refusalWork, requests)
 	}
 }
 

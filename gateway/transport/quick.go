@@ -235,6 +235,9 @@ func (q *quickConn) serve() error {
 			return err
 		}
 		q.served = true
+		if q.peer.isUnproven() {
+			q.peer.awaitTurn() // one read can hold many requests
+		}
 	}
 }
 

@@ -21,6 +21,21 @@ type Data struct {
 	pb.UnimplementedDataServer
 	Host    *Host
 	Stopped <-chan struct{} // closed when the broker stops
+	Queues  Queues
+}
+
+// Queues serves the calls for the queues that this node leads.
+type Queues interface {
+	Receive(context.Context, *pb.ReceiveRequest) (*pb.ReceiveResponse, error)
+	Settle(context.Context, *pb.SettleRequest) (*pb.SettleResponse, error)
+}
+
+func (s *Data) Receive(ctx context.Context, req *pb.ReceiveRequest) (*pb.ReceiveResponse, error) {
+	return s.Queues.Receive(ctx, req)
+}
+
+func (s *Data) Settle(ctx context.Context, req *pb.SettleRequest) (*pb.SettleResponse, error) {
+	return s.Queues.Settle(ctx, req)
 }
 
 // maxReadRecords limits one read, whatever the caller asks for.
@@ -296,4 +311,12 @@ func (c inProcessData) FindRepeat(ctx context.Context, in *pb.FindRepeatRequest,
 
 func (c inProcessData) Stored(ctx context.Context, in *pb.StoredRequest, _ ...grpc.CallOption) (*pb.StoredResponse, error) {
 	return link.Answer(c.service.Stored(ctx, in))
+}
+
+func (c inProcessData) Receive(ctx context.Context, in *pb.ReceiveRequest, _ ...grpc.CallOption) (*pb.ReceiveResponse, error) {
+	return link.Answer(c.service.Receive(ctx, in))
+}
+
+func (c inProcessData) Settle(ctx context.Context, in *pb.SettleRequest, _ ...grpc.CallOption) (*pb.SettleResponse, error) {
+	return link.Answer(c.service.Settle(ctx, in))
 }

@@ -634,6 +634,7 @@ type ReadRequest struct {
 	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"` // first offset wanted
 	MaxRecords    uint32                 `protobuf:"varint,3,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	MaxBytes      uint32                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // of batches; the answer has at least one batch
+	ForQueue      bool                   `protobuf:"varint,5,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"` // the read does not count against the shard's limits (Q10)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -694,6 +695,13 @@ func (x *ReadRequest) GetMaxBytes() uint32 {
 		return x.MaxBytes
 	}
 	return 0
+}
+
+func (x *ReadRequest) GetForQueue() bool {
+	if x != nil {
+		return x.ForQueue
+	}
+	return false
 }
 
 type ReadResponse struct {
@@ -1163,7 +1171,7 @@ var File_shardstream_v1_data_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\n" +
-	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\".\n" +
+	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\".\n" +
 	"\rStoredRequest\x12\x1d\n" +
 	"\n" +
 	"stream_ids\x18\x01 \x03(\x04R\tstreamIds\"\x8b\x01\n" +
@@ -1210,13 +1218,14 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"baseOffset\x12\x1d\n" +
 	"\n" +
 	"arrival_ms\x18\x04 \x01(\x03R\tarrivalMs\x12\x1a\n" +
-	"\badmitted\x18\x05 \x01(\rR\badmitted\"\x93\x01\n" +
+	"\badmitted\x18\x05 \x01(\rR\badmitted\"\xb0\x01\n" +
 	"\vReadRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1f\n" +
 	"\vmax_records\x18\x03 \x01(\rR\n" +
 	"maxRecords\x12\x1b\n" +
-	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\"\xf9\x01\n" +
+	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\x12\x1b\n" +
+	"\tfor_queue\x18\x05 \x01(\bR\bforQueue\"\xf9\x01\n" +
 	"\fReadResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x18\n" +
@@ -1257,7 +1266,7 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x15POSITION_TRIM_HORIZON\x10\x01\x12\x13\n" +
 	"\x0fPOSITION_LATEST\x10\x02\x12\x14\n" +
 	"\x10POSITION_AT_TIME\x10\x03\x12\x11\n" +
-	"\rPOSITION_NONE\x10\x042\xbb\x03\n" +
+	"\rPOSITION_NONE\x10\x042\xd0\x04\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12@\n" +
@@ -1265,7 +1274,9 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x06Locate\x12\x1d.shardstream.v1.LocateRequest\x1a\x1e.shardstream.v1.LocateResponse\x12S\n" +
 	"\n" +
 	"FindRepeat\x12!.shardstream.v1.FindRepeatRequest\x1a\".shardstream.v1.FindRepeatResponse\x12G\n" +
-	"\x06Stored\x12\x1d.shardstream.v1.StoredRequest\x1a\x1e.shardstream.v1.StoredResponseB\xa8\x01\n" +
+	"\x06Stored\x12\x1d.shardstream.v1.StoredRequest\x1a\x1e.shardstream.v1.StoredResponse\x12J\n" +
+	"\aReceive\x12\x1e.shardstream.v1.ReceiveRequest\x1a\x1f.shardstream.v1.ReceiveResponse\x12G\n" +
+	"\x06Settle\x12\x1d.shardstream.v1.SettleRequest\x1a\x1e.shardstream.v1.SettleResponseB\xa8\x01\n" +
 	"\x12com.shardstream.v1B\tDataProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -1302,6 +1313,10 @@ var file_shardstream_v1_data_proto_goTypes = []any{
 	(*LocateResponse)(nil),     // 16: shardstream.v1.LocateResponse
 	nil,                        // 17: shardstream.v1.StoredResponse.BytesEntry
 	(ErrorKind)(0),             // 18: shardstream.v1.ErrorKind
+	(*ReceiveRequest)(nil),     // 19: shardstream.v1.ReceiveRequest
+	(*SettleRequest)(nil),      // 20: shardstream.v1.SettleRequest
+	(*ReceiveResponse)(nil),    // 21: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),     // 22: shardstream.v1.SettleResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
 	17, // 0: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
@@ -1324,14 +1339,18 @@ var file_shardstream_v1_data_proto_depIdxs = []int32{
 	15, // 17: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
 	3,  // 18: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
 	1,  // 19: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
-	8,  // 20: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	11, // 21: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	14, // 22: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	16, // 23: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	4,  // 24: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	2,  // 25: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	20, // [20:26] is the sub-list for method output_type
-	14, // [14:20] is the sub-list for method input_type
+	19, // 20: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
+	20, // 21: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
+	8,  // 22: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	11, // 23: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	14, // 24: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
+	16, // 25: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	4,  // 26: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	2,  // 27: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	21, // 28: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	22, // 29: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	22, // [22:30] is the sub-list for method output_type
+	14, // [14:22] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
 	14, // [14:14] is the sub-list for extension extendee
 	0,  // [0:14] is the sub-list for field type_name
@@ -1343,6 +1362,7 @@ func file_shardstream_v1_data_proto_init() {
 		return
 	}
 	file_shardstream_v1_metadata_proto_init()
+	file_shardstream_v1_queue_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -27,6 +27,8 @@ const (
 	Data_Locate_FullMethodName     = "/shardstream.v1.Data/Locate"
 	Data_FindRepeat_FullMethodName = "/shardstream.v1.Data/FindRepeat"
 	Data_Stored_FullMethodName     = "/shardstream.v1.Data/Stored"
+	Data_Receive_FullMethodName    = "/shardstream.v1.Data/Receive"
+	Data_Settle_FullMethodName     = "/shardstream.v1.Data/Settle"
 )
 
 // DataClient is the client API for Data service.
@@ -51,6 +53,12 @@ type DataClient interface {
 	// Stored returns about how many bytes some streams have in the shards that the node
 	// leads. The sum over all nodes counts each record once.
 	Stored(ctx context.Context, in *StoredRequest, opts ...grpc.CallOption) (*StoredResponse, error)
+	// Receive grants visible records of a queue, at the leader of its ledger. It returns when the
+	// grant is committed, or without records after the wait. The caller reads the records' data.
+	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
+	// Settle changes the state of delivered records, at the leader of the queue's ledger. It
+	// returns when the change is committed. The caller may repeat it.
+	Settle(ctx context.Context, in *SettleRequest, opts ...grpc.CallOption) (*SettleResponse, error)
 }
 
 type dataClient struct {
@@ -130,6 +138,26 @@ func (c *dataClient) Stored(ctx context.Context, in *StoredRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *dataClient) Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReceiveResponse)
+	err := c.cc.Invoke(ctx, Data_Receive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *dataClient) Settle(ctx context.Context, in *SettleRequest, opts ...grpc.CallOption) (*SettleResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SettleResponse)
+	err := c.cc.Invoke(ctx, Data_Settle_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DataServer is the server API for Data service.
 // All implementations must embed UnimplementedDataServer
 // for forward compatibility.
@@ -152,6 +180,12 @@ type DataServer interface {
 	// Stored returns about how many bytes some streams have in the shards that the node
 	// leads. The sum over all nodes counts each record once.
 	Stored(context.Context, *StoredRequest) (*StoredResponse, error)
+	// Receive grants visible records of a queue, at the leader of its ledger. It returns when the
+	// grant is committed, or without records after the wait. The caller reads the records' data.
+	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
+	// Settle changes the state of delivered records, at the leader of the queue's ledger. It
+	// returns when the change is committed. The caller may repeat it.
+	Settle(context.Context, *SettleRequest) (*SettleResponse, error)
 	mustEmbedUnimplementedDataServer()
 }
 
@@ -179,6 +213,12 @@ func (UnimplementedDataServer) FindRepeat(context.Context, *FindRepeatRequest) (
 }
 func (UnimplementedDataServer) Stored(context.Context, *StoredRequest) (*StoredResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Stored not implemented")
+}
+func (UnimplementedDataServer) Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Receive not implemented")
+}
+func (UnimplementedDataServer) Settle(context.Context, *SettleRequest) (*SettleResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Settle not implemented")
 }
 func (UnimplementedDataServer) mustEmbedUnimplementedDataServer() {}
 func (UnimplementedDataServer) testEmbeddedByValue()              {}
@@ -302,6 +342,42 @@ func _Data_Stored_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Data_Receive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReceiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).Receive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_Receive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).Receive(ctx, req.(*ReceiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Data_Settle_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SettleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).Settle(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_Settle_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).Settle(ctx, req.(*SettleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Data_ServiceDesc is the grpc.ServiceDesc for Data service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -328,6 +404,14 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Stored",
 			Handler:    _Data_Stored_Handler,
+		},
+		{
+			MethodName: "Receive",
+			Handler:    _Data_Receive_Handler,
+		},
+		{
+			MethodName: "Settle",
+			Handler:    _Data_Settle_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -1038,7 +1038,9 @@ type Stream struct {
 	DemandPeaks        []*DemandPeak `protobuf:"bytes,23,rep,name=demand_peaks,json=demandPeaks,proto3" json:"demand_peaks,omitempty"` // of an on-demand stream, by time
 	// All records that arrived before this time have expired, Unix ms, even if the
 	// retention was increased later.
-	ExpiredBeforeMs int64 `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
+	ExpiredBeforeMs int64    `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
+	Queue           *Queue   `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`             // set if this stream is the ledger of a queue
+	Ledgers         []uint64 `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"` // stream ids of the ledgers of this stream's queues
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1241,6 +1243,151 @@ func (x *Stream) GetExpiredBeforeMs() int64 {
 	return 0
 }
 
+func (x *Stream) GetQueue() *Queue {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+func (x *Stream) GetLedgers() []uint64 {
+	if x != nil {
+		return x.Ledgers
+	}
+	return nil
+}
+
+// Queue holds the settings of a queue. It is part of the queue's ledger: an internal stream with
+// one shard and the name "queue/<id>". The ledger's status, creation time, tags and policy are
+// those of the queue.
+type Queue struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	StreamId      uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`                                                       // the stream whose records the queue delivers
+	Starts        map[uint32]*QueueStart `protobuf:"bytes,3,rep,name=starts,proto3" json:"starts,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by shard; the queue delivers all records of other shards
+	VisibilityS   uint32                 `protobuf:"varint,4,opt,name=visibility_s,json=visibilityS,proto3" json:"visibility_s,omitempty"`
+	MaxReceives   uint32                 `protobuf:"varint,5,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"` // 0: no record becomes a dead letter
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Queue) Reset() {
+	*x = Queue{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Queue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Queue) ProtoMessage() {}
+
+func (x *Queue) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Queue.ProtoReflect.Descriptor instead.
+func (*Queue) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Queue) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Queue) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *Queue) GetStarts() map[uint32]*QueueStart {
+	if x != nil {
+		return x.Starts
+	}
+	return nil
+}
+
+func (x *Queue) GetVisibilityS() uint32 {
+	if x != nil {
+		return x.VisibilityS
+	}
+	return 0
+}
+
+func (x *Queue) GetMaxReceives() uint32 {
+	if x != nil {
+		return x.MaxReceives
+	}
+	return 0
+}
+
+type QueueStart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`         // of the first record that the queue delivers
+	Recoveries    uint32                 `protobuf:"varint,2,opt,name=recoveries,proto3" json:"recoveries,omitempty"` // how many recoveries the shard had before the offset was located
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueStart) Reset() {
+	*x = QueueStart{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueStart) ProtoMessage() {}
+
+func (x *QueueStart) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueStart.ProtoReflect.Descriptor instead.
+func (*QueueStart) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *QueueStart) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *QueueStart) GetRecoveries() uint32 {
+	if x != nil {
+		return x.Recoveries
+	}
+	return 0
+}
+
 // DemandPeak is the highest demand of an on-demand stream within one of the periods
 // into which the remembered time is divided.
 type DemandPeak struct {
@@ -1254,7 +1401,7 @@ type DemandPeak struct {
 
 func (x *DemandPeak) Reset() {
 	*x = DemandPeak{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1266,7 +1413,7 @@ func (x *DemandPeak) String() string {
 func (*DemandPeak) ProtoMessage() {}
 
 func (x *DemandPeak) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1279,7 +1426,7 @@ func (x *DemandPeak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandPeak.ProtoReflect.Descriptor instead.
 func (*DemandPeak) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DemandPeak) GetFromMs() int64 {
@@ -1319,7 +1466,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1331,7 +1478,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1344,7 +1491,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Consumer) GetName() string {
@@ -1404,7 +1551,7 @@ type DataKey struct {
 
 func (x *DataKey) Reset() {
 	*x = DataKey{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1563,7 @@ func (x *DataKey) String() string {
 func (*DataKey) ProtoMessage() {}
 
 func (x *DataKey) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1576,7 @@ func (x *DataKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKey.ProtoReflect.Descriptor instead.
 func (*DataKey) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DataKey) GetId() uint32 {
@@ -1483,7 +1630,7 @@ type Resharding struct {
 
 func (x *Resharding) Reset() {
 	*x = Resharding{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1642,7 @@ func (x *Resharding) String() string {
 func (*Resharding) ProtoMessage() {}
 
 func (x *Resharding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1655,7 @@ func (x *Resharding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resharding.ProtoReflect.Descriptor instead.
 func (*Resharding) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Resharding) GetParents() []uint32 {
@@ -1551,7 +1698,7 @@ type HashRange struct {
 
 func (x *HashRange) Reset() {
 	*x = HashRange{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1563,7 +1710,7 @@ func (x *HashRange) String() string {
 func (*HashRange) ProtoMessage() {}
 
 func (x *HashRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1576,7 +1723,7 @@ func (x *HashRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRange.ProtoReflect.Descriptor instead.
 func (*HashRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HashRange) GetStartHi() uint64 {
@@ -1618,7 +1765,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1630,7 +1777,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1643,7 +1790,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -1695,7 +1842,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1707,7 +1854,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1720,7 +1867,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Shard) GetStreamId() uint64 {
@@ -1870,7 +2017,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +2029,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +2042,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Recovery) GetAtMs() int64 {
@@ -2010,7 +2157,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\vnoted_frame\x18\r \x01(\x04R\n" +
 	"notedFrame\x12\x1a\n" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
-	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\"\xcc\b\n" +
+	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\"\x93\t\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -2038,10 +2185,27 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x14encryption_starts_ms\x18\x15 \x03(\x03R\x12encryptionStartsMs\x12.\n" +
 	"\x13encryption_stops_ms\x18\x16 \x03(\x03R\x11encryptionStopsMs\x12=\n" +
 	"\fdemand_peaks\x18\x17 \x03(\v2\x1a.shardstream.v1.DemandPeakR\vdemandPeaks\x12*\n" +
-	"\x11expired_before_ms\x18\x18 \x01(\x03R\x0fexpiredBeforeMs\x1a7\n" +
+	"\x11expired_before_ms\x18\x18 \x01(\x03R\x0fexpiredBeforeMs\x12+\n" +
+	"\x05queue\x18\x19 \x01(\v2\x15.shardstream.v1.QueueR\x05queue\x12\x18\n" +
+	"\aledgers\x18\x1a \x03(\x04R\aledgers\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"U\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x90\x02\n" +
+	"\x05Queue\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x129\n" +
+	"\x06starts\x18\x03 \x03(\v2!.shardstream.v1.Queue.StartsEntryR\x06starts\x12!\n" +
+	"\fvisibility_s\x18\x04 \x01(\rR\vvisibilityS\x12!\n" +
+	"\fmax_receives\x18\x05 \x01(\rR\vmaxReceives\x1aU\n" +
+	"\vStartsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.shardstream.v1.QueueStartR\x05value:\x028\x01\"D\n" +
+	"\n" +
+	"QueueStart\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1e\n" +
+	"\n" +
+	"recoveries\x18\x02 \x01(\rR\n" +
+	"recoveries\"U\n" +
 	"\n" +
 	"DemandPeak\x12\x17\n" +
 	"\afrom_ms\x18\x01 \x01(\x03R\x06fromMs\x12\x16\n" +
@@ -2197,7 +2361,7 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ErrorKind)(0),      // 0: shardstream.v1.ErrorKind
 	(StreamStatus)(0),   // 1: shardstream.v1.StreamStatus
@@ -2213,16 +2377,19 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(*Limits)(nil),      // 11: shardstream.v1.Limits
 	(*Broker)(nil),      // 12: shardstream.v1.Broker
 	(*Stream)(nil),      // 13: shardstream.v1.Stream
-	(*DemandPeak)(nil),  // 14: shardstream.v1.DemandPeak
-	(*Consumer)(nil),    // 15: shardstream.v1.Consumer
-	(*DataKey)(nil),     // 16: shardstream.v1.DataKey
-	(*Resharding)(nil),  // 17: shardstream.v1.Resharding
-	(*HashRange)(nil),   // 18: shardstream.v1.HashRange
-	(*Replica)(nil),     // 19: shardstream.v1.Replica
-	(*Shard)(nil),       // 20: shardstream.v1.Shard
-	(*Recovery)(nil),    // 21: shardstream.v1.Recovery
-	nil,                 // 22: shardstream.v1.Stream.TagsEntry
-	nil,                 // 23: shardstream.v1.Consumer.TagsEntry
+	(*Queue)(nil),       // 14: shardstream.v1.Queue
+	(*QueueStart)(nil),  // 15: shardstream.v1.QueueStart
+	(*DemandPeak)(nil),  // 16: shardstream.v1.DemandPeak
+	(*Consumer)(nil),    // 17: shardstream.v1.Consumer
+	(*DataKey)(nil),     // 18: shardstream.v1.DataKey
+	(*Resharding)(nil),  // 19: shardstream.v1.Resharding
+	(*HashRange)(nil),   // 20: shardstream.v1.HashRange
+	(*Replica)(nil),     // 21: shardstream.v1.Replica
+	(*Shard)(nil),       // 22: shardstream.v1.Shard
+	(*Recovery)(nil),    // 23: shardstream.v1.Recovery
+	nil,                 // 24: shardstream.v1.Stream.TagsEntry
+	nil,                 // 25: shardstream.v1.Queue.StartsEntry
+	nil,                 // 26: shardstream.v1.Consumer.TagsEntry
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	11, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
@@ -2231,24 +2398,27 @@ var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	5,  // 3: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
 	1,  // 4: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
 	2,  // 5: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	22, // 6: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	17, // 7: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	15, // 8: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	24, // 6: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	19, // 7: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	17, // 8: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
 	7,  // 9: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	16, // 10: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	14, // 11: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	6,  // 12: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	23, // 13: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 14: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	18, // 15: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 16: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	19, // 17: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	21, // 18: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	18, // 10: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	16, // 11: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	14, // 12: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	25, // 13: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	6,  // 14: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	26, // 15: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 16: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	20, // 17: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 18: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	21, // 19: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	23, // 20: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	15, // 21: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -2262,7 +2432,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   16,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

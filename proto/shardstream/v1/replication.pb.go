@@ -1907,7 +1907,7 @@ var File_shardstream_v1_replication_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	" shardstream/v1/replication.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x1dshardstream/v1/metadata.proto\"\x91\x02\n" +
+	" shardstream/v1/replication.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"\x91\x02\n" +
 	"\tPushFrame\x12/\n" +
 	"\x05hello\x18\x01 \x01(\v2\x19.shardstream.v1.PushHelloR\x05hello\x12*\n" +
 	"\x05hands\x18\x02 \x03(\v2\x14.shardstream.v1.HandR\x05hands\x12'\n" +
@@ -2070,8 +2070,9 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\x0fPromiseResponse\x12\x1a\n" +
 	"\bpromised\x18\x01 \x01(\bR\bpromised\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x18\n" +
-	"\aoutside\x18\x03 \x01(\bR\aoutside2Q\n" +
-	"\vReplication\x12B\n" +
+	"\aoutside\x18\x03 \x01(\bR\aoutside2\x96\x01\n" +
+	"\vReplication\x12C\n" +
+	"\x05Marks\x12\x1c.shardstream.v1.MarksRequest\x1a\x1a.shardstream.v1.MarksEvent0\x01\x12B\n" +
 	"\x04Push\x12\x19.shardstream.v1.PushFrame\x1a\x1b.shardstream.v1.AnswerFrame(\x010\x012\xbb\x03\n" +
 	"\n" +
 	"Controller\x12G\n" +
@@ -2125,6 +2126,8 @@ var file_shardstream_v1_replication_proto_goTypes = []any{
 	(ErrorKind)(0),           // 25: shardstream.v1.ErrorKind
 	(*Command)(nil),          // 26: shardstream.v1.Command
 	(*CommandResult)(nil),    // 27: shardstream.v1.CommandResult
+	(*MarksRequest)(nil),     // 28: shardstream.v1.MarksRequest
+	(*MarksEvent)(nil),       // 29: shardstream.v1.MarksEvent
 }
 var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	1,  // 0: shardstream.v1.PushFrame.hello:type_name -> shardstream.v1.PushHello
@@ -2141,22 +2144,24 @@ var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	26, // 11: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
 	27, // 12: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
 	23, // 13: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
-	0,  // 14: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
-	16, // 15: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
-	18, // 16: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
-	20, // 17: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
-	22, // 18: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
-	14, // 19: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
-	11, // 20: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
-	8,  // 21: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
-	17, // 22: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
-	19, // 23: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
-	21, // 24: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
-	24, // 25: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
-	15, // 26: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
-	13, // 27: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
-	21, // [21:28] is the sub-list for method output_type
-	14, // [14:21] is the sub-list for method input_type
+	28, // 14: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
+	0,  // 15: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
+	16, // 16: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
+	18, // 17: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
+	20, // 18: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
+	22, // 19: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
+	14, // 20: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
+	11, // 21: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
+	29, // 22: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
+	8,  // 23: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
+	17, // 24: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
+	19, // 25: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
+	21, // 26: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
+	24, // 27: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
+	15, // 28: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
+	13, // 29: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
+	22, // [22:30] is the sub-list for method output_type
+	14, // [14:22] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
 	14, // [14:14] is the sub-list for extension extendee
 	0,  // [0:14] is the sub-list for field type_name
@@ -2169,6 +2174,7 @@ func file_shardstream_v1_replication_proto_init() {
 	}
 	file_shardstream_v1_command_proto_init()
 	file_shardstream_v1_metadata_proto_init()
+	file_shardstream_v1_queue_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

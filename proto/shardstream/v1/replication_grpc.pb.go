@@ -22,13 +22,17 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Replication_Push_FullMethodName = "/shardstream.v1.Replication/Push"
+	Replication_Marks_FullMethodName = "/shardstream.v1.Replication/Marks"
+	Replication_Push_FullMethodName  = "/shardstream.v1.Replication/Push"
 )
 
 // ReplicationClient is the client API for Replication service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type ReplicationClient interface {
+	// Marks sends the marks of a stream's shards that the node leads, and then those that change.
+	// The leaders of the stream's queues call it.
+	Marks(ctx context.Context, in *MarksRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MarksEvent], error)
 	// Push sends the messages of all leaders on the calling node to their followers on
 	// the called node, and returns the answers. There are two streams in each direction
 	// between two nodes: one for new records, and one for replicas that catch up.
@@ -43,9 +47,28 @@ func NewReplicationClient(cc grpc.ClientConnInterface) ReplicationClient {
 	return &replicationClient{cc}
 }
 
+func (c *replicationClient) Marks(ctx context.Context, in *MarksRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MarksEvent], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[0], Replication_Marks_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[MarksRequest, MarksEvent]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_MarksClient = grpc.ServerStreamingClient[MarksEvent]
+
 func (c *replicationClient) Push(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PushFrame, AnswerFrame], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[0], Replication_Push_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[1], Replication_Push_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -60,6 +83,9 @@ type Replication_PushClient = grpc.BidiStreamingClient[PushFrame, AnswerFrame]
 // All implementations must embed UnimplementedReplicationServer
 // for forward compatibility.
 type ReplicationServer interface {
+	// Marks sends the marks of a stream's shards that the node leads, and then those that change.
+	// The leaders of the stream's queues call it.
+	Marks(*MarksRequest, grpc.ServerStreamingServer[MarksEvent]) error
 	// Push sends the messages of all leaders on the calling node to their followers on
 	// the called node, and returns the answers. There are two streams in each direction
 	// between two nodes: one for new records, and one for replicas that catch up.
@@ -74,6 +100,9 @@ type ReplicationServer interface {
 // pointer dereference when methods are called.
 type UnimplementedReplicationServer struct{}
 
+func (UnimplementedReplicationServer) Marks(*MarksRequest, grpc.ServerStreamingServer[MarksEvent]) error {
+	return status.Error(codes.Unimplemented, "method Marks not implemented")
+}
 func (UnimplementedReplicationServer) Push(grpc.BidiStreamingServer[PushFrame, AnswerFrame]) error {
 	return status.Error(codes.Unimplemented, "method Push not implemented")
 }
@@ -98,6 +127,17 @@ func RegisterReplicationServer(s grpc.ServiceRegistrar, srv ReplicationServer) {
 	s.RegisterService(&Replication_ServiceDesc, srv)
 }
 
+func _Replication_Marks_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(MarksRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ReplicationServer).Marks(m, &grpc.GenericServerStream[MarksRequest, MarksEvent]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_MarksServer = grpc.ServerStreamingServer[MarksEvent]
+
 func _Replication_Push_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(ReplicationServer).Push(&grpc.GenericServerStream[PushFrame, AnswerFrame]{ServerStream: stream})
 }
@@ -113,6 +153,11 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 	HandlerType: (*ReplicationServer)(nil),
 	Methods:     []grpc.MethodDesc{},
 	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Marks",
+			Handler:       _Replication_Marks_Handler,
+			ServerStreams: true,
+		},
 		{
 			StreamName:    "Push",
 			Handler:       _Replication_Push_Handler,

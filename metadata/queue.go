@@ -1,8 +1,17 @@
 package metadata
 
+import (
+	"strings"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
 // FeatureQueues is the feature level that adds queues and record distribution.
 const FeatureQueues = 7
 
 // LedgerName returns the name of the internal stream that stores a queue's state. Clients can't
 // create or address a stream with a slash in its name.
 func LedgerName(queueID string) string { return "queue/" + queueID }
+
+// QueueID returns the id of the queue that has this ledger.
+func QueueID(ledger *pb.Stream) string { return strings.TrimPrefix(ledger.GetName(), LedgerName("")) }

@@ -5,14 +5,60 @@ package kinesis
 import "reflect"
 
 var (
-	shapeAddTagsToStreamInput = &shape{name: "AddTagsToStreamInput", kind: kindStructure, goType: reflect.TypeFor[AddTagsToStreamInput](), members: []member{
+	shapeAcknowledgeDeadLetterQueueRecordsErrorEntry = &shape{name: "AcknowledgeDeadLetterQueueRecordsErrorEntry", kind: kindStructure, goType: reflect.TypeFor[AcknowledgeDeadLetterQueueRecordsErrorEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+		{name: "ErrorCode", path: "errorCode", field: 1, shape: shapeErrorCode, required: true},
+		{name: "ErrorMessage", path: "errorMessage", field: 2, shape: shapeErrorMessage},
+	}}
+	shapeAcknowledgeDeadLetterQueueRecordsErrorEntryList = &shape{name: "AcknowledgeDeadLetterQueueRecordsErrorEntryList", kind: kindList, elem: shapeAcknowledgeDeadLetterQueueRecordsErrorEntry}
+	shapeAcknowledgeDeadLetterQueueRecordsInput          = &shape{name: "AcknowledgeDeadLetterQueueRecordsInput", kind: kindStructure, goType: reflect.TypeFor[AcknowledgeDeadLetterQueueRecordsInput](), members: []member{
+		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
+		{name: "Entries", path: "entries", field: 1, shape: shapeAcknowledgeDeadLetterQueueRecordsRequestEntryList, required: true},
+	}}
+	shapeAcknowledgeDeadLetterQueueRecordsOutput = &shape{name: "AcknowledgeDeadLetterQueueRecordsOutput", kind: kindStructure, goType: reflect.TypeFor[AcknowledgeDeadLetterQueueRecordsOutput](), members: []member{
+		{name: "Successful", path: "successful", field: 0, shape: shapeAcknowledgeDeadLetterQueueRecordsResultEntryList, required: true},
+		{name: "Failed", path: "failed", field: 1, shape: shapeAcknowledgeDeadLetterQueueRecordsErrorEntryList, required: true},
+	}}
+	shapeAcknowledgeDeadLetterQueueRecordsRequestEntry = &shape{name: "AcknowledgeDeadLetterQueueRecordsRequestEntry", kind: kindStructure, goType: reflect.TypeFor[AcknowledgeDeadLetterQueueRecordsRequestEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+	}}
+	shapeAcknowledgeDeadLetterQueueRecordsRequestEntryList = &shape{name: "AcknowledgeDeadLetterQueueRecordsRequestEntryList", kind: kindList, min: at(1), max: at(10), elem: shapeAcknowledgeDeadLetterQueueRecordsRequestEntry}
+	shapeAcknowledgeDeadLetterQueueRecordsResultEntry      = &shape{name: "AcknowledgeDeadLetterQueueRecordsResultEntry", kind: kindStructure, goType: reflect.TypeFor[AcknowledgeDeadLetterQueueRecordsResultEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+	}}
+	shapeAcknowledgeDeadLetterQueueRecordsResultEntryList = &shape{name: "AcknowledgeDeadLetterQueueRecordsResultEntryList", kind: kindList, elem: shapeAcknowledgeDeadLetterQueueRecordsResultEntry}
+	shapeAcknowledgeQueueRecordsErrorEntry                = &shape{name: "AcknowledgeQueueRecordsErrorEntry", kind: kindStructure, goType: reflect.TypeFor[AcknowledgeQueueRecordsErrorEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+		{name: "ErrorCode", path: "errorCode", field: 1, shape: shapeErrorCode, required: true},
+		{name: "ErrorMessage", path: "errorMessage", field: 2, shape: shapeErrorMessage},
+	}}
+	shapeAcknowledgeQueueRecordsErrorEntryList = &shape{name: "AcknowledgeQueueRecordsErrorEntryList", kind: kindList, elem: shapeAcknowledgeQueueRecordsErrorEntry}
+	shapeAcknowledgeQueueRecordsInput          = &shape{name: "AcknowledgeQueueRecordsInput", kind: kindStructure, goType: reflect.TypeFor[AcknowledgeQueueRecordsInput](), members: []member{
+		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
+		{name: "Entries", path: "entries", field: 1, shape: shapeAcknowledgeQueueRecordsRequestEntryList, required: true},
+	}}
+	shapeAcknowledgeQueueRecordsOutput = &shape{name: "AcknowledgeQueueRecordsOutput", kind: kindStructure, goType: reflect.TypeFor[AcknowledgeQueueRecordsOutput](), members: []member{
+		{name: "Successful", path: "successful", field: 0, shape: shapeAcknowledgeQueueRecordsResultEntryList, required: true},
+		{name: "Failed", path: "failed", field: 1, shape: shapeAcknowledgeQueueRecordsErrorEntryList, required: true},
+	}}
+	shapeAcknowledgeQueueRecordsRequestEntry = &shape{name: "AcknowledgeQueueRecordsRequestEntry", kind: kindStructure, goType: reflect.TypeFor[AcknowledgeQueueRecordsRequestEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+	}}
+	shapeAcknowledgeQueueRecordsRequestEntryList = &shape{name: "AcknowledgeQueueRecordsRequestEntryList", kind: kindList, min: at(1), max: at(10), elem: shapeAcknowledgeQueueRecordsRequestEntry}
+	shapeAcknowledgeQueueRecordsResultEntry      = &shape{name: "AcknowledgeQueueRecordsResultEntry", kind: kindStructure, goType: reflect.TypeFor[AcknowledgeQueueRecordsResultEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+	}}
+	shapeAcknowledgeQueueRecordsResultEntryList = &shape{name: "AcknowledgeQueueRecordsResultEntryList", kind: kindList, elem: shapeAcknowledgeQueueRecordsResultEntry}
+	shapeAddTagsToStreamInput                   = &shape{name: "AddTagsToStreamInput", kind: kindStructure, goType: reflect.TypeFor[AddTagsToStreamInput](), members: []member{
 		{name: "StreamName", path: "streamName", field: 0, shape: shapeStreamName},
 		{name: "Tags", path: "tags", field: 1, shape: shapeTagMap, required: true},
 		{name: "StreamARN", path: "streamARN", field: 2, shape: shapeStreamARN},
 		{name: "StreamId", path: "streamId", field: 3, shape: shapeStreamId},
 	}}
-	shapeBooleanObject = &shape{name: "BooleanObject", kind: kindBoolean}
-	shapeChildShard    = &shape{name: "ChildShard", kind: kindStructure, goType: reflect.TypeFor[ChildShard](), members: []member{
+	shapeApproximateArrivalTimestamp = &shape{name: "ApproximateArrivalTimestamp", kind: kindTimestamp}
+	shapeBooleanObject               = &shape{name: "BooleanObject", kind: kindBoolean}
+	shapeChannelCountObject          = &shape{name: "ChannelCountObject", kind: kindInteger, min: at(0), max: at(1000000)}
+	shapeChildShard                  = &shape{name: "ChildShard", kind: kindStructure, goType: reflect.TypeFor[ChildShard](), members: []member{
 		{name: "ShardId", path: "shardId", field: 0, shape: shapeShardId, required: true},
 		{name: "ParentShards", path: "parentShards", field: 1, shape: shapeShardIdList, required: true},
 		{name: "HashKeyRange", path: "hashKeyRange", field: 2, shape: shapeHashKeyRange, required: true},
@@ -33,9 +79,18 @@ var (
 		{name: "ConsumerCreationTimestamp", path: "consumerCreationTimestamp", field: 3, shape: shapeTimestamp, required: true},
 		{name: "StreamARN", path: "streamARN", field: 4, shape: shapeStreamARN, required: true},
 	}}
-	shapeConsumerList      = &shape{name: "ConsumerList", kind: kindList, elem: shapeConsumer}
-	shapeConsumerName      = &shape{name: "ConsumerName", kind: kindString, min: at(1), max: at(128), pattern: newPattern(`[a-zA-Z0-9_.-]+`)}
-	shapeConsumerStatus    = &shape{name: "ConsumerStatus", kind: kindString, enum: []string{"CREATING", "DELETING", "ACTIVE"}}
+	shapeConsumerList     = &shape{name: "ConsumerList", kind: kindList, elem: shapeConsumer}
+	shapeConsumerName     = &shape{name: "ConsumerName", kind: kindString, min: at(1), max: at(128), pattern: newPattern(`[a-zA-Z0-9_.-]+`)}
+	shapeConsumerStatus   = &shape{name: "ConsumerStatus", kind: kindString, enum: []string{"CREATING", "DELETING", "ACTIVE"}}
+	shapeCreateQueueInput = &shape{name: "CreateQueueInput", kind: kindStructure, goType: reflect.TypeFor[CreateQueueInput](), members: []member{
+		{name: "QueueName", path: "queueName", field: 0, shape: shapeQueueName, required: true},
+		{name: "StreamConfigurationList", path: "streamConfigurationList", field: 1, shape: shapeQueueStreamConfigurationList, required: true},
+		{name: "QueueAttributes", path: "queueAttributes", field: 2, shape: shapeQueueAttributes},
+		{name: "Tags", path: "tags", field: 3, shape: shapeTagMap},
+	}}
+	shapeCreateQueueOutput = &shape{name: "CreateQueueOutput", kind: kindStructure, goType: reflect.TypeFor[CreateQueueOutput](), members: []member{
+		{name: "QueueDescription", path: "queueDescription", field: 0, shape: shapeQueueDescription, required: true},
+	}}
 	shapeCreateStreamInput = &shape{name: "CreateStreamInput", kind: kindStructure, goType: reflect.TypeFor[CreateStreamInput](), members: []member{
 		{name: "StreamName", path: "streamName", field: 0, shape: shapeStreamName, required: true},
 		{name: "ShardCount", path: "shardCount", field: 1, shape: shapeShardCount},
@@ -44,12 +99,19 @@ var (
 		{name: "WarmThroughputMiBps", path: "warmThroughputMiBps", field: 4, shape: shapeNaturalIntegerObject},
 		{name: "MaxRecordSizeInKiB", path: "maxRecordSizeInKiB", field: 5, shape: shapeMaxRecordSizeInKiB},
 	}, order: []int{1, 0, 2, 3, 4, 5}}
-	shapeData                               = &shape{name: "Data", kind: kindBlob, min: at(0), max: at(10485760)}
+	shapeData                    = &shape{name: "Data", kind: kindBlob, min: at(0), max: at(10485760)}
+	shapeDeadLetterConfiguration = &shape{name: "DeadLetterConfiguration", kind: kindStructure, goType: reflect.TypeFor[DeadLetterConfiguration](), members: []member{
+		{name: "TargetType", path: "targetType", field: 0, shape: shapeTargetType, required: true},
+		{name: "MaxReceiveCount", path: "maxReceiveCount", field: 1, shape: shapeMaxReceiveCount},
+	}}
 	shapeDecreaseStreamRetentionPeriodInput = &shape{name: "DecreaseStreamRetentionPeriodInput", kind: kindStructure, goType: reflect.TypeFor[DecreaseStreamRetentionPeriodInput](), members: []member{
 		{name: "StreamName", path: "streamName", field: 0, shape: shapeStreamName},
 		{name: "RetentionPeriodHours", path: "retentionPeriodHours", field: 1, shape: shapeRetentionPeriodHours, required: true},
 		{name: "StreamARN", path: "streamARN", field: 2, shape: shapeStreamARN},
 		{name: "StreamId", path: "streamId", field: 3, shape: shapeStreamId},
+	}}
+	shapeDeleteQueueInput = &shape{name: "DeleteQueueInput", kind: kindStructure, goType: reflect.TypeFor[DeleteQueueInput](), members: []member{
+		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
 	}}
 	shapeDeleteResourcePolicyInput = &shape{name: "DeleteResourcePolicyInput", kind: kindStructure, goType: reflect.TypeFor[DeleteResourcePolicyInput](), members: []member{
 		{name: "ResourceARN", path: "resourceARN", field: 0, shape: shapeResourceARN, required: true},
@@ -77,6 +139,14 @@ var (
 		{name: "OpenShardCount", path: "openShardCount", field: 1, shape: shapeShardCountObject, required: true},
 		{name: "OnDemandStreamCount", path: "onDemandStreamCount", field: 2, shape: shapeOnDemandStreamCountObject, required: true},
 		{name: "OnDemandStreamCountLimit", path: "onDemandStreamCountLimit", field: 3, shape: shapeOnDemandStreamCountLimitObject, required: true},
+		{name: "ChannelCount", path: "channelCount", field: 4, shape: shapeChannelCountObject},
+		{name: "ChannelCountLimit", path: "channelCountLimit", field: 5, shape: shapeChannelCountObject},
+	}}
+	shapeDescribeQueueInput = &shape{name: "DescribeQueueInput", kind: kindStructure, goType: reflect.TypeFor[DescribeQueueInput](), members: []member{
+		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
+	}}
+	shapeDescribeQueueOutput = &shape{name: "DescribeQueueOutput", kind: kindStructure, goType: reflect.TypeFor[DescribeQueueOutput](), members: []member{
+		{name: "QueueDescription", path: "queueDescription", field: 0, shape: shapeQueueDescription, required: true},
 	}}
 	shapeDescribeStreamConsumerInput = &shape{name: "DescribeStreamConsumerInput", kind: kindStructure, goType: reflect.TypeFor[DescribeStreamConsumerInput](), members: []member{
 		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN},
@@ -129,9 +199,10 @@ var (
 		{name: "DesiredShardLevelMetrics", path: "desiredShardLevelMetrics", field: 2, shape: shapeMetricsNameList},
 		{name: "StreamARN", path: "streamARN", field: 3, shape: shapeStreamARN},
 	}}
-	shapeErrorCode       = &shape{name: "ErrorCode", kind: kindString}
-	shapeErrorMessage    = &shape{name: "ErrorMessage", kind: kindString}
-	shapeGetRecordsInput = &shape{name: "GetRecordsInput", kind: kindStructure, goType: reflect.TypeFor[GetRecordsInput](), members: []member{
+	shapeErrorCode             = &shape{name: "ErrorCode", kind: kindString}
+	shapeErrorMessage          = &shape{name: "ErrorMessage", kind: kindString}
+	shapeFirstReceiveTimestamp = &shape{name: "FirstReceiveTimestamp", kind: kindTimestamp}
+	shapeGetRecordsInput       = &shape{name: "GetRecordsInput", kind: kindStructure, goType: reflect.TypeFor[GetRecordsInput](), members: []member{
 		{name: "ShardIterator", path: "shardIterator", field: 0, shape: shapeShardIterator, required: true},
 		{name: "Limit", path: "limit", field: 1, shape: shapeGetRecordsInputLimit},
 		{name: "StreamARN", path: "streamARN", field: 2, shape: shapeStreamARN},
@@ -177,6 +248,16 @@ var (
 		{name: "StreamId", path: "streamId", field: 3, shape: shapeStreamId},
 	}}
 	shapeKeyId           = &shape{name: "KeyId", kind: kindString, min: at(1), max: at(2048)}
+	shapeListQueuesInput = &shape{name: "ListQueuesInput", kind: kindStructure, goType: reflect.TypeFor[ListQueuesInput](), members: []member{
+		{name: "MaxResults", path: "maxResults", field: 0, shape: shapeListQueuesInputLimit},
+		{name: "NextToken", path: "nextToken", field: 1, shape: shapeNextToken},
+		{name: "StreamFilter", path: "streamFilter", field: 2, shape: shapeQueueStreamFilterList},
+	}}
+	shapeListQueuesInputLimit = &shape{name: "ListQueuesInputLimit", kind: kindInteger, min: at(1), max: at(10000)}
+	shapeListQueuesOutput     = &shape{name: "ListQueuesOutput", kind: kindStructure, goType: reflect.TypeFor[ListQueuesOutput](), members: []member{
+		{name: "QueueSummaries", path: "queueSummaries", field: 0, shape: shapeQueueSummaryList, required: true},
+		{name: "NextToken", path: "nextToken", field: 1, shape: shapeNextToken},
+	}}
 	shapeListShardsInput = &shape{name: "ListShardsInput", kind: kindStructure, goType: reflect.TypeFor[ListShardsInput](), members: []member{
 		{name: "StreamName", path: "streamName", field: 0, shape: shapeStreamName},
 		{name: "NextToken", path: "nextToken", field: 1, shape: shapeNextToken},
@@ -235,6 +316,7 @@ var (
 		{name: "Tags", path: "tags", field: 0, shape: shapeTagList, required: true},
 		{name: "HasMoreTags", path: "hasMoreTags", field: 1, shape: shapeBooleanObject, required: true},
 	}}
+	shapeMaxReceiveCount    = &shape{name: "MaxReceiveCount", kind: kindInteger, min: at(1), max: at(1000)}
 	shapeMaxRecordSizeInKiB = &shape{name: "MaxRecordSizeInKiB", kind: kindInteger, min: at(1024), max: at(10240)}
 	shapeMergeShardsInput   = &shape{name: "MergeShardsInput", kind: kindStructure, goType: reflect.TypeFor[MergeShardsInput](), members: []member{
 		{name: "StreamName", path: "streamName", field: 0, shape: shapeStreamName},
@@ -309,13 +391,90 @@ var (
 		{name: "StreamId", path: "streamId", field: 1, shape: shapeStreamId},
 		{name: "Policy", path: "policy", field: 2, shape: shapePolicy, required: true},
 	}}
-	shapeRecord = &shape{name: "Record", kind: kindStructure, goType: reflect.TypeFor[Record](), members: []member{
+	shapeQueueARN        = &shape{name: "QueueARN", kind: kindString, min: at(1), max: at(2048), pattern: newPattern(`arn:aws.*:kinesis:.*:\d{12}:queue/\S+`)}
+	shapeQueueAttributes = &shape{name: "QueueAttributes", kind: kindStructure, goType: reflect.TypeFor[QueueAttributes](), members: []member{
+		{name: "VisibilityTimeoutSeconds", path: "visibilityTimeoutSeconds", field: 0, shape: shapeVisibilityTimeoutSeconds},
+		{name: "DeadLetterConfiguration", path: "deadLetterConfiguration", field: 1, shape: shapeDeadLetterConfiguration},
+	}}
+	shapeQueueCountObject = &shape{name: "QueueCountObject", kind: kindInteger, min: at(0), max: at(1000000)}
+	shapeQueueDescription = &shape{name: "QueueDescription", kind: kindStructure, goType: reflect.TypeFor[QueueDescription](), members: []member{
+		{name: "QueueName", path: "queueName", field: 0, shape: shapeQueueName, required: true},
+		{name: "QueueARN", path: "queueARN", field: 1, shape: shapeQueueARN, required: true},
+		{name: "QueueStatus", path: "queueStatus", field: 2, shape: shapeQueueStatus, required: true},
+		{name: "QueueCreationTimestamp", path: "queueCreationTimestamp", field: 3, shape: shapeTimestamp, required: true},
+		{name: "StreamConfigurationList", path: "streamConfigurationList", field: 4, shape: shapeQueueStreamConfigurationList, required: true},
+		{name: "QueueAttributes", path: "queueAttributes", field: 5, shape: shapeQueueAttributes},
+	}}
+	shapeQueueName   = &shape{name: "QueueName", kind: kindString, min: at(1), max: at(128), pattern: newPattern(`[a-zA-Z0-9_.-]+`)}
+	shapeQueueRecord = &shape{name: "QueueRecord", kind: kindStructure, goType: reflect.TypeFor[QueueRecord](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+		{name: "RecordId", path: "recordId", field: 1, shape: shapeRecordId, required: true},
+		{name: "PartitionKey", path: "partitionKey", field: 2, shape: shapePartitionKey},
+		{name: "Data", path: "data", field: 3, shape: shapeData, required: true},
+		{name: "ApproximateArrivalTimestamp", path: "approximateArrivalTimestamp", field: 4, shape: shapeApproximateArrivalTimestamp, required: true},
+		{name: "FirstReceiveTimestamp", path: "firstReceiveTimestamp", field: 5, shape: shapeFirstReceiveTimestamp, required: true},
+		{name: "ReceiveCount", path: "receiveCount", field: 6, shape: shapeReceiveCount, required: true},
+	}}
+	shapeQueueRecordList       = &shape{name: "QueueRecordList", kind: kindList, elem: shapeQueueRecord}
+	shapeQueueStartingPosition = &shape{name: "QueueStartingPosition", kind: kindStructure, goType: reflect.TypeFor[QueueStartingPosition](), members: []member{
+		{name: "Type", path: "type", field: 0, shape: shapeQueueStartingPositionType, required: true},
+		{name: "Timestamp", path: "timestamp", field: 1, shape: shapeTimestamp},
+	}}
+	shapeQueueStartingPositionType = &shape{name: "QueueStartingPositionType", kind: kindString, enum: []string{"TRIM_HORIZON", "LATEST", "AT_TIMESTAMP"}}
+	shapeQueueStatus               = &shape{name: "QueueStatus", kind: kindString, enum: []string{"CREATING", "ACTIVE", "UPDATING", "DELETING"}}
+	shapeQueueStreamConfiguration  = &shape{name: "QueueStreamConfiguration", kind: kindStructure, goType: reflect.TypeFor[QueueStreamConfiguration](), members: []member{
+		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN, required: true},
+		{name: "StartingPosition", path: "startingPosition", field: 1, shape: shapeQueueStartingPosition},
+	}}
+	shapeQueueStreamConfigurationList = &shape{name: "QueueStreamConfigurationList", kind: kindList, min: at(1), max: at(10000), elem: shapeQueueStreamConfiguration}
+	shapeQueueStreamFilter            = &shape{name: "QueueStreamFilter", kind: kindStructure, goType: reflect.TypeFor[QueueStreamFilter](), members: []member{
+		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN, required: true},
+		{name: "StreamCreationTimestamp", path: "streamCreationTimestamp", field: 1, shape: shapeTimestamp},
+	}}
+	shapeQueueStreamFilterList = &shape{name: "QueueStreamFilterList", kind: kindList, min: at(1), max: at(10000), elem: shapeQueueStreamFilter}
+	shapeQueueStreamIdentifier = &shape{name: "QueueStreamIdentifier", kind: kindStructure, goType: reflect.TypeFor[QueueStreamIdentifier](), members: []member{
+		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN, required: true},
+		{name: "StreamCreationTimestamp", path: "streamCreationTimestamp", field: 1, shape: shapeTimestamp, required: true},
+	}}
+	shapeQueueStreamIdentifierList = &shape{name: "QueueStreamIdentifierList", kind: kindList, min: at(1), max: at(10000), elem: shapeQueueStreamIdentifier}
+	shapeQueueSummary              = &shape{name: "QueueSummary", kind: kindStructure, goType: reflect.TypeFor[QueueSummary](), members: []member{
+		{name: "QueueName", path: "queueName", field: 0, shape: shapeQueueName, required: true},
+		{name: "QueueARN", path: "queueARN", field: 1, shape: shapeQueueARN, required: true},
+		{name: "QueueStatus", path: "queueStatus", field: 2, shape: shapeQueueStatus, required: true},
+		{name: "QueueCreationTimestamp", path: "queueCreationTimestamp", field: 3, shape: shapeTimestamp, required: true},
+		{name: "Streams", path: "streams", field: 4, shape: shapeQueueStreamIdentifierList, required: true},
+	}}
+	shapeQueueSummaryList                   = &shape{name: "QueueSummaryList", kind: kindList, elem: shapeQueueSummary}
+	shapeReceiptHandle                      = &shape{name: "ReceiptHandle", kind: kindString, min: at(1), max: at(1024)}
+	shapeReceiveCount                       = &shape{name: "ReceiveCount", kind: kindInteger, min: at(0)}
+	shapeReceiveDeadLetterQueueRecordsInput = &shape{name: "ReceiveDeadLetterQueueRecordsInput", kind: kindStructure, goType: reflect.TypeFor[ReceiveDeadLetterQueueRecordsInput](), members: []member{
+		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
+		{name: "Limit", path: "limit", field: 1, shape: shapeReceiveQueueRecordsInputLimit},
+		{name: "WaitTimeSeconds", path: "waitTimeSeconds", field: 2, shape: shapeReceiveQueueRecordsWaitTimeSeconds},
+		{name: "VisibilityTimeoutSeconds", path: "visibilityTimeoutSeconds", field: 3, shape: shapeVisibilityTimeoutSeconds},
+	}}
+	shapeReceiveDeadLetterQueueRecordsOutput = &shape{name: "ReceiveDeadLetterQueueRecordsOutput", kind: kindStructure, goType: reflect.TypeFor[ReceiveDeadLetterQueueRecordsOutput](), members: []member{
+		{name: "QueueRecords", path: "queueRecords", field: 0, shape: shapeQueueRecordList, required: true},
+	}}
+	shapeReceiveQueueRecordsInput = &shape{name: "ReceiveQueueRecordsInput", kind: kindStructure, goType: reflect.TypeFor[ReceiveQueueRecordsInput](), members: []member{
+		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
+		{name: "Limit", path: "limit", field: 1, shape: shapeReceiveQueueRecordsInputLimit},
+		{name: "WaitTimeSeconds", path: "waitTimeSeconds", field: 2, shape: shapeReceiveQueueRecordsWaitTimeSeconds},
+		{name: "VisibilityTimeoutSeconds", path: "visibilityTimeoutSeconds", field: 3, shape: shapeVisibilityTimeoutSeconds},
+	}}
+	shapeReceiveQueueRecordsInputLimit = &shape{name: "ReceiveQueueRecordsInputLimit", kind: kindInteger, min: at(1), max: at(10)}
+	shapeReceiveQueueRecordsOutput     = &shape{name: "ReceiveQueueRecordsOutput", kind: kindStructure, goType: reflect.TypeFor[ReceiveQueueRecordsOutput](), members: []member{
+		{name: "QueueRecords", path: "queueRecords", field: 0, shape: shapeQueueRecordList, required: true},
+	}}
+	shapeReceiveQueueRecordsWaitTimeSeconds = &shape{name: "ReceiveQueueRecordsWaitTimeSeconds", kind: kindInteger, min: at(1), max: at(20)}
+	shapeRecord                             = &shape{name: "Record", kind: kindStructure, goType: reflect.TypeFor[Record](), members: []member{
 		{name: "SequenceNumber", path: "sequenceNumber", field: 0, shape: shapeSequenceNumber, required: true},
 		{name: "ApproximateArrivalTimestamp", path: "approximateArrivalTimestamp", field: 1, shape: shapeTimestamp},
 		{name: "Data", path: "data", field: 2, shape: shapeData, required: true},
 		{name: "PartitionKey", path: "partitionKey", field: 3, shape: shapePartitionKey, required: true},
 		{name: "EncryptionType", path: "encryptionType", field: 4, shape: shapeEncryptionType},
 	}}
+	shapeRecordId                    = &shape{name: "RecordId", kind: kindString, min: at(1), max: at(64), pattern: newPattern(`^[a-z0-9]+$`)}
 	shapeRecordList                  = &shape{name: "RecordList", kind: kindList, elem: shapeRecord}
 	shapeRegisterStreamConsumerInput = &shape{name: "RegisterStreamConsumerInput", kind: kindStructure, goType: reflect.TypeFor[RegisterStreamConsumerInput](), members: []member{
 		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN, required: true},
@@ -332,11 +491,33 @@ var (
 		{name: "StreamARN", path: "streamARN", field: 2, shape: shapeStreamARN},
 		{name: "StreamId", path: "streamId", field: 3, shape: shapeStreamId},
 	}}
-	shapeResourceARN          = &shape{name: "ResourceARN", kind: kindString, min: at(1), max: at(2048), pattern: newPattern(`arn:aws.*:kinesis:.*:\d{12}:.*stream/\S+`)}
-	shapeRetentionPeriodHours = &shape{name: "RetentionPeriodHours", kind: kindInteger}
-	shapeScalingType          = &shape{name: "ScalingType", kind: kindString, enum: []string{"UNIFORM_SCALING"}}
-	shapeSequenceNumber       = &shape{name: "SequenceNumber", kind: kindString, pattern: newPattern(`0|([1-9]\d{0,128})`)}
-	shapeSequenceNumberRange  = &shape{name: "SequenceNumberRange", kind: kindStructure, goType: reflect.TypeFor[SequenceNumberRange](), members: []member{
+	shapeResourceARN                             = &shape{name: "ResourceARN", kind: kindString, min: at(1), max: at(2048), pattern: newPattern(`arn:aws.*:kinesis:.*:\d{12}:.*(stream|channel|queue)/\S+`)}
+	shapeRestoreDeadLetterQueueRecordsErrorEntry = &shape{name: "RestoreDeadLetterQueueRecordsErrorEntry", kind: kindStructure, goType: reflect.TypeFor[RestoreDeadLetterQueueRecordsErrorEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+		{name: "ErrorCode", path: "errorCode", field: 1, shape: shapeErrorCode, required: true},
+		{name: "ErrorMessage", path: "errorMessage", field: 2, shape: shapeErrorMessage},
+	}}
+	shapeRestoreDeadLetterQueueRecordsErrorEntryList = &shape{name: "RestoreDeadLetterQueueRecordsErrorEntryList", kind: kindList, elem: shapeRestoreDeadLetterQueueRecordsErrorEntry}
+	shapeRestoreDeadLetterQueueRecordsInput          = &shape{name: "RestoreDeadLetterQueueRecordsInput", kind: kindStructure, goType: reflect.TypeFor[RestoreDeadLetterQueueRecordsInput](), members: []member{
+		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
+		{name: "Entries", path: "entries", field: 1, shape: shapeRestoreDeadLetterQueueRecordsRequestEntryList, required: true},
+	}}
+	shapeRestoreDeadLetterQueueRecordsOutput = &shape{name: "RestoreDeadLetterQueueRecordsOutput", kind: kindStructure, goType: reflect.TypeFor[RestoreDeadLetterQueueRecordsOutput](), members: []member{
+		{name: "Successful", path: "successful", field: 0, shape: shapeRestoreDeadLetterQueueRecordsResultEntryList, required: true},
+		{name: "Failed", path: "failed", field: 1, shape: shapeRestoreDeadLetterQueueRecordsErrorEntryList, required: true},
+	}}
+	shapeRestoreDeadLetterQueueRecordsRequestEntry = &shape{name: "RestoreDeadLetterQueueRecordsRequestEntry", kind: kindStructure, goType: reflect.TypeFor[RestoreDeadLetterQueueRecordsRequestEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+	}}
+	shapeRestoreDeadLetterQueueRecordsRequestEntryList = &shape{name: "RestoreDeadLetterQueueRecordsRequestEntryList", kind: kindList, min: at(1), max: at(10), elem: shapeRestoreDeadLetterQueueRecordsRequestEntry}
+	shapeRestoreDeadLetterQueueRecordsResultEntry      = &shape{name: "RestoreDeadLetterQueueRecordsResultEntry", kind: kindStructure, goType: reflect.TypeFor[RestoreDeadLetterQueueRecordsResultEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+	}}
+	shapeRestoreDeadLetterQueueRecordsResultEntryList = &shape{name: "RestoreDeadLetterQueueRecordsResultEntryList", kind: kindList, elem: shapeRestoreDeadLetterQueueRecordsResultEntry}
+	shapeRetentionPeriodHours                         = &shape{name: "RetentionPeriodHours", kind: kindInteger}
+	shapeScalingType                                  = &shape{name: "ScalingType", kind: kindString, enum: []string{"UNIFORM_SCALING"}}
+	shapeSequenceNumber                               = &shape{name: "SequenceNumber", kind: kindString, pattern: newPattern(`0|([1-9]\d{0,128})`)}
+	shapeSequenceNumberRange                          = &shape{name: "SequenceNumberRange", kind: kindStructure, goType: reflect.TypeFor[SequenceNumberRange](), members: []member{
 		{name: "StartingSequenceNumber", path: "startingSequenceNumber", field: 0, shape: shapeSequenceNumber, required: true},
 		{name: "EndingSequenceNumber", path: "endingSequenceNumber", field: 1, shape: shapeSequenceNumber},
 	}}
@@ -415,6 +596,8 @@ var (
 		{name: "ConsumerCount", path: "consumerCount", field: 11, shape: shapeConsumerCountObject},
 		{name: "WarmThroughput", path: "warmThroughput", field: 12, shape: shapeWarmThroughputObject},
 		{name: "MaxRecordSizeInKiB", path: "maxRecordSizeInKiB", field: 13, shape: shapeMaxRecordSizeInKiB},
+		{name: "ChannelCount", path: "channelCount", field: 14, shape: shapeChannelCountObject},
+		{name: "QueueCount", path: "queueCount", field: 15, shape: shapeQueueCountObject},
 	}}
 	shapeStreamId          = &shape{name: "StreamId", kind: kindString, min: at(1), max: at(24), pattern: newPattern(`[a-z0-9]{20}-[a-z0-9]{3}`)}
 	shapeStreamMode        = &shape{name: "StreamMode", kind: kindString, enum: []string{"PROVISIONED", "ON_DEMAND"}}
@@ -460,6 +643,7 @@ var (
 		{name: "StreamId", path: "streamId", field: 2, shape: shapeStreamId},
 	}}
 	shapeTagValue           = &shape{name: "TagValue", kind: kindString, min: at(0), max: at(256)}
+	shapeTargetType         = &shape{name: "TargetType", kind: kindString, enum: []string{"BUILT_IN", "NONE"}}
 	shapeTimestamp          = &shape{name: "Timestamp", kind: kindTimestamp}
 	shapeUntagResourceInput = &shape{name: "UntagResourceInput", kind: kindStructure, goType: reflect.TypeFor[UntagResourceInput](), members: []member{
 		{name: "TagKeys", path: "tagKeys", field: 0, shape: shapeTagKeyList, required: true},
@@ -472,12 +656,65 @@ var (
 	shapeUpdateAccountSettingsOutput = &shape{name: "UpdateAccountSettingsOutput", kind: kindStructure, goType: reflect.TypeFor[UpdateAccountSettingsOutput](), members: []member{
 		{name: "MinimumThroughputBillingCommitment", path: "minimumThroughputBillingCommitment", field: 0, shape: shapeMinimumThroughputBillingCommitmentOutput},
 	}}
-	shapeUpdateMaxRecordSizeInput = &shape{name: "UpdateMaxRecordSizeInput", kind: kindStructure, goType: reflect.TypeFor[UpdateMaxRecordSizeInput](), members: []member{
+	shapeUpdateDeadLetterQueueRecordsVisibilityErrorEntry = &shape{name: "UpdateDeadLetterQueueRecordsVisibilityErrorEntry", kind: kindStructure, goType: reflect.TypeFor[UpdateDeadLetterQueueRecordsVisibilityErrorEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+		{name: "ErrorCode", path: "errorCode", field: 1, shape: shapeErrorCode, required: true},
+		{name: "ErrorMessage", path: "errorMessage", field: 2, shape: shapeErrorMessage},
+	}}
+	shapeUpdateDeadLetterQueueRecordsVisibilityErrorEntryList = &shape{name: "UpdateDeadLetterQueueRecordsVisibilityErrorEntryList", kind: kindList, elem: shapeUpdateDeadLetterQueueRecordsVisibilityErrorEntry}
+	shapeUpdateDeadLetterQueueRecordsVisibilityInput          = &shape{name: "UpdateDeadLetterQueueRecordsVisibilityInput", kind: kindStructure, goType: reflect.TypeFor[UpdateDeadLetterQueueRecordsVisibilityInput](), members: []member{
+		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
+		{name: "Entries", path: "entries", field: 1, shape: shapeUpdateDeadLetterQueueRecordsVisibilityRequestEntryList, required: true},
+	}}
+	shapeUpdateDeadLetterQueueRecordsVisibilityOutput = &shape{name: "UpdateDeadLetterQueueRecordsVisibilityOutput", kind: kindStructure, goType: reflect.TypeFor[UpdateDeadLetterQueueRecordsVisibilityOutput](), members: []member{
+		{name: "Successful", path: "successful", field: 0, shape: shapeUpdateDeadLetterQueueRecordsVisibilityResultEntryList, required: true},
+		{name: "Failed", path: "failed", field: 1, shape: shapeUpdateDeadLetterQueueRecordsVisibilityErrorEntryList, required: true},
+	}}
+	shapeUpdateDeadLetterQueueRecordsVisibilityRequestEntry = &shape{name: "UpdateDeadLetterQueueRecordsVisibilityRequestEntry", kind: kindStructure, goType: reflect.TypeFor[UpdateDeadLetterQueueRecordsVisibilityRequestEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+		{name: "VisibilityTimeoutSeconds", path: "visibilityTimeoutSeconds", field: 1, shape: shapeVisibilityTimeoutSeconds, required: true},
+	}}
+	shapeUpdateDeadLetterQueueRecordsVisibilityRequestEntryList = &shape{name: "UpdateDeadLetterQueueRecordsVisibilityRequestEntryList", kind: kindList, min: at(1), max: at(10), elem: shapeUpdateDeadLetterQueueRecordsVisibilityRequestEntry}
+	shapeUpdateDeadLetterQueueRecordsVisibilityResultEntry      = &shape{name: "UpdateDeadLetterQueueRecordsVisibilityResultEntry", kind: kindStructure, goType: reflect.TypeFor[UpdateDeadLetterQueueRecordsVisibilityResultEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+	}}
+	shapeUpdateDeadLetterQueueRecordsVisibilityResultEntryList = &shape{name: "UpdateDeadLetterQueueRecordsVisibilityResultEntryList", kind: kindList, elem: shapeUpdateDeadLetterQueueRecordsVisibilityResultEntry}
+	shapeUpdateMaxRecordSizeInput                              = &shape{name: "UpdateMaxRecordSizeInput", kind: kindStructure, goType: reflect.TypeFor[UpdateMaxRecordSizeInput](), members: []member{
 		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN},
 		{name: "StreamId", path: "streamId", field: 1, shape: shapeStreamId},
 		{name: "MaxRecordSizeInKiB", path: "maxRecordSizeInKiB", field: 2, shape: shapeMaxRecordSizeInKiB, required: true},
 	}}
-	shapeUpdateShardCountInput = &shape{name: "UpdateShardCountInput", kind: kindStructure, goType: reflect.TypeFor[UpdateShardCountInput](), members: []member{
+	shapeUpdateQueueInput = &shape{name: "UpdateQueueInput", kind: kindStructure, goType: reflect.TypeFor[UpdateQueueInput](), members: []member{
+		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
+		{name: "QueueAttributes", path: "queueAttributes", field: 1, shape: shapeQueueAttributes, required: true},
+	}}
+	shapeUpdateQueueOutput = &shape{name: "UpdateQueueOutput", kind: kindStructure, goType: reflect.TypeFor[UpdateQueueOutput](), members: []member{
+		{name: "QueueDescription", path: "queueDescription", field: 0, shape: shapeQueueDescription, required: true},
+	}}
+	shapeUpdateQueueRecordsVisibilityErrorEntry = &shape{name: "UpdateQueueRecordsVisibilityErrorEntry", kind: kindStructure, goType: reflect.TypeFor[UpdateQueueRecordsVisibilityErrorEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+		{name: "ErrorCode", path: "errorCode", field: 1, shape: shapeErrorCode, required: true},
+		{name: "ErrorMessage", path: "errorMessage", field: 2, shape: shapeErrorMessage},
+	}}
+	shapeUpdateQueueRecordsVisibilityErrorEntryList = &shape{name: "UpdateQueueRecordsVisibilityErrorEntryList", kind: kindList, elem: shapeUpdateQueueRecordsVisibilityErrorEntry}
+	shapeUpdateQueueRecordsVisibilityInput          = &shape{name: "UpdateQueueRecordsVisibilityInput", kind: kindStructure, goType: reflect.TypeFor[UpdateQueueRecordsVisibilityInput](), members: []member{
+		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
+		{name: "Entries", path: "entries", field: 1, shape: shapeUpdateQueueRecordsVisibilityRequestEntryList, required: true},
+	}}
+	shapeUpdateQueueRecordsVisibilityOutput = &shape{name: "UpdateQueueRecordsVisibilityOutput", kind: kindStructure, goType: reflect.TypeFor[UpdateQueueRecordsVisibilityOutput](), members: []member{
+		{name: "Successful", path: "successful", field: 0, shape: shapeUpdateQueueRecordsVisibilityResultEntryList, required: true},
+		{name: "Failed", path: "failed", field: 1, shape: shapeUpdateQueueRecordsVisibilityErrorEntryList, required: true},
+	}}
+	shapeUpdateQueueRecordsVisibilityRequestEntry = &shape{name: "UpdateQueueRecordsVisibilityRequestEntry", kind: kindStructure, goType: reflect.TypeFor[UpdateQueueRecordsVisibilityRequestEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+		{name: "VisibilityTimeoutSeconds", path: "visibilityTimeoutSeconds", field: 1, shape: shapeVisibilityTimeoutSeconds, required: true},
+	}}
+	shapeUpdateQueueRecordsVisibilityRequestEntryList = &shape{name: "UpdateQueueRecordsVisibilityRequestEntryList", kind: kindList, min: at(1), max: at(10), elem: shapeUpdateQueueRecordsVisibilityRequestEntry}
+	shapeUpdateQueueRecordsVisibilityResultEntry      = &shape{name: "UpdateQueueRecordsVisibilityResultEntry", kind: kindStructure, goType: reflect.TypeFor[UpdateQueueRecordsVisibilityResultEntry](), members: []member{
+		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
+	}}
+	shapeUpdateQueueRecordsVisibilityResultEntryList = &shape{name: "UpdateQueueRecordsVisibilityResultEntryList", kind: kindList, elem: shapeUpdateQueueRecordsVisibilityResultEntry}
+	shapeUpdateShardCountInput                       = &shape{name: "UpdateShardCountInput", kind: kindStructure, goType: reflect.TypeFor[UpdateShardCountInput](), members: []member{
 		{name: "StreamName", path: "streamName", field: 0, shape: shapeStreamName},
 		{name: "TargetShardCount", path: "targetShardCount", field: 1, shape: shapeShardCount, required: true},
 		{name: "ScalingType", path: "scalingType", field: 2, shape: shapeScalingType, required: true},
@@ -507,21 +744,27 @@ var (
 		{name: "StreamName", path: "streamName", field: 1, shape: shapeStreamName},
 		{name: "WarmThroughput", path: "warmThroughput", field: 2, shape: shapeWarmThroughputObject},
 	}}
-	shapeWarmThroughputObject = &shape{name: "WarmThroughputObject", kind: kindStructure, goType: reflect.TypeFor[WarmThroughputObject](), members: []member{
+	shapeVisibilityTimeoutSeconds = &shape{name: "VisibilityTimeoutSeconds", kind: kindInteger, min: at(0), max: at(43200)}
+	shapeWarmThroughputObject     = &shape{name: "WarmThroughputObject", kind: kindStructure, goType: reflect.TypeFor[WarmThroughputObject](), members: []member{
 		{name: "TargetMiBps", path: "targetMiBps", field: 0, shape: shapeNaturalIntegerObject},
 		{name: "CurrentMiBps", path: "currentMiBps", field: 1, shape: shapeNaturalIntegerObject},
 	}}
 )
 
 var operations = []operation{
+	{op: AcknowledgeDeadLetterQueueRecords, input: shapeAcknowledgeDeadLetterQueueRecordsInput, output: shapeAcknowledgeDeadLetterQueueRecordsOutput},
+	{op: AcknowledgeQueueRecords, input: shapeAcknowledgeQueueRecordsInput, output: shapeAcknowledgeQueueRecordsOutput},
 	{op: AddTagsToStream, input: shapeAddTagsToStreamInput},
+	{op: CreateQueue, input: shapeCreateQueueInput, output: shapeCreateQueueOutput},
 	{op: CreateStream, input: shapeCreateStreamInput},
 	{op: DecreaseStreamRetentionPeriod, input: shapeDecreaseStreamRetentionPeriodInput},
+	{op: DeleteQueue, input: shapeDeleteQueueInput},
 	{op: DeleteResourcePolicy, input: shapeDeleteResourcePolicyInput},
 	{op: DeleteStream, input: shapeDeleteStreamInput},
 	{op: DeregisterStreamConsumer, input: shapeDeregisterStreamConsumerInput},
 	{op: DescribeAccountSettings, input: shapeDescribeAccountSettingsInput, output: shapeDescribeAccountSettingsOutput},
 	{op: DescribeLimits, input: shapeDescribeLimitsInput, output: shapeDescribeLimitsOutput},
+	{op: DescribeQueue, input: shapeDescribeQueueInput, output: shapeDescribeQueueOutput},
 	{op: DescribeStream, input: shapeDescribeStreamInput, output: shapeDescribeStreamOutput},
 	{op: DescribeStreamConsumer, input: shapeDescribeStreamConsumerInput, output: shapeDescribeStreamConsumerOutput},
 	{op: DescribeStreamSummary, input: shapeDescribeStreamSummaryInput, output: shapeDescribeStreamSummaryOutput},
@@ -531,6 +774,7 @@ var operations = []operation{
 	{op: GetResourcePolicy, input: shapeGetResourcePolicyInput, output: shapeGetResourcePolicyOutput},
 	{op: GetShardIterator, input: shapeGetShardIteratorInput, output: shapeGetShardIteratorOutput},
 	{op: IncreaseStreamRetentionPeriod, input: shapeIncreaseStreamRetentionPeriodInput},
+	{op: ListQueues, input: shapeListQueuesInput, output: shapeListQueuesOutput},
 	{op: ListShards, input: shapeListShardsInput, output: shapeListShardsOutput},
 	{op: ListStreamConsumers, input: shapeListStreamConsumersInput, output: shapeListStreamConsumersOutput},
 	{op: ListStreams, input: shapeListStreamsInput, output: shapeListStreamsOutput},
@@ -540,8 +784,11 @@ var operations = []operation{
 	{op: PutRecord, input: shapePutRecordInput, output: shapePutRecordOutput},
 	{op: PutRecords, input: shapePutRecordsInput, output: shapePutRecordsOutput},
 	{op: PutResourcePolicy, input: shapePutResourcePolicyInput},
+	{op: ReceiveDeadLetterQueueRecords, input: shapeReceiveDeadLetterQueueRecordsInput, output: shapeReceiveDeadLetterQueueRecordsOutput},
+	{op: ReceiveQueueRecords, input: shapeReceiveQueueRecordsInput, output: shapeReceiveQueueRecordsOutput},
 	{op: RegisterStreamConsumer, input: shapeRegisterStreamConsumerInput, output: shapeRegisterStreamConsumerOutput},
 	{op: RemoveTagsFromStream, input: shapeRemoveTagsFromStreamInput},
+	{op: RestoreDeadLetterQueueRecords, input: shapeRestoreDeadLetterQueueRecordsInput, output: shapeRestoreDeadLetterQueueRecordsOutput},
 	{op: SplitShard, input: shapeSplitShardInput},
 	{op: StartStreamEncryption, input: shapeStartStreamEncryptionInput},
 	{op: StopStreamEncryption, input: shapeStopStreamEncryptionInput},
@@ -549,19 +796,36 @@ var operations = []operation{
 	{op: TagResource, input: shapeTagResourceInput},
 	{op: UntagResource, input: shapeUntagResourceInput},
 	{op: UpdateAccountSettings, input: shapeUpdateAccountSettingsInput, output: shapeUpdateAccountSettingsOutput},
+	{op: UpdateDeadLetterQueueRecordsVisibility, input: shapeUpdateDeadLetterQueueRecordsVisibilityInput, output: shapeUpdateDeadLetterQueueRecordsVisibilityOutput},
 	{op: UpdateMaxRecordSize, input: shapeUpdateMaxRecordSizeInput},
+	{op: UpdateQueue, input: shapeUpdateQueueInput, output: shapeUpdateQueueOutput},
+	{op: UpdateQueueRecordsVisibility, input: shapeUpdateQueueRecordsVisibilityInput, output: shapeUpdateQueueRecordsVisibilityOutput},
 	{op: UpdateShardCount, input: shapeUpdateShardCountInput, output: shapeUpdateShardCountOutput},
 	{op: UpdateStreamMode, input: shapeUpdateStreamModeInput},
 	{op: UpdateStreamWarmThroughput, input: shapeUpdateStreamWarmThroughputInput, output: shapeUpdateStreamWarmThroughputOutput},
 }
 
 var structures = []*shape{
+	shapeAcknowledgeDeadLetterQueueRecordsErrorEntry,
+	shapeAcknowledgeDeadLetterQueueRecordsInput,
+	shapeAcknowledgeDeadLetterQueueRecordsOutput,
+	shapeAcknowledgeDeadLetterQueueRecordsRequestEntry,
+	shapeAcknowledgeDeadLetterQueueRecordsResultEntry,
+	shapeAcknowledgeQueueRecordsErrorEntry,
+	shapeAcknowledgeQueueRecordsInput,
+	shapeAcknowledgeQueueRecordsOutput,
+	shapeAcknowledgeQueueRecordsRequestEntry,
+	shapeAcknowledgeQueueRecordsResultEntry,
 	shapeAddTagsToStreamInput,
 	shapeChildShard,
 	shapeConsumer,
 	shapeConsumerDescription,
+	shapeCreateQueueInput,
+	shapeCreateQueueOutput,
 	shapeCreateStreamInput,
+	shapeDeadLetterConfiguration,
 	shapeDecreaseStreamRetentionPeriodInput,
+	shapeDeleteQueueInput,
 	shapeDeleteResourcePolicyInput,
 	shapeDeleteStreamInput,
 	shapeDeregisterStreamConsumerInput,
@@ -569,6 +833,8 @@ var structures = []*shape{
 	shapeDescribeAccountSettingsOutput,
 	shapeDescribeLimitsInput,
 	shapeDescribeLimitsOutput,
+	shapeDescribeQueueInput,
+	shapeDescribeQueueOutput,
 	shapeDescribeStreamConsumerInput,
 	shapeDescribeStreamConsumerOutput,
 	shapeDescribeStreamInput,
@@ -587,6 +853,8 @@ var structures = []*shape{
 	shapeGetShardIteratorOutput,
 	shapeHashKeyRange,
 	shapeIncreaseStreamRetentionPeriodInput,
+	shapeListQueuesInput,
+	shapeListQueuesOutput,
 	shapeListShardsInput,
 	shapeListShardsOutput,
 	shapeListStreamConsumersInput,
@@ -607,10 +875,27 @@ var structures = []*shape{
 	shapePutRecordsRequestEntry,
 	shapePutRecordsResultEntry,
 	shapePutResourcePolicyInput,
+	shapeQueueAttributes,
+	shapeQueueDescription,
+	shapeQueueRecord,
+	shapeQueueStartingPosition,
+	shapeQueueStreamConfiguration,
+	shapeQueueStreamFilter,
+	shapeQueueStreamIdentifier,
+	shapeQueueSummary,
+	shapeReceiveDeadLetterQueueRecordsInput,
+	shapeReceiveDeadLetterQueueRecordsOutput,
+	shapeReceiveQueueRecordsInput,
+	shapeReceiveQueueRecordsOutput,
 	shapeRecord,
 	shapeRegisterStreamConsumerInput,
 	shapeRegisterStreamConsumerOutput,
 	shapeRemoveTagsFromStreamInput,
+	shapeRestoreDeadLetterQueueRecordsErrorEntry,
+	shapeRestoreDeadLetterQueueRecordsInput,
+	shapeRestoreDeadLetterQueueRecordsOutput,
+	shapeRestoreDeadLetterQueueRecordsRequestEntry,
+	shapeRestoreDeadLetterQueueRecordsResultEntry,
 	shapeSequenceNumberRange,
 	shapeShard,
 	shapeShardFilter,
@@ -630,7 +915,19 @@ var structures = []*shape{
 	shapeUntagResourceInput,
 	shapeUpdateAccountSettingsInput,
 	shapeUpdateAccountSettingsOutput,
+	shapeUpdateDeadLetterQueueRecordsVisibilityErrorEntry,
+	shapeUpdateDeadLetterQueueRecordsVisibilityInput,
+	shapeUpdateDeadLetterQueueRecordsVisibilityOutput,
+	shapeUpdateDeadLetterQueueRecordsVisibilityRequestEntry,
+	shapeUpdateDeadLetterQueueRecordsVisibilityResultEntry,
 	shapeUpdateMaxRecordSizeInput,
+	shapeUpdateQueueInput,
+	shapeUpdateQueueOutput,
+	shapeUpdateQueueRecordsVisibilityErrorEntry,
+	shapeUpdateQueueRecordsVisibilityInput,
+	shapeUpdateQueueRecordsVisibilityOutput,
+	shapeUpdateQueueRecordsVisibilityRequestEntry,
+	shapeUpdateQueueRecordsVisibilityResultEntry,
 	shapeUpdateShardCountInput,
 	shapeUpdateShardCountOutput,
 	shapeUpdateStreamModeInput,

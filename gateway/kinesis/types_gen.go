@@ -4,45 +4,57 @@ package kinesis
 
 // The operations.
 const (
-	AddTagsToStream               Op = "AddTagsToStream"
-	CreateStream                  Op = "CreateStream"
-	DecreaseStreamRetentionPeriod Op = "DecreaseStreamRetentionPeriod"
-	DeleteResourcePolicy          Op = "DeleteResourcePolicy"
-	DeleteStream                  Op = "DeleteStream"
-	DeregisterStreamConsumer      Op = "DeregisterStreamConsumer"
-	DescribeAccountSettings       Op = "DescribeAccountSettings"
-	DescribeLimits                Op = "DescribeLimits"
-	DescribeStream                Op = "DescribeStream"
-	DescribeStreamConsumer        Op = "DescribeStreamConsumer"
-	DescribeStreamSummary         Op = "DescribeStreamSummary"
-	DisableEnhancedMonitoring     Op = "DisableEnhancedMonitoring"
-	EnableEnhancedMonitoring      Op = "EnableEnhancedMonitoring"
-	GetRecords                    Op = "GetRecords"
-	GetResourcePolicy             Op = "GetResourcePolicy"
-	GetShardIterator              Op = "GetShardIterator"
-	IncreaseStreamRetentionPeriod Op = "IncreaseStreamRetentionPeriod"
-	ListShards                    Op = "ListShards"
-	ListStreamConsumers           Op = "ListStreamConsumers"
-	ListStreams                   Op = "ListStreams"
-	ListTagsForResource           Op = "ListTagsForResource"
-	ListTagsForStream             Op = "ListTagsForStream"
-	MergeShards                   Op = "MergeShards"
-	PutRecord                     Op = "PutRecord"
-	PutRecords                    Op = "PutRecords"
-	PutResourcePolicy             Op = "PutResourcePolicy"
-	RegisterStreamConsumer        Op = "RegisterStreamConsumer"
-	RemoveTagsFromStream          Op = "RemoveTagsFromStream"
-	SplitShard                    Op = "SplitShard"
-	StartStreamEncryption         Op = "StartStreamEncryption"
-	StopStreamEncryption          Op = "StopStreamEncryption"
-	SubscribeToShard              Op = "SubscribeToShard"
-	TagResource                   Op = "TagResource"
-	UntagResource                 Op = "UntagResource"
-	UpdateAccountSettings         Op = "UpdateAccountSettings"
-	UpdateMaxRecordSize           Op = "UpdateMaxRecordSize"
-	UpdateShardCount              Op = "UpdateShardCount"
-	UpdateStreamMode              Op = "UpdateStreamMode"
-	UpdateStreamWarmThroughput    Op = "UpdateStreamWarmThroughput"
+	AcknowledgeDeadLetterQueueRecords      Op = "AcknowledgeDeadLetterQueueRecords"
+	AcknowledgeQueueRecords                Op = "AcknowledgeQueueRecords"
+	AddTagsToStream                        Op = "AddTagsToStream"
+	CreateQueue                            Op = "CreateQueue"
+	CreateStream                           Op = "CreateStream"
+	DecreaseStreamRetentionPeriod          Op = "DecreaseStreamRetentionPeriod"
+	DeleteQueue                            Op = "DeleteQueue"
+	DeleteResourcePolicy                   Op = "DeleteResourcePolicy"
+	DeleteStream                           Op = "DeleteStream"
+	DeregisterStreamConsumer               Op = "DeregisterStreamConsumer"
+	DescribeAccountSettings                Op = "DescribeAccountSettings"
+	DescribeLimits                         Op = "DescribeLimits"
+	DescribeQueue                          Op = "DescribeQueue"
+	DescribeStream                         Op = "DescribeStream"
+	DescribeStreamConsumer                 Op = "DescribeStreamConsumer"
+	DescribeStreamSummary                  Op = "DescribeStreamSummary"
+	DisableEnhancedMonitoring              Op = "DisableEnhancedMonitoring"
+	EnableEnhancedMonitoring               Op = "EnableEnhancedMonitoring"
+	GetRecords                             Op = "GetRecords"
+	GetResourcePolicy                      Op = "GetResourcePolicy"
+	GetShardIterator                       Op = "GetShardIterator"
+	IncreaseStreamRetentionPeriod          Op = "IncreaseStreamRetentionPeriod"
+	ListQueues                             Op = "ListQueues"
+	ListShards                             Op = "ListShards"
+	ListStreamConsumers                    Op = "ListStreamConsumers"
+	ListStreams                            Op = "ListStreams"
+	ListTagsForResource                    Op = "ListTagsForResource"
+	ListTagsForStream                      Op = "ListTagsForStream"
+	MergeShards                            Op = "MergeShards"
+	PutRecord                              Op = "PutRecord"
+	PutRecords                             Op = "PutRecords"
+	PutResourcePolicy                      Op = "PutResourcePolicy"
+	ReceiveDeadLetterQueueRecords          Op = "ReceiveDeadLetterQueueRecords"
+	ReceiveQueueRecords                    Op = "ReceiveQueueRecords"
+	RegisterStreamConsumer                 Op = "RegisterStreamConsumer"
+	RemoveTagsFromStream                   Op = "RemoveTagsFromStream"
+	RestoreDeadLetterQueueRecords          Op = "RestoreDeadLetterQueueRecords"
+	SplitShard                             Op = "SplitShard"
+	StartStreamEncryption                  Op = "StartStreamEncryption"
+	StopStreamEncryption                   Op = "StopStreamEncryption"
+	SubscribeToShard                       Op = "SubscribeToShard"
+	TagResource                            Op = "TagResource"
+	UntagResource                          Op = "UntagResource"
+	UpdateAccountSettings                  Op = "UpdateAccountSettings"
+	UpdateDeadLetterQueueRecordsVisibility Op = "UpdateDeadLetterQueueRecordsVisibility"
+	UpdateMaxRecordSize                    Op = "UpdateMaxRecordSize"
+	UpdateQueue                            Op = "UpdateQueue"
+	UpdateQueueRecordsVisibility           Op = "UpdateQueueRecordsVisibility"
+	UpdateShardCount                       Op = "UpdateShardCount"
+	UpdateStreamMode                       Op = "UpdateStreamMode"
+	UpdateStreamWarmThroughput             Op = "UpdateStreamWarmThroughput"
 )
 
 // The values of ConsumerStatus.
@@ -83,6 +95,21 @@ const (
 	MinimumThroughputBillingCommitmentOutputStatusEnabledUntilEarliestAllowedEnd = "ENABLED_UNTIL_EARLIEST_ALLOWED_END"
 )
 
+// The values of QueueStartingPositionType.
+const (
+	QueueStartingPositionTypeTrimHorizon = "TRIM_HORIZON"
+	QueueStartingPositionTypeLatest      = "LATEST"
+	QueueStartingPositionTypeAtTimestamp = "AT_TIMESTAMP"
+)
+
+// The values of QueueStatus.
+const (
+	QueueStatusCreating = "CREATING"
+	QueueStatusActive   = "ACTIVE"
+	QueueStatusUpdating = "UPDATING"
+	QueueStatusDeleting = "DELETING"
+)
+
 // The values of ScalingType.
 const (
 	ScalingTypeUniformScaling = "UNIFORM_SCALING"
@@ -121,6 +148,70 @@ const (
 	StreamStatusUpdating = "UPDATING"
 )
 
+// The values of TargetType.
+const (
+	TargetTypeBuiltIn = "BUILT_IN"
+	TargetTypeNone    = "NONE"
+)
+
+// AcknowledgeDeadLetterQueueRecordsErrorEntry is the shape of that name.
+type AcknowledgeDeadLetterQueueRecordsErrorEntry struct {
+	ReceiptHandle string // required
+	ErrorCode     string // required
+	ErrorMessage  *string
+}
+
+// AcknowledgeDeadLetterQueueRecordsInput is the shape of that name.
+type AcknowledgeDeadLetterQueueRecordsInput struct {
+	QueueARN *string                                         // required
+	Entries  []AcknowledgeDeadLetterQueueRecordsRequestEntry // required
+}
+
+// AcknowledgeDeadLetterQueueRecordsOutput is the shape of that name.
+type AcknowledgeDeadLetterQueueRecordsOutput struct {
+	Successful []AcknowledgeDeadLetterQueueRecordsResultEntry // required
+	Failed     []AcknowledgeDeadLetterQueueRecordsErrorEntry  // required
+}
+
+// AcknowledgeDeadLetterQueueRecordsRequestEntry is the shape of that name.
+type AcknowledgeDeadLetterQueueRecordsRequestEntry struct {
+	ReceiptHandle *string // required
+}
+
+// AcknowledgeDeadLetterQueueRecordsResultEntry is the shape of that name.
+type AcknowledgeDeadLetterQueueRecordsResultEntry struct {
+	ReceiptHandle string // required
+}
+
+// AcknowledgeQueueRecordsErrorEntry is the shape of that name.
+type AcknowledgeQueueRecordsErrorEntry struct {
+	ReceiptHandle string // required
+	ErrorCode     string // required
+	ErrorMessage  *string
+}
+
+// AcknowledgeQueueRecordsInput is the shape of that name.
+type AcknowledgeQueueRecordsInput struct {
+	QueueARN *string                               // required
+	Entries  []AcknowledgeQueueRecordsRequestEntry // required
+}
+
+// AcknowledgeQueueRecordsOutput is the shape of that name.
+type AcknowledgeQueueRecordsOutput struct {
+	Successful []AcknowledgeQueueRecordsResultEntry // required
+	Failed     []AcknowledgeQueueRecordsErrorEntry  // required
+}
+
+// AcknowledgeQueueRecordsRequestEntry is the shape of that name.
+type AcknowledgeQueueRecordsRequestEntry struct {
+	ReceiptHandle *string // required
+}
+
+// AcknowledgeQueueRecordsResultEntry is the shape of that name.
+type AcknowledgeQueueRecordsResultEntry struct {
+	ReceiptHandle string // required
+}
+
 // AddTagsToStreamInput is the shape of that name.
 type AddTagsToStreamInput struct {
 	StreamName *string
@@ -153,6 +244,19 @@ type ConsumerDescription struct {
 	StreamARN                 string    // required
 }
 
+// CreateQueueInput is the shape of that name.
+type CreateQueueInput struct {
+	QueueName               *string                    // required
+	StreamConfigurationList []QueueStreamConfiguration // required
+	QueueAttributes         *QueueAttributes
+	Tags                    map[string]string
+}
+
+// CreateQueueOutput is the shape of that name.
+type CreateQueueOutput struct {
+	QueueDescription *QueueDescription // required
+}
+
 // CreateStreamInput is the shape of that name.
 type CreateStreamInput struct {
 	StreamName          *string // required
@@ -163,12 +267,23 @@ type CreateStreamInput struct {
 	MaxRecordSizeInKiB  *int32
 }
 
+// DeadLetterConfiguration is the shape of that name.
+type DeadLetterConfiguration struct {
+	TargetType      *string // required
+	MaxReceiveCount *int32
+}
+
 // DecreaseStreamRetentionPeriodInput is the shape of that name.
 type DecreaseStreamRetentionPeriodInput struct {
 	StreamName           *string
 	RetentionPeriodHours *int32 // required
 	StreamARN            *string
 	StreamId             *string
+}
+
+// DeleteQueueInput is the shape of that name.
+type DeleteQueueInput struct {
+	QueueARN *string // required
 }
 
 // DeleteResourcePolicyInput is the shape of that name.
@@ -210,6 +325,18 @@ type DescribeLimitsOutput struct {
 	OpenShardCount           int32 // required
 	OnDemandStreamCount      int32 // required
 	OnDemandStreamCountLimit int32 // required
+	ChannelCount             *int32
+	ChannelCountLimit        *int32
+}
+
+// DescribeQueueInput is the shape of that name.
+type DescribeQueueInput struct {
+	QueueARN *string // required
+}
+
+// DescribeQueueOutput is the shape of that name.
+type DescribeQueueOutput struct {
+	QueueDescription *QueueDescription // required
 }
 
 // DescribeStreamConsumerInput is the shape of that name.
@@ -337,6 +464,19 @@ type IncreaseStreamRetentionPeriodInput struct {
 	RetentionPeriodHours *int32 // required
 	StreamARN            *string
 	StreamId             *string
+}
+
+// ListQueuesInput is the shape of that name.
+type ListQueuesInput struct {
+	MaxResults   *int32
+	NextToken    *string
+	StreamFilter []QueueStreamFilter
+}
+
+// ListQueuesOutput is the shape of that name.
+type ListQueuesOutput struct {
+	QueueSummaries []QueueSummary // required
+	NextToken      *string
 }
 
 // ListShardsInput is the shape of that name.
@@ -492,6 +632,92 @@ type PutResourcePolicyInput struct {
 	Policy      *string // required
 }
 
+// QueueAttributes is the shape of that name.
+type QueueAttributes struct {
+	VisibilityTimeoutSeconds *int32
+	DeadLetterConfiguration  *DeadLetterConfiguration
+}
+
+// QueueDescription is the shape of that name.
+type QueueDescription struct {
+	QueueName               string                     // required
+	QueueARN                string                     // required
+	QueueStatus             string                     // required
+	QueueCreationTimestamp  Timestamp                  // required
+	StreamConfigurationList []QueueStreamConfiguration // required
+	QueueAttributes         *QueueAttributes
+}
+
+// QueueRecord is the shape of that name.
+type QueueRecord struct {
+	ReceiptHandle               string // required
+	RecordId                    string // required
+	PartitionKey                *string
+	Data                        []byte    // required
+	ApproximateArrivalTimestamp Timestamp // required
+	FirstReceiveTimestamp       Timestamp // required
+	ReceiveCount                int32     // required
+}
+
+// QueueStartingPosition is the shape of that name.
+type QueueStartingPosition struct {
+	Type      *string // required
+	Timestamp *Timestamp
+}
+
+// QueueStreamConfiguration is the shape of that name.
+type QueueStreamConfiguration struct {
+	StreamARN        *string // required
+	StartingPosition *QueueStartingPosition
+}
+
+// QueueStreamFilter is the shape of that name.
+type QueueStreamFilter struct {
+	StreamARN               *string // required
+	StreamCreationTimestamp *Timestamp
+}
+
+// QueueStreamIdentifier is the shape of that name.
+type QueueStreamIdentifier struct {
+	StreamARN               string    // required
+	StreamCreationTimestamp Timestamp // required
+}
+
+// QueueSummary is the shape of that name.
+type QueueSummary struct {
+	QueueName              string                  // required
+	QueueARN               string                  // required
+	QueueStatus            string                  // required
+	QueueCreationTimestamp Timestamp               // required
+	Streams                []QueueStreamIdentifier // required
+}
+
+// ReceiveDeadLetterQueueRecordsInput is the shape of that name.
+type ReceiveDeadLetterQueueRecordsInput struct {
+	QueueARN                 *string // required
+	Limit                    *int32
+	WaitTimeSeconds          *int32
+	VisibilityTimeoutSeconds *int32
+}
+
+// ReceiveDeadLetterQueueRecordsOutput is the shape of that name.
+type ReceiveDeadLetterQueueRecordsOutput struct {
+	QueueRecords []QueueRecord // required
+}
+
+// ReceiveQueueRecordsInput is the shape of that name.
+type ReceiveQueueRecordsInput struct {
+	QueueARN                 *string // required
+	Limit                    *int32
+	WaitTimeSeconds          *int32
+	VisibilityTimeoutSeconds *int32
+}
+
+// ReceiveQueueRecordsOutput is the shape of that name.
+type ReceiveQueueRecordsOutput struct {
+	QueueRecords []QueueRecord // required
+}
+
 // Record is the shape of that name.
 type Record struct {
 	SequenceNumber              string // required
@@ -520,6 +746,35 @@ type RemoveTagsFromStreamInput struct {
 	TagKeys    []string // required
 	StreamARN  *string
 	StreamId   *string
+}
+
+// RestoreDeadLetterQueueRecordsErrorEntry is the shape of that name.
+type RestoreDeadLetterQueueRecordsErrorEntry struct {
+	ReceiptHandle string // required
+	ErrorCode     string // required
+	ErrorMessage  *string
+}
+
+// RestoreDeadLetterQueueRecordsInput is the shape of that name.
+type RestoreDeadLetterQueueRecordsInput struct {
+	QueueARN *string                                     // required
+	Entries  []RestoreDeadLetterQueueRecordsRequestEntry // required
+}
+
+// RestoreDeadLetterQueueRecordsOutput is the shape of that name.
+type RestoreDeadLetterQueueRecordsOutput struct {
+	Successful []RestoreDeadLetterQueueRecordsResultEntry // required
+	Failed     []RestoreDeadLetterQueueRecordsErrorEntry  // required
+}
+
+// RestoreDeadLetterQueueRecordsRequestEntry is the shape of that name.
+type RestoreDeadLetterQueueRecordsRequestEntry struct {
+	ReceiptHandle *string // required
+}
+
+// RestoreDeadLetterQueueRecordsResultEntry is the shape of that name.
+type RestoreDeadLetterQueueRecordsResultEntry struct {
+	ReceiptHandle string // required
 }
 
 // SequenceNumberRange is the shape of that name.
@@ -609,6 +864,8 @@ type StreamDescriptionSummary struct {
 	ConsumerCount           *int32
 	WarmThroughput          *WarmThroughputObject
 	MaxRecordSizeInKiB      *int32
+	ChannelCount            *int32
+	QueueCount              *int32
 }
 
 // StreamModeDetails is the shape of that name.
@@ -675,11 +932,82 @@ type UpdateAccountSettingsOutput struct {
 	MinimumThroughputBillingCommitment *MinimumThroughputBillingCommitmentOutput
 }
 
+// UpdateDeadLetterQueueRecordsVisibilityErrorEntry is the shape of that name.
+type UpdateDeadLetterQueueRecordsVisibilityErrorEntry struct {
+	ReceiptHandle string // required
+	ErrorCode     string // required
+	ErrorMessage  *string
+}
+
+// UpdateDeadLetterQueueRecordsVisibilityInput is the shape of that name.
+type UpdateDeadLetterQueueRecordsVisibilityInput struct {
+	QueueARN *string                                              // required
+	Entries  []UpdateDeadLetterQueueRecordsVisibilityRequestEntry // required
+}
+
+// UpdateDeadLetterQueueRecordsVisibilityOutput is the shape of that name.
+type UpdateDeadLetterQueueRecordsVisibilityOutput struct {
+	Successful []UpdateDeadLetterQueueRecordsVisibilityResultEntry // required
+	Failed     []UpdateDeadLetterQueueRecordsVisibilityErrorEntry  // required
+}
+
+// UpdateDeadLetterQueueRecordsVisibilityRequestEntry is the shape of that name.
+type UpdateDeadLetterQueueRecordsVisibilityRequestEntry struct {
+	ReceiptHandle            *string // required
+	VisibilityTimeoutSeconds *int32  // required
+}
+
+// UpdateDeadLetterQueueRecordsVisibilityResultEntry is the shape of that name.
+type UpdateDeadLetterQueueRecordsVisibilityResultEntry struct {
+	ReceiptHandle string // required
+}
+
 // UpdateMaxRecordSizeInput is the shape of that name.
 type UpdateMaxRecordSizeInput struct {
 	StreamARN          *string
 	StreamId           *string
 	MaxRecordSizeInKiB *int32 // required
+}
+
+// UpdateQueueInput is the shape of that name.
+type UpdateQueueInput struct {
+	QueueARN        *string          // required
+	QueueAttributes *QueueAttributes // required
+}
+
+// UpdateQueueOutput is the shape of that name.
+type UpdateQueueOutput struct {
+	QueueDescription *QueueDescription // required
+}
+
+// UpdateQueueRecordsVisibilityErrorEntry is the shape of that name.
+type UpdateQueueRecordsVisibilityErrorEntry struct {
+	ReceiptHandle string // required
+	ErrorCode     string // required
+	ErrorMessage  *string
+}
+
+// UpdateQueueRecordsVisibilityInput is the shape of that name.
+type UpdateQueueRecordsVisibilityInput struct {
+	QueueARN *string                                    // required
+	Entries  []UpdateQueueRecordsVisibilityRequestEntry // required
+}
+
+// UpdateQueueRecordsVisibilityOutput is the shape of that name.
+type UpdateQueueRecordsVisibilityOutput struct {
+	Successful []UpdateQueueRecordsVisibilityResultEntry // required
+	Failed     []UpdateQueueRecordsVisibilityErrorEntry  // required
+}
+
+// UpdateQueueRecordsVisibilityRequestEntry is the shape of that name.
+type UpdateQueueRecordsVisibilityRequestEntry struct {
+	ReceiptHandle            *string // required
+	VisibilityTimeoutSeconds *int32  // required
+}
+
+// UpdateQueueRecordsVisibilityResultEntry is the shape of that name.
+type UpdateQueueRecordsVisibilityResultEntry struct {
+	ReceiptHandle string // required
 }
 
 // UpdateShardCountInput is the shape of that name.

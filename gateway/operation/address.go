@@ -37,16 +37,22 @@ func AddressOf(name, arn string) (Address, *kinesis.Error) {
 
 // ParseARN parses arn:PARTITION:kinesis:REGION:ACCOUNT:stream/NAME. It ignores
 // the partition and the region.
-func ParseARN(arn string) (Address, bool) {
+func ParseARN(arn string) (a Address, ok bool) {
+	a.Name, a.Account, ok = cutARN(arn, "stream/")
+	return a, ok
+}
+
+// cutARN returns the account of a Kinesis ARN, and its resource without the prefix.
+func cutARN(arn, prefix string) (name, account string, ok bool) {
 	parts := strings.SplitN(arn, ":", 6)
 	if len(parts) != 6 || parts[0] != "arn" || parts[2] != "kinesis" {
-		return Address{}, false
+		return "", "", false
 	}
-	name, ok := strings.CutPrefix(parts[5], "stream/")
+	name, ok = strings.CutPrefix(parts[5], prefix)
 	if !ok || name == "" {
-		return Address{}, false
+		return "", "", false
 	}
-	return Address{Name: name, Account: parts[4]}, true
+	return name, parts[4], true
 }
 
 // Find returns the stream, or nil if it does not exist. It also returns the
@@ -56,7 +62,10 @@ func (a Address) Find(m *metadata.View) (v *metadata.Stream, account string) {
 	if a.Account != "" && a.Account != ours {
 		return nil, a.Account
 	}
-	return m.ByName[a.Name], ours
+	if v = m.ByName[a.Name]; v != nil && v.Queue != nil {
+		return nil, ours // a stream's ARN can have a slash, and so spell the name of a ledger
+	}
+	return v, ours
 }
 
 // Locate returns the stream that a control operation names, from up-to-date

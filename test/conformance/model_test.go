@@ -138,7 +138,7 @@ var shapes = func() map[string]shape {
 		"ConsumerName": name("consumer"),
 		"ShardId":      name("shardId-000000000000"),
 		"StreamARN":    text("<ARN>", "arn:aws:kinesis:us-east-1:000000000000:stream/s", 2048, `arn:aws.*:kinesis:.*:\d{12}:stream/\S+`, "arn:aws:kinesis:r:1:stream/s"),
-		"ResourceARN":  text("<ARN>", "arn:aws:kinesis:us-east-1:000000000000:stream/s", 2048, `arn:aws.*:kinesis:.*:\d{12}:.*stream/\S+`, "<S>"),
+		"ResourceARN":  text("<ARN>", "arn:aws:kinesis:us-east-1:000000000000:stream/s", 2048, `arn:aws.*:kinesis:.*:\d{12}:.*(stream|channel|queue)/\S+`, "<S>"),
 		"ConsumerARN":  text("<ARN>/consumer/c:1700000000", "arn:aws:kinesis:us-east-1:000000000000:stream/s/consumer/c:1", 2048, `^(arn):aws.*:kinesis:.*:\d{12}:.*stream\/[a-zA-Z0-9_.-]+\/consumer\/[a-zA-Z0-9_.-]+:[0-9]+`, "<ARN>"),
 		"StreamId": {kind: aString, valid: "abcdefghijklmnopqrst-abc", bad: []violation{
 			{"ABCDEFGHIJKLMNOPQRST-ABC", "'ABCDEFGHIJKLMNOPQRST-ABC'", []string{pattern(streamIDPattern)}},

@@ -82,7 +82,7 @@ var policyRows = []row{
 	{"3.8 policies/malformed ARN", func(c *caller) {
 		for _, op := range []string{"GetResourcePolicy", "DeleteResourcePolicy"} {
 			c.refused(op, m{"ResourceARN": "arn:aws:kinesis:us-east-1:1:stream/s"}, validation,
-				`1 validation error detected: Value 'arn:aws:kinesis:us-east-1:1:stream/s' at 'resourceARN' failed to satisfy constraint: Member must satisfy regular expression pattern: arn:aws.*:kinesis:.*:\d{12}:.*stream/\S+`)
+				`1 validation error detected: Value 'arn:aws:kinesis:us-east-1:1:stream/s' at 'resourceARN' failed to satisfy constraint: Member must satisfy regular expression pattern: arn:aws.*:kinesis:.*:\d{12}:.*(stream|channel|queue)/\S+`)
 		}
 	}},
 }

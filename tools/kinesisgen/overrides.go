@@ -32,15 +32,13 @@ var printedOrders = map[string][]string{
 }
 
 // leftOut matches the names of the operations and members that Shardstream does not serve yet.
-var leftOut = regexp.MustCompile(`Queue|Channel|RecordDistributionStrategy`)
+var leftOut = regexp.MustCompile(`^(Create|Describe|Update|Delete|List)Channels?$|RecordDistributionStrategy`)
 
 func (m *model) leaveOut() {
 	maps.DeleteFunc(m.Operations, func(name string, _ operation) bool { return leftOut.MatchString(name) })
 	for _, s := range m.Shapes {
 		s.Members = slices.DeleteFunc(s.Members, func(mem member) bool { return leftOut.MatchString(mem.name) })
 	}
-	arn := m.Shapes["ResourceARN"]
-	arn.Pattern = strings.Replace(arn.Pattern, "(stream|channel|queue)", "stream", 1)
 	// Only a RecordDistributionStrategy makes the partition key optional.
 	for _, name := range []string{"PutRecordInput", "PutRecordsRequestEntry", "Record"} {
 		m.Shapes[name].Required = append(m.Shapes[name].Required, "PartitionKey")

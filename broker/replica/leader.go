@@ -267,6 +267,9 @@ type AppendOptions struct {
 	// Refusal is the error for a new batch if the node's disk is full or busy. A repeat needs no
 	// room on the disk, and its client would put the records again after an error (I22).
 	Refusal error
+	// Epoch, unless it is 0, is the only epoch in which the batch may be stored. It is for a caller
+	// that has computed the batch from the log, which another leader may have extended since.
+	Epoch stream.Epoch
 }
 
 // Admitted is wrapped in the Throttled error of an Append if the batch exceeds the shard's limits.
@@ -295,7 +298,7 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	const op = "replica.Append"
 	r.mu.Lock()
 	defer r.unlock()
-	if r.role != leading {
+	if r.role != leading || o.Epoch != 0 && o.Epoch != r.epoch {
 		return 0, 0, stream.Errorf(stream.NotLeader, op, "this node does not lead shard %s", r.key.Shard)
 	}
 	if r.view.Stranded {

@@ -72,6 +72,14 @@ func (r *Replica) Expire(cutoff int64) {
 	}
 }
 
+// TrimTo deletes the committed records below an offset, if this replica leads.
+func (r *Replica) TrimTo(start stream.Offset) {
+	if hw, _, err := r.serving("replica.TrimTo"); err == nil {
+		r.log.TrimTo(min(start, hw))
+		r.sendStart(r.log.Start())
+	}
+}
+
 // sendStart sends the log's start to the followers. The start usually travels with the batches, but
 // an idle shard has none.
 func (r *Replica) sendStart(start stream.Offset) {

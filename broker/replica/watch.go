@@ -24,11 +24,28 @@ func (r *Replica) Await(w *Watch, from stream.Offset) (bool, error) {
 		return false, stream.Errorf(stream.NotLeader, "replica.Await", "this node does not lead shard %s", r.key.Shard)
 	case r.hw > from:
 		return true, nil
-	case w.place == 0:
+	}
+	r.addWatch(w)
+	return false, nil
+}
+
+// Mark returns the epoch and the high watermark, if this replica leads. Then w.C gets a value at the
+// next change, as with Await.
+func (r *Replica) Mark(w *Watch) (epoch stream.Epoch, hw stream.Offset, leads bool) {
+	r.mu.Lock()
+	defer r.unlock()
+	if r.role != leading {
+		return 0, 0, false
+	}
+	r.addWatch(w)
+	return r.epoch, r.hw, true
+}
+
+func (r *Replica) addWatch(w *Watch) {
+	if w.place == 0 {
 		r.watches = append(r.watches, w)
 		w.place = len(r.watches)
 	}
-	return false, nil
 }
 
 // Forget removes w, if it waits for this replica.

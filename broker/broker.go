@@ -27,6 +27,7 @@ import (
 	"shardstream/broker/founding"
 	"shardstream/broker/link"
 	"shardstream/broker/member"
+	"shardstream/broker/queues"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
 	"shardstream/metadata"
@@ -55,6 +56,7 @@ type Broker struct {
 	control    *link.Control
 	host       *shards.Host
 	data       *shards.Data
+	queues     *queues.Service
 	cluster    *clusterService
 	controller *controller.Service
 	push       *shards.Replication
@@ -390,7 +392,8 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	if b.host, err = shards.Open(ctx, running, cfg); err != nil {
 		return fmt.Errorf("can't serve the shards of this node: %w", err)
 	}
-	b.data.Host, b.push.Host = b.host, b.host
+	b.queues = queues.New(b.host, b.control, b.logger)
+	b.data.Host, b.data.Queues, b.push.Host = b.host, b.queues, b.host
 	b.cluster.meta, b.cluster.control, b.cluster.records, b.cluster.host = b.meta, b.control, b.records, b.host
 	b.cluster.answered, b.cluster.incarnation, b.cluster.stalled = cfg.Answered, incarnation, b.watchdog.stalled
 	if b.group != nil {
@@ -411,6 +414,7 @@ func (b *Broker) serve(running context.Context) {
 	}
 	b.running.Go(func() { b.watchdog.run(running) })
 	b.running.Go(func() { b.host.Run(running) })
+	b.running.Go(func() { b.queues.Run(running) })
 	controls := controller.Config{ReplaceAfter: b.cfg.ReplaceAfter, OnDemand: b.cfg.OnDemand, Holds: b.host.Holds, Logger: b.logger}
 	if b.session != nil {
 		controls.Lag = b.session.Lag

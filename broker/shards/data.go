@@ -129,6 +129,9 @@ func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error)
 	if err != nil {
 		return err
 	}
+	if h.stream.ledger {
+		return stream.Errorf(stream.Invalid, "broker.Append", "shard %s is the ledger of a queue", shard)
+	}
 	if !s.hasDataKey(b) {
 		return stream.Errorf(stream.Stale, "broker.Append", "the metadata of shard %s does not have data key %d", shard, b.DataKey())
 	}
@@ -166,7 +169,7 @@ func (s *Data) hasDataKey(b stream.Batch) bool {
 // Read returns whole batches, starting with the batch that contains the offset.
 func (s *Data) Read(_ context.Context, req *pb.ReadRequest) (*pb.ReadResponse, error) {
 	r, err := s.read(shardOf(req.Shard), stream.Offset(req.Offset),
-		min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), link.MaxReadBytes))
+		min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), link.MaxReadBytes), req.ForQueue)
 	if err != nil {
 		return &pb.ReadResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, nil
 	}
@@ -181,12 +184,15 @@ func (s *Data) Read(_ context.Context, req *pb.ReadRequest) (*pb.ReadResponse, e
 	return response, nil
 }
 
-func (s *Data) read(id stream.ShardID, from stream.Offset, maxRecords, maxBytes int) (replica.ReadResult, error) {
+func (s *Data) read(id stream.ShardID, from stream.Offset, maxRecords, maxBytes int, forQueue bool) (replica.ReadResult, error) {
 	h, err := s.Host.reading(id)
 	if err != nil {
 		return replica.ReadResult{}, err
 	}
 	limits := s.Host.Limits
+	if forQueue {
+		limits = nil // Q10
+	}
 	if limits != nil {
 		if err := limits.read(id); err != nil {
 			return replica.ReadResult{}, err

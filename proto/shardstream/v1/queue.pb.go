@@ -642,6 +642,7 @@ type MarksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	StreamId      uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"` // the node that the caller wants to reach
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -688,6 +689,13 @@ func (x *MarksRequest) GetStreamId() uint64 {
 		return x.StreamId
 	}
 	return 0
+}
+
+func (x *MarksRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
 }
 
 type MarksEvent struct {
@@ -1034,11 +1042,12 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\aOutcome\x12\x10\n" +
 	"\fOUTCOME_DONE\x10\x00\x12\x19\n" +
 	"\x15OUTCOME_NOT_IN_FLIGHT\x10\x01\x12\x14\n" +
-	"\x10OUTCOME_TOO_LONG\x10\x02\"J\n" +
+	"\x10OUTCOME_TOO_LONG\x10\x02\"^\n" +
 	"\fMarksRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +
-	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\"8\n" +
+	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x12\n" +
+	"\x04node\x18\x03 \x01(\tR\x04node\"8\n" +
 	"\n" +
 	"MarksEvent\x12*\n" +
 	"\x05marks\x18\x01 \x03(\v2\x14.shardstream.v1.MarkR\x05marks\"v\n" +

@@ -1,0 +1,224 @@
+package ledger
+
+import (
+	"time"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// MaxHidden is how long a record can stay hidden after its receive (Q6).
+const MaxHidden = 12 * time.Hour
+
+// followShards brings the state in line with the stream: its shards, recoveries and expired records.
+func (l *Leader) followShards() {
+	l.changed = false
+	for _, meta := range l.cfg.Shards {
+		if meta.State == pb.ShardState_SHARD_STATE_EXPIRED {
+			l.drop(meta.Number)
+			continue
+		}
+		h := l.shard(meta.Number)
+		h.meta = meta
+		for int(h.recoveries) < len(meta.Recoveries) {
+			recovery := meta.Recoveries[h.recoveries]
+			h.recoveries++
+			if recovery.BehindEnd { // new records get the offsets of the lost records (Q1)
+				l.write(h, run{recovery.Start, endless, status{phase: fresh}})
+			}
+		}
+		if start, oldest := h.mark.GetLogStart(), h.at(0); h.served() && start > 0 && (oldest.phase != finished || oldest.to < start) {
+			l.write(h, run{0, start, status{phase: finished}})
+		}
+	}
+}
+
+// served reports whether the shard has a leader, and the mark is from that leader. A mark of another
+// epoch can be from the other side of a recovery, where the same offsets have other records.
+func (h *shard) served() bool {
+	return h.meta.GetLeader() != 0 && h.mark.GetEpoch() == h.meta.Epoch && int(h.recoveries) == len(h.meta.Recoveries)
+}
+
+// receive grants visible records to a call, and reports whether there were any.
+func (l *Leader) receive(c *Call) bool {
+	l.grant++
+	switch {
+	case c.Receive.Dead:
+		l.fill(c, dead)
+		return len(c.Deliveries) > 0
+	case l.freshFirst:
+		l.fill(c, fresh)
+		l.fill(c, open)
+	default:
+		l.fill(c, open)
+		l.fill(c, fresh)
+	}
+	if len(c.Deliveries) == 0 {
+		return false
+	}
+	l.freshFirst = !l.freshFirst // so that neither kind starves the other (Q9)
+	return true
+}
+
+// room returns how many more records a receive takes.
+func (c *Call) room() uint64 { return uint64(c.Receive.Limit) - uint64(len(c.Deliveries)) }
+
+// fill grants visible records of one phase to a call. The shards take turns (Q9).
+func (l *Leader) fill(c *Call, p phase) {
+	for range l.shards {
+		if c.room() == 0 || l.entryFull() {
+			return
+		}
+		l.turns[p] = (l.turns[p] + 1) % len(l.shards)
+		h := l.shards[l.turns[p]]
+		for h.served() && c.room() > 0 && !l.entryFull() {
+			r, found := l.visible(h, p)
+			if !found {
+				break
+			}
+			if limit := l.cfg.Queue.MaxReceives; p == open && limit > 0 && r.count >= limit { // Q5
+				r.phase = dead
+				l.write(h, r)
+				continue
+			}
+			if r.count++; p == fresh {
+				r.first = l.unixMs
+			}
+			l.deliver(c, h, r)
+		}
+	}
+}
+
+// visible returns the records of a phase that a shard delivers next.
+func (l *Leader) visible(h *shard, p phase) (run, bool) {
+	next, found := h.due[p].Min()
+	if !found || next.until > l.now { // Q4
+		return run{}, false
+	}
+	r := *next
+	if p == fresh {
+		r.to = min(r.to, h.mark.HighWatermark, r.from+l.roomForFresh())
+	}
+	return r, r.from < r.to
+}
+
+// roomForFresh returns how many fresh records the limits allow now (Q8).
+func (l *Leader) roomForFresh() uint64 {
+	limits := l.cfg.Limits
+	if l.dead >= limits.Dead {
+		return 0
+	}
+	others := l.cfg.Held.Load() - l.held
+	onNode := max(limits.Node-others, limits.Reserved) - l.open - l.dead
+	return uint64(max(0, min(limits.Open-l.open, onNode)))
+}
+
+// deliver grants as many leading records of a run as the call takes.
+func (l *Leader) deliver(c *Call, h *shard, r run) {
+	r.to = min(r.to, r.from+c.room())
+	r.phase, r.grant, r.granted, r.until = phaseOf(c.Receive.Dead), l.grant, l.now, l.after(c.Receive.VisibilityMs)
+	encoded := l.write(h, r)
+	encoded.Attempt = c.Receive.Attempt
+	l.attempts.add(encoded)
+	for offset := r.from; offset < r.to; offset++ {
+		c.Deliveries = append(c.Deliveries, &pb.Delivery{
+			Receipt: &pb.Receipt{Shard: h.number, Offset: offset, Grant: r.grant}, Count: r.count, FirstReceivedMs: r.first,
+		})
+	}
+}
+
+// after returns the end of a timeout that begins now. It rounds up, so even with a timeout of 0 no
+// answer has a record twice.
+func (l *Leader) after(ms uint32) int64 { return l.now + int64(ms) + 1 }
+
+// takeOver grants the records of an earlier attempt of the same receive, and reports whether there
+// were any. The count stays, because that attempt has reached nobody (Q5). The grant is new, because
+// the gateway of that attempt may still return the records (Q4).
+func (l *Leader) takeOver(c *Call) bool {
+	l.grant++
+	for _, lost := range l.attempts.before(c.Receive.Attempt) {
+		for offset := lost.From; offset < lost.From+lost.Length && c.room() > 0; offset++ {
+			h, r := l.granted(&pb.Receipt{Shard: lost.Shard, Offset: offset, Grant: lost.Grant})
+			if h != nil && lost.Phase == uint32(phaseOf(c.Receive.Dead)) {
+				l.deliver(c, h, r)
+			}
+		}
+	}
+	return len(c.Deliveries) > 0
+}
+
+// granted returns a receipt's record as a run. It returns a nil shard unless the receipt is for the
+// record's newest delivery (Q7).
+func (l *Leader) granted(receipt *pb.Receipt) (*shard, run) {
+	i, found := l.find(receipt.GetShard())
+	if !found {
+		return nil, run{}
+	}
+	r := l.shards[i].at(receipt.GetOffset())
+	if r.grant == 0 || r.grant != receipt.GetGrant() {
+		return nil, run{}
+	}
+	return l.shards[i], run{receipt.Offset, receipt.Offset + 1, r.status}
+}
+
+func (l *Leader) settle(c *Call) {
+	c.Outcomes = make([]pb.SettleResponse_Outcome, len(c.Settle.Settlements))
+	for i, s := range c.Settle.Settlements {
+		c.Outcomes[i] = l.settleOne(s, phaseOf(c.Settle.Dead))
+	}
+}
+
+// settleOne applies a settlement. received is the phase that the record had after its delivery.
+func (l *Leader) settleOne(s *pb.Settlement, received phase) pb.SettleResponse_Outcome {
+	h, r := l.granted(s.Receipt)
+	if h == nil {
+		if s.Action == pb.Settlement_ACTION_HIDE {
+			return pb.SettleResponse_OUTCOME_NOT_IN_FLIGHT
+		}
+		return pb.SettleResponse_OUTCOME_DONE
+	}
+	switch s.Action {
+	case pb.Settlement_ACTION_ACKNOWLEDGE: // also after the timeout, because the work is done
+		r.status = status{phase: finished}
+	case pb.Settlement_ACTION_HIDE:
+		switch {
+		case s.VisibilityMs == 0: // succeeds after the timeout too, so that a retry succeeds
+			r.until = min(r.until, l.now)
+		case r.until <= l.now:
+			return pb.SettleResponse_OUTCOME_NOT_IN_FLIGHT
+		case l.now+int64(s.VisibilityMs) > r.granted+MaxHidden.Milliseconds():
+			return pb.SettleResponse_OUTCOME_TOO_LONG
+		default:
+			r.until = l.after(s.VisibilityMs)
+		}
+	case pb.Settlement_ACTION_RESTORE:
+		r.status = status{phase: open, until: l.now, first: r.first}
+	case pb.Settlement_ACTION_RETURN:
+		r.status = status{phase: received, count: r.count - 1, until: l.now, first: r.first}
+		if r.count == 0 { // otherwise one unreadable shard would use up the queue's open records
+			r.status = status{phase: fresh}
+		}
+	case pb.Settlement_ACTION_GONE:
+		r.status = status{phase: finished}
+		if h.served() {
+			r.to = max(r.to, min(s.GoneTo, h.mark.HighWatermark))
+		}
+	}
+	l.write(h, r)
+	return pb.SettleResponse_OUTCOME_DONE
+}
+
+// untilVisible returns the time until a timeout ends for which a receive waits, but at most a tick.
+func (l *Leader) untilVisible() time.Duration {
+	ms := tick.Milliseconds()
+	for _, p := range []phase{open, dead} {
+		if l.waiting[p].Len() == 0 {
+			continue
+		}
+		for _, h := range l.shards {
+			if next, found := h.due[p].Min(); found && h.served() {
+				ms = min(ms, next.until-l.now)
+			}
+		}
+	}
+	return time.Duration(ms) * time.Millisecond
+}

@@ -1,0 +1,134 @@
+// Package queues serves the queues whose ledgers this node leads. It runs a ledger.Leader for each,
+// and passes the gateways' calls, the metadata and the shards' marks to it.
+package queues
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"shardstream/broker/ledger"
+	"shardstream/broker/link"
+	"shardstream/broker/shards"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// maxRecords limits the records of one call.
+const maxRecords = 10
+
+type Service struct {
+	host    *shards.Host
+	control *link.Control
+	logger  *slog.Logger
+	held    atomic.Int64 // see ledger.Config.Held
+
+	mu     sync.RWMutex      // guards queues
+	queues map[uint64]*queue // by the id of the ledger's stream
+}
+
+func New(host *shards.Host, control *link.Control, logger *slog.Logger) *Service {
+	return &Service{host: host, control: control, logger: logger, queues: make(map[uint64]*queue)}
+}
+
+// Run leads the queues that the metadata assigns to this node, until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	leading := newTasks[uint64](ctx)
+	defer leading.close()
+	var seen *metadata.State
+	for {
+		state, changed := s.control.Meta.Watch()
+		for _, e := range metadata.Diff(seen, state) {
+			for _, shard := range e.Shards {
+				if id := shard.StreamId; state.Stream(id).GetQueue() != nil && metadata.LeaderNode(shard) == s.control.Node {
+					leading.start(id, func(ctx context.Context) { s.lead(ctx, id) })
+				} else {
+					leading.stop(id)
+				}
+			}
+			for _, id := range e.RemovedStreams {
+				leading.stop(id)
+			}
+		}
+		seen = state
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// Receive grants visible records. If the caller leaves before the answer, the records become visible again.
+func (s *Service) Receive(ctx context.Context, req *pb.ReceiveRequest) (*pb.ReceiveResponse, error) {
+	if req.Limit < 1 || req.Limit > maxRecords || int64(req.VisibilityMs) > ledger.MaxHidden.Milliseconds() || len(req.Attempt.GetId()) > 16 {
+		return nil, stream.Errorf(stream.Invalid, "queues.Receive", "the limit, the visibility or the attempt is out of range")
+	}
+	wait := time.NewTimer(time.Duration(req.WaitMs) * time.Millisecond)
+	defer wait.Stop()
+	c := &ledger.Call{Receive: req}
+	if err := s.call(ctx, req.Ledger, c, wait.C); err != nil {
+		return &pb.ReceiveResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, ctx.Err()
+	}
+	return &pb.ReceiveResponse{Deliveries: c.Deliveries}, nil
+}
+
+func (s *Service) Settle(ctx context.Context, req *pb.SettleRequest) (*pb.SettleResponse, error) {
+	if len(req.Settlements) > maxRecords {
+		return nil, stream.Errorf(stream.Invalid, "queues.Settle", "%d settlements are too many", len(req.Settlements))
+	}
+	for _, settlement := range req.Settlements {
+		if a := settlement.Action; a < pb.Settlement_ACTION_ACKNOWLEDGE || a > pb.Settlement_ACTION_GONE || a == pb.Settlement_ACTION_RESTORE && !req.Dead {
+			return nil, stream.Errorf(stream.Invalid, "queues.Settle", "action %s is not possible", a)
+		}
+	}
+	c := &ledger.Call{Settle: req}
+	if err := s.call(ctx, req.Ledger, c, nil); err != nil {
+		return &pb.SettleResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, ctx.Err()
+	}
+	return &pb.SettleResponse{Outcomes: c.Outcomes}, nil
+}
+
+// call waits for the end of a call. If the call has had no effect when waited fires, it ends without results.
+func (s *Service) call(ctx context.Context, ledgerID uint64, c *ledger.Call, waited <-chan time.Time) error {
+	q, err := s.queue(ledgerID)
+	if err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	c.Done = func(err error) { done <- err }
+	q.with(func(l *ledger.Leader) { l.Submit(c) })
+	for withdrawn := false; !withdrawn; {
+		select {
+		case err := <-done:
+			if ctx.Err() == nil {
+				return err
+			}
+		case <-waited:
+			q.with(func(l *ledger.Leader) { withdrawn = l.Withdraw(c) })
+		case <-ctx.Done():
+			q.with(func(l *ledger.Leader) { l.Abandon(c) })
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// queue returns a queue that this node leads. Kinds: NotFound, NotLeader, Offline.
+func (s *Service) queue(ledgerID uint64) (*queue, error) {
+	s.mu.RLock()
+	q := s.queues[ledgerID]
+	s.mu.RUnlock()
+	if q != nil {
+		return q, nil
+	}
+	if _, err := s.host.Leader(stream.ShardID{Stream: stream.StreamID(ledgerID)}); err != nil {
+		return nil, err
+	}
+	return nil, errNotLeader
+}
+
+var errNotLeader = stream.Errorf(stream.NotLeader, "queues", "this node does not lead the queue now")

@@ -1,0 +1,117 @@
+package shards
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"shardstream/broker/link"
+	"shardstream/broker/replica"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// startEvery is how often WatchMarks looks for expired records, which may need a read from the disk.
+const startEvery = 10 * time.Second
+
+// Leader returns this node's replica of a shard, if the metadata says that it leads. Kinds: NotFound,
+// NotLeader, Offline.
+func (h *Host) Leader(id stream.ShardID) (*replica.Replica, error) {
+	s, err := h.serving(id)
+	if err != nil {
+		return nil, err
+	}
+	return s.Replica, nil
+}
+
+// marked is what WatchMarks knows of one replica.
+type marked struct {
+	watch   replica.Watch
+	sent    *pb.Mark
+	startAt time.Duration // when sent.LogStart was read
+}
+
+// WatchMarks sends the marks of a stream's shards that this node leads, and then the marks that
+// change, at most every tailPace. It returns when ctx ends or send fails.
+func (h *Host) WatchMarks(ctx context.Context, streamID uint64, send func(*pb.MarksEvent) error) error {
+	moved, all := make(chan struct{}, 1), make(map[*hosted]*marked)
+	defer func() {
+		for s, m := range all {
+			s.Forget(&m.watch)
+		}
+	}()
+	for {
+		state, changed := h.meta.Watch()
+		event, pause, led := &pb.MarksEvent{}, startEvery, make(map[*hosted]*marked, len(all))
+		for _, shard := range state.Shards(streamID) {
+			if metadata.LeaderNode(shard) != string(h.node) {
+				continue
+			}
+			s := h.shard(stream.ShardID{Stream: stream.StreamID(streamID), Number: shard.Number})
+			if s == nil {
+				pause = tailPace // the host learns of a leadership a moment after the metadata
+				continue
+			}
+			if led[s] = all[s]; led[s] == nil {
+				led[s] = &marked{watch: replica.Watch{C: moved}}
+			}
+			delete(all, s)
+			if !h.addMark(event, s, led[s]) {
+				pause = tailPace
+			}
+		}
+		for s, m := range all {
+			s.Forget(&m.watch)
+		}
+		all = led
+		if len(event.Marks) > 0 {
+			if err := send(event); err != nil {
+				return err
+			}
+			link.Pause(ctx, tailPace)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-moved:
+		case <-changed:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// addMark adds a shard's mark to the event if the mark has changed. It reports whether m.watch will
+// signal the next change.
+func (h *Host) addMark(event *pb.MarksEvent, s *hosted, m *marked) bool {
+	epoch, hw, leads := s.Mark(&m.watch)
+	if !leads {
+		return false
+	}
+	start := m.sent.GetLogStart()
+	if now := h.clock.Since(); m.sent.GetEpoch() != uint32(epoch) || now-m.startAt >= startEvery {
+		visible, err := s.Start(h.cutoff(s))
+		if err != nil {
+			return false
+		}
+		start, m.startAt = uint64(min(visible, hw)), now
+	}
+	if m.sent.GetEpoch() != uint32(epoch) || m.sent.HighWatermark != uint64(hw) || m.sent.LogStart != start {
+		m.sent = &pb.Mark{Shard: s.Key().Shard.Number, Epoch: uint32(epoch), LogStart: start, HighWatermark: uint64(hw)}
+		event.Marks = append(event.Marks, m.sent)
+	}
+	return true
+}
+
+// Marks serves WatchMarks to another node, until the caller leaves or this broker stops.
+func (s *Replication) Marks(req *pb.MarksRequest, out grpc.ServerStreamingServer[pb.MarksEvent]) error {
+	peers := s.Host.env.peers
+	if req.ClusterId != peers.clusterID || req.Node != string(peers.self) {
+		return stream.Errorf(stream.Invalid, "broker.Marks", "this is node %s of cluster %s, not node %s of cluster %s", peers.self, peers.clusterID, req.Node, req.ClusterId)
+	}
+	ctx, cancel := context.WithCancel(out.Context())
+	defer cancel()
+	defer context.AfterFunc(peers.ctx, cancel)()
+	return s.Host.WatchMarks(ctx, req.StreamId, out.Send)
+}

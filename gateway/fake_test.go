@@ -908,3 +908,11 @@ func (f *fakeBroker) hide(id uint64, shard uint32, n int) {
 	f.logs[stream.ShardID{Stream: stream.StreamID(id), Number: shard}].hidden = stream.Offset(n)
 	f.wakeTailsLocked()
 }
+
+func (fakeData) Receive(context.Context, *pb.ReceiveRequest, ...grpc.CallOption) (*pb.ReceiveResponse, error) {
+	panic("the fake broker has no queues")
+}
+
+func (fakeData) Settle(context.Context, *pb.SettleRequest, ...grpc.CallOption) (*pb.SettleResponse, error) {
+	panic("the fake broker has no queues")
+}

@@ -75,6 +75,15 @@ func TestTransitionDelay(t *testing.T) {
 	}
 }
 
+// TestAwaitedTransitionSucceedsAtTheDeadline checks that a slow creation is no error. The client's
+// retry would get ResourceInUseException.
+func TestAwaitedTransitionSucceedsAtTheDeadline(t *testing.T) {
+	e := newEnv(t, func(c *Config, f *fakeBroker) {
+		c.AwaitTransitions, c.RequestTimeout, f.creating = true, time.Second, true
+	})
+	e.ok("CreateStream", m{"StreamName": "s", "ShardCount": 1})
+}
+
 func TestListShardsTokens(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 5)

@@ -32,7 +32,7 @@ type gatewayFlags struct {
 	KMSKeyring      string        `name:"kms-keyring" placeholder:"FILE" help:"Keys for StartStreamEncryption, in a file made by 'shardstream keyring'. Changes take effect within a second. All gateways need the same keys."`
 	KMSEndpoint     string        `name:"kms-endpoint" placeholder:"URL" help:"Use the keys of AWS KMS ('aws') or of a service with the same API at this URL, with the usual AWS credentials."`
 	KMSRegion       string        `name:"kms-region" placeholder:"REGION" help:"Region of AWS KMS (default: from the environment or the AWS profile)."`
-	TransitionDelay time.Duration `default:"1s" help:"Minimum time that a stream stays CREATING, UPDATING and DELETING. Clients meet these states on AWS, where they take several seconds. 0 is as fast as the disk."`
+	TransitionDelay time.Duration `default:"1s" help:"Minimum time that a stream stays CREATING, UPDATING and DELETING. Clients meet these states on AWS, where they take several seconds. With 0, a call answers once its change has taken effect."`
 	AccountLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's quotas for an account (aws): calls per second of each operation at each gateway, streams and consumers being created, consumers per stream, changes per day. Shard quotas are separate."`
 	RequestTimeout  time.Duration `default:"10s" help:"How long a request waits for a failover before its client gets a retryable error. At most 2m."`
 	MaxInFlight     int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait."`
@@ -140,7 +140,8 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 		return err
 	}
 	p.config = gateway.Config{
-		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, TransitionDelay: f.TransitionDelay, AccountLimits: f.AccountLimits == "aws",
+		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, AccountLimits: f.AccountLimits == "aws",
+		TransitionDelay: f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.log,
 	}
 	host, _ := os.Hostname()

@@ -1,6 +1,7 @@
 package operation
 
 import (
+	"context"
 	"strconv"
 	"strings"
 
@@ -216,12 +217,30 @@ func (c *Call) LocateConsumer(streamARN, name, arn *string) (t consumerTarget, f
 }
 
 // TransitionEnd returns the earliest end of a transition that starts now, in
-// Unix ms. It returns 0 if there is no TransitionDelay.
+// Unix ms. It returns 0 if TransitionDelay is less than 1 ms.
 func (c *Call) TransitionEnd() int64 {
-	if c.Config.TransitionDelay == 0 {
+	if c.Config.TransitionDelay.Milliseconds() == 0 {
 		return 0
 	}
 	return c.Clock.NowMs() + c.Config.TransitionDelay.Milliseconds()
+}
+
+// AwaitTransition waits until a stream is ACTIVE or gone, if Config.AwaitTransitions is set. It
+// stops waiting at the call's deadline or at shutdown. The call must then still succeed, because the
+// cluster has accepted its command.
+//
+// Changes of settings and consumers need no wait: without a delay, their commands complete them.
+func (c *Call) AwaitTransition(streamID uint64) {
+	if !c.Config.AwaitTransitions {
+		return
+	}
+	ctx, cancel := context.WithCancel(c.Context())
+	defer cancel()
+	defer context.AfterFunc(c.Draining, cancel)()
+	_, _ = c.Mirror.Await(ctx, func(m *metadata.View) bool {
+		v := m.ByID[streamID]
+		return v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE
+	})
 }
 
 // ShardNotFound returns the error for a malformed shard id.

@@ -79,6 +79,9 @@ type Config struct {
 	// CREATING, UPDATING or DELETING. Set it for clients that expect to see these
 	// states, as on AWS. Default 0.
 	TransitionDelay time.Duration
+	// AwaitTransitions delays the answer to a creation, reshard or deletion until
+	// it has taken effect, at most for RequestTimeout. Default: off.
+	AwaitTransitions bool
 	// AccountLimits enforces AWS's account quotas: call rates, concurrent
 	// creations, consumers per stream, and changes per day. Default: off.
 	AccountLimits bool

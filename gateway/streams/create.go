@@ -55,7 +55,11 @@ func createStream(c *operation.Call, in *kinesis.CreateStreamInput) (*operation.
 	case pb.Refusal_REFUSAL_WARM_THROUGHPUT:
 		return nil, kinesis.WarmThroughputRefused(name, account)
 	}
-	return nil, c.Refused(r, operation.Subject{Name: name, Account: account})
+	if failure := c.Refused(r, operation.Subject{Name: name, Account: account}); failure != nil {
+		return nil, failure
+	}
+	c.AwaitTransition(r.StreamId)
+	return nil, nil
 }
 
 func createCommand(c *operation.Call, in *kinesis.CreateStreamInput) (*pb.CreateStream, *kinesis.Error) {
@@ -102,7 +106,9 @@ func deleteStream(c *operation.Call, in *kinesis.DeleteStreamInput) (*operation.
 	if r.Refusal == pb.Refusal_REFUSAL_HAS_CONSUMERS {
 		return nil, kinesis.StreamHasConsumers(v.Name, m.Cluster.AccountId)
 	}
-	if stream.Kind(r.Error) == stream.WrongState && r.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
+	deleting := stream.Kind(r.Error) == stream.WrongState && r.Status == pb.StreamStatus_STREAM_STATUS_DELETING
+	if deleting || r.Error == pb.ErrorKind_ERROR_KIND_NONE {
+		c.AwaitTransition(v.Id)
 		return nil, nil
 	}
 	return nil, c.Refused(r, operation.Subject{Name: v.Name, Account: m.Cluster.AccountId})

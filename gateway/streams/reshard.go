@@ -9,7 +9,7 @@ import (
 )
 
 // Behaviour: SplitShard, MergeShards and UpdateShardCount start a reshard of an
-// ACTIVE stream and return at once. The stream is UPDATING until the children
+// ACTIVE stream. The stream is UPDATING until the children
 // are open, and at least for TransitionDelay. Until then, lists show the old
 // shards. The stream takes records throughout.
 //   - The gateway first parses the shard ids, leniently. The error for a
@@ -96,6 +96,7 @@ func reshard(c *operation.Call, name, arn *string, command *pb.Reshard, key stri
 	if r.Error != pb.ErrorKind_ERROR_KIND_NONE {
 		return t, 0, reshardRefused(c, t, command, r, key)
 	}
+	c.AwaitTransition(v.Id)
 	return t, r.Current, nil
 }
 

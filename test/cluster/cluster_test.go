@@ -103,7 +103,8 @@ func (c *cluster) startGateway(t *testing.T, name, binary string, more ...string
 		name: name, program: binary, log: filepath.Join(c.dir, name+".log"), ready: endpoint + "/_shardstream/readyz",
 		args: append([]string{
 			"gateway", "--listen", hostPort(port), "--brokers", c.brokers(), "--http-listen", hostPort(port + 1),
-			"--transition-delay", "0s",
+			// With a delay of 0, calls would answer after their transitions, and faults would miss those.
+			"--transition-delay", "1ns",
 		}, more...),
 	}
 	p.start(t)

@@ -165,6 +165,23 @@ var goneRows = []row{
 			c.Errorf("the new stream has %q", got)
 		}
 	}},
+	{"3.2 no transition delay/the answer follows the effect", func(c *caller) {
+		if elsewhere != "" {
+			c.Skip("the row needs --transition-delay 0")
+		}
+		c.empty("CreateStream", m{"StreamName": "<S>", "ShardCount": 2})
+		c.put("k", "at once")
+		for _, op := range []string{"SplitShard", "IncreaseStreamRetentionPeriod", "UpdateMaxRecordSize", "RegisterStreamConsumer"} {
+			c.call(op, structural[op])
+			c.want(op, some{"StreamStatus": "ACTIVE", "OpenShardCount": 3}, c.summary())
+		}
+		consumer := m{"StreamARN": "<ARN>", "ConsumerName": "c"}
+		c.gives("DescribeStreamConsumer", consumer, m{"ConsumerDescription": some{"ConsumerStatus": "ACTIVE"}})
+		c.empty("DeregisterStreamConsumer", consumer)
+		c.want("summary", some{"RetentionPeriodHours": 48, "MaxRecordSizeInKiB": 2048, "ConsumerCount": 0}, c.summary())
+		c.empty("DeleteStream", m{"StreamName": "<S>"})
+		c.refused("DescribeStream", m{"StreamName": "<S>"}, notFound, "Stream <S> under account <A> not found.")
+	}},
 	{"3.2 ACTIVE/after each change", func(c *caller) {
 		c.create(2)
 		for _, op := range []string{

@@ -116,7 +116,7 @@ var streamRows = []row{
 		}})
 	}},
 
-	{"3.3 DeleteStream/in CREATING", func(c *caller) {
+	{"3.3 DeleteStream/directly after CreateStream", func(c *caller) {
 		c.empty("CreateStream", m{"StreamName": "<S>", "ShardCount": 1})
 		c.empty("DeleteStream", m{"StreamARN": "<ARN>"})
 		c.gone()

@@ -206,7 +206,8 @@ func (l *Lab) addGateway(ctx context.Context, name string) error {
 	p.env = append(p.env, insecure) // the gateway checks no signatures
 	p.args = []string{
 		"gateway", "--listen", host.Address + ":" + apiPort, "--brokers", l.brokers(), "--http-listen", host.Address + ":" + httpPort,
-		"--transition-delay", "0s", "--shutdown-timeout", "5s",
+		// With a delay of 0, calls would answer after their transitions, and faults would miss those.
+		"--transition-delay", "1ns", "--shutdown-timeout", "5s",
 	}
 	if l.cfg.Keyring {
 		p.args = append(p.args, "--kms-keyring", l.keyring())

@@ -36,7 +36,8 @@ type dev struct {
 func launchDev(t *testing.T, program, dir string) *dev {
 	t.Helper()
 	cmd := exec.Command(program, "dev", "--data-dir", dir, "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0",
-		"--transition-delay", "0s", "--journal-budget", strconv.Itoa(16<<20), "--tail-cache", strconv.Itoa(1<<20))
+		// With a delay of 0, calls would answer after their transitions, and faults would miss those.
+		"--transition-delay", "1ns", "--journal-budget", strconv.Itoa(16<<20), "--tail-cache", strconv.Itoa(1<<20))
 	return &dev{Process: proctest.Start(t, "dev", filepath.Join(t.TempDir(), "log"), cmd)}
 }
 

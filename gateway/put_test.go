@@ -42,8 +42,8 @@ func TestOneAppendPerPut(t *testing.T) {
 	id := e.create("s", 2)
 	e.ok("PutRecords", lowAndHigh("a", "b", "c", "d"))
 	largest := strings.Repeat("x", 1<<20-1)
-	for _, data := range [][]string{{largest + "x"}, slices.Repeat([]string{largest}, 11)} {
-		if a := e.call("PutRecords", lowAndHigh(data...)); a.body["__type"] != iae {
+	for want, data := range map[string][]string{"ValidationException": {largest + "x"}, iae: slices.Repeat([]string{largest}, 11)} {
+		if a := e.call("PutRecords", lowAndHigh(data...)); a.body["__type"] != want {
 			t.Errorf("%d large records: %d %s", len(data), a.status, a.raw)
 		}
 	}

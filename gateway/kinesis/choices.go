@@ -167,9 +167,16 @@ func WarmThroughputTooHigh(mibps, limit uint32) *Error {
 }
 
 // RecordTooLarge returns the error for a record whose data and partition key together
-// exceed the stream's maximum.
-func RecordTooLarge(size, limit int) *Error {
-	return newError(CodeInvalidArgument, "Record size of %d bytes exceeds the maximum record size of %d bytes.", size, limit)
+// exceed the stream's maximum. index counts from 0. AWS's text is known only for a
+// PutRecords with the default maximum.
+func RecordTooLarge(op Op, index, limit int) *Error {
+	path := "data"
+	if op == PutRecords {
+		path = fmt.Sprintf("records.%d.member.data", index+1)
+	}
+	var vs violations
+	vs.add("", path, atMost("length", int64(limit)))
+	return vs.failure()
 }
 
 // MaxRequestSize is the largest size of the data and partition keys of a PutRecords, in

@@ -33,6 +33,11 @@ func (vs *violations) add(value, path, constraint string) {
 func validate(s *shape, v reflect.Value) *Error {
 	var vs violations
 	vs.structure(s, v, "")
+	return vs.failure()
+}
+
+// failure returns the error that lists the violations, or nil if there are none.
+func (vs *violations) failure() *Error {
 	if len(vs.list) == 0 {
 		return nil
 	}

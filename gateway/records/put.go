@@ -180,7 +180,7 @@ func (p *put) largest() (size int) {
 // prepare hashes the records' keys and checks their sizes against the stream's
 // limits. It returns undecoded if only the exact decoder can determine the
 // sizes.
-func (p *put) prepare(v *metadata.Stream) *kinesis.Error {
+func (p *put) prepare(op kinesis.Op, v *metadata.Stream) *kinesis.Error {
 	total, limit := 0, maxRecordSize(v)
 	for i := range p.records {
 		r := &p.records[i]
@@ -195,7 +195,7 @@ func (p *put) prepare(v *metadata.Stream) *kinesis.Error {
 		}
 		size := r.size()
 		if size > limit {
-			return p.tooLarge(kinesis.RecordTooLarge(size, limit))
+			return p.tooLarge(kinesis.RecordTooLarge(op, i, limit))
 		}
 		total += size
 	}

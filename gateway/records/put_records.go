@@ -77,7 +77,7 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 			return failure
 		}
 	}
-	if failure := p.prepare(v); failure != nil {
+	if failure := p.prepare(c.Op, v); failure != nil {
 		return failure
 	}
 	if failure := c.ChargePut(v.Name, p.bytes); failure != nil {

@@ -22,7 +22,7 @@ func putIn(key string, data []byte, more m) m {
 func hashed(key string) m { return m{"ExplicitHashKey": key} }
 
 const (
-	tooLarge    = "Record size of %d bytes exceeds the maximum record size of %d bytes."
+	tooLarge    = "1 validation error detected: Value at '%s' failed to satisfy constraint: Member must have length less than or equal to %d"
 	badHashKey  = "Invalid ExplicitHashKey. ExplicitHashKey must be in the range: [0, 2^128-1]. Specified value was "
 	twoTo128    = "340282366920938463463374607431768211456"
 	badOrdering = "ExclusiveMinimumSequenceNumber %s used in PutRecord on stream <S> under account <A> is invalid."
@@ -95,18 +95,18 @@ var recordRows = []row{
 		c.create(1)
 		data := make([]byte, 1<<20)
 		c.ok("PutRecord", putIn("key", data[3:], nil))
-		c.refused("PutRecord", putIn("key", data[2:], nil), invalidArgument, fmt.Sprintf(tooLarge, 1<<20+1, 1<<20))
-		c.refused("PutRecord", putIn("é", data[1:], nil), invalidArgument, fmt.Sprintf(tooLarge, 1<<20+1, 1<<20))
+		c.refused("PutRecord", putIn("key", data[2:], nil), validation, fmt.Sprintf(tooLarge, "data", 1<<20))
+		c.refused("PutRecord", putIn("é", data[1:], nil), validation, fmt.Sprintf(tooLarge, "data", 1<<20))
 		small := m{"PartitionKey": "k", "Data": []byte("x")}
-		c.refused("PutRecords", m{"StreamName": "<S>", "Records": list{small, m{"PartitionKey": "key", "Data": data}}}, invalidArgument,
-			fmt.Sprintf(tooLarge, 1<<20+3, 1<<20))
+		c.refused("PutRecords", m{"StreamName": "<S>", "Records": list{small, m{"PartitionKey": "key", "Data": data}}}, validation,
+			fmt.Sprintf(tooLarge, "records.2.member.data", 1<<20))
 	}},
 	{"4.2 sizes/large records", func(c *caller) {
 		c.create(1, m{"MaxRecordSizeInKiB": 10240})
 		data := make([]byte, maxData)
 		copy(data, "large")
 		c.ok("PutRecord", putIn("k", data[:maxData-1], nil))
-		c.refused("PutRecord", putIn("k", data, nil), invalidArgument, fmt.Sprintf(tooLarge, maxData+1, maxData))
+		c.refused("PutRecord", putIn("k", data, nil), validation, fmt.Sprintf(tooLarge, "data", maxData))
 		record := c.read(c.iterator("0", "TRIM_HORIZON"))["Records"].(list)[0].(m)
 		if got, ok := blob(c.format, record["Data"]); !ok || !bytes.Equal(got, data[:maxData-1]) {
 			c.Errorf("%d bytes were returned", len(got))

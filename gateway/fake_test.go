@@ -25,6 +25,7 @@ const testAccount = "123456789012"
 // inject faults through its hooks.
 type fakeBroker struct {
 	pb.ClusterClient // nil, because gateways never call the other methods
+	pb.DataClient    // nil; fakeData has the methods that these tests need
 
 	now func() time.Time
 

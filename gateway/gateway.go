@@ -16,6 +16,7 @@ import (
 	"shardstream/gateway/consumers"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
+	"shardstream/gateway/queues"
 	"shardstream/gateway/records"
 	"shardstream/gateway/resources"
 	"shardstream/gateway/streams"
@@ -29,7 +30,7 @@ type Config = operation.Config
 // families returns the operations that a gateway serves. To add a family of
 // operations, create a package and list it here.
 func families() []operation.Table {
-	return []operation.Table{streams.Operations(), resources.Operations(), records.Operations(), consumers.Operations()}
+	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), records.Operations(), consumers.Operations()}
 }
 
 // Gateway serves the Kinesis API.

@@ -49,6 +49,8 @@ func fillAny(r *rand.Rand, m protoreflect.Message, depth int) {
 			continue
 		}
 		switch {
+		case fd.IsMap() && fd.MapValue().Message() != nil:
+			fillAny(r, m.Mutable(fd).Map().Mutable(scalar(fd.MapKey()).MapKey()).Message(), depth+1)
 		case fd.IsMap():
 			m.Mutable(fd).Map().Set(scalar(fd.MapKey()).MapKey(), scalar(fd.MapValue()))
 		case fd.IsList():

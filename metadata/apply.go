@@ -35,6 +35,9 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 	if d.cluster == nil {
 		return refuse(stream.Unavailable, "the cluster is not initialised yet")
 	}
+	if res := d.checkKind(c); res != nil {
+		return res
+	}
 	switch op := c.GetOp().(type) {
 	case *pb.Command_RegisterBroker:
 		return d.registerBroker(op.RegisterBroker)
@@ -143,7 +146,11 @@ func hasUnknown(m protoreflect.Message) bool {
 	found := len(m.GetUnknown()) > 0
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
-		case f.Message() == nil || f.IsMap(): // maps hold tags, which are strings
+		case f.Message() == nil || f.IsMap() && f.MapValue().Message() == nil:
+		case f.IsMap():
+			for _, value := range v.Map().Range {
+				found = found || hasUnknown(value.Message())
+			}
 		case f.IsList():
 			for i := range v.List().Len() {
 				found = found || hasUnknown(v.List().Get(i).Message())

@@ -26,8 +26,8 @@ func (d *draft) registerConsumer(c *pb.RegisterConsumer) *pb.CommandResult {
 			creating++
 		}
 	}
-	if n, limit := uint64(len(s.GetConsumers())), c.GetLimit(); limit > 0 && n >= uint64(limit) {
-		return limited(pb.Refusal_REFUSAL_CONSUMER_LIMIT, n, limit, "consumers")
+	if res := checkConsumerLimit(s, c.GetLimit()); res != nil {
+		return res
 	}
 	if limit := c.GetCreatingLimit(); limit > 0 && creating >= uint64(limit) {
 		return limited(pb.Refusal_REFUSAL_CREATING_LIMIT, creating, limit, "consumers CREATING")

@@ -46,11 +46,16 @@ func (d *draft) createStream(c *pb.CreateStream) *pb.CommandResult {
 		}
 		d.placeShard(shards[i], c.GetPlacement()[i].GetNodeIds())
 	}
-	e := &entry{stream: s, shards: shards, open: len(shards)}
+	res := &pb.CommandResult{StreamId: s.GetId()}
+	if n := c.GetNewQueue(); n != nil {
+		d.attachQueue(s, n.GetQueue())
+		res.Current = uint64(d.now)
+	}
+	e := &entry{stream: s, shards: shards, open: countOpen(s, shards)}
 	d.put(e)
 	d.open += e.open
 	d.ownNames().Insert([]byte(s.GetName()), s.GetId())
-	return &pb.CommandResult{StreamId: s.GetId()}
+	return res
 }
 
 // placeShard assigns replicas to a new shard. The shard has no leader and no
@@ -79,6 +84,9 @@ func retentionOf(c *pb.CreateStream) uint32 {
 
 // checkCreation checks a CreateStream, except for its placement.
 func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
+	if c.GetNewQueue() != nil {
+		return d.checkQueue(c)
+	}
 	if c.GetName() == "" || c.GetShardCount() == 0 {
 		return refuse(stream.Invalid, "a stream needs a name and at least one shard")
 	}
@@ -91,7 +99,10 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 		return res
 	}
 	if limit := c.GetCreatingLimit(); limit > 0 {
-		if creating := d.countStreams(func(s *pb.Stream) bool { return s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING }); creating >= uint64(limit) {
+		creating := d.countStreams(func(s *pb.Stream) bool {
+			return s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING && s.GetQueue() == nil
+		})
+		if creating >= uint64(limit) {
 			return limited(pb.Refusal_REFUSAL_CREATING_LIMIT, creating, limit, "streams CREATING")
 		}
 	}
@@ -212,6 +223,9 @@ func (d *draft) deleteStream(c *pb.DeleteStream) *pb.CommandResult {
 	if s.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
 		return wrongState(s)
 	}
+	if len(s.GetLedgers()) > 0 {
+		return hasQueues(s)
+	}
 	if len(s.GetConsumers()) > 0 && !c.GetWithConsumers() {
 		res := because(pb.Refusal_REFUSAL_HAS_CONSUMERS, wrongState(s))
 		res.Detail = "the stream has consumers"
@@ -232,6 +246,9 @@ func (d *draft) removeStream(c *pb.RemoveStream) *pb.CommandResult {
 	}
 	if s.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING || d.now < s.GetTransitionAfterMs() {
 		return wrongState(s)
+	}
+	if s.GetQueue() != nil {
+		d.detachQueue(s)
 	}
 	d.remove(s.GetId())
 	return &pb.CommandResult{StreamId: s.GetId()}

@@ -43,6 +43,8 @@ func (d *draft) updateStream(c *pb.UpdateStream) *pb.CommandResult {
 	var changed bool
 	var res *pb.CommandResult
 	switch change := c.GetChange().(type) {
+	case *pb.UpdateStream_SetQueue:
+		changed, d.editStream(s.GetId()).Queue = true, WithSettings(s.GetQueue(), change.SetQueue)
 	case *pb.UpdateStream_SetMode:
 		changed, res = d.setMode(s, change.SetMode)
 	case *pb.UpdateStream_MaxRecordKib:
@@ -105,6 +107,9 @@ func (d *draft) setMode(s *pb.Stream, c *pb.SetMode) (bool, *pb.CommandResult) {
 	if c.GetMode() != s.GetMode() {
 		switch c.GetMode() {
 		case pb.StreamMode_STREAM_MODE_PROVISIONED:
+			if len(s.GetLedgers()) > 0 && !c.GetWithQueues() {
+				return false, hasQueues(s)
+			}
 		case pb.StreamMode_STREAM_MODE_ON_DEMAND:
 			if res := d.checkOnDemand(); res != nil {
 				return false, res

@@ -112,7 +112,10 @@ func streamSize(s *pb.Stream) int {
 	size := 128 + len(s.GetName()) + 5*(len(re.GetParents())+len(re.GetChildren())+len(re.GetPassing()))
 	size += tagsSize(s.GetTags()) + len(s.GetPolicy()) + 8*len(s.GetShardMetrics())
 	size += 10 * (len(s.GetModeChangesMs()) + len(s.GetCountChangesMs()) + len(s.GetEncryptionStartsMs()) + len(s.GetEncryptionStopsMs()))
-	size += 32 * len(s.GetDemandPeaks())
+	size += 32*len(s.GetDemandPeaks()) + 10*len(s.GetLedgers())
+	if q := s.GetQueue(); q != nil {
+		size += 64 + len(q.GetName()) + 32*len(q.GetStarts())
+	}
 	for _, c := range s.GetConsumers() {
 		size += consumerSize(c)
 	}

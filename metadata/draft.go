@@ -137,7 +137,7 @@ func copyStream(s *pb.Stream) *pb.Stream {
 		Id: s.GetId(), Name: s.GetName(), Status: s.GetStatus(), Mode: s.GetMode(), CreatedMs: s.GetCreatedMs(),
 		RetentionHours: s.GetRetentionHours(), Tags: s.GetTags(), MaxRecordKib: s.GetMaxRecordKib(),
 		NextShardNumber: s.GetNextShardNumber(), TransitionAfterMs: s.GetTransitionAfterMs(), Reshard: s.GetReshard(),
-		Consumers: s.GetConsumers(), NextConsumerMs: s.GetNextConsumerMs(), Policy: s.GetPolicy(),
+		Consumers: s.GetConsumers(), NextConsumerMs: s.GetNextConsumerMs(), Policy: s.GetPolicy(), Queue: s.GetQueue(), Ledgers: s.GetLedgers(),
 		ShardMetrics: s.GetShardMetrics(), DataKeys: s.GetDataKeys(), DataKey: s.GetDataKey(), WarmMibps: s.GetWarmMibps(),
 		ModeChangesMs: s.GetModeChangesMs(), CountChangesMs: s.GetCountChangesMs(),
 		EncryptionStartsMs: s.GetEncryptionStartsMs(), EncryptionStopsMs: s.GetEncryptionStopsMs(),

@@ -110,7 +110,7 @@ func (s *State) Shard(streamID uint64, number uint32) *pb.Shard {
 
 // OpenShards returns the number of shards that count against the account's
 // quota. These are the CREATING, OPEN and SEALING shards of all streams that
-// are not being deleted.
+// are not being deleted. Ledgers do not count.
 func (s *State) OpenShards() int { return s.open }
 
 // now returns the cluster's time, Unix ms.
@@ -143,7 +143,7 @@ func (b bucket) find(id uint64) (int, bool) {
 
 // countOpen returns how many shards of the stream count against the quota.
 func countOpen(stream *pb.Stream, shards []*pb.Shard) int {
-	if stream.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
+	if stream.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING || stream.GetQueue() != nil {
 		return 0
 	}
 	n := 0

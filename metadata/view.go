@@ -17,8 +17,12 @@ type View struct {
 	Brokers []*pb.Broker    // sorted by node id
 	ByID    map[uint64]*Stream
 	ByName  map[string]*Stream
-	Names   []string // all stream names, sorted
+	Names   []string // of all streams except ledgers, sorted
+	Ledgers []string // the names of all ledgers, sorted
 }
+
+// AllNames returns the names of all streams, and then those of all ledgers.
+func (m *View) AllNames() []string { return slices.Concat(m.Names, m.Ledgers) }
 
 func (m *View) Broker(node string) *pb.Broker {
 	i, found := slices.BinarySearchFunc(m.Brokers, node, func(b *pb.Broker, node string) int { return cmp.Compare(b.NodeId, node) })
@@ -146,6 +150,13 @@ func (c *streamChanges) finish() {
 		v.index()
 	}
 	if c.names {
-		c.m.Names = slices.Sorted(maps.Keys(c.m.ByName))
+		c.m.Names, c.m.Ledgers = nil, nil
+		for _, name := range slices.Sorted(maps.Keys(c.m.ByName)) {
+			if c.m.ByName[name].Queue == nil {
+				c.m.Names = append(c.m.Names, name)
+			} else {
+				c.m.Ledgers = append(c.m.Ledgers, name)
+			}
+		}
 	}
 }

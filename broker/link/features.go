@@ -62,6 +62,9 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 	case *pb.Command_SetQuotas:
 		newer, level = true, metadata.FeatureQuotas
 	}
+	if u := c.GetUpdateStream(); c.GetCreateStream().GetNewQueue() != nil || u.GetSetQueue() != nil || u.GetSetMode().GetWithQueues() {
+		newer, level = true, metadata.FeatureQueues
+	}
 	if !newer || AllHave(state, level) {
 		return nil
 	}

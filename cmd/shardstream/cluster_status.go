@@ -142,7 +142,7 @@ func statusJSON(v *health.View, h *health.Report) statusReport {
 	r := statusReport{
 		Healthy: h.Healthy(), Cluster: v.Meta.Cluster.GetId(), AskedAt: v.AskedAt, Index: v.Meta.Index,
 		Raft: raftReport{Leader: raft.Leader, Term: raft.Term, Voters: []string{}, Nonvoters: []string{}}, Nodes: []nodeReport{},
-		Streams: len(v.Meta.ByID), Shards: h.Shards, CatchUp: slices.Concat([]health.CatchUp{}, h.CatchUp), Findings: slices.Concat([]health.Finding{}, h.Findings),
+		Streams: len(v.Meta.Names), Shards: h.Shards, CatchUp: slices.Concat([]health.CatchUp{}, h.CatchUp), Findings: slices.Concat([]health.Finding{}, h.Findings),
 	}
 	for _, s := range raft.Servers {
 		if s.Voter {

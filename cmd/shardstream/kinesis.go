@@ -34,9 +34,12 @@ type gatewayFlags struct {
 	KMSRegion       string        `name:"kms-region" placeholder:"REGION" help:"Region of AWS KMS (default: from the environment or the AWS profile)."`
 	TransitionDelay time.Duration `default:"1s" help:"Minimum time that a stream stays CREATING, UPDATING and DELETING. Clients meet these states on AWS, where they take several seconds. With 0, a call answers once its change has taken effect."`
 	AccountLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's quotas for an account (aws): calls per second of each operation at each gateway, streams and consumers being created, consumers per stream, changes per day. Shard quotas are separate."`
-	RequestTimeout  time.Duration `default:"10s" help:"How long a request waits for a failover before its client gets a retryable error. At most 2m."`
-	MaxInFlight     int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait."`
-	CORSOrigin      []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
+
+	QueuesOnProvisioned bool `help:"Allow queues on provisioned streams. AWS allows them only on on-demand streams."`
+
+	RequestTimeout time.Duration `default:"10s" help:"How long a request waits for a failover before its client gets a retryable error. At most 2m."`
+	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait."`
+	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
 }
 
 // keyProvider returns the provider of the keys that wrap data keys. The default is the keyring file
@@ -141,7 +144,8 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 	}
 	p.config = gateway.Config{
 		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, AccountLimits: f.AccountLimits == "aws",
-		TransitionDelay: f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
+		QueuesOnProvisioned: f.QueuesOnProvisioned,
+		TransitionDelay:     f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.log,
 	}
 	host, _ := os.Hostname()

@@ -195,6 +195,9 @@ func limitsOf(c *operation.Call, m *metadata.View) consumerLimits {
 	return consumerLimits{all: awsConsumers, creating: awsCreatingConsumers}
 }
 
+// Limit returns how many consumers and queues a stream may have together.
+func Limit(c *operation.Call, m *metadata.View) uint32 { return limitsOf(c, m).all }
+
 func Operations() operation.Table {
 	return operation.Table{
 		kinesis.DeregisterStreamConsumer: operation.Typed(deregisterStreamConsumer),

@@ -32,10 +32,10 @@ type Credential struct {
 	streams []string // patterns of names or ARNs; nil allows all
 }
 
-// Resource is the target of a call: a stream, a consumer, or the whole account.
+// Resource is the target of a call: a stream, a consumer, a queue, or the whole account.
 type Resource struct {
 	Name   string // the stream's name; "" if unknown
-	ARN    string // the stream's or the consumer's ARN
+	ARN    string // of the stream, the consumer or the queue
 	Stream string // ARN of the stream
 	// Account means that the operation is about the whole account, as ListStreams is.
 	Account bool
@@ -64,11 +64,16 @@ func (c *Credential) IsFree(account string) bool {
 	return of == account
 }
 
+// AllowsAction reports whether the credential's list of actions allows an action.
+func (c *Credential) AllowsAction(action string) bool {
+	return c.actions == nil || slices.ContainsFunc(c.actions, func(p string) bool { return policy.MatchAction(p, action) })
+}
+
 // Allows reports whether the credential's lists allow an action, such as
 // kinesis:PutRecord. If the credential has a list of streams, it may call an operation on
 // the whole account only if it also has a list of actions that contains the operation.
 func (c *Credential) Allows(action string, r Resource) bool {
-	if c.actions != nil && !slices.ContainsFunc(c.actions, func(p string) bool { return policy.MatchAction(p, action) }) {
+	if !c.AllowsAction(action) {
 		return false
 	}
 	if c.streams == nil {

@@ -149,9 +149,9 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 	return c, nil
 }
 
-// isAction reports whether a pattern matches at least one operation. Any other pattern is a typo.
+// isAction reports whether a pattern matches at least one action. Any other pattern is a typo.
 func isAction(pattern string) bool {
-	return slices.ContainsFunc(kinesis.Ops(), func(op kinesis.Op) bool {
+	return slices.ContainsFunc(append(kinesis.Ops(), kinesis.AssociateStreamsWithQueue), func(op kinesis.Op) bool {
 		return policy.MatchAction(pattern, actionPrefix+string(op))
 	})
 }

@@ -10,10 +10,19 @@
 // Validate, so each error text has one source.
 package kinesis
 
-import "reflect"
+import (
+	"reflect"
+	"strings"
+)
 
 // Op is the name of an operation: the part of the X-Amz-Target header after the dot.
 type Op string
+
+// AssociateStreamsWithQueue is an action without an operation. CreateQueue needs it on the stream.
+const AssociateStreamsWithQueue Op = "AssociateStreamsWithQueue"
+
+// IsDelivery reports whether op is one of the seven record operations of queues.
+func (op Op) IsDelivery() bool { return strings.Contains(string(op), "QueueRecords") }
 
 // TargetPrefix is the part of the X-Amz-Target header before the dot.
 const TargetPrefix = "Kinesis_20131202"

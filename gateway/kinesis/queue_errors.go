@@ -47,3 +47,19 @@ func InvalidReceiptHandle() *Error {
 func RecordNotInFlight() *Error {
 	return InvalidArgument("The record is not in flight with this ReceiptHandle.")
 }
+
+// AssociationDenied returns the error for a CreateQueue without rights to the stream. As on AWS, the
+// text does not name the action.
+func AssociationDenied(user, stream string) *Error {
+	return newError(CodeAccessDenied, "User: %s is not authorized to associate a queue with resource: %s", user, shown(stream))
+}
+
+// TooManyQueueTags returns the error for more tags than a queue can have.
+func TooManyQueueTags(name, account string, limit int) *Error {
+	return newError(CodeInvalidArgument, "Queue %s under account %s cannot have more than %d tags.", name, account, limit)
+}
+
+// ChannelNotFound returns the error for the ARN of a channel. Shardstream has no channels.
+func ChannelNotFound(id, account string) *Error {
+	return newError(CodeResourceNotFound, "Channel %s under account %s not found.", id, account)
+}

@@ -2,9 +2,12 @@ package kinesis
 
 // AWS has no tenants, so these errors have AWS's codes and our own texts.
 
-// throttlingCode returns the code with which AWS throttles an operation. SDKs back off after both
-// codes.
+// throttlingCode returns the code with which AWS throttles an operation. SDKs back off after each
+// of these codes.
 func throttlingCode(op Op) string {
+	if op.IsDelivery() {
+		return CodeThrottling
+	}
 	switch op {
 	case PutRecord, PutRecords, GetRecords, GetShardIterator:
 		return CodeProvisionedThroughputExceeded

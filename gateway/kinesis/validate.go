@@ -84,7 +84,11 @@ func (vs *violations) value(s *shape, v reflect.Value, path string) {
 	case kindString:
 		text := v.String()
 		for _, c := range s.stringViolations(text, true) {
-			vs.add("'"+text+"'", path, c)
+			if s == shapeQueueName { // AWS omits the name of a channel, so probably that of a queue too
+				vs.add("", path, c)
+			} else {
+				vs.add("'"+text+"'", path, c)
+			}
 		}
 	case kindInteger, kindLong:
 		n := v.Int()

@@ -39,12 +39,12 @@ func AddressOf(name, arn string) (Address, *kinesis.Error) {
 // ParseARN parses arn:PARTITION:kinesis:REGION:ACCOUNT:stream/NAME. It ignores
 // the partition and the region.
 func ParseARN(arn string) (a Address, ok bool) {
-	a.Name, a.Account, ok = cutARN(arn, "stream/")
+	a.Name, a.Account, ok = CutARN(arn, "stream/")
 	return a, ok
 }
 
-// cutARN returns the account of a Kinesis ARN, and its resource without the prefix.
-func cutARN(arn, prefix string) (name, account string, ok bool) {
+// CutARN returns the account of a Kinesis ARN, and its resource without the prefix.
+func CutARN(arn, prefix string) (name, account string, ok bool) {
 	parts := strings.SplitN(arn, ":", 6)
 	if len(parts) != 6 || parts[0] != "arn" || parts[2] != "kinesis" {
 		return "", "", false

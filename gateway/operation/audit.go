@@ -64,7 +64,11 @@ func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
 	var names []string
 	for _, n := range all {
 		name := "stream/" + cmp.Or(n.Name, "?")
-		if n.consumer != nil {
+		if n.queue == anyQueue && c.Op == kinesis.CreateQueue {
+			name = "queue/" + cmp.Or(c.newQueueID, n.queue)
+		} else if n.queue != "" {
+			name = "queue/" + n.queue
+		} else if n.consumer != nil {
 			name += "/consumer/" + n.consumer.Name
 		} else if in, ok := c.input.(*kinesis.RegisterStreamConsumerInput); ok {
 			name += "/consumer/" + Deref(in.ConsumerName)

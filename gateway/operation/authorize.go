@@ -1,10 +1,12 @@
 package operation
 
 import (
+	"cmp"
 	"log/slog"
 	"net/http"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,12 +22,14 @@ import (
 )
 
 // A caller's rights come from its access key's lists, and from the policies of
-// the streams and consumers that the request names.
+// the streams, consumers and queues that the request names.
 //   - A Deny in a resource's policy wins. But a key without lists can always
 //     delete the policy, so that nobody can lock the operator out.
 //   - A key of the cluster's account needs permission from its lists or from
 //     the policy.
 //   - A key of another account needs permission from both.
+//   - A list of streams covers their queues. A stream's policy does not, but
+//     it can deny new queues.
 //
 // The gateway checks every resource that a request names, even if the operation
 // ignores it: by name, by ARN, in an iterator or in a page token. A request
@@ -37,16 +41,30 @@ var ofAccount = map[kinesis.Op]bool{
 	kinesis.DescribeAccountSettings: true, kinesis.UpdateAccountSettings: true,
 }
 
-// mention is a stream or a consumer that a request names.
+// mention is a stream, a consumer or a queue that a request names.
 type mention struct {
 	Address
 	id       uint64          // the stream id from an iterator or page token, otherwise 0
 	consumer *pb.ConsumerRef // nil if the request names the stream itself
+	// queue is a queue's id. Address is then that of the queue's stream, and has no name if the queue
+	// does not exist.
+	queue string
 }
+
+// anyQueue stands for the id of the queue in a CreateQueue.
+const anyQueue = "*"
+
+func (n mention) isUnknownQueue() bool { return n.queue != "" && n.Name == "" }
 
 // policy returns the resource's policy, or "" if the resource has none or does
 // not exist.
 func (n mention) policy(m *metadata.View) string {
+	if n.queue != "" {
+		if q, ok := (QueueAddress{ID: n.queue, Account: n.Account}).Find(m); ok {
+			return q.Ledger.Policy
+		}
+		return ""
+	}
 	v, _ := n.Find(m)
 	if n.id != 0 {
 		v = m.ByID[n.id]
@@ -62,7 +80,7 @@ func (n mention) policy(m *metadata.View) string {
 
 // resource converts the mention to the form that an access key's lists match.
 func (n mention) resource(region, ours string) credentials.Resource {
-	if n.Name == "" {
+	if n.Name == "" && n.queue == "" {
 		return credentials.Resource{ARN: "*", Stream: "*"}
 	}
 	account := n.Account
@@ -71,6 +89,9 @@ func (n mention) resource(region, ours string) credentials.Resource {
 	}
 	r := credentials.Resource{Name: n.Name, Stream: "arn:aws:kinesis:" + region + ":" + account + ":stream/" + n.Name}
 	r.ARN = r.Stream
+	if n.queue != "" {
+		r.ARN = QueueAddress{ID: n.queue, Account: account}.ARN(region)
+	}
 	if n.consumer != nil {
 		r.ARN += "/consumer/" + n.consumer.Name
 		if n.consumer.CreatedS != 0 {
@@ -105,7 +126,15 @@ func (c *Call) permit(in any, failure *kinesis.Error) *kinesis.Error {
 	if unready != nil {
 		return unready
 	}
-	if denied := c.authorizeAll(m, c.mentions(m, in)); denied != nil {
+	all := c.mentions(m, in)
+	if slices.ContainsFunc(all, mention.isUnknownQueue) {
+		// The queue may be newer than the cached metadata, and the operation would then find it.
+		if m, unready = c.Linearizable(); unready != nil {
+			return unready
+		}
+		all = c.mentions(m, in)
+	}
+	if denied := c.authorizeAll(m, all); denied != nil {
 		return denied
 	}
 	return failure
@@ -132,12 +161,23 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 	about.Account = ofAccount[c.Op]
 	user, account := c.who.Principal(ours)
 	action := "kinesis:" + string(c.Op)
+	associates := c.Op == kinesis.CreateQueue && n.queue == "" && n.Name != ""
+	if associates {
+		action = "kinesis:" + string(kinesis.AssociateStreamsWithQueue)
+	}
 	decision := policy.None
 	if text != "" {
 		decision = c.policies.of(text).Evaluate(policy.Request{Principal: user, Account: account, Action: action, Resource: about.ARN})
 	}
 	own, same := c.who.Allows(action, about), account == ours
+	if c.Op == kinesis.ListQueues || n.isUnknownQueue() {
+		// ListQueues filters its answer by MayList. A deleted queue has no stream, and its clients must
+		// hear that it is gone. Nobody can guess the id of a future queue.
+		own = c.who.AllowsAction(action)
+	}
 	switch {
+	case associates && (!own || decision == policy.Deny):
+		return kinesis.AssociationDenied(user, about.ARN)
 	case decision == policy.Deny:
 		return kinesis.AccessForbidden(user, c.Op, about.ARN)
 	case same && (own || decision == policy.Allow):
@@ -150,12 +190,18 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 	return nil
 }
 
+// MayList reports whether the caller's list of streams covers a queue.
+func (c *Call) MayList(q Queue) bool {
+	n := mention{Address: Address{Name: q.Source.Name}, queue: q.ID}
+	return c.who == nil || c.who.Allows("kinesis:"+string(c.Op), n.resource(c.Region(), q.Account))
+}
+
 // mentions returns the resources that a decoded input names. in is nil if a
 // member has the wrong type; mentions then decodes only the members that name
 // resources.
 func (c *Call) mentions(m *metadata.View, in any) (all []mention) {
 	if in == nil {
-		for _, op := range []kinesis.Op{kinesis.DescribeStreamSummary, kinesis.DescribeStreamConsumer, kinesis.GetResourcePolicy} {
+		for _, op := range []kinesis.Op{kinesis.DescribeStreamSummary, kinesis.DescribeStreamConsumer, kinesis.GetResourcePolicy, kinesis.DescribeQueue} {
 			if in, failure := kinesis.Decode(op, c.Format, c.Body); failure == nil {
 				all = append(all, c.mentions(m, in)...)
 			}
@@ -164,8 +210,14 @@ func (c *Call) mentions(m *metadata.View, in any) (all []mention) {
 	}
 	v := reflect.ValueOf(in).Elem()
 	all = appendStreams(all, member(v, "StreamName"), member(v, "StreamARN"))
-	if arn := member(v, "ResourceARN"); arn != "" {
-		all = append(all, mentionOf(arn))
+	if arn := cmp.Or(member(v, "ResourceARN"), member(v, "QueueARN")); arn != "" {
+		all = append(all, resourceMention(m, arn))
+	}
+	if in, ok := in.(*kinesis.CreateQueueInput); ok && len(in.StreamConfigurationList) > 0 {
+		// The operation refuses more than one stream.
+		if a, ok := ParseARN(Deref(in.StreamConfigurationList[0].StreamARN)); ok {
+			all = append(all, mention{Address: a, queue: anyQueue}, mention{Address: a})
+		}
 	}
 	if arn := member(v, "ConsumerARN"); arn != "" {
 		n := mentionOf(arn)
@@ -241,6 +293,19 @@ func mentionOf(arn string) mention {
 		return mention{}
 	}
 	return mention{Address: a}
+}
+
+// resourceMention is like mentionOf, but also accepts the ARN of a queue.
+func resourceMention(m *metadata.View, arn string) mention {
+	a, ok := ParseQueueARN(arn)
+	if !ok {
+		return mentionOf(arn)
+	}
+	n := mention{Address: Address{Account: a.Account}, queue: a.ID}
+	if q, ok := a.Find(m); ok {
+		n.Name = q.Source.Name
+	}
+	return n
 }
 
 // policyCache caches parsed policies by their text. It empties itself at

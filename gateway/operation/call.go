@@ -49,6 +49,7 @@ type Call struct {
 	// These fields are for the audit log. Most puts have no decoded input.
 	input                 any
 	streamName, streamARN string
+	newQueueID            string
 	isReplay              bool
 
 	// waiting is nil until the first call of Context. Most puts never need it,
@@ -68,6 +69,13 @@ func (c *Call) Context() context.Context {
 		c.waiting, c.cancel = context.WithDeadline(c.Client, c.Deadline)
 	}
 	return c.waiting
+}
+
+// Fork returns a copy of the call, with which another goroutine can call shard leaders.
+func (c *Call) Fork() *Call {
+	c.Context() // both share one context, which c cancels
+	fork := *c
+	return &fork
 }
 
 // StopWaiting cancels the context that Context returned.

@@ -96,6 +96,9 @@ func (c *Call) Refused(r *pb.CommandResult, s Subject) *kinesis.Error {
 	if r.Error == pb.ErrorKind_ERROR_KIND_NONE {
 		return nil
 	}
+	if r.Refusal == pb.Refusal_REFUSAL_HAS_QUEUES {
+		return kinesis.StreamHasQueues(s.Name, s.Account)
+	}
 	s.state = StatusName(r.Status)
 	return c.Fail(resultError(r.Error, r.Detail), s)
 }

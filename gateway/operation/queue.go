@@ -1,9 +1,13 @@
 package operation
 
 import (
+	"crypto/rand"
+	"strings"
+
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // QueueAddress identifies the queue that a request names by its ARN.
@@ -12,7 +16,7 @@ type QueueAddress struct{ ID, Account string }
 // ParseQueueARN parses arn:PARTITION:kinesis:REGION:ACCOUNT:queue/ID. It ignores the partition and
 // the region.
 func ParseQueueARN(arn string) (a QueueAddress, ok bool) {
-	a.ID, a.Account, ok = cutARN(arn, "queue/")
+	a.ID, a.Account, ok = CutARN(arn, "queue/")
 	return a, ok
 }
 
@@ -80,4 +84,22 @@ func (c *Call) ServingQueue(arn string) (Queue, *kinesis.Error) {
 		return Queue{}, q.NotFound()
 	}
 	return q, failure
+}
+
+// NewQueueID returns an id with 85 random bits, and notes it for the audit log.
+func (c *Call) NewQueueID() string {
+	c.newQueueID = strings.ToLower(rand.Text()[:17])
+	return c.newQueueID
+}
+
+// QueueRefused returns AWS's error for a refused command about a queue's ledger, or nil if the
+// command succeeded.
+func (c *Call) QueueRefused(q Queue, r *pb.CommandResult) *kinesis.Error {
+	switch stream.Kind(r.Error) {
+	case stream.NotFound:
+		return q.NotFound()
+	case stream.WrongState:
+		return kinesis.QueueState(q.Ledger.Queue.Name, q.Account, StatusName(r.Status))
+	}
+	return c.Refused(r, Subject{Name: q.Ledger.Name, Account: q.Account})
 }

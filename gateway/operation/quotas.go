@@ -31,7 +31,7 @@ func (c *Call) tenant() *quota.Tenant {
 func (c *Call) take(t *quota.Tenant, k quota.Kind, n int) time.Duration {
 	m := c.meters.Of(t.Name)
 	limiter := &m.Rates[k]
-	if c.Op == kinesis.DeleteStream || c.Op == kinesis.DecreaseStreamRetentionPeriod {
+	if c.Op == kinesis.DeleteStream || c.Op == kinesis.DeleteQueue || c.Op == kinesis.DecreaseStreamRetentionPeriod {
 		limiter = &m.Cleanups
 	}
 	delay := limiter.Take(t.Limits[k], c.elapsed(), int64(n))

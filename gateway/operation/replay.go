@@ -45,7 +45,7 @@ func isControl(op kinesis.Op) bool {
 	case kinesis.PutRecord, kinesis.PutRecords, kinesis.GetRecords, kinesis.GetShardIterator, kinesis.SubscribeToShard:
 		return false
 	}
-	return true
+	return !op.IsDelivery()
 }
 
 // isChange reports whether op is a control operation that can change the metadata.

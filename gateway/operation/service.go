@@ -85,6 +85,8 @@ type Config struct {
 	// AccountLimits enforces AWS's account quotas: call rates, concurrent
 	// creations, consumers per stream, and changes per day. Default: off.
 	AccountLimits bool
+	// QueuesOnProvisioned allows queues on provisioned streams, which AWS refuses.
+	QueuesOnProvisioned bool
 	// Credentials returns the current access keys. Every request must be signed
 	// with one of them. If Credentials is nil, requests are not authenticated.
 	Credentials func() *credentials.Set

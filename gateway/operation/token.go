@@ -21,6 +21,7 @@ import (
 // Each list operation seals its tokens with its own purpose, so other
 // operations refuse them.
 const (
+	TokenQueues  = "ListQueues token"
 	TokenShards  = "ListShards token"
 	TokenStreams = "ListStreams token"
 

@@ -131,6 +131,7 @@ func parsePrincipals(raw json.RawMessage) (p principals, err error) {
 			return p, fmt.Errorf("the Principal %s: %w", kind, err)
 		}
 		if kind != "AWS" {
+			p.services = p.services || kind == "Service"
 			continue
 		}
 		for _, name := range names {

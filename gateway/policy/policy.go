@@ -7,6 +7,7 @@
 package policy
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -47,6 +48,7 @@ type statement struct {
 // never call a gateway.
 type principals struct {
 	everyone bool
+	services bool     // the statement also names a service
 	accounts []string // 12 digits
 	arns     []string
 }
@@ -71,6 +73,23 @@ func (d *Document) Evaluate(r Request) Decision {
 		}
 	}
 	return decision
+}
+
+// CheckNarrow returns an error unless the policy names only these actions, without wildcards, and
+// names neither everyone nor a service as a principal.
+func (d *Document) CheckNarrow(actions []string) error {
+	isOther := func(a string) bool {
+		return !slices.ContainsFunc(actions, func(b string) bool { return strings.EqualFold(a, b) })
+	}
+	for i, s := range d.statements {
+		switch {
+		case s.principals.everyone || s.principals.services:
+			return fmt.Errorf("statement %d: the Principal must not be * or a service", i+1)
+		case s.notAction || slices.ContainsFunc(s.actions, isOther):
+			return fmt.Errorf("statement %d: each Action must be one of %s", i+1, strings.Join(actions, ", "))
+		}
+	}
+	return nil
 }
 
 // names returns how a statement names the caller: Allow if it names the caller or

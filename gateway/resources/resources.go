@@ -1,5 +1,5 @@
-// Package resources implements the operations on tags and policies, for both
-// streams and consumers.
+// Package resources implements the operations on tags and policies, for
+// streams, consumers and queues.
 package resources
 
 import (
@@ -16,7 +16,7 @@ import (
 	"shardstream/stream"
 )
 
-// resource is the stream or consumer that a ResourceARN names.
+// resource is the stream, consumer or queue that a ResourceARN names.
 type resource struct {
 	arn     string
 	v       *metadata.Stream
@@ -24,11 +24,19 @@ type resource struct {
 
 	consumer *pb.Consumer // nil if the resource is the stream itself
 	ref      *pb.ConsumerRef
+	queue    *operation.Queue // if set, v is the queue's ledger
 }
 
 // locateResource returns the resource that an ARN names, from up-to-date
 // metadata.
 func locateResource(c *operation.Call, arn string) (resource, *kinesis.Error) {
+	if id, account, ok := operation.CutARN(arn, "channel/"); ok {
+		return resource{}, kinesis.ChannelNotFound(id, account)
+	}
+	if _, ok := operation.ParseQueueARN(arn); ok {
+		q, failure := c.LocateQueue(arn)
+		return resource{arn: arn, v: q.Ledger, account: q.Account, queue: &q}, failure
+	}
 	if strings.Contains(arn, "/consumer/") {
 		t, failure := c.LocateConsumer(nil, nil, &arn)
 		if failure != nil {
@@ -49,6 +57,13 @@ func locateStream(c *operation.Call, name, arn *string) (resource, *kinesis.Erro
 	return resource{v: v, account: m.Cluster.AccountId}, nil
 }
 
+func (r resource) streamName() string {
+	if r.queue != nil {
+		return r.queue.Source.Name
+	}
+	return r.v.Name
+}
+
 func (r resource) tags() map[string]string {
 	if r.consumer != nil {
 		return r.consumer.Tags
@@ -66,6 +81,9 @@ func (r resource) policy() string {
 // resourceRefused returns AWS's error for a refused command about r, or nil if
 // the command succeeded.
 func resourceRefused(c *operation.Call, r resource, result *pb.CommandResult) *kinesis.Error {
+	if r.queue != nil {
+		return c.QueueRefused(*r.queue, result)
+	}
 	switch result.Refusal {
 	case pb.Refusal_REFUSAL_CONSUMER_UNKNOWN: // a concurrent call removed the consumer
 		return kinesis.ConsumerNotFound(r.arn, r.account)
@@ -75,7 +93,7 @@ func resourceRefused(c *operation.Call, r resource, result *pb.CommandResult) *k
 	return c.Refused(result, operation.Subject{Name: r.v.Name, Account: r.account})
 }
 
-// Behaviour: PutResourcePolicy replaces the policy of a stream or of an ACTIVE
+// Behaviour: PutResourcePolicy replaces the policy of a stream, a queue or an ACTIVE
 // consumer. A policy can have up to 20 KiB. GetResourcePolicy returns the text
 // unchanged, or "{}" if there is no policy. DeleteResourcePolicy fails with
 // ResourceNotFound if there is no policy. Only gateways that authenticate
@@ -89,10 +107,24 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 	if n := len(*in.Policy); n > kinesis.MaxPolicySize {
 		return nil, kinesis.PolicyTooLarge(n)
 	}
-	if _, err := policy.Parse(*in.Policy); err != nil {
+	d, err := policy.Parse(*in.Policy)
+	if err == nil && r.queue != nil {
+		err = d.CheckNarrow(queueActions())
+	}
+	if err != nil {
 		return nil, kinesis.InvalidPolicy(err.Error())
 	}
 	return nil, setPolicy(c, r, *in.Policy)
+}
+
+// queueActions returns the actions that a queue's policy may name.
+func queueActions() (actions []string) {
+	for _, op := range kinesis.Ops() {
+		if op.IsDelivery() || op == kinesis.DescribeQueue {
+			actions = append(actions, "kinesis:"+string(op))
+		}
+	}
+	return actions
 }
 
 func getResourcePolicy(c *operation.Call, in *kinesis.GetResourcePolicyInput) (*kinesis.GetResourcePolicyOutput, *kinesis.Error) {
@@ -145,8 +177,8 @@ func Operations() operation.Table {
 // Behaviour: AddTagsToStream and TagResource add or overwrite tags.
 // RemoveTagsFromStream and UntagResource remove tags and ignore unknown keys.
 // ListTagsForStream pages by key; ListTagsForResource returns all tags. The
-// Resource operations also accept consumers.
-//   - A stream or consumer can have 50 tags. Keys have 1 to 128 characters, and
+// Resource operations also accept consumers and queues.
+//   - A resource can have 50 tags. Keys have 1 to 128 characters, and
 //     values 0 to 256.
 //   - Valid characters are letters, digits, the space, _ . / = + - @ and ":",
 //     which AWS documents for TagResource. As on AWS, "%" gets a different
@@ -230,10 +262,10 @@ func tagsAfter(all map[string]string, key string) []kinesis.Tag {
 }
 
 func addTags(c *operation.Call, r resource, tags map[string]string) *kinesis.Error {
-	if failure := taggable(r.v, r.account); failure != nil {
+	if failure := r.taggable(); failure != nil {
 		return failure
 	}
-	if failure := CheckTags(tags, r.v.Name, r.account); failure != nil {
+	if failure := CheckTags(tags, r.streamName(), r.account); failure != nil {
 		return failure
 	}
 	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{
@@ -243,20 +275,23 @@ func addTags(c *operation.Call, r resource, tags map[string]string) *kinesis.Err
 		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})
 	}
 	if stream.Kind(result.Error) == stream.LimitExceeded && result.Limit == MaxTags {
+		if r.queue != nil {
+			return kinesis.TooManyQueueTags(r.v.Queue.Name, r.account, MaxTags)
+		}
 		return kinesis.TooManyTags(r.v.Name, r.account)
 	}
 	return resourceRefused(c, r, result)
 }
 
 func removeTags(c *operation.Call, r resource, keys []string) *kinesis.Error {
-	if failure := taggable(r.v, r.account); failure != nil {
+	if failure := r.taggable(); failure != nil {
 		return failure
 	}
 	switch judgeTags(slices.Values(keys)) {
 	case tagInvalid:
 		return kinesis.InvalidTagCharacters()
 	case tagIllegal:
-		return kinesis.IllegalTagsRemoved(r.v.Name, r.account)
+		return kinesis.IllegalTagsRemoved(r.streamName(), r.account)
 	}
 	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_RemoveTags{RemoveTags: &pb.RemoveTags{
 		StreamId: r.v.Id, Consumer: r.ref, Keys: keys,
@@ -267,11 +302,14 @@ func removeTags(c *operation.Call, r resource, keys []string) *kinesis.Error {
 	return resourceRefused(c, r, result)
 }
 
-func taggable(v *metadata.Stream, account string) *kinesis.Error {
-	if v.Status == pb.StreamStatus_STREAM_STATUS_UPDATING {
+func (r resource) taggable() *kinesis.Error {
+	switch {
+	case r.v.Status == pb.StreamStatus_STREAM_STATUS_UPDATING:
 		return nil
+	case r.queue != nil && !r.queue.Serves():
+		return kinesis.QueueState(r.v.Queue.Name, r.account, operation.StatusName(r.v.Status))
 	}
-	return operation.MustBeActive(v, account)
+	return operation.MustBeActive(r.v, r.account)
 }
 
 func CheckTags(tags map[string]string, name, account string) *kinesis.Error {

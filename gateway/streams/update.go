@@ -31,7 +31,8 @@ func updateStreamMode(c *operation.Call, in *kinesis.UpdateStreamModeInput) (*op
 	if operation.Deref(in.StreamModeDetails.StreamMode) == kinesis.StreamModeOnDemand {
 		set.Mode = pb.StreamMode_STREAM_MODE_ON_DEMAND
 	}
-	_, failure := updateStream(c, nil, in.StreamARN, func(*metadata.Stream) *pb.UpdateStream {
+	_, failure := updateStream(c, nil, in.StreamARN, func(v *metadata.Stream) *pb.UpdateStream {
+		set.WithQueues = c.Config.QueuesOnProvisioned && len(v.Ledgers) > 0 // older brokers don't know the field
 		return &pb.UpdateStream{Change: &pb.UpdateStream_SetMode{SetMode: set}}
 	})
 	return nil, failure
@@ -343,7 +344,8 @@ func commitment(c *operation.Call, m *metadata.View) *kinesis.MinimumThroughputB
 }
 
 // Behaviour: DescribeLimits returns the account's quotas and usage for open
-// shards and on-demand streams. DELETING streams do not count.
+// shards and on-demand streams. DELETING streams and ledgers do not count. There
+// are no channels, so their limit is 0.
 
 func describeLimits(c *operation.Call, _ *kinesis.DescribeLimitsInput) (*kinesis.DescribeLimitsOutput, *kinesis.Error) {
 	m, failure := c.Linearizable()
@@ -353,9 +355,11 @@ func describeLimits(c *operation.Call, _ *kinesis.DescribeLimitsInput) (*kinesis
 	out := &kinesis.DescribeLimitsOutput{
 		ShardLimit:               int32(m.Cluster.GetLimits().GetShards()),
 		OnDemandStreamCountLimit: int32(m.Cluster.GetLimits().GetOnDemandStreams()),
+		ChannelCount:             new(int32(0)),
+		ChannelCountLimit:        new(int32(0)),
 	}
 	for _, v := range m.ByID {
-		if v.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
+		if v.Status == pb.StreamStatus_STREAM_STATUS_DELETING || v.Queue != nil {
 			continue
 		}
 		if v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND {

@@ -339,7 +339,7 @@ func (g *group) String() string {
 // shards does not cause ten thousand lines.
 func (x *examiner) shards() {
 	offline, waiting, lost, stranded, under, leaderSilent := groups{}, groups{}, groups{}, groups{}, groups{}, groups{}
-	for _, name := range x.v.Meta.Names {
+	for _, name := range x.v.Meta.AllNames() {
 		s := x.v.Meta.ByName[name]
 		for _, shard := range s.Shards {
 			if len(shard.Replicas) == 0 || s.Status == pb.StreamStatus_STREAM_STATUS_DELETING || shard.State == pb.ShardState_SHARD_STATE_CREATING {
@@ -457,7 +457,7 @@ func (x *examiner) placeOf(shard *pb.Shard) (p shardPlace) {
 func (x *examiner) barred() {
 	barred, until := groups{}, make(map[string]time.Duration)
 	leaders := x.v.Leaders()
-	for _, name := range x.v.Meta.Names {
+	for _, name := range x.v.Meta.AllNames() {
 		s := x.v.Meta.ByName[name]
 		for _, shard := range s.Shards {
 			for _, f := range leaders[shard.Leader].GetFollowers() {

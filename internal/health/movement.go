@@ -170,7 +170,7 @@ func fullDisks(v *View, except string) (all []string) {
 }
 
 func eachShard(v *View, f func(*pb.Shard)) {
-	for _, name := range v.Meta.Names {
+	for _, name := range v.Meta.AllNames() {
 		s := v.Meta.ByName[name]
 		if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 			continue

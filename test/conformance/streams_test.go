@@ -112,7 +112,7 @@ var streamRows = []row{
 		c.gives("DescribeStreamSummary", m{"StreamName": "<S>"}, m{"StreamDescriptionSummary": m{
 			"StreamName": "<S>", "StreamARN": "<ARN>", "StreamStatus": "ACTIVE", "StreamModeDetails": m{"StreamMode": "PROVISIONED"},
 			"RetentionPeriodHours": 24, "StreamCreationTimestamp": aTime, "EnhancedMonitoring": list{m{"ShardLevelMetrics": list{}}},
-			"EncryptionType": "NONE", "OpenShardCount": 3, "ConsumerCount": 0, "MaxRecordSizeInKiB": 1024,
+			"EncryptionType": "NONE", "OpenShardCount": 3, "ConsumerCount": 0, "QueueCount": 0, "ChannelCount": 0, "MaxRecordSizeInKiB": 1024,
 		}})
 	}},
 
@@ -226,7 +226,7 @@ var accountRows = []row{
 	}},
 	{"3.3 DescribeLimits/shape", func(c *caller) {
 		c.clean()
-		before := m{"ShardLimit": atLeast(200), "OpenShardCount": 0, "OnDemandStreamCount": 0, "OnDemandStreamCountLimit": atLeast(50)}
+		before := m{"ShardLimit": atLeast(200), "OpenShardCount": 0, "OnDemandStreamCount": 0, "OnDemandStreamCountLimit": atLeast(50), "ChannelCount": 0, "ChannelCountLimit": 0}
 		c.gives("DescribeLimits", m{}, before)
 		c.create(3)
 		c.s += "-b"

@@ -97,10 +97,12 @@ const (
 	Refusal_REFUSAL_DAILY_LIMIT      Refusal = 10 // LIMIT_EXCEEDED; limit: of changes within 24 hours
 	Refusal_REFUSAL_CREATING_LIMIT   Refusal = 11 // LIMIT_EXCEEDED; limit: of streams or consumers that are CREATING
 	Refusal_REFUSAL_HAS_CONSUMERS    Refusal = 12 // WRONG_STATE: the stream to delete has consumers
+	Refusal_REFUSAL_HAS_QUEUES       Refusal = 23 // WRONG_STATE: the stream to delete or to make provisioned has queues
+	Refusal_REFUSAL_QUEUE_MODE       Refusal = 24 // INVALID: the stream of a new queue is provisioned
 	Refusal_REFUSAL_CONSUMER_UNKNOWN Refusal = 13 // NOT_FOUND
 	Refusal_REFUSAL_CONSUMER_STATE   Refusal = 14 // WRONG_STATE: the consumer is not ACTIVE
 	Refusal_REFUSAL_CONSUMER_EXISTS  Refusal = 15 // ALREADY_EXISTS
-	Refusal_REFUSAL_CONSUMER_LIMIT   Refusal = 16 // LIMIT_EXCEEDED; limit: of consumers of a stream
+	Refusal_REFUSAL_CONSUMER_LIMIT   Refusal = 16 // LIMIT_EXCEEDED; limit: of consumers and queues of a stream
 	Refusal_REFUSAL_WARM_THROUGHPUT  Refusal = 17 // INVALID: the stream is not on-demand, or there is no commitment
 	Refusal_REFUSAL_ON_DEMAND_LIMIT  Refusal = 18 // LIMIT_EXCEEDED; limit: of on-demand streams
 	Refusal_REFUSAL_TENANT_STREAMS   Refusal = 19 // LIMIT_EXCEEDED; tenant, current, limit, additional
@@ -123,6 +125,8 @@ var (
 		10: "REFUSAL_DAILY_LIMIT",
 		11: "REFUSAL_CREATING_LIMIT",
 		12: "REFUSAL_HAS_CONSUMERS",
+		23: "REFUSAL_HAS_QUEUES",
+		24: "REFUSAL_QUEUE_MODE",
 		13: "REFUSAL_CONSUMER_UNKNOWN",
 		14: "REFUSAL_CONSUMER_STATE",
 		15: "REFUSAL_CONSUMER_EXISTS",
@@ -146,6 +150,8 @@ var (
 		"REFUSAL_DAILY_LIMIT":      10,
 		"REFUSAL_CREATING_LIMIT":   11,
 		"REFUSAL_HAS_CONSUMERS":    12,
+		"REFUSAL_HAS_QUEUES":       23,
+		"REFUSAL_QUEUE_MODE":       24,
 		"REFUSAL_CONSUMER_UNKNOWN": 13,
 		"REFUSAL_CONSUMER_STATE":   14,
 		"REFUSAL_CONSUMER_EXISTS":  15,
@@ -1031,6 +1037,7 @@ func (x *RegisterBroker) GetExpectedIncarnation() uint64 {
 type CreateStream struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	NewQueue          *NewQueue              `protobuf:"bytes,12,opt,name=new_queue,json=newQueue,proto3" json:"new_queue,omitempty"` // set if the stream is the ledger of a queue. Feature level 7.
 	ShardCount        uint32                 `protobuf:"varint,2,opt,name=shard_count,json=shardCount,proto3" json:"shard_count,omitempty"`
 	Mode              StreamMode             `protobuf:"varint,3,opt,name=mode,proto3,enum=shardstream.v1.StreamMode" json:"mode,omitempty"`
 	Tags              map[string]string      `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -1081,6 +1088,13 @@ func (x *CreateStream) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *CreateStream) GetNewQueue() *NewQueue {
+	if x != nil {
+		return x.NewQueue
+	}
+	return nil
 }
 
 func (x *CreateStream) GetShardCount() uint32 {
@@ -1146,6 +1160,75 @@ func (x *CreateStream) GetCreatingLimit() uint32 {
 	return 0
 }
 
+// NewQueue is part of CreateStream. The result's field current is the queue's creation time.
+type NewQueue struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         *Queue                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`                                      // maximum number of queues and consumers of the stream; 0: no limit
+	ChangingLimit uint32                 `protobuf:"varint,3,opt,name=changing_limit,json=changingLimit,proto3" json:"changing_limit,omitempty"` // maximum number of queues that are CREATING or DELETING; 0: no limit
+	OnProvisioned bool                   `protobuf:"varint,4,opt,name=on_provisioned,json=onProvisioned,proto3" json:"on_provisioned,omitempty"` // without it, the stream must be on demand
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewQueue) Reset() {
+	*x = NewQueue{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewQueue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewQueue) ProtoMessage() {}
+
+func (x *NewQueue) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewQueue.ProtoReflect.Descriptor instead.
+func (*NewQueue) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *NewQueue) GetQueue() *Queue {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+func (x *NewQueue) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *NewQueue) GetChangingLimit() uint32 {
+	if x != nil {
+		return x.ChangingLimit
+	}
+	return 0
+}
+
+func (x *NewQueue) GetOnProvisioned() bool {
+	if x != nil {
+		return x.OnProvisioned
+	}
+	return false
+}
+
 type ReplicaNodes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeIds       []string               `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
@@ -1155,7 +1238,7 @@ type ReplicaNodes struct {
 
 func (x *ReplicaNodes) Reset() {
 	*x = ReplicaNodes{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[4]
+	mi := &file_shardstream_v1_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1250,7 @@ func (x *ReplicaNodes) String() string {
 func (*ReplicaNodes) ProtoMessage() {}
 
 func (x *ReplicaNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[4]
+	mi := &file_shardstream_v1_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1180,7 +1263,7 @@ func (x *ReplicaNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaNodes.ProtoReflect.Descriptor instead.
 func (*ReplicaNodes) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReplicaNodes) GetNodeIds() []string {
@@ -1202,7 +1285,7 @@ type ReplicasCreated struct {
 
 func (x *ReplicasCreated) Reset() {
 	*x = ReplicasCreated{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[5]
+	mi := &file_shardstream_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1297,7 @@ func (x *ReplicasCreated) String() string {
 func (*ReplicasCreated) ProtoMessage() {}
 
 func (x *ReplicasCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[5]
+	mi := &file_shardstream_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1310,7 @@ func (x *ReplicasCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasCreated.ProtoReflect.Descriptor instead.
 func (*ReplicasCreated) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReplicasCreated) GetNodeId() string {
@@ -1266,7 +1349,7 @@ type ReplicaRef struct {
 
 func (x *ReplicaRef) Reset() {
 	*x = ReplicaRef{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[6]
+	mi := &file_shardstream_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1361,7 @@ func (x *ReplicaRef) String() string {
 func (*ReplicaRef) ProtoMessage() {}
 
 func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[6]
+	mi := &file_shardstream_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1374,7 @@ func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRef.ProtoReflect.Descriptor instead.
 func (*ReplicaRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReplicaRef) GetStreamId() uint64 {
@@ -1333,7 +1416,7 @@ type ActivateStream struct {
 
 func (x *ActivateStream) Reset() {
 	*x = ActivateStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[7]
+	mi := &file_shardstream_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1428,7 @@ func (x *ActivateStream) String() string {
 func (*ActivateStream) ProtoMessage() {}
 
 func (x *ActivateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[7]
+	mi := &file_shardstream_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1441,7 @@ func (x *ActivateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateStream.ProtoReflect.Descriptor instead.
 func (*ActivateStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ActivateStream) GetStreamId() uint64 {
@@ -1380,7 +1463,7 @@ type DeleteStream struct {
 
 func (x *DeleteStream) Reset() {
 	*x = DeleteStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[8]
+	mi := &file_shardstream_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1392,7 +1475,7 @@ func (x *DeleteStream) String() string {
 func (*DeleteStream) ProtoMessage() {}
 
 func (x *DeleteStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[8]
+	mi := &file_shardstream_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1405,7 +1488,7 @@ func (x *DeleteStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStream.ProtoReflect.Descriptor instead.
 func (*DeleteStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteStream) GetName() string {
@@ -1446,7 +1529,7 @@ type RemoveStream struct {
 
 func (x *RemoveStream) Reset() {
 	*x = RemoveStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[9]
+	mi := &file_shardstream_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1458,7 +1541,7 @@ func (x *RemoveStream) String() string {
 func (*RemoveStream) ProtoMessage() {}
 
 func (x *RemoveStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[9]
+	mi := &file_shardstream_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1471,7 +1554,7 @@ func (x *RemoveStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveStream.ProtoReflect.Descriptor instead.
 func (*RemoveStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemoveStream) GetStreamId() uint64 {
@@ -1493,7 +1576,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[10]
+	mi := &file_shardstream_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1588,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[10]
+	mi := &file_shardstream_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1601,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SetRetention) GetStreamId() uint64 {
@@ -1561,7 +1644,7 @@ type AddTags struct {
 
 func (x *AddTags) Reset() {
 	*x = AddTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	mi := &file_shardstream_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1573,7 +1656,7 @@ func (x *AddTags) String() string {
 func (*AddTags) ProtoMessage() {}
 
 func (x *AddTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	mi := &file_shardstream_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1586,7 +1669,7 @@ func (x *AddTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddTags.ProtoReflect.Descriptor instead.
 func (*AddTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AddTags) GetStreamId() uint64 {
@@ -1628,7 +1711,7 @@ type RemoveTags struct {
 
 func (x *RemoveTags) Reset() {
 	*x = RemoveTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	mi := &file_shardstream_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1723,7 @@ func (x *RemoveTags) String() string {
 func (*RemoveTags) ProtoMessage() {}
 
 func (x *RemoveTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	mi := &file_shardstream_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1736,7 @@ func (x *RemoveTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTags.ProtoReflect.Descriptor instead.
 func (*RemoveTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveTags) GetStreamId() uint64 {
@@ -1688,7 +1771,7 @@ type ConsumerRef struct {
 
 func (x *ConsumerRef) Reset() {
 	*x = ConsumerRef{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	mi := &file_shardstream_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1783,7 @@ func (x *ConsumerRef) String() string {
 func (*ConsumerRef) ProtoMessage() {}
 
 func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	mi := &file_shardstream_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1796,7 @@ func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerRef.ProtoReflect.Descriptor instead.
 func (*ConsumerRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ConsumerRef) GetName() string {
@@ -1736,7 +1819,7 @@ type RegisterConsumer struct {
 	Name              string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Tags              map[string]string      `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	TransitionAfterMs int64                  `protobuf:"varint,4,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"` // the consumer stays CREATING until this time
-	Limit             uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                                                    // maximum number of consumers of the stream; 0: no limit
+	Limit             uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                                                    // maximum number of consumers and queues of the stream; 0: no limit
 	CreatingLimit     uint32                 `protobuf:"varint,6,opt,name=creating_limit,json=creatingLimit,proto3" json:"creating_limit,omitempty"`               // maximum number of them that are CREATING; 0: no limit
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -1744,7 +1827,7 @@ type RegisterConsumer struct {
 
 func (x *RegisterConsumer) Reset() {
 	*x = RegisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[14]
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1756,7 +1839,7 @@ func (x *RegisterConsumer) String() string {
 func (*RegisterConsumer) ProtoMessage() {}
 
 func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[14]
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1769,7 +1852,7 @@ func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumer.ProtoReflect.Descriptor instead.
 func (*RegisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RegisterConsumer) GetStreamId() uint64 {
@@ -1825,7 +1908,7 @@ type DeregisterConsumer struct {
 
 func (x *DeregisterConsumer) Reset() {
 	*x = DeregisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1837,7 +1920,7 @@ func (x *DeregisterConsumer) String() string {
 func (*DeregisterConsumer) ProtoMessage() {}
 
 func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1850,7 +1933,7 @@ func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumer.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeregisterConsumer) GetStreamId() uint64 {
@@ -1885,7 +1968,7 @@ type AdvanceConsumers struct {
 
 func (x *AdvanceConsumers) Reset() {
 	*x = AdvanceConsumers{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1980,7 @@ func (x *AdvanceConsumers) String() string {
 func (*AdvanceConsumers) ProtoMessage() {}
 
 func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +1993,7 @@ func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceConsumers.ProtoReflect.Descriptor instead.
 func (*AdvanceConsumers) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AdvanceConsumers) GetStreamId() uint64 {
@@ -1932,7 +2015,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1944,7 +2027,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1957,7 +2040,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetPolicy) GetStreamId() uint64 {
@@ -1990,6 +2073,7 @@ type UpdateStream struct {
 	TransitionAfterMs int64                  `protobuf:"varint,2,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"`
 	// Types that are valid to be assigned to Change:
 	//
+	//	*UpdateStream_SetQueue
 	//	*UpdateStream_SetMode
 	//	*UpdateStream_MaxRecordKib
 	//	*UpdateStream_SetWarm
@@ -2003,7 +2087,7 @@ type UpdateStream struct {
 
 func (x *UpdateStream) Reset() {
 	*x = UpdateStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2015,7 +2099,7 @@ func (x *UpdateStream) String() string {
 func (*UpdateStream) ProtoMessage() {}
 
 func (x *UpdateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2028,7 +2112,7 @@ func (x *UpdateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStream.ProtoReflect.Descriptor instead.
 func (*UpdateStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UpdateStream) GetStreamId() uint64 {
@@ -2048,6 +2132,15 @@ func (x *UpdateStream) GetTransitionAfterMs() int64 {
 func (x *UpdateStream) GetChange() isUpdateStream_Change {
 	if x != nil {
 		return x.Change
+	}
+	return nil
+}
+
+func (x *UpdateStream) GetSetQueue() *SetQueue {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateStream_SetQueue); ok {
+			return x.SetQueue
+		}
 	}
 	return nil
 }
@@ -2110,6 +2203,10 @@ type isUpdateStream_Change interface {
 	isUpdateStream_Change()
 }
 
+type UpdateStream_SetQueue struct {
+	SetQueue *SetQueue `protobuf:"bytes,10,opt,name=set_queue,json=setQueue,proto3,oneof"` // the only change that a ledger accepts. Feature level 7.
+}
+
 type UpdateStream_SetMode struct {
 	SetMode *SetMode `protobuf:"bytes,3,opt,name=set_mode,json=setMode,proto3,oneof"`
 }
@@ -2134,6 +2231,8 @@ type UpdateStream_StopEncryption struct {
 	StopEncryption *StopEncryption `protobuf:"bytes,8,opt,name=stop_encryption,json=stopEncryption,proto3,oneof"`
 }
 
+func (*UpdateStream_SetQueue) isUpdateStream_Change() {}
+
 func (*UpdateStream_SetMode) isUpdateStream_Change() {}
 
 func (*UpdateStream_MaxRecordKib) isUpdateStream_Change() {}
@@ -2151,13 +2250,14 @@ type SetMode struct {
 	Mode          StreamMode             `protobuf:"varint,1,opt,name=mode,proto3,enum=shardstream.v1.StreamMode" json:"mode,omitempty"`
 	DailyLimit    uint32                 `protobuf:"varint,2,opt,name=daily_limit,json=dailyLimit,proto3" json:"daily_limit,omitempty"` // 0: no limit
 	WarmMibps     uint32                 `protobuf:"varint,3,opt,name=warm_mibps,json=warmMibps,proto3" json:"warm_mibps,omitempty"`
+	WithQueues    bool                   `protobuf:"varint,4,opt,name=with_queues,json=withQueues,proto3" json:"with_queues,omitempty"` // without it, a stream that has queues stays on demand. Feature level 7.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetMode) Reset() {
 	*x = SetMode{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +2269,7 @@ func (x *SetMode) String() string {
 func (*SetMode) ProtoMessage() {}
 
 func (x *SetMode) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +2282,7 @@ func (x *SetMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMode.ProtoReflect.Descriptor instead.
 func (*SetMode) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SetMode) GetMode() StreamMode {
@@ -2206,6 +2306,66 @@ func (x *SetMode) GetWarmMibps() uint32 {
 	return 0
 }
 
+func (x *SetMode) GetWithQueues() bool {
+	if x != nil {
+		return x.WithQueues
+	}
+	return false
+}
+
+// SetQueue changes the settings that are present.
+type SetQueue struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	VisibilityS   *uint32                `protobuf:"varint,1,opt,name=visibility_s,json=visibilityS,proto3,oneof" json:"visibility_s,omitempty"`
+	MaxReceives   *uint32                `protobuf:"varint,2,opt,name=max_receives,json=maxReceives,proto3,oneof" json:"max_receives,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetQueue) Reset() {
+	*x = SetQueue{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetQueue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetQueue) ProtoMessage() {}
+
+func (x *SetQueue) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetQueue.ProtoReflect.Descriptor instead.
+func (*SetQueue) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *SetQueue) GetVisibilityS() uint32 {
+	if x != nil && x.VisibilityS != nil {
+		return *x.VisibilityS
+	}
+	return 0
+}
+
+func (x *SetQueue) GetMaxReceives() uint32 {
+	if x != nil && x.MaxReceives != nil {
+		return *x.MaxReceives
+	}
+	return 0
+}
+
 type SetWarm struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mibps         uint32                 `protobuf:"varint,1,opt,name=mibps,proto3" json:"mibps,omitempty"`
@@ -2215,7 +2375,7 @@ type SetWarm struct {
 
 func (x *SetWarm) Reset() {
 	*x = SetWarm{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2227,7 +2387,7 @@ func (x *SetWarm) String() string {
 func (*SetWarm) ProtoMessage() {}
 
 func (x *SetWarm) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2240,7 +2400,7 @@ func (x *SetWarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWarm.ProtoReflect.Descriptor instead.
 func (*SetWarm) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetWarm) GetMibps() uint32 {
@@ -2259,7 +2419,7 @@ type ShardMetrics struct {
 
 func (x *ShardMetrics) Reset() {
 	*x = ShardMetrics{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2271,7 +2431,7 @@ func (x *ShardMetrics) String() string {
 func (*ShardMetrics) ProtoMessage() {}
 
 func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2284,7 +2444,7 @@ func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardMetrics.ProtoReflect.Descriptor instead.
 func (*ShardMetrics) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ShardMetrics) GetMetrics() []ShardMetric {
@@ -2305,7 +2465,7 @@ type StartEncryption struct {
 
 func (x *StartEncryption) Reset() {
 	*x = StartEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2317,7 +2477,7 @@ func (x *StartEncryption) String() string {
 func (*StartEncryption) ProtoMessage() {}
 
 func (x *StartEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2330,7 +2490,7 @@ func (x *StartEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartEncryption.ProtoReflect.Descriptor instead.
 func (*StartEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StartEncryption) GetKeyId() string {
@@ -2363,7 +2523,7 @@ type StopEncryption struct {
 
 func (x *StopEncryption) Reset() {
 	*x = StopEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2375,7 +2535,7 @@ func (x *StopEncryption) String() string {
 func (*StopEncryption) ProtoMessage() {}
 
 func (x *StopEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2388,7 +2548,7 @@ func (x *StopEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopEncryption.ProtoReflect.Descriptor instead.
 func (*StopEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StopEncryption) GetDailyLimit() uint32 {
@@ -2408,7 +2568,7 @@ type EndUpdate struct {
 
 func (x *EndUpdate) Reset() {
 	*x = EndUpdate{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2420,7 +2580,7 @@ func (x *EndUpdate) String() string {
 func (*EndUpdate) ProtoMessage() {}
 
 func (x *EndUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2433,7 +2593,7 @@ func (x *EndUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndUpdate.ProtoReflect.Descriptor instead.
 func (*EndUpdate) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EndUpdate) GetStreamId() uint64 {
@@ -2454,7 +2614,7 @@ type SetCommitment struct {
 
 func (x *SetCommitment) Reset() {
 	*x = SetCommitment{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2626,7 @@ func (x *SetCommitment) String() string {
 func (*SetCommitment) ProtoMessage() {}
 
 func (x *SetCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2639,7 @@ func (x *SetCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCommitment.ProtoReflect.Descriptor instead.
 func (*SetCommitment) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetCommitment) GetEnabled() bool {
@@ -2506,7 +2666,7 @@ type SetQuotas struct {
 
 func (x *SetQuotas) Reset() {
 	*x = SetQuotas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2518,7 +2678,7 @@ func (x *SetQuotas) String() string {
 func (*SetQuotas) ProtoMessage() {}
 
 func (x *SetQuotas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2531,7 +2691,7 @@ func (x *SetQuotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotas.ProtoReflect.Descriptor instead.
 func (*SetQuotas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetQuotas) GetQuotas() []*Quota {
@@ -2554,7 +2714,7 @@ type MarkSuspect struct {
 
 func (x *MarkSuspect) Reset() {
 	*x = MarkSuspect{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2726,7 @@ func (x *MarkSuspect) String() string {
 func (*MarkSuspect) ProtoMessage() {}
 
 func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2739,7 @@ func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkSuspect.ProtoReflect.Descriptor instead.
 func (*MarkSuspect) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MarkSuspect) GetNodeId() string {
@@ -2615,7 +2775,7 @@ type AcceptLoss struct {
 
 func (x *AcceptLoss) Reset() {
 	*x = AcceptLoss{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2627,7 +2787,7 @@ func (x *AcceptLoss) String() string {
 func (*AcceptLoss) ProtoMessage() {}
 
 func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2640,7 +2800,7 @@ func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
 func (*AcceptLoss) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AcceptLoss) GetBy() string {
@@ -2669,7 +2829,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2681,7 +2841,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2694,7 +2854,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LostRange) GetReplica() *ReplicaRef {
@@ -2742,7 +2902,7 @@ type FenceBroker struct {
 
 func (x *FenceBroker) Reset() {
 	*x = FenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2914,7 @@ func (x *FenceBroker) String() string {
 func (*FenceBroker) ProtoMessage() {}
 
 func (x *FenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2927,7 @@ func (x *FenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceBroker.ProtoReflect.Descriptor instead.
 func (*FenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FenceBroker) GetNodeId() string {
@@ -2810,7 +2970,7 @@ type UnfenceBroker struct {
 
 func (x *UnfenceBroker) Reset() {
 	*x = UnfenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2822,7 +2982,7 @@ func (x *UnfenceBroker) String() string {
 func (*UnfenceBroker) ProtoMessage() {}
 
 func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2835,7 +2995,7 @@ func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfenceBroker.ProtoReflect.Descriptor instead.
 func (*UnfenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UnfenceBroker) GetNodeId() string {
@@ -2867,7 +3027,7 @@ type AlterInSync struct {
 
 func (x *AlterInSync) Reset() {
 	*x = AlterInSync{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +3039,7 @@ func (x *AlterInSync) String() string {
 func (*AlterInSync) ProtoMessage() {}
 
 func (x *AlterInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +3052,7 @@ func (x *AlterInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterInSync.ProtoReflect.Descriptor instead.
 func (*AlterInSync) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AlterInSync) GetNodeId() string {
@@ -2931,7 +3091,7 @@ type InSyncChange struct {
 
 func (x *InSyncChange) Reset() {
 	*x = InSyncChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2943,7 +3103,7 @@ func (x *InSyncChange) String() string {
 func (*InSyncChange) ProtoMessage() {}
 
 func (x *InSyncChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2956,7 +3116,7 @@ func (x *InSyncChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncChange.ProtoReflect.Descriptor instead.
 func (*InSyncChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *InSyncChange) GetStreamId() uint64 {
@@ -3017,7 +3177,7 @@ type MoveLeaders struct {
 
 func (x *MoveLeaders) Reset() {
 	*x = MoveLeaders{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3029,7 +3189,7 @@ func (x *MoveLeaders) String() string {
 func (*MoveLeaders) ProtoMessage() {}
 
 func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3042,7 +3202,7 @@ func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaders.ProtoReflect.Descriptor instead.
 func (*MoveLeaders) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MoveLeaders) GetMoves() []*ReplicaChange {
@@ -3065,7 +3225,7 @@ type ReplicaChange struct {
 
 func (x *ReplicaChange) Reset() {
 	*x = ReplicaChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3077,7 +3237,7 @@ func (x *ReplicaChange) String() string {
 func (*ReplicaChange) ProtoMessage() {}
 
 func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3090,7 +3250,7 @@ func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
 func (*ReplicaChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReplicaChange) GetStreamId() uint64 {
@@ -3130,7 +3290,7 @@ type AddReplicas struct {
 
 func (x *AddReplicas) Reset() {
 	*x = AddReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +3302,7 @@ func (x *AddReplicas) String() string {
 func (*AddReplicas) ProtoMessage() {}
 
 func (x *AddReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +3315,7 @@ func (x *AddReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplicas.ProtoReflect.Descriptor instead.
 func (*AddReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AddReplicas) GetPlaces() []*ReplicaPlace {
@@ -3177,7 +3337,7 @@ type ReplicaPlace struct {
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +3349,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +3362,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReplicaPlace) GetStreamId() uint64 {
@@ -3242,7 +3402,7 @@ type DropReplicas struct {
 
 func (x *DropReplicas) Reset() {
 	*x = DropReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3254,7 +3414,7 @@ func (x *DropReplicas) String() string {
 func (*DropReplicas) ProtoMessage() {}
 
 func (x *DropReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3267,7 +3427,7 @@ func (x *DropReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplicas.ProtoReflect.Descriptor instead.
 func (*DropReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DropReplicas) GetReplicas() []*ReplicaChange {
@@ -3289,7 +3449,7 @@ type StopBroker struct {
 
 func (x *StopBroker) Reset() {
 	*x = StopBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3301,7 +3461,7 @@ func (x *StopBroker) String() string {
 func (*StopBroker) ProtoMessage() {}
 
 func (x *StopBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3314,7 +3474,7 @@ func (x *StopBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBroker.ProtoReflect.Descriptor instead.
 func (*StopBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StopBroker) GetNodeId() string {
@@ -3341,7 +3501,7 @@ type NoteFrames struct {
 
 func (x *NoteFrames) Reset() {
 	*x = NoteFrames{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3353,7 +3513,7 @@ func (x *NoteFrames) String() string {
 func (*NoteFrames) ProtoMessage() {}
 
 func (x *NoteFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3366,7 +3526,7 @@ func (x *NoteFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteFrames.ProtoReflect.Descriptor instead.
 func (*NoteFrames) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NoteFrames) GetNotes() []*FrameNote {
@@ -3387,7 +3547,7 @@ type FrameNote struct {
 
 func (x *FrameNote) Reset() {
 	*x = FrameNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3399,7 +3559,7 @@ func (x *FrameNote) String() string {
 func (*FrameNote) ProtoMessage() {}
 
 func (x *FrameNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3412,7 +3572,7 @@ func (x *FrameNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameNote.ProtoReflect.Descriptor instead.
 func (*FrameNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FrameNote) GetNodeId() string {
@@ -3445,7 +3605,7 @@ type SetFactors struct {
 
 func (x *SetFactors) Reset() {
 	*x = SetFactors{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3617,7 @@ func (x *SetFactors) String() string {
 func (*SetFactors) ProtoMessage() {}
 
 func (x *SetFactors) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3630,7 @@ func (x *SetFactors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFactors.ProtoReflect.Descriptor instead.
 func (*SetFactors) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SetFactors) GetChanges() []*FactorChange {
@@ -3493,7 +3653,7 @@ type FactorChange struct {
 
 func (x *FactorChange) Reset() {
 	*x = FactorChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3505,7 +3665,7 @@ func (x *FactorChange) String() string {
 func (*FactorChange) ProtoMessage() {}
 
 func (x *FactorChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3518,7 +3678,7 @@ func (x *FactorChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactorChange.ProtoReflect.Descriptor instead.
 func (*FactorChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *FactorChange) GetStreamId() uint64 {
@@ -3587,7 +3747,7 @@ type Reshard struct {
 
 func (x *Reshard) Reset() {
 	*x = Reshard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3599,7 +3759,7 @@ func (x *Reshard) String() string {
 func (*Reshard) ProtoMessage() {}
 
 func (x *Reshard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3772,7 @@ func (x *Reshard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reshard.ProtoReflect.Descriptor instead.
 func (*Reshard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Reshard) GetStreamId() uint64 {
@@ -3717,7 +3877,7 @@ type ShardPair struct {
 
 func (x *ShardPair) Reset() {
 	*x = ShardPair{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3729,7 +3889,7 @@ func (x *ShardPair) String() string {
 func (*ShardPair) ProtoMessage() {}
 
 func (x *ShardPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3742,7 +3902,7 @@ func (x *ShardPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardPair.ProtoReflect.Descriptor instead.
 func (*ShardPair) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ShardPair) GetLow() uint32 {
@@ -3770,7 +3930,7 @@ type NoteDemand struct {
 
 func (x *NoteDemand) Reset() {
 	*x = NoteDemand{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3782,7 +3942,7 @@ func (x *NoteDemand) String() string {
 func (*NoteDemand) ProtoMessage() {}
 
 func (x *NoteDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3795,7 +3955,7 @@ func (x *NoteDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteDemand.ProtoReflect.Descriptor instead.
 func (*NoteDemand) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *NoteDemand) GetNotes() []*DemandNote {
@@ -3816,7 +3976,7 @@ type DemandNote struct {
 
 func (x *DemandNote) Reset() {
 	*x = DemandNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3828,7 +3988,7 @@ func (x *DemandNote) String() string {
 func (*DemandNote) ProtoMessage() {}
 
 func (x *DemandNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3841,7 +4001,7 @@ func (x *DemandNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandNote.ProtoReflect.Descriptor instead.
 func (*DemandNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DemandNote) GetStreamId() uint64 {
@@ -3875,7 +4035,7 @@ type SealParents struct {
 
 func (x *SealParents) Reset() {
 	*x = SealParents{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3887,7 +4047,7 @@ func (x *SealParents) String() string {
 func (*SealParents) ProtoMessage() {}
 
 func (x *SealParents) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3900,7 +4060,7 @@ func (x *SealParents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealParents.ProtoReflect.Descriptor instead.
 func (*SealParents) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SealParents) GetStreamId() uint64 {
@@ -3926,7 +4086,7 @@ type SealShards struct {
 
 func (x *SealShards) Reset() {
 	*x = SealShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3938,7 +4098,7 @@ func (x *SealShards) String() string {
 func (*SealShards) ProtoMessage() {}
 
 func (x *SealShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3951,7 +4111,7 @@ func (x *SealShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealShards.ProtoReflect.Descriptor instead.
 func (*SealShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SealShards) GetNodeId() string {
@@ -3989,7 +4149,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4001,7 +4161,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4014,7 +4174,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Seal) GetStreamId() uint64 {
@@ -4072,7 +4232,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4084,7 +4244,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4097,7 +4257,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -4126,7 +4286,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4138,7 +4298,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4151,7 +4311,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -4170,7 +4330,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4182,7 +4342,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4195,7 +4355,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -4218,7 +4378,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4230,7 +4390,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4243,7 +4403,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -4274,7 +4434,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4286,7 +4446,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4299,7 +4459,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -4340,7 +4500,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4352,7 +4512,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4365,7 +4525,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -4467,7 +4627,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4479,7 +4639,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4492,7 +4652,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -4604,7 +4764,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4776,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4789,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -4729,7 +4889,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4741,7 +4901,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4754,7 +4914,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -4789,7 +4949,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4801,7 +4961,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4814,7 +4974,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -4909,9 +5069,10 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x10last_incarnation\x18\x02 \x01(\x04R\x0flastIncarnation\x12#\n" +
 	"\rjournal_frame\x18\x03 \x01(\x04R\fjournalFrame\x126\n" +
 	"\x14expected_incarnation\x18\x04 \x01(\x04H\x00R\x13expectedIncarnation\x88\x01\x01B\x17\n" +
-	"\x15_expected_incarnation\"\xe9\x03\n" +
+	"\x15_expected_incarnation\"\xa0\x04\n" +
 	"\fCreateStream\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +
+	"\tnew_queue\x18\f \x01(\v2\x18.shardstream.v1.NewQueueR\bnewQueue\x12\x1f\n" +
 	"\vshard_count\x18\x02 \x01(\rR\n" +
 	"shardCount\x12.\n" +
 	"\x04mode\x18\x03 \x01(\x0e2\x1a.shardstream.v1.StreamModeR\x04mode\x12:\n" +
@@ -4926,7 +5087,12 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	" \x01(\rR\rcreatingLimit\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x01\n" +
+	"\bNewQueue\x12+\n" +
+	"\x05queue\x18\x01 \x01(\v2\x15.shardstream.v1.QueueR\x05queue\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\x12%\n" +
+	"\x0echanging_limit\x18\x03 \x01(\rR\rchangingLimit\x12%\n" +
+	"\x0eon_provisioned\x18\x04 \x01(\bR\ronProvisioned\")\n" +
 	"\fReplicaNodes\x12\x19\n" +
 	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\x84\x01\n" +
 	"\x0fReplicasCreated\x12\x17\n" +
@@ -4992,23 +5158,32 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\tSetPolicy\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x127\n" +
 	"\bconsumer\x18\x02 \x01(\v2\x1b.shardstream.v1.ConsumerRefR\bconsumer\x12\x16\n" +
-	"\x06policy\x18\x03 \x01(\tR\x06policy\"\xd7\x03\n" +
+	"\x06policy\x18\x03 \x01(\tR\x06policy\"\x90\x04\n" +
 	"\fUpdateStream\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12.\n" +
-	"\x13transition_after_ms\x18\x02 \x01(\x03R\x11transitionAfterMs\x124\n" +
+	"\x13transition_after_ms\x18\x02 \x01(\x03R\x11transitionAfterMs\x127\n" +
+	"\tset_queue\x18\n" +
+	" \x01(\v2\x18.shardstream.v1.SetQueueH\x00R\bsetQueue\x124\n" +
 	"\bset_mode\x18\x03 \x01(\v2\x17.shardstream.v1.SetModeH\x00R\asetMode\x12&\n" +
 	"\x0emax_record_kib\x18\x04 \x01(\rH\x00R\fmaxRecordKib\x124\n" +
 	"\bset_warm\x18\x05 \x01(\v2\x17.shardstream.v1.SetWarmH\x00R\asetWarm\x12C\n" +
 	"\rshard_metrics\x18\x06 \x01(\v2\x1c.shardstream.v1.ShardMetricsH\x00R\fshardMetrics\x12L\n" +
 	"\x10start_encryption\x18\a \x01(\v2\x1f.shardstream.v1.StartEncryptionH\x00R\x0fstartEncryption\x12I\n" +
 	"\x0fstop_encryption\x18\b \x01(\v2\x1e.shardstream.v1.StopEncryptionH\x00R\x0estopEncryptionB\b\n" +
-	"\x06change\"y\n" +
+	"\x06change\"\x9a\x01\n" +
 	"\aSetMode\x12.\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x1a.shardstream.v1.StreamModeR\x04mode\x12\x1f\n" +
 	"\vdaily_limit\x18\x02 \x01(\rR\n" +
 	"dailyLimit\x12\x1d\n" +
 	"\n" +
-	"warm_mibps\x18\x03 \x01(\rR\twarmMibps\"\x1f\n" +
+	"warm_mibps\x18\x03 \x01(\rR\twarmMibps\x12\x1f\n" +
+	"\vwith_queues\x18\x04 \x01(\bR\n" +
+	"withQueues\"|\n" +
+	"\bSetQueue\x12&\n" +
+	"\fvisibility_s\x18\x01 \x01(\rH\x00R\vvisibilityS\x88\x01\x01\x12&\n" +
+	"\fmax_receives\x18\x02 \x01(\rH\x01R\vmaxReceives\x88\x01\x01B\x0f\n" +
+	"\r_visibility_sB\x0f\n" +
+	"\r_max_receives\"\x1f\n" +
 	"\aSetWarm\x12\x14\n" +
 	"\x05mibps\x18\x01 \x01(\rR\x05mibps\"E\n" +
 	"\fShardMetrics\x125\n" +
@@ -5204,7 +5379,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x12RESHARD_KIND_SPLIT\x10\x01\x12\x16\n" +
 	"\x12RESHARD_KIND_MERGE\x10\x02\x12\x16\n" +
 	"\x12RESHARD_KIND_COUNT\x10\x03\x12\x15\n" +
-	"\x11RESHARD_KIND_LIST\x10\x04*\xb6\x04\n" +
+	"\x11RESHARD_KIND_LIST\x10\x04*\xe6\x04\n" +
 	"\aRefusal\x12\x10\n" +
 	"\fREFUSAL_NONE\x10\x00\x12\x19\n" +
 	"\x15REFUSAL_SHARD_UNKNOWN\x10\x01\x12\x1a\n" +
@@ -5219,7 +5394,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x13REFUSAL_DAILY_LIMIT\x10\n" +
 	"\x12\x1a\n" +
 	"\x16REFUSAL_CREATING_LIMIT\x10\v\x12\x19\n" +
-	"\x15REFUSAL_HAS_CONSUMERS\x10\f\x12\x1c\n" +
+	"\x15REFUSAL_HAS_CONSUMERS\x10\f\x12\x16\n" +
+	"\x12REFUSAL_HAS_QUEUES\x10\x17\x12\x16\n" +
+	"\x12REFUSAL_QUEUE_MODE\x10\x18\x12\x1c\n" +
 	"\x18REFUSAL_CONSUMER_UNKNOWN\x10\r\x12\x1a\n" +
 	"\x16REFUSAL_CONSUMER_STATE\x10\x0e\x12\x1b\n" +
 	"\x17REFUSAL_CONSUMER_EXISTS\x10\x0f\x12\x1a\n" +
@@ -5243,7 +5420,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -5251,169 +5428,175 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*InitCluster)(nil),        // 3: shardstream.v1.InitCluster
 	(*RegisterBroker)(nil),     // 4: shardstream.v1.RegisterBroker
 	(*CreateStream)(nil),       // 5: shardstream.v1.CreateStream
-	(*ReplicaNodes)(nil),       // 6: shardstream.v1.ReplicaNodes
-	(*ReplicasCreated)(nil),    // 7: shardstream.v1.ReplicasCreated
-	(*ReplicaRef)(nil),         // 8: shardstream.v1.ReplicaRef
-	(*ActivateStream)(nil),     // 9: shardstream.v1.ActivateStream
-	(*DeleteStream)(nil),       // 10: shardstream.v1.DeleteStream
-	(*RemoveStream)(nil),       // 11: shardstream.v1.RemoveStream
-	(*SetRetention)(nil),       // 12: shardstream.v1.SetRetention
-	(*AddTags)(nil),            // 13: shardstream.v1.AddTags
-	(*RemoveTags)(nil),         // 14: shardstream.v1.RemoveTags
-	(*ConsumerRef)(nil),        // 15: shardstream.v1.ConsumerRef
-	(*RegisterConsumer)(nil),   // 16: shardstream.v1.RegisterConsumer
-	(*DeregisterConsumer)(nil), // 17: shardstream.v1.DeregisterConsumer
-	(*AdvanceConsumers)(nil),   // 18: shardstream.v1.AdvanceConsumers
-	(*SetPolicy)(nil),          // 19: shardstream.v1.SetPolicy
-	(*UpdateStream)(nil),       // 20: shardstream.v1.UpdateStream
-	(*SetMode)(nil),            // 21: shardstream.v1.SetMode
-	(*SetWarm)(nil),            // 22: shardstream.v1.SetWarm
-	(*ShardMetrics)(nil),       // 23: shardstream.v1.ShardMetrics
-	(*StartEncryption)(nil),    // 24: shardstream.v1.StartEncryption
-	(*StopEncryption)(nil),     // 25: shardstream.v1.StopEncryption
-	(*EndUpdate)(nil),          // 26: shardstream.v1.EndUpdate
-	(*SetCommitment)(nil),      // 27: shardstream.v1.SetCommitment
-	(*SetQuotas)(nil),          // 28: shardstream.v1.SetQuotas
-	(*MarkSuspect)(nil),        // 29: shardstream.v1.MarkSuspect
-	(*AcceptLoss)(nil),         // 30: shardstream.v1.AcceptLoss
-	(*LostRange)(nil),          // 31: shardstream.v1.LostRange
-	(*FenceBroker)(nil),        // 32: shardstream.v1.FenceBroker
-	(*UnfenceBroker)(nil),      // 33: shardstream.v1.UnfenceBroker
-	(*AlterInSync)(nil),        // 34: shardstream.v1.AlterInSync
-	(*InSyncChange)(nil),       // 35: shardstream.v1.InSyncChange
-	(*MoveLeaders)(nil),        // 36: shardstream.v1.MoveLeaders
-	(*ReplicaChange)(nil),      // 37: shardstream.v1.ReplicaChange
-	(*AddReplicas)(nil),        // 38: shardstream.v1.AddReplicas
-	(*ReplicaPlace)(nil),       // 39: shardstream.v1.ReplicaPlace
-	(*DropReplicas)(nil),       // 40: shardstream.v1.DropReplicas
-	(*StopBroker)(nil),         // 41: shardstream.v1.StopBroker
-	(*NoteFrames)(nil),         // 42: shardstream.v1.NoteFrames
-	(*FrameNote)(nil),          // 43: shardstream.v1.FrameNote
-	(*SetFactors)(nil),         // 44: shardstream.v1.SetFactors
-	(*FactorChange)(nil),       // 45: shardstream.v1.FactorChange
-	(*Reshard)(nil),            // 46: shardstream.v1.Reshard
-	(*ShardPair)(nil),          // 47: shardstream.v1.ShardPair
-	(*NoteDemand)(nil),         // 48: shardstream.v1.NoteDemand
-	(*DemandNote)(nil),         // 49: shardstream.v1.DemandNote
-	(*SealParents)(nil),        // 50: shardstream.v1.SealParents
-	(*SealShards)(nil),         // 51: shardstream.v1.SealShards
-	(*Seal)(nil),               // 52: shardstream.v1.Seal
-	(*ExpireShards)(nil),       // 53: shardstream.v1.ExpireShards
-	(*DrainBroker)(nil),        // 54: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 55: shardstream.v1.UndrainBroker
-	(*RemoveBroker)(nil),       // 56: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 57: shardstream.v1.Rebalance
-	(*RecoverShard)(nil),       // 58: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 59: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 60: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 61: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 62: shardstream.v1.SnapshotEnd
-	nil,                        // 63: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 64: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 65: shardstream.v1.RegisterConsumer.TagsEntry
-	(*Limits)(nil),             // 66: shardstream.v1.Limits
-	(*Broker)(nil),             // 67: shardstream.v1.Broker
-	(StreamMode)(0),            // 68: shardstream.v1.StreamMode
-	(ShardMetric)(0),           // 69: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 70: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 71: shardstream.v1.DemandPeak
-	(ErrorKind)(0),             // 72: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 73: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 74: shardstream.v1.Stream
-	(*Shard)(nil),              // 75: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 76: shardstream.v1.ClusterInfo
+	(*NewQueue)(nil),           // 6: shardstream.v1.NewQueue
+	(*ReplicaNodes)(nil),       // 7: shardstream.v1.ReplicaNodes
+	(*ReplicasCreated)(nil),    // 8: shardstream.v1.ReplicasCreated
+	(*ReplicaRef)(nil),         // 9: shardstream.v1.ReplicaRef
+	(*ActivateStream)(nil),     // 10: shardstream.v1.ActivateStream
+	(*DeleteStream)(nil),       // 11: shardstream.v1.DeleteStream
+	(*RemoveStream)(nil),       // 12: shardstream.v1.RemoveStream
+	(*SetRetention)(nil),       // 13: shardstream.v1.SetRetention
+	(*AddTags)(nil),            // 14: shardstream.v1.AddTags
+	(*RemoveTags)(nil),         // 15: shardstream.v1.RemoveTags
+	(*ConsumerRef)(nil),        // 16: shardstream.v1.ConsumerRef
+	(*RegisterConsumer)(nil),   // 17: shardstream.v1.RegisterConsumer
+	(*DeregisterConsumer)(nil), // 18: shardstream.v1.DeregisterConsumer
+	(*AdvanceConsumers)(nil),   // 19: shardstream.v1.AdvanceConsumers
+	(*SetPolicy)(nil),          // 20: shardstream.v1.SetPolicy
+	(*UpdateStream)(nil),       // 21: shardstream.v1.UpdateStream
+	(*SetMode)(nil),            // 22: shardstream.v1.SetMode
+	(*SetQueue)(nil),           // 23: shardstream.v1.SetQueue
+	(*SetWarm)(nil),            // 24: shardstream.v1.SetWarm
+	(*ShardMetrics)(nil),       // 25: shardstream.v1.ShardMetrics
+	(*StartEncryption)(nil),    // 26: shardstream.v1.StartEncryption
+	(*StopEncryption)(nil),     // 27: shardstream.v1.StopEncryption
+	(*EndUpdate)(nil),          // 28: shardstream.v1.EndUpdate
+	(*SetCommitment)(nil),      // 29: shardstream.v1.SetCommitment
+	(*SetQuotas)(nil),          // 30: shardstream.v1.SetQuotas
+	(*MarkSuspect)(nil),        // 31: shardstream.v1.MarkSuspect
+	(*AcceptLoss)(nil),         // 32: shardstream.v1.AcceptLoss
+	(*LostRange)(nil),          // 33: shardstream.v1.LostRange
+	(*FenceBroker)(nil),        // 34: shardstream.v1.FenceBroker
+	(*UnfenceBroker)(nil),      // 35: shardstream.v1.UnfenceBroker
+	(*AlterInSync)(nil),        // 36: shardstream.v1.AlterInSync
+	(*InSyncChange)(nil),       // 37: shardstream.v1.InSyncChange
+	(*MoveLeaders)(nil),        // 38: shardstream.v1.MoveLeaders
+	(*ReplicaChange)(nil),      // 39: shardstream.v1.ReplicaChange
+	(*AddReplicas)(nil),        // 40: shardstream.v1.AddReplicas
+	(*ReplicaPlace)(nil),       // 41: shardstream.v1.ReplicaPlace
+	(*DropReplicas)(nil),       // 42: shardstream.v1.DropReplicas
+	(*StopBroker)(nil),         // 43: shardstream.v1.StopBroker
+	(*NoteFrames)(nil),         // 44: shardstream.v1.NoteFrames
+	(*FrameNote)(nil),          // 45: shardstream.v1.FrameNote
+	(*SetFactors)(nil),         // 46: shardstream.v1.SetFactors
+	(*FactorChange)(nil),       // 47: shardstream.v1.FactorChange
+	(*Reshard)(nil),            // 48: shardstream.v1.Reshard
+	(*ShardPair)(nil),          // 49: shardstream.v1.ShardPair
+	(*NoteDemand)(nil),         // 50: shardstream.v1.NoteDemand
+	(*DemandNote)(nil),         // 51: shardstream.v1.DemandNote
+	(*SealParents)(nil),        // 52: shardstream.v1.SealParents
+	(*SealShards)(nil),         // 53: shardstream.v1.SealShards
+	(*Seal)(nil),               // 54: shardstream.v1.Seal
+	(*ExpireShards)(nil),       // 55: shardstream.v1.ExpireShards
+	(*DrainBroker)(nil),        // 56: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 57: shardstream.v1.UndrainBroker
+	(*RemoveBroker)(nil),       // 58: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 59: shardstream.v1.Rebalance
+	(*RecoverShard)(nil),       // 60: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 61: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 62: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 63: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 64: shardstream.v1.SnapshotEnd
+	nil,                        // 65: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 66: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 67: shardstream.v1.RegisterConsumer.TagsEntry
+	(*Limits)(nil),             // 68: shardstream.v1.Limits
+	(*Broker)(nil),             // 69: shardstream.v1.Broker
+	(StreamMode)(0),            // 70: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 71: shardstream.v1.Queue
+	(ShardMetric)(0),           // 72: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 73: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 74: shardstream.v1.DemandPeak
+	(ErrorKind)(0),             // 75: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 76: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 77: shardstream.v1.Stream
+	(*Shard)(nil),              // 78: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 79: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
 	4,  // 1: shardstream.v1.Command.register_broker:type_name -> shardstream.v1.RegisterBroker
 	5,  // 2: shardstream.v1.Command.create_stream:type_name -> shardstream.v1.CreateStream
-	7,  // 3: shardstream.v1.Command.replicas_created:type_name -> shardstream.v1.ReplicasCreated
-	9,  // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
-	10, // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
-	11, // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
-	12, // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
-	13, // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
-	14, // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
-	29, // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
-	30, // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
-	32, // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
-	33, // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
-	34, // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
-	36, // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
-	38, // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
-	40, // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
-	41, // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
-	44, // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
-	42, // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
-	46, // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
-	50, // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
-	51, // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	53, // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	54, // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	55, // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	56, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	57, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	58, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
-	16, // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
-	17, // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
-	18, // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
-	19, // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
-	20, // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
-	26, // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
-	27, // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
-	48, // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
-	28, // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	66, // 39: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	67, // 40: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	68, // 41: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	63, // 42: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	6,  // 43: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	8,  // 44: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	64, // 45: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	15, // 46: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	15, // 47: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	65, // 48: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	15, // 49: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	15, // 50: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	21, // 51: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	22, // 52: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	23, // 53: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	24, // 54: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	25, // 55: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	68, // 56: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	69, // 57: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	70, // 58: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	8,  // 59: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	31, // 60: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	8,  // 61: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	35, // 62: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	37, // 63: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	39, // 64: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	37, // 65: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	43, // 66: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	45, // 67: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,  // 68: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	6,  // 69: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	47, // 70: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	49, // 71: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	71, // 72: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	52, // 73: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	31, // 74: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	72, // 75: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	73, // 76: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	72, // 77: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,  // 78: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	61, // 79: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	74, // 80: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	75, // 81: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	67, // 82: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	62, // 83: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	76, // 84: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	85, // [85:85] is the sub-list for method output_type
-	85, // [85:85] is the sub-list for method input_type
-	85, // [85:85] is the sub-list for extension type_name
-	85, // [85:85] is the sub-list for extension extendee
-	0,  // [0:85] is the sub-list for field type_name
+	8,  // 3: shardstream.v1.Command.replicas_created:type_name -> shardstream.v1.ReplicasCreated
+	10, // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
+	11, // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
+	12, // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
+	13, // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
+	14, // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
+	15, // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
+	31, // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
+	32, // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
+	34, // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
+	35, // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
+	36, // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
+	38, // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
+	40, // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
+	42, // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
+	43, // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
+	46, // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
+	44, // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
+	48, // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
+	52, // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
+	53, // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
+	55, // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	56, // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	57, // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	58, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	59, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	60, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	17, // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
+	18, // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
+	19, // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
+	20, // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
+	21, // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
+	28, // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
+	29, // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
+	50, // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
+	30, // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
+	68, // 39: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	69, // 40: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,  // 41: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	70, // 42: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	65, // 43: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,  // 44: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	71, // 45: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,  // 46: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	66, // 47: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	16, // 48: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	16, // 49: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	67, // 50: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	16, // 51: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	16, // 52: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	23, // 53: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	22, // 54: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	24, // 55: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	25, // 56: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	26, // 57: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	27, // 58: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	70, // 59: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	72, // 60: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	73, // 61: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,  // 62: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	33, // 63: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,  // 64: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	37, // 65: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	39, // 66: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	41, // 67: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	39, // 68: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	45, // 69: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	47, // 70: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,  // 71: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,  // 72: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	49, // 73: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	51, // 74: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	74, // 75: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	54, // 76: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	33, // 77: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	75, // 78: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	76, // 79: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	75, // 80: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,  // 81: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	63, // 82: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	77, // 83: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	78, // 84: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	69, // 85: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	64, // 86: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	79, // 87: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	88, // [88:88] is the sub-list for method output_type
+	88, // [88:88] is the sub-list for method input_type
+	88, // [88:88] is the sub-list for extension type_name
+	88, // [88:88] is the sub-list for extension extendee
+	0,  // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -5464,8 +5647,9 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_SetQuotas)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[6].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[18].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[19].OneofWrappers = []any{
+		(*UpdateStream_SetQueue)(nil),
 		(*UpdateStream_SetMode)(nil),
 		(*UpdateStream_MaxRecordKib)(nil),
 		(*UpdateStream_SetWarm)(nil),
@@ -5473,7 +5657,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_StartEncryption)(nil),
 		(*UpdateStream_StopEncryption)(nil),
 	}
-	file_shardstream_v1_command_proto_msgTypes[58].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[21].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[60].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -5486,7 +5671,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   64,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

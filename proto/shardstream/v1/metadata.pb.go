@@ -1261,12 +1261,16 @@ func (x *Stream) GetLedgers() []uint64 {
 // one shard and the name "queue/<id>". The ledger's status, creation time, tags and policy are
 // those of the queue.
 type Queue struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	StreamId      uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`                                                       // the stream whose records the queue delivers
-	Starts        map[uint32]*QueueStart `protobuf:"bytes,3,rep,name=starts,proto3" json:"starts,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by shard; the queue delivers all records of other shards
-	VisibilityS   uint32                 `protobuf:"varint,4,opt,name=visibility_s,json=visibilityS,proto3" json:"visibility_s,omitempty"`
-	MaxReceives   uint32                 `protobuf:"varint,5,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"` // 0: no record becomes a dead letter
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	StreamId    uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`                                                       // the stream whose records the queue delivers
+	Starts      map[uint32]*QueueStart `protobuf:"bytes,3,rep,name=starts,proto3" json:"starts,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by shard; the queue delivers all records of other shards
+	VisibilityS uint32                 `protobuf:"varint,4,opt,name=visibility_s,json=visibilityS,proto3" json:"visibility_s,omitempty"`
+	MaxReceives uint32                 `protobuf:"varint,5,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"` // 0: no record becomes a dead letter
+	// Only DescribeQueue uses the other fields.
+	Position      string `protobuf:"bytes,6,opt,name=position,proto3" json:"position,omitempty"`                        // the type of the starting position, as the API names it
+	PositionMs    int64  `protobuf:"varint,7,opt,name=position_ms,json=positionMs,proto3" json:"position_ms,omitempty"` // of AT_TIMESTAMP, Unix ms
+	HorizonMs     int64  `protobuf:"varint,8,opt,name=horizon_ms,json=horizonMs,proto3" json:"horizon_ms,omitempty"`    // the stream's trim horizon when the queue was created, Unix ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1332,6 +1336,27 @@ func (x *Queue) GetVisibilityS() uint32 {
 func (x *Queue) GetMaxReceives() uint32 {
 	if x != nil {
 		return x.MaxReceives
+	}
+	return 0
+}
+
+func (x *Queue) GetPosition() string {
+	if x != nil {
+		return x.Position
+	}
+	return ""
+}
+
+func (x *Queue) GetPositionMs() int64 {
+	if x != nil {
+		return x.PositionMs
+	}
+	return 0
+}
+
+func (x *Queue) GetHorizonMs() int64 {
+	if x != nil {
+		return x.HorizonMs
 	}
 	return 0
 }
@@ -2190,13 +2215,18 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aledgers\x18\x1a \x03(\x04R\aledgers\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x90\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xec\x02\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x129\n" +
 	"\x06starts\x18\x03 \x03(\v2!.shardstream.v1.Queue.StartsEntryR\x06starts\x12!\n" +
 	"\fvisibility_s\x18\x04 \x01(\rR\vvisibilityS\x12!\n" +
-	"\fmax_receives\x18\x05 \x01(\rR\vmaxReceives\x1aU\n" +
+	"\fmax_receives\x18\x05 \x01(\rR\vmaxReceives\x12\x1a\n" +
+	"\bposition\x18\x06 \x01(\tR\bposition\x12\x1f\n" +
+	"\vposition_ms\x18\a \x01(\x03R\n" +
+	"positionMs\x12\x1d\n" +
+	"\n" +
+	"horizon_ms\x18\b \x01(\x03R\thorizonMs\x1aU\n" +
 	"\vStartsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.shardstream.v1.QueueStartR\x05value:\x028\x01\"D\n" +

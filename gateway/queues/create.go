@@ -1,0 +1,144 @@
+package queues
+
+import (
+	"cmp"
+	"sync"
+
+	"shardstream/gateway/consumers"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/gateway/records"
+	"shardstream/gateway/resources"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// Behaviour: CreateQueue adds a queue to an on-demand stream that is ACTIVE or UPDATING. The queue
+// is CREATING until its ledger is on disk, and at least for TransitionDelay.
+//   - The queue delivers every record that is put after the answer.
+//   - LATEST and AT_TIMESTAMP need the shards' leaders, so they fail while a shard is offline.
+//   - If a queue of any stream and in any state has the name, the error is ResourceInUse.
+
+const (
+	defaultVisibilityS = 30
+	defaultMaxReceives = 6
+	awsChangingQueues  = 5  // may be CREATING or DELETING at once, with Config.AccountLimits
+	locators           = 16 // concurrent calls to shard leaders of one CreateQueue
+)
+
+func createQueue(c *operation.Call, in *kinesis.CreateQueueInput) (*kinesis.CreateQueueOutput, *kinesis.Error) {
+	queue, failure := newQueue(in)
+	if failure != nil {
+		return nil, failure
+	}
+	m, v, failure := c.Locate(nil, in.StreamConfigurationList[0].StreamARN)
+	if failure != nil {
+		return nil, failure
+	}
+	account := m.Cluster.AccountId
+	if failure := resources.CheckTags(in.Tags, v.Name, account); failure != nil {
+		return nil, failure
+	}
+	if len(in.Tags) > resources.MaxTags {
+		return nil, kinesis.TooManyQueueTags(queue.Name, account, resources.MaxTags)
+	}
+	if failure := operation.MustBeActive(v, account); failure != nil && v.Status != pb.StreamStatus_STREAM_STATUS_UPDATING {
+		return nil, failure
+	}
+	queue.StreamId, queue.HorizonMs = v.Id, max(v.CreatedMs, metadata.ExpiredBefore(m.Cluster, v.Stream, c.Clock.NowMs()))
+	if queue.Starts, failure = locateStarts(c, m, v, queue); failure != nil {
+		return nil, failure
+	}
+	a := operation.QueueAddress{ID: c.NewQueueID(), Account: account}
+	n := &pb.NewQueue{Queue: queue, Limit: consumers.Limit(c, m), OnProvisioned: c.Config.QueuesOnProvisioned}
+	if c.Config.AccountLimits {
+		n.ChangingLimit = awsChangingQueues
+	}
+	r, failure := proposeLedger(c, operation.Subject{Name: v.Name, Account: account}, &pb.CreateStream{
+		Name: metadata.LedgerName(a.ID), ShardCount: 1, Tags: in.Tags, TransitionAfterMs: c.TransitionEnd(), NewQueue: n,
+	})
+	if failure != nil {
+		return nil, failure
+	}
+	c.AwaitTransition(r.StreamId)
+	ledger := &pb.Stream{Queue: queue, CreatedMs: int64(r.Current), Status: pb.StreamStatus_STREAM_STATUS_CREATING}
+	return &kinesis.CreateQueueOutput{QueueDescription: describe(c, a, v, ledger)}, nil
+}
+
+// newQueue returns the name, settings and position that the input asks for.
+func newQueue(in *kinesis.CreateQueueInput) (*pb.Queue, *kinesis.Error) {
+	if len(in.StreamConfigurationList) != 1 {
+		return nil, kinesis.Validation("StreamConfigurationList must have exactly one entry.")
+	}
+	set, failure := settings(operation.Deref(in.QueueAttributes))
+	if failure != nil {
+		return nil, failure
+	}
+	p := operation.Deref(in.StreamConfigurationList[0].StartingPosition)
+	q := &pb.Queue{
+		Name: *in.QueueName, VisibilityS: defaultVisibilityS, MaxReceives: defaultMaxReceives,
+		Position: cmp.Or(operation.Deref(p.Type), kinesis.QueueStartingPositionTypeLatest), PositionMs: int64(operation.Deref(p.Timestamp)),
+	}
+	if (q.Position == kinesis.QueueStartingPositionTypeAtTimestamp) != (p.Timestamp != nil) {
+		return nil, kinesis.Validation("Timestamp is required with AT_TIMESTAMP, and not allowed with other types of StartingPosition.")
+	}
+	return metadata.WithSettings(q, set), nil
+}
+
+// locateStarts returns the queue's first offset in each shard where that offset is above 0.
+//
+// The shards and their recoveries come from v, which is older than the offsets (Q1). So the children
+// of a concurrent reshard start at 0, and the queue leader notices a concurrent recovery, which can
+// give new records offsets below the start.
+func locateStarts(c *operation.Call, m *metadata.View, v *metadata.Stream, q *pb.Queue) (map[uint32]*pb.QueueStart, *kinesis.Error) {
+	offsets := make([]stream.Offset, len(v.Shards))
+	var failures [locators]*kinesis.Error
+	var wg sync.WaitGroup
+	for first := range min(locators, len(v.Shards)) {
+		c := c.Fork()
+		wg.Go(func() {
+			for i := first; i < len(v.Shards) && failures[first] == nil; i += locators {
+				offsets[i], failures[first] = locate(c, operation.Target{Metadata: m, Stream: v, Shard: v.Shards[i], Account: m.Cluster.AccountId}, q)
+			}
+		})
+	}
+	wg.Wait()
+	starts := make(map[uint32]*pb.QueueStart)
+	for i, s := range v.Shards {
+		if offsets[i] > 0 {
+			starts[s.Number] = &pb.QueueStart{Offset: uint64(offsets[i]), Recoveries: uint32(len(s.Recoveries))}
+		}
+	}
+	return starts, cmp.Or(failures[:]...)
+}
+
+func locate(c *operation.Call, t operation.Target, q *pb.Queue) (stream.Offset, *kinesis.Error) {
+	if !metadata.IsListed(t.Shard) || q.Position == kinesis.QueueStartingPositionTypeTrimHorizon {
+		return 0, nil
+	}
+	offset, failure := records.Position(c, t, q.Position, nil, new(kinesis.Timestamp(q.PositionMs)))
+	if failure != nil && failure.Code == kinesis.CodeResourceNotFound {
+		return 0, nil // the shard has just expired, or the stream is gone and the command will fail
+	}
+	return offset, failure
+}
+
+// proposeLedger proposes a queue's ledger, and converts a refusal to AWS's error. s is the queue's
+// stream.
+func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStream) (*pb.CommandResult, *kinesis.Error) {
+	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}})
+	switch {
+	case err != nil:
+		return nil, c.Fail(err, s)
+	case stream.Kind(r.Error) == stream.AlreadyExists:
+		return nil, kinesis.QueueExists(command.NewQueue.Queue.Name, s.Account)
+	case r.Refusal == pb.Refusal_REFUSAL_QUEUE_MODE:
+		return nil, kinesis.QueueOnProvisioned(s.Name, s.Account)
+	case r.Refusal == pb.Refusal_REFUSAL_CONSUMER_LIMIT:
+		return nil, kinesis.TooManyConsumers(s.Name, s.Account, int(r.Limit))
+	case r.Refusal == pb.Refusal_REFUSAL_CREATING_LIMIT:
+		return nil, kinesis.TooManyChangingQueues(s.Account, int(r.Limit))
+	}
+	return r, c.Refused(r, s)
+}

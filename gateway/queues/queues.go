@@ -1,0 +1,180 @@
+// Package queues implements the control operations of queues. In the metadata, a queue is its
+// ledger: an internal stream with one shard.
+package queues
+
+import (
+	"cmp"
+	"slices"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+func Operations() operation.Table {
+	return operation.Table{
+		kinesis.CreateQueue:   operation.Typed(createQueue),
+		kinesis.DeleteQueue:   operation.Typed(deleteQueue),
+		kinesis.DescribeQueue: operation.Typed(describeQueue),
+		kinesis.ListQueues:    operation.Typed(listQueues),
+		kinesis.UpdateQueue:   operation.Typed(updateQueue),
+	}
+}
+
+// Behaviour: DescribeQueue describes a queue in any state, with all defaults. While the queue is
+// CREATING, its StartingPosition is the caller's. Later it has the time of the effective start.
+
+func describeQueue(c *operation.Call, in *kinesis.DescribeQueueInput) (*kinesis.DescribeQueueOutput, *kinesis.Error) {
+	q, failure := c.LocateQueue(*in.QueueARN)
+	if failure != nil {
+		return nil, failure
+	}
+	return &kinesis.DescribeQueueOutput{QueueDescription: describe(c, q.QueueAddress, q.Source, q.Ledger.Stream)}, nil
+}
+
+func describe(c *operation.Call, a operation.QueueAddress, source *metadata.Stream, ledger *pb.Stream) *kinesis.QueueDescription {
+	q := ledger.Queue
+	start := &kinesis.QueueStartingPosition{Type: new(q.Position)}
+	switch {
+	case ledger.Status == pb.StreamStatus_STREAM_STATUS_CREATING:
+		if q.Position == kinesis.QueueStartingPositionTypeAtTimestamp {
+			start.Timestamp = new(kinesis.Timestamp(q.PositionMs))
+		}
+	case q.Position == kinesis.QueueStartingPositionTypeLatest:
+		start.Timestamp = new(kinesis.Timestamp(ledger.CreatedMs))
+	default:
+		start.Timestamp = new(kinesis.Timestamp(max(q.PositionMs, q.HorizonMs)))
+	}
+	dead := &kinesis.DeadLetterConfiguration{TargetType: new(kinesis.TargetTypeNone)}
+	if q.MaxReceives > 0 {
+		dead.TargetType, dead.MaxReceiveCount = new(kinesis.TargetTypeBuiltIn), new(int32(q.MaxReceives))
+	}
+	return &kinesis.QueueDescription{
+		QueueName: q.Name, QueueARN: a.ARN(c.Region()), QueueStatus: operation.StatusName(ledger.Status),
+		QueueCreationTimestamp:  kinesis.Timestamp(ledger.CreatedMs),
+		StreamConfigurationList: []kinesis.QueueStreamConfiguration{{StreamARN: new(source.ARN(c.Region(), a.Account)), StartingPosition: start}},
+		QueueAttributes:         &kinesis.QueueAttributes{VisibilityTimeoutSeconds: new(int32(q.VisibilityS)), DeadLetterConfiguration: dead},
+	}
+}
+
+// Behaviour: UpdateQueue changes the given attributes of an ACTIVE queue. They take effect at once,
+// and the queue is UPDATING for TransitionDelay.
+
+func updateQueue(c *operation.Call, in *kinesis.UpdateQueueInput) (*kinesis.UpdateQueueOutput, *kinesis.Error) {
+	set, failure := settings(*in.QueueAttributes)
+	if failure != nil {
+		return nil, failure
+	}
+	q, failure := c.LocateQueue(*in.QueueARN)
+	if failure != nil {
+		return nil, failure
+	}
+	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_UpdateStream{UpdateStream: &pb.UpdateStream{
+		StreamId: q.Ledger.Id, TransitionAfterMs: c.TransitionEnd(), Change: &pb.UpdateStream_SetQueue{SetQueue: set},
+	}}})
+	if err != nil {
+		return nil, c.Fail(err, operation.Subject{Name: q.Ledger.Name, Account: q.Account})
+	}
+	if failure := c.QueueRefused(q, r); failure != nil {
+		return nil, failure
+	}
+	ledger := &pb.Stream{Queue: metadata.WithSettings(q.Ledger.Queue, set), CreatedMs: q.Ledger.CreatedMs, Status: pb.StreamStatus_STREAM_STATUS_UPDATING}
+	return &kinesis.UpdateQueueOutput{QueueDescription: describe(c, q.QueueAddress, q.Source, ledger)}, nil
+}
+
+func settings(a kinesis.QueueAttributes) (*pb.SetQueue, *kinesis.Error) {
+	set := &pb.SetQueue{}
+	if a.VisibilityTimeoutSeconds != nil {
+		set.VisibilityS = new(uint32(*a.VisibilityTimeoutSeconds))
+	}
+	switch dead := a.DeadLetterConfiguration; {
+	case dead == nil:
+	case *dead.TargetType == kinesis.TargetTypeNone:
+		set.MaxReceives = new(uint32(0))
+	case dead.MaxReceiveCount == nil:
+		return nil, kinesis.Validation("MaxReceiveCount is required with TargetType BUILT_IN.")
+	default:
+		set.MaxReceives = new(uint32(*dead.MaxReceiveCount))
+	}
+	return set, nil
+}
+
+// Behaviour: DeleteQueue starts to delete a queue in any state and returns an empty answer. Deleting
+// a DELETING queue succeeds and changes nothing. The stream keeps its records.
+
+func deleteQueue(c *operation.Call, in *kinesis.DeleteQueueInput) (*operation.Empty, *kinesis.Error) {
+	q, failure := c.LocateQueue(*in.QueueARN)
+	if failure != nil {
+		return nil, failure
+	}
+	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{
+		StreamId: q.Ledger.Id, TransitionAfterMs: c.TransitionEnd(),
+	}}})
+	if err != nil {
+		return nil, c.Fail(err, operation.Subject{Name: q.Ledger.Name, Account: q.Account})
+	}
+	if failure := c.QueueRefused(q, r); failure != nil && r.Status != pb.StreamStatus_STREAM_STATUS_DELETING {
+		return nil, failure
+	}
+	c.AwaitTransition(q.Ledger.Id)
+	return nil, nil
+}
+
+// Behaviour: ListQueues returns up to 100 queues in any state, sorted by name. A queue must match
+// one entry of StreamFilter, if there is a filter. An access key with a list of streams sees only
+// the queues that its list covers.
+
+const maxListed = 100
+
+func listQueues(c *operation.Call, in *kinesis.ListQueuesInput) (*kinesis.ListQueuesOutput, *kinesis.Error) {
+	m, failure := c.Linearizable()
+	if failure != nil {
+		return nil, failure
+	}
+	var after string // the last name on the previous page
+	if in.NextToken != nil {
+		if failure := c.OpenToken(m, operation.TokenQueues, *in.NextToken, &after); failure != nil {
+			return nil, failure
+		}
+	}
+	wanted := filtered(m, in.StreamFilter)
+	var queues []operation.Queue
+	for _, name := range m.Ledgers {
+		q, ok := operation.QueueAddress{ID: metadata.QueueID(m.ByName[name].Stream), Account: m.Cluster.AccountId}.Find(m)
+		if ok && q.Ledger.Queue.Name > after && (len(in.StreamFilter) == 0 || wanted[q.Source.Id]) && c.MayList(q) {
+			queues = append(queues, q)
+		}
+	}
+	slices.SortFunc(queues, func(a, b operation.Queue) int { return cmp.Compare(a.Ledger.Queue.Name, b.Ledger.Queue.Name) })
+	out := &kinesis.ListQueuesOutput{QueueSummaries: []kinesis.QueueSummary{}}
+	if limit := int(min(maxListed, cmp.Or(operation.Deref(in.MaxResults), maxListed))); len(queues) > limit {
+		token, failure := c.SealToken(m, operation.TokenQueues, queues[limit-1].Ledger.Queue.Name)
+		if failure != nil {
+			return nil, failure
+		}
+		queues, out.NextToken = queues[:limit], &token
+	}
+	region := c.Region()
+	for _, q := range queues {
+		out.QueueSummaries = append(out.QueueSummaries, kinesis.QueueSummary{
+			QueueName: q.Ledger.Queue.Name, QueueARN: q.ARN(region), QueueStatus: operation.StatusName(q.Ledger.Status),
+			QueueCreationTimestamp: kinesis.Timestamp(q.Ledger.CreatedMs),
+			Streams:                []kinesis.QueueStreamIdentifier{{StreamARN: q.Source.ARN(region, q.Account), StreamCreationTimestamp: kinesis.Timestamp(q.Source.CreatedMs)}},
+		})
+	}
+	return out, nil
+}
+
+// filtered returns the ids of the streams that a filter matches. It compares creation times by
+// their seconds, because some clients drop the fraction.
+func filtered(m *metadata.View, filter []kinesis.QueueStreamFilter) map[uint64]bool {
+	ids := make(map[uint64]bool)
+	for _, f := range filter {
+		a, _ := operation.ParseARN(*f.StreamARN) // the zero address matches no stream
+		if v, _ := a.Find(m); v != nil && (f.StreamCreationTimestamp == nil || int64(*f.StreamCreationTimestamp)/1000 == v.CreatedMs/1000) {
+			ids[v.Id] = true
+		}
+	}
+	return ids
+}

@@ -31,11 +31,11 @@ func NewClient(ctx context.Context, endpoint, region string) (*kinesis.Client, e
 		// a connection that it could not reuse.
 		config.WithLogger(logging.Nop{}),
 		config.WithRetryer(func() aws.Retryer {
-			return retry.NewStandard(func(o *retry.StandardOptions) {
-				o.MaxAttempts = 0 // until the context ends
+			// Here 0 attempts means no limit. In StandardOptions it means 3.
+			return retry.AddWithMaxAttempts(retry.NewStandard(func(o *retry.StandardOptions) {
 				o.MaxBackoff = 2 * time.Second
 				o.RateLimiter = ratelimit.None
-			})
+			}), 0)
 		}),
 	}
 	if own {

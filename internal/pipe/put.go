@@ -235,6 +235,9 @@ func (p *Put) put(batch []types.PutRecordsRequestEntry) {
 			// The SDK has retried until the time was up, or the error is permanent.
 			// Later records would fail for the same reason.
 			err = plainError(err)
+			if ctx.Err() != nil {
+				err = fmt.Errorf("every attempt at %s failed for %v (--give-up-after)", p.Endpoint, p.GiveUpAfter)
+			}
 			p.abort(err)
 			p.fail(len(batch), err)
 			return

@@ -20,7 +20,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients clients lint vuln licences format proto fuzz bench bench-peers clean race-note
+.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-model clients lint vuln licences format proto fuzz bench bench-peers clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -126,6 +126,10 @@ lint: ## Check formatting, vet, staticcheck, protos and white space.
 
 vuln: ## Check that the program calls no code with a known vulnerability.
 	GO=$(GO) tools/vuln.sh ./cmd/shardstream
+
+# Not a part of `make test`, because its result changes without a commit. -v shows why it skips.
+test-model: ## Check that the newest botocore has no Kinesis operation or member that is new to us.
+	$(GO) test -C tools -v -count=1 ./kinesisgen
 
 licences: ## List and check the licences of all imported modules.
 	GO=$(GO) tools/licences.sh

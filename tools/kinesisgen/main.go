@@ -92,12 +92,24 @@ func run(modelFile, dir string) error {
 	if err != nil {
 		return err
 	}
-	var m model
-	if err := json.Unmarshal(b, &m); err != nil {
+	m, err := parse(b)
+	if err != nil {
 		return fmt.Errorf("%s: %w", modelFile, err)
 	}
-	if err := m.override(); err != nil {
+	if err := write(filepath.Join(dir, "types_gen.go"), m.types()); err != nil {
 		return err
+	}
+	return write(filepath.Join(dir, "shapes_gen.go"), m.descriptors())
+}
+
+// parse decodes a service model, applies the overrides, and marks the shapes in use.
+func parse(b []byte) (*model, error) {
+	var m model
+	if err := json.Unmarshal(b, &m); err != nil {
+		return nil, err
+	}
+	if err := m.override(); err != nil {
+		return nil, err
 	}
 	for _, op := range m.Operations {
 		if op.Input != nil {
@@ -108,10 +120,7 @@ func run(modelFile, dir string) error {
 		}
 	}
 	m.mark("SubscribeToShardEvent", false)
-	if err := write(filepath.Join(dir, "types_gen.go"), m.types()); err != nil {
-		return err
-	}
-	return write(filepath.Join(dir, "shapes_gen.go"), m.descriptors())
+	return &m, nil
 }
 
 func write(name string, src []byte) error {

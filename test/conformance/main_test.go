@@ -3,7 +3,7 @@
 //
 // The name of a row is SECTION OPERATION/WHAT. The sections are
 //
-//	1  the wire: requests, headers, JSON and CBOR, malformed input, signatures
+//	1  the wire: requests, headers, JSON and CBOR, malformed input, signatures, dry runs
 //	2  SubscribeToShard
 //	3  control operations: states, streams, shards, tags, consumers, policies
 //	4  records: routing, sizes, sequence numbers, results of puts

@@ -43,3 +43,23 @@ func TestDryRun(t *testing.T) {
 		t.Errorf("the shard has %d records, want 2", n)
 	}
 }
+
+func TestDryRunsHaveTheirOwnRequestRate(t *testing.T) {
+	e, _ := newTenantEnv(t, "requests-per-second: 2")
+	e.create("a-1", 1)
+	for i, c := range []struct {
+		dry  bool
+		want any
+	}{
+		{true, kinesis.CodeDryRun},
+		{true, kinesis.CodeDryRun},
+		{false, nil},
+		{true, kinesis.CodeDryRun}, // counts as an ordinary request
+		{true, kinesis.CodeProvisionedThroughputExceeded},
+	} {
+		a := e.as("A").call("PutRecord", m{"StreamName": "a-1", "PartitionKey": "k", "Data": "", "DryRun": c.dry})
+		if a.body["__type"] != c.want {
+			t.Errorf("put %d: %s, want %v", i, a.raw, c.want)
+		}
+	}
+}

@@ -57,6 +57,9 @@ func (b *Bucket) Overdraw(r Rate, now time.Duration, n int64) {
 	b.debt += n * billion
 }
 
+// Refund puts n tokens back. The bucket never holds more than its burst.
+func (b *Bucket) Refund(n int64) { b.debt = max(0, b.debt-n*billion) }
+
 // Used returns how much is missing from a full bucket, rounded up.
 func (b *Bucket) Used(r Rate, now time.Duration) int64 {
 	b.refill(r, now)

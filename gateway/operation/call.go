@@ -164,6 +164,9 @@ func (c *Call) run() (failure *kinesis.Error) {
 		// name.
 		failure = c.served[c.Op](c)
 	}
+	if c.DryRun {
+		c.refundDryRun()
+	}
 	return failure
 }
 

@@ -71,6 +71,17 @@ func (c *Call) chargeRequest() (failure *kinesis.Error) {
 	return c.charge(quota.Requests, 1)
 }
 
+// refundDryRun moves a dry run from its tenant's request rate to a separate allowance of the same size.
+// chargeRequest cannot do that, because it runs before the body is decoded. Dry runs above the
+// allowance stay charged, so that a tenant cannot make unlimited calls.
+func (c *Call) refundDryRun() {
+	if t := c.tenant(); t != nil {
+		if m := c.meters.Of(t.Name); m.DryRuns.Take(t.Limits[quota.Requests], c.elapsed(), 1) == 0 {
+			m.Rates[quota.Requests].Refund(1)
+		}
+	}
+}
+
 // ChargePut checks a put against the stored bytes of the stream's owner, and charges it to the
 // caller's tenant. It charges once, even if the operation runs again.
 //

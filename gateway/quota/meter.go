@@ -39,6 +39,8 @@ type Meter struct {
 	// Cleanups limits the requests that free space. They do not share Rates[Requests], so that a
 	// tenant's other clients cannot keep them from passing.
 	Cleanups Limiter
+	// DryRuns limits the dry runs that do not count towards Rates[Requests].
+	DryRuns Limiter
 }
 
 // Limiter is a token bucket with a burst of one second. It is safe for concurrent use.
@@ -67,4 +69,11 @@ func (l *Limiter) Take(perSecond int64, now time.Duration, n int64) time.Duratio
 		l.bucket.Overdraw(l.rate, now, n)
 	}
 	return wait
+}
+
+// Refund puts back n tokens that Take took.
+func (l *Limiter) Refund(n int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.bucket.Refund(n)
 }

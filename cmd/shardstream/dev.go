@@ -40,7 +40,7 @@ type devCmd struct {
 }
 
 func (devCmd) Help() string {
-	return `Runs a complete Kinesis endpoint in one process. Every put is synced to disk before it is answered.
+	return `Runs a Kinesis endpoint in one process. Every put is synced to disk before it is answered.
 
 Examples:
   shardstream dev

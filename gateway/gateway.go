@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"shardstream/gateway/consumers"
+	"shardstream/gateway/deliveries"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/queues"
@@ -30,7 +31,7 @@ type Config = operation.Config
 // families returns the operations that a gateway serves. To add a family of
 // operations, create a package and list it here.
 func families() []operation.Table {
-	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), records.Operations(), consumers.Operations()}
+	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), records.Operations(), consumers.Operations(), deliveries.Operations()}
 }
 
 // Gateway serves the Kinesis API.

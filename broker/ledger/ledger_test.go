@@ -259,7 +259,9 @@ func TestRecoveryAndExpiry_Q1(t *testing.T) {
 	r.do(acknowledge, r.expect(hold, "0/2#1")[0], 0)
 	r.failOver()
 	r.pass(time.Minute)
-	r.expect(hold, "0/1#2")
+	if d := r.expect(hold, "0/1#2")[0]; d.Recoveries != 1 {
+		t.Errorf("delivery %v does not name the recovery", d)
+	}
 	r.SetMetadata(r.cfg.Queue, []*pb.Shard{{State: pb.ShardState_SHARD_STATE_EXPIRED}})
 	if r.pass(0); r.open != 0 {
 		t.Error("the queue keeps a record of an expired shard")

@@ -43,6 +43,11 @@ func InvalidReceiptHandle() *Error {
 	return InvalidArgument("The ReceiptHandle is not valid for this queue.")
 }
 
+// HiddenTooLong returns an entry's error for a visibility timeout that ends too late.
+func HiddenTooLong() *Error {
+	return InvalidArgument("A record can be hidden for at most 43200 seconds after it was received.")
+}
+
 // RecordNotInFlight returns an entry's error for a record that its handle no longer holds.
 func RecordNotInFlight() *Error {
 	return InvalidArgument("The record is not in flight with this ReceiptHandle.")

@@ -93,6 +93,12 @@ func (c *Call) WaitAgain(ctx context.Context) {
 	c.waiting, c.cancel = context.WithTimeout(ctx, c.Config.RequestTimeout)
 }
 
+// Within replaces the limits of the call's further work. That work ends with ctx or at the deadline.
+func (c *Call) Within(ctx context.Context, deadline time.Time) {
+	c.StopWaiting()
+	c.Client, c.Deadline = ctx, deadline
+}
+
 // Reserve makes room for an answer of about n bytes.
 func (c *Call) Reserve(n int) *kinesis.Error {
 	if err := c.Request.Reserve(c.Context, n); err != nil {

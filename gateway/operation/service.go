@@ -196,7 +196,8 @@ type Service struct {
 	// subscriptions.
 	Draining context.Context
 
-	Reads *transport.Budget // limits the memory of records that GetRecords has read
+	Reads    *transport.Budget // limits the memory of records that GetRecords has read
+	Receives *transport.Budget // does the same for the receives of queues (Q10)
 	// SmallEvents and LargeEvents limit the memory of subscription events. They
 	// are separate so that a few slow readers of large events cannot block small
 	// events.
@@ -222,6 +223,7 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table)
 	s := &Service{
 		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served,
 		Reads: transport.NewBudget(max(10<<20, cfg.MaxInFlight/2)), SmallEvents: transport.NewBudget(cfg.MaxEventBytes / 2), LargeEvents: transport.NewBudget(cfg.MaxEventBytes / 2),
+		Receives: transport.NewBudget(max(2*stream.MaxBatchSize, cfg.MaxInFlight/4)),
 		Inflight: inflight{calls: make(map[*NodeCall]struct{})},
 	}
 	s.policies.damaged = func(text string, err error) {

@@ -316,11 +316,11 @@ func ChildShards(v *metadata.Stream, parent uint32) []kinesis.ChildShard {
 	return children
 }
 
-// openKey returns the cipher for one of the stream's data keys. It fails with
+// OpenKey returns the cipher for one of the stream's data keys. It fails with
 // Kind Corrupt if k is nil, and otherwise with the errors of kms.Keys.Get.
-func openKey(c *operation.Call, ctx func() context.Context, m *metadata.View, v *metadata.Stream, k *pb.DataKey) (cipher.AEAD, error) {
+func OpenKey(c *operation.Call, ctx func() context.Context, m *metadata.View, v *metadata.Stream, k *pb.DataKey) (cipher.AEAD, error) {
 	if k == nil {
-		return nil, stream.Errorf(stream.Corrupt, "gateway.openKey", "the metadata of stream %s does not have the data key", v.Name)
+		return nil, stream.Errorf(stream.Corrupt, "gateway.OpenKey", "the metadata of stream %s does not have the data key", v.Name)
 	}
 	return c.Keys.Get(ctx, kms.DataKey{
 		KeyID: k.KeyId, Wrapped: k.Wrapped,
@@ -342,7 +342,7 @@ func Decrypt(c *operation.Call, ctx context.Context, m *metadata.View, v *metada
 			k = now.FindDataKey(b.DataKey())
 		}
 	}
-	key, err := openKey(c, func() context.Context { return ctx }, m, v, k)
+	key, err := OpenKey(c, func() context.Context { return ctx }, m, v, k)
 	if err != nil {
 		return nil, err
 	}

@@ -98,7 +98,7 @@ type put struct {
 
 	request [16]byte // see Call.BatchID
 	// invocation and attempt identify the SDK's call and its retry; see
-	// invocationOf.
+	// InvocationOf.
 	invocation [16]byte
 	attempt    uint16
 	doubt      bool     // some record has perhapsIn set
@@ -223,7 +223,7 @@ func (p *put) tooLarge(failure *kinesis.Error) *kinesis.Error {
 func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) bool {
 	defer p.count(c, v)
 	p.request = c.BatchID()
-	p.invocation, p.attempt = invocationOf(c)
+	p.invocation, p.attempt = InvocationOf(c)
 	// Normally build finds invalid data before anything is sent. After an SDK's
 	// retry or a reshard, the first build may skip records, so check all data
 	// now.
@@ -636,14 +636,14 @@ func (p *put) countFailures(c *operation.Call) (throttled int) {
 	return throttled
 }
 
-// invocationOf returns the id of the SDK's call and the attempt number. The id
+// InvocationOf returns the id of the SDK's call and the attempt number. The id
 // stays the same across the SDK's retries (I22). Both are zero if the client
 // sends no valid UUID.
 //
 // The id includes a hash of the body, because some clients reuse one id for
 // different calls. The broker cannot compute that hash, because the ciphertext
 // of an encrypted stream differs with each attempt.
-func invocationOf(c *operation.Call) (id [16]byte, attempt uint16) {
+func InvocationOf(c *operation.Call) (id [16]byte, attempt uint16) {
 	id, ok := operation.ParseID(c.Header.Get("Amz-Sdk-Invocation-Id"))
 	if !ok {
 		return id, 0
@@ -667,7 +667,7 @@ func takeKey(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, ac
 	if v.DataKey == 0 {
 		return nil
 	}
-	key, err := openKey(c, c.Context, m, v, v.FindDataKey(v.DataKey))
+	key, err := OpenKey(c, c.Context, m, v, v.FindDataKey(v.DataKey))
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: v.Name, Account: account})
 	}

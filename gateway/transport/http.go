@@ -39,6 +39,7 @@ type Header interface {
 type Request struct {
 	server  *Server
 	peer    *peer           // nil without authentication
+	quick   *quickConn      // nil unless the request is on the quick path
 	body    body            // the memory of Body
 	Client  context.Context // ends when the client disconnects, except on the quick path
 	Started time.Time

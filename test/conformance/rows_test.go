@@ -28,6 +28,7 @@ func tables() []table {
 	return []table{
 		{node: plain, rows: slices.Concat(malformedRows(), wireRows, errorRows, modelRows(), addressRows, goneRows, streamRows,
 			shardRows, scalingRows(), tagRows, recordRows, iteratorRows, consumerRows, policyRows, settingsRows, subscribeRows)},
+		{node: plain, rows: deliveryRows},
 		{node: plain, only: inJSON, rows: slices.Concat(jsonRows, typeRows())},
 		{node: plain, only: inCBOR, rows: cborRows},
 		{node: slow, rows: slices.Concat(stateRows, slowConsumerRows, slowSubscribeRows, transitionRows)},

@@ -334,8 +334,11 @@ type Delivery struct {
 	Receipt         *Receipt               `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	Count           uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // including this delivery
 	FirstReceivedMs int64                  `protobuf:"varint,3,opt,name=first_received_ms,json=firstReceivedMs,proto3" json:"first_received_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// How many of the shard's recoveries the queue leader knows. A gateway that knows fewer could
+	// take a lost record for the new record at the same offset.
+	Recoveries    uint32 `protobuf:"varint,4,opt,name=recoveries,proto3" json:"recoveries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Delivery) Reset() {
@@ -385,6 +388,13 @@ func (x *Delivery) GetCount() uint32 {
 func (x *Delivery) GetFirstReceivedMs() int64 {
 	if x != nil {
 		return x.FirstReceivedMs
+	}
+	return 0
+}
+
+func (x *Delivery) GetRecoveries() uint32 {
+	if x != nil {
+		return x.Recoveries
 	}
 	return 0
 }
@@ -1009,11 +1019,14 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x128\n" +
 	"\n" +
 	"deliveries\x18\x03 \x03(\v2\x18.shardstream.v1.DeliveryR\n" +
-	"deliveries\"\x7f\n" +
+	"deliveries\"\x9f\x01\n" +
 	"\bDelivery\x121\n" +
 	"\areceipt\x18\x01 \x01(\v2\x17.shardstream.v1.ReceiptR\areceipt\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12*\n" +
-	"\x11first_received_ms\x18\x03 \x01(\x03R\x0ffirstReceivedMs\"M\n" +
+	"\x11first_received_ms\x18\x03 \x01(\x03R\x0ffirstReceivedMs\x12\x1e\n" +
+	"\n" +
+	"recoveries\x18\x04 \x01(\rR\n" +
+	"recoveries\"M\n" +
 	"\aReceipt\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x14\n" +

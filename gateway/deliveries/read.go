@@ -1,0 +1,172 @@
+package deliveries
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"shardstream/gateway/operation"
+	"shardstream/gateway/records"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// readTimeout limits how long a silent broker delays the records of other brokers.
+	readTimeout = 2 * time.Second
+	// A read for a first delivery includes the records that the next receives will get.
+	aheadRecords = 1000
+	aheadBytes   = 256 << 10
+	// readCost is the memory that a running read reserves. A single batch can be larger.
+	readCost = 1 << 20
+)
+
+// reader finds the records of one grant. It repeats no failed call, because the receive asks for other
+// records instead.
+type reader struct {
+	*poll
+	queue  operation.Queue
+	silent string // the node at which a read has timed out
+}
+
+// find returns a granted record. If the record no longer exists, find returns the end of the range of
+// missing offsets instead.
+func (r *reader) find(d *pb.Delivery) (_ record, goneTo stream.Offset, _ error) {
+	now := time.Now()
+	r.Within(r.client, now.Add(min(readTimeout, r.until.Sub(now)+answerGrace)))
+	o := stream.Offset(d.Receipt.Offset)
+	s, err := r.shard(d)
+	if err != nil {
+		return record{}, 0, err
+	}
+	if s == nil || s.State == pb.ShardState_SHARD_STATE_EXPIRED {
+		return record{}, max(o+1, stream.Offset(s.GetFinalOffset())), nil
+	}
+	key := cacheKey{r.ledger, s}
+	found, ok := r.cached(key, o)
+	if !ok {
+		node := metadata.LeaderNode(s)
+		if node != "" && node == r.silent {
+			return record{}, 0, context.DeadlineExceeded
+		}
+		if found, goneTo, err = r.load(key, d); operation.KindOf(err) == stream.Timeout {
+			r.silent = node
+		}
+	}
+	return found, goneTo, err
+}
+
+// shard returns a delivery's shard, or nil if the shard has expired. The queue leader may know a new
+// shard or a recovery before the mirror does.
+func (r *reader) shard(d *pb.Delivery) (*pb.Shard, error) {
+	if s := r.queue.Source.Shard(d.Receipt.Shard); s != nil && len(s.Recoveries) >= int(d.Recoveries) {
+		return s, nil
+	}
+	if _, err := r.Mirror.Linearizable(r.Context()); err != nil {
+		return nil, err
+	}
+	q, err := r.current()
+	if err != nil {
+		return nil, err
+	}
+	r.queue = q
+	return q.Source.Shard(d.Receipt.Shard), nil
+}
+
+// cached returns a record from the cache, unless the record may have expired or its key may no longer
+// be used. A read then decides.
+func (r *reader) cached(key cacheKey, o stream.Offset) (record, bool) {
+	found, ok := r.cache.find(key, o)
+	q := r.queue
+	return found, ok && found.batch.Arrival() >= metadata.ExpiredBefore(q.Metadata.Cluster, q.Source.Stream, r.Clock.NowMs()) &&
+		r.checkKey(q, found.batch.DataKey()) == nil
+}
+
+// load reads a record from its shard's leader, and adds the whole answer to the cache. Reads of one
+// shard take turns, because concurrent receives usually need the same batch.
+func (r *reader) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Offset, _ error) {
+	turn := r.cache.turn(key)
+	select {
+	case turn <- struct{}{}:
+		defer func() { <-turn }()
+	case <-r.Context().Done():
+		return record{}, 0, r.Context().Err()
+	}
+	o := stream.Offset(d.Receipt.Offset)
+	if found, ok := r.cached(key, o); ok {
+		return found, 0, nil
+	}
+	memory := r.Receives.For(r.Owner)
+	if !memory.TryAcquire(readCost) {
+		return record{}, 0, errBusy
+	}
+	defer memory.Release(readCost)
+
+	count := r.limit
+	if d.Count == 1 {
+		count = aheadRecords
+	}
+	response, err := r.read(d.Receipt, count)
+	if operation.KindOf(err) == stream.Corrupt {
+		response, err = r.read(d.Receipt, 1) // the damage may be in a later batch
+	}
+	if err != nil {
+		return record{}, 0, err
+	}
+	high := stream.Offset(response.HighWatermark)
+	switch start := stream.Offset(response.LogStart); {
+	case o >= high:
+		return record{}, 0, stream.Errorf(stream.Stale, "gateway.receive", "the leader of shard %d does not serve offset %d yet", d.Receipt.Shard, o)
+	case o < start:
+		return record{}, start, nil
+	case len(response.Batches) == 0:
+		return record{}, high, nil
+	}
+	c, err := r.open(response.Batches)
+	if len(c.records) == 0 {
+		return record{}, 0, err
+	}
+	r.cache.add(key, c)
+	if first := c.records[0].offset; o < first {
+		return record{}, first, nil
+	}
+	found, ok := c.find(o)
+	if !ok {
+		return record{}, 0, stream.Errorf(stream.Internal, "gateway.receive", "the batches of shard %d lack offset %d", d.Receipt.Shard, o)
+	}
+	return found, 0, nil
+}
+
+func (r *reader) read(from *pb.Receipt, count uint32) (response *pb.ReadResponse, _ error) {
+	source := r.queue.Source
+	id := stream.ShardID{Stream: stream.StreamID(source.Id), Number: from.Shard}
+	err := r.OnceAtLeader(r.queue.Metadata, id, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
+		response, err = data.Read(ctx, &pb.ReadRequest{
+			Shard: &pb.ShardRef{StreamId: source.Id, Shard: from.Shard}, Offset: from.Offset, ForQueue: true,
+			MaxRecords: count, MaxBytes: uint32(min(aheadBytes, maxCacheBytes/4/len(source.Shards))),
+		})
+		return response.GetError(), response.GetDetail(), err
+	})
+	if operation.KindOf(err) == stream.NotFound { // only the metadata decides that a shard has expired (I17)
+		err = stream.Errorf(stream.Stale, "gateway.receive", "the leader does not know shard %s", id)
+	}
+	return response, err
+}
+
+// open checks (I14) and decrypts batches. It returns the records before the first batch that fails.
+func (r *reader) open(batches [][]byte) (c chunk, _ error) {
+	for _, raw := range batches {
+		b, err := stream.CheckBatch(raw)
+		if err != nil {
+			return c, err
+		}
+		if !b.Encrypted() {
+			b = bytes.Clone(b) // a broker in this process returns a part of a larger buffer
+		} else if b, err = records.Decrypt(r.Call, r.Context(), r.queue.Metadata, r.queue.Source, b); err != nil {
+			return c, err
+		}
+		c.append(b)
+	}
+	return c, nil
+}

@@ -1,0 +1,42 @@
+package transport
+
+import (
+	"context"
+	"time"
+)
+
+// BeginLongPoll prepares a request for a long wait. It releases c.Body and c.Out, and returns a
+// context that ends when the client disconnects. The caller must call end before it answers.
+func (c *Request) BeginLongPoll() (client context.Context, end func()) {
+	c.server.releaseBody(&c.body)
+	c.Body = nil
+	c.freeAnswer()
+	if c.quick == nil {
+		return c.Client, func() {}
+	}
+	return c.quick.watch()
+}
+
+// watch reads ahead until stop, to notice a disconnect. It notices nothing after pipelined requests
+// have filled the buffer.
+func (q *quickConn) watch() (client context.Context, stop func()) {
+	client, cancel := context.WithCancel(context.Background())
+	_ = q.Conn.SetReadDeadline(time.Time{})
+	q.readBy = time.Time{}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for q.to < len(q.buf) {
+			n, err := q.Conn.Read(q.buf[q.to:])
+			if q.to += n; err != nil {
+				cancel()
+				return
+			}
+		}
+	}()
+	return client, func() {
+		_ = q.Conn.SetReadDeadline(time.Unix(1, 0)) // each later read sets its own deadline
+		<-done
+		cancel()
+	}
+}

@@ -22,6 +22,9 @@ import (
 // short lists the nemeses that TestShort runs.
 var short = []string{"clock-restart-all", "isolate-from-brokers", "power-slow", "rot", "reshard-kill", "everything"}
 
+// withQueue lists those that also have a queue, and aim at its leader. A drain takes about 3 s.
+var withQueue = []string{"isolate-from-brokers", "everything"}
+
 // TestShort runs one episode for each nemesis in short. It prints its random seed. SHARDSTREAM_SEED
 // repeats a run, and SHARDSTREAM_KEEP names a directory for the logs and data of failed episodes.
 func TestShort(t *testing.T) {
@@ -47,7 +50,7 @@ func TestShort(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := run.Config{
-		Dir: dir, Brokers: 3, Shards: 3, Writers: 3, Length: 8 * time.Second,
+		Dir: dir, Brokers: 3, Shards: 3, Writers: 3, Length: 7 * time.Second, Aim: true,
 		Program: build(t, dir, "shardstream/cmd/shardstream"), PowerFS: build(t, dir, "shardstream/test/chaos/powerfs/cmd/powerfs"),
 		Clocks: build(t, t.TempDir(), "shardstream/cmd/shardstream", "-overlay", overlay),
 	}
@@ -57,12 +60,16 @@ func TestShort(t *testing.T) {
 	}
 	for i, name := range short {
 		t.Run(name, func(t *testing.T) {
+			cfg.Queues = slices.Contains(withQueue, name)
 			r, err := run.Episode(t.Context(), cfg, nemeses[name], seed+uint64(i))
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Logf("seed %d, TLS %s: %d faults, %d records put, %d of unknown outcome, longest time without writes %s, with a majority %s; load %q",
 				r.Seed, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, r.Load)
+			if r.Queue != nil {
+				t.Logf("queue: %+v", *r.Queue)
+			}
 			if r.OK() {
 				return
 			}

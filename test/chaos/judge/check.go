@@ -37,8 +37,13 @@ func (h *History) Check() (found []Violation, counts map[string]int) {
 	c.puts()
 	c.readings()
 	c.realTime()
-	c.keyOrder()
+	if !h.Auto {
+		c.keyOrder()
+	}
 	c.generations()
+	if h.Queue != nil {
+		c.queue()
+	}
 	return c.found, c.counts
 }
 

@@ -35,6 +35,8 @@ type Config struct {
 	// variables of a broker.
 	Args []string
 	Env  func(node string) []string
+	// GatewayArgs are additional flags of each gateway.
+	GatewayArgs []string
 	// Insecure turns off TLS between the nodes.
 	Insecure bool
 	// Keyring gives the gateways a keyring, so that they can encrypt streams.
@@ -209,14 +211,25 @@ func (l *Lab) addGateway(ctx context.Context, name string) error {
 		// With a delay of 0, calls would answer after their transitions, and faults would miss those.
 		"--transition-delay", "1ns", "--shutdown-timeout", "5s",
 	}
+	p.args = append(p.args, l.cfg.GatewayArgs...)
 	if l.cfg.Keyring {
-		p.args = append(p.args, "--kms-keyring", l.keyring())
+		p.args = append(p.args, "--kms-keyring", l.keyringOf(p))
+		if err := l.GiveKeys(p); err != nil {
+			return err
+		}
 	}
 	l.Gateways = append(l.Gateways, p)
 	return p.Start()
 }
 
 func (l *Lab) keyring() string { return filepath.Join(l.cfg.Dir, "keyring") }
+
+func (l *Lab) keyringOf(gateway *Process) string { return l.keyring() + "-" + gateway.Name }
+
+// TakeKeys removes the keyring of a gateway until GiveKeys. The gateway notices both within a second.
+func (l *Lab) TakeKeys(gateway *Process) error { return os.Remove(l.keyringOf(gateway)) }
+
+func (l *Lab) GiveKeys(gateway *Process) error { return os.Link(l.keyring(), l.keyringOf(gateway)) }
 
 func (l *Lab) brokers() string {
 	var list []string

@@ -1,5 +1,5 @@
-// Package load has the clients of a chaos run: writers, all kinds of readers, and a client
-// that reshards. They use only the public Kinesis API. What they do and get becomes a
+// Package load has the clients of a chaos run: writers, all kinds of readers, workers of a queue,
+// and a client that reshards. They use only the public Kinesis API. What they do and get becomes a
 // judge.History.
 //
 // The package does not check the records. Only errors that no client should ever get are
@@ -62,11 +62,18 @@ type Style struct {
 	// Limited makes records so large that shards reach AWS's limits, which the brokers
 	// must enforce.
 	Limited bool
+	// Queue adds a queue and its workers. Gateways must allow queues on provisioned streams.
+	Queue bool
+	// Auto makes the stream on-demand, with the RecordDistributionStrategy AUTO. Only the cluster
+	// reshards such a stream.
+	Auto bool
+	// KeysAway means that gateways lose their keys at times, and that nothing else fails.
+	KeysAway bool
 }
 
 func (s Style) String() string {
 	var words []string
-	for word, on := range map[string]bool{"stay": s.Stay, "quiet": s.Quiet, "encrypted": s.Encrypted, "limited": s.Limited} {
+	for word, on := range map[string]bool{"stay": s.Stay, "quiet": s.Quiet, "encrypted": s.Encrypted, "limited": s.Limited, "queue": s.Queue, "auto": s.Auto} {
 		if on {
 			words = append(words, word)
 		}
@@ -86,19 +93,20 @@ type Load struct {
 
 	subscribers []*kinesis.Client // one per gateway, without retries or timeout
 	consumer    *string           // ARN; nil if the program has no consumers
+	queue       *queue            // nil without Style.Queue
 
-	stopWriting, stopReading context.CancelFunc
-	writers, readers         sync.WaitGroup
+	stopWriting, stopReading, stopWorking context.CancelFunc
+	writers, readers, workers             sync.WaitGroup
 }
 
-// New creates the stream, waits until it is ACTIVE, and registers a consumer.
+// New creates the stream, waits until it is ACTIVE, and adds a consumer and the queue.
 func New(ctx context.Context, cfg Config) (*Load, error) {
 	cfg.Probe = cmp.Or(cfg.Probe, 500*time.Millisecond)
 	cfg.Padding = cmp.Or(cfg.Padding, 200)
 	if cfg.Limited {
 		cfg.Padding = max(cfg.Padding, 8<<10)
 	}
-	l := &Load{cfg: cfg, started: time.Now(), rec: &recorder{}}
+	l := &Load{cfg: cfg, started: time.Now(), rec: &recorder{keysAway: cfg.KeysAway}}
 	endless := *cfg.HTTP
 	endless.Timeout = 0
 	for _, e := range cfg.Endpoints {
@@ -106,8 +114,11 @@ func New(ctx context.Context, cfg Config) (*Load, error) {
 		l.retries = append(l.retries, newClient(e, cfg.HTTP, retry.NewStandard()))
 		l.subscribers = append(l.subscribers, newClient(e, &endless, aws.NopRetryer{}))
 	}
-	_, err := l.clients[0].CreateStream(ctx, &kinesis.CreateStreamInput{StreamName: &cfg.Stream, ShardCount: &cfg.Shards})
-	if err != nil {
+	in := &kinesis.CreateStreamInput{StreamName: &cfg.Stream, ShardCount: &cfg.Shards}
+	if cfg.Auto {
+		in.ShardCount, in.RecordDistributionStrategy = nil, types.RecordDistributionStrategyAuto
+	}
+	if _, err := l.clients[0].CreateStream(ctx, in); err != nil {
 		return nil, err
 	}
 	if err := l.awaitActive(ctx); err != nil {
@@ -121,10 +132,15 @@ func New(ctx context.Context, cfg Config) (*Load, error) {
 			return nil, err
 		}
 	}
+	if cfg.Queue {
+		if err := l.createQueue(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return l, l.register(ctx)
 }
 
-func newClient(endpoint string, h *http.Client, r aws.Retryer) *kinesis.Client {
+func newClient(endpoint string, h plainbody.Doer, r aws.Retryer) *kinesis.Client {
 	return kinesis.New(kinesis.Options{
 		Region: "us-east-1", BaseEndpoint: &endpoint, Retryer: r, HTTPClient: plainbody.Client(h),
 		Credentials: credentials.NewStaticCredentialsProvider("dev", "dev", ""),
@@ -147,7 +163,13 @@ func (l *Load) awaitActive(ctx context.Context) error {
 func (l *Load) Start(ctx context.Context) {
 	writing, stopWriting := context.WithCancel(ctx)
 	reading, stopReading := context.WithCancel(ctx)
-	l.stopWriting, l.stopReading = stopWriting, stopReading
+	working, stopWorking := context.WithCancel(ctx)
+	l.stopWriting, l.stopReading, l.stopWorking = stopWriting, stopReading, stopWorking
+	if l.queue != nil {
+		for w := range workers {
+			l.workers.Go(func() { l.work(working, writing, w) })
+		}
+	}
 	for w := range l.cfg.Writers {
 		l.writers.Go(func() { l.write(writing, w) })
 	}
@@ -180,7 +202,9 @@ func (l *Load) StopWriting() {
 func (l *Load) Stop() {
 	l.StopWriting()
 	l.stopReading()
+	l.stopWorking()
 	l.readers.Wait()
+	l.workers.Wait()
 }
 
 // Pause pauses the writers, or resumes them.
@@ -200,7 +224,12 @@ func (l *Load) Complaints() []string { return l.rec.takeComplaints() }
 // readings.
 func (l *Load) History() *judge.History {
 	h := l.rec.history()
-	h.StartedMs = l.started.UnixMilli()
+	h.StartedMs, h.Auto = l.started.UnixMilli(), l.cfg.Auto
+	if q := l.queue; q != nil {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		h.Queue = &judge.Queue{MaxReceives: maxReceives, Reliable: l.cfg.KeysAway, Deliveries: slices.Clone(q.deliveries)}
+	}
 	return h
 }
 
@@ -223,7 +252,7 @@ func judgeError(err error) (refused bool, complaint string) {
 		return false, ""
 	}
 	switch api.(type) {
-	case *types.ProvisionedThroughputExceededException, *types.LimitExceededException:
+	case *types.ProvisionedThroughputExceededException, *types.LimitExceededException, *types.ThrottlingException:
 		return true, ""
 	}
 	switch api.ErrorCode() {
@@ -235,6 +264,8 @@ func judgeError(err error) (refused bool, complaint string) {
 
 // recorder collects the history. Any goroutine may call its methods.
 type recorder struct {
+	keysAway bool // errors of the key service are expected
+
 	mu         sync.Mutex
 	puts       []judge.Put
 	readings   []judge.Reading
@@ -259,7 +290,7 @@ func (r *recorder) reading(x judge.Reading) {
 func (r *recorder) complain(what string, text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.complaints) < 100 {
+	if expected := r.keysAway && strings.HasPrefix(text, "KMS"); !expected && len(r.complaints) < 100 {
 		r.complaints = append(r.complaints, what+": "+text)
 	}
 }

@@ -250,6 +250,10 @@ func (l *Load) allShards(ctx context.Context, k *kinesis.Client) ([]types.Shard,
 // Finish reads every shard to its end, after the faults are healed and the writers have
 // stopped. The judge compares everything else with these readings.
 func (l *Load) Finish(ctx context.Context) error {
+	if l.cfg.Auto { // the cluster may add shards at any time, and these would have no final reading
+		l.stopReading()
+		l.readers.Wait()
+	}
 	// A reshard whose answer was lost may still be running, and would change the shards.
 	// If it never ends, read the shards that exist.
 	active, cancel := context.WithTimeout(ctx, 30*time.Second)
@@ -284,7 +288,7 @@ func (l *Load) Finish(ctx context.Context) error {
 		for {
 			ended, children := p.step(ctx)
 			if ended {
-				if err := l.checkChildren(s.ID, list, children); err != nil {
+				if err := l.checkChildren(s.ID, list, children); err != nil && !l.cfg.Auto {
 					l.rec.complain("ListShards", err.Error())
 				}
 				break

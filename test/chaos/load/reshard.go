@@ -10,11 +10,18 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/internal/wait"
 )
 
 // Reshard makes a random split, merge or UpdateShardCount that keeps the number of open shards in
 // [from, to]. If the call is accepted, Reshard waits until the stream is ACTIVE again.
+// With Style.Auto, it only waits.
 func (l *Load) Reshard(ctx context.Context, rnd *rand.Rand, from, to int) error {
+	if l.cfg.Auto {
+		wait.For(ctx, 200*time.Millisecond)
+		return l.awaitActive(ctx)
+	}
 	gateway := rnd.IntN(len(l.clients))
 	if l.cfg.Quiet {
 		gateway = 0

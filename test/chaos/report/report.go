@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"html/template"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,6 +31,31 @@ type Row struct {
 	FailoverP50, P99   time.Duration
 	Slowest            time.Duration
 	FailedSeeds        []uint64
+	Queue              QueueRow
+}
+
+// QueueRow has the totals of a nemesis for the queue. Row.Other includes its violations.
+type QueueRow struct {
+	Records, Deliveries int
+	Violations          [len(queueChecks)]int
+	Stall               time.Duration
+}
+
+// queueChecks are the checks that have a column in the table of the queue.
+var queueChecks = [...]string{judge.AfterAck, judge.NeverDelivered, judge.HeldTwice, judge.OverMax}
+
+func (q *QueueRow) add(r *run.Result) {
+	q.Records += r.Queue.Records
+	q.Deliveries += r.Queue.Deliveries
+	q.Stall = max(q.Stall, r.QueueStall)
+	for i, check := range queueChecks {
+		q.Violations[i] += r.Counts[check]
+	}
+}
+
+// queueRows returns the rows of the nemeses that ran with a queue.
+func queueRows(results []*run.Result) []*Row {
+	return slices.DeleteFunc(Rows(results), func(r *Row) bool { return r.Queue.Records == 0 })
 }
 
 // Rows returns one row per nemesis, in the order of the results.
@@ -50,6 +76,9 @@ func Rows(results []*run.Result) []*Row {
 		row.Acknowledged += r.Acknowledged
 		row.Unknown += r.Unknown
 		row.Read += r.Read
+		if r.Queue != nil {
+			row.Queue.add(r)
+		}
 		for check, n := range r.Counts {
 			switch check {
 			case judge.Lost:
@@ -89,6 +118,14 @@ func Table(w io.Writer, results []*run.Result) error {
 		fmt.Fprintf(&b, "| %s | %s | %s | %d | %d | %d | %d | %d | %d | %d | %s | %s |\n", r.Nemesis, r.TLS, r.Took.Round(time.Second), r.Put, r.Read,
 			r.Strikes, r.Lost, r.Twice, r.Order, r.Other, round(r.LongestGap), again)
 	}
+	for i, r := range queueRows(results) {
+		if i == 0 {
+			b.WriteString("\n| nemesis | records | deliveries | delivered after acknowledgement | never delivered | held by two at once | over MaxReceiveCount | longest stall |\n")
+			b.WriteString("| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |\n")
+		}
+		q, v := r.Queue, r.Queue.Violations
+		fmt.Fprintf(&b, "| %s | %d | %d | %d | %d | %d | %d | %s |\n", r.Nemesis, q.Records, q.Deliveries, v[0], v[1], v[2], v[3], q.Stall)
+	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
@@ -110,10 +147,10 @@ func HTML(w io.Writer, title string, results []*run.Result) error {
 		return err
 	}
 	return t.Execute(w, struct {
-		Title   string
-		Rows    []*Row
-		Results []*run.Result
-	}{title, Rows(results), results})
+		Title           string
+		Rows, QueueRows []*Row
+		Results         []*run.Result
+	}{title, Rows(results), queueRows(results), results})
 }
 
 // chart has the coordinates of a time line in SVG.

@@ -25,6 +25,7 @@ func together(first, second []Nemesis) Nemesis {
 			beside := *w
 			// With a shared source, the random choices would depend on the scheduler.
 			beside.Rand = rand.New(rand.NewPCG(w.Rand.Uint64(), 0))
+			beside.target = nil // otherwise both faults would always hit the same broker
 			go func() { failed <- b.Strike(over, &beside) }()
 			go func() {
 				for over.Err() == nil {

@@ -38,6 +38,11 @@ type Config struct {
 	Tell    func(string)  // gets a line for each event; may be nil
 
 	Insecure bool // turns off TLS between the nodes
+
+	// Episodes that start with the previous release ignore these options.
+	Queues bool // adds a queue and its workers
+	Aim    bool // with Queues: faults hit the queue's leader instead of a random broker
+	Auto   bool // see load.Style
 }
 
 type Result struct {
@@ -51,8 +56,10 @@ type Result struct {
 	Put           int // records
 	Acknowledged  int
 	Unknown       int
-	Read          int // records, by all readers
-	StreamCalls   int // calls that create, delete and describe streams
+	Read          int                // records, by all readers
+	StreamCalls   int                // calls that create, delete and describe streams
+	Queue         *judge.QueueTotals // nil without a queue
+	QueueStall    time.Duration      // longest time without deliveries while a majority of the brokers could serve
 	Counts        map[string]int
 	Violations    []judge.Violation
 	Complaints    []string // errors that no client should get
@@ -108,10 +115,16 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	c := lab.Config{
 		Dir: dir, Program: cfg.Program, Brokers: cfg.Brokers, Gateways: 2, Seed: seed, Args: slices.Clone(n.Args), Insecure: cfg.Insecure,
 	}
-	style := drawStyle(n, seed)
+	style := drawStyle(cfg, n, seed)
 	r.Load, c.Keyring = style.String(), style.Encrypted
 	if style.Limited {
 		c.Args = append(c.Args, "--shard-limits", "aws")
+	}
+	if style.Queue {
+		c.GatewayArgs = []string{"--queues-on-provisioned"}
+	}
+	if style.Auto { // the cluster splits shards within an episode
+		c.Args = append(c.Args, "--on-demand-interval", "1s", "--on-demand-split-rate", "50000", "--on-demand-max-shards", "12")
 	}
 	switch n.Needs {
 	case Disks:
@@ -150,6 +163,12 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 		condition.setIdle(on)
 		clients.Pause(on)
 	}
+	if style.Queue && cfg.Aim {
+		w.ledger = "queue/" + clients.QueueID()
+		if w.aim(starting); w.target == nil {
+			return nil, fmt.Errorf("stream describe shows no leader of %s", w.ledger)
+		}
+	}
 	clients.Start(ctx)
 	w.strike(ctx, cfg, n, r)
 	w.settle(ctx, clients, n, r)
@@ -175,10 +194,14 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	r.measure(h)
 	r.Pace = condition.pace.Share()
 	r.findStall(h, condition.writable, clients.Started(), maxStall+n.Stall)
+	if h.Queue != nil {
+		r.Queue = new(h.QueueTotals())
+		r.findQueueStall(h, condition.writable, clients.Started(), maxQueueStall+n.Stall)
+	}
 	for _, reading := range h.Readings {
 		r.Read += len(reading.Records)
 	}
-	if r.OK() && r.LongestStall < longStall {
+	if r.OK() && r.LongestStall < longStall && r.QueueStall < maxStall {
 		l.Close()
 		return r, os.RemoveAll(dir)
 	}
@@ -191,11 +214,15 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 }
 
 // drawStyle chooses how the clients of an episode behave.
-func drawStyle(n Nemesis, seed uint64) load.Style {
+func drawStyle(cfg Config, n Nemesis, seed uint64) load.Style {
 	rnd := rand.New(rand.NewPCG(seed, 3))
 	s := load.Style{Stay: rnd.IntN(2) == 0, Quiet: rnd.IntN(3) == 0}
 	if n.Needs != Previous { // the previous release may lack these features
 		s.Encrypted, s.Limited = rnd.IntN(3) == 0, rnd.IntN(5) == 0
+		s.Queue, s.Auto = cfg.Queues, cfg.Auto
+	}
+	if n.Needs == Keys {
+		s.Encrypted, s.Quiet, s.KeysAway = true, true, true
 	}
 	return s
 }
@@ -233,7 +260,7 @@ func (w *World) strike(ctx context.Context, cfg Config, n Nemesis, r *Result) {
 	over, cancel := context.WithTimeout(ctx, cfg.Length)
 	defer cancel()
 	wait.For(over, time.Second) // the time line begins with a second without faults
-	for over.Err() == nil {
+	for w.aim(over); over.Err() == nil; w.aim(over) {
 		if err := n.Strike(over, w); err != nil {
 			r.Problems = append(r.Problems, fmt.Sprintf("%s could not be healed: %v", n.Name, err))
 			return
@@ -245,7 +272,7 @@ func (w *World) strike(ctx context.Context, cfg Config, n Nemesis, r *Result) {
 }
 
 // settle heals everything, waits until the cluster is healthy, checks that it accepts writes
-// and reshards, and reads every shard to its end.
+// and reshards, reads every shard to its end, and drains the queue.
 func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Result) {
 	problem := func(format string, args ...any) {
 		r.Problems = append(r.Problems, fmt.Sprintf(format, args...))
@@ -282,6 +309,11 @@ func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Re
 	reading, cancelReads := w.pace.WithTimeout(ctx, limit)
 	defer cancelReads()
 	if err := clients.Finish(reading); err != nil {
+		problem("%v", err)
+	}
+	draining, cancelDrain := w.pace.WithTimeout(ctx, min(limit, 30*time.Second))
+	defer cancelDrain()
+	if err := clients.Drain(draining); err != nil {
 		problem("%v", err)
 	}
 	clients.Stop()

@@ -66,6 +66,7 @@ func lifeNemeses() []Nemesis {
 			return nil
 		}},
 		{Name: "certificates", Needs: TLS, What: "certificates are renewed, and the authority and the gossip key are rotated, while brokers are killed", Strike: rotateCertificates},
+		{Name: "keys-away", Needs: Keys, What: "one gateway or both have no keys for the encrypted stream", Strike: takeKeys},
 		{Name: "reshard", What: "one reshard after the other", Strike: func(ctx context.Context, w *World) error {
 			w.Events.Add("reshard", "stream")
 			if err := w.Reshard(ctx); err != nil && ctx.Err() == nil {
@@ -228,6 +229,22 @@ func rotateCertificates(ctx context.Context, w *World) error {
 	return w.AwaitCertificates(ctx, time.Now().AddDate(0, 0, days-1))
 }
 
+// takeKeys removes the keyrings of gateways for long enough that a record could use up its receives.
+func takeKeys(ctx context.Context, w *World) (err error) {
+	victims := w.Gateways[min(1, w.Rand.IntN(3)):]
+	for _, g := range victims {
+		w.Events.Add("keys away", g.Name)
+		err = errors.Join(err, w.TakeKeys(g))
+	}
+	wait.For(ctx, w.span(7*time.Second, 9*time.Second))
+	for _, g := range victims {
+		err = errors.Join(err, w.GiveKeys(g))
+	}
+	w.Events.Add("heal", "keys")
+	wait.For(ctx, 2*time.Second) // until the gateways have noticed
+	return err
+}
+
 // wipe kills brokers and empties their disks.
 func (w *World) wipe(victims []*lab.Broker) error {
 	for _, b := range victims {
@@ -290,6 +307,9 @@ func (w *World) replaceBroker(ctx context.Context, meanwhile func(old *lab.Broke
 		return err
 	}
 	old := w.Brokers[w.Rand.IntN(len(w.Brokers)-1)]
+	if w.target != nil {
+		old = w.target
+	}
 	w.Events.Add("drain", old.Name)
 	finish := meanwhile(old)
 	out, err := w.Cluster(ctx, "drain", old.Name, "--wait")

@@ -11,13 +11,16 @@ import (
 	"shardstream/test/chaos/pace"
 )
 
-// Stalled is the check that shards accept writes while a majority of the brokers can serve.
+// Stalled is the check that shards accept writes, and the queue delivers, while a majority of the
+// brokers can serve.
 const Stalled = "stalled"
 
 const (
 	// maxStall is how long a hash key may accept no writes through a gateway that reaches
 	// a majority of the brokers. Most failovers take 1 to 4 s.
 	maxStall = 10 * time.Second
+	// maxQueueStall is how long the queue may deliver nothing. It needs new records and its own leader.
+	maxQueueStall = 2 * maxStall
 	// hungDisk is the time that a broker needs to notice a hung disk. It is a value for Nemesis.Stall.
 	hungDisk = 10 * time.Second
 	// longStall is the shortest stall for which the logs of a passing episode are kept.
@@ -29,10 +32,6 @@ const (
 // writable has, by gateway, the beats at which shards should accept writes. Time in which
 // this machine was too slow has no beats.
 func (r *Result) findStall(h *judge.History, writable [][]time.Time, started time.Time, most time.Duration) {
-	beat := func(gateway int, at judge.Time) int {
-		i, _ := slices.BinarySearchFunc(writable[gateway], started.Add(at), time.Time.Compare)
-		return i
-	}
 	since := make(map[string]judge.Time) // by prober: when its last put with a known outcome returned
 	text := ""
 	for _, p := range h.Puts { // the puts of a prober are in order
@@ -44,7 +43,7 @@ func (r *Result) findStall(h *judge.History, writable [][]time.Time, started tim
 		if !ok {
 			from = p.Called
 		}
-		if stall := time.Duration(beat(gateway, p.Returned)-beat(gateway, from)) * pace.Beat; stall > r.LongestStall {
+		if stall := between(writable[gateway], started.Add(from), started.Add(p.Returned)); stall > r.LongestStall {
 			r.LongestStall = stall
 			text = fmt.Sprintf("%s accepted no writes from %s to %s; for %s of that time, a majority of brokers could serve", p.Key, from, p.Returned, stall)
 		}
@@ -56,6 +55,32 @@ func (r *Result) findStall(h *judge.History, writable [][]time.Time, started tim
 		r.Counts[Stalled]++
 		r.Violations = append(r.Violations, judge.Violation{Check: Stalled, Text: text})
 	}
+}
+
+// findQueueStall is like findStall, for the time between two deliveries to any workers.
+func (r *Result) findQueueStall(h *judge.History, writable [][]time.Time, started time.Time, most time.Duration) {
+	var from judge.Time
+	text := ""
+	for _, d := range h.Queue.Deliveries {
+		for _, beats := range writable {
+			if stall := between(beats, started.Add(from), started.Add(d.Returned)); stall > r.QueueStall {
+				r.QueueStall = stall
+				text = fmt.Sprintf("the queue delivered nothing from %s to %s; for %s of that time, a majority of brokers could serve", from, d.Returned, stall)
+			}
+		}
+		from = max(from, d.Returned)
+	}
+	if r.QueueStall > most {
+		r.Counts[Stalled]++
+		r.Violations = append(r.Violations, judge.Violation{Check: Stalled, Text: text})
+	}
+}
+
+// between returns the duration of the beats between two times.
+func between(beats []time.Time, from, to time.Time) time.Duration {
+	i, _ := slices.BinarySearchFunc(beats, from, time.Time.Compare)
+	j, _ := slices.BinarySearchFunc(beats, to, time.Time.Compare)
+	return time.Duration(j-i) * pace.Beat
 }
 
 // measure computes the times of a result: the longest time without writes, the time that

@@ -45,3 +45,20 @@ func TestFindStall(t *testing.T) {
 		}
 	}
 }
+
+func TestFindQueueStall(t *testing.T) {
+	const s = time.Second
+	started := time.Now()
+	var beats []time.Time // a majority can serve for 40 s
+	for at := time.Duration(0); at < 40*s; at += pace.Beat {
+		beats = append(beats, started.Add(at))
+	}
+	for second, want := range map[time.Duration]time.Duration{25 * s: 15 * s, 35 * s: 25 * s} {
+		r := &Result{Counts: make(map[string]int)}
+		q := &judge.Queue{Deliveries: []judge.Delivery{{Returned: 10 * s}, {Returned: second}, {Returned: 100 * s}}}
+		r.findQueueStall(&judge.History{Queue: q}, [][]time.Time{nil, beats}, started, maxQueueStall)
+		if r.QueueStall != want || (r.Counts[Stalled] > 0) != (want > maxQueueStall) {
+			t.Errorf("the longest stall is %s, want %s; %v", r.QueueStall, want, r.Violations)
+		}
+	}
+}

@@ -40,6 +40,7 @@ const (
 	Clocks   Need = "clocks"   // a binary with SetClocks
 	Previous Need = "previous" // the binary of the previous release, with which the episode starts
 	TLS      Need = "TLS"      // certificates between the nodes
+	Keys     Need = "keys"     // a stream that stays encrypted
 )
 
 // World is the cluster and the clients of an episode, as a nemesis sees them.
@@ -57,6 +58,9 @@ type World struct {
 	dir   string         // of the episode
 	ended []*lab.Process // may have ended by themselves, because their disks had faults
 
+	ledger string      // name of the queue's ledger stream; "" unless faults aim at its leader
+	target *lab.Broker // the queue's leader before the current fault; may be nil
+
 	damaged  *lab.Broker // for rot-live: the broker whose segments get damaged
 	flips    int         // for rot-live: number of flipped bits
 	renewals int         // for certificates: number of strikes so far
@@ -67,15 +71,32 @@ func (w *World) span(from, to time.Duration) time.Duration {
 	return from + time.Duration(w.Rand.Int64N(int64(to-from)+1))
 }
 
-func (w *World) anyBroker() *lab.Broker { return w.Brokers[w.Rand.IntN(len(w.Brokers))] }
+func (w *World) anyBroker() *lab.Broker { return w.some(1)[0] }
 
-// some returns n distinct random brokers.
+// aim makes the queue's leader the target of the next fault. It waits until the queue has a leader.
+func (w *World) aim(ctx context.Context) {
+	for w.target = nil; w.ledger != "" && ctx.Err() == nil; wait.For(ctx, 100*time.Millisecond) {
+		leaders, _ := w.Leaders(ctx, w.ledger) // after an error, ask again
+		for _, b := range w.Brokers {
+			if b.Name == leaders["shardId-000000000000"] {
+				w.target = b
+				w.Events.Add("leads the queue", b.Name)
+				return
+			}
+		}
+	}
+}
+
+// some returns n distinct random brokers. If there is a target, it comes first.
 func (w *World) some(n int) []*lab.Broker {
 	var list []*lab.Broker
-	for _, i := range w.Rand.Perm(len(w.Brokers))[:n] {
+	for _, i := range w.Rand.Perm(len(w.Brokers)) {
 		list = append(list, w.Brokers[i])
 	}
-	return list
+	if i := slices.Index(list, w.target); i > 0 {
+		list[0], list[i] = list[i], list[0]
+	}
+	return list[:n]
 }
 
 func (w *World) minority() int { return (len(w.Brokers) - 1) / 2 }

@@ -2,13 +2,20 @@
 // that must detect them.
 package saboteur
 
-import "shardstream/test/mutants"
+import (
+	"strings"
+
+	"shardstream/test/mutants"
+)
 
 // Saboteur is a build that breaks a promise when a fault occurs.
 type Saboteur struct {
 	mutants.Mutant
 	Nemeses []string // run in turn until one of them detects the saboteur
 }
+
+// NeedsQueue reports whether only the workers of a queue can detect the saboteur.
+func (s Saboteur) NeedsQueue() bool { return strings.HasPrefix(s.Name, "queue-") }
 
 // All returns the saboteurs that a chaos run must detect. Rules that matter only in a rare order of
 // events have no saboteur, because test/sim covers them.

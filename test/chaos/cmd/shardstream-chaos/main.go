@@ -37,6 +37,8 @@ type options struct {
 	shards           int
 	once, verbose    bool
 	insecure         bool
+	queues, aim      bool
+	auto             bool
 	saboteurs        string
 	before           string
 	probe            time.Duration
@@ -61,6 +63,9 @@ func command(args []string) int {
 	f.DurationVar(&o.probe, "probe", 500*time.Millisecond, "time between two puts to each shard through each gateway, which measure how long shards accept no writes")
 	f.StringVar(&o.before, "before", "", "binary of the previous release, for nemeses that update the cluster")
 	f.BoolVar(&o.insecure, "insecure", false, "run without TLS between the nodes")
+	f.BoolVar(&o.queues, "queues", false, "add a queue and its workers")
+	f.BoolVar(&o.aim, "aim", true, "with --queues: faults hit the queue's leader instead of a random broker")
+	f.BoolVar(&o.auto, "auto", false, "use an on-demand stream with the RecordDistributionStrategy AUTO")
 	f.BoolVar(&o.verbose, "v", false, "print each event")
 	if err := f.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
@@ -117,6 +122,7 @@ func (o options) run(ctx context.Context) (failed bool, err error) {
 		return false, err
 	}
 	cfg.Before, cfg.Probe, cfg.Insecure = o.before, o.probe, o.insecure
+	cfg.Queues, cfg.Aim, cfg.Auto = o.queues, o.aim, o.auto
 	if o.verbose {
 		cfg.Tell = func(s string) { fmt.Println("  ", s) }
 	}
@@ -198,6 +204,9 @@ func printResult(r *run.Result) {
 	}
 	fmt.Printf("%-20s seed %-8d TLS %-3s %3d faults %7d put %6d unknown, without writes %8s, of that with a majority %6s, machine %3.0f%%, load %q: %s\n",
 		r.Nemesis, r.Seed, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, 100*r.Pace, r.Load, verdict)
+	if r.Queue != nil {
+		fmt.Printf("    queue: %+v, longest stall %s\n", *r.Queue, r.QueueStall)
+	}
 	for _, p := range r.Problems {
 		fmt.Println("    problem:", p)
 	}

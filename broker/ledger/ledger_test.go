@@ -144,6 +144,8 @@ func TestDeadLettersAndRestore_Q5(t *testing.T) {
 	r.expect(peek, "")
 	r.do(acknowledge, last[1], 0) // late, but for the newest delivery
 	r.do(pb.Settlement_ACTION_RESTORE, r.expect(deadLetters, "0/0#3")[0], 0)
+	r.failOver()
+	r.do(giveBack, r.expect(hold, "0/0#1")[0], 0)
 	if again := r.expect(peek, "0/0#1")[0]; again.FirstReceivedMs != last[0].FirstReceivedMs {
 		t.Errorf("a restore changed the time of the first receive")
 	}

@@ -192,9 +192,12 @@ func (l *Leader) settleOne(s *pb.Settlement, received phase) pb.SettleResponse_O
 			r.until = l.after(s.VisibilityMs)
 		}
 	case pb.Settlement_ACTION_RESTORE:
-		r.status = status{phase: open, until: l.now, first: r.first}
+		r.status = status{phase: open, until: l.now, first: r.first, restored: true}
 	case pb.Settlement_ACTION_RETURN:
-		r.status = status{phase: received, count: r.count - 1, until: l.now, first: r.first}
+		r.status = status{phase: received, count: r.count - 1, until: l.now, first: r.first, restored: r.restored}
+		if r.restored {
+			break // as a fresh record, it would lose the time of its first receive
+		}
 		if r.count == 0 { // otherwise one unreadable shard would use up the queue's open records
 			r.status = status{phase: fresh}
 		}

@@ -30,12 +30,13 @@ func phaseOf(deadLetters bool) phase {
 
 // status is the state of one record. Fresh and finished records have only a phase.
 type status struct {
-	phase   phase
-	count   uint32 // deliveries since the last restore
-	grant   uint64 // id of the newest delivery; 0 if no receipt is valid
-	granted int64  // the queue's time, ms
-	until   int64  // the queue's time, ms
-	first   int64  // time of the first delivery, Unix ms
+	phase    phase
+	restored bool   // the record was a dead letter before
+	count    uint32 // deliveries since the last restore
+	grant    uint64 // id of the newest delivery; 0 if no receipt is valid
+	granted  int64  // the queue's time, ms
+	until    int64  // the queue's time, ms
+	first    int64  // time of the first delivery, Unix ms
 }
 
 // run is a range [from, to) of offsets whose records have the same status. It is immutable.
@@ -171,7 +172,7 @@ func (s *state) tally(r *run, sign int) {
 func encodeRun(h *shard, r run) *pb.LedgerRun {
 	e := &pb.LedgerRun{
 		Shard: h.number, From: r.from, Length: r.to - r.from, Phase: uint32(r.phase),
-		Count: r.count, Grant: r.grant, GrantedMs: r.granted, UntilMs: r.until, FirstReceivedMs: r.first,
+		Count: r.count, Grant: r.grant, GrantedMs: r.granted, UntilMs: r.until, FirstReceivedMs: r.first, Restored: r.restored,
 	}
 	if r.to == endless {
 		e.Recoveries = h.recoveries
@@ -181,6 +182,6 @@ func encodeRun(h *shard, r run) *pb.LedgerRun {
 
 // decodeRun returns false if no leader of this release writes such a run.
 func decodeRun(e *pb.LedgerRun) (run, bool) {
-	r := run{e.From, e.From + e.Length, status{phase(e.Phase), e.Count, e.Grant, e.GrantedMs, e.UntilMs, e.FirstReceivedMs}}
+	r := run{e.From, e.From + e.Length, status{phase(e.Phase), e.Restored, e.Count, e.Grant, e.GrantedMs, e.UntilMs, e.FirstReceivedMs}}
 	return r, r.from < r.to && e.Phase <= uint32(finished)
 }

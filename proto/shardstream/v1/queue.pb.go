@@ -888,6 +888,7 @@ type LedgerRun struct {
 	FirstReceivedMs int64                  `protobuf:"varint,9,opt,name=first_received_ms,json=firstReceivedMs,proto3" json:"first_received_ms,omitempty"` // Unix ms
 	Attempt         *Attempt               `protobuf:"bytes,10,opt,name=attempt,proto3" json:"attempt,omitempty"`                                          // set if the run is a new grant
 	Recoveries      uint32                 `protobuf:"varint,11,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                                   // if not 0: how many of the shard's recoveries the state reflects
+	Restored        bool                   `protobuf:"varint,12,opt,name=restored,proto3" json:"restored,omitempty"`                                       // the records were dead letters before
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -999,6 +1000,13 @@ func (x *LedgerRun) GetRecoveries() uint32 {
 	return 0
 }
 
+func (x *LedgerRun) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
+}
+
 var File_shardstream_v1_queue_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_queue_proto_rawDesc = "" +
@@ -1071,7 +1079,7 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\x0ehigh_watermark\x18\x04 \x01(\x04R\rhighWatermark\"U\n" +
 	"\vLedgerEntry\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12-\n" +
-	"\x04runs\x18\x02 \x03(\v2\x19.shardstream.v1.LedgerRunR\x04runs\"\xc8\x02\n" +
+	"\x04runs\x18\x02 \x03(\v2\x19.shardstream.v1.LedgerRunR\x04runs\"\xe4\x02\n" +
 	"\tLedgerRun\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x16\n" +
@@ -1087,7 +1095,8 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	" \x01(\v2\x17.shardstream.v1.AttemptR\aattempt\x12\x1e\n" +
 	"\n" +
 	"recoveries\x18\v \x01(\rR\n" +
-	"recoveriesB\xa9\x01\n" +
+	"recoveries\x12\x1a\n" +
+	"\brestored\x18\f \x01(\bR\brestoredB\xa9\x01\n" +
 	"\x12com.shardstream.v1B\n" +
 	"QueueProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 

@@ -81,5 +81,16 @@ func All() []Saboteur {
 			Name: "ack-before-follower-sync", Rule: "a follower acknowledges only what it has synced (I2)",
 			Edits: []mutants.Edit{{"broker/replica/follower.go", "if durable := r.log.DurableEnd(); r.up.ackDue", "if durable := r.log.End(); r.up.ackDue"}},
 		}, []string{"power-slow"}},
+		{mutants.Mutant{
+			Name: "queue-ack-early", Rule: "an acknowledgement succeeds only after its commit (Q2)",
+			Edits: []mutants.Edit{{
+				"broker/ledger/leader.go", "\t\t\tl.settle(c)\n",
+				"l.settle(c)\nif c.Settle.Settlements[0].Action == pb.Settlement_ACTION_ACKNOWLEDGE {\nc.moveTo(nil)\nc.Done(nil)\ncontinue\n}\n",
+			}},
+		}, []string{"isolate-from-brokers", "power-slow"}},
+		{mutants.Mutant{
+			Name: "queue-lease-in-memory", Rule: "a visibility timeout survives a failover (Q4)",
+			Edits: []mutants.Edit{{"broker/ledger/state.go", "UntilMs: r.until,", ""}},
+		}, []string{"kill"}},
 	}
 }

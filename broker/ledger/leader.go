@@ -6,6 +6,7 @@
 package ledger
 
 import (
+	"cmp"
 	"container/list"
 	"sync/atomic"
 	"time"
@@ -122,7 +123,7 @@ type Leader struct {
 
 	arrived     list.List           // calls that no Step has seen
 	waiting     [finished]list.List // receives, by phaseOf
-	turns       [finished]int       // for each phase, the index of the shard that delivers next
+	turns       [finished]int       // for each phase, the index of the shard that delivered last
 	freshFirst  bool
 	grant       uint64 // the last id
 	held        int64  // this leader's part of cfg.Held
@@ -147,7 +148,7 @@ func (l *Leader) SetMetadata(queue *pb.Queue, shards []*pb.Shard) {
 func (l *Leader) SetMark(m *pb.Mark) {
 	h := l.shard(m.Shard)
 	old := h.mark
-	if m.Epoch < old.GetEpoch() || m.Epoch == old.GetEpoch() && m.HighWatermark < old.GetHighWatermark() {
+	if m.Epoch < old.GetEpoch() || m.Epoch == old.GetEpoch() && cmp.Or(cmp.Compare(m.HighWatermark, old.GetHighWatermark()), cmp.Compare(m.LogStart, old.GetLogStart())) < 0 {
 		return
 	}
 	h.mark = m
@@ -257,6 +258,13 @@ func (l *Leader) replay() (time.Duration, error) {
 		}
 		l.replayed = b.End()
 	}
+	if s.Stranded && len(read.Batches) == 0 {
+		// Followers can't copy past a hole, and a ledger's hole never expires. So the leader deletes all
+		// entries, and writes the state again as soon as the ledger has enough replicas (Q1).
+		l.cfg.Log.TrimTo(s.End)
+		l.compaction, l.length = &compaction{began: s.End}, 0
+		return settlePause, nil
+	}
 	l.ready, l.end = len(read.Batches) == 0, s.End
 	return 0, nil
 }
@@ -312,7 +320,7 @@ func (l *Leader) serve() (time.Duration, error) {
 	if len(l.next.runs) > 0 || len(l.next.calls) > 0 || l.next.trimTo > 0 || l.timeIsDue() {
 		return tick, l.append() // the commit wakes the Leader
 	}
-	return l.untilVisible(), nil
+	return min(l.untilVisible(), tick-time.Duration(l.now-l.written)*time.Millisecond%tick), nil
 }
 
 func (l *Leader) entryFull() bool { return len(l.next.runs) >= l.cfg.Limits.EntryRuns }

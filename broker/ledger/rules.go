@@ -64,12 +64,13 @@ func (c *Call) room() uint64 { return uint64(c.Receive.Limit) - uint64(len(c.Del
 
 // fill grants visible records of one phase to a call. The shards take turns (Q9).
 func (l *Leader) fill(c *Call, p phase) {
+	turn := l.turns[p]
 	for range l.shards {
 		if c.room() == 0 || l.entryFull() {
 			return
 		}
-		l.turns[p] = (l.turns[p] + 1) % len(l.shards)
-		h := l.shards[l.turns[p]]
+		turn = (turn + 1) % len(l.shards)
+		h := l.shards[turn]
 		for h.served() && c.room() > 0 && !l.entryFull() {
 			r, found := l.visible(h, p)
 			if !found {
@@ -83,6 +84,7 @@ func (l *Leader) fill(c *Call, p phase) {
 			if r.count++; p == fresh {
 				r.first = l.unixMs
 			}
+			l.turns[p] = turn
 			l.deliver(c, h, r)
 		}
 	}
@@ -204,11 +206,23 @@ func (l *Leader) settleOne(s *pb.Settlement, received phase) pb.SettleResponse_O
 	case pb.Settlement_ACTION_GONE:
 		r.status = status{phase: finished}
 		if h.served() {
-			r.to = max(r.to, min(s.GoneTo, h.mark.HighWatermark))
+			r.to = max(r.to, min(s.GoneTo, h.mark.HighWatermark, h.nextReused(r.from)))
 		}
 	}
 	l.write(h, r)
 	return pb.SettleResponse_OUTCOME_DONE
+}
+
+// nextReused returns the lowest offset after this one from which a recovery has reused offsets. A
+// gateway's report that records are gone may be older than that recovery (Q1).
+func (h *shard) nextReused(offset uint64) uint64 {
+	next := uint64(endless)
+	for _, recovery := range h.meta.Recoveries {
+		if recovery.BehindEnd && recovery.Start > offset {
+			next = min(next, recovery.Start)
+		}
+	}
+	return next
 }
 
 // untilVisible returns the time until a timeout ends for which a receive waits, but at most a tick.

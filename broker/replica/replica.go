@@ -320,6 +320,7 @@ type Status struct {
 	Epoch         stream.Epoch
 	Leading       bool
 	Following     bool
+	Stranded      bool // see View.Stranded
 	Start         stream.Offset
 	HighWatermark stream.Offset
 	DurableEnd    stream.Offset
@@ -343,7 +344,7 @@ func (r *Replica) Status() Status {
 	r.mu.Lock()
 	defer r.unlock()
 	s := Status{
-		Epoch: r.epoch, Leading: r.role == leading, Following: r.role == following,
+		Epoch: r.epoch, Leading: r.role == leading, Following: r.role == following, Stranded: r.view.Stranded,
 		Start: r.log.Start(), HighWatermark: r.hw, DurableEnd: r.log.DurableEnd(), End: r.log.End(),
 	}
 	if r.lead != nil {

@@ -79,7 +79,7 @@ var arrows = map[string][]string{
 	"test/ceiling":                     {"gateway/kinesis", "internal/bench", "internal/bench/client", "stream"},
 	"test/history":                     {"test/proctest"},
 	"test/proctest":                    {"test/plainbody"},
-	"test/sim":                         {"broker/recordlog", "broker/replica", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},
+	"test/sim":                         {"broker/ledger", "broker/recordlog", "broker/replica", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},
 	"test/mutants":                     {},
 	"test/plainbody":                   {},
 	"test/chaos/judge":                 {},

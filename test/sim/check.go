@@ -46,7 +46,8 @@ func (w *world) commitAt(shard stream.ShardID, b stream.Batch) {
 	records(b, func(o stream.Offset, v string) {
 		// Allow a duplicate of an expired record, which a restarted node cannot
 		// recognize. Real retention is longer than any client's retries.
-		if at, ok := w.placed[shard][v]; ok && at != o && at >= w.low[shard] {
+		// A ledger can have equal entries.
+		if at, ok := w.placed[shard][v]; ok && at != o && at >= w.low[shard] && shard != w.ledger {
 			w.fail("I22: one record of %s is stored at offsets %d and %d", shard, at, o)
 		}
 		w.placed[shard][v] = o
@@ -99,7 +100,7 @@ func (w *world) checkReads() {
 // checkTips checks that a settled leader's high watermark covers all committed
 // records (I12).
 func (w *world) checkTips() {
-	for _, sh := range w.state().Shards(w.streamID) {
+	for _, sh := range w.shards(w.state()) {
 		shard := shardID(sh.StreamId, sh.Number)
 		for _, n := range w.nodes {
 			r := n.replicas[stream.ReplicaKey{Shard: shard, Replica: stream.ReplicaID(sh.Leader)}]
@@ -166,7 +167,7 @@ func flatten(c *content) map[stream.Offset]record {
 // checkInSync checks that every in-sync replica has all committed records on its
 // disk (I2).
 func (w *world) checkInSync() {
-	for _, sh := range w.state().Shards(w.streamID) {
+	for _, sh := range w.shards(w.state()) {
 		shard := shardID(sh.StreamId, sh.Number)
 		for _, rep := range sh.Replicas {
 			if rep.State != pb.ReplicaState_REPLICA_STATE_CREATED || !slices.Contains(sh.InSync, rep.Id) {
@@ -214,7 +215,7 @@ func (w *world) checkSeal(shard stream.ShardID, b stream.Batch) {
 // checkClosed checks that no closed shard has committed records after its final
 // offset (I21).
 func (w *world) checkClosed() {
-	for _, sh := range w.state().Shards(w.streamID) {
+	for _, sh := range w.shards(w.state()) {
 		if sh.State != pb.ShardState_SHARD_STATE_CLOSED {
 			continue
 		}
@@ -230,7 +231,7 @@ func (w *world) checkClosed() {
 // checkEnds checks that every in-sync replica of a sealed shard ends exactly at
 // the final offset (I21). Any of them may lead next and serve readers.
 func (w *world) checkEnds() {
-	for _, sh := range w.state().Shards(w.streamID) {
+	for _, sh := range w.shards(w.state()) {
 		for _, rep := range sh.Replicas {
 			key := stream.ReplicaKey{Shard: shardID(sh.StreamId, sh.Number), Replica: stream.ReplicaID(rep.Id)}
 			c := w.nodeOf(stream.NodeID(rep.NodeId)).disk.durable[key]
@@ -244,7 +245,7 @@ func (w *world) checkEnds() {
 // checkMetadata checks one change of the metadata, and counts elections and
 // in-sync changes.
 func (w *world) checkMetadata(before, after *metadata.State) {
-	for _, sh := range after.Shards(w.streamID) {
+	for _, sh := range w.shards(after) {
 		old := before.Shard(sh.StreamId, sh.Number)
 		switch {
 		case old == nil:
@@ -253,7 +254,7 @@ func (w *world) checkMetadata(before, after *metadata.State) {
 			w.fail("epoch or version of shard %d goes back", sh.Number)
 		case sh.Leader != old.Leader && sh.Epoch == old.Epoch:
 			w.fail("the leader of shard %d changes in epoch %d", sh.Number, sh.Epoch)
-		case sh.State == pb.ShardState_SHARD_STATE_OPEN && len(sh.InSync) < int(sh.MinInSync) && !metadata.Stranded(sh):
+		case sh.State == pb.ShardState_SHARD_STATE_OPEN && len(sh.InSync) < int(sh.MinInSync) && !recovering(sh):
 			w.fail("I1: the in-sync set of shard %d is %v, min-in-sync is %d", sh.Number, sh.InSync, sh.MinInSync)
 		case sh.Leader != 0 && !slices.Contains(sh.InSync, sh.Leader):
 			w.fail("the leader of shard %d is not in sync", sh.Number)
@@ -265,6 +266,11 @@ func (w *world) checkMetadata(before, after *metadata.State) {
 			w.Counts.InSyncChanges++
 		}
 	}
+}
+
+// recovering reports whether a shard's only in-sync replica is the one that an operator chose.
+func recovering(sh *pb.Shard) bool {
+	return len(sh.Recoveries) > 0 && slices.Equal(sh.InSync, []uint64{sh.Recoveries[len(sh.Recoveries)-1].ReplicaId})
 }
 
 // checkAck checks a follower's acknowledgement (I2). The follower's disk must have all records
@@ -321,7 +327,7 @@ func (w *world) resume(restart bool) {
 	if restart {
 		before := w.changes
 		w.wait(restFor)
-		if n, shards := w.changes-before, len(w.state().Shards(w.streamID)); n > restChanges*shards {
+		if n, shards := w.changes-before, len(w.shards(w.state())); n > restChanges*shards {
 			w.fail("%d changes of %d shards in %v without a fault", n, shards, restFor)
 		}
 	}
@@ -341,7 +347,7 @@ func (w *world) breakLink(a, b *node) {
 // toleratesBrokenLink reports whether every shard can commit with any one link
 // down.
 func (w *world) toleratesBrokenLink() bool {
-	for _, sh := range w.state().Shards(w.streamID) {
+	for _, sh := range w.shards(w.state()) {
 		if len(sh.Replicas) < 3 {
 			return false
 		}
@@ -488,7 +494,7 @@ func (w *world) exchange() {
 	}
 	w.step++
 	w.sealParents()
-	for _, sh := range w.state().Shards(w.streamID) {
+	for _, sh := range w.shards(w.state()) {
 		w.addReplica(sh)
 	}
 }
@@ -498,7 +504,7 @@ func (w *world) healed() string {
 	if w.state().Stream(w.streamID).GetReshard() != nil {
 		return "a reshard has not ended"
 	}
-	for _, sh := range w.state().Shards(w.streamID) {
+	for _, sh := range w.shards(w.state()) {
 		shard := shardID(sh.StreamId, sh.Number)
 		if len(sh.InSync) < len(sh.Replicas) {
 			return "some replicas are not in sync"

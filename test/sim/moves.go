@@ -40,7 +40,7 @@ func (w *world) moves() []move {
 		{1, w.fence},
 		{2, w.unfence},
 		{1, w.drainOrNot},
-		{1, w.moveLeader},
+		{1, func() { w.moveLeader(w.anyShard()) }},
 		{1, w.moveReplica},
 		{1, w.reopen},
 		{1, w.expire},
@@ -152,6 +152,9 @@ func (w *world) put() {
 	}
 	keys := sortedKeys(n.replicas)
 	r := n.replicas[keys[w.rng.IntN(len(keys))]]
+	if r.Key().Shard == w.ledger {
+		return
+	}
 	if len(w.requests) == 0 || w.chance(70) {
 		w.putAt(n, r, func() {})
 		return
@@ -410,12 +413,11 @@ func (w *world) undrain(id string) {
 }
 
 func (w *world) anyShard() *pb.Shard {
-	shards := w.state().Shards(w.streamID)
+	shards := w.shards(w.state())
 	return shards[w.rng.IntN(len(shards))]
 }
 
-func (w *world) moveLeader() {
-	sh := w.anyShard()
+func (w *world) moveLeader(sh *pb.Shard) {
 	if len(sh.InSync) == 0 {
 		return
 	}
@@ -514,7 +516,7 @@ func (w *world) expire() {
 	n := w.anyNode()
 	for _, key := range sortedKeys(n.replicas) {
 		r := n.replicas[key]
-		if n.up && r.Status().Leading {
+		if n.up && r.Status().Leading && key.Shard != w.ledger {
 			cutoff := w.nowMs() - int64(w.rng.IntN(20_000))
 			r.Expire(cutoff)
 			start, err := r.Start(cutoff)
@@ -530,7 +532,7 @@ func (w *world) expire() {
 // time, so all in-sync replicas must be intact first.
 func (w *world) loseDisk() {
 	n := w.anyNode()
-	if n.up || w.losses >= w.Losses || !w.whole() {
+	if n.up || w.losses >= w.Losses || !w.whole() || slices.ContainsFunc(w.shards(w.state()), recovering) {
 		return
 	}
 	w.losses++
@@ -538,9 +540,57 @@ func (w *world) loseDisk() {
 	n.loseDisk()
 }
 
+// leaderOf returns the replica that leads a shard in its newest epoch, or nil if none does yet.
+func (w *world) leaderOf(sh *pb.Shard) (*node, *replica.Replica) {
+	for _, n := range w.nodes {
+		r := n.replicas[stream.ReplicaKey{Shard: shardID(sh.StreamId, sh.Number), Replica: stream.ReplicaID(sh.Leader)}]
+		if r != nil && r.Leading() && r.Status().Epoch == stream.Epoch(sh.Epoch) {
+			return n, r
+		}
+	}
+	return nil, nil
+}
+
+// recoverWithLoss damages all replicas of a shard that has a leader. An operator then recovers the
+// shard from the leader's replica, which has lost the holes and the batches that end after an offset.
+func (w *world) recoverWithLoss(sh *pb.Shard, from stream.Offset, holes ...*pb.LostRange) {
+	n, r := w.leaderOf(sh)
+	key, end := r.Key(), r.Status().End
+	for _, m := range w.nodes {
+		for _, damaged := range m.replicaOf(key.Shard, 0) {
+			damaged.Close()
+		}
+	}
+	for _, rep := range sh.Replicas {
+		w.commit(&pb.Command{Op: &pb.Command_MarkSuspect{MarkSuspect: &pb.MarkSuspect{
+			NodeId: rep.NodeId, Incarnation: w.state().Broker(rep.NodeId).Incarnation, Replicas: []*pb.ReplicaRef{{StreamId: sh.StreamId, Shard: sh.Number, ReplicaId: rep.Id}},
+		}}})
+	}
+	lost := func(o stream.Offset) bool {
+		return o >= from || slices.ContainsFunc(holes, func(h *pb.LostRange) bool { return h.Start <= uint64(o) && uint64(o) < h.End })
+	}
+	n.disk.sync(len(n.disk.journal))
+	c := n.disk.durable[key]
+	c.batches, c.start = slices.DeleteFunc(c.batches, func(b stream.Batch) bool { return lost(b.End() - 1) }), min(c.start, from)
+	from = c.end()
+	c.hw, w.low[key.Shard], w.requests = min(c.hw, from), min(w.low[key.Shard], from), nil
+	maps.DeleteFunc(w.committed[key.Shard], func(o stream.Offset, _ string) bool { return lost(o) })
+	maps.DeleteFunc(w.shownAt[key.Shard], func(o stream.Offset, _ int) bool { return lost(o) })
+	if r := w.commit(&pb.Command{Op: &pb.Command_RecoverShard{RecoverShard: &pb.RecoverShard{
+		StreamId: sh.StreamId, Shard: sh.Number, Version: w.state().Shard(sh.StreamId, sh.Number).Version, ReplicaId: sh.Leader,
+		NodeId: string(n.id), Incarnation: n.incarnation, LostFrom: uint64(from), LostTo: uint64(end), Damage: holes,
+	}}}); r.Error != 0 {
+		w.fail("can't recover: %s", r.Detail)
+	}
+	w.Counts.Recoveries++
+	n.logs[key] = openLog(w, n.disk, key)
+	n.open(key)
+	n.learn(len(w.states) - 1)
+}
+
 // whole reports whether every in-sync replica exists on its disk.
 func (w *world) whole() bool {
-	for _, sh := range w.state().Shards(w.streamID) {
+	for _, sh := range w.shards(w.state()) {
 		for _, rep := range sh.Replicas {
 			m := w.nodeOf(stream.NodeID(rep.NodeId))
 			key := stream.ReplicaKey{Shard: shardID(sh.StreamId, sh.Number), Replica: stream.ReplicaID(rep.Id)}

@@ -5,13 +5,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"shardstream/test/mutants"
 )
 
-// mutant is the code without one rule of replication. The simulation must fail with each
+// mutant is the code without one rule. The simulation must fail with each
 // mutant. Otherwise the next change could break that rule, and no test would notice.
 type mutant struct {
 	name, rule string
@@ -137,6 +138,12 @@ var allMutants = []mutant{
 // SHARDSTREAM_LONG is set, the test runs two mutants, and checks that the others still apply to the
 // code.
 func TestMutants(t *testing.T) {
+	killMutants(t, allMutants, []string{"-skip=^TestQueue", "-runs=20000"}, 2, 6)
+}
+
+// killMutants runs this package's tests with the flags on each mutant. always has the indexes of the
+// mutants that run without SHARDSTREAM_LONG.
+func killMutants(t *testing.T, all []mutant, flags []string, always ...int) {
 	if os.Getenv("SHARDSTREAM_MUTANT") != "" {
 		t.Skip("the code is a mutant already")
 	}
@@ -144,16 +151,16 @@ func TestMutants(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, m := range allMutants {
+	for i, m := range all {
 		t.Run(m.name, func(t *testing.T) {
 			file, err := mutants.Mutant{Name: m.name, Rule: m.rule, Edits: m.edits}.Overlay(root, t.TempDir())
 			if err != nil {
 				t.Fatal(err)
 			}
-			if os.Getenv("SHARDSTREAM_LONG") == "" && i != 2 && i != 6 {
+			if os.Getenv("SHARDSTREAM_LONG") == "" && !slices.Contains(always, i) {
 				return
 			}
-			out, failed := m.run(t, file)
+			out, failed := m.run(t, file, flags)
 			if !failed {
 				t.Fatalf("the simulation passes without this rule: %s", m.rule)
 			}
@@ -167,9 +174,10 @@ func TestMutants(t *testing.T) {
 }
 
 // run runs the simulation with an overlay of the code, and reports whether it failed.
-func (m mutant) run(t *testing.T, overlay string) (out string, failed bool) {
+func (m mutant) run(t *testing.T, overlay string, flags []string) (out string, failed bool) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast", "-timeout", "9m", ".", "-args", "-runs", "20000")
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast", "-timeout", "9m", ".")
+	cmd.Args = append(cmd.Args, flags...)
 	cmd.Env = append(os.Environ(), "SHARDSTREAM_MUTANT="+m.name)
 	raw, err := cmd.CombinedOutput()
 	if strings.Contains(string(raw), "[build failed]") {

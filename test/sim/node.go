@@ -20,7 +20,7 @@ type push struct {
 }
 
 func (p push) compare(q push) int {
-	return cmp.Or(cmp.Compare(p.to, q.to), cmp.Compare(p.lane, q.lane),
+	return cmp.Or(cmp.Compare(p.to, q.to), cmp.Compare(p.lane, q.lane), cmp.Compare(p.key.Shard.Stream, q.key.Shard.Stream),
 		cmp.Compare(p.key.Shard.Number, q.key.Shard.Number), cmp.Compare(p.key.Replica, q.key.Replica))
 }
 
@@ -43,6 +43,7 @@ type node struct {
 	answers     map[push]bool
 	ticking     map[stream.ReplicaKey]bool
 	confirmed   map[stream.NodeID]int // by peer: the send event of the last ping that the peer answered
+	queueLeader *queueLeader          // nil unless the process leads the queue
 }
 
 // start starts a new process from the disk's durable state.
@@ -115,7 +116,7 @@ func (n *node) learn(index int) {
 // metadata.
 func (n *node) look() {
 	st := n.w.states[n.seen]
-	for _, sh := range st.Shards(n.w.streamID) {
+	for _, sh := range n.w.shards(st) {
 		for _, rep := range sh.Replicas {
 			if rep.NodeId != string(n.id) || rep.State == pb.ReplicaState_REPLICA_STATE_LOST {
 				continue
@@ -146,7 +147,7 @@ func (n *node) look() {
 func (n *node) report() {
 	st := n.w.states[n.seen]
 	var refs []*pb.ReplicaRef
-	for _, sh := range st.Shards(n.w.streamID) {
+	for _, sh := range n.w.shards(st) {
 		for _, rep := range sh.Replicas {
 			if rep.NodeId == string(n.id) && rep.State == pb.ReplicaState_REPLICA_STATE_NEW {
 				refs = append(refs, &pb.ReplicaRef{StreamId: sh.StreamId, Shard: sh.Number, ReplicaId: rep.Id})
@@ -164,7 +165,7 @@ func (n *node) report() {
 func (n *node) crash() {
 	n.w.Counts.Crashes++
 	n.disk.crash(n.w.rng.IntN(len(n.disk.journal) + 1))
-	n.up = false
+	n.up, n.queueLeader = false, nil
 	n.logs, n.replicas, n.pushes, n.answers, n.ticking = nil, nil, nil, nil, nil
 	for _, m := range n.w.nodes {
 		n.w.cut(n, m)

@@ -28,6 +28,11 @@ func options(seed uint64) Options {
 
 // TestSchedules runs 100 schedules, 20,000 with SHARDSTREAM_LONG=1, or the number in -runs.
 func TestSchedules(t *testing.T) {
+	runSchedules(t, options, func(c Counts) int { return min(c.Acked, c.Elections, c.InSyncChanges, c.Losses) })
+}
+
+// runSchedules fails if a schedule fails, or if rarest returns 0 for the sum of all schedules.
+func runSchedules(t *testing.T, options func(seed uint64) Options, rarest func(Counts) int) {
 	runs := uint64(100)
 	if os.Getenv("SHARDSTREAM_LONG") != "" {
 		runs = 20_000
@@ -49,12 +54,12 @@ func TestSchedules(t *testing.T) {
 	for seed := uint64(1); seed <= runs; seed++ {
 		counts, wrong, _ := Run(seed, options(seed))
 		if wrong != "" {
-			t.Fatalf("seed %d: %s\nto repeat it with a trace: go test ./test/sim -run TestSchedules -seed %d -v", seed, wrong, seed)
+			t.Fatalf("seed %d: %s\nto repeat it with a trace: go test ./test/sim -run %s -seed %d -v", seed, wrong, t.Name(), seed)
 		}
 		sum.add(counts)
 	}
 	t.Logf("%d schedules: %+v", runs, sum)
-	if sum.Acked == 0 || sum.Elections == 0 || sum.InSyncChanges == 0 || sum.Losses == 0 {
+	if rarest(sum) == 0 {
 		t.Errorf("too little happened: %+v", sum)
 	}
 }

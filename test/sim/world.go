@@ -1,7 +1,8 @@
 // Package sim runs the real leader, follower and election code of a small cluster in one goroutine.
 // A seed controls the simulated network, disks and clock. After every step, the simulation checks
 // the replication invariants of ARCHITECTURE.md. The real metadata state machine runs on an ideal
-// raft log, and each node sees its changes late.
+// raft log, and each node sees its changes late. A run can include a queue, whose real leader then
+// serves simulated gateways and workers (queue.go).
 //
 // The simulation does not test raft, gRPC or the record log's files.
 package sim
@@ -24,8 +25,9 @@ import (
 // Options sets the size of a run.
 type Options struct {
 	Nodes, Shards, Steps int
-	Crashes, Losses      int // limits on crashes and lost disks
-	Reshards             int // limit on splits and merges
+	Crashes, Losses      int           // limits on crashes and lost disks
+	Reshards             int           // limit on splits and merges
+	Queue                *QueueOptions // nil for a run without a queue
 	Trace                bool
 }
 
@@ -48,6 +50,7 @@ type world struct {
 	nodes     []*node
 	wires     map[[2]int]*wire
 	streamID  uint64
+	ledger    stream.ShardID // zero without a queue
 	crashes   int
 	losses    int
 	values    uint64
@@ -70,6 +73,8 @@ type world struct {
 // exercise nothing.
 type Counts struct {
 	Acked, Repeats, Elections, InSyncChanges, Crashes, Losses, Breaks, Reshards int
+	// These events occur only with a queue.
+	Recoveries, QueueLeaders, Compactions, Deliveries, DeadLetters int
 }
 
 type at struct {
@@ -111,6 +116,11 @@ func (w *world) event() int {
 func (w *world) chance(percent int) bool { return w.rng.IntN(100) < percent }
 
 func (w *world) state() *metadata.State { return w.states[len(w.states)-1] }
+
+// shards returns the stream's shards, and the ledger's shard if there is a queue.
+func (w *world) shards(st *metadata.State) []*pb.Shard {
+	return append(slices.Clip(st.Shards(w.streamID)), st.Shards(uint64(w.ledger.Stream))...)
+}
 
 func nodeID(i int) stream.NodeID { return stream.NodeID(fmt.Sprintf("n%d", i)) }
 
@@ -172,15 +182,25 @@ func newWorld(seed uint64, o Options) *world {
 		n.start()
 		n.register()
 	}
-	c := &pb.CreateStream{Name: "s", ShardCount: uint32(o.Shards), Mode: pb.StreamMode_STREAM_MODE_PROVISIONED}
-	for i := range o.Shards {
+	w.streamID = w.createStream("s", o.Shards)
+	w.activate(w.streamID)
+	return w
+}
+
+func (w *world) createStream(name string, shards int) (id uint64) {
+	c := &pb.CreateStream{Name: name, ShardCount: uint32(shards), Mode: pb.StreamMode_STREAM_MODE_PROVISIONED}
+	for i := range shards {
 		nodes := &pb.ReplicaNodes{}
 		for j := range 3 {
-			nodes.NodeIds = append(nodes.NodeIds, string(nodeID((i+j)%o.Nodes)))
+			nodes.NodeIds = append(nodes.NodeIds, string(nodeID((i+j)%w.Nodes)))
 		}
 		c.Placement = append(c.Placement, nodes)
 	}
-	w.streamID = w.commit(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: c}}).StreamId
+	return w.commit(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: c}}).StreamId
+}
+
+// activate creates the replicas of a new stream.
+func (w *world) activate(id uint64) {
 	for _, n := range w.nodes {
 		n.learn(len(w.states) - 1)
 		n.disk.sync(len(n.disk.journal))
@@ -189,10 +209,9 @@ func newWorld(seed uint64, o Options) *world {
 	for len(w.proposals) > 0 {
 		w.propose(0)
 	}
-	if r := w.commit(&pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: w.streamID}}}); r.Error != 0 {
+	if r := w.commit(&pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: id}}}); r.Error != 0 {
 		w.fail("can't activate: %s", r.Detail)
 	}
-	return w
 }
 
 // propose removes the i-th pending proposal and commits it.
@@ -219,14 +238,24 @@ func Run(seed uint64, o Options) (counts Counts, wrong string, trace string) {
 		}
 	}()
 	w = newWorld(seed, o)
-	moves := w.moves()
+	if o.Queue != nil {
+		newQueue(w).run()
+		return
+	}
+	w.play(w.moves(), w.check)
+	w.heal()
+	return
+}
+
+// play makes random moves, and calls check after each.
+func (w *world) play(moves []move, check func()) {
 	total := 0
 	for i := range moves {
 		// Vary the weights, so that each run stresses different moves.
 		moves[i].weight = 1 + moves[i].weight*[]int{1, 4, 10, 30}[w.rng.IntN(4)]
 		total += moves[i].weight
 	}
-	for w.step = 0; w.step < o.Steps; w.step++ {
+	for w.step = 0; w.step < w.Steps; w.step++ {
 		pick := w.rng.IntN(total)
 		for _, m := range moves {
 			if pick -= m.weight; pick < 0 {
@@ -234,10 +263,8 @@ func Run(seed uint64, o Options) (counts Counts, wrong string, trace string) {
 				break
 			}
 		}
-		w.check()
+		check()
 	}
-	w.heal()
-	return
 }
 
 // env implements replica.Env for one process of a node. It drops the messages
@@ -311,4 +338,9 @@ func (c *Counts) add(o Counts) {
 	c.Losses += o.Losses
 	c.Breaks += o.Breaks
 	c.Reshards += o.Reshards
+	c.Recoveries += o.Recoveries
+	c.QueueLeaders += o.QueueLeaders
+	c.Compactions += o.Compactions
+	c.Deliveries += o.Deliveries
+	c.DeadLetters += o.DeadLetters
 }

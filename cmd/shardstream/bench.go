@@ -19,6 +19,7 @@ type benchCmd struct {
 	Get       benchGet       `cmd:"" help:"Read a whole stream with GetRecords."`
 	E2E       benchE2E       `cmd:"" name:"e2e" help:"Time from put to get, with readers that poll."`
 	Subscribe benchSubscribe `cmd:"" help:"Time from put to event, with any number of subscriptions (enhanced fan-out)."`
+	Queue     benchQueue     `cmd:"" help:"Receive and acknowledge the records of a queue, and check that each comes once."`
 }
 
 func (benchCmd) Help() string {
@@ -32,6 +33,7 @@ acknowledgement said. If one does, the exit status is 1.
 Examples:
   shardstream bench put --connections 16
   shardstream bench put-batch --batch 500 --shards 8 --verify
+  shardstream bench queue --workers 256 --batch 1
   shardstream bench e2e --rate 200 --json
   shardstream bench subscribe --consumers 20 --shards 50 --rate 500`
 }
@@ -153,6 +155,28 @@ func (c *benchGet) Run(e *env) error {
 	}
 	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
 		return s.Get(ctx, bench.Drain{Connections: c.Connections, Duration: c.Duration, Limit: c.Limit, Records: c.Records, Size: c.Size})
+	})
+}
+
+type benchQueue struct {
+	benchTarget
+	Workers  int           `short:"c" default:"16" help:"Workers with one connection each (${default})."`
+	Batch    int           `default:"10" help:"Maximum number of records in one call, 1 to 10 (${default})."`
+	Duration time.Duration `short:"d" default:"10s" help:"How long to receive and acknowledge (${default})."`
+	Size     int           `default:"1024" help:"Size of a record's data in bytes, at least 30 (${default})."`
+}
+
+func (benchQueue) Help() string {
+	return `Creates a queue and deletes it at the end. In each round, bench puts a backlog and the workers empty it. The puts are not
+measured. A failed call ends the run. If --stream exists, it must be on-demand and have no other producer.`
+}
+
+func (c *benchQueue) Run(e *env) error {
+	if c.Workers < 1 || c.Workers > 100_000 || c.Batch < 1 || c.Batch > 10 || c.Duration <= 0 || c.Size < bench.MinSize || c.Size > bench.MaxQueueSize {
+		return usagef("want --workers of 1 to 100000, --batch of 1 to 10, --duration above 0, --size of %d to %d", bench.MinSize, bench.MaxQueueSize)
+	}
+	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
+		return s.Work(ctx, bench.Work{Workers: c.Workers, Batch: c.Batch, Duration: c.Duration}, c.Size)
 	})
 }
 

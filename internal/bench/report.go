@@ -22,7 +22,7 @@ type Result struct {
 	Shards           int              `json:"shards,omitempty"`
 	Connections      int              `json:"connections"`
 	Size             int              `json:"size"`            // bytes of data per record
-	Batch            int              `json:"batch,omitempty"` // records in a PutRecords
+	Batch            int              `json:"batch,omitempty"` // records in a call
 	Rate             float64          `json:"rate,omitempty"`  // target rate in records per second
 	Seconds          float64          `json:"seconds"`
 	Requests         int64            `json:"requests"`
@@ -35,6 +35,10 @@ type Result struct {
 	Subscriptions    int              `json:"subscriptions,omitempty"`
 	Errors           map[string]int64 `json:"errors"` // by code
 	Verified         *Verified        `json:"verified,omitempty"`
+
+	// Acknowledgements is set for a queue. Requests and Latency then describe the receives, and
+	// one acknowledgement follows each receive.
+	Acknowledgements *Latency `json:"acknowledgements,omitempty"`
 
 	failure error // why the measurement as a whole failed
 }
@@ -124,8 +128,14 @@ func (r *Result) Print(w io.Writer, asJSON bool) error {
 	}
 	fmt.Fprintf(&b, ", %d connections, %s B records, %.1f s\n", r.Connections, text.Count(r.Size), r.Seconds)
 	fmt.Fprintf(&b, "  records     %12s  %10s/s  %11s/s\n", text.Count(r.Records), text.Count(perSecond(r.Records)), text.Bytes(perSecond(r.Bytes)))
-	fmt.Fprintf(&b, "  requests    %12s  %10s/s\n", text.Count(r.Requests), text.Count(perSecond(r.Requests)))
-	fmt.Fprintf(&b, "  latency ms  %s\n", r.Latency)
+	if r.Acknowledgements != nil {
+		calls := fmt.Sprintf("%12s  %10s/s", text.Count(r.Requests), text.Count(perSecond(r.Requests)))
+		fmt.Fprintf(&b, "  receive     %s  ms: %s\n  acknowledge %s  ms: %s\n", calls, r.Latency, calls, r.Acknowledgements)
+		b.WriteString("  verified    every record came once\n")
+	} else {
+		fmt.Fprintf(&b, "  requests    %12s  %10s/s\n", text.Count(r.Requests), text.Count(perSecond(r.Requests)))
+		fmt.Fprintf(&b, "  latency ms  %s\n", r.Latency)
+	}
 	if r.EndToEnd != nil {
 		to := "get"
 		if r.Subscriptions > 0 {

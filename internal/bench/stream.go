@@ -30,9 +30,10 @@ type Config struct {
 
 type Stream struct {
 	Config
-	control *client.Conn // for the calls that are not measured
-	created bool
-	shards  []string // ids of all shards
+	control  *client.Conn // for the calls that are not measured
+	created  bool
+	shards   []string // ids of all shards
+	queueARN string   // empty before NewQueue
 }
 
 // apiError is an answer of the endpoint that reports a failure.
@@ -59,9 +60,12 @@ func Open(ctx context.Context, cfg Config) (*Stream, error) {
 
 // Close deletes the stream if Open created it and Keep is false, even if ctx has ended.
 func (s *Stream) Close(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	if s.queueARN != "" {
+		s.deleteQueue(ctx)
+	}
 	if s.created && !s.Keep {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-		defer cancel()
 		_ = s.call(ctx, "DeleteStream", map[string]any{"StreamName": s.Name, "EnforceConsumerDeletion": true}, nil) // best effort
 	}
 	s.control.Close()
@@ -134,19 +138,26 @@ func call(ctx context.Context, target *client.Target, conn *client.Conn, op stri
 	if err != nil {
 		return err
 	}
-	status, answer, err := conn.Do(ctx, target.NewRequest(op, body))
-	switch {
-	case err != nil:
-		return fmt.Errorf("%s: %w", op, err)
-	case status != 200:
-		return &apiError{op, client.ErrorCode(answer), status}
-	case out == nil:
-		return nil
+	answer, err := send(ctx, conn, target.NewRequest(op, body))
+	if err != nil || out == nil {
+		return err
 	}
 	if err := json.Unmarshal(answer, out); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	return nil
+}
+
+// send returns the body of a successful answer. It is valid until the next call on conn.
+func send(ctx context.Context, conn *client.Conn, r *client.Request) ([]byte, error) {
+	status, answer, err := conn.Do(ctx, r)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", r.Op(), err)
+	}
+	if status != 200 {
+		return nil, &apiError{r.Op(), client.ErrorCode(answer), status}
+	}
+	return answer, nil
 }
 
 // cursor reads one shard over a connection.

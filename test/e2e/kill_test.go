@@ -102,6 +102,7 @@ func TestBenchVerifiesUnderLoad(t *testing.T) {
 		{"put", "--connections", "16", "--verify"},
 		{"e2e", "--rate", "500", "--verify"},
 		{"get", "--records", "20000"},
+		{"queue"},
 	} {
 		t.Log(succeeds(t, slices.Concat([]string{"bench"}, args, []string{"--duration", "2s", "--endpoint", n.endpoint})...))
 	}

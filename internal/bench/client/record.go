@@ -130,6 +130,9 @@ func (p *Put) appendRecord(body []byte) []byte {
 // Count returns the number of records in the request.
 func (p *Put) Count() int { return len(p.data) }
 
+// SkipTo sets the number of the next record.
+func (p *Put) SkipTo(seq uint64) { p.nextSeq = seq }
+
 // Next stamps the records with the writer's next numbers, and returns the first of these
 // numbers.
 func (p *Put) Next(nanos int64) (first uint64) {

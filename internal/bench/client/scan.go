@@ -69,6 +69,7 @@ func (s *scanner) putResult() (r PutResult, ok bool) {
 // Data is base64.
 type Got struct {
 	Data, PartitionKey, SequenceNumber []byte
+	ReceiptHandle                      []byte // only from a queue
 }
 
 // GotRecords holds the members of a GetRecords answer or an event other than the records.
@@ -77,8 +78,8 @@ type GotRecords struct {
 	BehindMillis int64
 }
 
-// ScanGetRecords yields the records of a GetRecords answer, or of an event of a
-// SubscribeToShard, in order.
+// ScanGetRecords yields the records of a GetRecords or ReceiveQueueRecords answer, or of an event
+// of a SubscribeToShard, in order.
 func ScanGetRecords(body []byte, yield func(Got)) (g GotRecords, ok bool) {
 	s := scanner{b: body}
 	ok = s.object(func(key []byte) bool {
@@ -90,13 +91,15 @@ func ScanGetRecords(body []byte, yield func(Got)) (g GotRecords, ok bool) {
 			ok := s.literal(&number)
 			g.BehindMillis, _ = strconv.ParseInt(string(number), 10, 64)
 			return ok
-		case "Records":
+		case "Records", "QueueRecords":
 			return s.array(func() bool {
 				var r Got
 				ok := s.object(func(key []byte) bool {
 					switch string(key) {
 					case "Data":
 						return s.text(&r.Data)
+					case "ReceiptHandle":
+						return s.text(&r.ReceiptHandle)
 					case "PartitionKey":
 						return s.text(&r.PartitionKey)
 					case "SequenceNumber":
@@ -113,6 +116,21 @@ func ScanGetRecords(body []byte, yield func(Got)) (g GotRecords, ok bool) {
 		return s.skip()
 	})
 	return g, ok
+}
+
+// CountSuccessful returns the number of successful entries in an AcknowledgeQueueRecords answer.
+func CountSuccessful(body []byte) (n int) {
+	s := scanner{b: body}
+	s.object(func(key []byte) bool {
+		if string(key) != "Successful" {
+			return s.skip()
+		}
+		return s.array(func() bool {
+			n++
+			return s.skip()
+		})
+	})
+	return n
 }
 
 // scanner reads JSON once, forward. It accepts all valid JSON and some invalid JSON. It

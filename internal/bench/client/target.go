@@ -70,12 +70,15 @@ type Request struct {
 	body int // where the body begins in wire
 }
 
+// Op returns the name of the operation.
+func (r *Request) Op() string { return r.op }
+
 // Body returns the request's body, which the caller may change in place.
 func (r *Request) Body() []byte { return r.wire[r.body:] }
 
 func (t *Target) NewRequest(op string, body []byte) *Request {
 	r := &Request{op: op}
-	r.wire = t.appendHeader(nil, op, len(body))
+	r.wire = t.appendHeader(make([]byte, 0, 512+len(body)), op, len(body))
 	if t.credentials == nil {
 		// Some emulators only check that there is a signature.
 		r.wire = fmt.Appendf(r.wire, "X-Amz-Date: 20200101T000000Z\r\nAuthorization: AWS4-HMAC-SHA256 "+

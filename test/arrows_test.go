@@ -77,6 +77,7 @@ var arrows = map[string][]string{
 	"test/certs":                       {"mtls", "mtls/authority"},
 	"test/bubble":                      {},
 	"test/ceiling":                     {"gateway/kinesis", "internal/bench", "internal/bench/client", "stream"},
+	"test/queuebench":                  {"internal/bench", "internal/bench/client", "internal/child", "internal/text", "internal/wait"},
 	"test/history":                     {"test/proctest"},
 	"test/proctest":                    {"test/plainbody"},
 	"test/sim":                         {"broker/ledger", "broker/recordlog", "broker/replica", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},

@@ -64,6 +64,8 @@ func (c *recoverCmd) Run(e *env) error {
 	return c.recoverNode(e, v)
 }
 
+const ledgerLoss = "A ledger stores receives and acknowledgements. If it loses some, the queue delivers those records again; the stream loses nothing."
+
 // recoverNode lists the damage of a single node, and gives up the damaged records if the operator
 // confirms.
 func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
@@ -82,6 +84,11 @@ func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
 	report := recoverReport{ScanComplete: list.GetScanComplete(), Damage: damagedRanges(list.GetDamage()), Accepted: []damagedRange{}}
 	if !c.JSON {
 		printRanges(e.stdout, "", report.Damage)
+		for i, d := range report.Damage {
+			if title := v.LedgerTitle(d.StreamID); title != "" && (i == 0 || d.StreamID != report.Damage[i-1].StreamID) {
+				fmt.Fprintf(e.stdout, "%s: %s\n", title, ledgerLoss)
+			}
+		}
 		if !report.ScanComplete {
 			fmt.Fprintln(e.stdout, "The broker has not read all of its files yet: there may be more.")
 		}
@@ -298,7 +305,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		return err
 	}
 	for _, l := range report.Shards {
-		fmt.Fprintf(w, "%s/%s is offline", l.Stream, l.Shard)
+		fmt.Fprintf(w, "%s is offline", l.Title)
 		switch {
 		case len(l.Waits) > 0:
 			fmt.Fprintf(w, " and can't be recovered yet: every record is on broker %s, which is down. Start it. If its disk is lost for good, use --gone %s\n",
@@ -320,7 +327,12 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		if err := table.Flush(); err != nil {
 			return err
 		}
-		if l.ReadOnly() {
+		if l.Queue != "" {
+			fmt.Fprintln(w, "  "+ledgerLoss)
+		}
+		if l.ReadOnly() && l.Queue != "" {
+			fmt.Fprintln(w, "  Other brokers can't copy a damaged range, so this queue will deliver nothing. Delete it, and create it again at TRIM_HORIZON or AT_TIMESTAMP.")
+		} else if l.ReadOnly() {
 			fmt.Fprintln(w, "  Other brokers can't copy a damaged range: this shard will serve reads, but accept no puts. Split it, or merge it with a neighbour: the new shards accept puts at once.")
 		}
 	}

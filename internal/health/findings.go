@@ -12,7 +12,6 @@ import (
 	"shardstream/mtls"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // Severity ranks findings. A cluster that has only notes is healthy.
@@ -346,7 +345,7 @@ func (x *examiner) shards() {
 				continue
 			}
 			x.h.Shards.Total++
-			name := s.Name + "/" + stream.ShardName(shard.Number)
+			name := x.v.shardTitle(shard)
 			p, leader, live := x.placeOf(shard), metadata.LeaderNode(shard), metadata.LiveInSync(shard, x.live)
 			switch {
 			case leader == "" && len(p.electable) == 0:
@@ -360,7 +359,11 @@ func (x *examiner) shards() {
 			}
 			if metadata.Stranded(shard) {
 				x.h.Shards.BelowMinInSync++
-				stranded.add("", name)
+				do := "split each of them, or merge it with a neighbour: the new shards accept puts at once"
+				if s.Queue != nil {
+					do = "delete each queue, and create it again at TRIM_HORIZON or AT_TIMESTAMP: the stream still has the records"
+				}
+				stranded.add(do, name)
 			} else if leader != "" && live < int(shard.MinInSync) {
 				x.h.Shards.BelowMinInSync++
 				waiting.add(someOf(min(int(shard.MinInSync)-live, len(p.silent)), p.silent), name)
@@ -398,8 +401,9 @@ func (x *examiner) shards() {
 		}
 		x.find(Critical, do, "puts to %s wait, because too few of the in-sync replicas are up: %s", text.Plural(t.count, "shard"), t)
 	}
-	for _, t := range stranded {
-		x.find(Critical, "split each of them, or merge it with a neighbour: the new shards accept puts at once",
+	for _, do := range sortedKeys(stranded) {
+		t := stranded[do]
+		x.find(Critical, do,
 			"%s %s no puts, because only one broker has the records, and others can't copy a shard with records missing: %s",
 			text.Plural(t.count, "shard"), choose(t.count, "accepts", "accept"), t)
 	}
@@ -462,7 +466,7 @@ func (x *examiner) barred() {
 		for _, shard := range s.Shards {
 			for _, f := range leaders[shard.Leader].GetFollowers() {
 				if f.BarredMs > 0 && !slices.Contains(shard.InSync, f.ReplicaId) {
-					barred.add(f.NodeId, s.Name+"/"+stream.ShardName(shard.Number))
+					barred.add(f.NodeId, x.v.shardTitle(shard))
 					until[f.NodeId] = max(until[f.NodeId], time.Duration(f.BarredMs)*time.Millisecond)
 				}
 			}

@@ -70,6 +70,11 @@ func TestFindings(t *testing.T) {
 			"warning: broker node-2 at 10.0.0.2:7070 does not answer: connection refused|start it",
 			"warning: 6 shards have fewer in-sync replicas|each shard needs 3, and only 2 are up",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 6}},
+		{"the ledger of a queue", func(v *health.View) {
+			v.Meta.ByID[1].Name, v.Meta.ByID[1].Queue = "queue/x", &pb.Queue{Name: "work"}
+			v.Meta.Names, v.Meta.Ledgers = nil, v.Meta.Names
+			v.Meta.ByID[1].Shards[0].Leader = 0
+		}, []string{"critical: fail: queue/x (ledger of queue work)|start any"}, health.ShardCounts{Total: 6, Offline: 1}},
 		{"killed and fenced", func(v *health.View) { healthtest.Silence(v, 2); fence(v, 2) }, []string{
 			"warning: voter node-2",
 			"warning: broker node-2 at 10.0.0.2:7070 does not answer: connection refused; it is fenced (no beat for 600 ms)|start it",

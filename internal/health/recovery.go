@@ -14,6 +14,8 @@ import (
 type Loss struct {
 	Stream string `json:"stream"`
 	Shard  string `json:"shard"`
+	Queue  string `json:"queue,omitempty"` // the queue's name, if the stream is a ledger
+	Title  string `json:"-"`               // describes the shard to an operator
 	// Waits names the brokers that are down and may have every record. The shard can't be recovered
 	// until the operator declares them all gone.
 	Waits  []string `json:"waitsFor"`
@@ -73,7 +75,7 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 		}
 		l := &Loss{
 			Stream: v.Meta.ByID[s.StreamId].Name, Shard: stream.ShardName(s.Number), Waits: []string{},
-			Copies: copiesOf(v, s, damage), shard: s,
+			Copies: copiesOf(v, s, damage), shard: s, Queue: v.Meta.ByID[s.StreamId].Queue.GetName(), Title: v.shardTitle(s),
 		}
 		for _, r := range s.Replicas {
 			if slices.Contains(s.InSync, r.Id) && r.State == pb.ReplicaState_REPLICA_STATE_CREATED && !slices.Contains(gone, r.NodeId) {

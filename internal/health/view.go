@@ -23,6 +23,7 @@ import (
 	"shardstream/metadata"
 	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 const (
@@ -298,3 +299,17 @@ func ReplicaState(s pb.ReplicaState) string {
 }
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+
+// LedgerTitle describes the ledger with this stream id to an operator. It returns "" for other
+// streams.
+func (v *View) LedgerTitle(id uint64) string {
+	s := v.Meta.ByID[id]
+	if s == nil || s.Queue == nil {
+		return ""
+	}
+	return s.Name + " (ledger of queue " + s.Queue.Name + ")"
+}
+
+func (v *View) shardTitle(s *pb.Shard) string {
+	return cmp.Or(v.LedgerTitle(s.StreamId), v.Meta.ByID[s.StreamId].Name+"/"+stream.ShardName(s.Number))
+}

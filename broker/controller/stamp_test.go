@@ -42,6 +42,9 @@ func TestOlderVersionsGetNoNewCommands(t *testing.T) {
 	if link.CheckFeature(state(metadata.FeatureQuotas-1), &pb.Command{Op: &pb.Command_SetQuotas{}}) == nil {
 		t.Error("SetQuotas is proposed to an older version")
 	}
+	if link.CheckFeature(state(metadata.FeatureQueues-1), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{NewQueue: &pb.NewQueue{}}}}) == nil {
+		t.Error("a queue is proposed to an older version")
+	}
 	retention := &pb.SetRetention{Hours: 48, TransitionAfterMs: 5}
 	create, reshard := &pb.CreateStream{CreatingLimit: 5, WarmMibps: 5}, &pb.Reshard{DailyLimit: 10}
 	for _, c := range []*pb.Command{

@@ -2,6 +2,7 @@ package queues
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 
 	"shardstream/gateway/consumers"
@@ -129,6 +130,8 @@ func locate(c *operation.Call, t operation.Target, q *pb.Queue) (stream.Offset, 
 func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStream) (*pb.CommandResult, *kinesis.Error) {
 	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}})
 	switch {
+	case err != nil && operation.KindOf(err) == stream.Stale && slices.ContainsFunc(c.Mirror.Load().Brokers, lacksQueues):
+		return nil, kinesis.QueuesNeedUpdate()
 	case err != nil:
 		return nil, c.Fail(err, s)
 	case stream.Kind(r.Error) == stream.AlreadyExists:
@@ -142,3 +145,5 @@ func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStr
 	}
 	return r, c.Refused(r, s)
 }
+
+func lacksQueues(b *pb.Broker) bool { return b.FeatureLevel < metadata.FeatureQueues }

@@ -25,6 +25,8 @@ keys:
   - {access-key: OVER, secret-key: s, session-token: token, expires: 2026-11-24T07:00:00Z}
   - {access-key: WRITER, secret-key: s, user: writer, actions: [Put*, ListStreams], streams: [orders]}
   - {access-key: READER, secret-key: s, actions: ["kinesis:Get*", ListShards, DescribeStreamSummary], streams: ["arn:aws:kinesis:*:*:stream/orders"]}
+  - {access-key: ORDERS, secret-key: s, streams: [orders, "queue*"]}
+  - {access-key: CREATOR, secret-key: s, actions: [CreateQueue]}
   - {access-key: NOTHING, secret-key: s, user: "arn:aws:iam::123456789012:user/nothing", actions: []}
   - {access-key: OTHER, secret-key: s, user: "arn:aws:iam::222222222222:role/other"}
 `

@@ -62,7 +62,7 @@ func TestEveryOperationIsAuthorized(t *testing.T) {
 		kinesis.UpdateMaxRecordSize: {arn}, kinesis.UpdateShardCount: {name, arn}, kinesis.UpdateStreamMode: {arn}, kinesis.UpdateStreamWarmThroughput: {name, arn},
 	}
 	for _, op := range kinesis.Ops() {
-		if len(inputs[op]) == 0 {
+		if len(inputs[op]) == 0 && !strings.Contains(string(op), "Queue") { // see TestQueueRights
 			t.Errorf("%s is not in this table", op)
 		}
 		for _, in := range inputs[op] {

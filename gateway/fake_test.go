@@ -387,7 +387,7 @@ func (f *fakeBroker) createLocked(c *pb.CreateStream) (*pb.CommandResult, *pb.Me
 	s := &pb.Stream{
 		Id: f.cluster.NextStreamId, Name: c.Name, Status: pb.StreamStatus_STREAM_STATUS_CREATING, Mode: c.Mode,
 		CreatedMs: nowMs, RetentionHours: 24, MaxRecordKib: cmp.Or(c.MaxRecordKib, 1024),
-		NextShardNumber: c.ShardCount, TransitionAfterMs: c.TransitionAfterMs,
+		NextShardNumber: c.ShardCount, TransitionAfterMs: c.TransitionAfterMs, Queue: c.NewQueue.GetQueue(),
 	}
 	f.cluster = proto.Clone(f.cluster).(*pb.ClusterInfo)
 	f.cluster.NextStreamId++

@@ -79,6 +79,7 @@ func TestNoCommandPanics(t *testing.T) {
 		w := newWorld(t, "a", "b", "c")
 		w.active("s", 1, "a", "b", "c")
 		w.active("t", 2, "b", "c")
+		w.activeQueue(1, "q")
 		s := w.s
 		for range 60 {
 			c := &pb.Command{TimeMs: s.now() + int64(r.IntN(3)), TimeMayJump: r.IntN(2) == 0}

@@ -94,6 +94,16 @@ func TestRecoverWarnsOfMissingRecords(t *testing.T) {
 	}
 }
 
+func TestRecoverExplainsTheLossOfALedger(t *testing.T) {
+	v := healthtest.LostShard()
+	v.Meta.ByID[1].Queue = &pb.Queue{Name: "work"}
+	var out strings.Builder
+	must(t, printLosses(&out, &clusterRecovery{Shards: health.Losses(v, nil, nil)}))
+	if !strings.Contains(out.String(), "(ledger of queue work) is offline") || !strings.Contains(out.String(), ledgerLoss) {
+		t.Error(out.String())
+	}
+}
+
 // TestRecoverNamesBrokersThatItLeavesOut checks that recover names fenced brokers and brokers with
 // unknown damage. It can't compare their copies, which may have the most records.
 func TestRecoverNamesBrokersThatItLeavesOut(t *testing.T) {

@@ -50,7 +50,7 @@ func (c *caller) forward(d time.Duration) {
 var (
 	clocked = &node{name: "clocked", run: func(dir string) (string, func(), error) {
 		return runClocked(dir, func(c pb.ClusterClient) gateway.Config {
-			return gateway.Config{Cluster: timeless{c}, Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }}
+			return gateway.Config{Cluster: timeless{c}, TransitionDelay: time.Millisecond, Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }}
 		})
 	}}
 	// The gateways of these nodes have wrong clocks, which clients must not notice.

@@ -16,7 +16,7 @@ var (
 	// withCommitment enforces the limits of accounts, for rows that enable a billing commitment.
 	withCommitment = &node{name: "committed", patient: true, args: []string{"--transition-delay", "0s", "--account-limits", "aws"}}
 	// crowded enforces the limits of accounts. Its transitions take a minute.
-	crowded = &node{name: "crowded", patient: true, args: append([]string{"--transition-delay", "1m", "--account-limits", "aws"}, seedArgs()...)}
+	crowded = &node{name: "crowded", patient: true, args: append([]string{"--transition-delay", "1m", "--account-limits", "aws", "--queues-on-provisioned"}, seedArgs()...)}
 )
 
 // tooFast reports whether a call was refused for its rate.
@@ -112,6 +112,7 @@ var meteredRows = []row{
 var limitedRows = []row{
 	{"3.1 throttled/calls about the account", func(c *caller) {
 		c.refusal("DescribeLimits", c.exceed("DescribeLimits", m{}), limitExceeded, "Rate exceeded for account <A>.")
+		c.refusal("ListQueues", c.exceed("ListQueues", m{}), limitExceeded, "Rate exceeded for account <A>.")
 	}},
 	{"3.1 throttled/calls about a stream", func(c *caller) {
 		c.create(1)
@@ -145,10 +146,11 @@ var limitedRows = []row{
 		c.empty("StopStreamEncryption", encryption("alias/aws/kinesis")) // stops are counted separately
 	}},
 	{"3.7 RegisterStreamConsumer/at most 20 per stream", func(c *caller) {
-		c.create(1)
-		for i := range 20 {
+		c.streamWithQueue() // queues and consumers share the limit
+		for i := range 19 {
 			c.consumer(fmt.Sprintf("c%d", i))
 		}
+		c.refused("CreateQueue", queueNamed("one-more"), limitExceeded, "Limit of 20 consumers exceeded for stream <S> under account <A>.")
 		c.refused("RegisterStreamConsumer", register("one-more"), limitExceeded, "Limit of 20 consumers exceeded for stream <S> under account <A>.")
 	}},
 }
@@ -166,6 +168,13 @@ var withCommitmentRows = []row{
 
 // crowdedRows run one at a time, because they use up the account's limit of CREATING streams.
 var crowdedRows = []row{
+	{"8 CreateQueue/5 in CREATING or DELETING", func(c *caller) {
+		c.s = c.node.seed(c.T)
+		for i := range 5 { // these fail if the row has already run in another way
+			c.call("CreateQueue", queueNamed(fmt.Sprint("<S>-", i)))
+		}
+		c.refused("CreateQueue", queueNamed("<S>"), limitExceeded, "Limit of 5 queues in CREATING or DELETING state exceeded for account <A>.")
+	}},
 	{"3.3 CreateStream/5 in CREATING", func(c *caller) {
 		var made []string
 		for i := range 5 {

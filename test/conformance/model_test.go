@@ -133,7 +133,19 @@ var shapes = func() map[string]shape {
 	tags201, tags201Shown := manyTags(201)
 	keys51, metrics8 := repeated(51, "k"), repeated(8, "ALL")
 	record := m{"Data": []byte("x"), "PartitionKey": "k"}
+	queueName := name("<S>")
+	for i := range queueName.bad {
+		queueName.bad[i].shown = ""
+	}
+	const queueARN = "arn:aws:kinesis:us-east-1:000000000000:queue/q"
+	streams := shape{kind: aList, valid: list{m{"StreamARN": "<ARN>"}}, bad: []violation{{list{}, "", []string{notLess("length", 1)}}}}
 	return map[string]shape{
+		"QueueName":       queueName,
+		"QueueARN":        text(queueARN, queueARN, 2048, `arn:aws.*:kinesis:.*:\d{12}:queue/\S+`, "<ARN>"),
+		"QueueStreams":    streams,
+		"QueueAttributes": {kind: aStructure, valid: m{}},
+		"Visibility":      number(30, 0, 43200),
+
 		"StreamName":   name("<S>"),
 		"ConsumerName": name("consumer"),
 		"ShardId":      name("shardId-000000000000"),
@@ -200,6 +212,9 @@ var shapes = func() map[string]shape {
 
 // inner lists the members of nested structures, by the name of the enclosing member.
 var inner = map[string]string{
+	"QueueAttributes":                    "VisibilityTimeoutSeconds:Visibility",
+	"StreamConfigurationList":            "StreamARN* StartingPosition",
+	"StreamFilter":                       "StreamARN* StreamCreationTimestamp:Timestamp",
 	"StreamModeDetails":                  "StreamMode*:StreamMode",
 	"ShardFilter":                        "Type*:ShardFilterType ShardId Timestamp",
 	"StartingPosition":                   "Type*:ShardIteratorType SequenceNumber Timestamp",
@@ -224,13 +239,16 @@ type operation struct {
 
 var operations = []operation{
 	{"AddTagsToStream", "StreamName", "StreamName Tags*:TagMap StreamARN StreamId", notFound},
+	{"CreateQueue", "", "QueueName* StreamConfigurationList*:QueueStreams QueueAttributes Tags:TagMap", notFound},
 	{"CreateStream", "", "StreamName* ShardCount StreamModeDetails Tags:TagMap WarmThroughputMiBps:Throughput MaxRecordSizeInKiB", resourceInUse},
 	{"DecreaseStreamRetentionPeriod", "StreamName", "StreamName RetentionPeriodHours*:RetentionHours StreamARN StreamId", notFound},
+	{"DeleteQueue", "", "QueueARN*", notFound},
 	{"DeleteResourcePolicy", "", "ResourceARN* StreamId", notFound},
 	{"DeleteStream", "StreamName", "StreamName EnforceConsumerDeletion:Boolean StreamARN StreamId", notFound},
 	{"DeregisterStreamConsumer", "ConsumerARN", "StreamARN ConsumerName ConsumerARN StreamId", notFound},
 	{"DescribeAccountSettings", "", "", ""},
 	{"DescribeLimits", "", "", ""},
+	{"DescribeQueue", "", "QueueARN*", notFound},
 	{"DescribeStream", "StreamName", "StreamName Limit:Limit10000 ExclusiveStartShardId:ShardId StreamARN StreamId", notFound},
 	{"DescribeStreamConsumer", "ConsumerARN", "StreamARN ConsumerName ConsumerARN StreamId", notFound},
 	{"DescribeStreamSummary", "StreamName", "StreamName StreamARN StreamId", notFound},
@@ -240,6 +258,7 @@ var operations = []operation{
 	{"GetResourcePolicy", "", "ResourceARN* StreamId", notFound},
 	{"GetShardIterator", "StreamName", "StreamName ShardId* ShardIteratorType* StartingSequenceNumber:SequenceNumber Timestamp StreamARN StreamId", notFound},
 	{"IncreaseStreamRetentionPeriod", "StreamName", "StreamName RetentionPeriodHours*:RetentionHours StreamARN StreamId", notFound},
+	{"ListQueues", "", "MaxResults:Limit10000 NextToken StreamFilter:QueueStreams", ""},
 	{"ListShards", "StreamName", "StreamName NextToken ExclusiveStartShardId:ShardId MaxResults:Limit10000 StreamCreationTimestamp:Timestamp ShardFilter StreamARN StreamId", notFound},
 	{"ListStreamConsumers", "", "StreamARN* NextToken MaxResults:Limit10000 StreamCreationTimestamp:Timestamp StreamId", notFound},
 	{"ListStreams", "", "Limit:Limit10000 ExclusiveStartStreamName:StreamName NextToken", ""},
@@ -259,6 +278,7 @@ var operations = []operation{
 	{"UntagResource", "", "TagKeys*:TagKeyList ResourceARN* StreamId", notFound},
 	{"UpdateAccountSettings", "", "MinimumThroughputBillingCommitment*", ""},
 	{"UpdateMaxRecordSize", "StreamARN", "StreamARN StreamId MaxRecordSizeInKiB*", notFound},
+	{"UpdateQueue", "", "QueueARN* QueueAttributes*", notFound},
 	{"UpdateShardCount", "StreamName", "StreamName TargetShardCount*:ShardCount ScalingType* StreamARN StreamId", notFound},
 	{"UpdateStreamMode", "", "StreamARN* StreamId StreamModeDetails* WarmThroughputMiBps:Throughput", notFound},
 	{"UpdateStreamWarmThroughput", "StreamName", "StreamARN StreamName StreamId WarmThroughputMiBps*:Throughput", notFound},

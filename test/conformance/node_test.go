@@ -44,7 +44,7 @@ var (
 	plain = &node{name: "plain", args: []string{"--transition-delay", "0s"}}
 	// slow keeps streams CREATING, UPDATING and DELETING for a minute. Its seeds are ACTIVE from the
 	// start.
-	slow = &node{name: "slow", args: append([]string{"--transition-delay", "1m"}, seedArgs()...)}
+	slow = &node{name: "slow", args: append([]string{"--transition-delay", "1m", "--queues-on-provisioned"}, seedArgs()...)}
 	// account is for rows that need all streams of the account. They run one at a time.
 	account = &node{name: "account", args: []string{"--transition-delay", "0s"}}
 

@@ -139,7 +139,9 @@ func TestScriptHasEveryOperation(t *testing.T) {
 		called[c.op] = true
 	}
 	for _, op := range kinesis.Ops() {
-		if !called[string(op)] {
+		// The previous release lacks these operations, and each call of the script must succeed there.
+		isNew := strings.Contains(string(op), "Queue") || op == "UpdateStreamRecordDistributionStrategy"
+		if !called[string(op)] && !isNew {
 			t.Errorf("script does not call %s", op)
 		}
 	}

@@ -207,6 +207,30 @@ func TestUnreadableShardOfAQueue(t *testing.T) {
 	})
 }
 
+func TestShardThatTheGatewayDoesNotKnowIsNotGone(t *testing.T) {
+	q := newQueueEnv(t)
+	q.editLog(func(*fakeLog) { q.broker.lags, q.broker.shown = true, nil })
+	q.broker.addShard(q.source, &pb.Shard{StreamId: q.source, Number: 2, State: pb.ShardState_SHARD_STATE_CREATING})
+	q.grant("2/0")
+	q.grant()
+	q.delivers(q.receive(), "", "RETURN 2/0")
+}
+
+func TestReceiveDeliversTheRecordsBeforeDamage(t *testing.T) {
+	q := newQueueEnv(t, func(_ *Config, f *fakeBroker) {
+		f.onRead = func(stream.ShardID) stream.Kind {
+			if f.reads[len(f.reads)-1].MaxRecords > 1 {
+				return stream.Corrupt
+			}
+			return 0
+		}
+	})
+	q.store("a", "damaged")
+	q.grant("0/0")
+	q.grant()
+	q.delivers(q.receive(), "a", "")
+}
+
 func TestReceiveStopsAtTenMiB(t *testing.T) {
 	q := newQueueEnv(t)
 	large := strings.Repeat("x", 6<<20)

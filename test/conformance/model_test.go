@@ -139,9 +139,17 @@ var shapes = func() map[string]shape {
 	}
 	const queueARN = "arn:aws:kinesis:us-east-1:000000000000:queue/q"
 	streams := shape{kind: aList, valid: list{m{"StreamARN": "<ARN>"}}, bad: []violation{{list{}, "", []string{notLess("length", 1)}}}}
+	entry := m{"ReceiptHandle": "handle", "VisibilityTimeoutSeconds": 0}
 	return map[string]shape{
 		"QueueName":       queueName,
 		"QueueARN":        text(queueARN, queueARN, 2048, `arn:aws.*:kinesis:.*:\d{12}:queue/\S+`, "<ARN>"),
+		"Limit10":         number(10, 1, 10),
+		"WaitTimeSeconds": number(1, 1, 20),
+		"ReceiptHandle":   text("handle", "h", 1024, "", ""),
+		"Entries": {kind: aList, valid: list{entry}, bad: []violation{
+			{list{}, "", []string{notLess("length", 1)}},
+			{repeated(11, entry), "", []string{notMore("length", 10)}},
+		}},
 		"QueueStreams":    streams,
 		"QueueAttributes": {kind: aStructure, valid: m{}},
 		"Visibility":      number(30, 0, 43200),
@@ -212,6 +220,7 @@ var shapes = func() map[string]shape {
 
 // inner lists the members of nested structures, by the name of the enclosing member.
 var inner = map[string]string{
+	"Entries":                            "ReceiptHandle*",
 	"QueueAttributes":                    "VisibilityTimeoutSeconds:Visibility",
 	"StreamConfigurationList":            "StreamARN* StartingPosition",
 	"StreamFilter":                       "StreamARN* StreamCreationTimestamp:Timestamp",
@@ -238,6 +247,8 @@ type operation struct {
 }
 
 var operations = []operation{
+	{"AcknowledgeDeadLetterQueueRecords", "", "QueueARN* Entries*", notFound},
+	{"AcknowledgeQueueRecords", "", "QueueARN* Entries*", notFound},
 	{"AddTagsToStream", "StreamName", "StreamName Tags*:TagMap StreamARN StreamId", notFound},
 	{"CreateQueue", "", "QueueName* StreamConfigurationList*:QueueStreams QueueAttributes Tags:TagMap", notFound},
 	{"CreateStream", "", "StreamName* ShardCount StreamModeDetails Tags:TagMap WarmThroughputMiBps:Throughput MaxRecordSizeInKiB", resourceInUse},
@@ -268,8 +279,11 @@ var operations = []operation{
 	{"PutRecord", "StreamName", "StreamName Data* PartitionKey* ExplicitHashKey:HashKey SequenceNumberForOrdering:SequenceNumber StreamARN StreamId", notFound},
 	{"PutRecords", "StreamName", "Records* StreamName StreamARN StreamId", notFound},
 	{"PutResourcePolicy", "", "ResourceARN* StreamId Policy*", notFound},
+	{"ReceiveDeadLetterQueueRecords", "", "QueueARN* Limit:Limit10 WaitTimeSeconds VisibilityTimeoutSeconds:Visibility", notFound},
+	{"ReceiveQueueRecords", "", "QueueARN* Limit:Limit10 WaitTimeSeconds VisibilityTimeoutSeconds:Visibility", notFound},
 	{"RegisterStreamConsumer", "", "StreamARN* ConsumerName* StreamId Tags:TagMap", notFound},
 	{"RemoveTagsFromStream", "StreamName", "StreamName TagKeys*:TagKeyList StreamARN StreamId", notFound},
+	{"RestoreDeadLetterQueueRecords", "", "QueueARN* Entries*", notFound},
 	{"SplitShard", "StreamName", "StreamName ShardToSplit*:ShardId NewStartingHashKey*:HashKey StreamARN StreamId", notFound},
 	{"StartStreamEncryption", "StreamName", "StreamName EncryptionType* KeyId* StreamARN StreamId", notFound},
 	{"StopStreamEncryption", "StreamName", "StreamName EncryptionType* KeyId* StreamARN StreamId", notFound},
@@ -277,8 +291,10 @@ var operations = []operation{
 	{"TagResource", "", "Tags*:TagMap ResourceARN* StreamId", notFound},
 	{"UntagResource", "", "TagKeys*:TagKeyList ResourceARN* StreamId", notFound},
 	{"UpdateAccountSettings", "", "MinimumThroughputBillingCommitment*", ""},
+	{"UpdateDeadLetterQueueRecordsVisibility", "", "QueueARN* Entries*", notFound},
 	{"UpdateMaxRecordSize", "StreamARN", "StreamARN StreamId MaxRecordSizeInKiB*", notFound},
 	{"UpdateQueue", "", "QueueARN* QueueAttributes*", notFound},
+	{"UpdateQueueRecordsVisibility", "", "QueueARN* Entries*", notFound},
 	{"UpdateShardCount", "StreamName", "StreamName TargetShardCount*:ShardCount ScalingType* StreamARN StreamId", notFound},
 	{"UpdateStreamMode", "", "StreamARN* StreamId StreamModeDetails* WarmThroughputMiBps:Throughput", notFound},
 	{"UpdateStreamWarmThroughput", "StreamName", "StreamARN StreamName StreamId WarmThroughputMiBps*:Throughput", notFound},

@@ -130,7 +130,7 @@ func locate(c *operation.Call, t operation.Target, q *pb.Queue) (stream.Offset, 
 func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStream) (*pb.CommandResult, *kinesis.Error) {
 	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}})
 	switch {
-	case err != nil && operation.KindOf(err) == stream.Stale && slices.ContainsFunc(c.Mirror.Load().Brokers, lacksQueues):
+	case err != nil && slices.ContainsFunc(c.Mirror.Load().Brokers, lacksQueues):
 		return nil, kinesis.QueuesNeedUpdate()
 	case err != nil:
 		return nil, c.Fail(err, s)
@@ -146,4 +146,6 @@ func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStr
 	return r, c.Refused(r, s)
 }
 
-func lacksQueues(b *pb.Broker) bool { return b.FeatureLevel < metadata.FeatureQueues }
+func lacksQueues(b *pb.Broker) bool {
+	return b.FeatureLevel < metadata.FeatureQueues && b.State != pb.BrokerState_BROKER_STATE_GONE
+}

@@ -44,6 +44,9 @@ type cli struct {
 	Playground playgroundCmd `cmd:"" help:"Run a cluster on this machine to try it out."`
 	Put        putCmd        `cmd:"" help:"Put lines from stdin into a stream."`
 	Tail       tailCmd       `cmd:"" help:"Print a stream's records as they arrive."`
+	Queue      queueCmd      `cmd:"" help:"Create and inspect queues, and restore their dead letters."`
+	Work       workCmd       `cmd:"" help:"Run a command for each record of a queue."`
+	WorkGuard  workGuardCmd  `cmd:"" hidden:""`
 	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
 	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`
 	Stream     streamCmd     `cmd:"" help:"List streams, and show where their shards are."`

@@ -59,21 +59,31 @@ func NewClient(ctx context.Context, endpoint, region string) (*kinesis.Client, e
 	}), nil
 }
 
-// fewAttempts limits the retries of a call, so that the user soon hears of a wrong or unreachable
+// FewAttempts limits the retries of a call, so that the user soon hears of a wrong or unreachable
 // endpoint.
-func fewAttempts(o *kinesis.Options) { o.RetryMaxAttempts = 3 }
+func FewAttempts(o *kinesis.Options) { o.RetryMaxAttempts = 3 }
 
-// errorCode returns the AWS error code in err, "" if there is none.
-func errorCode(err error) string {
+// ErrorCode returns the AWS error code in err, "" if there is none.
+func ErrorCode(err error) string {
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		return api.ErrorCode()
 	}
 	return ""
 }
 
-// plainError reduces an SDK error to one line: the AWS code and message, or the network's
+// Permanent reports whether an AWS error code means that a retry would fail too.
+func Permanent(code string) bool {
+	switch code {
+	case "ResourceNotFoundException", "InvalidArgumentException", "ValidationException", "AccessDeniedException",
+		"UnrecognizedClientException", "InvalidSignatureException", "MissingAuthenticationTokenException":
+		return true
+	}
+	return false
+}
+
+// PlainError reduces an SDK error to one line: the AWS code and message, or the network's
 // error.
-func plainError(err error) error {
+func PlainError(err error) error {
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		return fmt.Errorf("%s: %s", api.ErrorCode(), api.ErrorMessage())
 	}

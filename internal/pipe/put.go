@@ -62,7 +62,7 @@ func (p *Put) AwaitStream(ctx context.Context, create int) error {
 	defer cancel()
 	created := false
 	for {
-		out, err := p.Client.DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: &p.Stream}, fewAttempts)
+		out, err := p.Client.DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: &p.Stream}, FewAttempts)
 		switch {
 		case err == nil:
 			status := out.StreamDescriptionSummary.StreamStatus
@@ -72,16 +72,16 @@ func (p *Put) AwaitStream(ctx context.Context, create int) error {
 			if status == types.StreamStatusDeleting {
 				return fmt.Errorf("stream %s is being deleted", p.Stream)
 			}
-		case errorCode(err) == "ResourceNotFoundException" && create > 0 && !created:
+		case ErrorCode(err) == "ResourceNotFoundException" && create > 0 && !created:
 			_, err := p.Client.CreateStream(ctx, &kinesis.CreateStreamInput{StreamName: &p.Stream, ShardCount: aws.Int32(int32(create))})
-			if err != nil && errorCode(err) != "ResourceInUseException" {
-				return plainError(err)
+			if err != nil && ErrorCode(err) != "ResourceInUseException" {
+				return PlainError(err)
 			}
 			created = true
-		case errorCode(err) == "ResourceNotFoundException" && !created:
+		case ErrorCode(err) == "ResourceNotFoundException" && !created:
 			return fmt.Errorf("no stream %s at %s (--create SHARDS creates it)", p.Stream, p.Endpoint)
-		case errorCode(err) != "ResourceNotFoundException":
-			return plainError(err)
+		case ErrorCode(err) != "ResourceNotFoundException":
+			return PlainError(err)
 		}
 		if err := wait.For(ctx, 100*time.Millisecond); err != nil {
 			return err
@@ -234,7 +234,7 @@ func (p *Put) put(batch []types.PutRecordsRequestEntry) {
 		if err != nil {
 			// The SDK has retried until the time was up, or the error is permanent.
 			// Later records would fail for the same reason.
-			err = plainError(err)
+			err = PlainError(err)
 			if ctx.Err() != nil {
 				err = fmt.Errorf("every attempt at %s failed for %v (--give-up-after)", p.Endpoint, p.GiveUpAfter)
 			}

@@ -34,6 +34,15 @@ var (
 // At returns the position of the first record that arrived at t or later.
 func At(t time.Time) Position { return Position{kind: types.ShardIteratorTypeAtTimestamp, at: t} }
 
+// ForQueue returns p as the starting position of a queue.
+func (p Position) ForQueue() *types.QueueStartingPosition {
+	start := &types.QueueStartingPosition{Type: types.QueueStartingPositionType(p.kind)}
+	if p.kind == types.ShardIteratorTypeAtTimestamp {
+		start.Timestamp = &p.at
+	}
+	return start
+}
+
 // Tail prints the records of a stream. Each shard has its own goroutine, and all end before
 // Run returns.
 type Tail struct {
@@ -73,12 +82,12 @@ func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	t.stop, t.out, t.shards = stop, bufio.NewWriterSize(w, 64<<10), make(map[string]*tailShard)
-	shards, err := t.list(ctx, fewAttempts)
+	shards, err := t.list(ctx, FewAttempts)
 	if err != nil {
-		if errorCode(err) == "ResourceNotFoundException" {
+		if ErrorCode(err) == "ResourceNotFoundException" {
 			return fmt.Errorf("no stream %s at %s", t.Stream, t.Endpoint)
 		}
-		return plainError(err)
+		return PlainError(err)
 	}
 	t.mu.Lock()
 	t.learnLocked(shards)
@@ -156,7 +165,7 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 	}
 	shards, err := t.list(ctx)
 	if err != nil {
-		t.stop(plainError(err))
+		t.stop(PlainError(err))
 		return
 	}
 	t.mu.Lock()
@@ -182,17 +191,16 @@ func (t *Tail) readShard(ctx context.Context, id string, from Position) (ended b
 				return false, t.plain(ctx, err)
 			}
 		}
-		out, err := t.Client.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: iterator, Limit: &t.Limit}, fewAttempts)
+		out, err := t.Client.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: iterator, Limit: &t.Limit}, FewAttempts)
 		if err != nil {
-			switch errorCode(err) {
-			case "ExpiredIteratorException":
+			switch code := ErrorCode(err); {
+			case code == "ExpiredIteratorException":
 				if from == Latest {
 					from = At(began) // a new LATEST would skip the records that arrived meanwhile
 				}
 				iterator = nil
 				continue
-			case "ResourceNotFoundException", "InvalidArgumentException", "ValidationException", "AccessDeniedException",
-				"UnrecognizedClientException", "InvalidSignatureException", "MissingAuthenticationTokenException":
+			case Permanent(code):
 				return false, t.plain(ctx, err)
 			}
 			// Treat all other errors as temporary, such as throttling or a server that is down.
@@ -246,7 +254,7 @@ func (t *Tail) plain(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
 	}
-	return plainError(err)
+	return PlainError(err)
 }
 
 // warn reports a temporary error, at most every ten seconds.
@@ -255,7 +263,7 @@ func (t *Tail) warn(ctx context.Context, id string, err error) {
 	defer t.mu.Unlock()
 	if ctx.Err() == nil && time.Since(t.warned) > 10*time.Second {
 		t.warned = time.Now()
-		fmt.Fprintf(t.Log, "shardstream tail: %s: %v; retrying\n", id, plainError(err))
+		fmt.Fprintf(t.Log, "shardstream tail: %s: %v; retrying\n", id, PlainError(err))
 	}
 }
 

@@ -1,0 +1,259 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/internal/queue"
+	"shardstream/internal/text"
+)
+
+type queueCmd struct {
+	List        queueListCmd        `cmd:"" help:"List the queues."`
+	Describe    queueDescribeCmd    `cmd:"" help:"Show a queue's stream and settings."`
+	Create      queueCreateCmd      `cmd:"" help:"Create a queue on a stream, and print its ARN."`
+	Delete      queueDeleteCmd      `cmd:"" help:"Delete a queue. Its stream keeps the records."`
+	Receive     queueReceiveCmd     `cmd:"" help:"Receive a few records and print them."`
+	DeadLetters queueDeadLettersCmd `cmd:"" help:"Show the records that were delivered too often."`
+	Restore     queueRestoreCmd     `cmd:"" help:"Deliver dead letters again."`
+}
+
+func (queueCmd) Help() string {
+	return `A queue delivers each record of a stream to one of many workers, and again if that worker does not acknowledge it.
+These commands use the Kinesis API. With --endpoint aws they call AWS.
+
+Examples:
+  shardstream queue create resize photos --create-stream
+  echo cat.jpg | shardstream put photos
+  shardstream work resize -- ./resize.sh
+  shardstream queue dead-letters resize`
+}
+
+// queueFlags name a queue and its endpoint.
+type queueFlags struct {
+	Queue string `arg:"" help:"Name or ARN of the queue."`
+	endpointFlags
+}
+
+func (f queueFlags) find(e *env) (*queue.Queue, error) {
+	if a, err := arn.Parse(f.Queue); err == nil && f.Endpoint == "aws" {
+		f.Region = a.Region
+	}
+	client, err := f.client(e.ctx)
+	if err != nil {
+		return nil, err
+	}
+	return queue.Find(e.ctx, client, f.Queue)
+}
+
+// open returns the queue as soon as it can deliver records.
+func (f queueFlags) open(e *env) (*queue.Queue, error) {
+	q, err := f.find(e)
+	if err != nil {
+		return nil, err
+	}
+	return q, q.AwaitCreated(e.ctx)
+}
+
+// checkSeconds checks a duration that the API takes in seconds.
+func checkSeconds(flag string, d, least, most time.Duration) error {
+	if d < least || d > most || d%time.Second != 0 {
+		return usagef("%s %v: want whole seconds from %v to %v", flag, d, least, most)
+	}
+	return nil
+}
+
+// queueRow is a queue as --json prints it.
+type queueRow struct {
+	Name    string `json:"name"`
+	Status  string `json:"status"`
+	Stream  string `json:"stream"`
+	Created string `json:"created"`
+	ARN     string `json:"arn"`
+}
+
+type queueListCmd struct {
+	endpointFlags
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+func (queueListCmd) Help() string {
+	return `Examples:
+  shardstream queue list
+  shardstream queue list --endpoint aws --region eu-central-1 --json`
+}
+
+func (c *queueListCmd) Run(e *env) error {
+	client, err := c.client(e.ctx)
+	if err != nil {
+		return err
+	}
+	all, err := queue.List(e.ctx, client)
+	if err != nil {
+		return err
+	}
+	rows := []queueRow{}
+	for _, q := range all {
+		r := queueRow{Name: *q.QueueName, Status: string(q.QueueStatus), Created: text.Time(q.QueueCreationTimestamp.UnixMilli()), ARN: *q.QueueARN}
+		for _, s := range q.Streams { // there is one
+			r.Stream = path.Base(*s.StreamARN)
+		}
+		rows = append(rows, r)
+	}
+	if c.JSON {
+		return printJSON(e.stdout, map[string]any{"queues": rows})
+	}
+	if len(rows) == 0 {
+		_, err := fmt.Fprintln(e.stdout, "no queues")
+		return err
+	}
+	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "NAME\tSTATUS\tSTREAM\tCREATED\tARN")
+	for _, r := range rows {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, r.Created, r.ARN)
+	}
+	return table.Flush()
+}
+
+type queueDescribeCmd struct {
+	queueFlags
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+func (queueDescribeCmd) Help() string {
+	return `Examples:
+  shardstream queue describe resize
+  shardstream queue describe resize --json | jq -r .arn`
+}
+
+// queueDetails is a queue as describe --json prints it.
+type queueDetails struct {
+	queueRow
+	From        string `json:"from"`
+	Start       string `json:"start,omitempty"` // may be absent while the queue is CREATING
+	Visibility  int32  `json:"visibilitySeconds"`
+	MaxReceives int32  `json:"maxReceives"` // 0: no dead letters
+}
+
+func detailsOf(q *queue.Queue) queueDetails {
+	d := queueDetails{queueRow: queueRow{
+		Name: *q.QueueName, Status: string(q.QueueStatus), Created: text.Time(q.QueueCreationTimestamp.UnixMilli()), ARN: *q.QueueARN,
+	}}
+	for _, s := range q.StreamConfigurationList { // there is one
+		from := cmp.Or(s.StartingPosition, &types.QueueStartingPosition{})
+		d.Stream, d.From = path.Base(*s.StreamARN), strings.ReplaceAll(strings.ToLower(string(from.Type)), "_", "-")
+		if from.Timestamp != nil {
+			d.Start = text.Time(from.Timestamp.UnixMilli())
+		}
+	}
+	if a := q.QueueAttributes; a != nil {
+		d.Visibility = aws.ToInt32(a.VisibilityTimeoutSeconds)
+		if dead := a.DeadLetterConfiguration; dead != nil && dead.TargetType != types.TargetTypeNone {
+			d.MaxReceives = aws.ToInt32(dead.MaxReceiveCount)
+		}
+	}
+	return d
+}
+
+func (c *queueDescribeCmd) Run(e *env) error {
+	q, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	d := detailsOf(q)
+	if c.JSON {
+		return printJSON(e.stdout, d)
+	}
+	receives := "no limit"
+	if d.MaxReceives > 0 {
+		receives = fmt.Sprintf("%d, then a record becomes a dead letter", d.MaxReceives)
+	}
+	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(table, "queue %s: %s, created %s\n", d.Name, d.Status, d.Created)
+	fmt.Fprintf(table, "  ARN\t%s\n", d.ARN)
+	fmt.Fprintf(table, "  stream\t%s, from %s (%s)\n", d.Stream, d.From, dash(d.Start))
+	fmt.Fprintf(table, "  visibility\t%v\n", time.Duration(d.Visibility)*time.Second)
+	fmt.Fprintf(table, "  max receives\t%s\n", receives)
+	return table.Flush()
+}
+
+type queueCreateCmd struct {
+	Name       string `arg:"" name:"queue" help:"Name of the new queue."`
+	StreamName string `arg:"" name:"stream" help:"Name of the stream whose records the queue delivers."`
+	endpointFlags
+	CreateStream bool          `help:"Create the stream in on-demand mode if it does not exist."`
+	From         string        `default:"latest" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time as RFC 3339 or Unix seconds (${default})."`
+	Visibility   time.Duration `default:"30s" help:"How long a received record stays hidden, unless the receiver sets another time."`
+	MaxReceives  int32         `default:"6" placeholder:"N" help:"Deliveries after which a record becomes a dead letter, or 0 for no limit (${default})."`
+}
+
+func (queueCreateCmd) Help() string {
+	return `Waits until the queue is ACTIVE. The stream must be in on-demand mode, unless the server runs with
+--queues-on-provisioned. A stream can have several queues, and each delivers every record.
+
+Examples:
+  shardstream queue create resize photos --create-stream
+  shardstream queue create billing orders --from trim-horizon --max-receives 3`
+}
+
+func (c *queueCreateCmd) Run(e *env) error {
+	from, err := parsePosition(c.From)
+	if err := cmp.Or(err, checkSeconds("--visibility", c.Visibility, 0, queue.MaxVisibility)); err != nil {
+		return err
+	}
+	dead := &types.DeadLetterConfiguration{TargetType: types.TargetTypeBuiltIn, MaxReceiveCount: &c.MaxReceives}
+	switch {
+	case !streamName.MatchString(c.Name):
+		return usagef("%s: a queue's name has 1 to 128 letters, digits, _ . or -", c.Name)
+	case c.MaxReceives < 0 || c.MaxReceives > 1000:
+		return usagef("--max-receives %d: want 0 to 1000", c.MaxReceives)
+	case c.MaxReceives == 0:
+		dead = &types.DeadLetterConfiguration{TargetType: types.TargetTypeNone}
+	}
+	client, err := c.client(e.ctx)
+	if err != nil {
+		return err
+	}
+	streamARN, err := queue.AwaitStream(e.ctx, client, c.StreamName, c.CreateStream)
+	if err != nil {
+		return err
+	}
+	q, err := queue.Create(e.ctx, client, &kinesis.CreateQueueInput{
+		QueueName:               &c.Name,
+		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: streamARN, StartingPosition: from.ForQueue()}},
+		QueueAttributes:         &types.QueueAttributes{VisibilityTimeoutSeconds: queue.Seconds(c.Visibility), DeadLetterConfiguration: dead},
+	})
+	if err == nil {
+		_, err = fmt.Fprintln(e.stdout, *q.QueueARN)
+	}
+	return err
+}
+
+type queueDeleteCmd struct{ queueFlags }
+
+func (queueDeleteCmd) Help() string {
+	return `Waits until the queue is gone. You lose which records were acknowledged and which are dead letters.
+
+Examples:
+  shardstream queue delete resize`
+}
+
+func (c *queueDeleteCmd) Run(e *env) error {
+	q, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	if err = q.Delete(e.ctx); err == nil {
+		_, err = fmt.Fprintf(e.stdout, "queue %s deleted\n", *q.QueueName)
+	}
+	return err
+}

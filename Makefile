@@ -92,14 +92,17 @@ test-clients: clients ## Test with Java's SDK, the KCL, the KPL and third-party 
 	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -timeout 60m -run '$(RUN)' ./test/realclients
 
 # The clients that the end-to-end tests use, in the versions of their lock files. Without
-# python3 or node, the tests that need them are skipped.
+# python3 or node, the tests that need them are skipped. A boto3 that has queues goes into
+# a folder of its own, so that the older one stays tested.
+REQUIREMENTS := test/clients/python/requirements.txt test/clients/queues/requirements.txt
 clients: ## Install the AWS CLI, boto3 and the JS SDK for the tests, below .cache/ and test/clients/js.
 	@if ! command -v python3 >/dev/null; then \
 	  echo "NOTE: no python3: the tests with the AWS CLI and boto3 are skipped."; \
-	elif ! cmp -s test/clients/python/requirements.txt $(VENV)/installed; then \
+	elif ! cat $(REQUIREMENTS) | cmp -s - $(VENV)/installed; then \
 	  rm -rf $(VENV) && mkdir -p $(CACHE) && python3 -m venv $(VENV) \
 	  && $(VENV)/bin/pip install --quiet --disable-pip-version-check -r test/clients/python/requirements.txt \
-	  && cp test/clients/python/requirements.txt $(VENV)/installed \
+	  && $(VENV)/bin/pip install --quiet --disable-pip-version-check --no-deps --target $(VENV)/queues -r test/clients/queues/requirements.txt \
+	  && cat $(REQUIREMENTS) > $(VENV)/installed \
 	  || { rm -f $(VENV)/installed; echo "NOTE: the AWS CLI and boto3 could not be installed."; test -z "$$CI"; }; \
 	fi
 	@if ! command -v npm >/dev/null; then \

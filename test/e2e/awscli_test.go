@@ -30,7 +30,7 @@ func readSteps(t *testing.T, page string) []step {
 	}
 	var steps []step
 	for _, block := range regexp.MustCompile("(?s)```console\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
-		for line := range strings.Lines(block[1]) {
+		for line := range strings.Lines(strings.ReplaceAll(block[1], "\\\n", "")) {
 			command, is := strings.CutPrefix(line, "$ ")
 			switch {
 			case is:
@@ -52,22 +52,27 @@ func readSteps(t *testing.T, page string) []step {
 	return steps
 }
 
-// pattern returns an expression for expected output, in which "..." matches any text.
+// pattern returns an expression for expected output, in which "..." matches any text. Columns may
+// have any width.
 func pattern(expects string) *regexp.Regexp {
-	quoted := regexp.QuoteMeta(strings.TrimSpace(expects))
+	quoted := regexp.MustCompile(` +`).ReplaceAllLiteralString(regexp.QuoteMeta(strings.TrimSpace(expects)), `[ \t]+`)
 	return regexp.MustCompile(`(?s)^` + strings.ReplaceAll(quoted, `\.\.\.`, `.*`) + `$`)
 }
 
-// TestReadme runs the README's commands word for word and compares their output. It repeats
-// describe-stream steps until the stream has the expected state. If a slow CLI misses CREATING or
-// DELETING, the test starts again with a longer transition delay.
-func TestReadme(t *testing.T)   { testPage(t, "README.md") }
-func TestTutorial(t *testing.T) { testPage(t, "docs/tutorial.md") }
+func TestReadme(t *testing.T) { followPage(t, "README.md", "0") }
 
-func testPage(t *testing.T, page string) {
-	t.Helper()
+// TestQueuesPage gives the AWS CLI the API model of a newer botocore, because version 1 of the CLI
+// has no queues.
+func TestQueuesPage(t *testing.T) {
+	t.Parallel()
+	followPage(t, "docs/queues.md", "0", "HOME="+t.TempDir(), "DIR="+repository(".cache", "venv", "queues"))
+}
+
+// TestTutorial starts again with a longer transition delay if a slow CLI misses CREATING or DELETING.
+func TestTutorial(t *testing.T) {
+	t.Parallel()
 	for _, delay := range []string{"6s", "30s", "150s"} {
-		if followPage(t, page, delay) {
+		if followPage(t, "docs/tutorial.md", delay) {
 			return
 		}
 		t.Logf("with --transition-delay %s, a state was over before the CLI asked for it", delay)
@@ -75,15 +80,20 @@ func testPage(t *testing.T, page string) {
 	t.Fatal("the CLI is too slow to see the states")
 }
 
-// followPage runs the steps of a page. It returns false if the CLI missed a transient state.
-func followPage(t *testing.T, page, delay string) bool {
+// followPage runs a page's commands word for word and compares their output. It repeats describe-stream
+// steps until the stream has the expected state. It returns false if the CLI missed a transient state.
+func followPage(t *testing.T, page, delay string, moreEnv ...string) bool {
 	t.Helper()
 	aws := pythonTool(t, "aws")
 	n := start(t, "--ephemeral", "--transition-delay", delay)
 	env := clientEnv("PATH="+filepath.Dir(aws)+string(os.PathListSeparator)+os.Getenv("PATH"), "SHARDSTREAM_ENDPOINT="+n.endpoint)
+	env = append(env, moreEnv...)
 	steps := readSteps(t, page)
 	for i, s := range steps {
 		line := strings.NewReplacer("http://127.0.0.1:4567", n.endpoint, "bin/shardstream", program).Replace(s.line)
+		if variables, is := strings.CutPrefix(line, "export "); is {
+			env = append(env, strings.Fields(variables)...)
+		}
 		if s.assign != "" {
 			line += `; printf %s "$` + s.assign + `"`
 		}

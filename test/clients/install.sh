@@ -55,6 +55,8 @@ venv() { # NAME: creates .cache/clients/NAME with the packages of NAME/requireme
 
 component dynalite "node npm" dynamodb npm_ci dynamodb
 component sdk2 "java mvn" "java/pom.xml java/sdk2" maven sdk2
+component queues-java "java mvn" "java/pom.xml java/queues java/sdk2" maven queues
+component queues-js "node npm" queues/package-lock.json npm_ci queues
 component kcl3 "java mvn" "java/pom.xml java/kcl3 java/kcl" maven kcl3
 component kcl2 "java mvn" "java/pom.xml java/kcl2 java/kcl" maven kcl2
 component kpl "java mvn" "java/pom.xml java/kpl" maven kpl

@@ -13,10 +13,10 @@ import (
 
 // plainAndTLS calls f with a plain server and then with a TLS server. env makes clients use the
 // server and trust its certificate.
-func plainAndTLS(t *testing.T, f func(s *server, env []string)) {
+func plainAndTLS(t *testing.T, f func(s *server, env []string), flags ...string) {
 	t.Helper()
 	for _, args := range [][]string{nil, {"--tls"}} {
-		s := startServer(t, args...)
+		s := startServer(t, append(args, flags...)...)
 		env := clientEnv("ENDPOINT=" + s.endpoint)
 		if s.trust != "" {
 			env = append(env, "AWS_CA_BUNDLE="+s.trust, "NODE_EXTRA_CA_CERTS="+s.trust)

@@ -11,6 +11,7 @@
 
   <modules>
     <module>sdk2</module>
+    <module>queues</module>
     <module>kcl3</module>
     <module>kcl2</module>
     <module>kcl1</module>

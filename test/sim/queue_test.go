@@ -246,9 +246,9 @@ func TestQueueReturnedRecordsLeaveRoom_Q9(t *testing.T) {
 	}
 }
 
-// TestQueueSchedules is TestSchedules with a queue.
+// TestQueueSchedules is TestSchedules with a queue. Its long form has 2,500 schedules.
 func TestQueueSchedules(t *testing.T) {
-	runSchedules(t, func(seed uint64) Options {
+	runSchedules(t, 2_500, func(seed uint64) Options {
 		o := options(seed)
 		o.Steps = 4000
 		o.Queue = &QueueOptions{Limits: smallLimits, MaxReceives: uint32(seed % 5), Start: seed % 7 / 2, Recoveries: int(seed % 11 / 4)}

@@ -28,14 +28,14 @@ func options(seed uint64) Options {
 
 // TestSchedules runs 100 schedules, 20,000 with SHARDSTREAM_LONG=1, or the number in -runs.
 func TestSchedules(t *testing.T) {
-	runSchedules(t, options, func(c Counts) int { return min(c.Acked, c.Elections, c.InSyncChanges, c.Losses) })
+	runSchedules(t, 20_000, options, func(c Counts) int { return min(c.Acked, c.Elections, c.InSyncChanges, c.Losses) })
 }
 
 // runSchedules fails if a schedule fails, or if rarest returns 0 for the sum of all schedules.
-func runSchedules(t *testing.T, options func(seed uint64) Options, rarest func(Counts) int) {
+func runSchedules(t *testing.T, longRuns uint64, options func(seed uint64) Options, rarest func(Counts) int) {
 	runs := uint64(100)
 	if os.Getenv("SHARDSTREAM_LONG") != "" {
-		runs = 20_000
+		runs = longRuns
 	}
 	if *runsFlag > 0 {
 		runs = *runsFlag

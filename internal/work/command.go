@@ -1,7 +1,6 @@
 package work
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"golang.org/x/sys/unix"
 
 	"shardstream/internal/queue"
 )
@@ -33,10 +33,13 @@ type Command struct {
 
 // Handle runs the program for a record, and returns nil if its exit status is 0.
 func (c *Command) Handle(ctx context.Context, r queue.Record) error {
+	stdin, err := memoryFile(r.Data)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrCannotRun, err)
+	}
+	defer stdin.Close()
 	cmd := exec.CommandContext(ctx, c.Args[0], c.Args[1:]...)
-	// The program gets its data only after the guard knows the process group.
-	guarded := make(gate)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = io.MultiReader(guarded, bytes.NewReader(r.Data)), c.Stdout, c.Stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, c.Stdout, c.Stderr
 	// With the prefix SHARDSTREAM_, these variables could set flags of a nested shardstream command.
 	cmd.Env = append(os.Environ(),
 		"RECORD_ID="+*r.RecordId,
@@ -53,9 +56,8 @@ func (c *Command) Handle(ctx context.Context, r queue.Record) error {
 	}
 	group := cmd.Process.Pid
 	fmt.Fprintln(c.Guard, group, true)
-	close(guarded)
 	defer fmt.Fprintln(c.Guard, group, false)
-	err := cmd.Wait()
+	err = cmd.Wait()
 	switch status := cmd.ProcessState.ExitCode(); {
 	case ctx.Err() != nil:
 		_ = syscall.Kill(-group, syscall.SIGKILL) // fails if the group is empty
@@ -68,12 +70,19 @@ func (c *Command) Handle(ctx context.Context, r queue.Record) error {
 	return err
 }
 
-// gate is an empty reader that blocks until it is closed.
-type gate chan struct{}
-
-func (g gate) Read([]byte) (int, error) {
-	<-g
-	return 0, io.EOF
+// memoryFile returns a file without a path that contains data. A pipe would end early if the worker
+// dies, or if a child outlives the program. Its reader would then take a part for the whole record.
+func memoryFile(data []byte) (*os.File, error) {
+	fd, err := unix.MemfdCreate("record", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, os.NewSyscallError("memfd_create", err)
+	}
+	f := os.NewFile(uintptr(fd), "record")
+	if _, err := f.WriteAt(data, 0); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
 }
 
 // StartGuard starts this program again with arguments that make it call Guard. It returns the

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -124,6 +125,22 @@ func TestWorker(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// TestChildGetsAllData lets a child read the data after Handle has returned.
+func TestChildGetsAllData(t *testing.T) {
+	t.Chdir(t.TempDir())
+	output, stdout, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer output.Close()
+	c := Command{Args: []string{"sh", "-c", "mkfifo go; exec 3<&0; (cat go; wc -c <&3) &"}, Stdout: stdout, Guard: io.Discard}
+	err = c.Handle(t.Context(), queue.Record{Data: make([]byte, 1_000_000), RecordId: new("id"), ReceiveCount: new(int32(1))})
+	err = errors.Join(err, stdout.Close(), os.WriteFile("go", nil, 0o600))
+	if got, _ := io.ReadAll(output); err != nil || string(got) != "1000000\n" {
+		t.Errorf("the child counted %q bytes, error %v", got, err)
 	}
 }
 

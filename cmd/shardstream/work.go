@@ -28,8 +28,8 @@ status 0 acknowledges the record. Otherwise the record comes again, until the qu
 Start any number of workers, on any machines. A record stays hidden from the others while its command runs. Records have
 no order, and a record can come twice, so write a command that is safe to repeat. RECORD_ID is the same each time.
 
-After 5 failures in a row, the worker pauses before each record until a command succeeds. If it can't start the command,
-it exits. If the endpoint becomes unreachable, it retries.
+If 5 new records fail in a row, the worker pauses before each record until a command succeeds. If it can't start the
+command, it exits. If the endpoint becomes unreachable, it retries.
 
 Ctrl-C or SIGTERM lets the running commands finish. A second one kills them, and their records come again.
 

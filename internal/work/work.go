@@ -79,7 +79,7 @@ func (w *Worker) Run(ctx context.Context) (Counts, error) {
 		w.running += len(records)
 		w.mu.Unlock()
 		for _, r := range records {
-			owners.Go(func() { w.finish(w.own(ctx, r)) })
+			owners.Go(func() { w.finish(r, w.own(ctx, r)) })
 		}
 	}
 	w.mu.Lock()
@@ -235,7 +235,7 @@ func (w *Worker) acknowledge(ctx context.Context, r queue.Record) error {
 	}
 }
 
-func (w *Worker) finish(acknowledged bool) {
+func (w *Worker) finish(r queue.Record, acknowledged bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.running--
@@ -244,7 +244,11 @@ func (w *Worker) finish(acknowledged bool) {
 		w.failures, w.pause = 0, 0
 	} else {
 		w.counts.Failed++
-		w.failures++
+		// Bad records come back together. If the command has ever succeeded, their retries must not
+		// delay the good records.
+		if *r.ReceiveCount == 1 || w.counts.Acknowledged == 0 || w.failures >= slowAfter {
+			w.failures++
+		}
 	}
 	select {
 	case w.finished <- struct{}{}:

@@ -23,6 +23,7 @@ type fakeQueue struct {
 	mu                   sync.Mutex
 	until                []time.Time
 	held                 map[byte]bool
+	counts               [256]int32
 	deliveries, mostHeld int
 }
 
@@ -34,7 +35,8 @@ func (q *fakeQueue) Receive(ctx context.Context, limit int, _, visibility time.D
 	for i, until := range q.until {
 		if len(records) < limit && !until.After(time.Now()) {
 			q.until[i], q.held[byte(i)] = time.Now().Add(visibility), true
-			records = append(records, queue.Record{Data: []byte{byte(i)}, RecordId: new(fmt.Sprint(i)), ReceiveCount: new(int32(1))})
+			q.counts[i]++
+			records = append(records, queue.Record{Data: []byte{byte(i)}, RecordId: new(fmt.Sprint(i)), ReceiveCount: new(q.counts[i])})
 		}
 	}
 	q.deliveries, q.mostHeld = q.deliveries+len(records), max(q.mostHeld, len(q.held))
@@ -76,6 +78,7 @@ func TestWorker(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		records, slots int
+		poison         byte // the command fails 20 times for each odd record below this index
 		takes, timeout time.Duration
 		// The calls in failing return fault, from the end of the first second until the time until.
 		failing string
@@ -97,6 +100,7 @@ func TestWorker(t *testing.T) {
 		{name: "no right to receive", records: 1, slots: 2, takes: m, failing: "receive", fault: denied, until: h, want: Counts{1, 0}, wantErr: denied},
 		{name: "missing command", records: 9, slots: 2, takes: s, failing: "command", fault: ErrCannotRun, until: h, want: Counts{0, 2}, wantErr: ErrCannotRun},
 		{name: "failed record waits", records: 1, slots: 1, takes: s, failing: "command", fault: broken, until: 40 * s, want: Counts{1, 1}},
+		{name: "retries of poison records cause no pause", records: 200, slots: 1, takes: s, poison: 40, want: Counts{200, 20 * 20}},
 		// 5 failures at full speed, 6 after pauses of 1 to 32 s, then one each minute.
 		{name: "command fails for half an hour", records: 200, slots: 1, takes: s, failing: "command", fault: broken, until: 30 * m, want: Counts{200, 5 + 6 + 28}},
 	} {
@@ -110,8 +114,11 @@ func TestWorker(t *testing.T) {
 					return nil
 				}}
 				w := Worker{Queue: q, Concurrency: c.slots, Visibility: visibility, RetryAfter: m, Timeout: c.timeout, MaxPause: m, Log: io.Discard}
-				w.Handle = func(ctx context.Context, _ queue.Record) error {
+				w.Handle = func(ctx context.Context, r queue.Record) error {
 					_ = wait.For(ctx, c.takes) // like a command that exits with status 0 on SIGTERM
+					if r.Data[0] < c.poison && r.Data[0]%2 == 1 && *r.ReceiveCount <= 20 {
+						return broken
+					}
 					return q.fault("command")
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), h)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os/exec"
 	"time"
@@ -18,7 +19,7 @@ type workCmd struct {
 	Timeout     time.Duration `placeholder:"DURATION" help:"Stop a command after this time, and count it as failed (default: no limit)."`
 	Visibility  time.Duration `default:"30s" help:"How long records stay hidden if this worker dies. It replaces the queue's timeout. Commands may run longer."`
 	MaxPause    time.Duration `default:"1m" help:"Longest pause between records while every command fails. 0 never slows down."`
-	UntilEmpty  bool          `help:"Stop when no command runs and no record is visible. The exit status is 1 if a delivery failed."`
+	UntilEmpty  bool          `help:"Stop when no command runs and no record is visible. Records that wait for a retry stay in the queue. The exit status is 1 after a failed delivery or a signal."`
 }
 
 func (workCmd) Help() string {
@@ -41,6 +42,8 @@ Examples:
   shardstream work resize --endpoint aws --region eu-central-1 -- ./resize.py`
 }
 
+var errInterrupted = errors.New("interrupted; the queue may still have records")
+
 func (c *workCmd) Run(e *env) error {
 	switch {
 	case c.Concurrency < 1 || c.Concurrency > 1000:
@@ -55,6 +58,9 @@ func (c *workCmd) Run(e *env) error {
 		return usagef("%w; for a line of shell, use sh -c '...'", err)
 	}
 	q, err := c.open(e)
+	if c.UntilEmpty && e.ctx.Err() != nil {
+		return errInterrupted
+	}
 	if err != nil {
 		return err
 	}
@@ -73,10 +79,15 @@ func (c *workCmd) Run(e *env) error {
 	}
 	n, err := w.Run(e.ctx)
 	fmt.Fprintf(e.stderr, "%s acknowledged, %s\n", text.Plural(n.Acknowledged, "record"), text.Plural(n.Failed, "failure"))
-	if err == nil && c.UntilEmpty && n.Failed > 0 {
+	switch {
+	case err != nil || !c.UntilEmpty:
+		return err
+	case e.ctx.Err() != nil:
+		return errInterrupted
+	case n.Failed > 0:
 		return errSaid
 	}
-	return err
+	return nil
 }
 
 // workGuardCmd is the second process of workCmd.

@@ -139,6 +139,19 @@ func TestWorkStops(t *testing.T) {
 	j.awaitExit(pids)
 }
 
+func TestWorkUntilEmptyFailsIfInterrupted(t *testing.T) {
+	t.Parallel()
+	j := startJobs(t, 1)
+	w := j.work(`kill $PPID; until [ -e go ]; do sleep 0.05; done`, "--until-empty")
+	j.awaitOutput(w, "stopping")
+	if err := os.WriteFile(filepath.Join(j.workDir, "go"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if status := w.Wait(t); status != 1 || !strings.Contains(w.Output(), "may still have records") {
+		t.Errorf("status %d:\n%s", status, w.Output())
+	}
+}
+
 // TestWorkLosesARecord pauses a worker until another receiver has its record. Then it deletes the queue.
 func TestWorkLosesARecord(t *testing.T) {
 	t.Parallel()

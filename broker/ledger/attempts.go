@@ -15,7 +15,7 @@ const (
 
 // attempts remembers what recent receives were granted. The zero value is empty.
 type attempts struct {
-	byID  map[string][]*pb.LedgerRun // the runs of one grant: that of the highest attempt
+	byID  map[string][]*pb.LedgerRun // the runs that the highest attempt was granted
 	order []*pb.LedgerRun
 }
 
@@ -39,7 +39,7 @@ func (a *attempts) add(r *pb.LedgerRun) {
 }
 
 // before returns what an earlier attempt of the same receive was granted. An attempt that arrives
-// late gets nothing of a later attempt, because the client may hold those records (Q4).
+// late gets no records of a later attempt, because the client may hold those records (Q4).
 func (a *attempts) before(attempt *pb.Attempt) []*pb.LedgerRun {
 	if known := a.byID[string(attempt.GetId())]; len(known) > 0 && known[0].Attempt.Number < attempt.Number {
 		return known

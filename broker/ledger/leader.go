@@ -31,7 +31,7 @@ type Log interface {
 type Limits struct {
 	Open, Dead int64 // records of one queue
 	Node       int64 // open records and dead letters of all queues that a node leads
-	Reserved   int64 // such records that a queue may have although its node is at the limit
+	Reserved   int64 // open records and dead letters that a queue may have even if its node is at the limit
 	Calls      int   // calls that wait
 	EntryRuns  int   // an entry with this many runs takes no more calls
 	LedgerRuns int   // a shorter ledger is not compacted
@@ -188,7 +188,7 @@ func (l *Leader) Abandon(c *Call) {
 	l.Submit(&Call{Settle: back, Done: func(error) {}})
 }
 
-// Close ends the Leader. All calls, also later ones, fail with err.
+// Close ends the Leader. All current and future calls fail with err.
 func (l *Leader) Close(err error) {
 	if l.err != nil {
 		return

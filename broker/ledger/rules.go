@@ -33,7 +33,7 @@ func (l *Leader) followShards() {
 }
 
 // served reports whether the shard has a leader, and the mark is from that leader. A mark of another
-// epoch can be from the other side of a recovery, where the same offsets have other records.
+// epoch can describe other records at the same offsets, if a recovery came between the epochs.
 func (h *shard) served() bool {
 	return h.meta.GetLeader() != 0 && h.mark.GetEpoch() == h.meta.Epoch && int(h.recoveries) == len(h.meta.Recoveries)
 }

@@ -18,7 +18,7 @@ const (
 	// leadAgain is the pause before the node tries again to lead a queue. The host learns of a
 	// leadership a moment after the metadata.
 	leadAgain = 5 * time.Millisecond
-	// afterFailure is that pause after an unexpected error, because each attempt replays the ledger.
+	// afterFailure replaces leadAgain after an unexpected error, because each attempt replays the ledger.
 	afterFailure = 5 * time.Second
 	// watchAgain is the pause before the node asks another node for its marks again.
 	watchAgain = 100 * time.Millisecond
@@ -99,7 +99,7 @@ func (s *Service) leadEpoch(ctx context.Context, ledgerID uint64) error {
 	return err
 }
 
-// publish lets calls find a queue. The returned function ends that, and fails the running calls.
+// publish lets calls find a queue. The returned function removes the queue, and fails the running calls.
 func (s *Service) publish(ledgerID uint64, q *queue) (end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

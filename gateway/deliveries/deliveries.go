@@ -1,7 +1,7 @@
 // Package deliveries serves the seven record operations of queues. The queue leader decides who gets
 // which record. This package reads the records from their shards, and issues and checks handles.
 //
-// The gateway returns a grant only if the client has certainly not got the record (Q5). It reports a
+// The gateway returns a grant only if the client certainly did not get the record (Q5). It reports a
 // record as gone only if the shard's leader or the metadata has said so (Q1).
 package deliveries
 

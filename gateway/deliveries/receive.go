@@ -152,7 +152,7 @@ func (p *poll) grant() ([]*pb.Delivery, error) {
 	return response.GetDeliveries(), err
 }
 
-// collected is what a receive has made of one grant.
+// collected is the result of reading one grant's records.
 type collected struct {
 	records  []kinesis.QueueRecord
 	receipts []*pb.Receipt    // of records

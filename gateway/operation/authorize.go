@@ -172,7 +172,7 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 	own, same := c.who.Allows(action, about), account == ours
 	if c.Op == kinesis.ListQueues || n.isUnknownQueue() {
 		// ListQueues filters its answer by MayList. A deleted queue has no stream, and its clients must
-		// hear that it is gone. Nobody can guess the id of a future queue.
+		// learn that it is gone. Nobody can guess the id of a future queue.
 		own = c.who.AllowsAction(action)
 	}
 	switch {

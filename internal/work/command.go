@@ -71,7 +71,7 @@ func (c *Command) Handle(ctx context.Context, r queue.Record) error {
 }
 
 // memoryFile returns a file without a path that contains data. A pipe would end early if the worker
-// dies, or if a child outlives the program. Its reader would then take a part for the whole record.
+// dies, or if a child outlives the program. Its reader would then mistake a part for the whole record.
 func memoryFile(data []byte) (*os.File, error) {
 	fd, err := unix.MemfdCreate("record", unix.MFD_CLOEXEC)
 	if err != nil {

@@ -335,7 +335,7 @@ type Delivery struct {
 	Count           uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // including this delivery
 	FirstReceivedMs int64                  `protobuf:"varint,3,opt,name=first_received_ms,json=firstReceivedMs,proto3" json:"first_received_ms,omitempty"`
 	// How many of the shard's recoveries the queue leader knows. A gateway that knows fewer could
-	// take a lost record for the new record at the same offset.
+	// mistake a lost record for the new record at the same offset.
 	Recoveries    uint32 `protobuf:"varint,4,opt,name=recoveries,proto3" json:"recoveries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -157,7 +157,7 @@ func (f life) String() string {
 	return b.String()
 }
 
-// QueueTotals shows how much a history gave the checks to work on.
+// QueueTotals counts the records and deliveries that the checks covered.
 type QueueTotals struct {
 	Records, Deliveries   int
 	DeadLetters, Restores int // deliveries
@@ -256,7 +256,7 @@ func (f life) checkOrder(a, b lease) string {
 	return ""
 }
 
-// checkLeases returns the checks that single deliveries break, or their number.
+// checkLeases returns the checks that a single delivery or the number of deliveries breaks.
 func (f life) checkLeases(q *Queue) (broken []string) {
 	left := q.MaxReceives // does not rely on the counts that the queue reports
 	for _, l := range f {

@@ -20,7 +20,7 @@ import (
 
 const (
 	workers     = 8
-	deadWorkers = 2  // so many of the workers receive dead letters, and mostly wait in long polls
+	deadWorkers = 2  // number of workers that receive dead letters; they mostly wait in long polls
 	maxJobs     = 64 // answers that a worker handles at the same time
 	maxReceives = 3
 	// visibility is the timeout of receives. It is short, because the drain must wait for the records
@@ -115,7 +115,7 @@ func (l *Load) work(ctx, writing context.Context, number int) {
 	}
 }
 
-// handle does with records what fate selects, from 0 to 99. share scales its pauses, from 0 to 1.
+// handle acts on records. fate (0 to 99) selects the action, and share (0 to 1) scales the pauses.
 func (w worker) handle(ctx, writing context.Context, records []held, fate int, share float64) {
 	pause := func(most time.Duration) { wait.For(writing, time.Duration(share*float64(most))) }
 	pause(200 * time.Millisecond) // so that faults come between a receive and its acknowledgement

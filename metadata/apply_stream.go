@@ -28,7 +28,7 @@ func (d *draft) createStream(c *pb.CreateStream) *pb.CommandResult {
 		Id: cluster.NextStreamId, Name: c.GetName(), Status: pb.StreamStatus_STREAM_STATUS_CREATING,
 		Mode: c.GetMode(), CreatedMs: d.now, RetentionHours: retentionOf(c), Tags: c.GetTags(),
 		MaxRecordKib: c.GetMaxRecordKib(), NextShardNumber: c.GetShardCount(),
-		TransitionAfterMs: c.GetTransitionAfterMs(), WarmMibps: c.GetWarmMibps(),
+		TransitionAfterMs: c.GetTransitionAfterMs(), WarmMibps: c.GetWarmMibps(), AutoDistribution: c.GetAutoDistribution(),
 	}
 	if s.Mode == pb.StreamMode_STREAM_MODE_UNKNOWN {
 		s.Mode = pb.StreamMode_STREAM_MODE_PROVISIONED
@@ -116,6 +116,9 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 		if res := d.checkOnDemand(); res != nil {
 			return res
 		}
+	}
+	if res := checkDistribution(c.GetAutoDistribution(), c.GetMode()); res != nil {
+		return res
 	}
 	if c.GetWarmMibps() > 0 {
 		return d.checkWarm(c.GetMode())

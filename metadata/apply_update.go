@@ -53,6 +53,8 @@ func (d *draft) updateStream(c *pb.UpdateStream) *pb.CommandResult {
 		}
 	case *pb.UpdateStream_SetWarm:
 		changed, res = d.setWarm(s, change.SetWarm)
+	case *pb.UpdateStream_AutoDistribution: // the stream stays ACTIVE
+		res = d.setDistribution(s, change.AutoDistribution)
 	case *pb.UpdateStream_ShardMetrics:
 		metrics := slices.Compact(slices.Sorted(slices.Values(change.ShardMetrics.GetMetrics())))
 		if changed = !slices.Equal(metrics, s.GetShardMetrics()); changed {
@@ -96,6 +98,9 @@ func (d *draft) endUpdate(c *pb.EndUpdate) *pb.CommandResult {
 }
 
 func (d *draft) setMode(s *pb.Stream, c *pb.SetMode) (bool, *pb.CommandResult) {
+	if res := checkDistribution(s.GetAutoDistribution(), c.GetMode()); res != nil {
+		return false, res
+	}
 	if c.GetWarmMibps() > 0 {
 		if res := d.checkWarm(c.GetMode()); res != nil {
 			return false, res
@@ -126,6 +131,24 @@ func (d *draft) setMode(s *pb.Stream, c *pb.SetMode) (bool, *pb.CommandResult) {
 	}
 	d.editStream(s.GetId()).WarmMibps = c.GetWarmMibps()
 	return true, nil
+}
+
+func (d *draft) setDistribution(s *pb.Stream, auto bool) *pb.CommandResult {
+	if res := checkDistribution(auto, s.GetMode()); res != nil || auto == s.GetAutoDistribution() {
+		return res
+	}
+	s = d.editStream(s.GetId())
+	if s.AutoDistribution = auto; !auto {
+		s.AutoEndedMs = d.now
+	}
+	return nil
+}
+
+func checkDistribution(auto bool, mode pb.StreamMode) *pb.CommandResult {
+	if !auto || mode == pb.StreamMode_STREAM_MODE_ON_DEMAND {
+		return nil
+	}
+	return because(pb.Refusal_REFUSAL_AUTO_DISTRIBUTION, refuse(stream.Invalid, "the record distribution AUTO requires an on-demand stream"))
 }
 
 func (d *draft) setWarm(s *pb.Stream, c *pb.SetWarm) (bool, *pb.CommandResult) {

@@ -164,6 +164,7 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 		}
 	}
 	limit(&s.TransitionAfterMs, to)
+	limit(&s.AutoEndedMs, to)
 	// Retention is at least a day, so records of the last day must not count as
 	// expired.
 	limit(&s.ExpiredBeforeMs, to-dayMs)

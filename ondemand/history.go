@@ -17,6 +17,8 @@ type Peak struct {
 type History struct {
 	peaks  []Peak // at most one for each part of the window, the oldest first
 	shards map[uint32]*load
+	// surplusSinceMs is since when an even stream has had more shards than it needs, or 0.
+	surplusSinceMs int64
 }
 
 // NewHistory returns a history that begins with the peaks that a previous controller stored.

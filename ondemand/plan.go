@@ -29,6 +29,7 @@ type Plan struct {
 type Need struct {
 	WarmRate int64 // bytes per second that the stream must be ready for; 0 if none
 	Room     int   // how many shards may be added
+	Even     bool  // gateways spread the records evenly, so only the total demand counts
 }
 
 // Look updates the peaks with the current load and returns the next reshard, which is
@@ -43,18 +44,34 @@ func (h *History) Look(r Rules, shards []Shard, need Need, nowMs int64) Plan {
 	for _, load := range l.loads {
 		demand += load.newest()
 	}
-	h.updatePeak(r, demand, l.packed(), nowMs)
+	packed := 0
+	if l.even = need.Even; !l.even {
+		packed = l.packed()
+	}
+	h.updatePeak(r, demand, packed, nowMs)
 	peak := h.peak()
 	wanted := min(r.MaxShards, max(r.shardsFor(peak.Demand), r.shardsFor(float64(need.WarmRate)/2)))
 	room := min(need.Room, r.MaxShards-len(shards))
+	surplus := len(shards) - max(MinShards, wanted)
+	if !l.even || surplus <= 0 {
+		h.surplusSinceMs = 0
+	} else if h.surplusSinceMs == 0 {
+		h.surplusSinceMs = nowMs
+	}
 	if splits := l.splits(wanted, room); len(splits) > 0 {
 		return Plan{Splits: splits}
 	}
-	return Plan{Merges: l.merges(len(shards) - max(MinShards, wanted, peak.Shards))}
+	if !l.even {
+		surplus = min(surplus, len(shards)-peak.Shards)
+	} else if nowMs-h.surplusSinceMs < r.Quiet.Milliseconds() {
+		return Plan{}
+	}
+	return Plan{Merges: l.merges(surplus)}
 }
 
 type look struct {
 	rules  Rules
+	even   bool // see Need.Even
 	nowMs  int64
 	shards []Shard   // sorted by range
 	loads  []*load   // loads[i] is the load of shards[i]
@@ -91,7 +108,7 @@ func (l *look) splits(wanted, room int) []uint32 {
 	for i, load := range l.loads {
 		switch {
 		case !l.divisible(i):
-		case load.n >= sustained && load.average() > float64(l.rules.SplitRate):
+		case !l.even && load.n >= sustained && load.average() > float64(l.rules.SplitRate):
 			hot = append(hot, i)
 		default:
 			others = append(others, i)
@@ -99,7 +116,11 @@ func (l *look) splits(wanted, room int) []uint32 {
 	}
 	for _, some := range [][]int{hot, others} {
 		slices.SortFunc(some, func(i, j int) int {
-			return cmp.Or(cmp.Compare(l.loads[j].newest(), l.loads[i].newest()), l.width(j).Compare(l.width(i)), cmp.Compare(i, j))
+			busier := 0
+			if !l.even {
+				busier = cmp.Compare(l.loads[j].newest(), l.loads[i].newest())
+			}
+			return cmp.Or(busier, l.width(j).Compare(l.width(i)), cmp.Compare(i, j))
 		})
 	}
 	missing := min(max(0, wanted-len(l.shards)-len(hot)), len(others))
@@ -115,7 +136,7 @@ func (l *look) width(i int) stream.HashKey { return l.shards[i].Keys.End.Sub(l.s
 
 // divisible reports whether splitting a shard may spread its demand.
 func (l *look) divisible(i int) bool {
-	return l.width(i).Hi > 0 && !l.alone(i)
+	return l.width(i).Hi > 0 && (l.even || !l.alone(i))
 }
 
 // alone reports whether the last Tries splits have failed to spread a shard's demand: the shard has
@@ -150,14 +171,14 @@ func share(part, whole stream.HashRange) float64 {
 }
 
 // merges returns at most n pairs of adjacent shards that have both been quiet for long
-// enough, the narrowest pairs first.
+// enough, the narrowest pairs first. In an even stream, all shards count as quiet.
 func (l *look) merges(n int) [][2]uint32 {
 	if n <= 0 {
 		return nil
 	}
 	var pairs []int // i means the pair of shards i and i+1
 	for i := range len(l.shards) - 1 {
-		if l.quiet(i) && l.quiet(i+1) {
+		if l.even || l.quiet(i) && l.quiet(i+1) {
 			pairs = append(pairs, i)
 		}
 	}

@@ -45,6 +45,26 @@ func TestBusyShardIsSplit(t *testing.T) {
 	}
 }
 
+func TestEvenStreamFollowsItsTotalLoad(t *testing.T) {
+	s := newSim(t, Rules{Quiet: time.Hour, PeakWindow: time.Hour}, MinShards)
+	s.need.Even = true
+	for _, step := range []struct {
+		load    spread
+		minutes time.Duration
+		shards  int
+	}{
+		{spread{keys: map[uint64]float64{1: 3}}, 20, 4}, // a busy shard is not split
+		{spread{even: 20.5}, 20, 21},
+		{spread{even: 9.5}, 110, 21}, // the peak counts for an hour, and then the quiet time begins
+		{spread{even: 9.5}, 30, 10},  // although no shard is below a quarter of the split rate
+		{spread{}, 140, MinShards},
+	} {
+		if s.run(step.load, step.minutes*time.Minute); len(s.open) != step.shards {
+			t.Fatalf("%+v: %v", step, s)
+		}
+	}
+}
+
 // TestSmallRecordsCount checks that 1,000 small records count as much as a megabyte.
 func TestSmallRecordsCount(t *testing.T) {
 	r := Rules{}.WithDefaults()

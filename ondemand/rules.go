@@ -29,6 +29,10 @@
 // left if adjacent shards had been merged up to half the split rate. A stream that has a busy range
 // on one day of the week therefore keeps the shards of that range.
 //
+// If gateways spread the records evenly (Need.Even), no shard can be hot, and only the first and the
+// last rule apply. The widest shards are split first. Shards above the number that the peaks need
+// are merged once the stream has had too many for the quiet time.
+//
 // Two shards that are merged have at most half the split rate together. Their demand must double
 // before the new shard is split again, so shards are not split and merged back and forth.
 package ondemand

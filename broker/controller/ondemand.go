@@ -127,7 +127,7 @@ func (s *scaler) look(state *metadata.State, nowMs int64) (reshards []*pb.Reshar
 		}
 		known[st.Id] = h
 		if st.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE {
-			need := ondemand.Need{Room: room}
+			need := ondemand.Need{Room: room, Even: st.AutoDistribution}
 			q := state.QuotaOf(st.Name)
 			if q.GetShards() > 0 {
 				need.Room = min(room, tenantRoom[q])

@@ -45,6 +45,14 @@ func TestOlderVersionsGetNoNewCommands(t *testing.T) {
 	if link.CheckFeature(state(metadata.FeatureQueues-1), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{NewQueue: &pb.NewQueue{}}}}) == nil {
 		t.Error("a queue is proposed to an older version")
 	}
+	for _, c := range []*pb.Command{
+		{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{AutoDistribution: true}}},
+		{Op: &pb.Command_UpdateStream{UpdateStream: &pb.UpdateStream{Change: &pb.UpdateStream_AutoDistribution{}}}},
+	} {
+		if link.CheckFeature(state(metadata.FeatureQueues-1), c) == nil {
+			t.Errorf("%v is proposed to an older version", c)
+		}
+	}
 	retention := &pb.SetRetention{Hours: 48, TransitionAfterMs: 5}
 	create, reshard := &pb.CreateStream{CreatingLimit: 5, WarmMibps: 5}, &pb.Reshard{DailyLimit: 10}
 	for _, c := range []*pb.Command{

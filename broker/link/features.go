@@ -65,6 +65,9 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 	if u := c.GetUpdateStream(); c.GetCreateStream().GetNewQueue() != nil || u.GetSetQueue() != nil || u.GetSetMode().GetWithQueues() {
 		newer, level = true, metadata.FeatureQueues
 	}
+	if _, sets := c.GetUpdateStream().GetChange().(*pb.UpdateStream_AutoDistribution); sets || c.GetCreateStream().GetAutoDistribution() {
+		newer, level = true, metadata.FeatureQueues
+	}
 	if !newer || AllHave(state, level) {
 		return nil
 	}

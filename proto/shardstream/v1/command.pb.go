@@ -84,29 +84,30 @@ func (ReshardKind) EnumDescriptor() ([]byte, []int) {
 type Refusal int32
 
 const (
-	Refusal_REFUSAL_NONE             Refusal = 0
-	Refusal_REFUSAL_SHARD_UNKNOWN    Refusal = 1  // NOT_FOUND; shard
-	Refusal_REFUSAL_SHARD_NOT_OPEN   Refusal = 2  // INVALID; shard
-	Refusal_REFUSAL_NOT_ADJACENT     Refusal = 3  // INVALID
-	Refusal_REFUSAL_SPLIT_POINT      Refusal = 4  // INVALID; shard
-	Refusal_REFUSAL_ABOVE_DOUBLE     Refusal = 5  // LIMIT_EXCEEDED; current, limit
-	Refusal_REFUSAL_BELOW_HALF       Refusal = 6  // LIMIT_EXCEEDED; current, limit
-	Refusal_REFUSAL_ABOVE_MAXIMUM    Refusal = 7  // LIMIT_EXCEEDED; current, limit
-	Refusal_REFUSAL_SHARD_QUOTA      Refusal = 8  // LIMIT_EXCEEDED; current and limit of the account, additional
-	Refusal_REFUSAL_ON_DEMAND        Refusal = 9  // INVALID
-	Refusal_REFUSAL_DAILY_LIMIT      Refusal = 10 // LIMIT_EXCEEDED; limit: of changes within 24 hours
-	Refusal_REFUSAL_CREATING_LIMIT   Refusal = 11 // LIMIT_EXCEEDED; limit: of streams or consumers that are CREATING
-	Refusal_REFUSAL_HAS_CONSUMERS    Refusal = 12 // WRONG_STATE: the stream to delete has consumers
-	Refusal_REFUSAL_HAS_QUEUES       Refusal = 23 // WRONG_STATE: the stream to delete or to make provisioned has queues
-	Refusal_REFUSAL_QUEUE_MODE       Refusal = 24 // INVALID: the stream of a new queue is provisioned
-	Refusal_REFUSAL_CONSUMER_UNKNOWN Refusal = 13 // NOT_FOUND
-	Refusal_REFUSAL_CONSUMER_STATE   Refusal = 14 // WRONG_STATE: the consumer is not ACTIVE
-	Refusal_REFUSAL_CONSUMER_EXISTS  Refusal = 15 // ALREADY_EXISTS
-	Refusal_REFUSAL_CONSUMER_LIMIT   Refusal = 16 // LIMIT_EXCEEDED; limit: of consumers and queues of a stream
-	Refusal_REFUSAL_WARM_THROUGHPUT  Refusal = 17 // INVALID: the stream is not on-demand, or there is no commitment
-	Refusal_REFUSAL_ON_DEMAND_LIMIT  Refusal = 18 // LIMIT_EXCEEDED; limit: of on-demand streams
-	Refusal_REFUSAL_TENANT_STREAMS   Refusal = 19 // LIMIT_EXCEEDED; tenant, current, limit, additional
-	Refusal_REFUSAL_TENANT_SHARDS    Refusal = 20 // LIMIT_EXCEEDED; tenant, current, limit, additional
+	Refusal_REFUSAL_NONE              Refusal = 0
+	Refusal_REFUSAL_SHARD_UNKNOWN     Refusal = 1  // NOT_FOUND; shard
+	Refusal_REFUSAL_SHARD_NOT_OPEN    Refusal = 2  // INVALID; shard
+	Refusal_REFUSAL_NOT_ADJACENT      Refusal = 3  // INVALID
+	Refusal_REFUSAL_SPLIT_POINT       Refusal = 4  // INVALID; shard
+	Refusal_REFUSAL_ABOVE_DOUBLE      Refusal = 5  // LIMIT_EXCEEDED; current, limit
+	Refusal_REFUSAL_BELOW_HALF        Refusal = 6  // LIMIT_EXCEEDED; current, limit
+	Refusal_REFUSAL_ABOVE_MAXIMUM     Refusal = 7  // LIMIT_EXCEEDED; current, limit
+	Refusal_REFUSAL_SHARD_QUOTA       Refusal = 8  // LIMIT_EXCEEDED; current and limit of the account, additional
+	Refusal_REFUSAL_ON_DEMAND         Refusal = 9  // INVALID
+	Refusal_REFUSAL_DAILY_LIMIT       Refusal = 10 // LIMIT_EXCEEDED; limit: of changes within 24 hours
+	Refusal_REFUSAL_CREATING_LIMIT    Refusal = 11 // LIMIT_EXCEEDED; limit: of streams or consumers that are CREATING
+	Refusal_REFUSAL_HAS_CONSUMERS     Refusal = 12 // WRONG_STATE: the stream to delete has consumers
+	Refusal_REFUSAL_HAS_QUEUES        Refusal = 23 // WRONG_STATE: the stream to delete or to make provisioned has queues
+	Refusal_REFUSAL_QUEUE_MODE        Refusal = 24 // INVALID: the stream of a new queue is provisioned
+	Refusal_REFUSAL_CONSUMER_UNKNOWN  Refusal = 13 // NOT_FOUND
+	Refusal_REFUSAL_CONSUMER_STATE    Refusal = 14 // WRONG_STATE: the consumer is not ACTIVE
+	Refusal_REFUSAL_CONSUMER_EXISTS   Refusal = 15 // ALREADY_EXISTS
+	Refusal_REFUSAL_CONSUMER_LIMIT    Refusal = 16 // LIMIT_EXCEEDED; limit: of consumers and queues of a stream
+	Refusal_REFUSAL_WARM_THROUGHPUT   Refusal = 17 // INVALID: the stream is not on-demand, or there is no commitment
+	Refusal_REFUSAL_ON_DEMAND_LIMIT   Refusal = 18 // LIMIT_EXCEEDED; limit: of on-demand streams
+	Refusal_REFUSAL_TENANT_STREAMS    Refusal = 19 // LIMIT_EXCEEDED; tenant, current, limit, additional
+	Refusal_REFUSAL_TENANT_SHARDS     Refusal = 20 // LIMIT_EXCEEDED; tenant, current, limit, additional
+	Refusal_REFUSAL_AUTO_DISTRIBUTION Refusal = 70 // INVALID: the stream would be provisioned and have auto_distribution
 )
 
 // Enum value maps for Refusal.
@@ -135,31 +136,33 @@ var (
 		18: "REFUSAL_ON_DEMAND_LIMIT",
 		19: "REFUSAL_TENANT_STREAMS",
 		20: "REFUSAL_TENANT_SHARDS",
+		70: "REFUSAL_AUTO_DISTRIBUTION",
 	}
 	Refusal_value = map[string]int32{
-		"REFUSAL_NONE":             0,
-		"REFUSAL_SHARD_UNKNOWN":    1,
-		"REFUSAL_SHARD_NOT_OPEN":   2,
-		"REFUSAL_NOT_ADJACENT":     3,
-		"REFUSAL_SPLIT_POINT":      4,
-		"REFUSAL_ABOVE_DOUBLE":     5,
-		"REFUSAL_BELOW_HALF":       6,
-		"REFUSAL_ABOVE_MAXIMUM":    7,
-		"REFUSAL_SHARD_QUOTA":      8,
-		"REFUSAL_ON_DEMAND":        9,
-		"REFUSAL_DAILY_LIMIT":      10,
-		"REFUSAL_CREATING_LIMIT":   11,
-		"REFUSAL_HAS_CONSUMERS":    12,
-		"REFUSAL_HAS_QUEUES":       23,
-		"REFUSAL_QUEUE_MODE":       24,
-		"REFUSAL_CONSUMER_UNKNOWN": 13,
-		"REFUSAL_CONSUMER_STATE":   14,
-		"REFUSAL_CONSUMER_EXISTS":  15,
-		"REFUSAL_CONSUMER_LIMIT":   16,
-		"REFUSAL_WARM_THROUGHPUT":  17,
-		"REFUSAL_ON_DEMAND_LIMIT":  18,
-		"REFUSAL_TENANT_STREAMS":   19,
-		"REFUSAL_TENANT_SHARDS":    20,
+		"REFUSAL_NONE":              0,
+		"REFUSAL_SHARD_UNKNOWN":     1,
+		"REFUSAL_SHARD_NOT_OPEN":    2,
+		"REFUSAL_NOT_ADJACENT":      3,
+		"REFUSAL_SPLIT_POINT":       4,
+		"REFUSAL_ABOVE_DOUBLE":      5,
+		"REFUSAL_BELOW_HALF":        6,
+		"REFUSAL_ABOVE_MAXIMUM":     7,
+		"REFUSAL_SHARD_QUOTA":       8,
+		"REFUSAL_ON_DEMAND":         9,
+		"REFUSAL_DAILY_LIMIT":       10,
+		"REFUSAL_CREATING_LIMIT":    11,
+		"REFUSAL_HAS_CONSUMERS":     12,
+		"REFUSAL_HAS_QUEUES":        23,
+		"REFUSAL_QUEUE_MODE":        24,
+		"REFUSAL_CONSUMER_UNKNOWN":  13,
+		"REFUSAL_CONSUMER_STATE":    14,
+		"REFUSAL_CONSUMER_EXISTS":   15,
+		"REFUSAL_CONSUMER_LIMIT":    16,
+		"REFUSAL_WARM_THROUGHPUT":   17,
+		"REFUSAL_ON_DEMAND_LIMIT":   18,
+		"REFUSAL_TENANT_STREAMS":    19,
+		"REFUSAL_TENANT_SHARDS":     20,
+		"REFUSAL_AUTO_DISTRIBUTION": 70,
 	}
 )
 
@@ -1046,11 +1049,12 @@ type CreateStream struct {
 	TransitionAfterMs int64                  `protobuf:"varint,7,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"`
 	// Chosen by the raft leader: for each shard the nodes of its replicas, the
 	// preferred leader first.
-	Placement     []*ReplicaNodes `protobuf:"bytes,8,rep,name=placement,proto3" json:"placement,omitempty"`
-	WarmMibps     uint32          `protobuf:"varint,9,opt,name=warm_mibps,json=warmMibps,proto3" json:"warm_mibps,omitempty"`
-	CreatingLimit uint32          `protobuf:"varint,10,opt,name=creating_limit,json=creatingLimit,proto3" json:"creating_limit,omitempty"` // maximum number of streams that are CREATING; 0: no limit
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Placement        []*ReplicaNodes `protobuf:"bytes,8,rep,name=placement,proto3" json:"placement,omitempty"`
+	WarmMibps        uint32          `protobuf:"varint,9,opt,name=warm_mibps,json=warmMibps,proto3" json:"warm_mibps,omitempty"`
+	CreatingLimit    uint32          `protobuf:"varint,10,opt,name=creating_limit,json=creatingLimit,proto3" json:"creating_limit,omitempty"` // maximum number of streams that are CREATING; 0: no limit
+	AutoDistribution bool            `protobuf:"varint,70,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *CreateStream) Reset() {
@@ -1158,6 +1162,13 @@ func (x *CreateStream) GetCreatingLimit() uint32 {
 		return x.CreatingLimit
 	}
 	return 0
+}
+
+func (x *CreateStream) GetAutoDistribution() bool {
+	if x != nil {
+		return x.AutoDistribution
+	}
+	return false
 }
 
 // NewQueue is part of CreateStream. The result's field current is the queue's creation time.
@@ -2080,6 +2091,7 @@ type UpdateStream struct {
 	//	*UpdateStream_ShardMetrics
 	//	*UpdateStream_StartEncryption
 	//	*UpdateStream_StopEncryption
+	//	*UpdateStream_AutoDistribution
 	Change        isUpdateStream_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2199,6 +2211,15 @@ func (x *UpdateStream) GetStopEncryption() *StopEncryption {
 	return nil
 }
 
+func (x *UpdateStream) GetAutoDistribution() bool {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateStream_AutoDistribution); ok {
+			return x.AutoDistribution
+		}
+	}
+	return false
+}
+
 type isUpdateStream_Change interface {
 	isUpdateStream_Change()
 }
@@ -2231,6 +2252,10 @@ type UpdateStream_StopEncryption struct {
 	StopEncryption *StopEncryption `protobuf:"bytes,8,opt,name=stop_encryption,json=stopEncryption,proto3,oneof"`
 }
 
+type UpdateStream_AutoDistribution struct {
+	AutoDistribution bool `protobuf:"varint,70,opt,name=auto_distribution,json=autoDistribution,proto3,oneof"`
+}
+
 func (*UpdateStream_SetQueue) isUpdateStream_Change() {}
 
 func (*UpdateStream_SetMode) isUpdateStream_Change() {}
@@ -2244,6 +2269,8 @@ func (*UpdateStream_ShardMetrics) isUpdateStream_Change() {}
 func (*UpdateStream_StartEncryption) isUpdateStream_Change() {}
 
 func (*UpdateStream_StopEncryption) isUpdateStream_Change() {}
+
+func (*UpdateStream_AutoDistribution) isUpdateStream_Change() {}
 
 type SetMode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5069,7 +5096,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x10last_incarnation\x18\x02 \x01(\x04R\x0flastIncarnation\x12#\n" +
 	"\rjournal_frame\x18\x03 \x01(\x04R\fjournalFrame\x126\n" +
 	"\x14expected_incarnation\x18\x04 \x01(\x04H\x00R\x13expectedIncarnation\x88\x01\x01B\x17\n" +
-	"\x15_expected_incarnation\"\xa0\x04\n" +
+	"\x15_expected_incarnation\"\xcd\x04\n" +
 	"\fCreateStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +
 	"\tnew_queue\x18\f \x01(\v2\x18.shardstream.v1.NewQueueR\bnewQueue\x12\x1f\n" +
@@ -5084,7 +5111,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"warm_mibps\x18\t \x01(\rR\twarmMibps\x12%\n" +
 	"\x0ecreating_limit\x18\n" +
-	" \x01(\rR\rcreatingLimit\x1a7\n" +
+	" \x01(\rR\rcreatingLimit\x12+\n" +
+	"\x11auto_distribution\x18F \x01(\bR\x10autoDistribution\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x01\n" +
@@ -5158,7 +5186,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\tSetPolicy\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x127\n" +
 	"\bconsumer\x18\x02 \x01(\v2\x1b.shardstream.v1.ConsumerRefR\bconsumer\x12\x16\n" +
-	"\x06policy\x18\x03 \x01(\tR\x06policy\"\x90\x04\n" +
+	"\x06policy\x18\x03 \x01(\tR\x06policy\"\xbf\x04\n" +
 	"\fUpdateStream\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12.\n" +
 	"\x13transition_after_ms\x18\x02 \x01(\x03R\x11transitionAfterMs\x127\n" +
@@ -5169,7 +5197,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\bset_warm\x18\x05 \x01(\v2\x17.shardstream.v1.SetWarmH\x00R\asetWarm\x12C\n" +
 	"\rshard_metrics\x18\x06 \x01(\v2\x1c.shardstream.v1.ShardMetricsH\x00R\fshardMetrics\x12L\n" +
 	"\x10start_encryption\x18\a \x01(\v2\x1f.shardstream.v1.StartEncryptionH\x00R\x0fstartEncryption\x12I\n" +
-	"\x0fstop_encryption\x18\b \x01(\v2\x1e.shardstream.v1.StopEncryptionH\x00R\x0estopEncryptionB\b\n" +
+	"\x0fstop_encryption\x18\b \x01(\v2\x1e.shardstream.v1.StopEncryptionH\x00R\x0estopEncryption\x12-\n" +
+	"\x11auto_distribution\x18F \x01(\bH\x00R\x10autoDistributionB\b\n" +
 	"\x06change\"\x9a\x01\n" +
 	"\aSetMode\x12.\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x1a.shardstream.v1.StreamModeR\x04mode\x12\x1f\n" +
@@ -5379,7 +5408,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x12RESHARD_KIND_SPLIT\x10\x01\x12\x16\n" +
 	"\x12RESHARD_KIND_MERGE\x10\x02\x12\x16\n" +
 	"\x12RESHARD_KIND_COUNT\x10\x03\x12\x15\n" +
-	"\x11RESHARD_KIND_LIST\x10\x04*\xe6\x04\n" +
+	"\x11RESHARD_KIND_LIST\x10\x04*\x85\x05\n" +
 	"\aRefusal\x12\x10\n" +
 	"\fREFUSAL_NONE\x10\x00\x12\x19\n" +
 	"\x15REFUSAL_SHARD_UNKNOWN\x10\x01\x12\x1a\n" +
@@ -5404,7 +5433,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x17REFUSAL_WARM_THROUGHPUT\x10\x11\x12\x1b\n" +
 	"\x17REFUSAL_ON_DEMAND_LIMIT\x10\x12\x12\x1a\n" +
 	"\x16REFUSAL_TENANT_STREAMS\x10\x13\x12\x19\n" +
-	"\x15REFUSAL_TENANT_SHARDS\x10\x14B\xab\x01\n" +
+	"\x15REFUSAL_TENANT_SHARDS\x10\x14\x12\x1d\n" +
+	"\x19REFUSAL_AUTO_DISTRIBUTION\x10FB\xab\x01\n" +
 	"\x12com.shardstream.v1B\fCommandProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -5656,6 +5686,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_ShardMetrics)(nil),
 		(*UpdateStream_StartEncryption)(nil),
 		(*UpdateStream_StopEncryption)(nil),
+		(*UpdateStream_AutoDistribution)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[21].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[60].OneofWrappers = []any{

@@ -1038,11 +1038,13 @@ type Stream struct {
 	DemandPeaks        []*DemandPeak `protobuf:"bytes,23,rep,name=demand_peaks,json=demandPeaks,proto3" json:"demand_peaks,omitempty"` // of an on-demand stream, by time
 	// All records that arrived before this time have expired, Unix ms, even if the
 	// retention was increased later.
-	ExpiredBeforeMs int64    `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
-	Queue           *Queue   `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`             // set if this stream is the ledger of a queue
-	Ledgers         []uint64 `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"` // stream ids of the ledgers of this stream's queues
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	ExpiredBeforeMs  int64    `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
+	Queue            *Queue   `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                // set if this stream is the ledger of a queue
+	Ledgers          []uint64 `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                    // stream ids of the ledgers of this stream's queues
+	AutoDistribution bool     `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"` // gateways choose the shards of records, and keys are optional
+	AutoEndedMs      int64    `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`              // when auto_distribution was last switched off, Unix ms; 0: never
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Stream) Reset() {
@@ -1255,6 +1257,20 @@ func (x *Stream) GetLedgers() []uint64 {
 		return x.Ledgers
 	}
 	return nil
+}
+
+func (x *Stream) GetAutoDistribution() bool {
+	if x != nil {
+		return x.AutoDistribution
+	}
+	return false
+}
+
+func (x *Stream) GetAutoEndedMs() int64 {
+	if x != nil {
+		return x.AutoEndedMs
+	}
+	return 0
 }
 
 // Queue holds the settings of a queue. It is part of the queue's ledger: an internal stream with
@@ -2182,7 +2198,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\vnoted_frame\x18\r \x01(\x04R\n" +
 	"notedFrame\x12\x1a\n" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
-	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\"\x93\t\n" +
+	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\"\xe4\t\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -2212,7 +2228,9 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\fdemand_peaks\x18\x17 \x03(\v2\x1a.shardstream.v1.DemandPeakR\vdemandPeaks\x12*\n" +
 	"\x11expired_before_ms\x18\x18 \x01(\x03R\x0fexpiredBeforeMs\x12+\n" +
 	"\x05queue\x18\x19 \x01(\v2\x15.shardstream.v1.QueueR\x05queue\x12\x18\n" +
-	"\aledgers\x18\x1a \x03(\x04R\aledgers\x1a7\n" +
+	"\aledgers\x18\x1a \x03(\x04R\aledgers\x12+\n" +
+	"\x11auto_distribution\x18\x1e \x01(\bR\x10autoDistribution\x12\"\n" +
+	"\rauto_ended_ms\x18\x1f \x01(\x03R\vautoEndedMs\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xec\x02\n" +

@@ -61,6 +61,7 @@ type remembered struct {
 	since               time.Duration // when the table got the batch, by Env.Elapsed
 	length              uint32        // bytes of the records before encryption
 	attempt             uint16        // see stream.Batch.Attempt
+	claim               bool          // the entry is a claim, and request is its claimant
 	ordinals
 }
 
@@ -256,6 +257,10 @@ func (t *repeats) count(n int) {
 }
 
 func (t *repeats) index(s remembered, number uint64) {
+	if s.claim {
+		t.byID[claimKey(s.invocation)] = number
+		return
+	}
 	if s.request != [16]byte{} {
 		t.byID[requestKey(s.request)] = number
 	}
@@ -265,7 +270,7 @@ func (t *repeats) index(s remembered, number uint64) {
 }
 
 func (t *repeats) unindex(s remembered, number uint64) {
-	for _, key := range []uint64{requestKey(s.request), invocationKey(s.invocation)} {
+	for _, key := range []uint64{requestKey(s.request), invocationKey(s.invocation), claimKey(s.invocation)} {
 		if n, ok := t.byID[key]; ok && n == number {
 			delete(t.byID, key)
 		}
@@ -350,7 +355,7 @@ func (t *repeats) findRequest(request, invocation [16]byte, attempt uint16) (rem
 
 // FindRepeat returns the batch that the shard has stored for a request. Kinds: NotLeader; NotFound
 // if there is none; Unavailable if that is not known before Restore has ended, or if the batch is
-// not committed yet; and those of the log.
+// not committed yet; AlreadyExists if a later attempt has claimed the call; and those of the log.
 func (r *Replica) FindRepeat(request, invocation [16]byte, attempt uint16) (stream.Batch, error) {
 	const op = "replica.FindRepeat"
 	s, err := r.findCommitted(op, request, invocation, attempt)
@@ -367,8 +372,8 @@ func (r *Replica) FindRepeat(request, invocation [16]byte, attempt uint16) (stre
 	return batches[0], nil
 }
 
-// Retried returns the ids of the SDK invocations for which the shard has stored a retry, 16 bytes
-// each. Kinds: NotLeader; Unavailable before Restore has ended.
+// Retried returns the ids of the SDK invocations for which the shard has a retry's batch or claim,
+// 16 bytes each. Kinds: NotLeader; Unavailable before Restore has ended.
 func (r *Replica) Retried() (ids []byte, err error) {
 	const op = "replica.Retried"
 	r.mu.Lock()
@@ -380,7 +385,7 @@ func (r *Replica) Retried() (ids []byte, err error) {
 		return nil, stream.Errorf(stream.Unavailable, op, "shard %s is still reading the ids of earlier requests", r.key.Shard)
 	}
 	for i := range r.repeats.list {
-		if s := &r.repeats.list[i]; s.attempt > 1 && s.invocation != [16]byte{} && !s.refused() {
+		if s := &r.repeats.list[i]; s.attempt > 1 && s.invocation != [16]byte{} && (s.claim || !s.refused()) {
 			ids = append(ids, s.invocation[:]...)
 		}
 	}
@@ -396,6 +401,8 @@ func (r *Replica) findCommitted(op string, request, invocation [16]byte, attempt
 	}
 	s, found := r.repeats.findRequest(request, invocation, attempt)
 	switch {
+	case r.repeats.claimedAfter(invocation, attempt):
+		return s, errClaimed(op, r.key.Shard)
 	case r.view.Stranded: // only one disk has the batch
 		return s, stream.Errorf(stream.NotFound, op, "shard %s has a single replica, which has a hole", r.key.Shard)
 	case !found && r.repeats.from > 0:

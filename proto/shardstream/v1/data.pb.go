@@ -174,7 +174,11 @@ type FindRepeatRequest struct {
 	Attempt      uint32                 `protobuf:"varint,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Return the invocations of which the shard has stored a retry. The other fields
 	// except shard are not set then. Older brokers ignore this field and answer NOT_FOUND.
-	Retried       bool `protobuf:"varint,5,opt,name=retried,proto3" json:"retried,omitempty"`
+	Retried bool `protobuf:"varint,5,opt,name=retried,proto3" json:"retried,omitempty"`
+	// If set (16 bytes), the attempt first claims the invocation: the leader then refuses
+	// earlier attempts. Copies of one attempt have different claimants.
+	Claimant      []byte `protobuf:"bytes,6,opt,name=claimant,proto3" json:"claimant,omitempty"`
+	Closed        bool   `protobuf:"varint,7,opt,name=closed,proto3" json:"closed,omitempty"` // the claimant knows that the shard is closed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -244,14 +248,29 @@ func (x *FindRepeatRequest) GetRetried() bool {
 	return false
 }
 
+func (x *FindRepeatRequest) GetClaimant() []byte {
+	if x != nil {
+		return x.Claimant
+	}
+	return nil
+}
+
+func (x *FindRepeatRequest) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
 type FindRepeatResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Error         ErrorKind              `protobuf:"varint,1,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"` // NOT_FOUND: nothing of the request is stored
-	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
-	Ordinals      []uint32               `protobuf:"varint,3,rep,packed,name=ordinals,proto3" json:"ordinals,omitempty"`                // positions of the stored records in the request
-	BaseOffset    uint64                 `protobuf:"varint,4,opt,name=base_offset,json=baseOffset,proto3" json:"base_offset,omitempty"` // of the first stored record; the others follow it
-	ArrivalMs     int64                  `protobuf:"varint,5,opt,name=arrival_ms,json=arrivalMs,proto3" json:"arrival_ms,omitempty"`
-	Retried       []byte                 `protobuf:"bytes,6,opt,name=retried,proto3" json:"retried,omitempty"` // invocation ids, 16 bytes each
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// NOT_FOUND: nothing of the request is stored. ALREADY_EXISTS: another attempt has the claim.
+	Error         ErrorKind `protobuf:"varint,1,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"`
+	Detail        string    `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	Ordinals      []uint32  `protobuf:"varint,3,rep,packed,name=ordinals,proto3" json:"ordinals,omitempty"`                // positions of the stored records in the request
+	BaseOffset    uint64    `protobuf:"varint,4,opt,name=base_offset,json=baseOffset,proto3" json:"base_offset,omitempty"` // of the first stored record; the others follow it
+	ArrivalMs     int64     `protobuf:"varint,5,opt,name=arrival_ms,json=arrivalMs,proto3" json:"arrival_ms,omitempty"`
+	Retried       []byte    `protobuf:"bytes,6,opt,name=retried,proto3" json:"retried,omitempty"` // invocation ids, 16 bytes each
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1180,14 +1199,16 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"BytesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbb\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xef\x01\n" +
 	"\x11FindRepeatRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\fR\trequestId\x12#\n" +
 	"\rinvocation_id\x18\x03 \x01(\fR\finvocationId\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x12\x18\n" +
-	"\aretried\x18\x05 \x01(\bR\aretried\"\xd3\x01\n" +
+	"\aretried\x18\x05 \x01(\bR\aretried\x12\x1a\n" +
+	"\bclaimant\x18\x06 \x01(\fR\bclaimant\x12\x16\n" +
+	"\x06closed\x18\a \x01(\bR\x06closed\"\xd3\x01\n" +
 	"\x12FindRepeatResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1a\n" +

@@ -59,7 +59,8 @@ func TestEveryOperationIsAuthorized(t *testing.T) {
 		kinesis.RemoveTagsFromStream: {name, arn}, kinesis.SplitShard: {name, arn},
 		kinesis.StartStreamEncryption: {name, arn}, kinesis.StopStreamEncryption: {name, arn}, kinesis.SubscribeToShard: {consumer},
 		kinesis.TagResource: {resource}, kinesis.UntagResource: {resource}, kinesis.UpdateAccountSettings: {{}},
-		kinesis.UpdateMaxRecordSize: {arn}, kinesis.UpdateShardCount: {name, arn}, kinesis.UpdateStreamMode: {arn}, kinesis.UpdateStreamWarmThroughput: {name, arn},
+		kinesis.UpdateStreamRecordDistributionStrategy: {arn},
+		kinesis.UpdateMaxRecordSize:                    {arn}, kinesis.UpdateShardCount: {name, arn}, kinesis.UpdateStreamMode: {arn}, kinesis.UpdateStreamWarmThroughput: {name, arn},
 	}
 	for _, op := range kinesis.Ops() {
 		if len(inputs[op]) == 0 && !strings.Contains(string(op), "Queue") { // see TestQueueRights

@@ -159,6 +159,10 @@ type modelWorld struct {
 	// signed makes clients sign their requests, with a key whose tenant has a write rate. With
 	// replays, a proxy also sends some attempts twice, and the client gets the faster answer.
 	signed, replays bool
+	// auto starts the stream with the record distribution AUTO, and switching changes it back and forth.
+	auto, switching bool
+	switched        []int64              // when the stream became AUTO, Unix ms
+	lost            map[[16]byte][]int64 // by invocation, when leaders that knew of a retry stopped
 	broker          *fakeBroker
 	stream          uint64
 	memory          replica.Memory
@@ -234,6 +238,11 @@ func (w *modelWorld) move(number uint32) {
 	if s == nil {
 		w.mu.Unlock()
 		return
+	}
+	_ = s.leader.Restore() // Retried needs the complete table
+	ids, _ := s.leader.Retried()
+	for id := range slices.Chunk(ids, 16) {
+		w.lost[[16]byte(id)] = append(w.lost[[16]byte(id)], time.Now().UnixMilli())
 	}
 	s.leader.Close()
 	s.log.mu.Lock()
@@ -323,6 +332,12 @@ func (w *modelWorld) encrypt(g *Gateway) {
 	g.Handler().ServeHTTP(a, r)
 	if a.Code != http.StatusOK {
 		w.t.Errorf("%s: %d %s", op, a.Code, a.Body)
+	}
+}
+
+func (w *modelWorld) switchDistribution() {
+	if w.broker.switchDistribution(w.stream) {
+		w.switched = append(w.switched, time.Now().UnixMilli())
 	}
 }
 
@@ -434,6 +449,9 @@ func (d modelData) FindRepeat(ctx context.Context, in *pb.FindRepeatRequest, _ .
 	}
 	out := &pb.FindRepeatResponse{}
 	_, leader, err := d.leader(in.Shard)
+	if err == nil && in.Claimant != nil {
+		err = leader.Claim([16]byte(in.InvocationId), [16]byte(in.Claimant), uint16(in.Attempt), in.Closed)
+	}
 	if err == nil && in.Retried {
 		out.Retried, err = leader.Retried()
 	} else if err == nil {
@@ -451,10 +469,11 @@ func (d modelData) FindRepeat(ctx context.Context, in *pb.FindRepeatRequest, _ .
 
 // modelRecord is the result that a client got for a record.
 type modelRecord struct {
-	hash string // the explicit hash key
-	told string // "stored", "refused", an error code, or "" if no answer came
-	at   string // sequence number
-	by   string // request id
+	hash  string  // the explicit hash key
+	told  string  // "stored", "refused", an error code, or "" if no answer came
+	at    string  // sequence number
+	by    string  // request id
+	began []int64 // when each attempt began, Unix ms
 }
 
 // modelClient sends puts one at a time, and retries each put as an SDK would.
@@ -464,6 +483,7 @@ type modelClient struct {
 	name     string
 	told     map[string]modelRecord // results, keyed by the record's data
 	hashes   map[string]string      // hash keys, keyed by the record's data
+	began    []int64                // see modelRecord
 }
 
 func (c *modelClient) run(requests int) {
@@ -474,9 +494,10 @@ func (c *modelClient) run(requests int) {
 		if c.world.draw(4) == 0 { // some clients send one id with all requests
 			invocation = fixed + c.name
 		}
+		c.began = nil
 		a, answered := c.insist(body, invocation)
 		for i, d := range data {
-			r := modelRecord{hash: c.hashes[d], by: strings.Join(map[string][]string(a.header)["x-amzn-RequestId"], "")}
+			r := modelRecord{hash: c.hashes[d], began: c.began, by: strings.Join(map[string][]string(a.header)["x-amzn-RequestId"], "")}
 			switch {
 			case !answered:
 			case a.status != 200:
@@ -518,6 +539,9 @@ func (c *modelClient) request(n int) (body string, all []string, bad bool) {
 		if c.world.draw(2) == 0 {
 			text = strings.ReplaceAll(text, "/", `\/`)
 		}
+		if c.world.auto && !c.world.signed && c.world.draw(40) == 0 { // a record that fills a run
+			text += strings.Repeat("AAAA", 90_000)
+		}
 		if i == wrong {
 			text = "!!!!"
 		}
@@ -534,6 +558,7 @@ func (c *modelClient) request(n int) (body string, all []string, bad bool) {
 func (c *modelClient) insist(body, invocation string) (answer, bool) {
 	for attempt := 1; attempt <= 12; attempt++ {
 		answers, signedAt := make(chan answer, 2), time.Now()
+		c.began = append(c.began, signedAt.UnixMilli())
 		send := func() {
 			late := time.Duration(c.world.draw(int(3 * time.Millisecond)))
 			if c.world.draw(5) == 0 {
@@ -601,7 +626,13 @@ func (w lateWatch) Recv() (*pb.MetadataEvent, error) {
 	return e, err
 }
 
-func TestPutsAreStoredOnce_I22(t *testing.T) { runSeeds(t, 20, runModel) }
+func TestPutsAreStoredOnce_I22(t *testing.T) {
+	runSeeds(t, 20, func(t *testing.T, seed uint64) { runModel(t, seed, false) })
+}
+
+func TestSpreadPutsAreStoredOnce_I22(t *testing.T) {
+	runSeeds(t, 12, func(t *testing.T, seed uint64) { runModel(t, seed, true) })
+}
 
 // runSeeds runs a model once per seed. SHARDSTREAM_SEEDS overrides the number
 // of seeds, and SHARDSTREAM_SEED selects a single seed.
@@ -621,9 +652,10 @@ func runSeeds(t *testing.T, seeds uint64, run func(*testing.T, uint64)) {
 	}
 }
 
-func runModel(t *testing.T, seed uint64) {
+func runModel(t *testing.T, seed uint64, auto bool) {
 	w := &modelWorld{t: t, random: rand.New(rand.NewPCG(seed, 0)), shards: make(map[stream.ShardID]*modelShard), limited: seed%3 == 0, calm: seed%6 == 0, restarts: seed%4 == 0}
 	w.signed, w.replays = seed%5 >= 2, seed%5 >= 3
+	w.auto, w.switching, w.lost = auto, auto && seed%2 == 1, make(map[[16]byte][]int64)
 	var keys func() *credentials.Set
 	if w.signed {
 		set, err := credentials.Parse([]byte(`
@@ -653,6 +685,10 @@ keys: [{access-key: A, secret-key: s, tenant: a}]`))
 	w.broker.publishLocked(e)
 	w.broker.mu.Unlock()
 	w.stream = w.broker.streamID("s")
+	if auto {
+		w.switchDistribution()
+		time.Sleep(time.Second) // the gateways learn of the stream
+	}
 	w.follow()
 
 	var clients sync.WaitGroup
@@ -671,6 +707,9 @@ keys: [{access-key: A, secret-key: s, tenant: a}]`))
 		case <-time.After(time.Duration(w.draw(int(time.Second)))):
 			if w.calm {
 				continue
+			}
+			if w.switching && w.draw(3) == 0 {
+				w.switchDistribution()
 			}
 			switch w.draw(4) {
 			case 0, 1:
@@ -699,9 +738,18 @@ keys: [{access-key: A, secret-key: s, tenant: a}]`))
 	w.running.Wait()
 }
 
+// crossedGap reports whether an abandoned attempt's batch arrived after a leader took the retry's claim
+// with it, or after a switch to AUTO that the retry preceded. These are the known limits of I22.
+func (w *modelWorld) crossedGap(r modelRecord, b stream.Batch) bool {
+	next := int(b.Attempt())
+	gaps := slices.Concat(w.switched, w.lost[b.InvocationID()])
+	return next < len(r.began) && slices.ContainsFunc(gaps, func(ms int64) bool { return r.began[next] <= ms && ms <= b.Arrival() })
+}
+
 // check compares the shards' records with the results that the clients got.
 func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 	encrypted := 0
+	batches := make(map[string][]stream.Batch)
 	stored, by := make(map[string][]string), make(map[string]string)
 	for id, s := range w.shards {
 		for _, b := range s.log.batches {
@@ -721,6 +769,7 @@ func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 					}
 				}
 				data := strings.Fields(string(r.Data))[0]
+				batches[data] = append(batches[data], b)
 				by[data] = transport.FormatID(b.RequestID())
 				stored[data] = append(stored[data], stream.RecordSequence(id.Number, created, offset, b.Arrival()/1000).String())
 			}
@@ -731,14 +780,18 @@ func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 		last := make(map[string]string) // the latest sequence number for each hash key
 		for _, data := range slices.Sorted(maps.Keys(c.told)) {
 			r, at := c.told[data], stored[data]
-			if r.at != "" {
+			if r.at != "" && !w.auto {
 				if r.at <= last[r.hash] {
 					w.t.Errorf("%s is stored at %s, before an earlier record of its key", data, r.at)
 				}
 				last[r.hash] = r.at
 			}
 			counts[r.told]++
-			if w.replays && r.told != "refused" && (!w.calm || r.told == exceeded) {
+			late := w.auto && len(at) > 1 && slices.ContainsFunc(batches[data], func(b stream.Batch) bool { return w.crossedGap(r, b) })
+			if late {
+				counts["doubled across a gap"]++
+			}
+			if late || w.replays && r.told != "refused" && (!w.calm || r.told == exceeded) {
 				// A replay can be stored after a reshard, a restart or a refusal.
 				if r.at != "" && !slices.Contains(at, r.at) {
 					w.t.Errorf("%s was acknowledged as %s, but its copies are at %v", data, r.at, at)

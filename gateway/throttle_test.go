@@ -291,6 +291,8 @@ func TestCallRates(t *testing.T) {
 		kinesis.UpdateStreamMode:              {5, false, byARN("StreamARN", m{"StreamModeDetails": m{"StreamMode": "PROVISIONED"}})},
 		kinesis.UpdateStreamWarmThroughput:    {5, false, byName(m{"WarmThroughputMiBps": 1})},
 
+		kinesis.UpdateStreamRecordDistributionStrategy: {5, false, byARN("StreamARN", m{"RecordDistributionStrategy": "USER_PARTITION_KEY"})},
+
 		// These operations have daily or per-shard limits instead.
 		kinesis.StartStreamEncryption: {0, false, byName(key)},
 		kinesis.StopStreamEncryption:  {0, false, byName(key)},

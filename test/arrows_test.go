@@ -58,7 +58,7 @@ var arrows = map[string][]string{
 	"gateway/resources":    {"gateway/kinesis", "gateway/operation", "gateway/policy", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/streams":      {"gateway/kinesis", "gateway/kms", "gateway/operation", "gateway/resources", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/queues":       {"gateway/consumers", "gateway/kinesis", "gateway/operation", "gateway/records", "gateway/resources", "metadata", "proto/shardstream/v1", "stream"},
-	"gateway/records":      {"gateway/kinesis", "gateway/kms", "gateway/metrics", "gateway/operation", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
+	"gateway/records":      {"gateway/kinesis", "gateway/kms", "gateway/metrics", "gateway/operation", "gateway/transport", "metadata", "proto/shardstream/v1", "stream", "throttle"},
 	"gateway/consumers":    {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/deliveries":   {"gateway/kinesis", "gateway/kms", "gateway/operation", "gateway/records", "gateway/transport", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway":              {"gateway/consumers", "gateway/deliveries", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/transport", "metadata", "stream"},

@@ -228,12 +228,13 @@ func (a *RecordRun) appendJSON(dst []byte) []byte {
 		comma = true
 		dst = appendSeconds(append(dst, `{"ApproximateArrivalTimestamp":`...), Timestamp(b.Arrival()))
 		dst = appendBase64(append(dst, `,"Data":"`...), r.Data)
+		dst = append(dst, '"')
 		if b.DataKey() != 0 {
-			dst = append(dst, `","EncryptionType":"`+EncryptionTypeKMS+`","PartitionKey":`...)
-		} else {
-			dst = append(dst, `","PartitionKey":`...)
+			dst = append(dst, `,"EncryptionType":"`+EncryptionTypeKMS+`"`...)
 		}
-		dst = appendJSONString(dst, r.PartitionKey)
+		if len(r.PartitionKey) > 0 {
+			dst = appendJSONString(append(dst, `,"PartitionKey":`...), r.PartitionKey)
+		}
 		dst = w.append(append(dst, `,"SequenceNumber":"`...), a.sequence(o, b))
 		dst = append(dst, '"', '}')
 	})
@@ -246,7 +247,10 @@ func (a *RecordRun) appendCBOR(dst []byte) []byte {
 	dst = appendCBORHead(dst, cborArray, uint64(count))
 	var w sequenceWriter
 	a.records(func(o stream.Offset, b stream.Batch, r stream.Record) {
-		members := uint64(4)
+		members := uint64(3)
+		if len(r.PartitionKey) > 0 {
+			members++
+		}
 		if b.DataKey() != 0 {
 			members++
 		}
@@ -256,7 +260,9 @@ func (a *RecordRun) appendCBOR(dst []byte) []byte {
 		if b.DataKey() != 0 {
 			dst = appendCBORString(append(dst, cborKeyEncryptionType...), EncryptionTypeKMS)
 		}
-		dst = appendCBORString(append(dst, cborKeyPartitionKey...), r.PartitionKey)
+		if len(r.PartitionKey) > 0 {
+			dst = appendCBORString(append(dst, cborKeyPartitionKey...), r.PartitionKey)
+		}
 		dst = w.append(append(dst, cborKeySequenceNumber...), a.sequence(o, b))
 	})
 	return dst

@@ -99,13 +99,16 @@ func TestReadAnswers(t *testing.T) {
 			base, arrival := offset, rapid.Int64Range(0, 1<<41).Draw(t, "arrival")
 			count := rapid.IntRange(1, 4).Draw(t, "count")
 			for range count {
-				key, data := rapid.StringN(1, 10, -1).Draw(t, "key"), append([]byte{}, rapid.SliceOfN(rapid.Byte(), 0, 100).Draw(t, "data")...)
+				key, data := rapid.StringN(0, 10, -1).Draw(t, "key"), append([]byte{}, rapid.SliceOfN(rapid.Byte(), 0, 100).Draw(t, "data")...)
 				b = b.AppendRecord(stream.Record{PartitionKey: []byte(key), Data: data})
 				if offset >= run.From && offset < run.To {
 					want.Records = append(want.Records, Record{
 						SequenceNumber: stream.RecordSequence(run.Shard, run.Created, offset, arrival/1000).String(), ApproximateArrivalTimestamp: new(Timestamp(arrival)),
-						Data: data, PartitionKey: key, EncryptionType: wantEncryption,
+						Data: data, EncryptionType: wantEncryption,
 					})
+					if key != "" {
+						want.Records[len(want.Records)-1].PartitionKey = &key
+					}
 				}
 				offset++
 			}

@@ -33,7 +33,7 @@ func TestAppendOutput(t *testing.T) {
 		},
 		{&PutRecordsOutput{FailedRecordCount: new(int32(0))}, `{"FailedRecordCount":0,"Records":[]}`, "a2<FailedRecordCount>00<Records>80"},
 		{
-			&Record{Data: []byte{0xfb, 0xff}, ApproximateArrivalTimestamp: new(Timestamp(1459799926480)), PartitionKey: "a", SequenceNumber: "1"},
+			&Record{Data: []byte{0xfb, 0xff}, ApproximateArrivalTimestamp: new(Timestamp(1459799926480)), PartitionKey: new("a"), SequenceNumber: "1"},
 			`{"SequenceNumber":"1","ApproximateArrivalTimestamp":1459799926.480,"Data":"+/8=","PartitionKey":"a"}`,
 			"a4<SequenceNumber><1><ApproximateArrivalTimestamp>c11b00000153e2db26d0<Data>42fbff<PartitionKey><a>",
 		},

@@ -6,7 +6,7 @@
 // Validate and AppendOutput interpret the shapes by reflection. For PutRecord,
 // PutRecords and GetRecords there is also fast code without reflection, which allocates
 // nothing per record. PutScan, the fast decoder, accepts only bodies that Decode and
-// Validate accept too, and returns the same values. All other bodies go to Decode and
+// ValidateKeyless accept too, and returns the same values. All other bodies go to Decode and
 // Validate, so each error text has one source.
 package kinesis
 
@@ -97,7 +97,13 @@ func Decode(op Op, f Format, body []byte) (in any, err *Error) {
 // returns a ValidationException with the first ten violations, nil if there are none.
 func Validate(in any) *Error {
 	v := reflect.ValueOf(in).Elem()
-	return validate(shapeOf(v.Type()), v)
+	return validate(shapeOf(v.Type()), v, nil)
+}
+
+// ValidateKeyless is like Validate, but accepts records without a partition key.
+func ValidateKeyless(in any) *Error {
+	v := reflect.ValueOf(in).Elem()
+	return validate(shapeOf(v.Type()), v, shapePartitionKey)
 }
 
 // AppendOutput appends the body of an answer. out is a *XOutput or XOutput, or nil if

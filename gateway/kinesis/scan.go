@@ -1,6 +1,7 @@
 package kinesis
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"unicode/utf8"
@@ -22,7 +23,7 @@ const (
 // allocations per record. It is reusable. Its fields are valid until the next scan, and
 // only while the caller does not change the body.
 //
-// If a scan returns true, Decode and Validate accept the body too, with the same values.
+// If a scan returns true, Decode and ValidateKeyless accept the body too, with the same values.
 // There is one exception: a scan does not check base64 text. If Blob.AppendTo fails, the
 // caller must use Decode and Validate, as if the scan had returned false.
 type PutScan struct {
@@ -53,7 +54,7 @@ type putReader interface {
 }
 
 type PutEntry struct {
-	PartitionKey    []byte
+	PartitionKey    []byte // nil if absent
 	ExplicitHashKey []byte // nil if absent; a decimal number that may be 2^128 or more
 	Data            Blob
 }
@@ -67,6 +68,18 @@ type Blob struct {
 
 // Len returns the size of the decoded data in bytes.
 func (b Blob) Len() int { return b.size }
+
+// AggregateMagic begins the data of a record in which the KPL has aggregated user records.
+const AggregateMagic = "\xf3\x89\x9a\xc2"
+
+// IsAggregate reports whether the decoded data begins with AggregateMagic.
+func (b Blob) IsAggregate() bool {
+	if !b.text {
+		return bytes.HasPrefix(b.raw, []byte(AggregateMagic))
+	}
+	// The sixth character has the last two bits of the magic.
+	return len(b.raw) > 5 && string(b.raw[:5]) == "84maw" && 'g' <= b.raw[5] && b.raw[5] <= 'v'
+}
 
 var errBase64 = errors.New("kinesis: not base64")
 
@@ -100,8 +113,8 @@ func (s *PutScan) ScanPutRecords(f Format, body []byte) bool {
 // returns false in the same cases as ScanPutRecords.
 func (s *PutScan) ScanPutRecord(f Format, body []byte) bool {
 	s.reset(f, body)
-	const optional = fieldName | fieldARN | fieldOrdering | fieldHash
-	return s.object(&s.request, fieldData|fieldKey, optional, s.addEntry()) && !s.r.rest()
+	const optional = fieldName | fieldARN | fieldOrdering | fieldKey | fieldHash
+	return s.object(&s.request, fieldData, optional, s.addEntry()) && !s.r.rest()
 }
 
 // Forget drops what the last scan has found, so that s does not keep the body in memory.
@@ -190,7 +203,7 @@ func (s *PutScan) records() bool {
 		if more, ok := s.r.more(&s.list); !more {
 			return ok && len(s.Entries) > 0
 		}
-		if len(s.Entries) == maxEntries || !s.object(&s.record, fieldData|fieldKey, fieldHash, s.addEntry()) {
+		if len(s.Entries) == maxEntries || !s.object(&s.record, fieldData, fieldKey|fieldHash, s.addEntry()) {
 			return false
 		}
 	}

@@ -2,6 +2,7 @@ package kinesis
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
@@ -47,7 +48,7 @@ func checkScan(t rapid.TB, s *PutScan, f Format, body []byte, single bool) bool 
 		return false
 	}
 	if err == nil {
-		err = Validate(in)
+		err = ValidateKeyless(in)
 	}
 	if err != nil {
 		t.Fatalf("%q: scanned, but %v", body, err)
@@ -76,7 +77,7 @@ func checkScan(t rapid.TB, s *PutScan, f Format, body []byte, single bool) bool 
 	}
 	for i, e := range entries {
 		q := &s.Entries[i]
-		if string(q.PartitionKey) != *e.PartitionKey || !bytes.Equal(datas[i], e.Data) ||
+		if string(q.PartitionKey) != *cmp.Or(e.PartitionKey, new("")) || !bytes.Equal(datas[i], e.Data) ||
 			(q.ExplicitHashKey == nil) != (e.ExplicitHashKey == nil) || e.ExplicitHashKey != nil && *e.ExplicitHashKey != string(q.ExplicitHashKey) {
 			t.Fatalf("%q: entry %d: %+v and %+v", body, i, q, e)
 		}
@@ -139,7 +140,7 @@ func TestScanRefuses(t *testing.T) {
 		`{"Records":[` + entry + `],"StreamName":"a b"}`, `{"Records":[` + entry + `],"StreamName":null}`, `{"Records":[` + entry + `],"StreamName":""}`,
 		`{"Records":[` + entry + `],"StreamARN":"a"}`, `{"Records":[` + entry + `],"Records":[` + entry + `]}`, `{"Records":[` + entry + `]}x`,
 		`{"Records":[{"Data":"","PartitionKey":""}]}`, `{"Records":[{"Data":"","PartitionKey":"` + strings.Repeat("a", 257) + `"}]}`,
-		`{"Records":[{"Data":""}]}`, `{"Records":[{"PartitionKey":"a"}]}`, `{"Records":[{"Data":"a","PartitionKey":"a"}]}`,
+		`{"Records":[{"PartitionKey":"a"}]}`, `{"Records":[{"Data":"a","PartitionKey":"a"}]}`,
 		`{"Records":[{"Data":"","PartitionKey":"a","ExplicitHashKey":"01"}]}`, `{"Records":[{"Data":"","PartitionKey":"a","ExplicitHashKey":"` + strings.Repeat("1", 40) + `"}]}`,
 		`{"Records":[{"Data":"","PartitionKey":"a","Other":1}]}`,
 		`{"Records":[{"Data":"","PartitionKey":"` + "\xff" + `"}]}`, `{"Records":[{"Data":"","Data":"","PartitionKey":"a"}]}`, "", "x",

@@ -98,7 +98,8 @@ var (
 		{name: "Tags", path: "tags", field: 3, shape: shapeTagMap},
 		{name: "WarmThroughputMiBps", path: "warmThroughputMiBps", field: 4, shape: shapeNaturalIntegerObject},
 		{name: "MaxRecordSizeInKiB", path: "maxRecordSizeInKiB", field: 5, shape: shapeMaxRecordSizeInKiB},
-	}, order: []int{1, 0, 2, 3, 4, 5}}
+		{name: "RecordDistributionStrategy", path: "recordDistributionStrategy", field: 6, shape: shapeRecordDistributionStrategy},
+	}, order: []int{1, 0, 2, 3, 4, 5, 6}}
 	shapeData                    = &shape{name: "Data", kind: kindBlob, min: at(0), max: at(10485760)}
 	shapeDeadLetterConfiguration = &shape{name: "DeadLetterConfiguration", kind: kindStructure, goType: reflect.TypeFor[DeadLetterConfiguration](), members: []member{
 		{name: "TargetType", path: "targetType", field: 0, shape: shapeTargetType, required: true},
@@ -471,9 +472,10 @@ var (
 		{name: "SequenceNumber", path: "sequenceNumber", field: 0, shape: shapeSequenceNumber, required: true},
 		{name: "ApproximateArrivalTimestamp", path: "approximateArrivalTimestamp", field: 1, shape: shapeTimestamp},
 		{name: "Data", path: "data", field: 2, shape: shapeData, required: true},
-		{name: "PartitionKey", path: "partitionKey", field: 3, shape: shapePartitionKey, required: true},
+		{name: "PartitionKey", path: "partitionKey", field: 3, shape: shapePartitionKey},
 		{name: "EncryptionType", path: "encryptionType", field: 4, shape: shapeEncryptionType},
 	}}
+	shapeRecordDistributionStrategy  = &shape{name: "RecordDistributionStrategy", kind: kindString, enum: []string{"AUTO", "USER_PARTITION_KEY"}}
 	shapeRecordId                    = &shape{name: "RecordId", kind: kindString, min: at(1), max: at(64), pattern: newPattern(`^[a-z0-9]+$`)}
 	shapeRecordList                  = &shape{name: "RecordList", kind: kindList, elem: shapeRecord}
 	shapeRegisterStreamConsumerInput = &shape{name: "RegisterStreamConsumerInput", kind: kindStructure, goType: reflect.TypeFor[RegisterStreamConsumerInput](), members: []member{
@@ -597,7 +599,8 @@ var (
 		{name: "WarmThroughput", path: "warmThroughput", field: 12, shape: shapeWarmThroughputObject},
 		{name: "MaxRecordSizeInKiB", path: "maxRecordSizeInKiB", field: 13, shape: shapeMaxRecordSizeInKiB},
 		{name: "ChannelCount", path: "channelCount", field: 14, shape: shapeChannelCountObject},
-		{name: "QueueCount", path: "queueCount", field: 15, shape: shapeQueueCountObject},
+		{name: "RecordDistributionStrategy", path: "recordDistributionStrategy", field: 15, shape: shapeRecordDistributionStrategy},
+		{name: "QueueCount", path: "queueCount", field: 16, shape: shapeQueueCountObject},
 	}}
 	shapeStreamId          = &shape{name: "StreamId", kind: kindString, min: at(1), max: at(24), pattern: newPattern(`[a-z0-9]{20}-[a-z0-9]{3}`)}
 	shapeStreamMode        = &shape{name: "StreamMode", kind: kindString, enum: []string{"PROVISIONED", "ON_DEMAND"}}
@@ -733,6 +736,11 @@ var (
 		{name: "StreamModeDetails", path: "streamModeDetails", field: 2, shape: shapeStreamModeDetails, required: true},
 		{name: "WarmThroughputMiBps", path: "warmThroughputMiBps", field: 3, shape: shapeNaturalIntegerObject},
 	}}
+	shapeUpdateStreamRecordDistributionStrategyInput = &shape{name: "UpdateStreamRecordDistributionStrategyInput", kind: kindStructure, goType: reflect.TypeFor[UpdateStreamRecordDistributionStrategyInput](), members: []member{
+		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN, required: true},
+		{name: "StreamId", path: "streamId", field: 1, shape: shapeStreamId},
+		{name: "RecordDistributionStrategy", path: "recordDistributionStrategy", field: 2, shape: shapeRecordDistributionStrategy, required: true},
+	}}
 	shapeUpdateStreamWarmThroughputInput = &shape{name: "UpdateStreamWarmThroughputInput", kind: kindStructure, goType: reflect.TypeFor[UpdateStreamWarmThroughputInput](), members: []member{
 		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN},
 		{name: "StreamName", path: "streamName", field: 1, shape: shapeStreamName},
@@ -802,6 +810,7 @@ var operations = []operation{
 	{op: UpdateQueueRecordsVisibility, input: shapeUpdateQueueRecordsVisibilityInput, output: shapeUpdateQueueRecordsVisibilityOutput},
 	{op: UpdateShardCount, input: shapeUpdateShardCountInput, output: shapeUpdateShardCountOutput},
 	{op: UpdateStreamMode, input: shapeUpdateStreamModeInput},
+	{op: UpdateStreamRecordDistributionStrategy, input: shapeUpdateStreamRecordDistributionStrategyInput},
 	{op: UpdateStreamWarmThroughput, input: shapeUpdateStreamWarmThroughputInput, output: shapeUpdateStreamWarmThroughputOutput},
 }
 
@@ -931,6 +940,7 @@ var structures = []*shape{
 	shapeUpdateShardCountInput,
 	shapeUpdateShardCountOutput,
 	shapeUpdateStreamModeInput,
+	shapeUpdateStreamRecordDistributionStrategyInput,
 	shapeUpdateStreamWarmThroughputInput,
 	shapeUpdateStreamWarmThroughputOutput,
 	shapeWarmThroughputObject,

@@ -54,6 +54,7 @@ const (
 	UpdateQueueRecordsVisibility           Op = "UpdateQueueRecordsVisibility"
 	UpdateShardCount                       Op = "UpdateShardCount"
 	UpdateStreamMode                       Op = "UpdateStreamMode"
+	UpdateStreamRecordDistributionStrategy Op = "UpdateStreamRecordDistributionStrategy"
 	UpdateStreamWarmThroughput             Op = "UpdateStreamWarmThroughput"
 )
 
@@ -108,6 +109,12 @@ const (
 	QueueStatusActive   = "ACTIVE"
 	QueueStatusUpdating = "UPDATING"
 	QueueStatusDeleting = "DELETING"
+)
+
+// The values of RecordDistributionStrategy.
+const (
+	RecordDistributionStrategyAuto             = "AUTO"
+	RecordDistributionStrategyUserPartitionKey = "USER_PARTITION_KEY"
 )
 
 // The values of ScalingType.
@@ -259,12 +266,13 @@ type CreateQueueOutput struct {
 
 // CreateStreamInput is the shape of that name.
 type CreateStreamInput struct {
-	StreamName          *string // required
-	ShardCount          *int32
-	StreamModeDetails   *StreamModeDetails
-	Tags                map[string]string
-	WarmThroughputMiBps *int32
-	MaxRecordSizeInKiB  *int32
+	StreamName                 *string // required
+	ShardCount                 *int32
+	StreamModeDetails          *StreamModeDetails
+	Tags                       map[string]string
+	WarmThroughputMiBps        *int32
+	MaxRecordSizeInKiB         *int32
+	RecordDistributionStrategy *string
 }
 
 // DeadLetterConfiguration is the shape of that name.
@@ -723,7 +731,7 @@ type Record struct {
 	SequenceNumber              string // required
 	ApproximateArrivalTimestamp *Timestamp
 	Data                        []byte // required
-	PartitionKey                string // required
+	PartitionKey                *string
 	EncryptionType              *string
 }
 
@@ -850,22 +858,23 @@ type StreamDescription struct {
 
 // StreamDescriptionSummary is the shape of that name.
 type StreamDescriptionSummary struct {
-	StreamName              string // required
-	StreamARN               string // required
-	StreamId                *string
-	StreamStatus            string // required
-	StreamModeDetails       *StreamModeDetails
-	RetentionPeriodHours    int32             // required
-	StreamCreationTimestamp Timestamp         // required
-	EnhancedMonitoring      []EnhancedMetrics // required
-	EncryptionType          *string
-	KeyId                   *string
-	OpenShardCount          int32 // required
-	ConsumerCount           *int32
-	WarmThroughput          *WarmThroughputObject
-	MaxRecordSizeInKiB      *int32
-	ChannelCount            *int32
-	QueueCount              *int32
+	StreamName                 string // required
+	StreamARN                  string // required
+	StreamId                   *string
+	StreamStatus               string // required
+	StreamModeDetails          *StreamModeDetails
+	RetentionPeriodHours       int32             // required
+	StreamCreationTimestamp    Timestamp         // required
+	EnhancedMonitoring         []EnhancedMetrics // required
+	EncryptionType             *string
+	KeyId                      *string
+	OpenShardCount             int32 // required
+	ConsumerCount              *int32
+	WarmThroughput             *WarmThroughputObject
+	MaxRecordSizeInKiB         *int32
+	ChannelCount               *int32
+	RecordDistributionStrategy *string
+	QueueCount                 *int32
 }
 
 // StreamModeDetails is the shape of that name.
@@ -1033,6 +1042,13 @@ type UpdateStreamModeInput struct {
 	StreamId            *string
 	StreamModeDetails   *StreamModeDetails // required
 	WarmThroughputMiBps *int32
+}
+
+// UpdateStreamRecordDistributionStrategyInput is the shape of that name.
+type UpdateStreamRecordDistributionStrategyInput struct {
+	StreamARN                  *string // required
+	StreamId                   *string
+	RecordDistributionStrategy *string // required
 }
 
 // UpdateStreamWarmThroughputInput is the shape of that name.

@@ -14,7 +14,10 @@ const maxViolations = 10
 
 const notNull = "Member must not be null"
 
-type violations struct{ list []string }
+type violations struct {
+	list     []string
+	optional *shape // members of this shape may be absent although they are required
+}
 
 func (vs *violations) full() bool { return len(vs.list) == maxViolations }
 
@@ -30,8 +33,8 @@ func (vs *violations) add(value, path, constraint string) {
 	vs.list = append(vs.list, "Value "+value+"at '"+path+"' failed to satisfy constraint: "+constraint)
 }
 
-func validate(s *shape, v reflect.Value) *Error {
-	var vs violations
+func validate(s *shape, v reflect.Value, optional *shape) *Error {
+	vs := violations{optional: optional}
 	vs.structure(s, v, "")
 	return vs.failure()
 }
@@ -59,7 +62,7 @@ func (vs *violations) structure(s *shape, v reflect.Value, prefix string) {
 		}
 		field := v.Field(m.field)
 		if absent(field) {
-			if m.required {
+			if m.required && m.shape != vs.optional {
 				vs.add("null", prefix+m.path, notNull)
 			}
 			continue

@@ -307,12 +307,17 @@ type Table map[kinesis.Op]Handler
 
 // Decode decodes a call's body, authorizes the call, and validates the input.
 func Decode[In any](c *Call) (*In, *kinesis.Error) {
+	return DecodeWith[In](c, kinesis.Validate)
+}
+
+// DecodeWith is like Decode, but checks the input's constraints with validate.
+func DecodeWith[In any](c *Call, validate func(in any) *kinesis.Error) (*In, *kinesis.Error) {
 	in, failure := kinesis.Decode(c.Op, c.Format, c.Body)
 	c.input = in
 	if failure = c.permit(in, failure); failure != nil {
 		return nil, failure
 	}
-	if failure := kinesis.Validate(in); failure != nil {
+	if failure := validate(in); failure != nil {
 		return nil, failure
 	}
 	return in.(*In), nil

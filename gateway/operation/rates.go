@@ -67,6 +67,8 @@ var callRates = map[kinesis.Op]callRate{
 	kinesis.UntagResource:        {perSecond: 5},
 	kinesis.UpdateMaxRecordSize:  {perSecond: 5},
 	kinesis.UpdateStreamMode:     {perSecond: 5},
+
+	kinesis.UpdateStreamRecordDistributionStrategy: {perSecond: 5},
 }
 
 type callKey struct {

@@ -60,6 +60,10 @@ const twinDelay = 5 * time.Second
 // has repeated it, or if the network has delayed it by more than twinDelay.
 var replayed = unavailable("The signature of this request was already used. Sign the request again.")
 
+// Overtaken is the error for a put whose call a later attempt, or a copy, has taken over. If an SDK
+// still waits, it retries and learns where the records are.
+var Overtaken = unavailable("Another attempt of this request has arrived. Send the request again.")
+
 // refuseReplay refuses a change or a subscription that this gateway has seen before. The outcome of
 // the first request does not matter: a DeleteStream that failed must not succeed later.
 func (c *Call) refuseReplay() *kinesis.Error {

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/cipher"
 	"encoding/binary"
@@ -32,11 +33,12 @@ type putRecordState struct {
 	data     []byte // the decoded data; replaces blob if plain is set
 	plain    bool
 
-	hash  stream.HashKey
-	group int32 // index in put.groups for this attempt, or -1 if the record waits
-	done  bool
-	sent  bool // an earlier attempt sent the record
-	part  bool // the record is in the admitted part of a throttled batch
+	hash   stream.HashKey
+	routed bool  // hash comes from the keys, and not from spread
+	group  int32 // index in put.groups for this attempt, or -1 if the record waits
+	done   bool
+	sent   bool // an earlier attempt sent the record
+	part   bool // the record is in the admitted part of a throttled batch
 	// perhapsIn is 1 + the number of a shard that may have stored the record
 	// without confirming it, or 0 if there is no such shard.
 	perhapsIn int64
@@ -51,6 +53,11 @@ func (r *putRecordState) dataLen() int {
 
 // size returns the size of the record as Kinesis counts it, in bytes.
 func (r *putRecordState) size() int { return len(r.key) + r.dataLen() }
+
+// isAggregate reports whether the record has a key and the KPL's aggregated format.
+func (r *putRecordState) isAggregate() bool {
+	return len(r.key) > 0 && (r.blob.IsAggregate() || bytes.HasPrefix(r.data, []byte(kinesis.AggregateMagic)))
+}
 
 func (r *putRecordState) appendData(dst []byte) ([]byte, error) {
 	if r.plain {
@@ -103,9 +110,15 @@ type put struct {
 	attempt    uint16
 	doubt      bool     // some record has perhapsIn set
 	asked      []uint32 // closed shards that have answered FindRepeat for this request
-	retries    *closedRetries
+	shared     *shared
 	held       []bool // for each route, whether its records wait for a parent's FindRepeat
 	parts      int    // number of attempts in which a leader admitted only part of a batch
+
+	auto      bool             // the stream's record distribution was AUTO when the put began
+	placed    bool             // all records have their hash keys
+	places    []stream.HashKey // the hash keys that spread has chosen, by record
+	survey    survey
+	overtaken bool // another attempt has claimed the call, so this attempt stops
 
 	stored, storedBytes, failed int
 	failure                     *kinesis.Error // the error of the last failed record, which PutRecord returns
@@ -125,6 +138,7 @@ func (p *put) recycle() {
 	p.stored, p.storedBytes, p.failed, p.failure = 0, 0, 0, nil
 	p.key, p.keyID = nil, 0
 	p.doubt, p.asked, p.parts = false, p.asked[:0], 0
+	p.places, p.survey, p.overtaken = p.places[:0], survey{}, false
 	puts.Put(p)
 }
 
@@ -177,6 +191,15 @@ func (p *put) largest() (size int) {
 	return size
 }
 
+func (p *put) lacksKey() bool {
+	for i := range p.records {
+		if len(p.records[i].key) == 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // prepare hashes the records' keys and checks their sizes against the stream's
 // limits. It returns undecoded if only the exact decoder can determine the
 // sizes.
@@ -184,13 +207,17 @@ func (p *put) prepare(op kinesis.Op, v *metadata.Stream) *kinesis.Error {
 	total, limit := 0, maxRecordSize(v)
 	for i := range p.records {
 		r := &p.records[i]
-		if r.explicit != nil {
+		r.group, r.routed = -1, !p.auto || r.isAggregate()
+		switch {
+		case !r.routed:
+			r.explicit = nil
+		case r.explicit != nil:
 			k, ok := stream.ParseHashKey(r.explicit)
 			if !ok {
 				return kinesis.InvalidExplicitHashKey(string(r.explicit))
 			}
 			r.hash = k
-		} else {
+		default:
 			r.hash = stream.HashPartitionKey(r.key)
 		}
 		size := r.size()
@@ -223,7 +250,7 @@ func (p *put) tooLarge(failure *kinesis.Error) *kinesis.Error {
 func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) bool {
 	defer p.count(c, v)
 	p.request = c.BatchID()
-	p.invocation, p.attempt = InvocationOf(c)
+	p.placed, p.survey.needed = false, p.attempt > 1 && mayBeSpread(c, v)
 	// Normally build finds invalid data before anything is sent. After an SDK's
 	// retry or a reshard, the first build may skip records, so check all data
 	// now.
@@ -232,19 +259,15 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 	}
 	patience := operation.Patience{Call: c, Stream: v.Id}
 	for {
-		again := askParents(c, p, m, v)
-		waiting, missing := p.route(v)
-		if !p.build(c, v) {
-			return false
+		parts, again := p.parts, p.place(c, m, v, account)
+		if again == 0 && !p.overtaken {
+			var decoded bool
+			if again, decoded = round(c, p, m, v, account); !decoded {
+				return false
+			}
 		}
-		send(c, p, m, v)
-		parts := p.parts
-		again = longer(again, p.settle(c, v, account))
-		if waiting > 0 {
-			again = longer(again, stream.Unavailable)
-		}
-		if missing > 0 {
-			again = longer(again, stream.Offline)
+		if p.overtaken {
+			return true
 		}
 		if again == 0 {
 			if p.parts > parts {
@@ -266,6 +289,24 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 		p.resumeRefused(v, next)
 		v = next
 	}
+}
+
+// round sends the unfinished records once. It returns the reason to wait for another round, or 0.
+func round(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) (again stream.Kind, decoded bool) {
+	again = askParents(c, p, m, v)
+	waiting, missing := p.route(v)
+	if !p.build(c, v) {
+		return 0, false
+	}
+	send(c, p, m, v)
+	again = longer(again, p.settle(c, v, account))
+	if waiting > 0 {
+		again = longer(again, stream.Unavailable)
+	}
+	if missing > 0 {
+		again = longer(again, stream.Offline)
+	}
+	return again, true
 }
 
 // resumeRefused clears the failures of records whose shard was closed between two versions of the
@@ -381,11 +422,11 @@ func (p *put) build(c *operation.Call, v *metadata.Stream) bool {
 		g := &p.groups[r.group]
 		b := g.batch.AppendRecordHeader(r.key, uint16(i), r.explicit != nil, r.dataLen())
 		before := len(b)
-		bytes, err := r.appendData(b)
-		if err != nil || len(bytes)-before != r.dataLen() {
+		grown, err := r.appendData(b)
+		if err != nil || len(grown)-before != r.dataLen() {
 			return false
 		}
-		g.batch = bytes
+		g.batch = grown
 	}
 	for i := range p.groups {
 		if g := &p.groups[i]; p.key != nil {

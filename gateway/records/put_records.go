@@ -2,9 +2,12 @@
 package records
 
 import (
+	"cmp"
+
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
@@ -24,9 +27,9 @@ import (
 //     the whole request.
 //   - A CREATING stream counts as missing.
 
-func putRecords(c *operation.Call, retries *closedRetries) *kinesis.Error {
+func putRecords(c *operation.Call, s *shared) *kinesis.Error {
 	p := puts.Get().(*put)
-	p.retries = retries
+	p.shared = s
 	defer p.recycle()
 	if p.scan.ScanPutRecords(c.Format, c.Body) {
 		p.fromScan()
@@ -39,7 +42,7 @@ func putRecords(c *operation.Call, retries *closedRetries) *kinesis.Error {
 		}
 	}
 	// Fall back to the exact decoder, which has AWS's error texts and knows DryRun.
-	in, failure := operation.Decode[kinesis.PutRecordsInput](c)
+	in, failure := decodePut[kinesis.PutRecordsInput](c)
 	if failure != nil {
 		return failure
 	}
@@ -47,14 +50,14 @@ func putRecords(c *operation.Call, retries *closedRetries) *kinesis.Error {
 	p.records = p.records[:0]
 	for i := range in.Records {
 		r := &in.Records[i]
-		p.add(*r.PartitionKey, r.ExplicitHashKey, r.Data)
+		p.add(operation.Deref(r.PartitionKey), r.ExplicitHashKey, r.Data)
 	}
 	return putAll(c, p, operation.Deref(in.StreamName), operation.Deref(in.StreamARN), "")
 }
 
 // undecoded signals that the scanned data does not decode, so the exact decoder
 // must read the body. A client sees this error only if the second pass returns
-// it too, which would be a bug.
+// it too, because the stream has just stopped being AUTO.
 var undecoded = kinesis.InternalFailure()
 
 // putAll stores the records and writes the answer. ordering is a SequenceNumberForOrdering,
@@ -68,11 +71,22 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	if failure != nil {
 		return failure
 	}
+	p.invocation, p.attempt = InvocationOf(c)
 	m, v, account, failure := putTarget(c, a, p.largest())
+	if failure == nil && p.attempt > 1 && v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND {
+		refresh(c)
+		m, v, account, failure = putTarget(c, a, p.largest())
+	}
 	if failure != nil {
 		return failure
 	}
+	if p.auto = v.AutoDistribution; !p.auto && p.lacksKey() {
+		return undecoded // decodePut checks up-to-date metadata, and has the error text
+	}
 	if ordering != "" {
+		if p.auto {
+			return kinesis.AutoHasNoOrder()
+		}
 		if failure := mayOrder(c, m, v, account, ordering); failure != nil {
 			return failure
 		}
@@ -93,6 +107,8 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 		return undecoded
 	}
 	switch {
+	case p.overtaken:
+		return operation.Overtaken
 	case c.Op == kinesis.PutRecords:
 		c.Out = kinesis.AppendPutRecordsOutput(c.Out[:0], c.Format, p.results, p.encryptionType())
 	case p.failed > 0:
@@ -103,11 +119,57 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	return nil
 }
 
+// decodePut decodes a put with the exact decoder. A missing partition key violates a constraint,
+// unless the request names an AUTO stream.
+func decodePut[In any](c *operation.Call) (*In, *kinesis.Error) {
+	return operation.DecodeWith[In](c, func(in any) *kinesis.Error {
+		keyed := kinesis.Validate(in)
+		if keyed == nil {
+			return nil
+		}
+		keyless := kinesis.ValidateKeyless(in)
+		if keyless != nil && keyless.Message == keyed.Message {
+			return keyed
+		}
+		auto, failure := namesAuto(c, in)
+		if auto {
+			return keyless
+		}
+		return cmp.Or(failure, keyed)
+	})
+}
+
+// namesAuto reports whether a put's input names an AUTO stream. Before it returns false for a valid
+// address, it checks up-to-date metadata.
+func namesAuto(c *operation.Call, in any) (bool, *kinesis.Error) {
+	var name, arn *string
+	switch in := in.(type) {
+	case *kinesis.PutRecordInput:
+		name, arn = in.StreamName, in.StreamARN
+	case *kinesis.PutRecordsInput:
+		name, arn = in.StreamName, in.StreamARN
+	}
+	a, invalid := operation.AddressOf(operation.Deref(name), operation.Deref(arn))
+	if invalid != nil {
+		return false, nil
+	}
+	for _, view := range []func() (*metadata.View, *kinesis.Error){c.Cached, c.Linearizable} {
+		m, failure := view()
+		if failure != nil {
+			return false, failure
+		}
+		if v, _ := a.Find(m); v != nil && v.AutoDistribution {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // exactFailure returns the exact decoder's error if there is one, and failure
 // otherwise. AWS reports invalid base64 before a missing stream, but the fast
 // path checks base64 last.
 func exactFailure[In any](c *operation.Call, failure *kinesis.Error) *kinesis.Error {
-	if _, exact := operation.Decode[In](c); exact != nil {
+	if _, exact := decodePut[In](c); exact != nil {
 		return exact
 	}
 	return failure
@@ -121,9 +183,9 @@ func exactFailure[In any](c *operation.Call, failure *kinesis.Error) *kinesis.Er
 // well-formed number that is not from the future is valid, even from another
 // shard.
 
-func putRecord(c *operation.Call, retries *closedRetries) *kinesis.Error {
+func putRecord(c *operation.Call, s *shared) *kinesis.Error {
 	p := puts.Get().(*put)
-	p.retries = retries
+	p.shared = s
 	defer p.recycle()
 	if p.scan.ScanPutRecord(c.Format, c.Body) {
 		p.fromScan()
@@ -135,13 +197,13 @@ func putRecord(c *operation.Call, retries *closedRetries) *kinesis.Error {
 			return exactFailure[kinesis.PutRecordInput](c, failure)
 		}
 	}
-	in, failure := operation.Decode[kinesis.PutRecordInput](c)
+	in, failure := decodePut[kinesis.PutRecordInput](c)
 	if failure != nil {
 		return failure
 	}
 	c.DryRun = operation.Deref(in.DryRun)
 	p.records = p.records[:0]
-	p.add(*in.PartitionKey, in.ExplicitHashKey, in.Data)
+	p.add(operation.Deref(in.PartitionKey), in.ExplicitHashKey, in.Data)
 	return putAll(c, p, operation.Deref(in.StreamName), operation.Deref(in.StreamARN), operation.Deref(in.SequenceNumberForOrdering))
 }
 
@@ -173,12 +235,18 @@ func mayOrder(c *operation.Call, m *metadata.View, v *metadata.Stream, account, 
 	return failure
 }
 
+// shared is the state that all puts of a gateway share.
+type shared struct {
+	retries  closedRetries
+	balances balances
+}
+
 func Operations() operation.Table {
-	retries := new(closedRetries)
+	s := new(shared)
 	return operation.Table{
 		kinesis.GetRecords:       getRecords,
 		kinesis.GetShardIterator: operation.Typed(getShardIterator),
-		kinesis.PutRecord:        func(c *operation.Call) *kinesis.Error { return putRecord(c, retries) },
-		kinesis.PutRecords:       func(c *operation.Call) *kinesis.Error { return putRecords(c, retries) },
+		kinesis.PutRecord:        func(c *operation.Call) *kinesis.Error { return putRecord(c, s) },
+		kinesis.PutRecords:       func(c *operation.Call) *kinesis.Error { return putRecords(c, s) },
 	}
 }

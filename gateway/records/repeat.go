@@ -44,7 +44,7 @@ func forgotten(c *operation.Call) int64 {
 func askParents(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream) (again stream.Kind) {
 	p.held = p.held[:0]
 	fromSDK := p.invocation != [16]byte{} && (p.attempt > 1 || v.ClosedMs >= forgotten(c))
-	if !fromSDK && !p.doubt {
+	if !fromSDK && !p.doubt || p.survey.needed { // a survey includes the parents
 		return 0
 	}
 	p.held = slices.Grow(p.held, len(v.Routes))[:len(v.Routes)]
@@ -100,29 +100,38 @@ func (q *inquiry) ask(number uint32, child *metadata.Route) stream.Kind {
 // askShard calls FindRepeat at a closed shard's leader, and marks the records
 // that it finds as stored.
 func (q *inquiry) askShard(number uint32) stream.Kind {
-	c, id := q.c, stream.ShardID{Stream: stream.StreamID(q.v.Id), Number: number}
-	request := &pb.FindRepeatRequest{
+	found, kind := findRepeat(q.c, q.m, q.v, &pb.FindRepeatRequest{
 		Shard:     &pb.ShardRef{StreamId: q.v.Id, Shard: number},
 		RequestId: q.p.request[:], InvocationId: q.p.invocation[:], Attempt: uint32(q.p.attempt),
+	})
+	if found != nil {
+		q.p.found(q.c.Metrics.OfStream(q.v.Name), q.v.Shard(number), found)
 	}
+	q.p.overtaken = q.p.overtaken || kind == stream.AlreadyExists
+	return kind
+}
+
+// findRepeat calls FindRepeat at a shard's leader. It returns nil and 0 if the shard has no records
+// of the request, and AlreadyExists if another attempt has claimed the call.
+func findRepeat(c *operation.Call, m *metadata.View, v *metadata.Stream, request *pb.FindRepeatRequest) (*pb.FindRepeatResponse, stream.Kind) {
+	id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: request.Shard.Shard}
 	var found *pb.FindRepeatResponse
-	err := c.OnceAtLeader(q.m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+	err := c.OnceAtLeader(m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 		r, err := data.FindRepeat(ctx, request)
 		found = r
 		return r.GetError(), r.GetDetail(), err
 	})
 	switch kind := operation.KindOf(err); {
 	case err == nil:
-		q.p.found(c.Metrics.OfStream(q.v.Name), q.v.Shard(number), found)
-		return 0
+		return found, 0
 	case kind == stream.NotFound: // the shard has no batch of this request, or has expired
-		return 0
-	case operation.MayRetry(kind):
-		return kind
+		return nil, 0
+	case operation.MayRetry(kind), kind == stream.AlreadyExists:
+		return nil, kind
 	default:
-		c.Log.Error("cannot check a closed shard for an earlier attempt of a put", "request", c.RequestID(),
-			"stream", q.v.Name, "shard", number, "error", err)
-		return stream.Unavailable
+		c.Log.Error("cannot check a shard for an earlier attempt of a put", "request", c.RequestID(),
+			"stream", v.Name, "shard", id.Number, "error", err)
+		return nil, stream.Unavailable
 	}
 }
 
@@ -130,7 +139,7 @@ func (q *inquiry) askShard(number uint32) stream.Kind {
 func (p *put) found(counts *metrics.Stream, s *pb.Shard, r *pb.FindRepeatResponse) {
 	offset := stream.Offset(r.BaseOffset)
 	for _, ordinal := range r.Ordinals {
-		if i := int(ordinal); i < len(p.records) && !p.records[i].done && metadata.HashRange(s).Contains(p.records[i].hash) {
+		if i := int(ordinal); i < len(p.records) && !p.records[i].done && (p.survey.needed || metadata.HashRange(s).Contains(p.records[i].hash)) {
 			p.succeed(counts, i, stream.RecordSequence(s.Number, metadata.CreatedSecond(s), offset, r.ArrivalMs/1000))
 		}
 		offset++
@@ -154,8 +163,7 @@ func (q *inquiry) ancestors(to *metadata.Route) []uint32 {
 				continue
 			}
 			seen[n] = true
-			// Skip empty shards, which may have no replicas to ask.
-			if parent.FinalOffset > 0 && (q.p.attempt > 1 || q.mayHaveRetry(parent)) {
+			if mayRemember(q.c, q.v, parent) && (q.p.attempt > 1 || q.mayHaveRetry(parent)) {
 				numbers = append(numbers, n)
 			}
 			walk(parent)
@@ -201,7 +209,7 @@ func (r *closedRetries) of(id stream.ShardID, closedMs, forgotten int64) *shardR
 // first attempt. It returns true while the shard's list is unknown.
 func (q *inquiry) mayHaveRetry(parent *pb.Shard) bool {
 	id := stream.ShardID{Stream: stream.StreamID(q.v.Id), Number: parent.Number}
-	s := q.p.retries.of(id, parent.ClosedMs, forgotten(q.c))
+	s := q.p.shared.retries.of(id, parent.ClosedMs, forgotten(q.c))
 	known := s.known.Load()
 	if known == nil {
 		if known = q.askRetries(id, s); known == nil {

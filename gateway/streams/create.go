@@ -52,6 +52,8 @@ func createStream(c *operation.Call, in *kinesis.CreateStreamInput) (*operation.
 		return nil, kinesis.ShardLimitExceeded(account, c.Region(), int(r.Current), int(r.Limit), int(r.Additional))
 	case pb.Refusal_REFUSAL_CREATING_LIMIT:
 		return nil, kinesis.TooManyCreating(account, int(r.Limit))
+	case pb.Refusal_REFUSAL_AUTO_DISTRIBUTION:
+		return nil, kinesis.AutoNeedsOnDemand(name)
 	case pb.Refusal_REFUSAL_WARM_THROUGHPUT:
 		return nil, kinesis.WarmThroughputRefused(name, account)
 	}
@@ -72,6 +74,7 @@ func createCommand(c *operation.Call, in *kinesis.CreateStreamInput) (*pb.Create
 	command := &pb.CreateStream{
 		Name: *in.StreamName, Tags: in.Tags, MaxRecordKib: uint32(operation.Deref(in.MaxRecordSizeInKiB)),
 		TransitionAfterMs: c.TransitionEnd(), WarmMibps: uint32(operation.Deref(in.WarmThroughputMiBps)), CreatingLimit: creatingLimit(c),
+		AutoDistribution: operation.Deref(in.RecordDistributionStrategy) == kinesis.RecordDistributionStrategyAuto,
 	}
 	switch {
 	case mode == kinesis.StreamModeOnDemand && in.ShardCount != nil:
@@ -137,5 +140,7 @@ func Operations() operation.Table {
 		kinesis.UpdateShardCount:              operation.Typed(updateShardCount),
 		kinesis.UpdateStreamMode:              operation.Typed(updateStreamMode),
 		kinesis.UpdateStreamWarmThroughput:    operation.Typed(updateStreamWarmThroughput),
+
+		kinesis.UpdateStreamRecordDistributionStrategy: operation.Typed(updateDistribution),
 	}
 }

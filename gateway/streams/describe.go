@@ -64,7 +64,7 @@ func describeStreamSummary(c *operation.Call, in *kinesis.DescribeStreamSummaryI
 		EncryptionType: new(encryptionType(v)), KeyId: encryptionKey(v), OpenShardCount: int32(v.OpenShards()),
 		ConsumerCount: new(int32(len(v.Consumers))), QueueCount: new(int32(len(v.Ledgers))), ChannelCount: new(int32(0)),
 		MaxRecordSizeInKiB: new(int32(v.MaxRecordKib)),
-		WarmThroughput:     warmThroughput(m, v, c.Clock.NowMs()),
+		WarmThroughput:     warmThroughput(m, v, c.Clock.NowMs()), RecordDistributionStrategy: distribution(v),
 	}}, nil
 }
 

@@ -132,6 +132,28 @@ func metricNames(metrics []pb.ShardMetric) []string {
 	return names
 }
 
+// Behaviour: UpdateStreamRecordDistributionStrategy changes an ACTIVE stream, which stays ACTIVE.
+// Only an on-demand stream can be AUTO, so UpdateStreamMode refuses to make an AUTO stream provisioned.
+
+func updateDistribution(c *operation.Call, in *kinesis.UpdateStreamRecordDistributionStrategyInput) (*operation.Empty, *kinesis.Error) {
+	auto := *in.RecordDistributionStrategy == kinesis.RecordDistributionStrategyAuto
+	_, failure := updateStream(c, nil, in.StreamARN, func(*metadata.Stream) *pb.UpdateStream {
+		return &pb.UpdateStream{Change: &pb.UpdateStream_AutoDistribution{AutoDistribution: auto}}
+	})
+	return nil, failure
+}
+
+// distribution returns a stream's RecordDistributionStrategy, or nil if the stream is provisioned.
+func distribution(v *metadata.Stream) *string {
+	switch {
+	case v.AutoDistribution:
+		return new(kinesis.RecordDistributionStrategyAuto)
+	case v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND:
+		return new(kinesis.RecordDistributionStrategyUserPartitionKey)
+	}
+	return nil
+}
+
 // updateTarget is a stream before an update or a reshard.
 type updateTarget struct {
 	v       *metadata.Stream
@@ -175,6 +197,11 @@ func update(c *operation.Call, t updateTarget, update *pb.UpdateStream) *kinesis
 			return kinesis.TooManyModeUpdates(v.Name, t.account)
 		}
 		return kinesis.TooManyEncryptionChanges(v.Name, t.account)
+	case pb.Refusal_REFUSAL_AUTO_DISTRIBUTION:
+		if update.GetSetMode() != nil {
+			return kinesis.AutoPreventsProvisioned(v.Name)
+		}
+		return kinesis.AutoNeedsOnDemand(v.Name)
 	case pb.Refusal_REFUSAL_WARM_THROUGHPUT:
 		return kinesis.WarmThroughputRefused(v.Name, t.account)
 	case pb.Refusal_REFUSAL_ON_DEMAND_LIMIT:

@@ -233,6 +233,7 @@ var inner = map[string]string{
 
 func init() {
 	shapes["StreamMode"] = enum("PROVISIONED", "ON_DEMAND")
+	shapes["RecordDistributionStrategy"] = enum("AUTO", "USER_PARTITION_KEY")
 	shapes["ShardFilterType"] = enum("AFTER_SHARD_ID", "AT_TRIM_HORIZON", "FROM_TRIM_HORIZON", "AT_LATEST", "AT_TIMESTAMP", "FROM_TIMESTAMP")
 	shapes["CommitmentStatus"] = enum("ENABLED", "DISABLED")
 }
@@ -251,7 +252,7 @@ var operations = []operation{
 	{"AcknowledgeQueueRecords", "", "QueueARN* Entries*", notFound},
 	{"AddTagsToStream", "StreamName", "StreamName Tags*:TagMap StreamARN StreamId", notFound},
 	{"CreateQueue", "", "QueueName* StreamConfigurationList*:QueueStreams QueueAttributes Tags:TagMap", notFound},
-	{"CreateStream", "", "StreamName* ShardCount StreamModeDetails Tags:TagMap WarmThroughputMiBps:Throughput MaxRecordSizeInKiB", resourceInUse},
+	{"CreateStream", "", "StreamName* ShardCount StreamModeDetails Tags:TagMap WarmThroughputMiBps:Throughput MaxRecordSizeInKiB RecordDistributionStrategy", resourceInUse},
 	{"DecreaseStreamRetentionPeriod", "StreamName", "StreamName RetentionPeriodHours*:RetentionHours StreamARN StreamId", notFound},
 	{"DeleteQueue", "", "QueueARN*", notFound},
 	{"DeleteResourcePolicy", "", "ResourceARN* StreamId", notFound},
@@ -297,6 +298,7 @@ var operations = []operation{
 	{"UpdateQueueRecordsVisibility", "", "QueueARN* Entries*", notFound},
 	{"UpdateShardCount", "StreamName", "StreamName TargetShardCount*:ShardCount ScalingType* StreamARN StreamId", notFound},
 	{"UpdateStreamMode", "", "StreamARN* StreamId StreamModeDetails* WarmThroughputMiBps:Throughput", notFound},
+	{"UpdateStreamRecordDistributionStrategy", "", "StreamARN* StreamId RecordDistributionStrategy*", notFound},
 	{"UpdateStreamWarmThroughput", "StreamName", "StreamARN StreamName StreamId WarmThroughputMiBps*:Throughput", notFound},
 }
 

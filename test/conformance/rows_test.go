@@ -29,6 +29,7 @@ func tables() []table {
 		{node: plain, rows: slices.Concat(malformedRows(), wireRows, errorRows, modelRows(), addressRows, goneRows, streamRows,
 			shardRows, scalingRows(), tagRows, recordRows, iteratorRows, consumerRows, queueRows, policyRows, settingsRows, subscribeRows)},
 		{node: plain, rows: deliveryRows},
+		{node: plain, rows: distributionRows},
 		{node: plain, only: inJSON, rows: slices.Concat(jsonRows, typeRows())},
 		{node: plain, only: inCBOR, rows: cborRows},
 		{node: slow, rows: slices.Concat(stateRows, slowConsumerRows, slowQueueRows, slowSubscribeRows, transitionRows)},

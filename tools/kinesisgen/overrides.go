@@ -32,15 +32,15 @@ var printedOrders = map[string][]string{
 }
 
 // leftOut matches the names of the operations and members that Shardstream does not serve yet.
-var leftOut = regexp.MustCompile(`^(Create|Describe|Update|Delete|List)Channels?$|RecordDistributionStrategy`)
+var leftOut = regexp.MustCompile(`^(Create|Describe|Update|Delete|List)Channels?$`)
 
 func (m *model) leaveOut() {
 	maps.DeleteFunc(m.Operations, func(name string, _ operation) bool { return leftOut.MatchString(name) })
 	for _, s := range m.Shapes {
 		s.Members = slices.DeleteFunc(s.Members, func(mem member) bool { return leftOut.MatchString(mem.name) })
 	}
-	// Only a RecordDistributionStrategy makes the partition key optional.
-	for _, name := range []string{"PutRecordInput", "PutRecordsRequestEntry", "Record"} {
+	// The partition key is optional only on AUTO streams; see kinesis.ValidateKeyless.
+	for _, name := range []string{"PutRecordInput", "PutRecordsRequestEntry"} {
 		m.Shapes[name].Required = append(m.Shapes[name].Required, "PartitionKey")
 	}
 }

@@ -1,0 +1,81 @@
+package gateway
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// switchDistribution switches a stream to or from AUTO, and reports whether it is AUTO now.
+func (f *fakeBroker) switchDistribution(id uint64) (auto bool) {
+	f.editStream(id, func(s *pb.Stream) {
+		auto = !s.AutoDistribution
+		s.Mode, s.AutoDistribution, s.AutoEndedMs = pb.StreamMode_STREAM_MODE_ON_DEMAND, auto, f.now().UnixMilli()
+	})
+	return auto
+}
+
+// spreadPut puts keyless records of one size in one call, and adds their bytes to their shards in got.
+func (e *env) spreadPut(got map[any]int, count, size int) {
+	records := slices.Repeat([]m{{"Data": make([]byte, size)}}, count)
+	for _, r := range e.ok("PutRecords", m{"StreamName": "s", "Records": records})["Records"].([]any) {
+		got[r.(m)["ShardId"]] += size
+	}
+}
+
+func wantEven(t *testing.T, got map[any]int, shards, slack int) {
+	t.Helper()
+	if bytes := slices.Sorted(maps.Values(got)); len(bytes) != shards || got[nil] > 0 || bytes[shards-1]-bytes[0] > slack {
+		t.Errorf("%v, want %d shards that differ by at most %d", got, shards, slack)
+	}
+	clear(got)
+}
+
+func TestSpreadByBytes(t *testing.T) {
+	e, got := newEnv(t), map[any]int{}
+	id := e.create("s", 4)
+	e.broker.switchDistribution(id)
+	for i := range 80 { // taking turns would give all large records to one shard
+		e.spreadPut(got, 1, []int{1000, 10, 10, 10}[i%4])
+	}
+	wantEven(t, got, 4, 1000)
+	e.spreadPut(got, 256, 4<<10)
+	wantEven(t, got, 4, 0)
+
+	var leader uint64
+	e.broker.editShard(id, 2, func(s *pb.Shard) { leader, s.Leader = s.Leader, 0 })
+	for range 30 {
+		e.spreadPut(got, 1, 2000)
+	}
+	wantEven(t, got, 3, 0)
+	e.broker.editShard(id, 2, func(s *pb.Shard) { s.Leader = leader })
+	for range 8 { // the shard does not make up for its outage
+		e.spreadPut(got, 1, 2000)
+	}
+	wantEven(t, got, 4, 4000)
+
+	e.spreadPut(got, 500, 100) // one run
+	wantEven(t, got, 1, 0)
+}
+
+func TestSpreadInShortRunsUnderLimits(t *testing.T) {
+	e, got := newEnv(t, func(_ *Config, f *fakeBroker) { f.nodes[0].ShardLimits = true }), map[any]int{}
+	e.broker.switchDistribution(e.create("s", 4))
+	e.spreadPut(got, 500, 1)
+	wantEven(t, got, 4, 64)
+}
+
+// TestSpreadCountsEscapedDataOnce sends data that makes the gateway start again with the exact decoder.
+func TestSpreadCountsEscapedDataOnce(t *testing.T) {
+	e, got := newEnv(t), map[any]int{}
+	e.broker.switchDistribution(e.create("s", 4))
+	plain := strings.Repeat("AAAA", 1000)
+	body := []byte(`{"StreamName":"s","Data":"` + plain + `\/\/\/\/` + plain + `"}`)
+	for range 4 {
+		got[e.do(e.request("Kinesis_20131202.PutRecord", "application/x-amz-json-1.1", body)).body["ShardId"]]++
+	}
+	wantEven(t, got, 4, 0)
+}

@@ -45,6 +45,7 @@ type benchTarget struct {
 	Insecure   bool   `help:"Trust any certificate of an https endpoint."`
 	StreamName string `name:"stream" default:"shardstream-bench" help:"Stream to use. If it does not exist, it is created and deleted at the end (${default})."`
 	Shards     int    `default:"4" help:"Number of shards if the stream is created (${default})."`
+	Auto       bool   `help:"Give a created stream the record distribution AUTO, and put records without keys."`
 	Keep       bool   `help:"Keep a stream that was created."`
 	JSON       bool   `name:"json" help:"Print the result as JSON."`
 }
@@ -97,7 +98,7 @@ func (f *benchTarget) measure(e *env, run func(context.Context, *bench.Stream) (
 		target.Sign(f.Region, cfg.Credentials)
 	}
 	s, err := bench.Open(e.ctx, bench.Config{
-		Target: target, Endpoint: f.Endpoint, Name: f.StreamName, Shards: f.Shards, Keep: f.Keep, Progress: e.progress(!f.JSON),
+		Target: target, Endpoint: f.Endpoint, Name: f.StreamName, Shards: f.Shards, Auto: f.Auto, Keep: f.Keep, Progress: e.progress(!f.JSON),
 	})
 	if err != nil {
 		return err

@@ -32,6 +32,7 @@ type putCmd struct {
 func (putCmd) Help() string {
 	return `Each line of stdin becomes one record, without its line end. The partition key selects the shard, and records with the
 same key keep their order. Without a --key option the key is a hash of the line, which spreads records evenly.
+If the stream's record distribution is AUTO, records have no order, and no key without a --key option.
 Failed records are retried before any later record with their key. If a record could not be put, the exit status is 1.
 
 Examples:
@@ -64,6 +65,11 @@ func (c *putCmd) Run(e *env) error {
 	}
 	if err := p.AwaitStream(e.ctx, c.Create); err != nil {
 		return err
+	}
+	if p.Auto && c.keyFlags == (keyFlags{}) {
+		p.Key = nil
+	} else if p.Auto && !c.Quiet {
+		fmt.Fprintf(e.stderr, "stream %s has the record distribution AUTO, so lines with the same key do not keep their order\n", c.StreamName)
 	}
 	err = p.Run(e.ctx, e.stdin)
 	if !c.Quiet {

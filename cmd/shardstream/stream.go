@@ -16,6 +16,7 @@ import (
 )
 
 type streamCmd struct {
+	Create   streamCreateCmd   `cmd:"" help:"Create a stream."`
 	List     streamListCmd     `cmd:"" help:"List the streams."`
 	Describe streamDescribeCmd `cmd:"" help:"Show a stream's shards: their brokers and offsets."`
 }
@@ -42,12 +43,13 @@ type streamRow struct {
 	Retention uint32            `json:"retentionHours"`
 	Created   string            `json:"created"`
 	Tags      map[string]string `json:"tags"`
+	Auto      bool              `json:"autoDistribution,omitempty"`
 }
 
 func rowOf(s *metadata.Stream) streamRow {
 	r := streamRow{
 		Name: s.Name, ID: s.Id, Status: strings.TrimPrefix(s.Status.String(), "STREAM_STATUS_"), Shards: len(s.Shards),
-		Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags,
+		Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
 	}
 	if r.Tags == nil {
 		r.Tags = map[string]string{}
@@ -195,6 +197,9 @@ func shardRows(v *health.View, s *metadata.Stream) []shardRow {
 func (c *streamDescribeCmd) print(w io.Writer, s streamRow, keys []dataKeyRow, rows []shardRow) error {
 	fmt.Fprintf(w, "stream %s (id %d): %s, %d of %s open, retention %d h, created %s\n\n", s.Name, s.ID, s.Status,
 		s.Open, text.Plural(s.Shards, "shard"), s.Retention, s.Created)
+	if s.Auto {
+		fmt.Fprint(w, "record distribution AUTO: gateways spread the records evenly, whatever their keys\n\n")
+	}
 	printDataKeys(w, keys)
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "SHARD\tSTATE\tLEADER\tEPOCH\tIN SYNC\tOTHERS\tSTART\tHW\tEND")

@@ -73,13 +73,17 @@ func newLatency() *hdrhistogram.Histogram {
 }
 
 func (s *Stream) newPuts(l Load, batch int) *puts {
+	keys := l.Keys
+	if s.Auto {
+		keys = 0
+	}
 	p := &puts{Load: l, stream: s, format: client.NewFormat(l.Size), batch: batch}
 	for i := range l.Connections {
 		w := &writer{puts: p, latency: newLatency(), errors: map[string]int64{}, last: map[string]string{}}
 		if batch == 0 {
-			w.put = s.Target.NewPutRecord(p.format, s.Name, uint32(i), l.Keys)
+			w.put = s.Target.NewPutRecord(p.format, s.Name, uint32(i), keys)
 		} else {
-			w.put = s.Target.NewPutRecords(p.format, s.Name, uint32(i), l.Keys, batch)
+			w.put = s.Target.NewPutRecords(p.format, s.Name, uint32(i), keys, batch)
 		}
 		p.writers = append(p.writers, w)
 	}

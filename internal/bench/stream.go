@@ -24,6 +24,7 @@ type Config struct {
 	Endpoint string    // for the result
 	Name     string    // of the stream
 	Shards   int       // of the stream, if Open creates it
+	Auto     bool      // the stream's record distribution is AUTO, and records have no keys
 	Keep     bool      // Close does not delete a created stream
 	Progress io.Writer // a terminal for the progress line; other writers get nothing
 }
@@ -48,6 +49,9 @@ func (e *apiError) Error() string { return fmt.Sprintf("%s: HTTP %d %s", e.op, e
 func Open(ctx context.Context, cfg Config) (*Stream, error) {
 	s := &Stream{Config: cfg, control: cfg.Target.NewConn()}
 	err := s.await(ctx)
+	if err == nil && s.Auto && s.created {
+		err = s.switchToAuto(ctx)
+	}
 	if err == nil {
 		err = s.list(ctx)
 	}
@@ -95,6 +99,22 @@ func (s *Stream) await(ctx context.Context) error {
 	}
 }
 
+// switchToAuto sets the record distribution AUTO. CreateStream can do that only with four shards.
+func (s *Stream) switchToAuto(ctx context.Context) error {
+	var out struct{ StreamDescriptionSummary struct{ StreamARN string } }
+	if err := s.call(ctx, "DescribeStreamSummary", map[string]any{"StreamName": s.Name}, &out); err != nil {
+		return err
+	}
+	arn := out.StreamDescriptionSummary.StreamARN
+	if err := s.call(ctx, "UpdateStreamMode", map[string]any{"StreamARN": arn, "StreamModeDetails": map[string]any{"StreamMode": "ON_DEMAND"}}, nil); err != nil {
+		return err
+	}
+	if err := s.await(ctx); err != nil {
+		return err
+	}
+	return s.call(ctx, "UpdateStreamRecordDistributionStrategy", map[string]any{"StreamARN": arn, "RecordDistributionStrategy": "AUTO"}, nil)
+}
+
 // status returns the stream's status, "" if there is no such stream.
 func (s *Stream) status(ctx context.Context) (string, error) {
 	var out struct {
@@ -108,6 +128,7 @@ func (s *Stream) status(ctx context.Context) (string, error) {
 }
 
 func (s *Stream) list(ctx context.Context) error {
+	s.shards = nil
 	in := map[string]any{"StreamName": s.Name}
 	for {
 		var out struct {

@@ -55,6 +55,9 @@ type verifier struct {
 // verify reads every shard from its beginning and checks the load's records. It
 // ignores other records in the stream.
 func (p *puts) verify(ctx context.Context) (*Verified, error) {
+	if err := p.stream.list(ctx); err != nil { // the load may have split an on-demand stream
+		return nil, err
+	}
 	c := &verifier{puts: p}
 	for _, w := range p.writers {
 		c.found = append(c.found, make([]bool, len(w.acks)))
@@ -129,8 +132,12 @@ func (c *verifier) recordLocked(shard string, g client.Got) {
 	if !ours {
 		return
 	}
+	key := ""
+	if !c.puts.stream.Auto {
+		key = client.PartitionKey(stamp.Writer, stamp.Key)
+	}
 	if int(stamp.Writer) >= len(c.found) || stamp.Seq >= uint64(len(c.found[stamp.Writer])) || int(stamp.Key) >= c.puts.Keys ||
-		damaged || string(g.PartitionKey) != client.PartitionKey(stamp.Writer, stamp.Key) {
+		damaged || string(g.PartitionKey) != key {
 		c.v.Damaged++
 		c.example("%s: record %s differs from what was put", shard, g.SequenceNumber)
 		return
@@ -150,7 +157,7 @@ func (c *verifier) recordLocked(shard string, g client.Got) {
 		c.v.Misplaced++
 		c.example("record %d of writer %d is at %s %s, which differs from its acknowledgement", stamp.Seq, stamp.Writer, shard, g.SequenceNumber)
 	}
-	if last := c.last[stamp.Writer][stamp.Key]; int64(stamp.Seq) < last {
+	if last := c.last[stamp.Writer][stamp.Key]; key != "" && int64(stamp.Seq) < last {
 		c.v.Disordered++
 		c.example("%s: record %d of writer %d comes after its record %d of the same key", shard, stamp.Seq, stamp.Writer, last)
 		return

@@ -34,11 +34,13 @@ type Put struct {
 	Client      *kinesis.Client
 	Endpoint    string // for messages
 	Stream      string
-	Key         func(line []byte) string // returns the partition key
+	Key         func(line []byte) string // returns the partition key; nil if the records have none
 	Batch       int                      // maximum number of records in one PutRecords
 	Concurrency int                      // number of lanes
 	GiveUpAfter time.Duration            // for one batch
 	Progress    io.Writer                // a terminal for the progress line; other writers get nothing
+
+	Auto bool // AwaitStream sets it if the stream's record distribution is AUTO
 
 	lanes []chan types.PutRecordsRequestEntry
 	stop  context.CancelCauseFunc // stops reading the input
@@ -55,6 +57,16 @@ type putCounts struct {
 	lastErr                              error
 }
 
+// CreateStream creates the stream and waits until it accepts records.
+func (p *Put) CreateStream(ctx context.Context, in *kinesis.CreateStreamInput) error {
+	ctx, cancel := context.WithTimeout(ctx, p.GiveUpAfter)
+	defer cancel()
+	if _, err := p.Client.CreateStream(ctx, in, FewAttempts); err != nil {
+		return PlainError(err)
+	}
+	return p.AwaitStream(ctx, 0)
+}
+
 // AwaitStream waits until the stream accepts records. If the stream does not exist and
 // create is above 0, AwaitStream creates it with that number of shards.
 func (p *Put) AwaitStream(ctx context.Context, create int) error {
@@ -65,6 +77,7 @@ func (p *Put) AwaitStream(ctx context.Context, create int) error {
 		out, err := p.Client.DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: &p.Stream}, FewAttempts)
 		switch {
 		case err == nil:
+			p.Auto = out.StreamDescriptionSummary.RecordDistributionStrategy == types.RecordDistributionStrategyAuto
 			status := out.StreamDescriptionSummary.StreamStatus
 			if status == types.StreamStatusActive || status == types.StreamStatusUpdating {
 				return nil
@@ -134,7 +147,7 @@ func (p *Put) read(ctx context.Context, in io.Reader) error {
 			}
 		})
 	}()
-	for {
+	for i := 0; ; i++ {
 		select {
 		case <-ctx.Done():
 			return nil
@@ -147,9 +160,13 @@ func (p *Put) read(ctx context.Context, in io.Reader) error {
 				p.fail(1, fmt.Errorf("a line of %s bytes is longer than a record may be", text.Count(len(line))))
 				continue
 			}
-			key := p.Key(line)
+			r, to := types.PutRecordsRequestEntry{Data: line}, i/p.Batch%len(p.lanes) // keyless lines fill one batch after the other
+			if p.Key != nil {
+				key := p.Key(line)
+				r.PartitionKey, to = &key, lane(key, len(p.lanes))
+			}
 			select {
-			case p.lanes[lane(key, len(p.lanes))] <- types.PutRecordsRequestEntry{Data: line, PartitionKey: &key}:
+			case p.lanes[to] <- r:
 			case <-ctx.Done():
 				return nil
 			}
@@ -213,7 +230,9 @@ func (p *Put) runLane(in <-chan types.PutRecordsRequestEntry) {
 	}
 }
 
-func entrySize(r *types.PutRecordsRequestEntry) int { return len(r.Data) + len(*r.PartitionKey) }
+func entrySize(r *types.PutRecordsRequestEntry) int {
+	return len(r.Data) + len(aws.ToString(r.PartitionKey))
+}
 
 // put puts a batch and retries the records that failed, until all are put or the time is up. The
 // lane waits meanwhile, so that later batches can't overtake these records.
@@ -268,14 +287,14 @@ func (p *Put) failedOf(batch []types.PutRecordsRequestEntry, results []types.Put
 	broken := map[string]bool{} // keys with a failed record
 	for i := range batch {
 		if code := aws.ToString(results[i].ErrorCode); code != "" {
-			broken[*batch[i].PartitionKey] = true
+			broken[aws.ToString(batch[i].PartitionKey)] = true
 			failed = append(failed, batch[i])
 			err = fmt.Errorf("%s: %s", code, aws.ToString(results[i].ErrorMessage))
 			continue
 		}
 		put.put++
 		put.bytes += int64(len(batch[i].Data))
-		if broken[*batch[i].PartitionKey] {
+		if !p.Auto && broken[*batch[i].PartitionKey] {
 			put.disordered++
 		}
 	}

@@ -270,7 +270,7 @@ func (t *Tail) warn(ctx context.Context, id string, err error) {
 // tailRecord is a record as --format json prints it. Valid UTF-8 goes into Data, anything else into
 // DataBase64.
 type tailRecord struct {
-	PartitionKey   string    `json:"partitionKey"`
+	PartitionKey   string    `json:"partitionKey,omitempty"`
 	SequenceNumber string    `json:"sequenceNumber"`
 	ShardID        string    `json:"shardId"`
 	Arrival        time.Time `json:"arrival"`

@@ -99,6 +99,7 @@ func TestBenchVerifiesUnderLoad(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s")
 	for _, args := range [][]string{
 		{"put-batch", "--batch", "500", "--shards", "8", "--verify"},
+		{"put-batch", "--auto", "--rate", "5000", "--verify"},
 		{"put", "--connections", "16", "--verify"},
 		{"e2e", "--rate", "500", "--verify"},
 		{"get", "--records", "20000"},

@@ -115,3 +115,15 @@ func TestLinesKeepTheirOrder(t *testing.T) {
 	}
 	t.Logf("%d lines of %d keys, the same per key: %v", total, len(got), shards)
 }
+
+func TestLinesWithoutKeys(t *testing.T) {
+	n := startIn(t, t.TempDir(), "--transition-delay", "0s")
+	succeeds(t, "stream", "create", "lines", "--auto", "--endpoint", n.endpoint)
+	if _, stderr, status := shardstream(t, strings.NewReader(strings.Repeat("same\n", 2000)), "put", "lines", "--endpoint", n.endpoint); status != 0 {
+		t.Fatalf("put: status %d: %s", status, stderr)
+	}
+	out := succeeds(t, "tail", "lines", "--from", "trim-horizon", "--no-follow", "--format", "json", "--endpoint", n.endpoint)
+	if strings.Count(out, "same") != 2000 || strings.Contains(out, "partitionKey") || !strings.Contains(out, "shardId-000000000003") {
+		t.Errorf("%.500s", out)
+	}
+}

@@ -80,9 +80,9 @@ type Put struct {
 	*Request
 	format  *Format
 	writer  uint32
-	keys    []string
-	data    []int // offset of each record's data in the body
-	key     []int // offset of each record's partition key in the body
+	keys    []string // empty if the records have no keys
+	data    []int    // offset of each record's data in the body
+	key     []int    // offset of each record's partition key in the body
 	nextSeq uint64
 }
 
@@ -121,6 +121,9 @@ func (p *Put) appendRecord(body []byte) []byte {
 	p.data = append(p.data, len(body))
 	body = append(body, make([]byte, stampBase64)...)
 	body = append(body, p.format.tail...)
+	if len(p.keys) == 0 {
+		return append(body, '"')
+	}
 	body = append(body, `","PartitionKey":"`...)
 	p.key = append(p.key, len(body))
 	body = append(body, make([]byte, partitionKeySize)...)
@@ -139,9 +142,12 @@ func (p *Put) Next(nanos int64) (first uint64) {
 	first = p.nextSeq
 	body := p.Body()
 	for i := range p.data {
-		key := uint16(p.nextSeq % uint64(len(p.keys)))
+		var key uint16
+		if len(p.keys) > 0 {
+			key = uint16(p.nextSeq % uint64(len(p.keys)))
+			copy(body[p.key[i]:], p.keys[key])
+		}
 		Stamp{p.format.Run, p.writer, key, p.nextSeq, nanos}.put(body[p.data[i]:])
-		copy(body[p.key[i]:], p.keys[key])
 		p.nextSeq++
 	}
 	return first

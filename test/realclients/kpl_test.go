@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
 	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
@@ -15,19 +18,37 @@ import (
 func TestKPL(t *testing.T) {
 	r := trial(t, "KPL (Java, native)", "JSON, HTTP/1.1, TLS with our certificate verified",
 		"aggregated records, read back one by one with the KCL 2 over TLS")
+	runKPL(t, r, false, "kcl2", "polling")
+}
+
+// TestKPLWithoutKeys uses an AUTO stream. The KPL detects the strategy, and does not aggregate.
+func TestKPLWithoutKeys(t *testing.T) {
+	r := trial(t, "KPL (Java, native)", "JSON, HTTP/1.1, TLS with our certificate verified",
+		"records without keys on an AUTO stream, read back with the KCL 3 by fan-out")
+	runKPL(t, r, true, "kcl3", "fanout")
+}
+
+func runKPL(t *testing.T, r *row, auto bool, kcl, retrieval string) {
 	r.needs(t, "kpl")
-	r.needs(t, "kcl2")
+	r.needs(t, kcl)
 	r.version = jarVersion(t, "kpl", "amazon-kinesis-producer")
 	d := startDynamo(t, r)
 	s := startServer(t, "--tls")
 	const stream = "kpl"
 	c := s.client(t)
-	proctest.CreateStream(t, c, stream, 4)
+	in := &kinesis.CreateStreamInput{StreamName: new(stream)}
+	if auto {
+		in.RecordDistributionStrategy = types.RecordDistributionStrategyAuto
+	}
+	if _, err := c.CreateStream(t.Context(), in); err != nil {
+		t.Fatal(err)
+	}
+	proctest.AwaitActive(t, c, stream)
 
 	const count = 2000
 	var put []history.Read
 	packed := map[history.Place]bool{} // the places of the stream's records
-	p := launch(t, "kpl", clientEnv("ENDPOINT="+s.endpoint, "STREAM="+stream, "TRUST="+s.trust, "COUNT="+strconv.Itoa(count)), func(line string) {
+	p := launch(t, "kpl", clientEnv("ENDPOINT="+s.endpoint, "STREAM="+stream, "TRUST="+s.trust, "COUNT="+strconv.Itoa(count), "KEYLESS="+strconv.FormatBool(auto)), func(line string) {
 		if f := strings.Fields(line); len(f) == 5 && f[0] == "put" {
 			at := history.Place{ShardID: f[1], SequenceNumber: f[2]}
 			put = append(put, history.Read{Place: at, Key: f[3], Value: f[4]})
@@ -35,13 +56,16 @@ func TestKPL(t *testing.T) {
 		}
 	}, java("kpl", "Producer", "-Djava.io.tmpdir="+t.TempDir())...) // the KPL unpacks a native program there
 	p.await(t)
-	if len(put) != count || len(packed) > count/10 {
+	if len(put) != count || !auto && len(packed) > count/10 {
 		t.Fatalf("%d user records were put, in %d records of the stream; want %d, in at most %d", len(put), len(packed), count, count/10)
 	}
 
 	a := newApplication()
-	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+d.endpoint, "STREAM="+stream, "RETRIEVAL=polling")
-	a.startWorker(t, "w1", "kcl2", env, trustStore(t, s.trust)...)
+	if kcl == "kcl3" {
+		d.createLeaseTable(t, a.name)
+	}
+	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+d.endpoint, "STREAM="+stream, "RETRIEVAL="+retrieval)
+	a.startWorker(t, "w1", kcl, env, trustStore(t, s.trust)...)
 	proctest.Eventually(t, func() error {
 		if n := len(a.processed()); n < count+1 { // Producer.java puts one extra record first
 			return fmt.Errorf("%d of %d records processed", n, count+1)

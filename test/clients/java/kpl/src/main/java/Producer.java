@@ -21,6 +21,7 @@ import software.amazon.kinesis.producer.UserRecordResult;
  * </pre>
  *
  * The KPL connects only with TLS. ENDPOINT is the server's address, and TRUST the file with its certificate.
+ * If KEYLESS is true, the records have no key.
  */
 public final class Producer {
     public static void main(String[] args) throws Exception {
@@ -33,10 +34,11 @@ public final class Producer {
                 .setStsEndpoint("127.0.0.1").setStsPort(9));
         // The KPL aggregates only once it knows the stream's shards, and it asks for them at the first record.
         producer.addUserRecord(System.getenv("STREAM"), "first", ByteBuffer.wrap(new byte[] {'0'})).get();
+        boolean keyless = Boolean.parseBoolean(System.getenv("KEYLESS"));
         int count = Integer.parseInt(System.getenv("COUNT"));
         List<ListenableFuture<UserRecordResult>> results = new ArrayList<>();
         for (int i = 0; i < count; i++) {
-            results.add(producer.addUserRecord(System.getenv("STREAM"), "key-" + i % 40,
+            results.add(producer.addUserRecord(System.getenv("STREAM"), keyless ? null : "key-" + i % 40,
                     ByteBuffer.wrap(("value-" + i).getBytes(StandardCharsets.UTF_8))));
         }
         producer.flushSync();
@@ -49,7 +51,7 @@ public final class Producer {
             }
             records.add(r.getShardId() + r.getSequenceNumber());
             said.append("put ").append(r.getShardId()).append(' ').append(r.getSequenceNumber())
-                    .append(" key-").append(i % 40).append(" value-").append(i).append('\n');
+                    .append(keyless ? " null" : " key-" + i % 40).append(" value-").append(i).append('\n');
         }
         System.out.print(said);
         System.err.println(count + " user records in " + records.size() + " records");

@@ -486,8 +486,10 @@ func fill(m protoreflect.Message) {
 	for i := range fields.Len() {
 		f := fields.Get(i)
 		switch {
+		case f.IsMap() && f.MapValue().Message() != nil:
+			fill(m.Mutable(f).Map().Mutable(scalar(f.MapKey().Kind()).MapKey()).Message())
 		case f.IsMap():
-			m.Mutable(f).Map().Set(protoreflect.ValueOfString("k").MapKey(), protoreflect.ValueOfString("v"))
+			m.Mutable(f).Map().Set(scalar(f.MapKey().Kind()).MapKey(), scalar(f.MapValue().Kind()))
 		case f.IsList() && f.Message() != nil:
 			fill(m.Mutable(f).List().AppendMutable().Message())
 		case f.IsList():

@@ -33,6 +33,7 @@ var callers = map[string][]mtls.Role{
 	"/" + pb.Controller_ServiceDesc.ServiceName:   brokers,
 	"/" + healthpb.Health_ServiceDesc.ServiceName: brokers,
 	"/" + pb.Data_ServiceDesc.ServiceName:         gateways,
+	pb.Data_Backlog_FullMethodName:                mtls.Roles,
 	pb.Cluster_Propose_FullMethodName:             gateways, // but see authorize
 	pb.Cluster_WatchMetadata_FullMethodName:       mtls.Roles,
 	pb.Cluster_ReadIndex_FullMethodName:           mtls.Roles,

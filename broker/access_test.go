@@ -92,7 +92,7 @@ func TestRoles_I23(t *testing.T) {
 	b := openWithTLS(t, a)
 	for role, allowed := range map[mtls.Role]string{
 		mtls.Gateway:  `Data/|Cluster/(Propose|WatchMetadata|ReadIndex)`,
-		mtls.Operator: `Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|^command`,
+		mtls.Operator: `Data/Backlog|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|^command`,
 		mtls.Broker:   `(Data|Replication|Controller|Health)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)`,
 	} {
 		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(b.group.Self().GRPC)

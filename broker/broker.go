@@ -410,7 +410,7 @@ func (b *Broker) serve(running context.Context) {
 		b.running.Go(func() { b.recalls.run(running, b.meta, b.fail) })
 	}
 	if b.cfg.Registerer != nil {
-		b.cfg.Registerer.MustRegister(collector{b})
+		b.cfg.Registerer.MustRegister(collector{b}, b.queues)
 	}
 	b.running.Go(func() { b.watchdog.run(running) })
 	b.running.Go(func() { b.host.Run(running) })

@@ -917,3 +917,7 @@ func (fakeData) Receive(context.Context, *pb.ReceiveRequest, ...grpc.CallOption)
 func (fakeData) Settle(context.Context, *pb.SettleRequest, ...grpc.CallOption) (*pb.SettleResponse, error) {
 	panic("the fake broker has no queues")
 }
+
+func (d fakeData) Backlog(_ context.Context, _ *pb.BacklogRequest, _ ...grpc.CallOption) (*pb.BacklogResponse, error) {
+	return &pb.BacklogResponse{Backlog: &pb.Backlog{HeldBack: true}}, nil
+}

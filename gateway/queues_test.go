@@ -116,3 +116,23 @@ func TestQueueChangesAreAuditedAndNotReplayed(t *testing.T) {
 		}
 	}
 }
+
+func TestBacklogNeedsItsHeaderAndTheRightToDescribe(t *testing.T) {
+	e := newAuthorizingEnv(t)
+	e.g.service.Config.OfflineWait = time.Millisecond
+	ledger := e.createQueue("other")
+	id := e.broker.streamID(ledger)
+	e.broker.editStream(id, func(s *pb.Stream) { s.Status = pb.StreamStatus_STREAM_STATUS_ACTIVE })
+	check := func(user string, status int, backlog string, headers ...string) {
+		t.Helper()
+		a := e.as(user).call("DescribeQueue", m{"QueueARN": arnPrefix + ledger}, headers...)
+		if a.status != status || fmt.Sprint(a.body["ShardstreamBacklog"]) != backlog || (a.body["QueueDescription"] != nil) != (status == 200) {
+			t.Errorf("%d %s", a.status, a.raw)
+		}
+	}
+	check("ADMIN", 200, "<nil>")
+	check("ADMIN", 200, "map[heldBack:true]", "Shardstream-Backlog", "true")
+	check("ORDERS", 400, "<nil>", "Shardstream-Backlog", "true")
+	e.broker.editShard(id, 0, func(s *pb.Shard) { s.Leader = 0 })
+	check("ADMIN", 200, "<nil>", "Shardstream-Backlog", "true")
+}

@@ -24,10 +24,14 @@ const (
 	watchAgain = 100 * time.Millisecond
 )
 
-// queue is a ledger.Leader with its lock.
+// queue is a ledger.Leader with its lock and its metrics.
 type queue struct {
-	mu     sync.Mutex
+	mu     sync.Mutex // guards leader
 	leader *ledger.Leader
+
+	streamID      uint64
+	records, dead counters
+	measured      measurement
 }
 
 func (q *queue) with(f func(*ledger.Leader)) {
@@ -68,6 +72,7 @@ func (s *Service) leadEpoch(ctx context.Context, ledgerID uint64) error {
 			}
 		},
 	})}
+	q.streamID, q.measured.turn = settings.StreamId, make(chan struct{}, 1)
 	watches := newTasks[string](ctx)
 	defer watches.close()
 	s.watchLeaders(watches, q, shards)

@@ -93,11 +93,16 @@ func (s *Service) Settle(ctx context.Context, req *pb.SettleRequest) (*pb.Settle
 }
 
 // call waits for the end of a call. If the call has had no effect when waited fires, it ends without results.
-func (s *Service) call(ctx context.Context, ledgerID uint64, c *ledger.Call, waited <-chan time.Time) error {
+func (s *Service) call(ctx context.Context, ledgerID uint64, c *ledger.Call, waited <-chan time.Time) (err error) {
 	q, err := s.queue(ledgerID)
 	if err != nil {
 		return err
 	}
+	defer func() {
+		if err == nil {
+			q.count(c)
+		}
+	}()
 	done := make(chan error, 1)
 	c.Done = func(err error) { done <- err }
 	q.with(func(l *ledger.Leader) { l.Submit(c) })

@@ -28,6 +28,7 @@ type Data struct {
 type Queues interface {
 	Receive(context.Context, *pb.ReceiveRequest) (*pb.ReceiveResponse, error)
 	Settle(context.Context, *pb.SettleRequest) (*pb.SettleResponse, error)
+	Backlog(context.Context, *pb.BacklogRequest) (*pb.BacklogResponse, error)
 }
 
 func (s *Data) Receive(ctx context.Context, req *pb.ReceiveRequest) (*pb.ReceiveResponse, error) {
@@ -36,6 +37,10 @@ func (s *Data) Receive(ctx context.Context, req *pb.ReceiveRequest) (*pb.Receive
 
 func (s *Data) Settle(ctx context.Context, req *pb.SettleRequest) (*pb.SettleResponse, error) {
 	return s.Queues.Settle(ctx, req)
+}
+
+func (s *Data) Backlog(ctx context.Context, req *pb.BacklogRequest) (*pb.BacklogResponse, error) {
+	return s.Queues.Backlog(ctx, req)
 }
 
 // maxReadRecords limits one read, whatever the caller asks for.
@@ -332,4 +337,8 @@ func (c inProcessData) Receive(ctx context.Context, in *pb.ReceiveRequest, _ ...
 
 func (c inProcessData) Settle(ctx context.Context, in *pb.SettleRequest, _ ...grpc.CallOption) (*pb.SettleResponse, error) {
 	return link.Answer(c.service.Settle(ctx, in))
+}
+
+func (c inProcessData) Backlog(ctx context.Context, in *pb.BacklogRequest, _ ...grpc.CallOption) (*pb.BacklogResponse, error) {
+	return link.Answer(c.service.Backlog(ctx, in))
 }

@@ -30,7 +30,11 @@ func describeQueue(c *operation.Call, in *kinesis.DescribeQueueInput) (*kinesis.
 	if failure != nil {
 		return nil, failure
 	}
-	return &kinesis.DescribeQueueOutput{QueueDescription: describe(c, q.QueueAddress, q.Source, q.Ledger.Stream)}, nil
+	out := &kinesis.DescribeQueueOutput{QueueDescription: describe(c, q.QueueAddress, q.Source, q.Ledger.Stream)}
+	if wantsBacklog(c) && q.Serves() {
+		return withBacklog(c, q, out)
+	}
+	return out, nil
 }
 
 func describe(c *operation.Call, a operation.QueueAddress, source *metadata.Stream, ledger *pb.Stream) *kinesis.QueueDescription {

@@ -1287,7 +1287,7 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x15POSITION_TRIM_HORIZON\x10\x01\x12\x13\n" +
 	"\x0fPOSITION_LATEST\x10\x02\x12\x14\n" +
 	"\x10POSITION_AT_TIME\x10\x03\x12\x11\n" +
-	"\rPOSITION_NONE\x10\x042\xd0\x04\n" +
+	"\rPOSITION_NONE\x10\x042\x9c\x05\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12@\n" +
@@ -1297,7 +1297,8 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"FindRepeat\x12!.shardstream.v1.FindRepeatRequest\x1a\".shardstream.v1.FindRepeatResponse\x12G\n" +
 	"\x06Stored\x12\x1d.shardstream.v1.StoredRequest\x1a\x1e.shardstream.v1.StoredResponse\x12J\n" +
 	"\aReceive\x12\x1e.shardstream.v1.ReceiveRequest\x1a\x1f.shardstream.v1.ReceiveResponse\x12G\n" +
-	"\x06Settle\x12\x1d.shardstream.v1.SettleRequest\x1a\x1e.shardstream.v1.SettleResponseB\xa8\x01\n" +
+	"\x06Settle\x12\x1d.shardstream.v1.SettleRequest\x1a\x1e.shardstream.v1.SettleResponse\x12J\n" +
+	"\aBacklog\x12\x1e.shardstream.v1.BacklogRequest\x1a\x1f.shardstream.v1.BacklogResponseB\xa8\x01\n" +
 	"\x12com.shardstream.v1B\tDataProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -1336,8 +1337,10 @@ var file_shardstream_v1_data_proto_goTypes = []any{
 	(ErrorKind)(0),             // 18: shardstream.v1.ErrorKind
 	(*ReceiveRequest)(nil),     // 19: shardstream.v1.ReceiveRequest
 	(*SettleRequest)(nil),      // 20: shardstream.v1.SettleRequest
-	(*ReceiveResponse)(nil),    // 21: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),     // 22: shardstream.v1.SettleResponse
+	(*BacklogRequest)(nil),     // 21: shardstream.v1.BacklogRequest
+	(*ReceiveResponse)(nil),    // 22: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),     // 23: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),    // 24: shardstream.v1.BacklogResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
 	17, // 0: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
@@ -1362,16 +1365,18 @@ var file_shardstream_v1_data_proto_depIdxs = []int32{
 	1,  // 19: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
 	19, // 20: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
 	20, // 21: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
-	8,  // 22: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	11, // 23: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	14, // 24: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	16, // 25: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	4,  // 26: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	2,  // 27: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	21, // 28: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	22, // 29: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
+	21, // 22: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
+	8,  // 23: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	11, // 24: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	14, // 25: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
+	16, // 26: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	4,  // 27: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	2,  // 28: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	22, // 29: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	23, // 30: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	24, // 31: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	23, // [23:32] is the sub-list for method output_type
+	14, // [14:23] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
 	14, // [14:14] is the sub-list for extension extendee
 	0,  // [0:14] is the sub-list for field type_name

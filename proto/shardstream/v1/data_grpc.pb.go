@@ -29,6 +29,7 @@ const (
 	Data_Stored_FullMethodName     = "/shardstream.v1.Data/Stored"
 	Data_Receive_FullMethodName    = "/shardstream.v1.Data/Receive"
 	Data_Settle_FullMethodName     = "/shardstream.v1.Data/Settle"
+	Data_Backlog_FullMethodName    = "/shardstream.v1.Data/Backlog"
 )
 
 // DataClient is the client API for Data service.
@@ -59,6 +60,9 @@ type DataClient interface {
 	// Settle changes the state of delivered records, at the leader of the queue's ledger. It
 	// returns when the change is committed. The caller may repeat it.
 	Settle(ctx context.Context, in *SettleRequest, opts ...grpc.CallOption) (*SettleResponse, error)
+	// Backlog counts the unfinished records of a queue, at the leader of its ledger. The figures can
+	// be a few seconds old, and can include uncommitted changes.
+	Backlog(ctx context.Context, in *BacklogRequest, opts ...grpc.CallOption) (*BacklogResponse, error)
 }
 
 type dataClient struct {
@@ -158,6 +162,16 @@ func (c *dataClient) Settle(ctx context.Context, in *SettleRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *dataClient) Backlog(ctx context.Context, in *BacklogRequest, opts ...grpc.CallOption) (*BacklogResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BacklogResponse)
+	err := c.cc.Invoke(ctx, Data_Backlog_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DataServer is the server API for Data service.
 // All implementations must embed UnimplementedDataServer
 // for forward compatibility.
@@ -186,6 +200,9 @@ type DataServer interface {
 	// Settle changes the state of delivered records, at the leader of the queue's ledger. It
 	// returns when the change is committed. The caller may repeat it.
 	Settle(context.Context, *SettleRequest) (*SettleResponse, error)
+	// Backlog counts the unfinished records of a queue, at the leader of its ledger. The figures can
+	// be a few seconds old, and can include uncommitted changes.
+	Backlog(context.Context, *BacklogRequest) (*BacklogResponse, error)
 	mustEmbedUnimplementedDataServer()
 }
 
@@ -219,6 +236,9 @@ func (UnimplementedDataServer) Receive(context.Context, *ReceiveRequest) (*Recei
 }
 func (UnimplementedDataServer) Settle(context.Context, *SettleRequest) (*SettleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Settle not implemented")
+}
+func (UnimplementedDataServer) Backlog(context.Context, *BacklogRequest) (*BacklogResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Backlog not implemented")
 }
 func (UnimplementedDataServer) mustEmbedUnimplementedDataServer() {}
 func (UnimplementedDataServer) testEmbeddedByValue()              {}
@@ -378,6 +398,24 @@ func _Data_Settle_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Data_Backlog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BacklogRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).Backlog(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_Backlog_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).Backlog(ctx, req.(*BacklogRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Data_ServiceDesc is the grpc.ServiceDesc for Data service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -412,6 +450,10 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Settle",
 			Handler:    _Data_Settle_Handler,
+		},
+		{
+			MethodName: "Backlog",
+			Handler:    _Data_Backlog_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -648,6 +648,324 @@ func (x *SettleResponse) GetOutcomes() []SettleResponse_Outcome {
 	return nil
 }
 
+type BacklogRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ledger        uint64                 `protobuf:"varint,1,opt,name=ledger,proto3" json:"ledger,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BacklogRequest) Reset() {
+	*x = BacklogRequest{}
+	mi := &file_shardstream_v1_queue_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BacklogRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BacklogRequest) ProtoMessage() {}
+
+func (x *BacklogRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_queue_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BacklogRequest.ProtoReflect.Descriptor instead.
+func (*BacklogRequest) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *BacklogRequest) GetLedger() uint64 {
+	if x != nil {
+		return x.Ledger
+	}
+	return 0
+}
+
+type BacklogResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Error         ErrorKind              `protobuf:"varint,1,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"`
+	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	Backlog       *Backlog               `protobuf:"bytes,3,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BacklogResponse) Reset() {
+	*x = BacklogResponse{}
+	mi := &file_shardstream_v1_queue_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BacklogResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BacklogResponse) ProtoMessage() {}
+
+func (x *BacklogResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_queue_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BacklogResponse.ProtoReflect.Descriptor instead.
+func (*BacklogResponse) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *BacklogResponse) GetError() ErrorKind {
+	if x != nil {
+		return x.Error
+	}
+	return ErrorKind_ERROR_KIND_NONE
+}
+
+func (x *BacklogResponse) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *BacklogResponse) GetBacklog() *Backlog {
+	if x != nil {
+		return x.Backlog
+	}
+	return nil
+}
+
+// Backlog describes the unfinished records of a queue. Gateways pass it to the command line as
+// JSON, so the names of its fields are a format too.
+type Backlog struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Total         *BacklogFigures        `protobuf:"bytes,1,opt,name=total,proto3" json:"total,omitempty"`
+	Shards        []*ShardBacklog        `protobuf:"bytes,2,rep,name=shards,proto3" json:"shards,omitempty"`
+	HeldBack      bool                   `protobuf:"varint,3,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"` // fresh records wait because the queue or its node is at a limit (Q8)
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Backlog) Reset() {
+	*x = Backlog{}
+	mi := &file_shardstream_v1_queue_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Backlog) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Backlog) ProtoMessage() {}
+
+func (x *Backlog) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_queue_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Backlog.ProtoReflect.Descriptor instead.
+func (*Backlog) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Backlog) GetTotal() *BacklogFigures {
+	if x != nil {
+		return x.Total
+	}
+	return nil
+}
+
+func (x *Backlog) GetShards() []*ShardBacklog {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *Backlog) GetHeldBack() bool {
+	if x != nil {
+		return x.HeldBack
+	}
+	return false
+}
+
+type ShardBacklog struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Shard            uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Figures          *BacklogFigures        `protobuf:"bytes,2,opt,name=figures,proto3" json:"figures,omitempty"`
+	OldestOffset     *uint64                `protobuf:"varint,3,opt,name=oldest_offset,json=oldestOffset,proto3,oneof" json:"oldest_offset,omitempty"` // of the unfinished records that are not dead letters
+	OldestDeadOffset *uint64                `protobuf:"varint,4,opt,name=oldest_dead_offset,json=oldestDeadOffset,proto3,oneof" json:"oldest_dead_offset,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ShardBacklog) Reset() {
+	*x = ShardBacklog{}
+	mi := &file_shardstream_v1_queue_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardBacklog) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardBacklog) ProtoMessage() {}
+
+func (x *ShardBacklog) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_queue_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardBacklog.ProtoReflect.Descriptor instead.
+func (*ShardBacklog) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ShardBacklog) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ShardBacklog) GetFigures() *BacklogFigures {
+	if x != nil {
+		return x.Figures
+	}
+	return nil
+}
+
+func (x *ShardBacklog) GetOldestOffset() uint64 {
+	if x != nil && x.OldestOffset != nil {
+		return *x.OldestOffset
+	}
+	return 0
+}
+
+func (x *ShardBacklog) GetOldestDeadOffset() uint64 {
+	if x != nil && x.OldestDeadOffset != nil {
+		return *x.OldestDeadOffset
+	}
+	return 0
+}
+
+type BacklogFigures struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Visible       uint64                 `protobuf:"varint,1,opt,name=visible,proto3" json:"visible,omitempty"` // including records that are held back
+	InFlight      uint64                 `protobuf:"varint,2,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
+	DeadVisible   uint64                 `protobuf:"varint,3,opt,name=dead_visible,json=deadVisible,proto3" json:"dead_visible,omitempty"`
+	DeadInFlight  uint64                 `protobuf:"varint,4,opt,name=dead_in_flight,json=deadInFlight,proto3" json:"dead_in_flight,omitempty"`
+	OldestAgeMs   int64                  `protobuf:"varint,5,opt,name=oldest_age_ms,json=oldestAgeMs,proto3" json:"oldest_age_ms,omitempty"` // of the oldest record in visible and in_flight; 0 if there is none
+	Incomplete    bool                   `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                        // a shard was unreadable, so visible and the age may be too low
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BacklogFigures) Reset() {
+	*x = BacklogFigures{}
+	mi := &file_shardstream_v1_queue_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BacklogFigures) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BacklogFigures) ProtoMessage() {}
+
+func (x *BacklogFigures) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_queue_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BacklogFigures.ProtoReflect.Descriptor instead.
+func (*BacklogFigures) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *BacklogFigures) GetVisible() uint64 {
+	if x != nil {
+		return x.Visible
+	}
+	return 0
+}
+
+func (x *BacklogFigures) GetInFlight() uint64 {
+	if x != nil {
+		return x.InFlight
+	}
+	return 0
+}
+
+func (x *BacklogFigures) GetDeadVisible() uint64 {
+	if x != nil {
+		return x.DeadVisible
+	}
+	return 0
+}
+
+func (x *BacklogFigures) GetDeadInFlight() uint64 {
+	if x != nil {
+		return x.DeadInFlight
+	}
+	return 0
+}
+
+func (x *BacklogFigures) GetOldestAgeMs() int64 {
+	if x != nil {
+		return x.OldestAgeMs
+	}
+	return 0
+}
+
+func (x *BacklogFigures) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 type MarksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -659,7 +977,7 @@ type MarksRequest struct {
 
 func (x *MarksRequest) Reset() {
 	*x = MarksRequest{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[8]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +989,7 @@ func (x *MarksRequest) String() string {
 func (*MarksRequest) ProtoMessage() {}
 
 func (x *MarksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[8]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +1002,7 @@ func (x *MarksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarksRequest.ProtoReflect.Descriptor instead.
 func (*MarksRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MarksRequest) GetClusterId() string {
@@ -717,7 +1035,7 @@ type MarksEvent struct {
 
 func (x *MarksEvent) Reset() {
 	*x = MarksEvent{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[9]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +1047,7 @@ func (x *MarksEvent) String() string {
 func (*MarksEvent) ProtoMessage() {}
 
 func (x *MarksEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[9]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +1060,7 @@ func (x *MarksEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarksEvent.ProtoReflect.Descriptor instead.
 func (*MarksEvent) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *MarksEvent) GetMarks() []*Mark {
@@ -765,7 +1083,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[10]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +1095,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[10]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +1108,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Mark) GetShard() uint32 {
@@ -832,7 +1150,7 @@ type LedgerEntry struct {
 
 func (x *LedgerEntry) Reset() {
 	*x = LedgerEntry{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[11]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +1162,7 @@ func (x *LedgerEntry) String() string {
 func (*LedgerEntry) ProtoMessage() {}
 
 func (x *LedgerEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[11]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +1175,7 @@ func (x *LedgerEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedgerEntry.ProtoReflect.Descriptor instead.
 func (*LedgerEntry) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LedgerEntry) GetTimeMs() int64 {
@@ -895,7 +1213,7 @@ type LedgerRun struct {
 
 func (x *LedgerRun) Reset() {
 	*x = LedgerRun{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[12]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1225,7 @@ func (x *LedgerRun) String() string {
 func (*LedgerRun) ProtoMessage() {}
 
 func (x *LedgerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[12]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1238,7 @@ func (x *LedgerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedgerRun.ProtoReflect.Descriptor instead.
 func (*LedgerRun) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LedgerRun) GetShard() uint32 {
@@ -1063,7 +1381,33 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\aOutcome\x12\x10\n" +
 	"\fOUTCOME_DONE\x10\x00\x12\x19\n" +
 	"\x15OUTCOME_NOT_IN_FLIGHT\x10\x01\x12\x14\n" +
-	"\x10OUTCOME_TOO_LONG\x10\x02\"^\n" +
+	"\x10OUTCOME_TOO_LONG\x10\x02\"(\n" +
+	"\x0eBacklogRequest\x12\x16\n" +
+	"\x06ledger\x18\x01 \x01(\x04R\x06ledger\"\x8d\x01\n" +
+	"\x0fBacklogResponse\x12/\n" +
+	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\x121\n" +
+	"\abacklog\x18\x03 \x01(\v2\x17.shardstream.v1.BacklogR\abacklog\"\x92\x01\n" +
+	"\aBacklog\x124\n" +
+	"\x05total\x18\x01 \x01(\v2\x1e.shardstream.v1.BacklogFiguresR\x05total\x124\n" +
+	"\x06shards\x18\x02 \x03(\v2\x1c.shardstream.v1.ShardBacklogR\x06shards\x12\x1b\n" +
+	"\theld_back\x18\x03 \x01(\bR\bheldBack\"\xe4\x01\n" +
+	"\fShardBacklog\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x128\n" +
+	"\afigures\x18\x02 \x01(\v2\x1e.shardstream.v1.BacklogFiguresR\afigures\x12(\n" +
+	"\roldest_offset\x18\x03 \x01(\x04H\x00R\foldestOffset\x88\x01\x01\x121\n" +
+	"\x12oldest_dead_offset\x18\x04 \x01(\x04H\x01R\x10oldestDeadOffset\x88\x01\x01B\x10\n" +
+	"\x0e_oldest_offsetB\x15\n" +
+	"\x13_oldest_dead_offset\"\xd4\x01\n" +
+	"\x0eBacklogFigures\x12\x18\n" +
+	"\avisible\x18\x01 \x01(\x04R\avisible\x12\x1b\n" +
+	"\tin_flight\x18\x02 \x01(\x04R\binFlight\x12!\n" +
+	"\fdead_visible\x18\x03 \x01(\x04R\vdeadVisible\x12$\n" +
+	"\x0edead_in_flight\x18\x04 \x01(\x04R\fdeadInFlight\x12\"\n" +
+	"\roldest_age_ms\x18\x05 \x01(\x03R\voldestAgeMs\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x06 \x01(\bR\n" +
+	"incomplete\"^\n" +
 	"\fMarksRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +
@@ -1113,7 +1457,7 @@ func file_shardstream_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_shardstream_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_shardstream_v1_queue_proto_goTypes = []any{
 	(Settlement_Action)(0),      // 0: shardstream.v1.Settlement.Action
 	(SettleResponse_Outcome)(0), // 1: shardstream.v1.SettleResponse.Outcome
@@ -1125,31 +1469,41 @@ var file_shardstream_v1_queue_proto_goTypes = []any{
 	(*SettleRequest)(nil),       // 7: shardstream.v1.SettleRequest
 	(*Settlement)(nil),          // 8: shardstream.v1.Settlement
 	(*SettleResponse)(nil),      // 9: shardstream.v1.SettleResponse
-	(*MarksRequest)(nil),        // 10: shardstream.v1.MarksRequest
-	(*MarksEvent)(nil),          // 11: shardstream.v1.MarksEvent
-	(*Mark)(nil),                // 12: shardstream.v1.Mark
-	(*LedgerEntry)(nil),         // 13: shardstream.v1.LedgerEntry
-	(*LedgerRun)(nil),           // 14: shardstream.v1.LedgerRun
-	(ErrorKind)(0),              // 15: shardstream.v1.ErrorKind
+	(*BacklogRequest)(nil),      // 10: shardstream.v1.BacklogRequest
+	(*BacklogResponse)(nil),     // 11: shardstream.v1.BacklogResponse
+	(*Backlog)(nil),             // 12: shardstream.v1.Backlog
+	(*ShardBacklog)(nil),        // 13: shardstream.v1.ShardBacklog
+	(*BacklogFigures)(nil),      // 14: shardstream.v1.BacklogFigures
+	(*MarksRequest)(nil),        // 15: shardstream.v1.MarksRequest
+	(*MarksEvent)(nil),          // 16: shardstream.v1.MarksEvent
+	(*Mark)(nil),                // 17: shardstream.v1.Mark
+	(*LedgerEntry)(nil),         // 18: shardstream.v1.LedgerEntry
+	(*LedgerRun)(nil),           // 19: shardstream.v1.LedgerRun
+	(ErrorKind)(0),              // 20: shardstream.v1.ErrorKind
 }
 var file_shardstream_v1_queue_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.ReceiveRequest.attempt:type_name -> shardstream.v1.Attempt
-	15, // 1: shardstream.v1.ReceiveResponse.error:type_name -> shardstream.v1.ErrorKind
+	20, // 1: shardstream.v1.ReceiveResponse.error:type_name -> shardstream.v1.ErrorKind
 	5,  // 2: shardstream.v1.ReceiveResponse.deliveries:type_name -> shardstream.v1.Delivery
 	6,  // 3: shardstream.v1.Delivery.receipt:type_name -> shardstream.v1.Receipt
 	8,  // 4: shardstream.v1.SettleRequest.settlements:type_name -> shardstream.v1.Settlement
 	0,  // 5: shardstream.v1.Settlement.action:type_name -> shardstream.v1.Settlement.Action
 	6,  // 6: shardstream.v1.Settlement.receipt:type_name -> shardstream.v1.Receipt
-	15, // 7: shardstream.v1.SettleResponse.error:type_name -> shardstream.v1.ErrorKind
+	20, // 7: shardstream.v1.SettleResponse.error:type_name -> shardstream.v1.ErrorKind
 	1,  // 8: shardstream.v1.SettleResponse.outcomes:type_name -> shardstream.v1.SettleResponse.Outcome
-	12, // 9: shardstream.v1.MarksEvent.marks:type_name -> shardstream.v1.Mark
-	14, // 10: shardstream.v1.LedgerEntry.runs:type_name -> shardstream.v1.LedgerRun
-	3,  // 11: shardstream.v1.LedgerRun.attempt:type_name -> shardstream.v1.Attempt
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	20, // 9: shardstream.v1.BacklogResponse.error:type_name -> shardstream.v1.ErrorKind
+	12, // 10: shardstream.v1.BacklogResponse.backlog:type_name -> shardstream.v1.Backlog
+	14, // 11: shardstream.v1.Backlog.total:type_name -> shardstream.v1.BacklogFigures
+	13, // 12: shardstream.v1.Backlog.shards:type_name -> shardstream.v1.ShardBacklog
+	14, // 13: shardstream.v1.ShardBacklog.figures:type_name -> shardstream.v1.BacklogFigures
+	17, // 14: shardstream.v1.MarksEvent.marks:type_name -> shardstream.v1.Mark
+	19, // 15: shardstream.v1.LedgerEntry.runs:type_name -> shardstream.v1.LedgerRun
+	3,  // 16: shardstream.v1.LedgerRun.attempt:type_name -> shardstream.v1.Attempt
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_queue_proto_init() }
@@ -1158,13 +1512,14 @@ func file_shardstream_v1_queue_proto_init() {
 		return
 	}
 	file_shardstream_v1_metadata_proto_init()
+	file_shardstream_v1_queue_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_queue_proto_rawDesc), len(file_shardstream_v1_queue_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   13,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,82 @@
+package ledger
+
+import (
+	"github.com/google/btree"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// Snapshot is a queue's state at one moment, including uncommitted changes. It stays valid while the
+// Leader continues, so that counting a million runs delays no call.
+type Snapshot struct {
+	now    int64
+	full   bool
+	shards []shardSnapshot
+}
+
+type shardSnapshot struct {
+	number uint32
+	runs   *btree.BTreeG[*run]
+	mark   *pb.Mark
+	served bool
+}
+
+// Snapshot returns the current state without copying its runs. It fails during the replay, and
+// after the Leader has ended.
+func (l *Leader) Snapshot() (Snapshot, error) {
+	if !l.ready || l.err != nil {
+		return Snapshot{}, stream.Errorf(stream.Unavailable, "ledger.Snapshot", "the leader of queue %s is changing", l.cfg.Queue.Name)
+	}
+	s := Snapshot{now: l.now, full: l.roomForFresh() == 0}
+	for _, meta := range l.cfg.Shards {
+		if meta.State != pb.ShardState_SHARD_STATE_EXPIRED && meta.State != pb.ShardState_SHARD_STATE_CREATING {
+			h := l.shard(meta.Number)
+			s.shards = append(s.shards, shardSnapshot{h.number, h.runs.Clone(), h.mark, h.served()})
+		}
+	}
+	return s, nil
+}
+
+// Backlog counts the unfinished records. It sets no ages, because a ledger has no arrival times.
+func (s Snapshot) Backlog() *pb.Backlog {
+	b := &pb.Backlog{Total: &pb.BacklogFigures{}}
+	for _, h := range s.shards {
+		of := &pb.ShardBacklog{Shard: h.number, Figures: &pb.BacklogFigures{Incomplete: !h.served}}
+		h.runs.Ascend(func(r *run) bool {
+			to, oldest := r.to, &of.OldestOffset
+			switch r.phase {
+			case fresh:
+				to = min(to, h.mark.GetHighWatermark())
+			case dead:
+				oldest = &of.OldestDeadOffset
+			}
+			if r.phase == finished || to <= r.from {
+				return true
+			}
+			if *oldest == nil {
+				*oldest = new(r.from)
+			}
+			*s.figure(of.Figures, r) += to - r.from
+			*s.figure(b.Total, r) += to - r.from
+			b.HeldBack = b.HeldBack || s.full && r.phase == fresh
+			return true
+		})
+		b.Shards = append(b.Shards, of)
+		b.Total.Incomplete = b.Total.Incomplete || !h.served
+	}
+	return b
+}
+
+// figure returns the figure that counts the records of an unfinished run.
+func (s Snapshot) figure(f *pb.BacklogFigures, r *run) *uint64 {
+	switch hidden := r.until > s.now; {
+	case r.phase == dead && hidden:
+		return &f.DeadInFlight
+	case r.phase == dead:
+		return &f.DeadVisible
+	case hidden:
+		return &f.InFlight
+	}
+	return &f.Visible
+}

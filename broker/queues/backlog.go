@@ -1,0 +1,113 @@
+package queues
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"shardstream/broker/ledger"
+	"shardstream/broker/shards"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// agesTimeout limits the reads of a queue's oldest records.
+	agesTimeout = 2 * time.Second
+	// A backlog is reused for reuseFactor times as long as its measurement took, but at most for
+	// maxReuse. So callers can't keep the brokers busy with a large queue.
+	reuseFactor = 10
+	maxReuse    = 5 * time.Second
+)
+
+// measurement is the last backlog of a queue.
+type measurement struct {
+	turn    chan struct{} // a lock for the other fields
+	backlog *pb.Backlog   // immutable
+	until   time.Time
+}
+
+// Backlog returns the unfinished records of a queue. The caller must not change the answer.
+func (s *Service) Backlog(ctx context.Context, req *pb.BacklogRequest) (*pb.BacklogResponse, error) {
+	response := &pb.BacklogResponse{}
+	q, err := s.queue(req.Ledger)
+	if err == nil {
+		response.Backlog, err = s.measure(ctx, q)
+	}
+	if err != nil {
+		response.Error, response.Detail = pb.ErrorKind(stream.KindOf(err)), err.Error()
+	}
+	return response, ctx.Err()
+}
+
+// measure returns a queue's backlog. If ctx ends first, the backlog lacks some ages.
+func (s *Service) measure(ctx context.Context, q *queue) (_ *pb.Backlog, err error) {
+	last := &q.measured
+	last.turn <- struct{}{} // agesTimeout limits the wait
+	defer func() { <-last.turn }()
+	began := time.Now()
+	if began.Before(last.until) {
+		return last.backlog, nil
+	}
+	var snapshot ledger.Snapshot
+	if q.with(func(l *ledger.Leader) { snapshot, err = l.Snapshot() }); err != nil {
+		return nil, err
+	}
+	b := snapshot.Backlog()
+	s.addAges(ctx, q.streamID, b)
+	last.backlog, last.until = b, time.Now().Add(min(reuseFactor*time.Since(began), maxReuse))
+	return b, nil
+}
+
+// addAges reads the oldest record of each shard. A silent node affects only its own shards.
+func (s *Service) addAges(ctx context.Context, streamID uint64, b *pb.Backlog) {
+	ctx, cancel := context.WithTimeout(ctx, agesTimeout)
+	defer cancel()
+	state, byNode := s.control.Meta.State(), make(map[string][]*pb.ShardBacklog)
+	for _, h := range b.Shards {
+		if shard := state.Shard(streamID, h.Shard); shard != nil && h.OldestOffset != nil {
+			node := metadata.LeaderNode(shard)
+			byNode[node] = append(byNode[node], h)
+		}
+	}
+	var reads sync.WaitGroup
+	for node, led := range byNode {
+		reads.Go(func() {
+			data, err := s.data(ctx, node)
+			for _, h := range led {
+				if err != nil || ctx.Err() != nil || !s.addAge(ctx, data, streamID, h) {
+					h.Figures.Incomplete = true
+				}
+			}
+		})
+	}
+	reads.Wait()
+	for _, h := range b.Shards {
+		b.Total.OldestAgeMs = max(b.Total.OldestAgeMs, h.Figures.OldestAgeMs)
+		b.Total.Incomplete = b.Total.Incomplete || h.Figures.Incomplete
+	}
+}
+
+// addAge sets the age of a shard's oldest record, and reports whether the shard was readable.
+func (s *Service) addAge(ctx context.Context, data pb.DataClient, streamID uint64, h *pb.ShardBacklog) bool {
+	read, err := data.Read(ctx, &pb.ReadRequest{
+		Shard: &pb.ShardRef{StreamId: streamID, Shard: h.Shard}, Offset: *h.OldestOffset, MaxRecords: 1, MaxBytes: 1, ForQueue: true,
+	})
+	if err != nil || read.Error != pb.ErrorKind_ERROR_KIND_NONE {
+		return false
+	}
+	if len(read.Batches) == 0 || len(read.Batches[0]) < stream.BatchHeaderSize {
+		return !read.Settling // the records have expired
+	}
+	h.Figures.OldestAgeMs = max(0, s.control.Clock.ArrivalMs()-stream.Batch(read.Batches[0]).Arrival())
+	return true
+}
+
+func (s *Service) data(ctx context.Context, node string) (pb.DataClient, error) {
+	if node == s.control.Node {
+		return (&shards.Data{Host: s.host}).Client(), nil
+	}
+	conn, err := s.control.Conns.To(ctx, node, s.control.Address(node))
+	return pb.NewDataClient(conn), err
+}

@@ -219,6 +219,36 @@ groups:
           summary: "Gateway {{ $labels.instance }} has lost its connection to the brokers' metadata {{ $value | humanize }} times within 10 minutes."
           runbook_url: docs/alerts.md#shardstreammetadatawatchbreaks
 
+  # "max by" merges the series of an old and a new queue leader.
+  - name: shardstream-queues
+    rules:
+      - alert: ShardstreamQueueDeadLetters
+        expr: >-
+          max by (job, stream, queue)
+          (shardstream_queue_visible_records{path="dead"} + shardstream_queue_in_flight_records{path="dead"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Queue {{ $labels.queue }} has {{ $value | humanize }} dead letters."
+          runbook_url: docs/alerts.md#shardstreamqueuedeadletters
+
+      - alert: ShardstreamQueueRecordsAboutToExpire
+        expr: max by (job, stream, queue) (shardstream_queue_oldest_record_seconds / shardstream_queue_retention_seconds) > 0.75
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "The oldest unacknowledged record of queue {{ $labels.queue }} has reached {{ $value | humanizePercentage }} of its retention."
+          runbook_url: docs/alerts.md#shardstreamqueuerecordsabouttoexpire
+
+      - alert: ShardstreamQueueHeldBack
+        # Each acknowledgement makes room for a moment, so the gauge does not stay at 1.
+        expr: max by (job, stream, queue) (avg_over_time(shardstream_queue_held_back[5m])) > 0.5
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "Queue {{ $labels.queue }} holds back new records, because too many records are unacknowledged or dead letters."
+          runbook_url: docs/alerts.md#shardstreamqueueheldback
+
   - name: shardstream-security
     rules:
       - alert: ShardstreamCertificateExpires

@@ -67,7 +67,7 @@ var arrows = map[string][]string{
 	"internal/wait":              {},
 	"internal/child":             {},
 	"internal/pipe":              {"internal/text", "internal/wait"},
-	"internal/queue":             {"internal/pipe", "internal/text", "internal/wait"},
+	"internal/queue":             {"internal/pipe", "internal/text", "internal/wait", "proto/shardstream/v1"},
 	"internal/work":              {"internal/queue", "internal/wait"},
 	"internal/health":            {"internal/text", "metadata", "mtls", "placement", "proto/shardstream/v1", "stream"},
 	"internal/health/healthtest": {"internal/health", "metadata", "proto/shardstream/v1"},

@@ -18,8 +18,8 @@ import (
 )
 
 type queueCmd struct {
-	List        queueListCmd        `cmd:"" help:"List the queues."`
-	Describe    queueDescribeCmd    `cmd:"" help:"Show a queue's stream and settings."`
+	List        queueListCmd        `cmd:"" help:"List the queues and their backlog."`
+	Describe    queueDescribeCmd    `cmd:"" help:"Show a queue's stream, settings and backlog."`
 	Create      queueCreateCmd      `cmd:"" help:"Create a queue on a stream, and print its ARN."`
 	Delete      queueDeleteCmd      `cmd:"" help:"Delete a queue. Its stream keeps the records."`
 	Receive     queueReceiveCmd     `cmd:"" help:"Receive a few records and print them."`
@@ -79,6 +79,8 @@ type queueRow struct {
 	Stream  string `json:"stream"`
 	Created string `json:"created"`
 	ARN     string `json:"arn"`
+
+	Backlog *backlogRow `json:"backlog,omitempty"`
 }
 
 type queueListCmd struct {
@@ -87,7 +89,10 @@ type queueListCmd struct {
 }
 
 func (queueListCmd) Help() string {
-	return `Examples:
+	return `OLDEST is the age of the oldest record that is visible or in flight. '-' means that the endpoint is not Shardstream,
+that you lack the right DescribeQueue, or that the queue's leader did not answer.
+
+Examples:
   shardstream queue list
   shardstream queue list --endpoint aws --region eu-central-1 --json`
 }
@@ -101,13 +106,16 @@ func (c *queueListCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	rows := []queueRow{}
+	rows := []*queueRow{}
 	for _, q := range all {
-		r := queueRow{Name: *q.QueueName, Status: string(q.QueueStatus), Created: text.Time(q.QueueCreationTimestamp.UnixMilli()), ARN: *q.QueueARN}
+		r := &queueRow{Name: *q.QueueName, Status: string(q.QueueStatus), Created: text.Time(q.QueueCreationTimestamp.UnixMilli()), ARN: *q.QueueARN}
 		for _, s := range q.Streams { // there is one
 			r.Stream = path.Base(*s.StreamARN)
 		}
 		rows = append(rows, r)
+	}
+	if err := c.addBacklogs(e.ctx, rows...); err != nil {
+		return err
 	}
 	if c.JSON {
 		return printJSON(e.stdout, map[string]any{"queues": rows})
@@ -117,9 +125,9 @@ func (c *queueListCmd) Run(e *env) error {
 		return err
 	}
 	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "NAME\tSTATUS\tSTREAM\tCREATED\tARN")
+	fmt.Fprintln(table, "NAME\tSTATUS\tSTREAM\t"+backlogColumns+"\tCREATED\tARN")
 	for _, r := range rows {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, r.Created, r.ARN)
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, r.Backlog.columns(), r.Created, r.ARN)
 	}
 	return table.Flush()
 }
@@ -170,6 +178,9 @@ func (c *queueDescribeCmd) Run(e *env) error {
 		return err
 	}
 	d := detailsOf(q)
+	if err := c.addBacklogs(e.ctx, &d.queueRow); err != nil {
+		return err
+	}
 	if c.JSON {
 		return printJSON(e.stdout, d)
 	}
@@ -183,6 +194,10 @@ func (c *queueDescribeCmd) Run(e *env) error {
 	fmt.Fprintf(table, "  stream\t%s, from %s (%s)\n", d.Stream, d.From, dash(d.Start))
 	fmt.Fprintf(table, "  visibility\t%v\n", time.Duration(d.Visibility)*time.Second)
 	fmt.Fprintf(table, "  max receives\t%s\n", receives)
+	if b := d.Backlog; b != nil {
+		fmt.Fprintf(table, "  backlog\t%s visible, %s in flight, %s\n", text.Count(b.Visible), text.Count(b.InFlight), text.Plural(b.Dead, "dead letter"))
+		fmt.Fprintf(table, "  oldest record\t%s\n", b.oldest())
+	}
 	return table.Flush()
 }
 

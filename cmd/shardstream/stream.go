@@ -18,7 +18,7 @@ import (
 type streamCmd struct {
 	Create   streamCreateCmd   `cmd:"" help:"Create a stream."`
 	List     streamListCmd     `cmd:"" help:"List the streams."`
-	Describe streamDescribeCmd `cmd:"" help:"Show a stream's shards: their brokers and offsets."`
+	Describe streamDescribeCmd `cmd:"" help:"Show a stream's shards with their brokers and offsets, and its queues."`
 }
 
 type streamListCmd struct {
@@ -145,15 +145,19 @@ func (c *streamDescribeCmd) Run(e *env) error {
 		return fmt.Errorf("there is no stream %s (see 'shardstream stream list')", c.Name)
 	}
 	v.AskNodes(e.ctx, &pb.NodeStatusRequest{Replicas: true, StreamId: s.Id})
-	rows := shardRows(v, s)
+	rows, queues := shardRows(v, s), streamQueueRows(e.ctx, v, s)
 	if c.JSON {
 		return printJSON(e.stdout, struct {
 			streamRow
-			DataKeys  []dataKeyRow `json:"dataKeys"`
-			ShardList []shardRow   `json:"shardList"`
-		}{rowOf(s), dataKeyRows(s.Stream), rows})
+			DataKeys  []dataKeyRow      `json:"dataKeys"`
+			ShardList []shardRow        `json:"shardList"`
+			Queues    []*streamQueueRow `json:"queues"`
+		}{rowOf(s), dataKeyRows(s.Stream), rows, queues})
 	}
-	return c.print(e.stdout, rowOf(s), dataKeyRows(s.Stream), rows)
+	if err := c.print(e.stdout, rowOf(s), dataKeyRows(s.Stream), rows); err != nil {
+		return err
+	}
+	return printStreamQueues(e.stdout, queues)
 }
 
 func shardRows(v *health.View, s *metadata.Stream) []shardRow {

@@ -162,14 +162,31 @@ func (v *View) AskNodes(ctx context.Context, req *pb.NodeStatusRequest) {
 		slots <- struct{}{}
 		asking.Go(func() {
 			defer func() { <-slots }()
-			address := b.GrpcAddress
-			if len(v.Meta.Brokers) == 1 {
-				address = v.AskedAt // a single node may not know the address that others use
-			}
-			n.Status, n.Problem = v.askNode(ctx, address, b.NodeId, req)
+			n.Status, n.Problem = v.askNode(ctx, v.address(b), b.NodeId, req)
 		})
 	}
 	asking.Wait()
+}
+
+func (v *View) address(b *pb.Broker) string {
+	if len(v.Meta.Brokers) == 1 {
+		return v.AskedAt // a single node may not know the address that others use
+	}
+	return b.GrpcAddress
+}
+
+// AskBacklog returns a queue's backlog, or nil if the node does not report it. Call AskNodes first.
+func (v *View) AskBacklog(ctx context.Context, node string, ledger uint64) *pb.Backlog {
+	if n := v.Nodes[node]; n == nil || n.Status == nil {
+		return nil
+	}
+	conn, err := Dial(v.TLS, v.address(v.Meta.Broker(node)), MaxSilence)
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	answer, _ := pb.NewDataClient(conn).Backlog(ctx, &pb.BacklogRequest{Ledger: ledger}) // nil after an error
+	return answer.GetBacklog()
 }
 
 func (v *View) askNode(ctx context.Context, address, node string, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, string) {

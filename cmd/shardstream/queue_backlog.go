@@ -1,0 +1,117 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"shardstream/internal/health"
+	"shardstream/internal/queue"
+	"shardstream/internal/text"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// backlogRow is a queue's backlog as --json prints it. It is nil if the backlog is unknown.
+type backlogRow struct {
+	Visible    uint64 `json:"visible"`
+	InFlight   uint64 `json:"inFlight"`
+	Dead       uint64 `json:"deadLetters"`
+	Oldest     int64  `json:"oldestSeconds"`
+	HeldBack   bool   `json:"heldBack"`
+	Incomplete bool   `json:"incomplete"`
+}
+
+func backlogOf(b *pb.Backlog) *backlogRow {
+	t := b.GetTotal()
+	if t == nil {
+		return nil
+	}
+	return &backlogRow{t.Visible, t.InFlight, t.DeadVisible + t.DeadInFlight, t.OldestAgeMs / 1000, b.HeldBack, t.Incomplete}
+}
+
+const backlogColumns = "VISIBLE\tIN FLIGHT\tDEAD\tOLDEST"
+
+func (b *backlogRow) columns() string {
+	if b == nil {
+		return "-\t-\t-\t-"
+	}
+	return fmt.Sprintf("%s\t%s\t%s\t%s", text.Count(b.Visible), text.Count(b.InFlight), text.Count(b.Dead), b.oldest())
+}
+
+// oldest returns the age of the oldest record, followed by the backlog's warnings.
+func (b *backlogRow) oldest() string {
+	s := "none"
+	if b.Visible+b.InFlight > 0 {
+		s = (time.Duration(b.Oldest) * time.Second).String()
+	}
+	if b.Incomplete {
+		s += " (some shards are unreadable)"
+	}
+	if b.HeldBack {
+		s += " (a limit holds back new records)"
+	}
+	return s
+}
+
+// addBacklogs sets the backlog of the queues for which the endpoint reports it.
+func (f endpointFlags) addBacklogs(ctx context.Context, rows ...*queueRow) error {
+	if f.Endpoint == "aws" {
+		return nil
+	}
+	client, err := f.client(ctx)
+	if err != nil {
+		return err
+	}
+	eachQueue(rows, func(r *queueRow) { r.Backlog = backlogOf(queue.Backlog(ctx, client, r.ARN)) })
+	return ctx.Err()
+}
+
+// eachQueue asks about several queues at once, because a queue without a leader takes seconds.
+func eachQueue[Row any](rows []Row, ask func(Row)) {
+	for some := range slices.Chunk(rows, 8) {
+		var asking sync.WaitGroup
+		for _, r := range some {
+			asking.Go(func() { ask(r) })
+		}
+		asking.Wait()
+	}
+}
+
+// streamQueueRow is a queue as stream describe --json prints it.
+type streamQueueRow struct {
+	Name    string      `json:"name"`
+	Status  string      `json:"status"`
+	Leader  string      `json:"leader"` // node id; empty while the queue is offline
+	Backlog *backlogRow `json:"backlog,omitempty"`
+	ledger  uint64
+}
+
+func streamQueueRows(ctx context.Context, v *health.View, s *metadata.Stream) []*streamQueueRow {
+	rows := []*streamQueueRow{}
+	for _, name := range v.Meta.Ledgers {
+		if l := v.Meta.ByName[name]; l.Queue.StreamId == s.Id {
+			rows = append(rows, &streamQueueRow{Name: l.Queue.Name, Status: rowOf(l).Status, Leader: metadata.LeaderNode(l.Shard(0)), ledger: l.Id})
+		}
+	}
+	slices.SortFunc(rows, func(a, b *streamQueueRow) int { return cmp.Compare(a.Name, b.Name) })
+	eachQueue(rows, func(r *streamQueueRow) { r.Backlog = backlogOf(v.AskBacklog(ctx, r.Leader, r.ledger)) })
+	return rows
+}
+
+func printStreamQueues(w io.Writer, rows []*streamQueueRow) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "\nQUEUE\tSTATUS\tLEADER\t"+backlogColumns)
+	for _, r := range rows {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", r.Name, r.Status, cmp.Or(r.Leader, "OFFLINE"), r.Backlog.columns())
+	}
+	return table.Flush()
+}

@@ -17,6 +17,7 @@ import (
 
 // placement has the nodes of a shard's replicas.
 type placement struct {
+	Epoch    int
 	Leader   string
 	InSync   []string
 	Replicas []struct{ Node string }

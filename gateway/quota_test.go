@@ -137,9 +137,10 @@ func TestTenantGetsNoShardsThatDoNotCount(t *testing.T) {
 	if a := e.as("A").call("ListShards", m{"StreamName": "b"}); a.body["__type"] != kinesis.CodeAccessDenied {
 		t.Errorf("a key without a list of streams reaches another stream: %s", a.raw)
 	}
-	const text = "Stream b does not belong to tenant a, which may create and reshard only its own streams."
+	const text = "Stream b does not belong to tenant a, which may create, reshard and add queues to only its own streams."
 	e.as("WIDE").refused("CreateStream", m{"StreamName": "b"}, kinesis.CodeAccessDenied, text)
 	e.as("WIDE").refused("UpdateShardCount", m{"StreamName": "b", "TargetShardCount": 2, "ScalingType": "UNIFORM_SCALING"}, kinesis.CodeAccessDenied, text)
+	e.as("WIDE").refused("CreateQueue", queueOn("b"), kinesis.CodeAccessDenied, text)
 	// The fake broker refuses SetQuotas, as an older release does.
 	if a := e.as("A").call("CreateStream", m{"StreamName": "a-1"}); a.status < 500 {
 		t.Errorf("CreateStream before the metadata has the quota: %d %s", a.status, a.raw)

@@ -52,12 +52,13 @@ func TestQueuesHoldTheirNamesAndStreamsUntilRemoved(t *testing.T) {
 func TestLedgerIsNoStream(t *testing.T) {
 	w := newCluster(t, "a")
 	s := w.active("s", 1, "a")
-	quota := &pb.Quota{Tenant: "t", Patterns: []string{"s", "q*"}, Streams: 1, Shards: 1}
+	quota := &pb.Quota{Tenant: "t", Patterns: []string{"s", "q*"}, Streams: 1, Shards: 2}
 	w.must(&pb.Command{Op: &pb.Command_SetQuotas{SetQuotas: &pb.SetQuotas{Quotas: []*pb.Quota{quota}}}})
 	q := w.activeQueue(s, "q")
-	if streams, shards := w.s.QuotaUse(quota); streams != 1 || shards != 1 || w.s.OpenShards() != 1 {
+	if streams, shards := w.s.QuotaUse(quota); streams != 1 || shards != 2 || w.s.OpenShards() != 1 {
 		t.Errorf("the tenant has %d streams and %d shards, the account %d shards", streams, shards, w.s.OpenShards())
 	}
+	w.refusesFor(stream.LimitExceeded, pb.Refusal_REFUSAL_TENANT_SHARDS, createQueue(s, "x", "x"))
 	if ms := ExpiredBefore(w.s.Cluster(), w.s.Stream(q), 1000*dayMs); ms != 0 {
 		t.Errorf("the ledger expires before %d", ms)
 	}

@@ -42,15 +42,15 @@ func (s *State) QuotaOf(name string) *pb.Quota {
 	return nil
 }
 
-// QuotaUse returns how many streams and shards count against a tenant's quota. Ledgers, and streams
-// that are being deleted, do not count. During a reshard, a stream counts with its open shards before
-// or after the reshard, whichever are more.
+// QuotaUse returns how many streams and shards count against a tenant's quota. Streams that are being
+// deleted do not count. During a reshard, a stream counts with its open shards before or after the
+// reshard, whichever are more. A ledger counts only as one shard of its queue's stream.
 func (s *State) QuotaUse(q *pb.Quota) (streams, shards int) {
 	count := func(_ []byte, id any) bool {
 		if e := s.entry(id.(uint64)); e.stream.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING && e.stream.GetQueue() == nil {
 			re := e.stream.GetReshard()
 			streams++
-			shards += e.open - len(re.GetPassing()) - min(len(re.GetParents()), len(re.GetChildren()))
+			shards += e.open + len(e.stream.GetLedgers()) - len(re.GetPassing()) - min(len(re.GetParents()), len(re.GetChildren()))
 		}
 		return false
 	}

@@ -27,5 +27,5 @@ func TenantQuotaExceeded(op Op, tenant, quota string, limit, needed int64) *Erro
 
 // NotOfTenant returns the error for a tenant that would get shards that its quotas do not count.
 func NotOfTenant(name, tenant string) *Error {
-	return newError(CodeAccessDenied, "Stream %s does not belong to tenant %s, which may create and reshard only its own streams.", name, tenant)
+	return newError(CodeAccessDenied, "Stream %s does not belong to tenant %s, which may create, reshard and add queues to only its own streams.", name, tenant)
 }

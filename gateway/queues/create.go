@@ -128,12 +128,12 @@ func locate(c *operation.Call, t operation.Target, q *pb.Queue) (stream.Offset, 
 // proposeLedger proposes a queue's ledger, and converts a refusal to AWS's error. s is the queue's
 // stream.
 func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStream) (*pb.CommandResult, *kinesis.Error) {
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}})
+	r, failure := c.ProposeWithinQuota(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}}, s)
 	switch {
-	case err != nil && slices.ContainsFunc(c.Mirror.Load().Brokers, lacksQueues):
+	case failure != nil && failure.Code != kinesis.CodeAccessDenied && slices.ContainsFunc(c.Mirror.Load().Brokers, lacksQueues):
 		return nil, kinesis.QueuesNeedUpdate()
-	case err != nil:
-		return nil, c.Fail(err, s)
+	case failure != nil:
+		return nil, failure
 	case stream.Kind(r.Error) == stream.AlreadyExists:
 		return nil, kinesis.QueueExists(command.NewQueue.Queue.Name, s.Account)
 	case r.Refusal == pb.Refusal_REFUSAL_QUEUE_MODE:

@@ -70,3 +70,14 @@ func TestLedgerIsNoStream(t *testing.T) {
 		w.refuses(stream.Invalid, c)
 	}
 }
+
+func TestHoleInALedgerDoesNotLast(t *testing.T) {
+	w := newCluster(t, "a")
+	s := w.active("s", 1, "a")
+	for id, want := range map[uint64]bool{s: true, w.activeQueue(s, "q"): false} {
+		shard := &pb.Shard{StreamId: id, Leader: 1, Recoveries: []*pb.Recovery{{AtMs: w.s.now(), ReplicaId: 1, End: 1}}}
+		if w.s.HasHole(shard) != want {
+			t.Errorf("HasHole of %s is not %t", w.s.Stream(id).GetName(), want)
+		}
+	}
+}

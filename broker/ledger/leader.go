@@ -111,6 +111,7 @@ type Leader struct {
 
 	err      error         // why the Leader has ended
 	replayed stream.Offset // the state has the entries below this offset; unused once ready
+	entries  int           // how many entries the replay has found
 	ready    bool
 	changed  bool // the metadata or a mark needs followShards
 
@@ -256,7 +257,7 @@ func (l *Leader) replay() (time.Duration, error) {
 				return 0, stream.Errorf(stream.Corrupt, op, "this release can't read entry %d of ledger %s", offset, b.Shard())
 			}
 		}
-		l.replayed = b.End()
+		l.replayed, l.entries = b.End(), l.entries+b.Count()
 	}
 	if s.Stranded && len(read.Batches) == 0 {
 		// Followers can't copy past a hole, and a ledger's hole never expires. So the leader deletes all
@@ -266,6 +267,9 @@ func (l *Leader) replay() (time.Duration, error) {
 		return settlePause, nil
 	}
 	l.ready, l.end = len(read.Batches) == 0, s.End
+	if l.ready && l.entries < int(s.End-s.Start) { // the ledger has a hole, which would stop every new follower
+		l.compaction, l.length = &compaction{began: s.End}, 0
+	}
 	return 0, nil
 }
 

@@ -28,11 +28,12 @@ func (m *memoryLog) TrimTo(o stream.Offset) { m.start = o }
 func (m *memoryLog) end() stream.Offset     { return stream.Offset(len(m.batches)) }
 
 func (m *memoryLog) Status() replica.Status {
-	return replica.Status{Epoch: 1, Leading: true, HighWatermark: m.end(), End: m.end()}
+	return replica.Status{Epoch: 1, Leading: true, Start: m.start, HighWatermark: m.end(), End: m.end()}
 }
 
 func (m *memoryLog) Read(from stream.Offset, _ int64, _, _ int) (replica.ReadResult, error) {
-	return replica.ReadResult{Batches: m.batches[max(from, m.start):]}, nil
+	isHole := func(b stream.Batch) bool { return b == nil }
+	return replica.ReadResult{Batches: slices.DeleteFunc(slices.Clone(m.batches[max(from, m.start):]), isHole)}, nil
 }
 
 func (m *memoryLog) Append(b stream.Batch, _ replica.AppendOptions, done func(error)) (stream.Offset, int64, error) {
@@ -149,6 +150,20 @@ func TestDeadLettersAndRestore_Q5(t *testing.T) {
 	if again := r.expect(peek, "0/0#1")[0]; again.FirstReceivedMs != last[0].FirstReceivedMs {
 		t.Errorf("a restore changed the time of the first receive")
 	}
+}
+
+func TestLeaderTrimsAHole(t *testing.T) {
+	r := newRig(t, DefaultLimits, 2)
+	for _, d := range r.expect(peek, "0/0#1 0/1#1") {
+		r.do(acknowledge, d, 0)
+	}
+	r.log.batches[1] = nil // the first acknowledgement
+	for range 2 {
+		if r.failOver(); r.log.start != 3 {
+			t.Fatalf("the ledger starts at %d", r.log.start)
+		}
+	}
+	r.expect(peek, "0/0#2")
 }
 
 func TestOldReceiptsDoNothing_Q7(t *testing.T) {

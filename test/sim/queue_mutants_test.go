@@ -39,7 +39,7 @@ var queueMutants = []mutant{
 		{ledgerFile, "= c.began, nil", "= l.end, nil"},
 	}},
 	{"hole-takes-the-state", "the leader writes the state again after it has removed a hole (Q2)", []mutants.Edit{
-		{ledgerFile, "&compaction{began: s.End}", "nil"},
+		{ledgerFile, "&compaction{began: s.End}, 0\n\t\treturn", "nil, 0\nreturn"},
 	}},
 	{"replay-before-commit", "a leader replays only after it has committed its whole log (Q2)", []mutants.Edit{
 		{ledgerFile, "case s.HighWatermark < s.End:", "case false:"},

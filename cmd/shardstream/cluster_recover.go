@@ -329,9 +329,6 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		}
 		if l.Queue != "" {
 			fmt.Fprintln(w, "  "+ledgerLoss)
-		}
-		if l.ReadOnly() && l.Queue != "" {
-			fmt.Fprintln(w, "  Other brokers can't copy a damaged range, so this queue will deliver nothing. Delete it, and create it again at TRIM_HORIZON or AT_TIMESTAMP.")
 		} else if l.ReadOnly() {
 			fmt.Fprintln(w, "  Other brokers can't copy a damaged range: this shard will serve reads, but accept no puts. Split it, or merge it with a neighbour: the new shards accept puts at once.")
 		}

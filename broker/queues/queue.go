@@ -18,6 +18,8 @@ const (
 	// leadAgain is the pause before the node tries again to lead a queue. The host learns of a
 	// leadership a moment after the metadata.
 	leadAgain = 5 * time.Millisecond
+	// afterRefusal replaces leadAgain if the ledger is not open yet, or the disk is busy.
+	afterRefusal = 100 * time.Millisecond
 	// afterFailure replaces leadAgain after an unexpected error, because each attempt replays the ledger.
 	afterFailure = 5 * time.Second
 	// watchAgain is the pause before the node asks another node for its marks again.
@@ -42,10 +44,17 @@ func (q *queue) with(f func(*ledger.Leader)) {
 
 // lead serves a queue until ctx ends.
 func (s *Service) lead(ctx context.Context, ledgerID uint64) {
+	defer s.diskFull.Delete(ledgerID)
 	for pause := time.Duration(0); link.Pause(ctx, pause); {
+		s.diskFull.Delete(ledgerID)
 		switch err := s.leadEpoch(ctx, ledgerID); stream.KindOf(err) {
 		case stream.NotLeader, stream.NotFound, stream.Offline:
 			pause = leadAgain
+		case stream.Unavailable, stream.Throttled:
+			pause = afterRefusal
+		case stream.DiskFull:
+			s.diskFull.Store(ledgerID, err)
+			pause = afterFailure
 		default:
 			pause = afterFailure
 			s.logger.Warn("can't serve a queue; will retry", "queue", s.control.Meta.State().Stream(ledgerID).GetQueue().GetName(), "error", err)

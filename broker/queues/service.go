@@ -25,6 +25,8 @@ type Service struct {
 	control *link.Control
 	logger  *slog.Logger
 	held    atomic.Int64 // see ledger.Config.Held
+	// diskFull has the error of each queue that pauses because the disk is full, by the id of its ledger.
+	diskFull sync.Map
 
 	mu     sync.RWMutex      // guards queues
 	queues map[uint64]*queue // by the id of the ledger's stream
@@ -122,7 +124,7 @@ func (s *Service) call(ctx context.Context, ledgerID uint64, c *ledger.Call, wai
 	return nil
 }
 
-// queue returns a queue that this node leads. Kinds: NotFound, NotLeader, Offline.
+// queue returns a queue that this node leads. Kinds: NotFound, NotLeader, Offline, DiskFull.
 func (s *Service) queue(ledgerID uint64) (*queue, error) {
 	s.mu.RLock()
 	q := s.queues[ledgerID]
@@ -132,6 +134,9 @@ func (s *Service) queue(ledgerID uint64) (*queue, error) {
 	}
 	if _, err := s.host.Leader(stream.ShardID{Stream: stream.StreamID(ledgerID)}); err != nil {
 		return nil, err
+	}
+	if err, full := s.diskFull.Load(ledgerID); full {
+		return nil, err.(error)
 	}
 	return nil, errNotLeader
 }

@@ -336,9 +336,10 @@ func TestClientThatLeavesTakesNoRecords(t *testing.T) {
 	for _, way := range []struct {
 		*env
 		headers []string
-	}{{q.env, nil}, {q.env, []string{"Origin", "not-the-quick-path"}}, {q.overH2C(), nil}} {
+		padding int // a long request fills the quick path's buffer
+	}{{q.env, nil, 0}, {q.env, nil, 5000}, {q.env, []string{"Origin", "not-the-quick-path"}, 0}, {q.overH2C(), nil, 0}} {
 		ctx, leave := context.WithCancel(t.Context())
-		r := q.request("Kinesis_20131202."+receiveOp, kinesis.JSON.ContentType(), []byte(receiveBody), way.headers...)
+		r := q.request("Kinesis_20131202."+receiveOp, kinesis.JSON.ContentType(), []byte(receiveBody+strings.Repeat(" ", way.padding)), way.headers...)
 		go way.http.Do(r.WithContext(ctx))
 		asked := <-q.asked
 		q.allReleased()

@@ -23,6 +23,11 @@ func (q *quickConn) watch() (client context.Context, stop func()) {
 	client, cancel := context.WithCancel(context.Background())
 	_ = q.Conn.SetReadDeadline(time.Time{})
 	q.readBy = time.Time{}
+	if q.to == len(q.buf) { // the request's head still points into this buffer, so make room in a new one
+		unread := q.buf[q.from:]
+		q.buf = make([]byte, quickBuffer)
+		q.from, q.to = 0, copy(q.buf, unread)
+	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

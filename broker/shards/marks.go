@@ -16,6 +16,10 @@ import (
 // startEvery is how often WatchMarks looks for expired records, which may need a read from the disk.
 const startEvery = 10 * time.Second
 
+// pacePerShard slows the marks of a wide stream, because each event needs a visit to all shards. A
+// visit takes about 1% of this time.
+const pacePerShard = 50 * time.Microsecond
+
 // Leader returns this node's replica of a shard, if the metadata says that it leads. Kinds: NotFound,
 // NotLeader, Offline.
 func (h *Host) Leader(id stream.ShardID) (*replica.Replica, error) {
@@ -70,7 +74,7 @@ func (h *Host) WatchMarks(ctx context.Context, streamID uint64, send func(*pb.Ma
 			if err := send(event); err != nil {
 				return err
 			}
-			link.Pause(ctx, tailPace)
+			link.Pause(ctx, max(tailPace, time.Duration(len(all))*pacePerShard))
 		}
 		select {
 		case <-ctx.Done():

@@ -71,9 +71,8 @@ type Config struct {
 	// limits the time between requests on a connection. Default 10 s and 3 min.
 	HeaderTimeout time.Duration
 	IdleTimeout   time.Duration
-	// MaxConnections limits the open connections. Further clients wait in the
-	// accept queue, or with Credentials replace connections that have carried no
-	// valid signature. Default 20,000, but at most half of the open file limit.
+	// MaxConnections limits the open connections. Further clients wait in the kernel's backlog. The
+	// default is 20,000, or less if the process may not open that many files.
 	MaxConnections int
 	// TransitionDelay is the minimum time that streams and consumers stay
 	// CREATING, UPDATING or DELETING. Set it for clients that expect to see these
@@ -123,7 +122,8 @@ func (c Config) WithDefaults() Config {
 	setDefault(&c.MaxEventBytes, 128<<20)
 	setDefault(&c.HeaderTimeout, 10*time.Second)
 	setDefault(&c.IdleTimeout, 3*time.Minute)
-	setDefault(&c.MaxConnections, min(20_000, maxOpenFiles()/2))
+	files := maxOpenFiles()
+	setDefault(&c.MaxConnections, min(20_000, files-min(files/2, brokerFiles)))
 	setDefault(&c.WatchSilence, 300*time.Millisecond)
 	setDefault(&c.QuotaInterval, 2*time.Second)
 	if c.Now == nil {
@@ -135,9 +135,11 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// maxOpenFiles returns the process's open file limit. Connections must stay
-// well below it, because a broker in the same process needs files to store
-// records.
+// brokerFiles is how many open files the connections leave to a broker in the same process. Its record
+// log keeps at most 1,024 segments open.
+const brokerFiles = 4096
+
+// maxOpenFiles returns the process's open file limit.
 func maxOpenFiles() int {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil || files.Cur > math.MaxInt32 {

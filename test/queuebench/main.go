@@ -74,12 +74,6 @@ func main() {
 	}
 	if *idlers > 0 {
 		fmt.Printf("\nIdle workers repeat long polls of %s. Memory and processor time are sums over all servers.\n", longPoll)
-		// A gateway gives half of its files to connections, and the producer needs one.
-		var files syscall.Rlimit
-		if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil && files.Cur/2 <= uint64(*idlers) {
-			*idlers = int(files.Cur/2) - 1
-			fmt.Printf("The limit of open files (ulimit -n) allows only %s workers.\n", text.Count(*idlers))
-		}
 		table(idle, "workers", "empty answers", "memory before", "memory with workers", "per worker", "share of one core", "put to worker p50 / max ms")
 	}
 	stop()

@@ -22,7 +22,7 @@ import (
 // short lists the nemeses that TestShort runs.
 var short = []string{"clock-restart-all", "isolate-from-brokers", "power-slow", "rot", "reshard-kill", "everything"}
 
-// withQueue lists those that also have a queue, and aim at its leader. A drain takes about 3 s.
+// withQueue lists those that also have a queue, and aim at its leader. A drain takes about 4 s.
 var withQueue = []string{"isolate-from-brokers", "everything"}
 
 // TestShort runs one episode for each nemesis in short. It prints its random seed. SHARDSTREAM_SEED
@@ -50,7 +50,7 @@ func TestShort(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := run.Config{
-		Dir: dir, Brokers: 3, Shards: 3, Writers: 3, Length: 7 * time.Second, Aim: true,
+		Dir: dir, Brokers: 3, Shards: 3, Writers: 3, Length: 6500 * time.Millisecond, Aim: true,
 		Program: build(t, dir, "shardstream/cmd/shardstream"), PowerFS: build(t, dir, "shardstream/test/chaos/powerfs/cmd/powerfs"),
 		Clocks: build(t, t.TempDir(), "shardstream/cmd/shardstream", "-overlay", overlay),
 	}

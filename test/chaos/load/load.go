@@ -151,6 +151,9 @@ func (l *Load) awaitActive(ctx context.Context) error {
 	for {
 		out, err := l.clients[0].DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: &l.cfg.Stream})
 		if err == nil && out.StreamDescriptionSummary.StreamStatus == types.StreamStatusActive {
+			if l.cfg.Auto && out.StreamDescriptionSummary.RecordDistributionStrategy != types.RecordDistributionStrategyAuto {
+				return errors.New("the program ignores the RecordDistributionStrategy")
+			}
 			return nil
 		}
 		if ctx.Err() != nil {

@@ -196,7 +196,7 @@ func newChart(r *run.Result) chart {
 	}
 	c.Latency = strings.Join(line, " ")
 	for _, e := range r.Events {
-		heals := e.What == "heal" || e.What == "start" || e.What == "SIGCONT" || e.What == "healthy"
+		heals := e.What == "heal" || e.What == "start" || e.What == "SIGCONT" || e.What == "healthy" || e.What == "read to the end" || e.What == "leads the queue"
 		c.Marks = append(c.Marks, mark{int(e.At.Seconds() * perSecond), fmt.Sprintf("%.2fs %s %s", e.At.Seconds(), e.What, e.Whom), heals})
 	}
 	return c

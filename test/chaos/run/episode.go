@@ -316,6 +316,7 @@ func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Re
 	if err := clients.Drain(draining); err != nil {
 		problem("%v", err)
 	}
+	w.Events.Add("read to the end", "clients")
 	clients.Stop()
 	for _, p := range w.Processes() {
 		for _, crash := range p.Crashes() {

@@ -66,7 +66,7 @@ func lifeNemeses() []Nemesis {
 			return nil
 		}},
 		{Name: "certificates", Needs: TLS, What: "certificates are renewed, and the authority and the gossip key are rotated, while brokers are killed", Strike: rotateCertificates},
-		{Name: "keys-away", Needs: Keys, What: "one gateway or both have no keys for the encrypted stream", Strike: takeKeys},
+		{Name: "keys-away", Needs: Keys, What: "one gateway has no keys for the encrypted stream, and then both", Strike: takeKeys},
 		{Name: "reshard", What: "one reshard after the other", Strike: func(ctx context.Context, w *World) error {
 			w.Events.Add("reshard", "stream")
 			if err := w.Reshard(ctx); err != nil && ctx.Err() == nil {
@@ -229,15 +229,15 @@ func rotateCertificates(ctx context.Context, w *World) error {
 	return w.AwaitCertificates(ctx, time.Now().AddDate(0, 0, days-1))
 }
 
-// takeKeys removes the keyrings of gateways for long enough that a record could use up its receives.
+// takeKeys removes the keyrings of the gateways. The second gateway first accepts puts for so long that a
+// new record could use up its receives at the first gateway.
 func takeKeys(ctx context.Context, w *World) (err error) {
-	victims := w.Gateways[min(1, w.Rand.IntN(3)):]
-	for _, g := range victims {
-		w.Events.Add("keys away", g.Name)
-		err = errors.Join(err, w.TakeKeys(g))
+	for i, away := range []time.Duration{8 * time.Second, 3 * time.Second} {
+		w.Events.Add("keys away", w.Gateways[i].Name)
+		err = errors.Join(err, w.TakeKeys(w.Gateways[i]))
+		wait.For(ctx, away)
 	}
-	wait.For(ctx, w.span(7*time.Second, 9*time.Second))
-	for _, g := range victims {
+	for _, g := range w.Gateways {
 		err = errors.Join(err, w.GiveKeys(g))
 	}
 	w.Events.Add("heal", "keys")

@@ -87,7 +87,7 @@ func All() []Saboteur {
 				"broker/ledger/leader.go", "\t\t\tl.settle(c)\n",
 				"l.settle(c)\nif c.Settle.Settlements[0].Action == pb.Settlement_ACTION_ACKNOWLEDGE {\nc.moveTo(nil)\nc.Done(nil)\ncontinue\n}\n",
 			}},
-		}, []string{"isolate-from-brokers", "power-slow"}},
+		}, []string{"power-slow", "isolate-from-brokers"}},
 		{mutants.Mutant{
 			Name: "queue-lease-in-memory", Rule: "a visibility timeout survives a failover (Q4)",
 			Edits: []mutants.Edit{{"broker/ledger/state.go", "UntilMs: r.until,", ""}},

@@ -71,8 +71,9 @@ type Config struct {
 	// limits the time between requests on a connection. Default 10 s and 3 min.
 	HeaderTimeout time.Duration
 	IdleTimeout   time.Duration
-	// MaxConnections limits the open connections. Further clients wait in the kernel's backlog. The
-	// default is 20,000, or less if the process may not open that many files.
+	// MaxConnections limits the open connections. Further clients wait in the
+	// accept queue, or with Credentials replace connections that have carried no
+	// valid signature. Default 20,000, or less if the open file limit is low.
 	MaxConnections int
 	// TransitionDelay is the minimum time that streams and consumers stay
 	// CREATING, UPDATING or DELETING. Set it for clients that expect to see these

@@ -89,7 +89,7 @@ type Load struct {
 	rec     *recorder
 	paused  atomic.Bool
 	clients []*kinesis.Client // one per gateway, without retries
-	retries []*kinesis.Client // one per gateway, with the SDK's retries
+	retries []*kinesis.Client // with the SDK's retries; one per gateway, except with Style.Auto
 
 	subscribers []*kinesis.Client // one per gateway, without retries or timeout
 	consumer    *string           // ARN; nil if the program has no consumers
@@ -117,6 +117,7 @@ func New(ctx context.Context, cfg Config) (*Load, error) {
 	in := &kinesis.CreateStreamInput{StreamName: &cfg.Stream, ShardCount: &cfg.Shards}
 	if cfg.Auto {
 		in.ShardCount, in.RecordDistributionStrategy = nil, types.RecordDistributionStrategyAuto
+		l.retries = []*kinesis.Client{l.balancedClient(true)} // another gateway would choose other shards
 	}
 	if _, err := l.clients[0].CreateStream(ctx, in); err != nil {
 		return nil, err

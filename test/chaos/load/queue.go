@@ -89,7 +89,7 @@ type held struct {
 // work runs a worker until ctx ends. After writing has ended, the worker acknowledges all that it gets.
 // Workers with odd numbers use the SDK's retries.
 func (l *Load) work(ctx, writing context.Context, number int) {
-	w := worker{l, l.workerClient(number%2 == 1), number < deadWorkers}
+	w := worker{l, l.balancedClient(number%2 == 1), number < deadWorkers}
 	rnd := rand.New(rand.NewPCG(l.cfg.Seed, 0x90e0e+uint64(number)))
 	var jobs sync.WaitGroup
 	defer jobs.Wait()

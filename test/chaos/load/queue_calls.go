@@ -18,8 +18,8 @@ import (
 	"shardstream/test/chaos/judge"
 )
 
-// workerClient returns a client that reaches the gateways through a balancer.
-func (l *Load) workerClient(retries bool) *kinesis.Client {
+// balancedClient returns a client that reaches the gateways through a balancer.
+func (l *Load) balancedClient(retries bool) *kinesis.Client {
 	var r aws.Retryer = aws.NopRetryer{}
 	if retries {
 		r = retry.NewStandard(func(o *retry.StandardOptions) {

@@ -109,10 +109,15 @@ func (s *Stream) switchToAuto(ctx context.Context) error {
 	if err := s.call(ctx, "UpdateStreamMode", map[string]any{"StreamARN": arn, "StreamModeDetails": map[string]any{"StreamMode": "ON_DEMAND"}}, nil); err != nil {
 		return err
 	}
-	if err := s.await(ctx); err != nil {
-		return err
+	for { // the stream is UPDATING for a while
+		err := s.call(ctx, "UpdateStreamRecordDistributionStrategy", map[string]any{"StreamARN": arn, "RecordDistributionStrategy": "AUTO"}, nil)
+		if api, ok := errors.AsType[*apiError](err); !ok || api.code != "ResourceInUseException" {
+			return err
+		}
+		if err := wait.For(ctx, 250*time.Millisecond); err != nil {
+			return err
+		}
 	}
-	return s.call(ctx, "UpdateStreamRecordDistributionStrategy", map[string]any{"StreamARN": arn, "RecordDistributionStrategy": "AUTO"}, nil)
 }
 
 // status returns the stream's status, "" if there is no such stream.

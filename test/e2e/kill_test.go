@@ -96,7 +96,7 @@ func putOnce(ctx context.Context, c *kinesis.Client, stream string, h *history.H
 // TestBenchVerifiesUnderLoad runs `bench --verify`, which compares the stored records with the
 // acknowledgements.
 func TestBenchVerifiesUnderLoad(t *testing.T) {
-	n := startIn(t, t.TempDir(), "--transition-delay", "0s")
+	n := startIn(t, t.TempDir(), "--transition-delay", "100ms")
 	for _, args := range [][]string{
 		{"put-batch", "--batch", "500", "--shards", "8", "--verify"},
 		{"put-batch", "--auto", "--rate", "5000", "--verify"},

@@ -631,7 +631,7 @@ func TestPutsAreStoredOnce_I22(t *testing.T) {
 }
 
 func TestSpreadPutsAreStoredOnce_I22(t *testing.T) {
-	runSeeds(t, 12, func(t *testing.T, seed uint64) { runModel(t, seed, true) })
+	runSeeds(t, 18, func(t *testing.T, seed uint64) { runModel(t, seed, true) })
 }
 
 // runSeeds runs a model once per seed. SHARDSTREAM_SEEDS overrides the number

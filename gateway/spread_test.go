@@ -73,9 +73,32 @@ func TestSpreadCountsEscapedDataOnce(t *testing.T) {
 	e, got := newEnv(t), map[any]int{}
 	e.broker.switchDistribution(e.create("s", 4))
 	plain := strings.Repeat("AAAA", 1000)
-	body := []byte(`{"StreamName":"s","Data":"` + plain + `\/\/\/\/` + plain + `"}`)
+	body := []byte(`{"StreamName":"s","Records":[{"Data":""},{"Data":"` + plain + `\/\/\/\/` + plain + `"}]}`)
 	for range 4 {
-		got[e.do(e.request("Kinesis_20131202.PutRecord", "application/x-amz-json-1.1", body)).body["ShardId"]]++
+		got[e.do(e.request("Kinesis_20131202.PutRecords", "application/x-amz-json-1.1", body)).body["Records"].([]any)[1].(m)["ShardId"]]++
 	}
 	wantEven(t, got, 4, 0)
+}
+
+// TestLaggingGatewayLearnsOfAuto_I22 sends puts to a gateway that has missed the switch to AUTO.
+func TestLaggingGatewayLearnsOfAuto_I22(t *testing.T) {
+	for _, c := range []struct {
+		key     any
+		attempt string
+		asked   int // shards
+	}{{nil, "1", 0}, {"k", "2", 4}} {
+		e := newEnv(t)
+		id := e.create("s", 4)
+		e.broker.editStream(id, func(s *pb.Stream) { s.Mode = pb.StreamMode_STREAM_MODE_ON_DEMAND })
+		e.broker.mu.Lock()
+		e.broker.lags = true
+		auto := e.broker.editStreamLocked(id, func(s *pb.Stream) { s.AutoDistribution = true })
+		e.broker.publishLocked(&pb.MetadataEvent{Streams: []*pb.Stream{auto}})
+		e.broker.mu.Unlock()
+		a := e.call("PutRecord", m{"StreamName": "s", "PartitionKey": c.key, "Data": []byte("x")},
+			"Amz-Sdk-Invocation-Id", "11111111-2222-4333-8444-555555555555", "Amz-Sdk-Request", "attempt="+c.attempt)
+		if a.status != 200 || len(e.broker.finds) != c.asked {
+			t.Errorf("%+v: %s, after asking %v", c, a.raw, e.broker.finds)
+		}
+	}
 }

@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // switchDistribution switches a stream to or from AUTO, and reports whether it is AUTO now.
@@ -100,5 +102,30 @@ func TestLaggingGatewayLearnsOfAuto_I22(t *testing.T) {
 		if a.status != 200 || len(e.broker.finds) != c.asked {
 			t.Errorf("%+v: %s, after asking %v", c, a.raw, e.broker.finds)
 		}
+	}
+}
+
+// TestSurveyFailsAfterThrottledShardCloses gives up on a record that the last round did not route.
+func TestSurveyFailsAfterThrottledShardCloses(t *testing.T) {
+	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.OfflineWait = time.Millisecond })
+	id, batches := e.create("s", 2), 0
+	e.broker.switchDistribution(id)
+	e.broker.mu.Lock()
+	e.broker.onAppend = func(string, stream.ShardID) (stream.Kind, error) {
+		switch batches++; batches {
+		case 2:
+			return stream.Throttled, nil
+		case 3: // the only batch of the second round
+			_, ev := e.broker.reshardLocked(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_MERGE, AdjacentShard: 1})
+			e.broker.publishLocked(ev)
+			e.broker.onFind = func(stream.ShardID) stream.Kind { return stream.Offline }
+		}
+		return stream.Unavailable, nil
+	}
+	e.broker.mu.Unlock()
+	a := e.call("PutRecords", m{"StreamName": "s", "Records": slices.Repeat([]m{{"Data": make([]byte, 150<<10)}}, 2)},
+		"Amz-Sdk-Invocation-Id", replayedID, "Amz-Sdk-Request", "attempt=2")
+	if !strings.Contains(string(a.raw), `"FailedRecordCount":2`) {
+		t.Errorf("%d %s, want two failed records", a.status, a.raw)
 	}
 }

@@ -323,7 +323,7 @@ func (p *put) resumeRefused(old, now *metadata.Stream) {
 		r := &p.records[i]
 		number := old.Route(r.hash).Shard.Number
 		if now.Shard(number).GetState() == pb.ShardState_SHARD_STATE_CLOSED {
-			r.done, p.results[i] = false, kinesis.PutResult{}
+			r.done, r.group, p.results[i] = false, -1, kinesis.PutResult{}
 			r.perhapsIn, p.doubt = int64(number)+1, true
 			p.failed--
 		}

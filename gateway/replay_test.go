@@ -74,3 +74,17 @@ func TestReplayedChange(t *testing.T) {
 		t.Errorf("a signed retry: %s", a.raw)
 	}
 }
+
+// TestReplayedRetryOnAuto pads the invocation id of a signed retry, which keeps the signature valid.
+func TestReplayedRetryOnAuto(t *testing.T) {
+	e := newSignedEnv(t).overH2C()
+	id := e.create("s", 2)
+	e.broker.switchDistribution(id)
+	for _, invocation := range []string{replayedID, " " + replayedID} {
+		e.recorded(true, false).call("PutRecord", m{"StreamName": "s", "Data": []byte("x")},
+			"Amz-Sdk-Invocation-Id", invocation, "Amz-Sdk-Request", "attempt=2")
+	}
+	if got := e.broker.logged(id, 0) + e.broker.logged(id, 1); got != "x" {
+		t.Errorf("stored %q, want x", got)
+	}
+}

@@ -685,7 +685,8 @@ func (p *put) countFailures(c *operation.Call) (throttled int) {
 // different calls. The broker cannot compute that hash, because the ciphertext
 // of an encrypted stream differs with each attempt.
 func InvocationOf(c *operation.Call) (id [16]byte, attempt uint16) {
-	id, ok := operation.ParseID(c.Header.Get("Amz-Sdk-Invocation-Id"))
+	// A replay can add blanks, which the signature does not cover.
+	id, ok := operation.ParseID(strings.TrimSpace(c.Header.Get("Amz-Sdk-Invocation-Id")))
 	if !ok {
 		return id, 0
 	}

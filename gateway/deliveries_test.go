@@ -387,7 +387,8 @@ func TestAttemptsOfAReceive(t *testing.T) {
 	if string(first.Id) != string(retry.Id) || first.Number >= retry.Number {
 		t.Errorf("%v follows %v", retry, first)
 	}
-	if string(attempt("WIDE", "attempt=2").Id) == string(first.Id) || string(attempt("ADMIN", "max=3").Id) == string(attempt("ADMIN", "max=3").Id) {
+	unnumbered := attempt("ADMIN", "max=3")
+	if string(attempt("WIDE", "attempt=2").Id) == string(first.Id) || string(unnumbered.Id) == string(attempt("ADMIN", "max=3").Id) {
 		t.Error("different calls have the same id")
 	}
 }

@@ -55,10 +55,15 @@ func natsCluster(ctx context.Context, s *servers) (bench.Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.disconnect = c.Close
-	if _, err := c.create(ctx, "STREAM.CREATE.work", `{"name":"work","retention":"workqueue","storage":"file","num_replicas":3}`); err != nil {
+	streamLeader, err := c.create(ctx, "STREAM.CREATE.work", `{"name":"work","retention":"workqueue","storage":"file","num_replicas":3}`)
+	if c.Close(); err != nil {
 		return nil, err
 	}
+	// Other servers refuse puts until they hear that the leader listens for them.
+	if c, err = dialNATS(streamLeader); err != nil {
+		return nil, err
+	}
+	s.disconnect = c.Close
 	// The default limits, 1,000 pending messages and 512 waiting pulls, would hold NATS back.
 	leader, err := c.create(ctx, "CONSUMER.CREATE.work.workers",
 		`{"stream_name":"work","config":{"durable_name":"workers","ack_policy":"explicit","max_ack_pending":120000,"max_waiting":20000}}`)

@@ -20,7 +20,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues clean race-note
+.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -161,6 +161,9 @@ NATS := v2.15.4
 bench-queues: build ## Measure queues with busy and idle workers on one node, three nodes and NATS JetStream (five minutes).
 	@test -x $(CACHE)/nats-$(NATS)/nats-server || GOBIN=$(abspath $(CACHE))/nats-$(NATS) $(GO) install github.com/nats-io/nats-server/v2@$(NATS)
 	$(GO) run ./test/queuebench -shardstream $(BIN) -nats-server $(CACHE)/nats-$(NATS)/nats-server
+
+bench-leases: build ## Measure the lease store with 50,000 leases on one node and on three, and puts and failovers beside it (four minutes).
+	$(GO) run ./test/queuebench -shardstream $(BIN) -leases -duration 15s
 
 clean: ## Remove everything that was built or installed.
 	rm -rf bin $(CACHE) test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin

@@ -45,7 +45,7 @@ func (s *Service) Run(ctx context.Context) {
 		state, changed := s.control.Meta.Watch()
 		for _, e := range metadata.Diff(seen, state) {
 			for _, shard := range e.Shards {
-				if id := shard.StreamId; state.Stream(id).GetQueue() != nil && metadata.LeaderNode(shard) == s.control.Node {
+				if id := shard.StreamId; metadata.IsQueue(state.Stream(id)) && metadata.LeaderNode(shard) == s.control.Node {
 					leading.start(id, func(ctx context.Context) { s.lead(ctx, id) })
 				} else {
 					leading.stop(id)

@@ -135,7 +135,7 @@ func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error)
 		return err
 	}
 	if h.stream.ledger {
-		return stream.Errorf(stream.Invalid, "broker.Append", "shard %s is the ledger of a queue", shard)
+		return stream.Errorf(stream.Invalid, "broker.Append", "shard %s is a ledger", shard)
 	}
 	if !s.hasDataKey(b) {
 		return stream.Errorf(stream.Stale, "broker.Append", "the metadata of shard %s does not have data key %d", shard, b.DataKey())
@@ -341,4 +341,8 @@ func (c inProcessData) Settle(ctx context.Context, in *pb.SettleRequest, _ ...gr
 
 func (c inProcessData) Backlog(ctx context.Context, in *pb.BacklogRequest, _ ...grpc.CallOption) (*pb.BacklogResponse, error) {
 	return link.Answer(c.service.Backlog(ctx, in))
+}
+
+func (c inProcessData) Lease(ctx context.Context, in *pb.LeaseRequest, _ ...grpc.CallOption) (*pb.LeaseResponse, error) {
+	return link.Answer(c.service.Lease(ctx, in))
 }

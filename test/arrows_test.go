@@ -31,6 +31,7 @@ var arrows = map[string][]string{
 	"raftfsm":              {"internal/durable", "metadata", "proto/shardstream/v1", "stream"},
 	"placement":            {"stream"},
 	"ondemand":             {"stream"},
+	"lease":                {"proto/shardstream/v1"},
 	"broker/recordlog":     {"broker/recordlog/vfs", "stream"},
 	"broker/recordlog/vfs": {"internal/durable"},
 	"broker/member":        {"internal/reload", "mtls", "stream", "tcp"},

@@ -1848,7 +1848,21 @@ func (x *LeaseEntry) GetChanges() []*LeaseChange {
 
 // LeaseChange replaces or deletes one table's definition, one item or one token.
 type LeaseChange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only the name, the key and created_ms, so that an item survives the loss of its table's
+	// definition. It is set for put_item and delete_item.
+	Table     *Table `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`
+	WrittenMs int64  `protobuf:"varint,2,opt,name=written_ms,json=writtenMs,proto3" json:"written_ms,omitempty"` // of an item or a token, Unix ms
+	// Types that are valid to be assigned to Change:
+	//
+	//	*LeaseChange_PutTable
+	//	*LeaseChange_DeleteTable
+	//	*LeaseChange_PutItem
+	//	*LeaseChange_DeleteItem
+	//	*LeaseChange_PutToken
+	//	*LeaseChange_DeleteToken
+	Change        isLeaseChange_Change `protobuf_oneof:"change"`
+	Digest        []byte               `protobuf:"bytes,9,opt,name=digest,proto3" json:"digest,omitempty"` // of the request that used the token
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1882,6 +1896,128 @@ func (x *LeaseChange) ProtoReflect() protoreflect.Message {
 func (*LeaseChange) Descriptor() ([]byte, []int) {
 	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{19}
 }
+
+func (x *LeaseChange) GetTable() *Table {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+func (x *LeaseChange) GetWrittenMs() int64 {
+	if x != nil {
+		return x.WrittenMs
+	}
+	return 0
+}
+
+func (x *LeaseChange) GetChange() isLeaseChange_Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *LeaseChange) GetPutTable() *Table {
+	if x != nil {
+		if x, ok := x.Change.(*LeaseChange_PutTable); ok {
+			return x.PutTable
+		}
+	}
+	return nil
+}
+
+func (x *LeaseChange) GetDeleteTable() string {
+	if x != nil {
+		if x, ok := x.Change.(*LeaseChange_DeleteTable); ok {
+			return x.DeleteTable
+		}
+	}
+	return ""
+}
+
+func (x *LeaseChange) GetPutItem() []byte {
+	if x != nil {
+		if x, ok := x.Change.(*LeaseChange_PutItem); ok {
+			return x.PutItem
+		}
+	}
+	return nil
+}
+
+func (x *LeaseChange) GetDeleteItem() *Item {
+	if x != nil {
+		if x, ok := x.Change.(*LeaseChange_DeleteItem); ok {
+			return x.DeleteItem
+		}
+	}
+	return nil
+}
+
+func (x *LeaseChange) GetPutToken() string {
+	if x != nil {
+		if x, ok := x.Change.(*LeaseChange_PutToken); ok {
+			return x.PutToken
+		}
+	}
+	return ""
+}
+
+func (x *LeaseChange) GetDeleteToken() string {
+	if x != nil {
+		if x, ok := x.Change.(*LeaseChange_DeleteToken); ok {
+			return x.DeleteToken
+		}
+	}
+	return ""
+}
+
+func (x *LeaseChange) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+type isLeaseChange_Change interface {
+	isLeaseChange_Change()
+}
+
+type LeaseChange_PutTable struct {
+	PutTable *Table `protobuf:"bytes,3,opt,name=put_table,json=putTable,proto3,oneof"`
+}
+
+type LeaseChange_DeleteTable struct {
+	DeleteTable string `protobuf:"bytes,4,opt,name=delete_table,json=deleteTable,proto3,oneof"` // with its items
+}
+
+type LeaseChange_PutItem struct {
+	PutItem []byte `protobuf:"bytes,5,opt,name=put_item,json=putItem,proto3,oneof"` // an encoded Item
+}
+
+type LeaseChange_DeleteItem struct {
+	DeleteItem *Item `protobuf:"bytes,6,opt,name=delete_item,json=deleteItem,proto3,oneof"` // the key
+}
+
+type LeaseChange_PutToken struct {
+	PutToken string `protobuf:"bytes,7,opt,name=put_token,json=putToken,proto3,oneof"`
+}
+
+type LeaseChange_DeleteToken struct {
+	DeleteToken string `protobuf:"bytes,8,opt,name=delete_token,json=deleteToken,proto3,oneof"`
+}
+
+func (*LeaseChange_PutTable) isLeaseChange_Change() {}
+
+func (*LeaseChange_DeleteTable) isLeaseChange_Change() {}
+
+func (*LeaseChange_PutItem) isLeaseChange_Change() {}
+
+func (*LeaseChange_DeleteItem) isLeaseChange_Change() {}
+
+func (*LeaseChange_PutToken) isLeaseChange_Change() {}
+
+func (*LeaseChange_DeleteToken) isLeaseChange_Change() {}
 
 var File_shardstream_v1_lease_proto protoreflect.FileDescriptor
 
@@ -2093,8 +2229,20 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\areasons\x18\x04 \x03(\v2\x1c.shardstream.v1.LeaseFailureR\areasons\"C\n" +
 	"\n" +
 	"LeaseEntry\x125\n" +
-	"\achanges\x18\x01 \x03(\v2\x1b.shardstream.v1.LeaseChangeR\achanges\"\r\n" +
-	"\vLeaseChangeB\xa9\x01\n" +
+	"\achanges\x18\x01 \x03(\v2\x1b.shardstream.v1.LeaseChangeR\achanges\"\xf0\x02\n" +
+	"\vLeaseChange\x12+\n" +
+	"\x05table\x18\x01 \x01(\v2\x15.shardstream.v1.TableR\x05table\x12\x1d\n" +
+	"\n" +
+	"written_ms\x18\x02 \x01(\x03R\twrittenMs\x124\n" +
+	"\tput_table\x18\x03 \x01(\v2\x15.shardstream.v1.TableH\x00R\bputTable\x12#\n" +
+	"\fdelete_table\x18\x04 \x01(\tH\x00R\vdeleteTable\x12\x1b\n" +
+	"\bput_item\x18\x05 \x01(\fH\x00R\aputItem\x127\n" +
+	"\vdelete_item\x18\x06 \x01(\v2\x14.shardstream.v1.ItemH\x00R\n" +
+	"deleteItem\x12\x1d\n" +
+	"\tput_token\x18\a \x01(\tH\x00R\bputToken\x12#\n" +
+	"\fdelete_token\x18\b \x01(\tH\x00R\vdeleteToken\x12\x16\n" +
+	"\x06digest\x18\t \x01(\fR\x06digestB\b\n" +
+	"\x06changeB\xa9\x01\n" +
 	"\x12com.shardstream.v1B\n" +
 	"LeaseProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
@@ -2190,11 +2338,14 @@ var file_shardstream_v1_lease_proto_depIdxs = []int32{
 	5,  // 42: shardstream.v1.LeaseResponse.last_key:type_name -> shardstream.v1.Item
 	22, // 43: shardstream.v1.LeaseFailure.reasons:type_name -> shardstream.v1.LeaseFailure
 	24, // 44: shardstream.v1.LeaseEntry.changes:type_name -> shardstream.v1.LeaseChange
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	13, // 45: shardstream.v1.LeaseChange.table:type_name -> shardstream.v1.Table
+	13, // 46: shardstream.v1.LeaseChange.put_table:type_name -> shardstream.v1.Table
+	5,  // 47: shardstream.v1.LeaseChange.delete_item:type_name -> shardstream.v1.Item
+	48, // [48:48] is the sub-list for method output_type
+	48, // [48:48] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_lease_proto_init() }
@@ -2214,6 +2365,14 @@ func file_shardstream_v1_lease_proto_init() {
 		(*LeaseRequest_Search)(nil),
 	}
 	file_shardstream_v1_lease_proto_msgTypes[11].OneofWrappers = []any{}
+	file_shardstream_v1_lease_proto_msgTypes[19].OneofWrappers = []any{
+		(*LeaseChange_PutTable)(nil),
+		(*LeaseChange_DeleteTable)(nil),
+		(*LeaseChange_PutItem)(nil),
+		(*LeaseChange_DeleteItem)(nil),
+		(*LeaseChange_PutToken)(nil),
+		(*LeaseChange_DeleteToken)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

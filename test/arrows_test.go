@@ -45,6 +45,7 @@ var arrows = map[string][]string{
 	"broker/queues":        {"broker/ledger", "broker/link", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},
 	"broker":               {"broker/controller", "broker/founding", "broker/link", "broker/member", "broker/queues", "broker/recordlog", "broker/recordlog/vfs", "broker/replica", "broker/shards", "internal/durable", "metadata", "mtls", "ondemand", "placement", "proto/shardstream/v1", "raftfsm", "stream", "tcp", "throttle"},
 	"gateway/kinesis":      {"stream"},
+	"gateway/dynamodb":     {"lease", "proto/shardstream/v1"},
 	"gateway/sigv4":        {},
 	"gateway/audit":        {"throttle"},
 	"gateway/policy":       {},

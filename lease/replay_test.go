@@ -92,6 +92,12 @@ func TestReplayEqualsMemory(t *testing.T) {
 func TestItemSurvivesTheLossOfItsDefinition(t *testing.T) {
 	_, changes := sampleStore(t, DefaultLimits).Execute(request(edit("a", nil)), 2)
 	must(t, replay(t, NewStore(DefaultLimits), changes), edit("a", op("EQ", at("n"), 9)))
+
+	// The deletion of a previous table with another key is lost too.
+	s, previous := NewStore(DefaultLimits), definition("t")
+	previous.Key[0].Name = "other"
+	must(t, s, previous)
+	must(t, replay(t, s, changes), edit("a", op("EQ", at("n"), 9)))
 }
 
 // FuzzStore reads its input as a request and as a change.

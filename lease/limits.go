@@ -60,6 +60,27 @@ const (
 	tokenCost     = 384
 )
 
+// Resource is one limit of a store, and its use.
+type Resource struct {
+	Name        string
+	Used, Limit int64
+}
+
+// Resources returns the limits that a store can fill. The limits of one table show the fullest table.
+func (s *Store) Resources() []Resource {
+	var most usage
+	for _, t := range s.tables {
+		most = usage{max(most.items, t.used.items), max(most.bytes, t.used.bytes)}
+	}
+	return []Resource{
+		{"tables", int64(len(s.tables)), int64(s.limits.Tables)},
+		{"items", int64(s.used.items), int64(s.limits.Items)},
+		{"bytes", s.used.bytes, s.limits.Bytes},
+		{"table_items", int64(most.items), int64(s.limits.TableItems)},
+		{"table_bytes", most.bytes, s.limits.TableBytes},
+	}
+}
+
 // usage is what a table or the store holds, or a change of that.
 type usage struct {
 	items int

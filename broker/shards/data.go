@@ -22,6 +22,16 @@ type Data struct {
 	Host    *Host
 	Stopped <-chan struct{} // closed when the broker stops
 	Queues  Queues
+	Leases  Leases
+}
+
+// Leases serves the calls for the lease store.
+type Leases interface {
+	Lease(context.Context, *pb.LeaseRequest) (*pb.LeaseResponse, error)
+}
+
+func (s *Data) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	return s.Leases.Lease(ctx, req)
 }
 
 // Queues serves the calls for the queues that this node leads.

@@ -51,6 +51,9 @@ func (s *Store) search(c *call, q *pb.SearchItems, out *pb.LeaseResponse) *pb.Le
 		return invalid("The table does not have the specified index: %s", q.Index)
 	}
 	x := t.indexes[i]
+	if q.AllAttributes && !x.All {
+		return invalid(badParameter+"Select type ALL_ATTRIBUTES is not supported for global secondary index %s because its projection type is not ALL", x.Name)
+	}
 	keys, f := x.span(q)
 	if f == nil && q.After != nil {
 		keys, f = t.resume(i, q, keys)
@@ -201,6 +204,9 @@ func (x *index) span(q *pb.SearchItems) (span, *pb.LeaseFailure) {
 		for _, argument := range e.Arguments[1:] {
 			if argument.Kind != pb.Expression_KIND_VALUE || argument.Value.Type != part.Type {
 				return span{}, invalid(badParameter + "Condition parameter type does not match schema type")
+			}
+			if i == 0 && len(argument.Value.Scalar) == 0 {
+				return span{}, invalid(emptyKey, emptyKind[part.Type], part.Name)
 			}
 		}
 		if i == 0 && e.Kind != pb.Expression_KIND_EQ || e.Kind == pb.Expression_KIND_BEGINS_WITH && part.Type == pb.Value_TYPE_N {

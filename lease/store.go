@@ -70,6 +70,9 @@ func (s *Store) Execute(request *pb.LeaseRequest, nowMs int64) (*pb.LeaseRespons
 	default:
 		f = malformed("request")
 	}
+	if request.GetBackups() && f.GetCode() == codeNotFound {
+		f = fail("TableNotFoundException", "Table not found: %s", request.GetDescribeTable()+request.GetUpdateTable().GetName())
+	}
 	if f != nil {
 		return &pb.LeaseResponse{Failure: f}, nil
 	}

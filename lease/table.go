@@ -158,6 +158,8 @@ var emptyKind = map[pb.Value_Type]string{pb.Value_TYPE_S: "string", pb.Value_TYP
 
 const wrongKey = "The provided key element does not match the schema"
 
+const emptyKey = notValid + "The AttributeValue for a key attribute cannot contain an empty %s value. Key: %s"
+
 // key returns the sort key of a whole item, or of a key that must have no other attribute.
 func (t *table) key(item *pb.Item, whole bool) (string, *pb.LeaseFailure) {
 	for i, part := range t.def.Key {
@@ -169,7 +171,7 @@ func (t *table) key(item *pb.Item, whole bool) (string, *pb.LeaseFailure) {
 		case v.Type != part.Type:
 			return "", invalid(badParameter+"Type mismatch for key %s expected: %s actual: %s", part.Name, typeName(part.Type), typeName(v.Type))
 		case len(v.Scalar) == 0:
-			return "", invalid(notValid+"The AttributeValue for a key attribute cannot contain an empty %s value. Key: %s", emptyKind[v.Type], part.Name)
+			return "", invalid(emptyKey, emptyKind[v.Type], part.Name)
 		case len(v.Scalar) > maxKeyBytes[i] && i == 0:
 			return "", invalid(badParameter + "Size of hashkey has exceeded the maximum size limit of2048 bytes")
 		case len(v.Scalar) > maxKeyBytes[i]:

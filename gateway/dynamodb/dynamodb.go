@@ -70,7 +70,7 @@ func Parse(op string, body []byte) (r *Request, failure *pb.LeaseFailure) {
 	if len(body) > MaxBody {
 		unsupported("requests above 1 MiB")
 	}
-	r = &Request{Lease: &pb.LeaseRequest{}, op: op}
+	r = &Request{Lease: &pb.LeaseRequest{Backups: strings.HasSuffix(op, "Backups")}, op: op}
 	parse(r, body)
 	return r, nil
 }

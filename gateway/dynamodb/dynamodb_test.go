@@ -73,6 +73,9 @@ var requests = []struct{ op, body, want string }{
 	{"DeleteTable", table + `}`, "DELETING"},
 	{"ListTables", `{"Limit":1}`, `{"TableNames":["app"]}`},
 	{"UpdateContinuousBackups", table + `,"PointInTimeRecoverySpecification":{"PointInTimeRecoveryEnabled":true}}`, `RecoveryStatus":"ENABLED"`},
+	{"DescribeContinuousBackups", `{"TableName":"absent"}`, "#TableNotFoundException"},
+	{"Scan", table + `,"IndexName":"keys","Select":"ALL_ATTRIBUTES"}`, "projection type is not ALL"},
+	{"Query", table + `,"KeyConditionExpression":"k = :v","ExpressionAttributeValues":{":v":{"S":""}}}`, "cannot contain an empty string"},
 	{"TagResource", arn + `,"Tags":[{"Key":"a","Value":"b"}]}`, "{}"},
 	{"ListTagsOfResource", arn + `}`, `{"Tags":[]}`},
 	{"Scan", `{"TableName":1}`, "#SerializationException"},
@@ -103,7 +106,7 @@ func answer(t *testing.T, op, body string) string {
 		}
 		return r.AppendAnswer(nil, resp, "r", "1")
 	}
-	call("CreateTable", creation+"}")
+	call("CreateTable", creation+`,"GlobalSecondaryIndexes":[{"IndexName":"keys","Projection":{"ProjectionType":"KEYS_ONLY"},"KeySchema":[{"AttributeName":"k","KeyType":"HASH"}]}]}`)
 	call("PutItem", table+`,"Item":`+stored+"}")
 	got := call(op, body)
 	if !json.Valid(got) {

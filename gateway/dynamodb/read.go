@@ -81,7 +81,7 @@ func (r *Request) search(in *searchInput, filter map[string]comparison, key, leg
 	case selected == "ALL_PROJECTED_ATTRIBUTES" && s.Index == "":
 		invalid("ALL_PROJECTED_ATTRIBUTES can be used only when Querying using an IndexName")
 	}
-	s.CountOnly = selected == "COUNT"
+	s.CountOnly, s.AllAttributes = selected == "COUNT", selected == "ALL_ATTRIBUTES"
 	return p, s
 }
 

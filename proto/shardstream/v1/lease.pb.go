@@ -1021,6 +1021,7 @@ type LeaseRequest struct {
 	//	*LeaseRequest_Write
 	//	*LeaseRequest_Search
 	Call          isLeaseRequest_Call `protobuf_oneof:"call"`
+	Backups       bool                `protobuf:"varint,9,opt,name=backups,proto3" json:"backups,omitempty"` // of an operation on backups, which has its own error for a missing table
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1132,6 +1133,13 @@ func (x *LeaseRequest) GetSearch() *SearchItems {
 		}
 	}
 	return nil
+}
+
+func (x *LeaseRequest) GetBackups() bool {
+	if x != nil {
+		return x.Backups
+	}
+	return false
 }
 
 type isLeaseRequest_Call interface {
@@ -1504,7 +1512,8 @@ type SearchItems struct {
 	Limit         uint32                 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"` // 0: only the limit of 1 MiB
 	After         *Item                  `protobuf:"bytes,9,opt,name=after,proto3" json:"after,omitempty"`
 	Segment       uint32                 `protobuf:"varint,10,opt,name=segment,proto3" json:"segment,omitempty"`
-	Segments      uint32                 `protobuf:"varint,11,opt,name=segments,proto3" json:"segments,omitempty"` // 0: the whole table
+	Segments      uint32                 `protobuf:"varint,11,opt,name=segments,proto3" json:"segments,omitempty"`                                // 0: the whole table
+	AllAttributes bool                   `protobuf:"varint,12,opt,name=all_attributes,json=allAttributes,proto3" json:"all_attributes,omitempty"` // refuse an index that lacks some attributes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1614,6 +1623,13 @@ func (x *SearchItems) GetSegments() uint32 {
 		return x.Segments
 	}
 	return 0
+}
+
+func (x *SearchItems) GetAllAttributes() bool {
+	if x != nil {
+		return x.AllAttributes
+	}
+	return false
 }
 
 type LeaseResponse struct {
@@ -2132,7 +2148,7 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
 	"\x03key\x18\x02 \x03(\v2\x17.shardstream.v1.KeyPartR\x03key\x12\x10\n" +
 	"\x03all\x18\x03 \x01(\bR\x03all\x12\x1a\n" +
-	"\bincluded\x18\x04 \x03(\tR\bincluded\"\x9d\x03\n" +
+	"\bincluded\x18\x04 \x03(\tR\bincluded\"\xb7\x03\n" +
 	"\fLeaseRequest\x12:\n" +
 	"\fcreate_table\x18\x01 \x01(\v2\x15.shardstream.v1.TableH\x00R\vcreateTable\x12@\n" +
 	"\fupdate_table\x18\x02 \x01(\v2\x1b.shardstream.v1.UpdateTableH\x00R\vupdateTable\x12#\n" +
@@ -2142,7 +2158,8 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"listTables\x12+\n" +
 	"\x03get\x18\x06 \x01(\v2\x17.shardstream.v1.GetItemH\x00R\x03get\x122\n" +
 	"\x05write\x18\a \x01(\v2\x1a.shardstream.v1.WriteItemsH\x00R\x05write\x125\n" +
-	"\x06search\x18\b \x01(\v2\x1b.shardstream.v1.SearchItemsH\x00R\x06searchB\x06\n" +
+	"\x06search\x18\b \x01(\v2\x1b.shardstream.v1.SearchItemsH\x00R\x06search\x12\x18\n" +
+	"\abackups\x18\t \x01(\bR\abackupsB\x06\n" +
 	"\x04call\"\xd5\x03\n" +
 	"\vUpdateTable\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12A\n" +
@@ -2192,7 +2209,7 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x0eRETURN_ALL_OLD\x10\x01\x12\x12\n" +
 	"\x0eRETURN_ALL_NEW\x10\x02\x12\x16\n" +
 	"\x12RETURN_UPDATED_OLD\x10\x03\x12\x16\n" +
-	"\x12RETURN_UPDATED_NEW\x10\x04\"\x97\x03\n" +
+	"\x12RETURN_UPDATED_NEW\x10\x04\"\xbe\x03\n" +
 	"\vSearchItems\x12\x14\n" +
 	"\x05table\x18\x01 \x01(\tR\x05table\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\tR\x05index\x12?\n" +
@@ -2208,7 +2225,8 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x05after\x18\t \x01(\v2\x14.shardstream.v1.ItemR\x05after\x12\x18\n" +
 	"\asegment\x18\n" +
 	" \x01(\rR\asegment\x12\x1a\n" +
-	"\bsegments\x18\v \x01(\rR\bsegments\"\xf2\x02\n" +
+	"\bsegments\x18\v \x01(\rR\bsegments\x12%\n" +
+	"\x0eall_attributes\x18\f \x01(\bR\rallAttributes\"\xf2\x02\n" +
 	"\rLeaseResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1b\n" +

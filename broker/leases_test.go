@@ -117,7 +117,11 @@ func openThree(b *testing.B) []*Broker {
 	opening.Wait()
 	for i, err := range errs {
 		must(b, err)
-		b.Cleanup(func() { closeBroker(b, brokers[i]) })
+		b.Cleanup(func() {
+			if brokers[i] != nil {
+				closeBroker(b, brokers[i])
+			}
+		})
 	}
 	return brokers
 }
@@ -144,7 +148,7 @@ func BenchmarkLeaseRenewals(b *testing.B) {
 	})
 	began := time.Now()
 	closeBroker(b, brokers[at])
-	leaseAt(b, slices.Delete(slices.Clone(brokers), at, at+1), listTables)
+	leaseAt(b, slices.Delete(brokers, at, at+1), listTables) // the cleanup must not close it again
 	b.Logf("the next leader answers after %v", time.Since(began))
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"shardstream/broker/ledger"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // The tests before TestQueueSchedules cover what random schedules rarely reach or can't judge.
@@ -75,7 +74,7 @@ func TestQueueLateReportOfExpiredRecords_Q1(t *testing.T) {
 // TestQueueLedgerWithAHole_Q1 strands the ledger. Neither retention nor a reshard removes its hole.
 func TestQueueLedgerWithAHole_Q1(t *testing.T) {
 	defer report(t)
-	q := newQueueWith(8)
+	q := newQueueWith(0, 8) // the last acknowledgement comes in the second entry of a compaction
 	for range 3 {
 		q.settleGrant(q.take(1, time.Second)[0], acknowledge)
 		q.pass(time.Second)
@@ -91,7 +90,7 @@ func TestQueueLedgerWithAHole_Q1(t *testing.T) {
 			}})
 		}
 	}
-	q.endLeader(n, stream.NotLeader) // the state must survive the trim
+	n.queueLeader = nil // the state must survive the trim
 	q.pass(10 * time.Second)
 	if len(q.ledgerIn(q.state()).InSync) < 3 {
 		t.Fatal("Q1: the ledger stays stranded")

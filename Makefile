@@ -20,7 +20,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases clean race-note
+.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -91,6 +91,15 @@ RUN ?= .
 test-clients: clients ## Test with Java's SDK, the KCL, the KPL and third-party consumers, and print a table of what works.
 	@test/clients/install.sh
 	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -timeout 60m -run '$(RUN)' ./test/realclients
+
+ORACLES := $(CACHE)/oracles
+test-oracles: $(ORACLES)/installed ## Compare the lease store with dynalite and moto on generated requests (two minutes).
+	SHARDSTREAM_ORACLES=$(abspath $(ORACLES)) $(GO) test -v -count=1 -timeout 60m ./test/oracles
+
+$(ORACLES)/installed: test/oracles/package-lock.json test/oracles/requirements.txt
+	mkdir -p $(@D) && cp test/oracles/package*.json $(@D) && cd $(@D) && npm ci --no-audit --no-fund --silent
+	python3 -m venv $(@D)/venv && $(@D)/venv/bin/pip install --quiet --disable-pip-version-check -r test/oracles/requirements.txt
+	touch $@
 
 # The clients that the end-to-end tests use, in the versions of their lock files. Without
 # python3 or node, the tests that need them are skipped. A boto3 that has queues goes into

@@ -106,6 +106,7 @@ var arrows = map[string][]string{
 	"test/e2e":                         {},
 	"test/cluster":                     {},
 	"test/deploy":                      {},
+	"test/oracles":                     {},
 	"test/realclients":                 {},
 	"test/statefulset":                 {},
 	"deploy/healthcheck":               {},

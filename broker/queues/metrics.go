@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -66,7 +67,9 @@ func (s *Service) Describe(out chan<- *prometheus.Desc) {
 func (s *Service) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
-	queues := s.queues.All()
+	s.mu.RLock()
+	queues := maps.Clone(s.queues)
+	s.mu.RUnlock()
 	state, slots := s.control.Meta.State(), make(chan struct{}, queuesAtOnce)
 	var measuring sync.WaitGroup
 	for id, q := range queues {

@@ -19,9 +19,7 @@ type servers struct {
 	dir        string
 	spawner    *child.Spawner
 	processes  []*child.Process
-	target     *client.Target // nil for NATS
-	replicated bool           // the servers are a playground
-	disconnect func()         // closes the producer's connection
+	disconnect func() // closes the producer's connection
 }
 
 func (s *servers) start(ready, program string, args ...string) error {
@@ -76,9 +74,7 @@ func oneNode(ctx context.Context, s *servers) (bench.Queue, error) {
 }
 
 func threeNodes(ctx context.Context, s *servers) (bench.Queue, error) {
-	s.replicated = true
-	return s.shardstream(ctx, "--gateway-listen", "playground", "--restart="+strconv.FormatBool(*leases),
-		"--dir", filepath.Join(s.dir, "playground"), "--base-port", strconv.Itoa(*basePort))
+	return s.shardstream(ctx, "--gateway-listen", "playground", "--dir", filepath.Join(s.dir, "playground"), "--base-port", strconv.Itoa(*basePort))
 }
 
 func (s *servers) shardstream(ctx context.Context, listenFlag string, args ...string) (bench.Queue, error) {
@@ -93,14 +89,10 @@ func (s *servers) shardstream(ctx context.Context, listenFlag string, args ...st
 	if err != nil {
 		return nil, err
 	}
-	stream, err := bench.Open(ctx, bench.Config{Target: target, Name: "work", Shards: shards})
+	stream, err := bench.Open(ctx, bench.Config{Target: target, Name: "work", Shards: 4})
 	if err != nil {
 		return nil, err
 	}
 	s.disconnect = func() { stream.Close(ctx) }
-	s.target = target
-	if *leases {
-		return nil, nil // a queue would add work to every put
-	}
 	return stream.NewQueue(ctx, recordSize)
 }

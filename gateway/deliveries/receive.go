@@ -35,7 +35,7 @@ const (
 	// Java SDK gives up 10 s after the longest wait.
 	answerGrace = 4 * time.Second
 	returnGrace = time.Second
-	// minWait gives a new queue leader the time to find the records of a lost answer.
+	// minWait is the time that a new queue leader has to find the records of a lost answer.
 	minWait = 250 * time.Millisecond
 	// unreadablePause is how long a receive keeps grants if it could read none of them. Otherwise
 	// waiting receives would pass an unreadable record around as fast as the ledger commits.

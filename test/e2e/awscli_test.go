@@ -61,7 +61,7 @@ func pattern(expects string) *regexp.Regexp {
 
 func TestReadme(t *testing.T) { followPage(t, "README.md", "0") }
 
-// TestQueuesPage gives the AWS CLI the API model of a newer botocore, because version 1 of the CLI
+// TestQueuesPage runs the AWS CLI with the API model of a newer botocore, because version 1 of the CLI
 // has no queues.
 func TestQueuesPage(t *testing.T) {
 	t.Parallel()

@@ -54,7 +54,7 @@ type queueLeader struct {
 	calls  []*call // receives that have no records yet
 }
 
-// ledgerLog tells the checks of replication which entries the leader has trimmed.
+// ledgerLog reports to the checks of replication which entries the leader has trimmed.
 type ledgerLog struct {
 	*replica.Replica
 	w *world

@@ -6,11 +6,13 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 
+	"shardstream/gateway/credentials"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
 	"shardstream/metadata"
@@ -414,4 +416,47 @@ func TestReceivesCountAgainstTheTenantsReadRate(t *testing.T) {
 		a.mustBe(t, 400, kinesis.CodeThrottling, "Rate exceeded for tenant a: its quota read-bytes-per-second is 10.")
 	}
 	q.settled("RETURN 0/1")
+}
+
+func TestRightsEndDuringALongPoll(t *testing.T) {
+	const key = "access-key: W, secret-key: s"
+	for name, c := range map[string]struct{ key, policy, code string }{
+		"unchanged":    {key: key},
+		"deleted":      {key: "access-key: X, secret-key: s", code: "UnrecognizedClientException"},
+		"new secret":   {key: key + "2", code: "UnrecognizedClientException"},
+		"new token":    {key: key + ", session-token: t", code: "UnrecognizedClientException"},
+		"expired":      {key: key + ", expires: 2020-01-01T00:00:00Z", code: kinesis.ExpiredToken().Code},
+		"other stream": {key: key + ", streams: [b]", code: kinesis.CodeAccessDenied},
+		"denied":       {key, `{"Statement":{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*"}}`, kinesis.CodeAccessDenied},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var keys atomic.Pointer[credentials.Set]
+			load := func(key string) {
+				set, err := credentials.Parse([]byte("keys: [{" + key + "}]"))
+				if err != nil {
+					t.Fatal(err)
+				}
+				keys.Store(set)
+			}
+			load(key)
+			q := &queueEnv{}
+			q.start(newEnv(t, q.configure, func(c *Config, _ *fakeBroker) { c.Credentials = keys.Load }).as("W")).store("a")
+			_, done := q.poll()
+			load(c.key)
+			q.broker.editStream(q.ledger, func(s *pb.Stream) { s.Policy = c.policy })
+			if _, err := q.g.service.Mirror.Linearizable(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			q.grant("0/0")
+			a := <-done
+			if c.code == "" {
+				q.delivers(a, "a", "")
+				return
+			}
+			if a.body["__type"] != c.code {
+				t.Fatalf("%d %s, want %s", a.status, a.raw, c.code)
+			}
+			q.settled("RETURN 0/0")
+		})
+	}
 }

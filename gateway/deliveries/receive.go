@@ -217,6 +217,9 @@ func (p *poll) answer(a *collected) *kinesis.Error {
 	p.Out = transport.GetBuffer(0)
 	// The estimate allows for base64 and for the other members of each record.
 	failure := p.Reserve(a.bytes*4/3 + len(a.records)*300)
+	if failure == nil {
+		failure = p.checkRights()
+	}
 	if failure == nil && p.client.Err() == nil {
 		if failure = p.ChargeRead(a.bytes); failure == nil {
 			p.Out = kinesis.AppendOutput(p.Out, p.Format, &kinesis.ReceiveQueueRecordsOutput{QueueRecords: a.records})
@@ -230,6 +233,14 @@ func (p *poll) answer(a *collected) *kinesis.Error {
 	p.giveBack(a.rest, answerGrace)
 	p.Out = kinesis.AppendOutput(p.Out, p.Format, &kinesis.ReceiveQueueRecordsOutput{})
 	return failure
+}
+
+func (p *poll) checkRights() *kinesis.Error {
+	q, err := p.current()
+	if err != nil {
+		return p.fail(err)
+	}
+	return p.Reauthorize(q)
 }
 
 // giveBack settles deliveries that the client does not get, even if the client has disconnected. If

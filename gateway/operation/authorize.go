@@ -190,6 +190,24 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 	return nil
 }
 
+// Reauthorize refuses a long poll whose caller has lost its access key or its right to the queue
+// since the call began.
+func (c *Call) Reauthorize(q Queue) *kinesis.Error {
+	if c.who == nil {
+		return nil
+	}
+	who := c.Config.Credentials().Find([]byte(c.who.AccessKey))
+	if who == nil || who.Secret.Key != c.who.Secret.Key {
+		return kinesis.UnrecognizedClient()
+	}
+	now := c.Clock.Now()
+	if refusal := who.Secret.Admit([]byte(c.who.Secret.Token), now); refusal != nil {
+		return refusals[refusal.Reason](refusal, now)
+	}
+	c.who = who
+	return c.authorize(q.Metadata, mention{Address: Address{Name: q.Source.Name, Account: q.Account}, queue: q.ID})
+}
+
 // MayList reports whether the caller's list of streams covers a queue.
 func (c *Call) MayList(q Queue) bool {
 	n := mention{Address: Address{Name: q.Source.Name}, queue: q.ID}

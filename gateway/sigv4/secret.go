@@ -90,9 +90,9 @@ func (k *signingKey) sign(dst, text []byte) []byte {
 	return dst
 }
 
-// admit checks the session token of a request that has a correct signature, and whether the
+// Admit checks the session token of a request that has a correct signature, and whether the
 // access key has expired.
-func (s *Secret) admit(token []byte, now time.Time) *Refusal {
+func (s *Secret) Admit(token []byte, now time.Time) *Refusal {
 	if subtle.ConstantTimeCompare(token, []byte(s.Token)) != 1 {
 		return &Refusal{Reason: BadToken}
 	}

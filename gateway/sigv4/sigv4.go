@@ -80,7 +80,7 @@ func (s Scope) check(r *Request, find func(accessKey []byte) *Secret, now time.T
 			return refusal
 		}
 	}
-	return secret.admit(w.token, now)
+	return secret.Admit(w.token, now)
 }
 
 // work holds the state of one verification. A pool reuses the buffers, to save allocations.

@@ -390,7 +390,7 @@ func TestAttemptsOfAReceive(t *testing.T) {
 		t.Errorf("%v follows %v", retry, first)
 	}
 	unnumbered := attempt("ADMIN", "max=3")
-	if string(attempt("WIDE", "attempt=2").Id) == string(first.Id) || string(unnumbered.Id) == string(attempt("ADMIN", "max=3").Id) {
+	if string(attempt("WIDE", "attempt=2").Id) == string(first.Id) || string(unnumbered.Id) == string(attempt("ADMIN", "max=4").Id) {
 		t.Error("different calls have the same id")
 	}
 }

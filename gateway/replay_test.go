@@ -88,3 +88,24 @@ func TestReplayedRetryOnAuto(t *testing.T) {
 		t.Errorf("stored %q, want x", got)
 	}
 }
+
+func TestReplayedReceive(t *testing.T) {
+	q := &queueEnv{}
+	q.start(newSignedEnv(t, q.configure)).store("a")
+	sdk, boto, in := q.recorded(true, false), q.recorded(false, false), m{"QueueARN": testQueue}
+	for _, op := range []string{receiveOp, "ReceiveDeadLetterQueueRecords"} {
+		for _, client := range []*env{sdk, boto, boto} {
+			q.grant("0/0")
+			q.delivers(client.call(op, in), "a", "")
+		}
+		q.grant("0/0")
+		if a := sdk.call(op, in); a.status != 503 {
+			t.Fatalf("replay of %s: %d %s", op, a.status, a.raw)
+		}
+		q.delivers(sdk.call(op, in, "Amz-Sdk-Request", "attempt=2"), "a", "")
+		q.clock.advance(6 * time.Second)
+		if a := boto.call(op, in); a.status != 503 {
+			t.Fatalf("late replay of %s: %d %s", op, a.status, a.raw)
+		}
+	}
+}

@@ -64,10 +64,11 @@ var replayed = unavailable("The signature of this request was already used. Sign
 // still waits, it retries and learns where the records are.
 var Overtaken = unavailable("Another attempt of this request has arrived. Send the request again.")
 
-// refuseReplay refuses a change or a subscription that this gateway has seen before. The outcome of
-// the first request does not matter: a DeleteStream that failed must not succeed later.
+// refuseReplay refuses a change, a subscription or a receive that this gateway has seen before. The
+// outcome of the first request does not matter: a DeleteStream that failed must not succeed later.
 func (c *Call) refuseReplay() *kinesis.Error {
-	if c.who == nil || !isChange(c.Op) && c.Op != kinesis.SubscribeToShard {
+	receives := c.Op == kinesis.ReceiveQueueRecords || c.Op == kinesis.ReceiveDeadLetterQueueRecords
+	if c.who == nil || !isChange(c.Op) && c.Op != kinesis.SubscribeToShard && !receives {
 		return nil
 	}
 	claim := sigv4.ClaimOf(c.Query, c.Header)

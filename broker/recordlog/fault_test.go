@@ -371,6 +371,7 @@ func TestManyReplicas(t *testing.T) {
 		t.Errorf("an idle replica takes %d bytes", size)
 	}
 	must(t, l.Create(keys))
+	release := holdSyncs(fs) // a sync in memory takes no time, so the scheduler would decide the number of syncs
 	var wg sync.WaitGroup
 	for _, k := range keys {
 		r := l.Replica(k)
@@ -382,6 +383,7 @@ func TestManyReplicas(t *testing.T) {
 			adopted(err)
 		}))
 	}
+	release()
 	wg.Wait()
 	t.Logf("created, adopted and appended in %v", time.Since(began))
 	l.segMu.Lock()

@@ -20,7 +20,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues clean race-note
+.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -92,6 +92,15 @@ test-clients: clients ## Test with Java's SDK, the KCL, the KPL and third-party 
 	@test/clients/install.sh
 	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -timeout 60m -run '$(RUN)' ./test/realclients
 
+ORACLES := $(CACHE)/oracles
+test-oracles: $(ORACLES)/installed ## Compare the lease store with dynalite and moto on generated requests (two minutes).
+	SHARDSTREAM_ORACLES=$(abspath $(ORACLES)) $(GO) test -v -count=1 -timeout 60m ./test/oracles
+
+$(ORACLES)/installed: test/oracles/package-lock.json test/oracles/requirements.txt
+	mkdir -p $(@D) && cp test/oracles/package*.json $(@D) && cd $(@D) && npm ci --no-audit --no-fund --silent
+	python3 -m venv $(@D)/venv && $(@D)/venv/bin/pip install --quiet --disable-pip-version-check -r test/oracles/requirements.txt
+	touch $@
+
 # The clients that the end-to-end tests use, in the versions of their lock files. Without
 # python3 or node, the tests that need them are skipped. A boto3 that has queues goes into
 # a folder of its own, so that the older one stays tested.
@@ -161,6 +170,9 @@ NATS := v2.15.4
 bench-queues: build ## Measure queues with busy and idle workers on one node, three nodes and NATS JetStream (five minutes).
 	@test -x $(CACHE)/nats-$(NATS)/nats-server || GOBIN=$(abspath $(CACHE))/nats-$(NATS) $(GO) install github.com/nats-io/nats-server/v2@$(NATS)
 	$(GO) run ./test/queuebench -shardstream $(BIN) -nats-server $(CACHE)/nats-$(NATS)/nats-server
+
+bench-leases: build ## Measure the lease store with 50,000 leases on one node and on three, and puts and failovers beside it (four minutes).
+	$(GO) run ./test/queuebench -shardstream $(BIN) -leases -duration 15s
 
 clean: ## Remove everything that was built or installed.
 	rm -rf bin $(CACHE) test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin

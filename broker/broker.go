@@ -25,6 +25,7 @@ import (
 
 	"shardstream/broker/controller"
 	"shardstream/broker/founding"
+	"shardstream/broker/leases"
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/broker/queues"
@@ -57,6 +58,7 @@ type Broker struct {
 	host       *shards.Host
 	data       *shards.Data
 	queues     *queues.Service
+	leases     *leases.Service
 	cluster    *clusterService
 	controller *controller.Service
 	push       *shards.Replication
@@ -393,7 +395,8 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 		return fmt.Errorf("can't serve the shards of this node: %w", err)
 	}
 	b.queues = queues.New(b.host, b.control, b.logger)
-	b.data.Host, b.data.Queues, b.push.Host = b.host, b.queues, b.host
+	b.leases = leases.New(b.host, b.control, b.logger)
+	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
 	b.cluster.meta, b.cluster.control, b.cluster.records, b.cluster.host = b.meta, b.control, b.records, b.host
 	b.cluster.answered, b.cluster.incarnation, b.cluster.stalled = cfg.Answered, incarnation, b.watchdog.stalled
 	if b.group != nil {
@@ -410,11 +413,12 @@ func (b *Broker) serve(running context.Context) {
 		b.running.Go(func() { b.recalls.run(running, b.meta, b.fail) })
 	}
 	if b.cfg.Registerer != nil {
-		b.cfg.Registerer.MustRegister(collector{b}, b.queues)
+		b.cfg.Registerer.MustRegister(collector{b}, b.queues, b.leases)
 	}
 	b.running.Go(func() { b.watchdog.run(running) })
 	b.running.Go(func() { b.host.Run(running) })
 	b.running.Go(func() { b.queues.Run(running) })
+	b.running.Go(func() { b.leases.Run(running) })
 	controls := controller.Config{ReplaceAfter: b.cfg.ReplaceAfter, OnDemand: b.cfg.OnDemand, Holds: b.host.Holds, Logger: b.logger}
 	if b.session != nil {
 		controls.Lag = b.session.Lag

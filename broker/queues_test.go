@@ -40,7 +40,7 @@ func TestLedgerThatIsNotOpenYetIsNoFailure(t *testing.T) {
 	var log bytes.Buffer
 	b := open(t, t.TempDir(), func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	settleAtNewQueue(t, b, time.Now().Add(time.Minute).UnixMilli(), stream.Unavailable, stream.NotLeader)
-	if strings.Contains(log.String(), "can't serve a queue") {
+	if strings.Contains(log.String(), "can't serve a ledger") {
 		t.Error(log.String())
 	}
 }

@@ -921,3 +921,7 @@ func (fakeData) Settle(context.Context, *pb.SettleRequest, ...grpc.CallOption) (
 func (d fakeData) Backlog(_ context.Context, _ *pb.BacklogRequest, _ ...grpc.CallOption) (*pb.BacklogResponse, error) {
 	return &pb.BacklogResponse{Backlog: &pb.Backlog{HeldBack: true}}, nil
 }
+
+func (fakeData) Lease(context.Context, *pb.LeaseRequest, ...grpc.CallOption) (*pb.LeaseResponse, error) {
+	panic("the fake broker has no lease store")
+}

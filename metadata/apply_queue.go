@@ -29,7 +29,7 @@ func (d *draft) checkQueue(c *pb.CreateStream) *pb.CommandResult {
 	}
 	source := d.Stream(n.GetQueue().GetStreamId())
 	switch {
-	case source == nil || source.GetQueue() != nil:
+	case source == nil || IsLedger(source):
 		return refuse(stream.NotFound, "no stream %d", n.GetQueue().GetStreamId())
 	case comesOrGoes(source):
 		return wrongState(source)
@@ -39,7 +39,7 @@ func (d *draft) checkQueue(c *pb.CreateStream) *pb.CommandResult {
 		return refuse(stream.AlreadyExists, "queue %q exists", name)
 	}
 	if limit := n.GetChangingLimit(); limit > 0 {
-		if changing := d.countStreams(func(s *pb.Stream) bool { return s.GetQueue() != nil && comesOrGoes(s) }); changing >= uint64(limit) {
+		if changing := d.countStreams(func(s *pb.Stream) bool { return IsQueue(s) && comesOrGoes(s) }); changing >= uint64(limit) {
 			return limited(pb.Refusal_REFUSAL_CREATING_LIMIT, changing, limit, "queues CREATING or DELETING")
 		}
 	}
@@ -84,8 +84,8 @@ func WithSettings(q *pb.Queue, c *pb.SetQueue) *pb.Queue {
 // checkKind refuses a command for a ledger that only a stream accepts, and the reverse.
 func (d *draft) checkKind(c *pb.Command) *pb.CommandResult {
 	id := cmp.Or(c.GetReshard().GetStreamId(), c.GetSetRetention().GetStreamId(), c.GetRegisterConsumer().GetStreamId(), c.GetUpdateStream().GetStreamId())
-	_, forLedger := c.GetUpdateStream().GetChange().(*pb.UpdateStream_SetQueue)
-	if s := d.Stream(id); s != nil && forLedger != (s.GetQueue() != nil) {
+	_, forQueue := c.GetUpdateStream().GetChange().(*pb.UpdateStream_SetQueue)
+	if s := d.Stream(id); s != nil && (forQueue != IsQueue(s) || s.GetLeaseStore()) {
 		return refuse(stream.Invalid, "%q does not accept this command", s.GetName())
 	}
 	return nil

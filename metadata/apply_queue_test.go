@@ -81,3 +81,26 @@ func TestHoleInALedgerDoesNotLast(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaseLedgerIsNeitherStreamNorQueue(t *testing.T) {
+	w := newCluster(t, "a")
+	c := create(LeaseLedger, 1, "a")
+	c.GetCreateStream().LeaseStore = true
+	id := w.must(c).GetStreamId()
+	w.createdAll(id)
+	w.must(activate(id))
+	if again := w.must(c).GetStreamId(); again != id || w.s.OpenShards() != 0 {
+		t.Errorf("a repeat returned stream %d, and the account has %d shards", again, w.s.OpenShards())
+	}
+	if s := w.s.Stream(id); IsQueue(s) || s.GetQueue() == nil || ExpiredBefore(w.s.Cluster(), s, 1000*dayMs) != 0 {
+		t.Errorf("the ledger is a queue, is visible to older gateways, or expires: %v", s)
+	}
+	w.refuses(stream.NotFound, createQueue(id, "x", "x"))
+	c.GetCreateStream().Name = "second"
+	for _, c := range []*pb.Command{
+		c, deleteID(id), w.placed(count(id, 2), "a"), retention(id, 48, true), registerConsumer(id, "c", 0), startEncryption(id, "k"),
+		update(&pb.UpdateStream{StreamId: id, Change: &pb.UpdateStream_SetQueue{}}),
+	} {
+		w.refuses(stream.Invalid, c)
+	}
+}

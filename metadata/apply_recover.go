@@ -79,11 +79,11 @@ func Stranded(sh *pb.Shard) bool {
 
 // HasHole reports whether the leader's log has a hole that has not expired yet.
 // Followers cannot copy past a hole, so an in-sync follower proves that the
-// hole is gone. A ledger's hole does not count, because the queue leader trims it.
+// hole is gone. A ledger's hole does not count, because its leader trims it.
 func (s *State) HasHole(sh *pb.Shard) bool {
 	return len(sh.GetInSync()) < 2 && slices.ContainsFunc(sh.GetRecoveries(), func(r *pb.Recovery) bool {
 		of := s.Stream(sh.GetStreamId())
-		return leavesHole(sh, r) && of.GetQueue() == nil && r.GetAtMs() >= ExpiredBefore(s.cluster, of, s.now())
+		return leavesHole(sh, r) && !IsLedger(of) && r.GetAtMs() >= ExpiredBefore(s.cluster, of, s.now())
 	})
 }
 

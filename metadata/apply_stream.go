@@ -51,6 +51,10 @@ func (d *draft) createStream(c *pb.CreateStream) *pb.CommandResult {
 		d.attachQueue(s, n.GetQueue())
 		res.Current = uint64(d.now)
 	}
+	if c.GetLeaseStore() {
+		// The empty Queue makes gateways of feature level 7 hide this ledger from clients too.
+		s.LeaseStore, s.Queue, s.RetentionHours = true, &pb.Queue{}, 0
+	}
 	e := &entry{stream: s, shards: shards, open: countOpen(s, shards)}
 	d.put(e)
 	d.open += e.open
@@ -84,6 +88,9 @@ func retentionOf(c *pb.CreateStream) uint32 {
 
 // checkCreation checks a CreateStream, except for its placement.
 func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
+	if c.GetLeaseStore() {
+		return d.checkLeaseStore(c)
+	}
 	if c.GetNewQueue() != nil {
 		return d.checkQueue(c)
 	}
@@ -100,7 +107,7 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 	}
 	if limit := c.GetCreatingLimit(); limit > 0 {
 		creating := d.countStreams(func(s *pb.Stream) bool {
-			return s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING && s.GetQueue() == nil
+			return s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING && !IsLedger(s)
 		})
 		if creating >= uint64(limit) {
 			return limited(pb.Refusal_REFUSAL_CREATING_LIMIT, creating, limit, "streams CREATING")
@@ -226,6 +233,9 @@ func (d *draft) deleteStream(c *pb.DeleteStream) *pb.CommandResult {
 	if s.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
 		return wrongState(s)
 	}
+	if s.GetLeaseStore() {
+		return refuse(stream.Invalid, "the ledger of the lease store can't be deleted")
+	}
 	if len(s.GetLedgers()) > 0 {
 		return hasQueues(s)
 	}
@@ -250,7 +260,7 @@ func (d *draft) removeStream(c *pb.RemoveStream) *pb.CommandResult {
 	if s.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING || d.now < s.GetTransitionAfterMs() {
 		return wrongState(s)
 	}
-	if s.GetQueue() != nil {
+	if IsQueue(s) {
 		d.detachQueue(s)
 	}
 	d.remove(s.GetId())

@@ -139,7 +139,7 @@ func copyStream(s *pb.Stream) *pb.Stream {
 		NextShardNumber: s.GetNextShardNumber(), TransitionAfterMs: s.GetTransitionAfterMs(), Reshard: s.GetReshard(),
 		Consumers: s.GetConsumers(), NextConsumerMs: s.GetNextConsumerMs(), Policy: s.GetPolicy(), Queue: s.GetQueue(), Ledgers: s.GetLedgers(),
 		ShardMetrics: s.GetShardMetrics(), DataKeys: s.GetDataKeys(), DataKey: s.GetDataKey(), WarmMibps: s.GetWarmMibps(),
-		AutoDistribution: s.GetAutoDistribution(), AutoEndedMs: s.GetAutoEndedMs(),
+		AutoDistribution: s.GetAutoDistribution(), AutoEndedMs: s.GetAutoEndedMs(), LeaseStore: s.GetLeaseStore(),
 		ModeChangesMs: s.GetModeChangesMs(), CountChangesMs: s.GetCountChangesMs(),
 		EncryptionStartsMs: s.GetEncryptionStartsMs(), EncryptionStopsMs: s.GetEncryptionStopsMs(),
 		DemandPeaks: s.GetDemandPeaks(), ExpiredBeforeMs: s.GetExpiredBeforeMs(),

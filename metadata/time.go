@@ -53,7 +53,7 @@ func (d *draft) setTime(c *pb.Command) {
 // ExpiredBefore returns the arrival time (Unix ms) before which a stream's records have expired.
 // nowMs is in the cluster's time.
 func ExpiredBefore(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
-	if s.GetQueue() != nil {
+	if IsLedger(s) {
 		return 0 // only the queue leader knows which records of a ledger are obsolete
 	}
 	return max(LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour), s.GetExpiredBeforeMs())

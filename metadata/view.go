@@ -152,7 +152,7 @@ func (c *streamChanges) finish() {
 	if c.names {
 		c.m.Names, c.m.Ledgers = nil, nil
 		for _, name := range slices.Sorted(maps.Keys(c.m.ByName)) {
-			if c.m.ByName[name].Queue == nil {
+			if !IsLedger(c.m.ByName[name].Stream) {
 				c.m.Names = append(c.m.Names, name)
 			} else {
 				c.m.Ledgers = append(c.m.Ledgers, name)

@@ -45,6 +45,9 @@ func TestOlderVersionsGetNoNewCommands(t *testing.T) {
 	if link.CheckFeature(state(metadata.FeatureQueues-1), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{NewQueue: &pb.NewQueue{}}}}) == nil {
 		t.Error("a queue is proposed to an older version")
 	}
+	if link.CheckFeature(state(metadata.FeatureLeases-1), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{LeaseStore: true}}}) == nil {
+		t.Error("the lease store is proposed to an older version")
+	}
 	for _, c := range []*pb.Command{
 		{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{AutoDistribution: true}}},
 		{Op: &pb.Command_UpdateStream{UpdateStream: &pb.UpdateStream{Change: &pb.UpdateStream_AutoDistribution{}}}},

@@ -25,7 +25,7 @@ type shardSnapshot struct {
 // Snapshot returns the current state without copying its runs. It fails during the replay, and
 // after the Leader has ended.
 func (l *Leader) Snapshot() (Snapshot, error) {
-	if !l.ready || l.err != nil {
+	if !l.log.Ready() || l.err != nil {
 		return Snapshot{}, stream.Errorf(stream.Unavailable, "ledger.Snapshot", "the leader of queue %s is changing", l.cfg.Queue.Name)
 	}
 	s := Snapshot{now: l.now, full: l.roomForFresh() == 0}

@@ -13,19 +13,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/broker/replica"
+	"shardstream/broker/ledgerlog"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
-
-// Log is the leading replica of a ledger; *replica.Replica implements it.
-type Log interface {
-	Key() stream.ReplicaKey
-	Status() replica.Status
-	Read(from stream.Offset, cutoff int64, maxRecords, maxBytes int) (replica.ReadResult, error)
-	Append(b stream.Batch, o replica.AppendOptions, done func(error)) (stream.Offset, int64, error)
-	TrimTo(stream.Offset)
-}
 
 // Limits bound the memory and the ledger of a queue (Q8). At a limit of records, fresh records wait.
 type Limits struct {
@@ -42,18 +33,12 @@ var DefaultLimits = Limits{
 	Open: 120_000, Dead: 1_000_000, Node: 1_200_000, Reserved: 1_000, Calls: 200_000, EntryRuns: 5_000, LedgerRuns: 200_000,
 }
 
-const (
-	// maxUncommitted limits the entries on their way to the disks. Later calls share the next entry.
-	maxUncommitted = 4
-	// tick is how often the leader writes the queue's time while a record is hidden. A failover
-	// forgets the time since the last entry.
-	tick = time.Second
-	// settlePause is the time between two checks whether a new leader has committed its whole log.
-	settlePause = 2 * time.Millisecond
-)
+// tick is how often the leader writes the queue's time while a record is hidden. A failover
+// forgets the time since the last entry.
+const tick = time.Second
 
 type Config struct {
-	Log   Log
+	Log   ledgerlog.Log
 	Epoch stream.Epoch // the Leader works only in this epoch of the ledger's shard
 	// Queue and Shards are the first metadata; see SetMetadata.
 	Queue  *pb.Queue
@@ -95,10 +80,8 @@ func first(calls *list.List) *Call { return calls.Front().Value.(*Call) }
 
 // entry is a record of the ledger that is not committed yet.
 type entry struct {
-	runs    []*pb.LedgerRun
-	calls   []*Call
-	trimTo  stream.Offset         // set on the last entry of a compaction
-	outcome atomic.Pointer[error] // set by the log
+	runs  []*pb.LedgerRun
+	calls []*Call
 }
 
 // Leader serves one queue while this node leads its ledger. It changes its state before it appends
@@ -106,14 +89,12 @@ type entry struct {
 // Leader ends. Only Step does work. A Leader is not safe for concurrent use.
 type Leader struct {
 	cfg Config
+	log *ledgerlog.Writer
 	state
 	attempts attempts
 
-	err      error         // why the Leader has ended
-	replayed stream.Offset // the state has the entries below this offset; unused once ready
-	entries  int           // how many entries the replay has found
-	ready    bool
-	changed  bool // the metadata or a mark needs followShards
+	err     error // why the Leader has ended
+	changed bool  // the metadata or a mark needs followShards
 
 	// The queue's time, in ms, continues from the ledger's last entry by a monotonic clock. So no
 	// wrong clock can end a timeout early (Q4), or prolong it (Q6).
@@ -122,21 +103,20 @@ type Leader struct {
 	written int64 // the time of the last entry
 	unixMs  int64
 
-	arrived     list.List           // calls that no Step has seen
-	waiting     [finished]list.List // receives, by phaseOf
-	turns       [finished]int       // for each phase, the index of the shard that delivered last
-	freshFirst  bool
-	grant       uint64 // the last id
-	held        int64  // this leader's part of cfg.Held
-	next        *entry
-	uncommitted []*entry
-	end         stream.Offset // of the ledger
-	length      int           // runs and entries since the last compaction began
-	compaction  *compaction   // nil unless a compaction is running
+	arrived    list.List           // calls that no Step has seen
+	waiting    [finished]list.List // receives, by phaseOf
+	turns      [finished]int       // for each phase, the index of the shard that delivered last
+	freshFirst bool
+	grant      uint64 // the last id
+	held       int64  // this leader's part of cfg.Held
+	next       *entry
+	length     int         // runs and entries since the last compaction began
+	compaction *compaction // nil unless a compaction is running
 }
 
 func New(cfg Config) *Leader {
-	return &Leader{cfg: cfg, state: newState(cfg.Queue.Starts), changed: true, grant: cfg.FirstGrant, next: &entry{}}
+	log := ledgerlog.NewWriter(cfg.Log, cfg.Epoch, cfg.Wake)
+	return &Leader{cfg: cfg, log: log, state: newState(cfg.Queue.Starts), changed: true, grant: cfg.FirstGrant, next: &entry{}}
 }
 
 // SetMetadata sets the queue's settings and the shards of its stream.
@@ -196,9 +176,8 @@ func (l *Leader) Close(err error) {
 	}
 	l.err = err
 	l.cfg.Held.Add(-l.held)
-	for _, e := range append(l.uncommitted, l.next) {
-		e.answer(err)
-	}
+	l.log.Close(err)
+	l.next.answer(err)
 	for _, calls := range []*list.List{&l.arrived, &l.waiting[open], &l.waiting[dead]} {
 		for calls.Len() > 0 {
 			c := first(calls)
@@ -222,8 +201,8 @@ func (l *Leader) Step(elapsed time.Duration, unixMs int64) (pause time.Duration,
 	switch {
 	case l.err != nil:
 		return 0, l.err
-	case !l.ready:
-		pause, err = l.replay()
+	case !l.log.Ready():
+		pause, err = l.log.Replay(l.apply)
 		l.ahead = l.now - elapsed.Milliseconds() - 1 // both clocks are rounded down
 	default:
 		l.now, l.unixMs = max(l.now, elapsed.Milliseconds()+l.ahead), unixMs
@@ -233,44 +212,6 @@ func (l *Leader) Step(elapsed time.Duration, unixMs int64) (pause time.Duration,
 		l.Close(stream.Errorf(stream.Unavailable, "ledger.Step", "the leader of queue %s has ended: %v", l.cfg.Queue.Name, err))
 	}
 	return pause, err
-}
-
-// replay applies the next part of the ledger to the state.
-func (l *Leader) replay() (time.Duration, error) {
-	const op, part = "ledger.replay", 256 << 10
-	s := l.cfg.Log.Status()
-	switch {
-	case s.Epoch > l.cfg.Epoch:
-		return 0, stream.Errorf(stream.NotLeader, op, "epoch %d has ended", l.cfg.Epoch)
-	case s.Epoch < l.cfg.Epoch || !s.Leading:
-		return settlePause, nil
-	case s.HighWatermark < s.End: // the previous leader may have answered for these entries (Q2)
-		return settlePause, nil
-	}
-	read, err := l.cfg.Log.Read(l.replayed, 0, part, part)
-	if err != nil {
-		return 0, err
-	}
-	for _, b := range read.Batches {
-		for offset, record := range b.Records() {
-			if !l.apply(record.Data) {
-				return 0, stream.Errorf(stream.Corrupt, op, "this release can't read entry %d of ledger %s", offset, b.Shard())
-			}
-		}
-		l.replayed, l.entries = b.End(), l.entries+b.Count()
-	}
-	if s.Stranded && len(read.Batches) == 0 {
-		// Followers can't copy past a hole, and a ledger's hole never expires. So the leader deletes all
-		// entries, and writes the state again as soon as the ledger has enough replicas (Q1).
-		l.cfg.Log.TrimTo(s.End)
-		l.compaction, l.length = &compaction{began: s.End}, 0
-		return settlePause, nil
-	}
-	l.ready, l.end = len(read.Batches) == 0, s.End
-	if l.ready && l.entries < int(s.End-s.Start) { // the ledger has a hole, which would stop every new follower
-		l.compaction, l.length = &compaction{began: s.End}, 0
-	}
-	return 0, nil
 }
 
 // apply applies an encoded entry to the state, and reports whether the entry is valid.
@@ -295,15 +236,15 @@ func (l *Leader) apply(data []byte) bool {
 }
 
 func (l *Leader) serve() (time.Duration, error) {
-	if err := l.answerCommitted(); err != nil || len(l.uncommitted) >= maxUncommitted {
+	if err := l.log.AnswerCommitted(); err != nil || !l.log.HasRoom() {
 		return tick, err
 	}
 	l.attempts.expire(l.now)
 	if l.changed {
 		l.followShards()
 	}
-	l.compact()
-	for l.arrived.Len() > 0 && !l.entryFull() {
+	compacts := l.compact()
+	for l.arrived.Len() > 0 && !l.entryFull() && !l.log.HasHole() {
 		switch c := first(&l.arrived); {
 		case c.Settle != nil:
 			l.settle(c)
@@ -321,7 +262,7 @@ func (l *Leader) serve() (time.Duration, error) {
 	}
 	l.cfg.Held.Add(l.open + l.dead - l.held)
 	l.held = l.open + l.dead
-	if len(l.next.runs) > 0 || len(l.next.calls) > 0 || l.next.trimTo > 0 || l.timeIsDue() {
+	if len(l.next.runs) > 0 || len(l.next.calls) > 0 || compacts || l.timeIsDue() {
 		return tick, l.append() // the commit wakes the Leader
 	}
 	return min(l.untilVisible(), tick-time.Duration(l.now-l.written)*time.Millisecond%tick), nil
@@ -344,40 +285,10 @@ func (l *Leader) write(h *shard, r run) *pb.LedgerRun {
 
 func (l *Leader) append() error {
 	e := l.next
-	data, err := proto.Marshal(&pb.LedgerEntry{TimeMs: l.now, Runs: e.runs})
-	if err != nil {
+	if err := l.log.Append(&pb.LedgerEntry{TimeMs: l.now, Runs: e.runs}, e.answer); err != nil {
 		return err
 	}
-	// The batch has no ids, because they would push the ids of puts out of the node's memory (Q10).
-	buffer := make([]byte, 0, stream.BatchHeaderSize+stream.RecordHeaderSize+len(data))
-	b := stream.NewBatch(buffer, l.cfg.Log.Key().Shard, [16]byte{}, [16]byte{}, 0).AppendRecord(stream.Record{Data: data})
-	stream.FinishBatch(b, 1)
-	l.next, l.uncommitted = &entry{}, append(l.uncommitted, e)
-	l.written, l.end, l.length = l.now, l.end+1, l.length+1+len(e.runs)
-	wake := l.cfg.Wake
-	_, _, err = l.cfg.Log.Append(b, replica.AppendOptions{Epoch: l.cfg.Epoch}, func(err error) {
-		e.outcome.Store(&err)
-		wake()
-	})
-	return err
-}
-
-func (l *Leader) answerCommitted() error {
-	for len(l.uncommitted) > 0 {
-		e := l.uncommitted[0]
-		outcome := e.outcome.Load()
-		if outcome == nil {
-			return nil
-		}
-		if *outcome != nil {
-			return *outcome
-		}
-		l.uncommitted = l.uncommitted[1:]
-		e.answer(nil)
-		if e.trimTo > 0 {
-			l.cfg.Log.TrimTo(e.trimTo)
-		}
-	}
+	l.next, l.written, l.length = &entry{}, l.now, l.length+1+len(e.runs)
 	return nil
 }
 
@@ -399,25 +310,27 @@ func (l *Leader) timeIsDue() bool {
 // compaction writes all runs again, in order, between the other changes. Afterwards the state does
 // not depend on the entries before it.
 type compaction struct {
-	began  stream.Offset
 	shard  uint32 // with offset, the first record that is not written yet
 	offset uint64
 }
 
 // compact begins a compaction if the ledger is much longer than the state, and writes its next part.
-func (l *Leader) compact() {
+// It reports whether the next entry belongs to a compaction.
+func (l *Leader) compact() bool {
 	if l.compaction == nil {
-		if l.length < max(l.cfg.Limits.LedgerRuns, 4*l.runs) {
-			return
+		if l.length < max(l.cfg.Limits.LedgerRuns, 4*l.runs) && !l.log.HasHole() {
+			return false
 		}
-		l.compaction, l.length = &compaction{began: l.end}, 0
+		l.log.BeginCompaction()
+		l.compaction, l.length = &compaction{}, 0
 	}
 	c := l.compaction
 	for range l.cfg.Limits.EntryRuns / 2 {
 		i, _ := l.find(c.shard)
 		if i == len(l.shards) {
-			l.next.trimTo, l.compaction = c.began, nil
-			return
+			l.log.EndCompaction()
+			l.compaction = nil
+			break
 		}
 		h := l.shards[i]
 		if h.number != c.shard {
@@ -429,4 +342,5 @@ func (l *Leader) compact() {
 			c.shard, c.offset = c.shard+1, 0
 		}
 	}
+	return true
 }

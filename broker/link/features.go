@@ -14,7 +14,7 @@ import (
 // proposes such a command until all brokers have registered with the feature level that it needs.
 
 // FeatureLevel is the feature level of this release. Package metadata lists the levels.
-const FeatureLevel = metadata.FeatureQueues
+const FeatureLevel = metadata.FeatureLeases
 
 // CommandName returns a command's name for logs and errors.
 func CommandName(c *pb.Command) string {
@@ -67,6 +67,9 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 	}
 	if _, sets := c.GetUpdateStream().GetChange().(*pb.UpdateStream_AutoDistribution); sets || c.GetCreateStream().GetAutoDistribution() {
 		newer, level = true, metadata.FeatureQueues
+	}
+	if c.GetCreateStream().GetLeaseStore() {
+		newer, level = true, metadata.FeatureLeases
 	}
 	if !newer || AllHave(state, level) {
 		return nil

@@ -31,7 +31,7 @@ type measurement struct {
 // Backlog returns the unfinished records of a queue. The caller must not change the answer.
 func (s *Service) Backlog(ctx context.Context, req *pb.BacklogRequest) (*pb.BacklogResponse, error) {
 	response := &pb.BacklogResponse{}
-	q, err := s.queue(req.Ledger)
+	q, err := s.queues.Find(req.Ledger)
 	if err == nil {
 		response.Backlog, err = s.measure(ctx, q)
 	}

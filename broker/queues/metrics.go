@@ -2,7 +2,6 @@ package queues
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -67,9 +66,7 @@ func (s *Service) Describe(out chan<- *prometheus.Desc) {
 func (s *Service) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
-	s.mu.RLock()
-	queues := maps.Clone(s.queues)
-	s.mu.RUnlock()
+	queues := s.queues.All()
 	state, slots := s.control.Meta.State(), make(chan struct{}, queuesAtOnce)
 	var measuring sync.WaitGroup
 	for id, q := range queues {

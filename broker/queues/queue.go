@@ -8,32 +8,29 @@ import (
 	"time"
 
 	"shardstream/broker/ledger"
+	"shardstream/broker/ledgerlog"
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
-const (
-	// leadAgain is the pause before the node tries again to lead a queue. The host learns of a
-	// leadership a moment after the metadata.
-	leadAgain = 5 * time.Millisecond
-	// afterRefusal replaces leadAgain if the ledger is not open yet, or the disk is busy.
-	afterRefusal = 100 * time.Millisecond
-	// afterFailure replaces leadAgain after an unexpected error, because each attempt replays the ledger.
-	afterFailure = 5 * time.Second
-	// watchAgain is the pause before the node asks another node for its marks again.
-	watchAgain = 100 * time.Millisecond
-)
+// watchAgain is the pause before the node asks another node for its marks again.
+const watchAgain = 100 * time.Millisecond
 
 // queue is a ledger.Leader with its lock and its metrics.
 type queue struct {
 	mu     sync.Mutex // guards leader
 	leader *ledger.Leader
 
-	streamID      uint64
-	records, dead counters
-	measured      measurement
+	service            *Service
+	ledgerID, streamID uint64
+	records, dead      counters
+	measured           measurement
+
+	// Only the methods of ledgerlog.Leader use the fields below.
+	settings *pb.Queue
+	shards   []*pb.Shard
+	watches  ledgerlog.Tasks[string] // by node
 }
 
 func (q *queue) with(f func(*ledger.Leader)) {
@@ -42,97 +39,47 @@ func (q *queue) with(f func(*ledger.Leader)) {
 	f(q.leader)
 }
 
-// lead serves a queue until ctx ends.
-func (s *Service) lead(ctx context.Context, ledgerID uint64) {
-	defer s.diskFull.Delete(ledgerID)
-	for pause := time.Duration(0); link.Pause(ctx, pause); {
-		s.diskFull.Delete(ledgerID)
-		switch err := s.leadEpoch(ctx, ledgerID); stream.KindOf(err) {
-		case stream.NotLeader, stream.NotFound, stream.Offline:
-			pause = leadAgain
-		case stream.Unavailable, stream.Throttled:
-			pause = afterRefusal
-		case stream.DiskFull:
-			s.diskFull.Store(ledgerID, err)
-			pause = afterFailure
-		default:
-			pause = afterFailure
-			s.logger.Warn("can't serve a queue; will retry", "queue", s.control.Meta.State().Stream(ledgerID).GetQueue().GetName(), "error", err)
-		}
+func (s *Service) newQueue(ctx context.Context, c ledgerlog.Config) *queue {
+	settings := c.Ledger.Queue
+	q := &queue{
+		service: s, ledgerID: c.Ledger.Id, streamID: settings.StreamId,
+		settings: settings, shards: c.State.Shards(settings.StreamId), watches: ledgerlog.NewTasks[string](ctx),
+	}
+	q.measured.turn = make(chan struct{}, 1)
+	q.leader = ledger.New(ledger.Config{
+		Log: c.Log, Epoch: c.Epoch, Queue: settings, Shards: q.shards,
+		FirstGrant: rand.Uint64() >> 1, Limits: ledger.DefaultLimits, Held: &s.held, Wake: c.Wake,
+	})
+	s.watchLeaders(q)
+	return q
+}
+
+func (q *queue) SetMetadata(state *metadata.State) {
+	if settings, shards := state.Stream(q.ledgerID).Queue, state.Shards(q.streamID); settings != q.settings || !slices.Equal(shards, q.shards) {
+		q.settings, q.shards = settings, shards
+		q.with(func(l *ledger.Leader) { l.SetMetadata(settings, shards) })
+		q.service.watchLeaders(q)
 	}
 }
 
-// leadEpoch serves a queue in the current epoch of its ledger. It always returns an error.
-func (s *Service) leadEpoch(ctx context.Context, ledgerID uint64) error {
-	state, changed := s.control.Meta.Watch()
-	settings, epoch := state.Stream(ledgerID).GetQueue(), state.Shard(ledgerID, 0).GetEpoch()
-	log, err := s.host.Leader(stream.ShardID{Stream: stream.StreamID(ledgerID)})
-	if err != nil || settings == nil {
-		return errNotLeader
-	}
-	shards, woken := state.Shards(settings.StreamId), make(chan struct{}, 1)
-	q := &queue{leader: ledger.New(ledger.Config{
-		Log: log, Epoch: stream.Epoch(epoch), Queue: settings, Shards: shards,
-		FirstGrant: rand.Uint64() >> 1, Limits: ledger.DefaultLimits, Held: &s.held,
-		Wake: func() {
-			select {
-			case woken <- struct{}{}:
-			default:
-			}
-		},
-	})}
-	q.streamID, q.measured.turn = settings.StreamId, make(chan struct{}, 1)
-	watches := newTasks[string](ctx)
-	defer watches.close()
-	s.watchLeaders(watches, q, shards)
-	defer s.publish(ledgerID, q)()
-
-	clock, timer := s.control.Clock, time.NewTimer(0)
-	defer timer.Stop()
-	for err == nil {
-		select {
-		case <-ctx.Done():
-			return errNotLeader
-		case <-woken:
-		case <-timer.C:
-		case <-changed:
-			state, changed = s.control.Meta.Watch()
-			if state.Shard(ledgerID, 0).GetEpoch() != epoch {
-				return errNotLeader
-			}
-			if now := state.Stream(ledgerID).Queue; now != settings || !slices.Equal(state.Shards(now.StreamId), shards) {
-				settings, shards = now, state.Shards(now.StreamId)
-				q.with(func(l *ledger.Leader) { l.SetMetadata(settings, shards) })
-				s.watchLeaders(watches, q, shards)
-			}
-		}
-		var pause time.Duration
-		q.with(func(l *ledger.Leader) { pause, err = l.Step(clock.Since(), clock.ArrivalMs()) })
-		timer.Reset(pause)
-	}
-	return err
+func (q *queue) Step() (pause time.Duration, err error) {
+	clock := q.service.control.Clock
+	q.with(func(l *ledger.Leader) { pause, err = l.Step(clock.Since(), clock.ArrivalMs()) })
+	return pause, err
 }
 
-// publish lets calls find a queue. The returned function removes the queue, and fails the running calls.
-func (s *Service) publish(ledgerID uint64, q *queue) (end func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.queues[ledgerID] = q
-	return func() {
-		q.with(func(l *ledger.Leader) { l.Close(errNotLeader) })
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.queues, ledgerID)
-	}
+func (q *queue) Close() {
+	q.with(func(l *ledger.Leader) { l.Close(ledgerlog.ErrNotLeader) })
+	q.watches.Close()
 }
 
 // watchLeaders watches the marks of exactly the nodes that lead one of the shards.
-func (s *Service) watchLeaders(watches tasks[string], q *queue, shards []*pb.Shard) {
+func (s *Service) watchLeaders(q *queue) {
 	leads := make(map[string]bool)
-	for _, shard := range shards {
+	for _, shard := range q.shards {
 		if node := metadata.LeaderNode(shard); node != "" && !leads[node] {
 			leads[node] = true
-			watches.start(node, func(ctx context.Context) {
+			q.watches.Start(node, func(ctx context.Context) {
 				for pause := time.Duration(0); link.Pause(ctx, pause); pause = watchAgain {
 					err := s.watch(ctx, node, shard.StreamId, q.setMarks)
 					s.logger.Debug("a node no longer sends the marks for a queue", "node", node, "stream", shard.StreamId, "error", err)
@@ -140,11 +87,7 @@ func (s *Service) watchLeaders(watches tasks[string], q *queue, shards []*pb.Sha
 			})
 		}
 	}
-	for node := range watches.stops {
-		if !leads[node] {
-			watches.stop(node)
-		}
-	}
+	q.watches.Keep(leads)
 }
 
 // watch passes a node's marks of a stream to set, until ctx ends or the connection breaks.

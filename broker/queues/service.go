@@ -5,11 +5,11 @@ package queues
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"shardstream/broker/ledger"
+	"shardstream/broker/ledgerlog"
 	"shardstream/broker/link"
 	"shardstream/broker/shards"
 	"shardstream/metadata"
@@ -25,44 +25,17 @@ type Service struct {
 	control *link.Control
 	logger  *slog.Logger
 	held    atomic.Int64 // see ledger.Config.Held
-	// diskFull has the error of each queue that pauses because the disk is full, by the id of its ledger.
-	diskFull sync.Map
-
-	mu     sync.RWMutex      // guards queues
-	queues map[uint64]*queue // by the id of the ledger's stream
+	queues  ledgerlog.Leaders[*queue]
 }
 
 func New(host *shards.Host, control *link.Control, logger *slog.Logger) *Service {
-	return &Service{host: host, control: control, logger: logger, queues: make(map[uint64]*queue)}
+	s := &Service{host: host, control: control, logger: logger}
+	s.queues = ledgerlog.Leaders[*queue]{Host: host, Control: control, Logger: logger, Serves: metadata.IsQueue, New: s.newQueue}
+	return s
 }
 
 // Run leads the queues that the metadata assigns to this node, until ctx ends.
-func (s *Service) Run(ctx context.Context) {
-	leading := newTasks[uint64](ctx)
-	defer leading.close()
-	var seen *metadata.State
-	for {
-		state, changed := s.control.Meta.Watch()
-		for _, e := range metadata.Diff(seen, state) {
-			for _, shard := range e.Shards {
-				if id := shard.StreamId; state.Stream(id).GetQueue() != nil && metadata.LeaderNode(shard) == s.control.Node {
-					leading.start(id, func(ctx context.Context) { s.lead(ctx, id) })
-				} else {
-					leading.stop(id)
-				}
-			}
-			for _, id := range e.RemovedStreams {
-				leading.stop(id)
-			}
-		}
-		seen = state
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		}
-	}
-}
+func (s *Service) Run(ctx context.Context) { s.queues.Run(ctx) }
 
 // Receive grants visible records. If the caller leaves before the answer, the records become visible again.
 func (s *Service) Receive(ctx context.Context, req *pb.ReceiveRequest) (*pb.ReceiveResponse, error) {
@@ -96,7 +69,7 @@ func (s *Service) Settle(ctx context.Context, req *pb.SettleRequest) (*pb.Settle
 
 // call waits for the end of a call. If the call has had no effect when waited fires, it ends without results.
 func (s *Service) call(ctx context.Context, ledgerID uint64, c *ledger.Call, waited <-chan time.Time) (err error) {
-	q, err := s.queue(ledgerID)
+	q, err := s.queues.Find(ledgerID)
 	if err != nil {
 		return err
 	}
@@ -123,22 +96,3 @@ func (s *Service) call(ctx context.Context, ledgerID uint64, c *ledger.Call, wai
 	}
 	return nil
 }
-
-// queue returns a queue that this node leads. Kinds: NotFound, NotLeader, Offline, DiskFull.
-func (s *Service) queue(ledgerID uint64) (*queue, error) {
-	s.mu.RLock()
-	q := s.queues[ledgerID]
-	s.mu.RUnlock()
-	if q != nil {
-		return q, nil
-	}
-	if _, err := s.host.Leader(stream.ShardID{Stream: stream.StreamID(ledgerID)}); err != nil {
-		return nil, err
-	}
-	if err, full := s.diskFull.Load(ledgerID); full {
-		return nil, err.(error)
-	}
-	return nil, errNotLeader
-}
-
-var errNotLeader = stream.Errorf(stream.NotLeader, "queues", "this node does not lead the queue now")

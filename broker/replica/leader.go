@@ -42,6 +42,7 @@ const (
 
 // leadership is the state of a leader in one epoch.
 type leadership struct {
+	stranded   bool          // in the last view
 	epochStart stream.Offset // the log's end at the election
 	version    uint64        // the shard's version that inSync is from
 	inSync     []stream.ReplicaID
@@ -91,9 +92,10 @@ func errStranded(op string, shard stream.ShardID) error {
 
 // setView applies the in-sync set and the replicas of newer metadata.
 func (l *leadership) setView(r *Replica, v View) {
-	if v.Stranded {
+	if v.Stranded && !l.stranded { // later, only rewrites can wait
 		l.fail(r, errStranded("replica.Append", r.key.Shard))
 	}
+	l.stranded = v.Stranded
 	if v.Version > l.version || l.inSync == nil {
 		l.version, l.inSync = v.Version, slices.Clone(v.InSync)
 		if l.pending != nil && l.pending.Version < v.Version {
@@ -270,6 +272,9 @@ type AppendOptions struct {
 	// Epoch, unless it is 0, is the only epoch in which the batch may be stored. It is for a caller
 	// that has computed the batch from the log, which another leader may have extended since.
 	Epoch stream.Epoch
+	// Rewrite lets a stranded shard store the batch, which then commits on a single disk. It is for a
+	// ledger's compaction, which only repeats what the log has. No client may be answered for it (I1).
+	Rewrite bool
 }
 
 // Admitted is wrapped in the Throttled error of an Append if the batch exceeds the shard's limits.
@@ -301,7 +306,7 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	if r.role != leading || o.Epoch != 0 && o.Epoch != r.epoch {
 		return 0, 0, stream.Errorf(stream.NotLeader, op, "this node does not lead shard %s", r.key.Shard)
 	}
-	if r.view.Stranded {
+	if r.view.Stranded && !o.Rewrite {
 		return 0, 0, errStranded(op, r.key.Shard)
 	}
 	l := r.lead
@@ -314,7 +319,7 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	default: // the log has only a part; the client may know already that the other records failed
 		return 0, 0, errThrottled(op, r.key.Shard, records, b)
 	}
-	if !r.view.Open {
+	if !r.view.Open && !o.Rewrite {
 		return 0, 0, stream.Errorf(stream.Unavailable, op, "shard %s accepts no records now", r.key.Shard)
 	}
 	if r.repeats.from > 0 && (o.Repeat || b.Attempt() > 1) {

@@ -22,6 +22,16 @@ type Data struct {
 	Host    *Host
 	Stopped <-chan struct{} // closed when the broker stops
 	Queues  Queues
+	Leases  Leases
+}
+
+// Leases serves the calls for the lease store.
+type Leases interface {
+	Lease(context.Context, *pb.LeaseRequest) (*pb.LeaseResponse, error)
+}
+
+func (s *Data) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	return s.Leases.Lease(ctx, req)
 }
 
 // Queues serves the calls for the queues that this node leads.
@@ -135,7 +145,7 @@ func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error)
 		return err
 	}
 	if h.stream.ledger {
-		return stream.Errorf(stream.Invalid, "broker.Append", "shard %s is the ledger of a queue", shard)
+		return stream.Errorf(stream.Invalid, "broker.Append", "shard %s is a ledger", shard)
 	}
 	if !s.hasDataKey(b) {
 		return stream.Errorf(stream.Stale, "broker.Append", "the metadata of shard %s does not have data key %d", shard, b.DataKey())
@@ -341,4 +351,8 @@ func (c inProcessData) Settle(ctx context.Context, in *pb.SettleRequest, _ ...gr
 
 func (c inProcessData) Backlog(ctx context.Context, in *pb.BacklogRequest, _ ...grpc.CallOption) (*pb.BacklogResponse, error) {
 	return link.Answer(c.service.Backlog(ctx, in))
+}
+
+func (c inProcessData) Lease(ctx context.Context, in *pb.LeaseRequest, _ ...grpc.CallOption) (*pb.LeaseResponse, error) {
+	return link.Answer(c.service.Lease(ctx, in))
 }

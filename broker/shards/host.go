@@ -77,7 +77,7 @@ func (h *Host) cutoff(s *hosted) int64 {
 	}
 	state := h.meta.State()
 	of := state.Stream(uint64(s.Key().Shard.Stream))
-	if of == nil || of.Queue != nil { // only a compaction trims a ledger
+	if of == nil || metadata.IsLedger(of) { // only a compaction trims a ledger
 		return 0
 	}
 	return metadata.ExpiredBefore(state.Cluster(), of, h.clock.ExpiryMs(link.TimeOf(state))-silent.Milliseconds())
@@ -311,7 +311,7 @@ func (h *Host) updateStream(state *metadata.State, s *pb.Stream) {
 	h.mu.Lock()
 	shared := h.streams[id]
 	if shared == nil {
-		shared = &hostedStream{ledger: s.Queue != nil}
+		shared = &hostedStream{ledger: metadata.IsLedger(s)}
 		h.streams[id] = shared
 	}
 	h.mu.Unlock()

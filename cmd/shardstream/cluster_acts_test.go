@@ -99,7 +99,13 @@ func TestRecoverExplainsTheLossOfALedger(t *testing.T) {
 	v.Meta.ByID[1].Queue = &pb.Queue{Name: "work"}
 	var out strings.Builder
 	must(t, printLosses(&out, &clusterRecovery{Shards: health.Losses(v, nil, nil)}))
-	if !strings.Contains(out.String(), "(ledger of queue work) is offline") || !strings.Contains(out.String(), ledgerLoss) {
+	if !strings.Contains(out.String(), "(ledger of queue work) is offline") || !strings.Contains(out.String(), "the queue delivers") {
+		t.Error(out.String())
+	}
+	s := v.Meta.ByID[1]
+	s.Name, s.Queue, s.LeaseStore = "leases/store", &pb.Queue{}, true
+	must(t, printLosses(&out, &clusterRecovery{Shards: health.Losses(v, nil, nil)}))
+	if !strings.Contains(out.String(), "(ledger of the lease store) is offline") || !strings.Contains(out.String(), "leases and checkpoints") {
 		t.Error(out.String())
 	}
 }

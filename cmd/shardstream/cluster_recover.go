@@ -16,6 +16,7 @@ import (
 
 	"shardstream/internal/health"
 	"shardstream/internal/text"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -64,7 +65,14 @@ func (c *recoverCmd) Run(e *env) error {
 	return c.recoverNode(e, v)
 }
 
-const ledgerLoss = "A ledger stores receives and acknowledgements. If it loses some, the queue delivers those records again; the stream loses nothing."
+// ledgerLoss returns what clients notice if the ledger with this name loses entries.
+func ledgerLoss(name string) string {
+	if name == metadata.LeaseLedger {
+		return "This ledger stores the consumers' leases and checkpoints. If it loses some, they go back or vanish: consumers read records again, " +
+			"or restart at their initial position, which skips records if it is LATEST. Stop the consumers first, and check their checkpoints afterwards."
+	}
+	return "A ledger stores receives and acknowledgements. If it loses some, the queue delivers those records again; the stream loses nothing."
+}
 
 // recoverNode lists the damage of a single node, and gives up the damaged records if the operator
 // confirms.
@@ -86,7 +94,7 @@ func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
 		printRanges(e.stdout, "", report.Damage)
 		for i, d := range report.Damage {
 			if title := v.LedgerTitle(d.StreamID); title != "" && (i == 0 || d.StreamID != report.Damage[i-1].StreamID) {
-				fmt.Fprintf(e.stdout, "%s: %s\n", title, ledgerLoss)
+				fmt.Fprintf(e.stdout, "%s: %s\n", title, ledgerLoss(v.Meta.ByID[d.StreamID].Name))
 			}
 		}
 		if !report.ScanComplete {
@@ -327,8 +335,8 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		if err := table.Flush(); err != nil {
 			return err
 		}
-		if l.Queue != "" {
-			fmt.Fprintln(w, "  "+ledgerLoss)
+		if l.Queue != "" || l.Stream == metadata.LeaseLedger {
+			fmt.Fprintln(w, "  "+ledgerLoss(l.Stream))
 		} else if l.ReadOnly() {
 			fmt.Fprintln(w, "  Other brokers can't copy a damaged range: this shard will serve reads, but accept no puts. Split it, or merge it with a neighbour: the new shards accept puts at once.")
 		}

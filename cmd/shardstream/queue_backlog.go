@@ -95,7 +95,7 @@ type streamQueueRow struct {
 func streamQueueRows(ctx context.Context, v *health.View, s *metadata.Stream) []*streamQueueRow {
 	rows := []*streamQueueRow{}
 	for _, name := range v.Meta.Ledgers {
-		if l := v.Meta.ByName[name]; l.Queue.StreamId == s.Id {
+		if l := v.Meta.ByName[name]; l.Queue.GetStreamId() == s.Id {
 			rows = append(rows, &streamQueueRow{Name: l.Queue.Name, Status: rowOf(l).Status, Leader: metadata.LeaderNode(l.Shard(0)), ledger: l.Id})
 		}
 	}

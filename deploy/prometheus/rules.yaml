@@ -249,6 +249,14 @@ groups:
           summary: "Queue {{ $labels.queue }} holds back new records, because too many records are unacknowledged or dead letters."
           runbook_url: docs/alerts.md#shardstreamqueueheldback
 
+      - alert: ShardstreamLeaseStoreNearlyFull
+        expr: max by (job, resource) (shardstream_lease_store_used / shardstream_lease_store_limit) > 0.8
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The lease store uses more than 80% of its limit of {{ $labels.resource }}."
+          runbook_url: docs/alerts.md#shardstreamleasestorenearlyfull
+
   - name: shardstream-security
     rules:
       - alert: ShardstreamCertificateExpires

@@ -184,7 +184,7 @@ func (m *Metrics) FollowStreams(old, next *metadata.View) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for name, v := range next.ByName {
-		if old.ByName[name] != v && v.Queue == nil {
+		if old.ByName[name] != v && !metadata.IsLedger(v.Stream) {
 			m.addStream(name).follow(v)
 		}
 	}

@@ -63,7 +63,7 @@ func (a Address) Find(m *metadata.View) (v *metadata.Stream, account string) {
 	if a.Account != "" && a.Account != ours {
 		return nil, a.Account
 	}
-	if v = m.ByName[a.Name]; v != nil && v.Queue != nil {
+	if v = m.ByName[a.Name]; v != nil && metadata.IsLedger(v.Stream) {
 		return nil, ours // a stream's ARN can have a slash, and so spell the name of a ledger
 	}
 	return v, ours

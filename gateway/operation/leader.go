@@ -255,7 +255,7 @@ func (f *inflight) moved(m *metadata.View) {
 // v, and Stays still holds. If the stream is gone (v is nil), the call
 // continues and the node reports the error. A call to a queue leader ends with its queue.
 func (c *NodeCall) isRouted(v *metadata.Stream) bool {
-	if c.Stream.Queue != nil && (v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_DELETING) {
+	if metadata.IsQueue(c.Stream.Stream) && (v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_DELETING) {
 		return false
 	}
 	if v == nil {

@@ -106,7 +106,7 @@ func (s *Service) measureTenants(ctx context.Context, stored *storedBytes) (shar
 	request := &pb.StoredRequest{}
 	for _, v := range m.ByID {
 		t := tenants.Owner(v.Name)
-		if t == nil || v.Queue != nil || v.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
+		if t == nil || metadata.IsLedger(v.Stream) || v.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 			continue
 		}
 		owned[t] = append(owned[t], v)

@@ -386,7 +386,7 @@ func describeLimits(c *operation.Call, _ *kinesis.DescribeLimitsInput) (*kinesis
 		ChannelCountLimit:        new(int32(0)),
 	}
 	for _, v := range m.ByID {
-		if v.Status == pb.StreamStatus_STREAM_STATUS_DELETING || v.Queue != nil {
+		if v.Status == pb.StreamStatus_STREAM_STATUS_DELETING || metadata.IsLedger(v.Stream) {
 			continue
 		}
 		if v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND {

@@ -360,8 +360,8 @@ func (x *examiner) shards() {
 			if metadata.Stranded(shard) {
 				x.h.Shards.BelowMinInSync++
 				do := "split each of them, or merge it with a neighbour: the new shards accept puts at once"
-				if s.Queue != nil {
-					do = "start or add a broker, and do not restart the leader: the queue continues once its ledger has a second replica"
+				if metadata.IsLedger(s.Stream) {
+					do = "start or add a broker: calls continue once the ledger has a second replica"
 				}
 				stranded.add(do, name)
 			} else if leader != "" && live < int(shard.MinInSync) {

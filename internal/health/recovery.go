@@ -14,7 +14,7 @@ import (
 type Loss struct {
 	Stream string `json:"stream"`
 	Shard  string `json:"shard"`
-	Queue  string `json:"queue,omitempty"` // the queue's name, if the stream is a ledger
+	Queue  string `json:"queue,omitempty"` // the queue's name, if the stream is a queue's ledger
 	Title  string `json:"-"`               // describes the shard to an operator
 	// Waits names the brokers that are down and may have every record. The shard can't be recovered
 	// until the operator declares them all gone.

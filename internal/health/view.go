@@ -321,8 +321,11 @@ func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys
 // streams.
 func (v *View) LedgerTitle(id uint64) string {
 	s := v.Meta.ByID[id]
-	if s == nil || s.Queue == nil {
+	if s == nil || !metadata.IsLedger(s.Stream) {
 		return ""
+	}
+	if s.LeaseStore {
+		return s.Name + " (ledger of the lease store)"
 	}
 	return s.Name + " (ledger of queue " + s.Queue.Name + ")"
 }

@@ -1,6 +1,6 @@
 // Command queuebench measures a queue on one node, on three nodes and on NATS JetStream, first with
 // busy and then with idle workers. It prints Markdown tables. `make bench-queues` runs this command.
-// It needs Linux.
+// With -leases it measures the lease store instead, for `make bench-leases`. It needs Linux.
 package main
 
 import (
@@ -29,10 +29,12 @@ var (
 	basePort   = flag.Int("base-port", 4600, "the first of 40 ports to use")
 	duration   = flag.Duration("duration", 3*time.Second, "time for each row of busy workers; 0 skips the table")
 	idlers     = flag.Int("idle", 10_000, "number of idle workers; 0 skips the table")
+	leases     = flag.Bool("leases", false, "measure the lease store instead, for -duration a row")
 	only       = flag.String("only", "", "measure only the systems whose names contain this text")
 )
 
 const (
+	shards     = 4
 	recordSize = 1024
 	longPoll   = 20 * time.Second
 )
@@ -68,11 +70,18 @@ func main() {
 		}
 	}
 	fmt.Printf("Servers and workers share %d cores. Records have %s.\n", runtime.NumCPU(), text.Bytes(recordSize))
-	if *duration > 0 {
+	if *leases {
+		systems = systems[:2] // without NATS
+		fmt.Printf("\n%d applications renew and scan %s leases each, for %s a row. A latency begins when its call is due.\n", applications, text.Count(leasesPerApp), *duration)
+		fmt.Println("Memory and processor time are sums over all servers. A failover is one kill -9; the broker starts again after 1 s.")
+		table(leaseRows, "renewals/s offered", "achieved", "failed calls", "share of one core", "memory",
+			"renewal p50 / p99 ms", "scan p50 / p99 ms", "put p50 / p99 ms", "shard's failover ms", "store's failover ms")
+	}
+	if !*leases && *duration > 0 {
 		fmt.Printf("\nWorkers empty a backlog for %s, and acknowledge after each receive. A row fails unless every record comes once.\n", *duration)
 		table(busy, "workers", "records a call", "receives/s = acknowledgements/s", "records/s", "receive p50 / p99 ms", "acknowledge p50 / p99 ms")
 	}
-	if *idlers > 0 {
+	if !*leases && *idlers > 0 {
 		fmt.Printf("\nIdle workers repeat long polls of %s. Memory and processor time are sums over all servers.\n", longPoll)
 		table(idle, "workers", "empty answers", "memory before", "memory with workers", "per worker", "share of one core", "put to worker p50 / max ms")
 	}

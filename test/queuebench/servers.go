@@ -19,7 +19,9 @@ type servers struct {
 	dir        string
 	spawner    *child.Spawner
 	processes  []*child.Process
-	disconnect func() // closes the producer's connection
+	target     *client.Target // nil for NATS
+	replicated bool           // the servers are a playground
+	disconnect func()         // closes the producer's connection
 }
 
 func (s *servers) start(ready, program string, args ...string) error {
@@ -74,7 +76,9 @@ func oneNode(ctx context.Context, s *servers) (bench.Queue, error) {
 }
 
 func threeNodes(ctx context.Context, s *servers) (bench.Queue, error) {
-	return s.shardstream(ctx, "--gateway-listen", "playground", "--dir", filepath.Join(s.dir, "playground"), "--base-port", strconv.Itoa(*basePort))
+	s.replicated = true
+	return s.shardstream(ctx, "--gateway-listen", "playground", "--restart="+strconv.FormatBool(*leases),
+		"--dir", filepath.Join(s.dir, "playground"), "--base-port", strconv.Itoa(*basePort))
 }
 
 func (s *servers) shardstream(ctx context.Context, listenFlag string, args ...string) (bench.Queue, error) {
@@ -89,10 +93,14 @@ func (s *servers) shardstream(ctx context.Context, listenFlag string, args ...st
 	if err != nil {
 		return nil, err
 	}
-	stream, err := bench.Open(ctx, bench.Config{Target: target, Name: "work", Shards: 4})
+	stream, err := bench.Open(ctx, bench.Config{Target: target, Name: "work", Shards: shards})
 	if err != nil {
 		return nil, err
 	}
 	s.disconnect = func() { stream.Close(ctx) }
+	s.target = target
+	if *leases {
+		return nil, nil // a queue would add work to every put
+	}
 	return stream.NewQueue(ctx, recordSize)
 }

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"shardstream/test/proctest"
@@ -28,6 +29,7 @@ func launch(t *testing.T, name string, env []string, line func(string), argv ...
 	cmd.Env = env
 	if line != nil {
 		cmd.Stdout = &lineWriter{line: line}
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a client may have children
 	}
 	stdin, err := cmd.StdinPipe()
 	if err := errors.Join(err, os.MkdirAll(filepath.Dir(log), 0o755), os.RemoveAll(log)); err != nil {
@@ -35,6 +37,9 @@ func launch(t *testing.T, name string, env []string, line func(string), argv ...
 	}
 	p := &process{proctest.Start(t, name, log, cmd), stdin}
 	t.Cleanup(func() {
+		if line != nil && p.Err() == nil {
+			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // it may just have ended
+		}
 		if t.Failed() {
 			t.Logf("%s ends with:\n%.2400s", log, p.LastLines(8))
 		}

@@ -30,13 +30,19 @@ type server struct {
 // must be signed with the credentials in clientEnv. Streams stay CREATING or UPDATING for 100 ms.
 func startServer(t *testing.T, args ...string) *server {
 	t.Helper()
+	args = append([]string{program, "dev", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "100ms", "--auth", "sigv4", "--credentials", writeKeys(t)}, args...)
+	p := launch(t, "shardstream", clientEnv(), nil, args...)
+	return &server{endpoint: p.Banner(t, "endpoint"), trust: p.Banner(t, "trust")}
+}
+
+// writeKeys writes a file with the credentials in clientEnv, and returns its path.
+func writeKeys(t *testing.T) string {
+	t.Helper()
 	keys := filepath.Join(t.TempDir(), "keys.yaml")
 	if err := os.WriteFile(keys, fmt.Appendf(nil, "keys:\n  - access-key: %s\n    secret-key: %s\n", accessKey, secretKey), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	args = append([]string{program, "dev", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "100ms", "--auth", "sigv4", "--credentials", keys}, args...)
-	p := launch(t, "shardstream", clientEnv(), nil, args...)
-	return &server{endpoint: p.Banner(t, "endpoint"), trust: p.Banner(t, "trust")}
+	return keys
 }
 
 func (s *server) client(t *testing.T) *kinesis.Client {

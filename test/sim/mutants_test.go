@@ -100,7 +100,7 @@ var allMutants = []mutant{
 		{rulesFile, "if ready == 0 && healthy < minInSync {", "if false {"},
 	}},
 	{"append-while-sealing", "the leader of a sealing shard accepts no more records (I21)", []mutants.Edit{
-		{leaderFile, "if !r.view.Open {", "if !r.view.Open && !r.view.Sealing {"},
+		{leaderFile, "if !r.view.Open &&", "if !r.view.Open && !r.view.Sealing &&"},
 	}},
 	{"closed-replica-answers", "a closed replica does not make its leader step down", []mutants.Edit{
 		{followerFile, "if r.epoch == closed {", "if false {"},

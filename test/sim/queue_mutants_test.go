@@ -9,6 +9,7 @@ import (
 const (
 	ledgerFile      = "broker/ledger/leader.go"
 	ledgerRulesFile = "broker/ledger/rules.go"
+	writerFile      = "broker/ledgerlog/writer.go"
 	stateFile       = "broker/ledger/state.go"
 	attemptsFile    = "broker/ledger/attempts.go"
 )
@@ -27,22 +28,25 @@ var queueMutants = []mutant{
 		{ledgerRulesFile, ", h.nextReused(r.from))", ")"},
 	}},
 	{"hole-stays", "the leader removes the hole of a stranded ledger (Q1)", []mutants.Edit{
-		{ledgerFile, "if s.Stranded &&", "if false &&"},
+		{writerFile, "w.hole = s.Stranded ||", "_ = s.Stranded ||"},
 	}},
 	{"no-start", "a queue begins at its start (Q1)", []mutants.Edit{
 		{stateFile, "GetOffset(); start > 0", "GetOffset(); false"},
 	}},
 	{"early-trim", "the leader trims only after the commit of a whole compaction (Q2)", []mutants.Edit{
-		{ledgerFile, "l.next.trimTo, l.compaction = c.began, nil", "l.cfg.Log.TrimTo(c.began)\nl.compaction = nil"},
+		{writerFile, "w.compacted = true", "w.compacted = true; w.log.TrimTo(w.began)"},
 	}},
 	{"trim-into-the-compaction", "the ledger keeps all entries of a compaction (Q2)", []mutants.Edit{
-		{ledgerFile, "= c.began, nil", "= l.end, nil"},
+		{writerFile, "trimTo: w.began", "trimTo: w.end"},
 	}},
-	{"hole-takes-the-state", "the leader writes the state again after it has removed a hole (Q2)", []mutants.Edit{
-		{ledgerFile, "&compaction{began: s.End}, 0\n\t\treturn", "nil, 0\nreturn"},
+	{"hole-takes-the-state", "the leader writes the state again before it removes a hole (Q2)", []mutants.Edit{
+		{writerFile, "w.began = w.end", "if w.began = w.end; w.hole { w.log.TrimTo(w.end) }"},
+	}},
+	{"calls-during-a-hole", "the leader answers no call while a single disk commits (Q3)", []mutants.Edit{
+		{ledgerFile, "!l.entryFull() && !l.log.HasHole()", "!l.entryFull()"},
 	}},
 	{"replay-before-commit", "a leader replays only after it has committed its whole log (Q2)", []mutants.Edit{
-		{ledgerFile, "case s.HighWatermark < s.End:", "case false:"},
+		{writerFile, "case s.HighWatermark < s.End:", "case false:"},
 	}},
 	{"void-again", "the ledger stores which recoveries it reflects (Q2)", []mutants.Edit{
 		{stateFile, "e.Recoveries = h.recoveries", ""},
@@ -51,16 +55,16 @@ var queueMutants = []mutant{
 		{ledgerRulesFile, "because the work is done\n", "\nif r.until <= l.now {\nbreak\n}\n"},
 	}},
 	{"answer-before-commit", "the leader answers after the commit (Q3)", []mutants.Edit{
-		{ledgerFile, "wake := l.cfg.Wake", "e.answer(nil)\nwake := l.cfg.Wake"},
+		{ledgerFile, "e := l.next\n", "e := l.next\ne.answer(nil)\n"},
 	}},
 	{"no-op-without-commit", "a settlement that changes nothing waits for a commit too (Q3)", []mutants.Edit{
 		{ledgerFile, "\tl.settle(c)\n", "n := len(l.next.runs)\nif l.settle(c); len(l.next.runs) == n {\nc.moveTo(nil)\nc.Done(nil)\ncontinue\n}\n"},
 	}},
 	{"failed-append-ignored", "a leader ends if an entry fails (Q3)", []mutants.Edit{
-		{ledgerFile, "if *outcome != nil {", "if false {"},
+		{writerFile, "if *outcome != nil {", "if false {"},
 	}},
 	{"no-epoch-fence", "a leader appends only in the epoch of its replay (Q3)", []mutants.Edit{
-		{ledgerFile, "AppendOptions{Epoch: l.cfg.Epoch}", "AppendOptions{}"},
+		{writerFile, "Epoch: w.epoch, ", ""},
 	}},
 	{"beyond-the-mark", "only committed records are granted (Q3)", []mutants.Edit{
 		{ledgerRulesFile, "min(r.to, h.mark.HighWatermark,", "min(r.to, h.mark.HighWatermark+1,"},
@@ -144,10 +148,10 @@ var queueMutants = []mutant{
 		{ledgerFile, "len(l.next.runs) >= l.cfg.Limits.EntryRuns", "false"},
 	}},
 	{"no-uncommitted-bound", "the number of uncommitted entries is limited (Q8)", []mutants.Edit{
-		{ledgerFile, " || len(l.uncommitted) >= maxUncommitted", ""},
+		{writerFile, " && len(w.uncommitted) < maxUncommitted", ""},
 	}},
 	{"no-compaction", "the length of a ledger is limited (Q8)", []mutants.Edit{
-		{ledgerFile, "\tl.compact()\n", ""},
+		{ledgerFile, ":= l.compact()", ":= l.log.HasHole() && l.compact()"},
 	}},
 	{"closed-leader-counts", "a closed leader frees its part of the node's limit (Q8)", []mutants.Edit{
 		{ledgerFile, "l.cfg.Held.Add(-l.held)", ""},

@@ -74,20 +74,31 @@ func TestQueueLateReportOfExpiredRecords_Q1(t *testing.T) {
 // TestQueueLedgerWithAHole_Q1 strands the ledger. Neither retention nor a reshard removes its hole.
 func TestQueueLedgerWithAHole_Q1(t *testing.T) {
 	defer report(t)
-	q := newQueueWith(8)
+	q := newQueueWith(0, 8) // the last acknowledgement comes in the second entry of a compaction
 	for range 3 {
 		q.settleGrant(q.take(1, time.Second)[0], acknowledge)
 		q.pass(time.Second)
 	}
+	n, _ := q.leaderOf(q.ledgerIn(q.state()))
 	q.recoverWithLoss(q.ledgerIn(q.state()), q.leader().log.Status().End, &pb.LostRange{Start: 3, End: 4})
+	for start := q.low[q.ledger]; q.low[q.ledger] == start && q.clock < 20*time.Second; q.round(healStep) {
+		if l := n.queueLeader; l != nil && l.log.Status().Stranded {
+			l.Submit(&ledger.Call{Settle: &pb.SettleRequest{}, Done: func(err error) {
+				if err == nil {
+					q.fail("Q3: a stranded ledger has answered a call")
+				}
+			}})
+		}
+	}
+	n.queueLeader = nil // the state must survive the trim
 	q.pass(10 * time.Second)
 	if len(q.ledgerIn(q.state()).InSync) < 3 {
 		t.Fatal("Q1: the ledger stays stranded")
 	}
 	q.failOver(1)
 	q.drain()
-	if slices.ContainsFunc(q.handles[3:], func(g *grant) bool { return g.id.offset == 0 }) {
-		t.Error("Q2: an acknowledgement before the hole is lost")
+	if slices.ContainsFunc(q.handles[3:], func(g *grant) bool { return g.id.offset == 0 || g.id.offset == 2 }) {
+		t.Error("Q2: an acknowledgement outside the hole is lost")
 	}
 }
 

@@ -25,10 +25,19 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 )
 
+// api has the parts of a request that depend on the service.
+type api struct{ service, prefix, contentType string }
+
+var (
+	kinesisAPI = api{"kinesis", "Kinesis_20131202.", "application/x-amz-json-1.1"}
+	dynamoAPI  = api{"dynamodb", "DynamoDB_20120810.", "application/x-amz-json-1.0"}
+)
+
 type Target struct {
 	url     *url.URL
 	address string // host and port to dial
 	tls     *tls.Config
+	api     api
 
 	// These fields are unset until Sign is called.
 	region      string
@@ -40,7 +49,7 @@ func NewTarget(endpoint string) (*Target, error) {
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 		return nil, fmt.Errorf("want http://HOST:PORT or https://HOST:PORT")
 	}
-	t := &Target{url: u, address: u.Host}
+	t := &Target{url: u, address: u.Host, api: kinesisAPI}
 	if u.Port() == "" {
 		t.address = net.JoinHostPort(u.Hostname(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
 	}
@@ -48,6 +57,13 @@ func NewTarget(endpoint string) (*Target, error) {
 		t.tls = &tls.Config{ServerName: u.Hostname(), NextProtos: []string{"http/1.1"}}
 	}
 	return t, nil
+}
+
+// DynamoDB returns a target for the lease store at the same endpoint.
+func (t *Target) DynamoDB() *Target {
+	d := *t
+	d.api = dynamoAPI
+	return &d
 }
 
 // SkipVerify makes https connections trust any certificate.
@@ -82,7 +98,7 @@ func (t *Target) NewRequest(op string, body []byte) *Request {
 	if t.credentials == nil {
 		// Some emulators only check that there is a signature.
 		r.wire = fmt.Appendf(r.wire, "X-Amz-Date: 20200101T000000Z\r\nAuthorization: AWS4-HMAC-SHA256 "+
-			"Credential=bench/20200101/us-east-1/kinesis/aws4_request, SignedHeaders=host;x-amz-date, Signature=%064d\r\n", 0)
+			"Credential=bench/20200101/us-east-1/%s/aws4_request, SignedHeaders=host;x-amz-date, Signature=%064d\r\n", t.api.service, 0)
 	}
 	r.wire = append(r.wire, "\r\n"...)
 	r.body = len(r.wire)
@@ -90,12 +106,10 @@ func (t *Target) NewRequest(op string, body []byte) *Request {
 	return r
 }
 
-const contentType = "application/x-amz-json-1.1"
-
 func (t *Target) appendHeader(dst []byte, op string, bodyLen int) []byte {
 	path := cmp.Or(t.url.EscapedPath(), "/")
-	dst = append(dst, "POST "+path+" HTTP/1.1\r\nHost: "+t.url.Host+"\r\nContent-Type: "+contentType+
-		"\r\nX-Amz-Target: Kinesis_20131202."+op+"\r\nContent-Length: "...)
+	dst = append(dst, "POST "+path+" HTTP/1.1\r\nHost: "+t.url.Host+"\r\nContent-Type: "+t.api.contentType+
+		"\r\nX-Amz-Target: "+t.api.prefix+op+"\r\nContent-Length: "...)
 	dst = strconv.AppendInt(dst, int64(bodyLen), 10)
 	return append(dst, "\r\n"...)
 }
@@ -121,8 +135,8 @@ func (t *Target) httpRequest(ctx context.Context, op string, body []byte) (*http
 	if err != nil {
 		return nil, err
 	}
-	r.Header.Set("Content-Type", contentType)
-	r.Header.Set("X-Amz-Target", "Kinesis_20131202."+op)
+	r.Header.Set("Content-Type", t.api.contentType)
+	r.Header.Set("X-Amz-Target", t.api.prefix+op)
 	if t.credentials == nil {
 		return r, nil
 	}
@@ -131,5 +145,5 @@ func (t *Target) httpRequest(ctx context.Context, op string, body []byte) (*http
 		return nil, err
 	}
 	sum := sha256.Sum256(body)
-	return r, v4.NewSigner().SignHTTP(ctx, credentials, r, hex.EncodeToString(sum[:]), "kinesis", t.region, time.Now())
+	return r, v4.NewSigner().SignHTTP(ctx, credentials, r, hex.EncodeToString(sum[:]), t.api.service, t.region, time.Now())
 }

@@ -1040,7 +1040,8 @@ func (x *RegisterBroker) GetExpectedIncarnation() uint64 {
 type CreateStream struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	NewQueue          *NewQueue              `protobuf:"bytes,12,opt,name=new_queue,json=newQueue,proto3" json:"new_queue,omitempty"` // set if the stream is the ledger of a queue. Feature level 7.
+	NewQueue          *NewQueue              `protobuf:"bytes,12,opt,name=new_queue,json=newQueue,proto3" json:"new_queue,omitempty"`        // set if the stream is the ledger of a queue. Feature level 7.
+	LeaseStore        bool                   `protobuf:"varint,13,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"` // the stream is the ledger of the lease store. Feature level 8.
 	ShardCount        uint32                 `protobuf:"varint,2,opt,name=shard_count,json=shardCount,proto3" json:"shard_count,omitempty"`
 	Mode              StreamMode             `protobuf:"varint,3,opt,name=mode,proto3,enum=shardstream.v1.StreamMode" json:"mode,omitempty"`
 	Tags              map[string]string      `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -1099,6 +1100,13 @@ func (x *CreateStream) GetNewQueue() *NewQueue {
 		return x.NewQueue
 	}
 	return nil
+}
+
+func (x *CreateStream) GetLeaseStore() bool {
+	if x != nil {
+		return x.LeaseStore
+	}
+	return false
 }
 
 func (x *CreateStream) GetShardCount() uint32 {
@@ -5096,10 +5104,12 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x10last_incarnation\x18\x02 \x01(\x04R\x0flastIncarnation\x12#\n" +
 	"\rjournal_frame\x18\x03 \x01(\x04R\fjournalFrame\x126\n" +
 	"\x14expected_incarnation\x18\x04 \x01(\x04H\x00R\x13expectedIncarnation\x88\x01\x01B\x17\n" +
-	"\x15_expected_incarnation\"\xcd\x04\n" +
+	"\x15_expected_incarnation\"\xee\x04\n" +
 	"\fCreateStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +
 	"\tnew_queue\x18\f \x01(\v2\x18.shardstream.v1.NewQueueR\bnewQueue\x12\x1f\n" +
+	"\vlease_store\x18\r \x01(\bR\n" +
+	"leaseStore\x12\x1f\n" +
 	"\vshard_count\x18\x02 \x01(\rR\n" +
 	"shardCount\x12.\n" +
 	"\x04mode\x18\x03 \x01(\x0e2\x1a.shardstream.v1.StreamModeR\x04mode\x12:\n" +

@@ -1190,7 +1190,7 @@ var File_shardstream_v1_data_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\n" +
-	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\".\n" +
+	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1ashardstream/v1/lease.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\".\n" +
 	"\rStoredRequest\x12\x1d\n" +
 	"\n" +
 	"stream_ids\x18\x01 \x03(\x04R\tstreamIds\"\x8b\x01\n" +
@@ -1287,7 +1287,7 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x15POSITION_TRIM_HORIZON\x10\x01\x12\x13\n" +
 	"\x0fPOSITION_LATEST\x10\x02\x12\x14\n" +
 	"\x10POSITION_AT_TIME\x10\x03\x12\x11\n" +
-	"\rPOSITION_NONE\x10\x042\x9c\x05\n" +
+	"\rPOSITION_NONE\x10\x042\xe2\x05\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12@\n" +
@@ -1298,7 +1298,8 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x06Stored\x12\x1d.shardstream.v1.StoredRequest\x1a\x1e.shardstream.v1.StoredResponse\x12J\n" +
 	"\aReceive\x12\x1e.shardstream.v1.ReceiveRequest\x1a\x1f.shardstream.v1.ReceiveResponse\x12G\n" +
 	"\x06Settle\x12\x1d.shardstream.v1.SettleRequest\x1a\x1e.shardstream.v1.SettleResponse\x12J\n" +
-	"\aBacklog\x12\x1e.shardstream.v1.BacklogRequest\x1a\x1f.shardstream.v1.BacklogResponseB\xa8\x01\n" +
+	"\aBacklog\x12\x1e.shardstream.v1.BacklogRequest\x1a\x1f.shardstream.v1.BacklogResponse\x12D\n" +
+	"\x05Lease\x12\x1c.shardstream.v1.LeaseRequest\x1a\x1d.shardstream.v1.LeaseResponseB\xa8\x01\n" +
 	"\x12com.shardstream.v1B\tDataProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -1338,9 +1339,11 @@ var file_shardstream_v1_data_proto_goTypes = []any{
 	(*ReceiveRequest)(nil),     // 19: shardstream.v1.ReceiveRequest
 	(*SettleRequest)(nil),      // 20: shardstream.v1.SettleRequest
 	(*BacklogRequest)(nil),     // 21: shardstream.v1.BacklogRequest
-	(*ReceiveResponse)(nil),    // 22: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),     // 23: shardstream.v1.SettleResponse
-	(*BacklogResponse)(nil),    // 24: shardstream.v1.BacklogResponse
+	(*LeaseRequest)(nil),       // 22: shardstream.v1.LeaseRequest
+	(*ReceiveResponse)(nil),    // 23: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),     // 24: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),    // 25: shardstream.v1.BacklogResponse
+	(*LeaseResponse)(nil),      // 26: shardstream.v1.LeaseResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
 	17, // 0: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
@@ -1366,17 +1369,19 @@ var file_shardstream_v1_data_proto_depIdxs = []int32{
 	19, // 20: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
 	20, // 21: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
 	21, // 22: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
-	8,  // 23: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	11, // 24: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	14, // 25: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	16, // 26: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	4,  // 27: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	2,  // 28: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	22, // 29: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	23, // 30: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	24, // 31: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	23, // [23:32] is the sub-list for method output_type
-	14, // [14:23] is the sub-list for method input_type
+	22, // 23: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
+	8,  // 24: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	11, // 25: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	14, // 26: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
+	16, // 27: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	4,  // 28: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	2,  // 29: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	23, // 30: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	24, // 31: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	25, // 32: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	26, // 33: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	24, // [24:34] is the sub-list for method output_type
+	14, // [14:24] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
 	14, // [14:14] is the sub-list for extension extendee
 	0,  // [0:14] is the sub-list for field type_name
@@ -1387,6 +1392,7 @@ func file_shardstream_v1_data_proto_init() {
 	if File_shardstream_v1_data_proto != nil {
 		return
 	}
+	file_shardstream_v1_lease_proto_init()
 	file_shardstream_v1_metadata_proto_init()
 	file_shardstream_v1_queue_proto_init()
 	type x struct{}

@@ -30,6 +30,7 @@ const (
 	Data_Receive_FullMethodName    = "/shardstream.v1.Data/Receive"
 	Data_Settle_FullMethodName     = "/shardstream.v1.Data/Settle"
 	Data_Backlog_FullMethodName    = "/shardstream.v1.Data/Backlog"
+	Data_Lease_FullMethodName      = "/shardstream.v1.Data/Lease"
 )
 
 // DataClient is the client API for Data service.
@@ -63,6 +64,9 @@ type DataClient interface {
 	// Backlog counts the unfinished records of a queue, at the leader of its ledger. The figures can
 	// be a few seconds old, and can include uncommitted changes.
 	Backlog(ctx context.Context, in *BacklogRequest, opts ...grpc.CallOption) (*BacklogResponse, error)
+	// Lease runs one call of the lease store, at the leader of its ledger. Even a read or a refusal
+	// returns only after a commit.
+	Lease(ctx context.Context, in *LeaseRequest, opts ...grpc.CallOption) (*LeaseResponse, error)
 }
 
 type dataClient struct {
@@ -172,6 +176,16 @@ func (c *dataClient) Backlog(ctx context.Context, in *BacklogRequest, opts ...gr
 	return out, nil
 }
 
+func (c *dataClient) Lease(ctx context.Context, in *LeaseRequest, opts ...grpc.CallOption) (*LeaseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LeaseResponse)
+	err := c.cc.Invoke(ctx, Data_Lease_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DataServer is the server API for Data service.
 // All implementations must embed UnimplementedDataServer
 // for forward compatibility.
@@ -203,6 +217,9 @@ type DataServer interface {
 	// Backlog counts the unfinished records of a queue, at the leader of its ledger. The figures can
 	// be a few seconds old, and can include uncommitted changes.
 	Backlog(context.Context, *BacklogRequest) (*BacklogResponse, error)
+	// Lease runs one call of the lease store, at the leader of its ledger. Even a read or a refusal
+	// returns only after a commit.
+	Lease(context.Context, *LeaseRequest) (*LeaseResponse, error)
 	mustEmbedUnimplementedDataServer()
 }
 
@@ -239,6 +256,9 @@ func (UnimplementedDataServer) Settle(context.Context, *SettleRequest) (*SettleR
 }
 func (UnimplementedDataServer) Backlog(context.Context, *BacklogRequest) (*BacklogResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Backlog not implemented")
+}
+func (UnimplementedDataServer) Lease(context.Context, *LeaseRequest) (*LeaseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Lease not implemented")
 }
 func (UnimplementedDataServer) mustEmbedUnimplementedDataServer() {}
 func (UnimplementedDataServer) testEmbeddedByValue()              {}
@@ -416,6 +436,24 @@ func _Data_Backlog_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Data_Lease_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LeaseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).Lease(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_Lease_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).Lease(ctx, req.(*LeaseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Data_ServiceDesc is the grpc.ServiceDesc for Data service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -454,6 +492,10 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Backlog",
 			Handler:    _Data_Backlog_Handler,
+		},
+		{
+			MethodName: "Lease",
+			Handler:    _Data_Lease_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -1041,6 +1041,7 @@ type Stream struct {
 	ExpiredBeforeMs  int64    `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
 	Queue            *Queue   `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                // set if this stream is the ledger of a queue
 	Ledgers          []uint64 `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                    // stream ids of the ledgers of this stream's queues
+	LeaseStore       bool     `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                   // this stream is the ledger of the lease store
 	AutoDistribution bool     `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"` // gateways choose the shards of records, and keys are optional
 	AutoEndedMs      int64    `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`              // when auto_distribution was last switched off, Unix ms; 0: never
 	unknownFields    protoimpl.UnknownFields
@@ -1257,6 +1258,13 @@ func (x *Stream) GetLedgers() []uint64 {
 		return x.Ledgers
 	}
 	return nil
+}
+
+func (x *Stream) GetLeaseStore() bool {
+	if x != nil {
+		return x.LeaseStore
+	}
+	return false
 }
 
 func (x *Stream) GetAutoDistribution() bool {
@@ -2198,7 +2206,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\vnoted_frame\x18\r \x01(\x04R\n" +
 	"notedFrame\x12\x1a\n" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
-	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\"\xe4\t\n" +
+	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\"\x85\n" +
+	"\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -2228,7 +2237,9 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\fdemand_peaks\x18\x17 \x03(\v2\x1a.shardstream.v1.DemandPeakR\vdemandPeaks\x12*\n" +
 	"\x11expired_before_ms\x18\x18 \x01(\x03R\x0fexpiredBeforeMs\x12+\n" +
 	"\x05queue\x18\x19 \x01(\v2\x15.shardstream.v1.QueueR\x05queue\x12\x18\n" +
-	"\aledgers\x18\x1a \x03(\x04R\aledgers\x12+\n" +
+	"\aledgers\x18\x1a \x03(\x04R\aledgers\x12\x1f\n" +
+	"\vlease_store\x18\x1b \x01(\bR\n" +
+	"leaseStore\x12+\n" +
 	"\x11auto_distribution\x18\x1e \x01(\bR\x10autoDistribution\x12\"\n" +
 	"\rauto_ended_ms\x18\x1f \x01(\x03R\vautoEndedMs\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +

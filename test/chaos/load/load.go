@@ -64,6 +64,8 @@ type Style struct {
 	Limited bool
 	// Queue adds a queue and its workers. Gateways must allow queues on provisioned streams.
 	Queue bool
+	// Leases adds clients of the lease store.
+	Leases bool
 	// Auto makes the stream on-demand, with the RecordDistributionStrategy AUTO. Only the cluster
 	// reshards such a stream.
 	Auto bool
@@ -73,7 +75,7 @@ type Style struct {
 
 func (s Style) String() string {
 	var words []string
-	for word, on := range map[string]bool{"stay": s.Stay, "quiet": s.Quiet, "encrypted": s.Encrypted, "limited": s.Limited, "queue": s.Queue, "auto": s.Auto} {
+	for word, on := range map[string]bool{"stay": s.Stay, "quiet": s.Quiet, "encrypted": s.Encrypted, "limited": s.Limited, "queue": s.Queue, "leases": s.Leases, "auto": s.Auto} {
 		if on {
 			words = append(words, word)
 		}
@@ -138,6 +140,11 @@ func New(ctx context.Context, cfg Config) (*Load, error) {
 			return nil, err
 		}
 	}
+	if cfg.Leases {
+		if err := l.createLeaseTable(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return l, l.register(ctx)
 }
 
@@ -172,6 +179,11 @@ func (l *Load) Start(ctx context.Context) {
 	if l.queue != nil {
 		for w := range workers {
 			l.workers.Go(func() { l.work(working, writing, w) })
+		}
+	}
+	if l.cfg.Leases {
+		for id := range leaseWriters + leaseReaders {
+			l.writers.Go(func() { l.useLeases(writing, id) })
 		}
 	}
 	for w := range l.cfg.Writers {
@@ -276,6 +288,7 @@ type recorder struct {
 	shards     []judge.Shard
 	complaints []string
 	streamOps  []judge.StreamOp
+	leaseOps   []judge.LeaseOp
 	names      names
 }
 

@@ -32,6 +32,26 @@ type Row struct {
 	Slowest            time.Duration
 	FailedSeeds        []uint64
 	Queue              QueueRow
+	Leases             LeaseRow
+}
+
+// LeaseRow has the totals of a nemesis for the lease store. Row.Other includes its violations.
+type LeaseRow struct {
+	run.LeaseTotals
+	Violations int // episodes that are not linearizable, or undecided
+}
+
+func (l *LeaseRow) add(r *run.Result) {
+	l.Calls += r.Leases.Calls
+	l.Written += r.Leases.Written
+	l.Refused += r.Leases.Refused
+	l.Unknown += r.Leases.Unknown
+	l.Stall = max(l.Stall, r.Leases.Stall)
+	l.Violations += r.Counts[judge.LeasesLinearizable]
+}
+
+func leaseRows(results []*run.Result) []*Row {
+	return slices.DeleteFunc(Rows(results), func(r *Row) bool { return r.Leases.Calls == 0 })
 }
 
 // QueueRow has the totals of a nemesis for the queue. Row.Other includes its violations.
@@ -76,6 +96,7 @@ func Rows(results []*run.Result) []*Row {
 		row.Acknowledged += r.Acknowledged
 		row.Unknown += r.Unknown
 		row.Read += r.Read
+		row.Leases.add(r)
 		if r.Queue != nil {
 			row.Queue.add(r)
 		}
@@ -126,6 +147,14 @@ func Table(w io.Writer, results []*run.Result) error {
 		q, v := r.Queue, r.Queue.Violations
 		fmt.Fprintf(&b, "| %s | %d | %d | %d | %d | %d | %d | %s |\n", r.Nemesis, q.Records, q.Deliveries, v[0], v[1], v[2], v[3], q.Stall)
 	}
+	for i, r := range leaseRows(results) {
+		if i == 0 {
+			b.WriteString("\n| nemesis | lease calls | writes done | refused | unknown | episodes not linearizable | longest stall |\n")
+			b.WriteString("| --- | ---: | ---: | ---: | ---: | ---: | ---: |\n")
+		}
+		l := r.Leases
+		fmt.Fprintf(&b, "| %s | %d | %d | %d | %d | %d | %s |\n", r.Nemesis, l.Calls, l.Written, l.Refused, l.Unknown, l.Violations, l.Stall)
+	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
@@ -147,10 +176,10 @@ func HTML(w io.Writer, title string, results []*run.Result) error {
 		return err
 	}
 	return t.Execute(w, struct {
-		Title           string
-		Rows, QueueRows []*Row
-		Results         []*run.Result
-	}{title, Rows(results), queueRows(results), results})
+		Title                      string
+		Rows, QueueRows, LeaseRows []*Row
+		Results                    []*run.Result
+	}{title, Rows(results), queueRows(results), leaseRows(results), results})
 }
 
 // chart has the coordinates of a time line in SVG.
@@ -196,7 +225,7 @@ func newChart(r *run.Result) chart {
 	}
 	c.Latency = strings.Join(line, " ")
 	for _, e := range r.Events {
-		heals := e.What == "heal" || e.What == "start" || e.What == "SIGCONT" || e.What == "healthy" || e.What == "read to the end" || e.What == "leads the queue"
+		heals := e.What == "heal" || e.What == "start" || e.What == "SIGCONT" || e.What == "healthy" || e.What == "read to the end" || strings.HasPrefix(e.What, "leads ")
 		c.Marks = append(c.Marks, mark{int(e.At.Seconds() * perSecond), fmt.Sprintf("%.2fs %s %s", e.At.Seconds(), e.What, e.Whom), heals})
 	}
 	return c

@@ -41,7 +41,8 @@ type Config struct {
 
 	// Episodes that start with the previous release ignore these options.
 	Queues bool // adds a queue and its workers
-	Aim    bool // with Queues: faults hit the queue's leader instead of a random broker
+	Leases bool // adds clients of the lease store
+	Aim    bool // faults hit the leader of the queue or the lease store instead of a random broker
 	Auto   bool // see load.Style
 }
 
@@ -60,6 +61,7 @@ type Result struct {
 	StreamCalls   int                // calls that create, delete and describe streams
 	Queue         *judge.QueueTotals // nil without a queue
 	QueueStall    time.Duration      // longest time without deliveries while a majority of the brokers could serve
+	Leases        LeaseTotals
 	Counts        map[string]int
 	Violations    []judge.Violation
 	Complaints    []string // errors that no client should get
@@ -164,9 +166,14 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 		clients.Pause(on)
 	}
 	if style.Queue && cfg.Aim {
-		w.ledger = "queue/" + clients.QueueID()
-		if w.aim(starting); w.target == nil {
-			return nil, fmt.Errorf("stream describe shows no leader of %s", w.ledger)
+		w.ledgers = append(w.ledgers, "queue/"+clients.QueueID())
+	}
+	if style.Leases && cfg.Aim {
+		w.ledgers = append(w.ledgers, "leases/store")
+	}
+	for _, ledger := range w.ledgers {
+		if w.aimAt(starting, ledger); w.target == nil {
+			return nil, fmt.Errorf("stream describe shows no leader of %s", ledger)
 		}
 	}
 	clients.Start(ctx)
@@ -198,10 +205,13 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 		r.Queue = new(h.QueueTotals())
 		r.findQueueStall(h, condition.writable, clients.Started(), maxQueueStall+n.Stall)
 	}
+	if style.Leases {
+		r.judgeLeases(clients.LeaseOps(), condition.writable, maxStall+n.Stall)
+	}
 	for _, reading := range h.Readings {
 		r.Read += len(reading.Records)
 	}
-	if r.OK() && r.LongestStall < longStall && r.QueueStall < maxStall {
+	if r.OK() && r.LongestStall < longStall && r.QueueStall < maxStall && r.Leases.Stall < longStall {
 		l.Close()
 		return r, os.RemoveAll(dir)
 	}
@@ -219,7 +229,7 @@ func drawStyle(cfg Config, n Nemesis, seed uint64) load.Style {
 	s := load.Style{Stay: rnd.IntN(2) == 0, Quiet: rnd.IntN(3) == 0}
 	if n.Needs != Previous { // the previous release may lack these features
 		s.Encrypted, s.Limited = rnd.IntN(3) == 0, rnd.IntN(5) == 0
-		s.Queue, s.Auto = cfg.Queues, cfg.Auto
+		s.Queue, s.Leases, s.Auto = cfg.Queues, cfg.Leases, cfg.Auto
 	}
 	if n.Needs == Keys {
 		s.Encrypted, s.Quiet, s.KeysAway = true, true, true
@@ -309,6 +319,9 @@ func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Re
 	reading, cancelReads := w.pace.WithTimeout(ctx, limit)
 	defer cancelReads()
 	if err := clients.Finish(reading); err != nil {
+		problem("%v", err)
+	}
+	if err := clients.FinishLeases(reading); err != nil {
 		problem("%v", err)
 	}
 	draining, cancelDrain := w.pace.WithTimeout(ctx, min(limit, 30*time.Second))

@@ -58,8 +58,8 @@ type World struct {
 	dir   string         // of the episode
 	ended []*lab.Process // may have ended by themselves, because their disks had faults
 
-	ledger string      // name of the queue's ledger stream; "" unless faults aim at its leader
-	target *lab.Broker // the queue's leader before the current fault; may be nil
+	ledgers []string    // the streams at whose leaders faults aim
+	target  *lab.Broker // a ledger's leader before the current fault; may be nil
 
 	damaged  *lab.Broker // for rot-live: the broker whose segments get damaged
 	flips    int         // for rot-live: number of flipped bits
@@ -73,14 +73,21 @@ func (w *World) span(from, to time.Duration) time.Duration {
 
 func (w *World) anyBroker() *lab.Broker { return w.some(1)[0] }
 
-// aim makes the queue's leader the target of the next fault. It waits until the queue has a leader.
+// aim makes the leader of a random ledger the target of the next fault.
 func (w *World) aim(ctx context.Context) {
-	for w.target = nil; w.ledger != "" && ctx.Err() == nil; wait.For(ctx, 100*time.Millisecond) {
-		leaders, _ := w.Leaders(ctx, w.ledger) // after an error, ask again
+	if len(w.ledgers) > 0 {
+		w.aimAt(ctx, w.ledgers[w.Rand.IntN(len(w.ledgers))])
+	}
+}
+
+// aimAt waits until a ledger has a leader, and makes that broker the target.
+func (w *World) aimAt(ctx context.Context, ledger string) {
+	for w.target = nil; ctx.Err() == nil; wait.For(ctx, 100*time.Millisecond) {
+		leaders, _ := w.Leaders(ctx, ledger) // after an error, ask again
 		for _, b := range w.Brokers {
 			if b.Name == leaders["shardId-000000000000"] {
 				w.target = b
-				w.Events.Add("leads the queue", b.Name)
+				w.Events.Add("leads "+ledger, b.Name)
 				return
 			}
 		}

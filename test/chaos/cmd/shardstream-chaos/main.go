@@ -37,6 +37,7 @@ type options struct {
 	shards           int
 	once, verbose    bool
 	insecure         bool
+	leases           bool
 	queues, aim      bool
 	auto             bool
 	saboteurs        string
@@ -64,7 +65,8 @@ func command(args []string) int {
 	f.StringVar(&o.before, "before", "", "binary of the previous release, for nemeses that update the cluster")
 	f.BoolVar(&o.insecure, "insecure", false, "run without TLS between the nodes")
 	f.BoolVar(&o.queues, "queues", false, "add a queue and its workers")
-	f.BoolVar(&o.aim, "aim", true, "with --queues: faults hit the queue's leader instead of a random broker")
+	f.BoolVar(&o.leases, "leases", false, "add clients of the lease store")
+	f.BoolVar(&o.aim, "aim", true, "with --queues or --leases: faults hit their leader instead of a random broker")
 	f.BoolVar(&o.auto, "auto", false, "use an on-demand stream with the RecordDistributionStrategy AUTO")
 	f.BoolVar(&o.verbose, "v", false, "print each event")
 	if err := f.Parse(args); err != nil {
@@ -122,7 +124,7 @@ func (o options) run(ctx context.Context) (failed bool, err error) {
 		return false, err
 	}
 	cfg.Before, cfg.Probe, cfg.Insecure = o.before, o.probe, o.insecure
-	cfg.Queues, cfg.Aim, cfg.Auto = o.queues, o.aim, o.auto
+	cfg.Queues, cfg.Leases, cfg.Aim, cfg.Auto = o.queues, o.leases, o.aim, o.auto
 	if o.verbose {
 		cfg.Tell = func(s string) { fmt.Println("  ", s) }
 	}
@@ -204,6 +206,9 @@ func printResult(r *run.Result) {
 	}
 	fmt.Printf("%-20s seed %-8d TLS %-3s %3d faults %7d put %6d unknown, without writes %8s, of that with a majority %6s, machine %3.0f%%, load %q: %s\n",
 		r.Nemesis, r.Seed, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, 100*r.Pace, r.Load, verdict)
+	if r.Leases.Calls > 0 {
+		fmt.Printf("    leases: %+v\n", r.Leases)
+	}
 	if r.Queue != nil {
 		fmt.Printf("    queue: %+v, longest stall %s\n", *r.Queue, r.QueueStall)
 	}

@@ -1,0 +1,204 @@
+package leases
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"shardstream/broker/ledgerlog"
+	"shardstream/lease"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// These limits bound the memory and the ledger (L3).
+const (
+	// maxWaiting limits the requests that have not run. Each counts its encoded size plus callOverhead.
+	maxWaiting   = 32 << 20
+	callOverhead = 1 << 10
+
+	// An entry takes no more calls once they have reached one of these limits.
+	entryChanges = 256 << 10
+	entryAnswers = 4 << 20
+	entryTime    = 5 * time.Millisecond
+
+	// dumpPart is a compaction's share of an entry.
+	dumpPart = entryChanges
+	// minGrowth is how much the ledger must grow between two compactions, even if the store is small.
+	minGrowth = 4 << 20
+	// entryOverhead makes the empty entries of reads count as growth.
+	entryOverhead = 256
+)
+
+// idle is the pause of a leader that only waits for calls and commits.
+const idle = time.Hour
+
+var errThrottled = stream.Errorf(stream.Throttled, "leases", "too many calls wait for the lease store")
+
+type call struct {
+	ctx     context.Context
+	request *pb.LeaseRequest
+	size    int
+	done    chan<- *pb.LeaseResponse
+}
+
+// result is the answer to a call, until its entry is committed.
+type result struct {
+	response *pb.LeaseResponse
+	changed  bool
+	done     chan<- *pb.LeaseResponse
+}
+
+// leader serves the store in one epoch of its ledger.
+type leader struct {
+	wake  func()
+	nowMs func() int64
+
+	callsMu      sync.Mutex // guards the next three fields, so that a new call does not wait for a Step
+	waiting      []*call
+	waitingBytes int
+	closed       bool
+
+	mu         sync.Mutex // guards the fields below against metrics
+	log        *ledgerlog.Writer
+	store      *lease.Store
+	compaction *lease.Cursor // nil unless a compaction is running
+	dumped     int           // bytes that the last compaction of this leader wrote
+	growth     int           // other bytes in the ledger since that compaction began
+}
+
+func newLeader(c ledgerlog.Config, nowMs func() int64) *leader {
+	return &leader{wake: c.Wake, nowMs: nowMs, log: ledgerlog.NewWriter(c.Log, c.Epoch, c.Wake), store: lease.NewStore(lease.DefaultLimits)}
+}
+
+// submit begins a call. The channel gets the answer, unless ctx ends first.
+func (l *leader) submit(ctx context.Context, request *pb.LeaseRequest) <-chan *pb.LeaseResponse {
+	done := make(chan *pb.LeaseResponse, 1)
+	c := &call{ctx, request, callOverhead + proto.Size(request), done}
+	l.callsMu.Lock()
+	defer l.callsMu.Unlock()
+	switch {
+	case l.closed:
+		done <- failed(ledgerlog.ErrNotLeader, true)
+	case l.waitingBytes+c.size > maxWaiting:
+		done <- failed(errThrottled, true)
+	default:
+		l.waiting, l.waitingBytes = append(l.waiting, c), l.waitingBytes+c.size
+		l.wake()
+	}
+	return done
+}
+
+// next removes and returns the oldest call whose caller still waits, or returns nil.
+func (l *leader) next() *call {
+	l.callsMu.Lock()
+	defer l.callsMu.Unlock()
+	for len(l.waiting) > 0 {
+		c := l.waiting[0]
+		l.waiting[0] = nil
+		l.waiting, l.waitingBytes = l.waiting[1:], l.waitingBytes-c.size
+		if c.ctx.Err() == nil {
+			return c
+		}
+	}
+	return nil
+}
+
+// SetMetadata does nothing, because the store has no settings.
+func (l *leader) SetMetadata(*metadata.State) {}
+
+func (l *leader) Close() {
+	l.callsMu.Lock()
+	l.closed = true
+	l.callsMu.Unlock()
+	for c := l.next(); c != nil; c = l.next() {
+		c.done <- failed(ledgerlog.ErrNotLeader, true)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.log.Close(ledgerlog.ErrNotLeader)
+}
+
+// Step answers the calls that are committed, runs waiting calls, and appends at most one entry.
+func (l *leader) Step() (time.Duration, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.log.Ready() {
+		return l.log.Replay(l.apply)
+	}
+	if err := l.log.AnswerCommitted(); err != nil || !l.log.HasRoom() {
+		return idle, err
+	}
+	entry := &pb.LeaseEntry{}
+	compacts := l.compact(entry)
+	results := l.execute(entry)
+	if !compacts && len(results) == 0 {
+		return idle, nil
+	}
+	l.growth += entryOverhead
+	err := l.log.Append(entry, func(err error) {
+		for _, r := range results {
+			if err != nil {
+				r.response = failed(err, !r.changed)
+			}
+			r.done <- r.response
+		}
+	})
+	if err != nil {
+		for _, r := range results {
+			r.done <- failed(err, true)
+		}
+	}
+	return idle, err // the commit wakes the leader
+}
+
+// apply applies an encoded entry to the store, and reports whether the entry is valid.
+func (l *leader) apply(data []byte) bool {
+	var e pb.LeaseEntry
+	l.growth += entryOverhead + len(data)
+	return proto.Unmarshal(data, &e) == nil && !slices.ContainsFunc(e.Changes, func(c *pb.LeaseChange) bool { return l.store.Apply(c) != nil })
+}
+
+// execute runs the waiting calls that fit an entry.
+func (l *leader) execute(entry *pb.LeaseEntry) (results []result) {
+	began, nowMs := time.Now(), l.nowMs()
+	var written, answered int
+	for room := !l.log.HasHole(); room; room = written < entryChanges && answered < entryAnswers && time.Since(began) < entryTime {
+		c := l.next()
+		if c == nil {
+			break
+		}
+		response, changes := l.store.Execute(c.request, nowMs)
+		for _, change := range changes {
+			written += proto.Size(change)
+		}
+		answered += callOverhead + proto.Size(response)
+		entry.Changes = append(entry.Changes, changes...)
+		results = append(results, result{response, len(changes) > 0, c.done})
+	}
+	l.growth += written
+	return results
+}
+
+// compact puts the next part of a compaction into an empty entry, and reports whether it did. A
+// compaction begins when the ledger has doubled, so a replay reads about one to four times the store.
+func (l *leader) compact(entry *pb.LeaseEntry) bool {
+	if l.compaction == nil {
+		if l.growth < max(minGrowth, l.dumped) && !l.log.HasHole() {
+			return false
+		}
+		l.log.BeginCompaction()
+		l.compaction, l.dumped, l.growth = &lease.Cursor{}, 0, 0
+	}
+	var done bool
+	if entry.Changes, done = l.store.Dump(l.compaction, dumpPart); done {
+		l.log.EndCompaction()
+		l.compaction = nil
+	}
+	l.dumped += proto.Size(entry)
+	return true
+}

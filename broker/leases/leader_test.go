@@ -1,0 +1,161 @@
+package leases
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"shardstream/broker/ledgerlog"
+	"shardstream/broker/replica"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// rig is a leader and its ledgerlog.Log, which commits when the test says so.
+type rig struct {
+	*leader
+	t       *testing.T
+	start   stream.Offset
+	batches []stream.Batch // nil is a hole
+	pending []func(error)
+	refusal error
+}
+
+func (r *rig) Key() stream.ReplicaKey { return stream.ReplicaKey{} }
+func (r *rig) TrimTo(o stream.Offset) { r.start = o }
+
+func (r *rig) Status() replica.Status {
+	end := stream.Offset(len(r.batches))
+	return replica.Status{Leading: true, Start: r.start, HighWatermark: end, End: end}
+}
+
+func (r *rig) Read(from stream.Offset, _ int64, _, _ int) (replica.ReadResult, error) {
+	return replica.ReadResult{Batches: slices.DeleteFunc(slices.Clone(r.batches[max(from, r.start):]), func(b stream.Batch) bool { return b == nil })}, nil
+}
+
+func (r *rig) Append(b stream.Batch, _ replica.AppendOptions, done func(error)) (stream.Offset, int64, error) {
+	if r.refusal == nil {
+		b.Stamp(1, r.Status().End, 0)
+		r.batches, r.pending = append(r.batches, b), append(r.pending, done)
+	}
+	return 0, 0, r.refusal
+}
+
+func newRig(t *testing.T) *rig {
+	r := &rig{t: t}
+	r.failOver()
+	r.call(&pb.LeaseRequest{Call: &pb.LeaseRequest_CreateTable{CreateTable: &pb.Table{Name: "app", Key: []*pb.KeyPart{{Name: "k", Type: pb.Value_TYPE_S}}}}})
+	return r
+}
+
+func (r *rig) failOver() {
+	r.leader = newLeader(ledgerlog.Config{Log: r, Wake: func() {}}, func() int64 { return 1 })
+}
+
+func (r *rig) step() {
+	if _, err := r.Step(); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rig) call(request *pb.LeaseRequest) *pb.LeaseResponse {
+	done := r.submit(r.t.Context(), request)
+	for ; len(done) == 0; r.step() {
+		for _, commit := range r.pending {
+			commit(nil)
+		}
+		r.pending = nil
+	}
+	return <-done
+}
+
+func put(key, size int) *pb.LeaseRequest {
+	item := &pb.Item{Attributes: []*pb.Attribute{
+		{Name: "k", Value: &pb.Value{Type: pb.Value_TYPE_S, Scalar: fmt.Append(nil, key)}},
+		{Name: "v", Value: &pb.Value{Type: pb.Value_TYPE_S, Scalar: []byte(strings.Repeat("x", size))}},
+	}}
+	return &pb.LeaseRequest{Call: &pb.LeaseRequest_Write{Write: &pb.WriteItems{Writes: []*pb.WriteItem{{Kind: pb.WriteItem_KIND_PUT, Table: "app", Item: item}}}}}
+}
+
+var scan = &pb.LeaseRequest{Call: &pb.LeaseRequest_Search{Search: &pb.SearchItems{Table: "app"}}}
+
+func TestOnlyAnAppendedWriteMayHaveAnEffect_L1(t *testing.T) {
+	r := newRig(t)
+	var calls []<-chan *pb.LeaseResponse
+	for _, request := range []*pb.LeaseRequest{put(0, 1), scan} {
+		calls = append(calls, r.submit(t.Context(), request))
+		r.step()
+	}
+	calls, r.refusal = append(calls, r.submit(t.Context(), put(1, 1))), stream.DiskFull
+	if _, err := r.Step(); err == nil {
+		t.Error("the leader continues with a change that the ledger lacks")
+	}
+	calls = append(calls, r.submit(t.Context(), put(2, 1)))
+	r.Close()
+	for i, done := range append(calls, r.submit(t.Context(), put(3, 1))) {
+		if got := <-done; got.Error == 0 || got.NoEffect != (i > 0) {
+			t.Errorf("call %d: %v", i, got)
+		}
+	}
+}
+
+func TestCancelledCallNeverRuns(t *testing.T) {
+	r := newRig(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	r.submit(ctx, put(0, 1))
+	cancel()
+	if got := r.call(scan); got.Count != 0 || r.waitingBytes != 0 {
+		t.Errorf("%v; %d bytes wait", got, r.waitingBytes)
+	}
+}
+
+func TestCallsAreBoundedWithoutCommits_L3(t *testing.T) {
+	const size = 300_000
+	for request, perEntry := range map[*pb.LeaseRequest]int{put(0, size): 1, scan: entryAnswers/size + 1} {
+		r := newRig(t)
+		r.call(put(0, size))
+		for len(r.submit(t.Context(), request)) == 0 {
+			if r.waitingBytes > maxWaiting {
+				t.Fatalf("%d bytes wait", r.waitingBytes)
+			}
+		}
+		before := len(r.waiting)
+		for range 10 {
+			r.step()
+		}
+		if ran := before - len(r.waiting); ran > 4*perEntry {
+			t.Errorf("%d calls have run, want at most 4 entries with %d", ran, perEntry)
+		}
+	}
+}
+
+func TestFailoversDuringCompactionsLoseNothing_L2(t *testing.T) {
+	r := newRig(t)
+	for i := range 150 {
+		r.call(put(-1-i%8, 100_000))
+		r.call(put(i, 1))
+		if i%7 == 0 {
+			r.failOver()
+		}
+	}
+	r.failOver()
+	if got := r.call(scan).Count; got != 158 || len(slices.Concat(r.batches[r.start:]...)) > 2*minGrowth {
+		t.Errorf("%d items, and the ledger starts at %d of %d", got, r.start, len(r.batches))
+	}
+}
+
+func TestHoleIsTrimmedBeforeACallRuns(t *testing.T) {
+	r := newRig(t)
+	for i := range 4 {
+		r.call(put(i, 200_000))
+	}
+	r.batches[2] = nil
+	for range 2 {
+		r.failOver()
+		if got := r.call(scan).Count; got != 3 || r.start != 5 {
+			t.Errorf("%d items, and the ledger starts at %d", got, r.start)
+		}
+	}
+}

@@ -1,0 +1,54 @@
+// Package leases serves the lease store while this node leads its ledger. Package lease evaluates the
+// calls. This package orders them, and answers each one after the commit of a ledger entry, so a
+// deposed leader can't even answer a read (L1, L2).
+package leases
+
+import (
+	"context"
+	"log/slog"
+
+	"shardstream/broker/ledgerlog"
+	"shardstream/broker/link"
+	"shardstream/broker/shards"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+type Service struct {
+	leaders ledgerlog.Leaders[*leader] // at most one
+}
+
+func New(host *shards.Host, control *link.Control, logger *slog.Logger) *Service {
+	return &Service{ledgerlog.Leaders[*leader]{
+		Host: host, Control: control, Logger: logger, Serves: (*pb.Stream).GetLeaseStore,
+		New: func(_ context.Context, c ledgerlog.Config) *leader { return newLeader(c, control.Clock.ArrivalMs) },
+	}}
+}
+
+// Run leads the store whenever the metadata assigns it to this node, until ctx ends.
+func (s *Service) Run(ctx context.Context) { s.leaders.Run(ctx) }
+
+// Lease runs a call. If ctx ends before the call has run, the call never runs. The store may keep
+// parts of req and of the response, so the caller must modify neither.
+// Kinds in the response: NotLeader, NotFound, Offline, Unavailable, Throttled, DiskFull.
+func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	ledger := s.leaders.Control.Meta.State().StreamByName(metadata.LeaseLedger)
+	if ledger == nil { // the gateway's metadata may be newer
+		return failed(ledgerlog.ErrNotLeader, true), nil
+	}
+	l, err := s.leaders.Find(ledger.Id)
+	if err != nil {
+		return failed(err, true), nil
+	}
+	select {
+	case response := <-l.submit(ctx, req):
+		return response, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func failed(err error, noEffect bool) *pb.LeaseResponse {
+	return &pb.LeaseResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error(), NoEffect: noEffect}
+}

@@ -1,0 +1,221 @@
+package dynamodb
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// AppendAnswer appends the JSON for a response that has neither an error nor a failure.
+func (r *Request) AppendAnswer(dst []byte, resp *pb.LeaseResponse, region, account string) []byte {
+	switch call := r.Lease.Call.(type) {
+	case *pb.LeaseRequest_Get:
+		if dst = append(dst, '{'); len(resp.Items) > 0 {
+			dst = appendEncoded(append(dst, `"Item":`...), resp.Items[0])
+		}
+	case *pb.LeaseRequest_Write:
+		if dst = append(dst, '{'); len(resp.Items) > 0 && len(resp.Items[0]) > 0 {
+			dst = appendEncoded(append(dst, `"Attributes":`...), resp.Items[0])
+		}
+	case *pb.LeaseRequest_Search:
+		dst = fmt.Appendf(dst, `{"Count":%d,"ScannedCount":%d`, resp.Count, resp.Scanned)
+		if !call.Search.CountOnly {
+			dst = appendAll(append(dst, `,"Items":`...), "[]", resp.Items, appendEncoded)
+		}
+		if resp.LastKey != nil {
+			dst = appendItem(append(dst, `,"LastEvaluatedKey":`...), resp.LastKey)
+		}
+	default:
+		return appendJSON(dst, r.tableAnswer(resp.Tables, "arn:aws:dynamodb:"+region+":"+account+":table/"))
+	}
+	return append(dst, '}')
+}
+
+// AppendFailure appends the JSON of an error.
+func AppendFailure(dst []byte, f *pb.LeaseFailure) []byte {
+	namespace, message := "com.amazonaws.dynamodb.v20120810#", "message"
+	switch f.Code {
+	case "ValidationException":
+		namespace = "com.amazon.coral.validate#"
+	case "SerializationException", "UnknownOperationException":
+		namespace = "com.amazon.coral.service#"
+	case "TransactionCanceledException", "IdempotentParameterMismatchException":
+		message = "Message"
+	}
+	return appendDetails(appendString(append(dst, `{"__type":`...), namespace+f.Code), f, message)
+}
+
+// appendDetails completes the object of a failure or of a cancellation reason.
+func appendDetails(dst []byte, f *pb.LeaseFailure, message string) []byte {
+	if f.Message != "" {
+		dst = appendString(fmt.Appendf(dst, `,%q:`, message), f.Message)
+	}
+	if len(f.Item) > 0 {
+		dst = appendEncoded(append(dst, `,"Item":`...), f.Item)
+	}
+	if len(f.Reasons) > 0 {
+		dst = appendAll(append(dst, `,"CancellationReasons":`...), "[]", f.Reasons, func(dst []byte, reason *pb.LeaseFailure) []byte {
+			return appendDetails(appendString(append(dst, `{"Code":`...), reason.Code), reason, "Message")
+		})
+	}
+	return append(dst, '}')
+}
+
+func appendAll[T any](dst []byte, brackets string, list []T, appendOne func([]byte, T) []byte) []byte {
+	dst = append(dst, brackets[0])
+	for i, element := range list {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		dst = appendOne(dst, element)
+	}
+	return append(dst, brackets[1])
+}
+
+func appendEncoded(dst, encoded []byte) []byte {
+	var it pb.Item
+	if err := proto.Unmarshal(encoded, &it); err != nil {
+		panic(fmt.Errorf("the lease store returned a malformed item: %w", err))
+	}
+	return appendItem(dst, &it)
+}
+
+func appendItem(dst []byte, it *pb.Item) []byte {
+	return appendAll(dst, "{}", it.GetAttributes(), func(dst []byte, a *pb.Attribute) []byte {
+		return appendValue(append(appendString(dst, a.Name), ':'), a.Value)
+	})
+}
+
+func appendValue(dst []byte, v *pb.Value) []byte {
+	dst = append(appendString(append(dst, '{'), typeNames[v.Type]), ':')
+	switch v.Type {
+	case pb.Value_TYPE_BOOL:
+		dst = strconv.AppendBool(dst, v.Truth)
+	case pb.Value_TYPE_NULL:
+		dst = append(dst, "true"...)
+	case pb.Value_TYPE_SS, pb.Value_TYPE_NS, pb.Value_TYPE_BS:
+		dst = appendAll(dst, "[]", v.Members, func(dst, m []byte) []byte { return appendScalar(dst, v.Type, m) })
+	case pb.Value_TYPE_L:
+		dst = appendAll(dst, "[]", v.List, appendValue)
+	case pb.Value_TYPE_M:
+		dst = appendItem(dst, v.Map)
+	default:
+		dst = appendScalar(dst, v.Type, v.Scalar)
+	}
+	return append(dst, '}')
+}
+
+func appendScalar(dst []byte, t pb.Value_Type, b []byte) []byte {
+	if t == pb.Value_TYPE_B || t == pb.Value_TYPE_BS {
+		return append(base64.StdEncoding.AppendEncode(append(dst, '"'), b), '"')
+	}
+	return appendString(dst, b)
+}
+
+func appendString[T string | []byte](dst []byte, s T) []byte {
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+			return appendJSON(dst, string(s))
+		}
+	}
+	return append(append(append(dst, '"'), s...), '"')
+}
+
+func appendJSON(dst []byte, v any) []byte {
+	b, _ := json.Marshal(v) // strings, finite numbers and their containers always encode
+	return append(dst, b...)
+}
+
+type object = map[string]any
+
+func (r *Request) tableAnswer(tables []*pb.Table, arnPrefix string) object {
+	switch r.op {
+	case "ListTables":
+		names := []string{}
+		for _, t := range tables {
+			if len(names) == r.limit {
+				return object{"TableNames": names, "LastEvaluatedTableName": names[len(names)-1]}
+			}
+			if t.Name > r.after {
+				names = append(names, t.Name)
+			}
+		}
+		return object{"TableNames": names}
+	case "CreateTable", "UpdateTable":
+		return object{"TableDescription": describe(tables[0], arnPrefix, "ACTIVE")}
+	case "DeleteTable":
+		return object{"TableDescription": describe(tables[0], arnPrefix, "DELETING")}
+	case "DescribeTable":
+		return object{"Table": describe(tables[0], arnPrefix, "ACTIVE")}
+	case "DescribeTimeToLive":
+		return object{"TimeToLiveDescription": object{"TimeToLiveStatus": "DISABLED"}}
+	case "UpdateContinuousBackups", "DescribeContinuousBackups":
+		recovery := object{"PointInTimeRecoveryStatus": "DISABLED"}
+		if days, err := strconv.Atoi(tables[0].Settings[recoverySetting]); err == nil {
+			recovery = object{"PointInTimeRecoveryStatus": "ENABLED", "RecoveryPeriodInDays": days}
+		}
+		return object{"ContinuousBackupsDescription": object{"ContinuousBackupsStatus": "ENABLED", "PointInTimeRecoveryDescription": recovery}}
+	case "ListTagsOfResource":
+		tags := []tag{}
+		for _, key := range sorted(tables[0].Tags) {
+			tags = append(tags, tag{key, tables[0].Tags[key]})
+		}
+		return object{"Tags": tags}
+	}
+	return object{}
+}
+
+func describe(t *pb.Table, arnPrefix, status string) object {
+	arn, billing := arnPrefix+t.Name, cmp.Or(t.Settings[billingSetting], provisioned)
+	var definitions []definition
+	keySchema := func(key []*pb.KeyPart) (elements []keyElement) {
+		for i, part := range key {
+			elements = append(elements, keyElement{part.Name, []string{"HASH", "RANGE"}[i]})
+			if d := (definition{part.Name, typeNames[part.Type]}); !slices.Contains(definitions, d) {
+				definitions = append(definitions, d)
+			}
+		}
+		return elements
+	}
+	capacity := func(index string) object {
+		read, write, ok := strings.Cut(t.Settings[capacitySetting+index], " ")
+		if !ok || billing == onDemand {
+			read, write = "0", "0"
+		}
+		return object{"ReadCapacityUnits": json.Number(read), "WriteCapacityUnits": json.Number(write), "NumberOfDecreasesToday": 0}
+	}
+	d := object{
+		"TableName": t.Name, "TableArn": arn, "TableStatus": status, "KeySchema": keySchema(t.Key),
+		"CreationDateTime": float64(t.CreatedMs) / 1000, "ItemCount": t.Items, "TableSizeBytes": t.Bytes,
+		"BillingModeSummary": object{"BillingMode": billing}, "ProvisionedThroughput": capacity(""), "DeletionProtectionEnabled": t.Protected,
+	}
+	var indexes []object
+	for _, x := range t.Indexes {
+		projection := object{"ProjectionType": "KEYS_ONLY"}
+		if x.All {
+			projection = object{"ProjectionType": "ALL"}
+		} else if len(x.Included) > 0 {
+			projection = object{"ProjectionType": "INCLUDE", "NonKeyAttributes": x.Included}
+		}
+		indexes = append(indexes, object{
+			"IndexName": x.Name, "IndexArn": arn + "/index/" + x.Name, "IndexStatus": status,
+			"KeySchema": keySchema(x.Key), "Projection": projection, "ProvisionedThroughput": capacity(x.Name),
+		})
+	}
+	if indexes != nil {
+		d["GlobalSecondaryIndexes"] = indexes
+	}
+	if class := t.Settings[classSetting]; class != "" {
+		d["TableClassSummary"] = object{"TableClass": class}
+	}
+	d["AttributeDefinitions"] = definitions
+	return d
+}

@@ -1,0 +1,207 @@
+// Package dynamodb translates between DynamoDB's JSON protocol and the messages of the lease store.
+// It makes all checks that need no table, and refuses operations and members that the store lacks.
+package dynamodb
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// MaxBody is the size of the largest request, in bytes.
+const MaxBody = 1 << 20
+
+var parsers = map[string]func(*Request, []byte){
+	"CreateTable":               decoded((*Request).createTable),
+	"DescribeTable":             decoded((*Request).describeTable),
+	"ListTables":                decoded((*Request).listTables),
+	"UpdateTable":               decoded((*Request).updateTable),
+	"DeleteTable":               decoded((*Request).deleteTable),
+	"GetItem":                   decoded((*Request).getItem),
+	"PutItem":                   decoded((*Request).putItem),
+	"UpdateItem":                decoded((*Request).updateItem),
+	"DeleteItem":                decoded((*Request).deleteItem),
+	"Scan":                      decoded((*Request).scan),
+	"Query":                     decoded((*Request).query),
+	"TransactWriteItems":        decoded((*Request).transact),
+	"UpdateContinuousBackups":   decoded((*Request).updateBackups),
+	"DescribeContinuousBackups": decoded((*Request).describeTable),
+	"DescribeTimeToLive":        decoded((*Request).describeTable),
+	"TagResource":               decoded((*Request).tag),
+	"UntagResource":             decoded((*Request).untag),
+	"ListTagsOfResource":        decoded((*Request).listTags),
+}
+
+// Operations has the sorted names of the served operations.
+var Operations = slices.Sorted(maps.Keys(parsers))
+
+// Request is a checked request.
+type Request struct {
+	Lease *pb.LeaseRequest
+
+	op          string
+	tables      []string
+	substituted int    // bytes that have replaced placeholders in expressions
+	after       string // of ListTables
+	limit       int    // of ListTables
+}
+
+// Parse checks a request and reports its first fault. The result does not refer to body.
+func Parse(op string, body []byte) (r *Request, failure *pb.LeaseFailure) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case *pb.LeaseFailure:
+			r, failure = nil, p
+		default:
+			panic(p)
+		}
+	}()
+	parse := parsers[op]
+	if parse == nil {
+		fail("UnknownOperationException", notSupported+"the operation %.64q", op)
+	}
+	if len(body) > MaxBody {
+		unsupported("requests above 1 MiB")
+	}
+	r = &Request{Lease: &pb.LeaseRequest{Backups: strings.HasSuffix(op, "Backups")}, op: op}
+	parse(r, body)
+	return r, nil
+}
+
+// Tables returns the names of the tables that the request uses, each once. ListTables uses none.
+func (r *Request) Tables() []string { return r.tables }
+
+// Changes reports whether the request can change the store.
+func (r *Request) Changes() bool {
+	l := r.Lease
+	return l.GetWrite() != nil || l.GetCreateTable() != nil || l.GetUpdateTable() != nil || l.GetDeleteTable() != ""
+}
+
+// decoded returns a function that decodes a body for parse. It refuses members that T lacks.
+func decoded[T any](parse func(*Request, *T)) func(*Request, []byte) {
+	return func(r *Request, body []byte) {
+		const code = "SerializationException"
+		var in T
+		d := json.NewDecoder(bytes.NewReader(body))
+		d.DisallowUnknownFields()
+		err := d.Decode(&in)
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			fail(code, "Unexpected %s at '%s'", wrong.Value, wrong.Field)
+		}
+		if err != nil {
+			if member, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
+				unsupported("the member " + member)
+			}
+			fail(code, "%v", err)
+		}
+		if len(bytes.TrimSpace(body[d.InputOffset():])) > 0 {
+			fail(code, "Unexpected data after the request")
+		}
+		parse(r, &in)
+	}
+}
+
+const (
+	notSupported = "This endpoint is Shardstream's lease store, not DynamoDB. It does not support "
+	badParameter = "One or more parameter values were invalid: "
+)
+
+// fail ends Parse by a panic. The functions below call it, so only Parse's callees may use them.
+func fail(code, format string, args ...any) {
+	panic(&pb.LeaseFailure{Code: code, Message: fmt.Sprintf("%.2048s", fmt.Sprintf(format, args...))})
+}
+
+func invalid(format string, args ...any) { fail("ValidationException", format, args...) }
+
+func unsupported(what string) { invalid(notSupported+"%s", what) }
+
+func violates(member string, value any, constraint string) {
+	invalid("1 validation error detected: Value '%.300v' at '%s' failed to satisfy constraint: Member must %s", fmt.Sprint(value), member, constraint)
+}
+
+func require(member string, present bool) {
+	if !present {
+		invalid("1 validation error detected: Value null at '%s' failed to satisfy constraint: Member must not be null", member)
+	}
+}
+
+func checkBounds(member string, value any, measure string, n, low, high int64) {
+	if n < low {
+		violates(member, value, fmt.Sprintf("have %s greater than or equal to %d", measure, low))
+	}
+	if n > high {
+		violates(member, value, fmt.Sprintf("have %s less than or equal to %d", measure, high))
+	}
+}
+
+func checkText(member, s string, low, high int64) {
+	checkBounds(member, s, "length", int64(len([]rune(s))), low, high)
+}
+
+func checkList[T any](member string, list []T, high int64) {
+	require(member, list != nil)
+	shown := "[]"
+	if len(list) > 0 {
+		shown = "[...]"
+	}
+	checkBounds(member, shown, "length", int64(len(list)), 1, high)
+}
+
+// number returns an optional member, or 0.
+func number(member string, n *int64, low, high int64) int64 {
+	if n == nil {
+		return 0
+	}
+	checkBounds(member, *n, "value", *n, low, high)
+	return *n
+}
+
+// enum returns an optional member, or "".
+func enum(member string, s *string, allowed ...string) string {
+	if s == nil {
+		return ""
+	}
+	if !slices.Contains(allowed, *s) {
+		violates(member, *s, "satisfy enum value set: ["+strings.Join(allowed, ", ")+"]")
+	}
+	return *s
+}
+
+// resourceName returns the required name of a table or an index.
+func resourceName(member string, s *string) string {
+	require(member, s != nil)
+	if strings.HasPrefix(*s, "arn:") {
+		unsupported("an ARN in place of a name")
+	}
+	if strings.ContainsFunc(*s, func(c rune) bool { return !inWord(c) && c != '.' && c != '-' }) {
+		violates(member, *s, "satisfy regular expression pattern: [a-zA-Z0-9_.-]+")
+	}
+	checkText(member, *s, 3, 255)
+	return *s
+}
+
+// table checks the name of a table and adds it to Tables.
+func (r *Request) table(s *string) string {
+	name := resourceName("tableName", s)
+	if !slices.Contains(r.tables, name) {
+		r.tables = append(r.tables, name)
+	}
+	return name
+}
+
+// sorted returns the keys of m in order, so that equal requests have equal results.
+func sorted[V any](m map[string]V) []string {
+	keys := make([]string, 0, len(m))
+	for k := range m {
+		keys = append(keys, k)
+	}
+	slices.Sort(keys)
+	return keys
+}

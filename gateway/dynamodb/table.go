@@ -1,0 +1,316 @@
+package dynamodb
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// The keys of pb.Table.Settings. Gateways show these settings again, but they have no effect.
+const (
+	billingSetting  = "billing"
+	capacitySetting = "capacity/" // before an index's name, or alone for the table; the value is "READ WRITE"
+	classSetting    = "class"
+	recoverySetting = "recovery" // days, or empty
+)
+
+const (
+	onDemand    = "PAY_PER_REQUEST"
+	provisioned = "PROVISIONED"
+)
+
+type throughput struct{ ReadCapacityUnits, WriteCapacityUnits *int64 }
+
+func (t *throughput) parse() string {
+	units := func(member string, n *int64) int64 {
+		require(member, n != nil)
+		return number(member, n, 1, 1e12)
+	}
+	return fmt.Sprint(units("provisionedThroughput.readCapacityUnits", t.ReadCapacityUnits), units("provisionedThroughput.writeCapacityUnits", t.WriteCapacityUnits))
+}
+
+// tableInput has the members that CreateTable and UpdateTable share.
+type tableInput struct {
+	TableName, BillingMode, TableClass *string
+
+	AttributeDefinitions      []definition
+	ProvisionedThroughput     *throughput
+	DeletionProtectionEnabled *bool
+	// SSESpecification has no effect, and DescribeTable claims none. lifion-kinesis sends it.
+	SSESpecification    *struct{ Enabled bool }
+	StreamSpecification *struct {
+		StreamEnabled  bool
+		StreamViewType string
+	}
+}
+
+type (
+	definition struct{ AttributeName, AttributeType string }
+	keyElement struct{ AttributeName, KeyType string }
+	tag        struct{ Key, Value string }
+)
+
+// schema collects the settings of a request, and the types of its key attributes.
+type schema struct {
+	settings map[string]string
+	types    map[string]pb.Value_Type
+	used     map[string]bool
+}
+
+func (in *tableInput) parse() schema {
+	s := schema{map[string]string{}, map[string]pb.Value_Type{}, map[string]bool{}}
+	if in.StreamSpecification != nil && in.StreamSpecification.StreamEnabled {
+		unsupported("streams of tables")
+	}
+	if in.BillingMode != nil {
+		s.settings[billingSetting] = enum("billingMode", in.BillingMode, provisioned, onDemand)
+	}
+	if in.TableClass != nil {
+		s.settings[classSetting] = enum("tableClass", in.TableClass, "STANDARD", "STANDARD_INFREQUENT_ACCESS")
+	}
+	if in.ProvisionedThroughput != nil {
+		if s.settings[billingSetting] == onDemand {
+			invalid(badParameter + "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when BillingMode is PAY_PER_REQUEST")
+		}
+		s.settings[capacitySetting] = in.ProvisionedThroughput.parse()
+	}
+	for i, d := range in.AttributeDefinitions {
+		member := fmt.Sprintf("attributeDefinitions.%d.member.", i+1)
+		checkText(member+"attributeName", d.AttributeName, 1, 255)
+		if s.types[d.AttributeName] != 0 {
+			invalid("Cannot have two attributes with the same name")
+		}
+		s.types[d.AttributeName] = pb.Value_Type(slices.Index(typeNames, enum(member+"attributeType", &d.AttributeType, "B", "N", "S")))
+	}
+	return s
+}
+
+func (s schema) key(in []keyElement) (key []*pb.KeyPart) {
+	checkList("keySchema", in, 2)
+	var names []string
+	for i, e := range in {
+		enum(fmt.Sprintf("keySchema.%d.member.keyType", i+1), &e.KeyType, "HASH", "RANGE")
+		key, names = append(key, &pb.KeyPart{Name: e.AttributeName, Type: s.types[e.AttributeName]}), append(names, e.AttributeName)
+		s.used[e.AttributeName] = true
+	}
+	switch {
+	case len(in) > len(s.types):
+		invalid("Invalid KeySchema: Some index key attribute have no definition")
+	case key[0].Type == 0 || key[len(key)-1].Type == 0:
+		invalid(badParameter+"Some index key attributes are not defined in AttributeDefinitions. Keys: [%s], AttributeDefinitions: [%s]",
+			strings.Join(names, ", "), strings.Join(sorted(s.types), ", "))
+	case len(in) == 2 && names[0] == names[1]:
+		invalid("Both the Hash Key and the Range Key element in the KeySchema have the same name")
+	case in[0].KeyType != "HASH":
+		invalid("Invalid KeySchema: The first KeySchemaElement is not a HASH key type")
+	case len(in) == 2 && in[1].KeyType != "RANGE":
+		invalid("Invalid KeySchema: The second KeySchemaElement is not a RANGE key type")
+	}
+	return key
+}
+
+type indexInput struct {
+	IndexName             *string
+	KeySchema             []keyElement
+	ProvisionedThroughput *throughput
+	Projection            *struct {
+		ProjectionType   *string
+		NonKeyAttributes []string
+	}
+}
+
+func (s schema) index(in *indexInput) *pb.TableIndex {
+	require("projection", in.Projection != nil)
+	kind := enum("projection.projectionType", in.Projection.ProjectionType, "ALL", "INCLUDE", "KEYS_ONLY")
+	x := &pb.TableIndex{Name: resourceName("indexName", in.IndexName), Key: s.key(in.KeySchema), All: kind == "ALL", Included: in.Projection.NonKeyAttributes}
+	switch {
+	case kind == "":
+		invalid(badParameter + "Unknown ProjectionType: null")
+	case kind == "INCLUDE":
+		checkList("projection.nonKeyAttributes", x.Included, 20)
+	case x.Included != nil:
+		invalid(badParameter+"ProjectionType is %s, but NonKeyAttributes is specified", kind)
+	}
+	for _, name := range x.Included {
+		checkText("projection.nonKeyAttributes", name, 1, 255)
+	}
+	if in.ProvisionedThroughput != nil {
+		if s.settings[billingSetting] == onDemand {
+			invalid(badParameter+"ProvisionedThroughput should not be specified for index: %s when BillingMode is PAY_PER_REQUEST", x.Name)
+		}
+		s.settings[capacitySetting+x.Name] = in.ProvisionedThroughput.parse()
+	}
+	return x
+}
+
+type createTableInput struct {
+	tableInput
+	KeySchema              []keyElement
+	GlobalSecondaryIndexes []indexInput
+	Tags                   []tag
+}
+
+const maxIndexes = 20
+
+func (r *Request) createTable(in *createTableInput) {
+	t := &pb.Table{Name: r.table(in.TableName), Tags: parseTags(in.Tags), Protected: in.DeletionProtectionEnabled != nil && *in.DeletionProtectionEnabled}
+	require("attributeDefinitions", in.AttributeDefinitions != nil)
+	s := in.parse()
+	t.Key, t.Settings = s.key(in.KeySchema), s.settings
+	switch indexes := in.GlobalSecondaryIndexes; {
+	case s.settings[billingSetting] != onDemand && in.ProvisionedThroughput == nil:
+		invalid(badParameter + "ReadCapacityUnits and WriteCapacityUnits must both be specified when BillingMode is PROVISIONED")
+	case indexes != nil && len(indexes) == 0:
+		invalid(badParameter + "List of GlobalSecondaryIndexes is empty")
+	case len(indexes) > maxIndexes:
+		invalid(badParameter+"GlobalSecondaryIndex count exceeds the per-table limit of %d", maxIndexes)
+	}
+	for _, index := range in.GlobalSecondaryIndexes {
+		x := s.index(&index)
+		if slices.ContainsFunc(t.Indexes, func(other *pb.TableIndex) bool { return other.Name == x.Name }) {
+			invalid(badParameter+"Duplicate index name: %s", x.Name)
+		}
+		t.Indexes = append(t.Indexes, x)
+	}
+	if len(s.used) != len(s.types) {
+		invalid(badParameter + "Number of attributes in KeySchema does not exactly match number of attributes defined in AttributeDefinitions")
+	}
+	r.Lease.Call = &pb.LeaseRequest_CreateTable{CreateTable: t}
+}
+
+// change makes the request an update of a table, which the caller fills in.
+func (r *Request) change(table *string) *pb.UpdateTable {
+	u := &pb.UpdateTable{Name: r.table(table)}
+	r.Lease.Call = &pb.LeaseRequest_UpdateTable{UpdateTable: u}
+	return u
+}
+
+type updateTableInput struct {
+	tableInput
+	GlobalSecondaryIndexUpdates []struct {
+		Create *indexInput
+		Delete *struct{ IndexName *string }
+	}
+}
+
+func (r *Request) updateTable(in *updateTableInput) {
+	u, s := r.change(in.TableName), in.parse()
+	u.Settings, u.Protected = s.settings, in.DeletionProtectionEnabled
+	if len(s.settings)+len(in.GlobalSecondaryIndexUpdates) == 0 && u.Protected == nil && in.SSESpecification == nil {
+		invalid("At least one of ProvisionedThroughput, BillingMode, UpdateStreamEnabled, GlobalSecondaryIndexUpdates or SSESpecification or ReplicaUpdates is required")
+	}
+	if s.settings[billingSetting] == provisioned && in.ProvisionedThroughput == nil {
+		invalid(badParameter + "ProvisionedThroughput must be specified when BillingMode is PROVISIONED")
+	}
+	for _, x := range in.GlobalSecondaryIndexUpdates {
+		if x.Create == nil && x.Delete == nil {
+			invalid(badParameter + "One of GlobalSecondaryIndexUpdate.Update, GlobalSecondaryIndexUpdate.Create, GlobalSecondaryIndexUpdate.Delete must not be null")
+		}
+		if x.Create != nil {
+			u.CreateIndexes = append(u.CreateIndexes, s.index(x.Create))
+		}
+		if x.Delete != nil {
+			u.DeleteIndexes = append(u.DeleteIndexes, resourceName("indexName", x.Delete.IndexName))
+		}
+		if len(u.CreateIndexes)+len(u.DeleteIndexes) > 1 {
+			fail("LimitExceededException", "Subscriber limit exceeded: Only 1 online index can be created or deleted simultaneously per table")
+		}
+	}
+}
+
+type nameInput struct{ TableName *string }
+
+func (r *Request) describeTable(in *nameInput) {
+	r.Lease.Call = &pb.LeaseRequest_DescribeTable{DescribeTable: r.table(in.TableName)}
+}
+
+func (r *Request) deleteTable(in *nameInput) {
+	r.Lease.Call = &pb.LeaseRequest_DeleteTable{DeleteTable: r.table(in.TableName)}
+}
+
+type listInput struct {
+	ExclusiveStartTableName *string
+	Limit                   *int64
+}
+
+func (r *Request) listTables(in *listInput) {
+	r.limit = cmp.Or(int(number("limit", in.Limit, 1, 100)), 100)
+	if in.ExclusiveStartTableName != nil {
+		r.after = resourceName("exclusiveStartTableName", in.ExclusiveStartTableName)
+	}
+	r.Lease.Call = &pb.LeaseRequest_ListTables{ListTables: true}
+}
+
+type backupsInput struct {
+	TableName                        *string
+	PointInTimeRecoverySpecification struct {
+		PointInTimeRecoveryEnabled *bool
+		RecoveryPeriodInDays       *int64
+	}
+}
+
+func (r *Request) updateBackups(in *backupsInput) {
+	u, spec := r.change(in.TableName), in.PointInTimeRecoverySpecification
+	require("pointInTimeRecoverySpecification.pointInTimeRecoveryEnabled", spec.PointInTimeRecoveryEnabled != nil)
+	days := cmp.Or(number("pointInTimeRecoverySpecification.recoveryPeriodInDays", spec.RecoveryPeriodInDays, 1, 35), 35)
+	u.Settings = map[string]string{recoverySetting: ""}
+	if *spec.PointInTimeRecoveryEnabled {
+		u.Settings[recoverySetting] = strconv.FormatInt(days, 10)
+	}
+}
+
+var tableARN = regexp.MustCompile(`^arn:[a-z-]+:dynamodb:[^:]+:\d+:table/([^/]{3,})$`)
+
+type arnInput struct{ ResourceArn string }
+
+// name returns the table's name. A cluster has one set of tables, for all regions and accounts.
+func (in arnInput) name() *string {
+	m := tableARN.FindStringSubmatch(in.ResourceArn)
+	if m == nil {
+		invalid("Invalid TableArn: Invalid ResourceArn provided as input %s", in.ResourceArn)
+	}
+	return &m[1]
+}
+
+func parseTags(in []tag) map[string]string {
+	tags := map[string]string{}
+	for i, t := range in {
+		checkText(fmt.Sprintf("tags.%d.member.key", i+1), t.Key, 1, 128)
+		checkText(fmt.Sprintf("tags.%d.member.value", i+1), t.Value, 0, 256)
+		tags[t.Key] = t.Value
+	}
+	return tags
+}
+
+type tagInput struct {
+	arnInput
+	Tags []tag
+}
+
+func (r *Request) tag(in *tagInput) {
+	r.change(in.name()).Tags = parseTags(in.Tags)
+	require("tags", in.Tags != nil)
+	if len(in.Tags) == 0 {
+		invalid("Atleast one Tag needs to be provided as Input.")
+	}
+}
+
+type untagInput struct {
+	arnInput
+	TagKeys []string
+}
+
+func (r *Request) untag(in *untagInput) {
+	r.change(in.name()).RemoveTags = in.TagKeys
+	require("tagKeys", in.TagKeys != nil)
+	if len(in.TagKeys) == 0 {
+		invalid("Atleast one Tag Key needs to be provided as Input.")
+	}
+}
+
+func (r *Request) listTags(in *arnInput) { r.describeTable(&nameInput{in.name()}) }

@@ -1,0 +1,103 @@
+package lease
+
+import (
+	"encoding/binary"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// encode accepts only checked items, and the readers below accept only its results, so none can fail.
+func encode(item *pb.Item) []byte {
+	data, _ := proto.Marshal(item)
+	return data
+}
+
+func decode(data []byte) *pb.Item {
+	item := new(pb.Item)
+	_ = proto.Unmarshal(data, item)
+	return item
+}
+
+// cutField splits off the first field of a message. The field has a length and a tag of one byte.
+func cutField(data []byte) (content, rest []byte) {
+	content, n := protowire.ConsumeBytes(data[1:])
+	return content, data[1+n:]
+}
+
+// names is a set of attribute names.
+type names map[string]bool
+
+// pick returns the named attributes of an encoded item, without decoding any.
+func (n names) pick(data []byte) (picked []byte) {
+	for len(data) > 0 {
+		attribute, rest := cutField(data)
+		if name, _ := cutField(attribute); n[string(name)] {
+			picked = append(picked, data[:len(data)-len(rest)]...)
+		}
+		data = rest
+	}
+	return picked
+}
+
+// scalars decodes the named attributes that can be keys. It skips lists, maps and sets, so that
+// they can't slow the build of an index.
+func (n names) scalars(data []byte) *pb.Item {
+	item := new(pb.Item)
+	for len(data) > 0 {
+		var attribute []byte
+		attribute, data = cutField(data)
+		name, rest := cutField(attribute)
+		if !n[string(name)] {
+			continue
+		}
+		// A value starts with the tag and the number of its type.
+		if value, _ := cutField(rest); len(value) > 2 && isScalar(pb.Value_Type(value[1])) {
+			scalar, _ := cutField(value[2:])
+			v := &pb.Value{Type: pb.Value_Type(value[1]), Scalar: scalar}
+			item.Attributes = append(item.Attributes, &pb.Attribute{Name: string(name), Value: v})
+		}
+	}
+	return item
+}
+
+// hashes is the number of hash values. The top bit is free, so that every key has a successor.
+const hashes = 1 << 31
+
+func hashPrefix(hash uint64) string { return string(binary.BigEndian.AppendUint32(nil, uint32(hash))) }
+
+// escaped returns a scalar's sortable bytes in a form that never contains the end mark of a part.
+func escaped(v *pb.Value) string { return strings.ReplaceAll(string(sortable(v)), "\x00", "\x00\xff") }
+
+func sortPart(v *pb.Value) string { return escaped(v) + "\x00\x01" }
+
+func partition(v *pb.Value) string { return hashPrefix(xxhash.Sum64(v.Scalar)%hashes) + sortPart(v) }
+
+// successor returns the first string after all strings that start with prefix.
+func successor(prefix string) string {
+	b := []byte(prefix)
+	for b[len(b)-1] == 0xff {
+		b = b[:len(b)-1]
+	}
+	b[len(b)-1]++
+	return string(b)
+}
+
+// sortKey returns an item's place in an index, or "" if the item has no valid key for the index.
+func sortKey(schema []*pb.KeyPart, item *pb.Item) (key string) {
+	for i, part := range schema {
+		switch v := Get(item, part.Name); {
+		case v.GetType() != part.Type || len(v.Scalar) == 0 || len(v.Scalar) > maxKeyBytes[i]:
+			return ""
+		case i == 0:
+			key = partition(v)
+		default:
+			key += sortPart(v)
+		}
+	}
+	return key
+}

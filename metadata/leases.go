@@ -1,0 +1,25 @@
+package metadata
+
+import (
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// FeatureLeases is the feature level that adds the lease store.
+const FeatureLeases = 8
+
+// LeaseLedger is the name of the internal stream that holds the lease store. The first CreateTable
+// creates it.
+const LeaseLedger = "leases/store"
+
+// checkLeaseStore checks the CreateStream for LeaseLedger, except for its placement. No quota
+// applies. If the ledger exists, the command succeeds and changes nothing.
+func (d *draft) checkLeaseStore(c *pb.CreateStream) *pb.CommandResult {
+	if c.GetName() != LeaseLedger || c.GetShardCount() != 1 || c.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND || c.GetNewQueue() != nil {
+		return refuse(stream.Invalid, "the lease store needs the name %q and one provisioned shard", LeaseLedger)
+	}
+	if old := d.StreamByName(LeaseLedger); old != nil {
+		return &pb.CommandResult{StreamId: old.GetId()}
+	}
+	return nil
+}

@@ -26,6 +26,7 @@ keys:
   - {access-key: WRITER, secret-key: s, user: writer, actions: [Put*, ListStreams], streams: [orders]}
   - {access-key: READER, secret-key: s, actions: ["kinesis:Get*", ListShards, DescribeStreamSummary], streams: ["arn:aws:kinesis:*:*:stream/orders"]}
   - {access-key: ORDERS, secret-key: s, streams: [orders, "queue*"]}
+  - {access-key: APP, secret-key: s, streams: [orders], leases: [app-*]}
   - {access-key: CREATOR, secret-key: s, actions: [CreateQueue]}
   - {access-key: NOTHING, secret-key: s, user: "arn:aws:iam::123456789012:user/nothing", actions: []}
   - {access-key: OTHER, secret-key: s, user: "arn:aws:iam::222222222222:role/other"}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/lease"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -41,6 +42,10 @@ type fakeBroker struct {
 	logs     map[stream.ShardID]*fakeLog
 	watchers map[*fakeWatch]bool
 	watches  int // number of watches opened so far
+
+	leases *lease.Store
+	// leaseFault replaces the answer to the next lease call. If it has no error, the connection breaks.
+	leaseFault *pb.LeaseResponse
 
 	// creating keeps new streams in CREATING.
 	creating bool
@@ -920,8 +925,4 @@ func (fakeData) Settle(context.Context, *pb.SettleRequest, ...grpc.CallOption) (
 
 func (d fakeData) Backlog(_ context.Context, _ *pb.BacklogRequest, _ ...grpc.CallOption) (*pb.BacklogResponse, error) {
 	return &pb.BacklogResponse{Backlog: &pb.Backlog{HeldBack: true}}, nil
-}
-
-func (fakeData) Lease(context.Context, *pb.LeaseRequest, ...grpc.CallOption) (*pb.LeaseResponse, error) {
-	panic("the fake broker has no lease store")
 }

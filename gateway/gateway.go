@@ -15,6 +15,7 @@ import (
 
 	"shardstream/gateway/consumers"
 	"shardstream/gateway/deliveries"
+	"shardstream/gateway/leases"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/queues"
@@ -63,7 +64,7 @@ func New(cfg Config) (*Gateway, error) {
 	}
 	draining, drain := context.WithCancel(context.Background())
 	g.drain = drain
-	g.service = operation.New(cfg, m, draining, served)
+	g.service = operation.New(cfg, m, draining, served, leases.API())
 	var screen func(*transport.Request) string
 	if cfg.Credentials != nil {
 		screen = g.service.Screen

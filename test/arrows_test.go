@@ -52,7 +52,7 @@ var arrows = map[string][]string{
 	"gateway/audit":        {"throttle"},
 	"gateway/policy":       {},
 	"gateway/quota":        {"throttle"},
-	"gateway/credentials":  {"gateway/kinesis", "gateway/policy", "gateway/quota", "gateway/sigv4"},
+	"gateway/credentials":  {"gateway/dynamodb", "gateway/kinesis", "gateway/policy", "gateway/quota", "gateway/sigv4"},
 	"gateway/kms":          {"internal/durable", "stream"},
 	"gateway/brokers":      {"mtls", "proto/shardstream/v1", "stream", "tcp"},
 	"gateway/metrics":      {"gateway/kinesis", "gateway/quota", "metadata", "proto/shardstream/v1", "stream"},
@@ -65,7 +65,8 @@ var arrows = map[string][]string{
 	"gateway/records":      {"gateway/kinesis", "gateway/kms", "gateway/metrics", "gateway/operation", "gateway/transport", "metadata", "proto/shardstream/v1", "stream", "throttle"},
 	"gateway/consumers":    {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/deliveries":   {"gateway/kinesis", "gateway/kms", "gateway/operation", "gateway/records", "gateway/transport", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
-	"gateway":              {"gateway/consumers", "gateway/deliveries", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/transport", "metadata", "stream"},
+	"gateway/leases":       {"gateway/dynamodb", "gateway/kinesis", "gateway/operation", "gateway/transport", "lease", "metadata", "proto/shardstream/v1", "stream"},
+	"gateway":              {"gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/transport", "metadata", "stream"},
 	// The command and its helpers.
 	"internal/text":              {},
 	"internal/wait":              {},

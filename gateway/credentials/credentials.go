@@ -28,8 +28,9 @@ type Credential struct {
 	Tenant    string // name of the tenant whose rates the key shares; "" if none
 
 	user    string   // name or ARN
-	actions []string // kinesis:PATTERN; nil allows all
+	actions []string // SERVICE:PATTERN; nil allows all
 	streams []string // patterns of names or ARNs; nil allows all
+	leases  []string // patterns of applications' names; see HasLeases
 }
 
 // Resource is the target of a call: a stream, a consumer, a queue, or the whole account.
@@ -89,4 +90,14 @@ func (c *Credential) Allows(action string, r Resource) bool {
 		}
 		return policy.MatchARN(p, r.ARN) || policy.MatchARN(p, r.Stream)
 	})
+}
+
+// HasLeases reports whether the credential may use an application's lease table and metrics. Without
+// a list of leases, only a key that may use all streams of the cluster's account has any.
+func (c *Credential) HasLeases(application, account string) bool {
+	if c.leases == nil {
+		_, of := c.Principal(account)
+		return c.streams == nil && of == account
+	}
+	return slices.ContainsFunc(c.leases, func(p string) bool { return policy.Match(p, application) })
 }

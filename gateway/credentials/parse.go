@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"shardstream/gateway/dynamodb"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/policy"
 	"shardstream/gateway/quota"
@@ -28,6 +29,7 @@ import (
 //	    user: orders-writer              # name or ARN; default: the access key
 //	    actions: [Put*, kinesis:ListShards]                          # default: all
 //	    streams: [orders, team-a-*, "arn:aws:kinesis:*:*:stream/x"]  # default: the tenant's, or all
+//	    leases: [team-a-*]               # default: none if streams are limited, else all
 //	    tenant: team-a                   # default: none
 //	tenants:
 //	  - {name: team-a, streams: [team-a-*], quotas: {shards: 100}}
@@ -45,6 +47,7 @@ type entry struct {
 	Tenant       string    `yaml:"tenant"`
 	Actions      *[]string `yaml:"actions"`
 	Streams      *[]string `yaml:"streams"`
+	Leases       *[]string `yaml:"leases"`
 }
 
 const actionPrefix = "kinesis:"
@@ -54,6 +57,7 @@ var (
 	userForm      = regexp.MustCompile(`^[A-Za-z0-9_+=,.@/-]{1,128}$`)
 	userARNForm   = regexp.MustCompile(`^arn:[a-z-]+:(iam|sts)::[0-9]{12}:[A-Za-z0-9_+=,.@/-]{1,512}$`)
 	streamForm    = regexp.MustCompile(`^[A-Za-z0-9_.*?-]{1,128}$`)
+	leaseForm     = regexp.MustCompile(`^[A-Za-z0-9_.*?-]{1,255}$`)
 	streamARNForm = regexp.MustCompile(`^arn:[^:]+:[^:]+:[^:]*:[^:]*:.+$`)
 )
 
@@ -122,7 +126,7 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 				a = actionPrefix + a
 			}
 			if !isAction(a) {
-				return nil, fmt.Errorf("action %q of %s matches no Kinesis operation; valid ones are for example PutRecord, kinesis:Get* and *", a, e.AccessKey)
+				return nil, fmt.Errorf("action %q of %s matches no operation; valid ones are for example PutRecord, kinesis:Get*, dynamodb:* and *", a, e.AccessKey)
 			}
 			c.actions = append(c.actions, a)
 		}
@@ -146,11 +150,39 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 			c.streams = append(c.streams, p)
 		}
 	}
-	return c, nil
+	return c, e.setLeases(c)
 }
+
+func (e *entry) setLeases(c *Credential) error {
+	if e.Leases == nil {
+		return nil
+	}
+	c.leases = append([]string{}, *e.Leases...)
+	for _, p := range c.leases {
+		if !leaseForm.MatchString(p) {
+			return fmt.Errorf("leases %q of %s must be the name of a table; it may contain the wildcards * and ?", p, e.AccessKey)
+		}
+	}
+	if len(c.leases) > 0 && !slices.ContainsFunc(leaseActions, c.AllowsAction) {
+		return fmt.Errorf("%s has leases but no action for them; add dynamodb:* and cloudwatch:PutMetricData to its actions", e.AccessKey)
+	}
+	return nil
+}
+
+// leaseActions lists the actions to which a list of leases applies.
+var leaseActions = func() []string {
+	all := []string{"cloudwatch:PutMetricData"}
+	for _, op := range dynamodb.Operations {
+		all = append(all, "dynamodb:"+op)
+	}
+	return all
+}()
 
 // isAction reports whether a pattern matches at least one action. Any other pattern is a typo.
 func isAction(pattern string) bool {
+	if slices.ContainsFunc(leaseActions, func(action string) bool { return policy.MatchAction(pattern, action) }) {
+		return true
+	}
 	return slices.ContainsFunc(append(kinesis.Ops(), kinesis.AssociateStreamsWithQueue), func(op kinesis.Op) bool {
 		return policy.MatchAction(pattern, actionPrefix+string(op))
 	})

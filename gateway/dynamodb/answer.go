@@ -45,7 +45,8 @@ func AppendFailure(dst []byte, f *pb.LeaseFailure) []byte {
 	switch f.Code {
 	case "ValidationException":
 		namespace = "com.amazon.coral.validate#"
-	case "SerializationException", "UnknownOperationException":
+	case "SerializationException", "UnknownOperationException", "AccessDeniedException", "ExpiredTokenException",
+		"IncompleteSignatureException", "InvalidSignatureException", "MissingAuthenticationTokenException", "UnrecognizedClientException":
 		namespace = "com.amazon.coral.service#"
 	case "TransactionCanceledException", "IdempotentParameterMismatchException":
 		message = "Message"

@@ -41,13 +41,13 @@ type ScopeFaults struct{ Region, Service, Terminator, Day string }
 
 // WrongScope returns the error for a signature for another region, service or day. date
 // is the request's time in the format YYYYMMDD'T'HHMMSS'Z'.
-func WrongScope(f ScopeFaults, date string) *Error {
+func WrongScope(f ScopeFaults, service, date string) *Error {
 	var b strings.Builder
 	if f.Region != "" {
 		b.WriteString("Credential should be scoped to a valid region, not '" + f.Region + "'. ")
 	}
 	if f.Service != "" {
-		b.WriteString("Credential should be scoped to correct service: 'kinesis'. ")
+		b.WriteString("Credential should be scoped to correct service: '" + service + "'. ")
 	}
 	if f.Terminator != "" {
 		b.WriteString("Credential should be scoped with a valid terminator: 'aws4_request', not '" + f.Terminator + "'. ")
@@ -61,13 +61,13 @@ func WrongScope(f ScopeFaults, date string) *Error {
 
 // AccessDenied returns the error for a call that no policy allows.
 func AccessDenied(user string, op Op, resource string) *Error {
-	return accessDenied(user, op, resource, "because no identity-based policy allows the kinesis:"+string(op)+" action")
+	return accessDenied(user, op, resource, "because no identity-based policy allows the "+op.action()+" action")
 }
 
 // AccessNotShared returns the error for a caller of another account whom the resource's
 // policy does not allow.
 func AccessNotShared(user string, op Op, resource string) *Error {
-	return accessDenied(user, op, resource, "because no resource-based policy allows the kinesis:"+string(op)+" action")
+	return accessDenied(user, op, resource, "because no resource-based policy allows the "+op.action()+" action")
 }
 
 // AccessForbidden returns the error for a call that the resource's policy denies.
@@ -76,5 +76,15 @@ func AccessForbidden(user string, op Op, resource string) *Error {
 }
 
 func accessDenied(user string, op Op, resource, why string) *Error {
-	return newError(CodeAccessDenied, "User: %s is not authorized to perform: kinesis:%s on resource: %s %s", user, op, shown(resource), why)
+	return newError(CodeAccessDenied, "User: %s is not authorized to perform: %s on resource: %s %s", user, op.action(), shown(resource), why)
+}
+
+// isForeign reports whether the operation belongs to another service, as "dynamodb:Scan" does.
+func (op Op) isForeign() bool { return strings.Contains(string(op), ":") }
+
+func (op Op) action() string {
+	if op.isForeign() {
+		return string(op)
+	}
+	return "kinesis:" + string(op)
 }

@@ -5,7 +5,7 @@ package kinesis
 // throttlingCode returns the code with which AWS throttles an operation. SDKs back off after each
 // of these codes.
 func throttlingCode(op Op) string {
-	if op.IsDelivery() {
+	if op.IsDelivery() || op.isForeign() {
 		return CodeThrottling
 	}
 	switch op {

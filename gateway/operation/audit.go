@@ -30,11 +30,11 @@ func (c *Call) auditCall(op kinesis.Op, status int, outcome string) {
 	case c.Audit == nil:
 	case c.who == nil && c.Config.Credentials != nil:
 		c.Audit.Add(audit.Unauthenticated, "", line)
-	case op == "" || !isControl(op):
+	case c.class == Data || c.class == DataOnce:
 		if status != http.StatusOK {
 			c.Audit.Add(audit.Refused, key, line)
 		}
-	case isChange(op) && status/100 != 4: // after a 5xx, the command may still be applied
+	case c.class == Change && status/100 != 4: // after a 5xx, the command may still be applied
 		c.Audit.Add(audit.Change, key, line)
 	default:
 		c.Audit.Add(audit.Control, key, line)
@@ -74,6 +74,9 @@ func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
 			name += "/consumer/" + Deref(in.ConsumerName)
 		}
 		names = append(names, name)
+	}
+	for _, name := range c.resources {
+		names = append(names, c.resourceKind+"/"+name)
 	}
 	line.Resource = strings.Join(names, " ")
 	return line

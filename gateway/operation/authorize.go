@@ -366,9 +366,6 @@ func (p *policyCache) of(text string) *policy.Document {
 	return d
 }
 
-// signingService is the service that a signature's credential scope must name.
-const signingService = "kinesis"
-
 // sessionToken matches the session token in a canonical request's headers or
 // query, so that logs can omit it.
 var sessionToken = regexp.MustCompile(`(?im)(^x-amz-security-token:|[&\n]x-amz-security-token=)[^&\n]*`)
@@ -380,7 +377,7 @@ func (c *Call) authenticate() *kinesis.Error {
 		return nil
 	}
 	set, now := c.Config.Credentials(), c.Clock.Now()
-	scope := sigv4.Scope{Service: signingService, Region: c.Config.SigningRegion}
+	scope := sigv4.Scope{Service: c.api.signingService(), Region: c.Config.SigningRegion}
 	r := sigv4.Request{Method: http.MethodPost, Path: c.Path, Query: c.Query, Fields: c.Header, Body: c.Body, BodyHash: c.DroppedHash}
 	refusal := scope.Verify(&r, func(accessKey []byte) *sigv4.Secret {
 		if c.who = set.Find(accessKey); c.who == nil {
@@ -403,7 +400,7 @@ func (c *Call) authenticate() *kinesis.Error {
 // Screen implements transport.Config.Screen. It needs Config.Credentials.
 func (s *Service) Screen(c *transport.Request) string {
 	var who *credentials.Credential
-	scope := sigv4.Scope{Service: signingService, Region: s.Config.SigningRegion}
+	scope := sigv4.Scope{Service: s.apiOf(c).signingService(), Region: s.Config.SigningRegion}
 	if !scope.Plausible(&sigv4.Request{Query: c.Query, Fields: c.Header}, func(accessKey []byte) *sigv4.Secret {
 		if who = s.Config.Credentials().Find(accessKey); who == nil {
 			return nil
@@ -435,7 +432,7 @@ var refusals = map[sigv4.Reason]func(*sigv4.Refusal, time.Time) *kinesis.Error{
 	},
 	sigv4.BadCredential: func(r *sigv4.Refusal, _ time.Time) *kinesis.Error { return kinesis.MalformedCredential(r.Value) },
 	sigv4.WrongScope: func(r *sigv4.Refusal, _ time.Time) *kinesis.Error {
-		return kinesis.WrongScope(kinesis.ScopeFaults(r.Scope), r.Time.Format("20060102T150405Z"))
+		return kinesis.WrongScope(kinesis.ScopeFaults(r.Scope), r.Service, r.Time.Format("20060102T150405Z"))
 	},
 	sigv4.UnknownKey: func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.UnrecognizedClient() },
 	sigv4.Mismatch:   func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.SignatureMismatch() },

@@ -45,11 +45,15 @@ type Call struct {
 	// returns kinesis.DryRunPassed.
 	DryRun bool
 	who    *credentials.Credential // the caller; nil if authentication is off
+	api    *API                    // nil for Kinesis
+	class  Class
 
 	// These fields are for the audit log. Most puts have no decoded input.
 	input                 any
 	streamName, streamARN string
 	newQueueID            string
+	resourceKind          string
+	resources             []string // of another API
 	isReplay              bool
 
 	// waiting is nil until the first call of Context. Most puts never need it,
@@ -116,6 +120,12 @@ func (s *Service) Answer(r *transport.Request) transport.Reply {
 	c := &Call{Request: r, Service: s}
 	defer c.StopWaiting()
 	t := parseTarget(c.Header.Get("X-Amz-Target"))
+	if !t.known {
+		if c.api = s.apiOf(r); c.api != nil {
+			return c.answerAPI()
+		}
+	}
+	c.class = classOf(t.op)
 	format, answer := c.sortOut(t)
 	if answer.Status != 0 {
 		s.Metrics.Observe(t.label(), "BadRequest", c.Started)
@@ -124,7 +134,7 @@ func (s *Service) Answer(r *transport.Request) transport.Reply {
 	}
 	c.Op, c.Format, c.Out = t.op, format, transport.GetBuffer(0)
 	c.Deadline = time.Now().Add(s.Config.RequestTimeout)
-	failure := c.run()
+	failure := c.run(s.served[t.op])
 	code := "ok"
 	answer = transport.Reply{Status: http.StatusOK, ContentType: format.ContentType()}
 	if failure != nil {
@@ -142,7 +152,7 @@ func (s *Service) Answer(r *transport.Request) transport.Reply {
 
 // run authenticates the caller and runs the operation. A panic fails only this
 // request.
-func (c *Call) run() (failure *kinesis.Error) {
+func (c *Call) run(serve Handler) (failure *kinesis.Error) {
 	defer func() {
 		if p := recover(); p != nil {
 			c.Log.Error("panic in an operation", "operation", c.Op, "request", c.RequestID(), "panic", p, "stack", string(debug.Stack()))
@@ -150,7 +160,7 @@ func (c *Call) run() (failure *kinesis.Error) {
 		}
 	}()
 	if failure := c.authenticate(); failure != nil {
-		if c.isMalformed(c.Format) {
+		if c.api == nil && c.isMalformed(c.Format) {
 			return kinesis.MalformedBody() // AWS checks the syntax before the signature
 		}
 		return failure
@@ -164,11 +174,11 @@ func (c *Call) run() (failure *kinesis.Error) {
 	if failure := c.chargeRequest(); failure != nil {
 		return failure
 	}
-	failure = c.served[c.Op](c)
-	if c.Missing != nil && c.IsDeleted(c.Missing) {
+	failure = serve(c)
+	if c.api == nil && c.Missing != nil && c.IsDeleted(c.Missing) {
 		// The metadata was stale. Retry, because a new stream may have the same
 		// name.
-		failure = c.served[c.Op](c)
+		failure = serve(c)
 	}
 	if c.DryRun {
 		c.refundDryRun()

@@ -39,20 +39,6 @@ func (c *Call) BatchID() [16]byte {
 	return stream.SignedID([16]byte(sum[:]))
 }
 
-// isControl reports whether op is a control operation, which neither stores nor reads records.
-func isControl(op kinesis.Op) bool {
-	switch op {
-	case kinesis.PutRecord, kinesis.PutRecords, kinesis.GetRecords, kinesis.GetShardIterator, kinesis.SubscribeToShard:
-		return false
-	}
-	return !op.IsDelivery()
-}
-
-// isChange reports whether op is a control operation that can change the metadata.
-func isChange(op kinesis.Op) bool {
-	return isControl(op) && op != kinesis.GetResourcePolicy && !strings.HasPrefix(string(op), "Describe") && !strings.HasPrefix(string(op), "List")
-}
-
 // twinDelay is how far apart two calls may arrive that a client has signed in the same second.
 const twinDelay = 5 * time.Second
 
@@ -64,11 +50,10 @@ var replayed = unavailable("The signature of this request was already used. Sign
 // still waits, it retries and learns where the records are.
 var Overtaken = unavailable("Another attempt of this request has arrived. Send the request again.")
 
-// refuseReplay refuses a change, a subscription or a receive that this gateway has seen before. The
+// refuseReplay refuses a call of class Change or DataOnce that this gateway has seen before. The
 // outcome of the first request does not matter: a DeleteStream that failed must not succeed later.
 func (c *Call) refuseReplay() *kinesis.Error {
-	receives := c.Op == kinesis.ReceiveQueueRecords || c.Op == kinesis.ReceiveDeadLetterQueueRecords
-	if c.who == nil || !isChange(c.Op) && c.Op != kinesis.SubscribeToShard && !receives {
+	if c.who == nil || c.class != Change && c.class != DataOnce {
 		return nil
 	}
 	claim := sigv4.ClaimOf(c.Query, c.Header)

@@ -207,6 +207,7 @@ type Service struct {
 	SmallEvents, LargeEvents *transport.Budget
 
 	served   Table
+	apis     []*API
 	calls    *calls // nil without Config.AccountLimits
 	sealer   sealer
 	policies policyCache
@@ -222,9 +223,9 @@ type Service struct {
 
 // New returns a service for the given operations. The caller must close its
 // Audit, Mirror and Keys.
-func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table) *Service {
+func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table, apis ...*API) *Service {
 	s := &Service{
-		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served,
+		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served, apis: apis,
 		Reads: transport.NewBudget(max(10<<20, cfg.MaxInFlight/2)), SmallEvents: transport.NewBudget(cfg.MaxEventBytes / 2), LargeEvents: transport.NewBudget(cfg.MaxEventBytes / 2),
 		Receives: transport.NewBudget(max(2*stream.MaxBatchSize, cfg.MaxInFlight/4)),
 		Inflight: inflight{calls: make(map[*NodeCall]struct{})},

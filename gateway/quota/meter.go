@@ -41,6 +41,8 @@ type Meter struct {
 	Cleanups Limiter
 	// DryRuns limits the dry runs that do not count towards Rates[Requests].
 	DryRuns Limiter
+	// Leases limits the calls of other APIs, so that busy producers cannot make a worker lose its leases.
+	Leases Limiter
 }
 
 // Limiter is a token bucket with a burst of one second. It is safe for concurrent use.

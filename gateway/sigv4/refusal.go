@@ -27,13 +27,14 @@ const (
 // Refusal describes why Verify refuses a request. The reason determines which other fields
 // are set.
 type Refusal struct {
-	Reason Reason
-	Header string        // the Authorization header; "" if the query has the signature
-	Lacks  Parts         // true for each missing part
-	Value  string        // the invalid text, as sent
-	Time   time.Time     // the request's time
-	Life   time.Duration // for how long the signature was valid
-	Scope  ScopeFaults
+	Reason  Reason
+	Header  string        // the Authorization header; "" if the query has the signature
+	Lacks   Parts         // true for each missing part
+	Value   string        // the invalid text, as sent
+	Time    time.Time     // the request's time
+	Life    time.Duration // for how long the signature was valid
+	Scope   ScopeFaults
+	Service string // the service that the scope must name
 
 	// Canonical and ToSign are the canonical request and the string to sign, if Verify got far enough
 	// to compute them for a Mismatch. They help to debug a client.

@@ -20,15 +20,14 @@ type Secret struct {
 	derived atomic.Pointer[[]*signingKey] // the newest last; the slice is immutable
 }
 
-// maxDerived is the largest number of cached signing keys of a secret. It is enough for
-// two days and a few regions.
+// maxDerived is the largest number of cached signing keys of a secret. It is enough for four
+// services in two regions.
 const maxDerived = 8
 
-// signingKey is a secret's signing key for one day and region. All keys of a process are
-// for the same service.
+// signingKey is a secret's signing key for one day, region and service.
 type signingKey struct {
-	day, region string
-	macs        sync.Pool // holds HMACs (hash.Hash) that are initialised with the key
+	day, region, service string
+	macs                 sync.Pool // holds HMACs (hash.Hash) that are initialised with the key
 }
 
 // key returns the signing key for a day and region. It does not cache a new key: verify calls keep
@@ -36,12 +35,12 @@ type signingKey struct {
 // cached signing keys.
 func (s *Secret) key(service string, day, region []byte) *signingKey {
 	for _, k := range s.kept() {
-		if k.day == string(day) && k.region == string(region) {
+		if k.day == string(day) && k.region == string(region) && k.service == service {
 			return k
 		}
 	}
 	key := derive(s.Key, string(day), string(region), service)
-	k := &signingKey{day: string(day), region: string(region)}
+	k := &signingKey{day: string(day), region: string(region), service: service}
 	k.macs.New = func() any { return hmac.New(sha256.New, key) }
 	return k
 }
@@ -62,7 +61,7 @@ func (s *Secret) keep(k *signingKey) {
 		list = *old
 	}
 	for _, have := range list {
-		if have.day == k.day && have.region == k.region {
+		if have.day == k.day && have.region == k.region && have.service == k.service {
 			return
 		}
 	}

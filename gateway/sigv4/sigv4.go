@@ -169,7 +169,7 @@ func (s Scope) judgeCredential(w *work) *Refusal {
 		wrong.Day = string(w.day)
 	}
 	if wrong != (ScopeFaults{}) {
-		return &Refusal{Reason: WrongScope, Scope: wrong, Time: w.time}
+		return &Refusal{Reason: WrongScope, Scope: wrong, Service: s.Service, Time: w.time}
 	}
 	return nil
 }

@@ -1,0 +1,104 @@
+package leases
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"shardstream/gateway/dynamodb"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/lease"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+var (
+	unknownOutcome = &kinesis.Error{
+		Status: http.StatusInternalServerError, Code: kinesis.CodeInternalFailure,
+		Message: "The leader of the lease store did not answer. The request may have taken effect.",
+	}
+	throttled = &kinesis.Error{
+		Status: http.StatusBadRequest, Code: kinesis.CodeThrottling,
+		Message: "Too many calls wait for the lease store.",
+	}
+	needsUpdate = &kinesis.Error{
+		Status: http.StatusBadRequest, Code: kinesis.CodeValidation,
+		Message: "The lease store is not available until all brokers of this Shardstream cluster are updated.",
+	}
+
+	subject = operation.Subject{Name: metadata.LeaseLedger}
+)
+
+// execute runs a request in the store. The first valid CreateTable creates the store's ledger.
+func execute(c *operation.Call, r *dynamodb.Request) (*pb.LeaseResponse, *kinesis.Error) {
+	m := c.Mirror.Load()
+	var failure *kinesis.Error
+	if m.ByName[metadata.LeaseLedger] == nil {
+		if m, failure = c.Linearizable(); failure != nil {
+			return nil, failure
+		}
+	}
+	if m.ByName[metadata.LeaseLedger] == nil {
+		if response, changes := lease.NewStore(lease.DefaultLimits).Execute(r.Lease, 0); len(changes) == 0 {
+			return response, nil
+		}
+		if m, failure = createLedger(c, m); failure != nil {
+			return nil, failure
+		}
+	}
+	ledger := m.ByName[metadata.LeaseLedger]
+	return atLeader(c, operation.Target{Metadata: m, Stream: ledger, Shard: ledger.Shards[0]}, r)
+}
+
+// createLedger returns metadata that has the ledger.
+func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis.Error) {
+	if slices.ContainsFunc(m.Brokers, lacksLeases) {
+		return nil, needsUpdate
+	}
+	create := &pb.CreateStream{Name: metadata.LeaseLedger, ShardCount: 1, LeaseStore: true}
+	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: create}})
+	if err != nil {
+		return nil, c.Fail(err, subject)
+	}
+	if failure := c.Refused(result, subject); failure != nil {
+		return nil, failure
+	}
+	m, err = c.Mirror.Await(c.Context(), func(m *metadata.View) bool { return m.ByName[metadata.LeaseLedger] != nil })
+	if err != nil {
+		return nil, c.Fail(err, subject)
+	}
+	return m, nil
+}
+
+func lacksLeases(b *pb.Broker) bool {
+	return b.FeatureLevel < metadata.FeatureLeases && b.State != pb.BrokerState_BROKER_STATE_GONE
+}
+
+// atLeader sends a request to the store's leader. It never repeats a change that may have taken
+// effect (L1). It sends a read instead until the store serves again, because an SDK would otherwise
+// use up its retries during one failover.
+func atLeader(c *operation.Call, ledger operation.Target, r *dynamodb.Request) (*pb.LeaseResponse, *kinesis.Error) {
+	request := r.Lease
+	var response *pb.LeaseResponse
+	err := c.AtLeader(ledger, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
+		response, err = data.Lease(ctx, request)
+		inDoubt := err != nil || response.Error != pb.ErrorKind_ERROR_KIND_NONE && !response.NoEffect
+		if inDoubt && r.Changes() {
+			request = &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: r.Tables()[0]}}
+		}
+		return response.GetError(), response.GetDetail(), err
+	})
+	switch {
+	case request != r.Lease:
+		return nil, unknownOutcome
+	case operation.KindOf(err) == stream.Throttled:
+		return nil, throttled
+	case operation.KindOf(err) == stream.NotFound:
+		return nil, c.Fail(operation.ErrMoved, subject) // clients would take NotFound for a missing table
+	case err != nil:
+		return nil, c.Fail(err, subject)
+	}
+	return response, nil
+}

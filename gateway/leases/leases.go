@@ -1,0 +1,144 @@
+// Package leases serves the DynamoDB calls of Kinesis consumers from the lease store.
+package leases
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"net/http"
+	"strings"
+
+	"shardstream/gateway/dynamodb"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/gateway/transport"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	targetPrefix = "DynamoDB_20120810."
+	contentType  = "application/x-amz-json-1.0"
+
+	// maxParsed limits the memory of parsed requests. Each counts parsedFactor times its body.
+	maxParsed    = 256 << 20
+	parsedFactor = 100
+)
+
+// API returns the DynamoDB API of one gateway.
+func API() *operation.API {
+	classes := make(map[string]operation.Class)
+	for _, op := range dynamodb.Operations {
+		classes[op] = classOf(op)
+	}
+	parsed := transport.NewBudget(maxParsed)
+	return &operation.API{
+		Prefix: "dynamodb:", Service: "dynamodb", Operations: classes, Routine: "ConditionalCheckFailedException",
+		Claims: claims, Operation: operationOf, Reply: reply,
+		Serve: func(c *operation.Call) *kinesis.Error {
+			share, cost := parsed.For(c.Owner), int64(parsedFactor*min(len(c.Body), dynamodb.MaxBody))
+			if !share.TryAcquire(cost) && share.Acquire(c.Context(), cost) != nil {
+				return transport.Busy()
+			}
+			defer share.Release(cost)
+			return serve(c)
+		},
+	}
+}
+
+func classOf(op string) operation.Class {
+	switch {
+	case op == "GetItem", op == "Scan", op == "Query":
+		return operation.Data
+	case strings.Contains(op, "Item"):
+		return operation.DataOnce
+	case strings.HasPrefix(op, "Describe"), strings.HasPrefix(op, "List"):
+		return operation.Control
+	}
+	return operation.Change
+}
+
+// claims leaves requests with a content type of Kinesis to that API, which has an error for them.
+func claims(r *transport.Request) bool {
+	if !strings.HasPrefix(r.Header.Get("X-Amz-Target"), targetPrefix) {
+		return false
+	}
+	t := transport.MediaType(r.Header.Get("Content-Type"))
+	return t != transport.FormatOf(t).ContentType()
+}
+
+func operationOf(r *transport.Request) string {
+	return r.Header.Get("X-Amz-Target")[len(targetPrefix):]
+}
+
+func serve(c *operation.Call) *kinesis.Error {
+	r, refusal := dynamodb.Parse(operationOf(c.Request), c.Body)
+	if refusal != nil {
+		return refuse(c, refusal)
+	}
+	if denied := c.AuthorizeLeases("table", r.Tables()...); denied != nil {
+		return denied
+	}
+	account := c.Mirror.Load().Cluster.GetAccountId()
+	if w := r.Lease.GetWrite(); w.GetToken() != "" {
+		// A token counts only for its first table, so other applications can neither probe nor block it.
+		sum := sha256.Sum256([]byte(r.Tables()[0] + "/" + w.Token))
+		w.Token = hex.EncodeToString(sum[:16])
+	}
+	response, failure := execute(c, r)
+	switch {
+	case failure != nil:
+		return failure
+	case response.Failure != nil:
+		return refuse(c, response.Failure)
+	case r.Lease.GetListTables():
+		response = ownTables(c, response.Tables)
+	}
+	return keep(c, r.AppendAnswer(c.Out[:0], response, c.Region(), account))
+}
+
+func ownTables(c *operation.Call, all []*pb.Table) *pb.LeaseResponse {
+	own := &pb.LeaseResponse{}
+	for _, t := range all {
+		if c.HasLeases(t.Name) {
+			own.Tables = append(own.Tables, t)
+		}
+	}
+	return own
+}
+
+// refuse writes the body of an error, because a kinesis.Error can't carry items or reasons.
+func refuse(c *operation.Call, f *pb.LeaseFailure) *kinesis.Error {
+	if busy := keep(c, dynamodb.AppendFailure(c.Out[:0], f)); busy != nil {
+		return busy
+	}
+	return &kinesis.Error{Status: http.StatusBadRequest, Code: f.Code}
+}
+
+// keep makes body the call's answer. It does not wait for memory, because no budget covers body yet.
+func keep(c *operation.Call, body []byte) *kinesis.Error {
+	if c.Request.Reserve(canceled, len(body)) != nil {
+		return transport.Busy()
+	}
+	c.Out = append(c.Out[:0], body...)
+	return nil
+}
+
+func canceled() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+func reply(c *operation.Call, failure *kinesis.Error) transport.Reply {
+	if failure == nil {
+		return transport.Reply{Status: http.StatusOK, ContentType: contentType, Body: c.Out}
+	}
+	if len(c.Out) == 0 {
+		code := failure.Code
+		if code == kinesis.CodeInternalFailure {
+			code = "InternalServerError"
+		}
+		c.Out = dynamodb.AppendFailure(c.Out, &pb.LeaseFailure{Code: code, Message: failure.Message})
+	}
+	return transport.Reply{Status: failure.Status, ContentType: contentType, Body: c.Out}
+}

@@ -1,0 +1,139 @@
+package gateway
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"shardstream/gateway/audit"
+	"shardstream/lease"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+func (d fakeData) Lease(_ context.Context, r *pb.LeaseRequest, _ ...grpc.CallOption) (*pb.LeaseResponse, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.leases == nil {
+		d.leases = lease.NewStore(lease.DefaultLimits)
+	}
+	fault := d.leaseFault
+	d.leaseFault = nil
+	if fault.GetNoEffect() {
+		return fault, nil
+	}
+	response, _ := d.leases.Execute(r, 0)
+	switch {
+	case fault == nil:
+		return response, nil
+	case fault.Error == 0:
+		return nil, stream.Errorf(stream.Unavailable, "fake", "the connection broke")
+	}
+	return fault, nil
+}
+
+func withLeases(_ *Config, f *fakeBroker) { f.nodes[0].FeatureLevel = metadata.FeatureLeases }
+
+// lease makes a DynamoDB call, signed at the given time, and checks that the answer contains want.
+func (e *env) lease(key string, at time.Time, op, body, want string) {
+	e.t.Helper()
+	o := *e
+	o.sign = func(r *http.Request) {
+		e.signWith(r, signing{access: key, secret: "s", at: at, service: "dynamodb", region: "eu-west-1"})
+	}
+	if got := o.do(e.request("DynamoDB_20120810."+op, "application/x-amz-json-1.0", []byte(body))).raw; !strings.Contains(string(got), want) {
+		e.t.Errorf("%s as %s: got %s, want %s", op, key, got, want)
+	}
+}
+
+func newTable(name string) string {
+	return `{"TableName":"` + name + `","BillingMode":"PAY_PER_REQUEST","KeySchema":[{"AttributeName":"k","KeyType":"HASH"}],
+		"AttributeDefinitions":[{"AttributeName":"k","AttributeType":"S"}]}`
+}
+
+const (
+	ownItem   = `"TableName":"app-1","Key":{"k":{"S":"a"}}`
+	otherItem = `"TableName":"other","Key":{"k":{"S":"a"}}`
+	increment = `{` + ownItem + `,"AttributeUpdates":{"n":{"Action":"ADD","Value":{"N":"1"}}}}`
+)
+
+func TestLeaseRights(t *testing.T) {
+	out := &logText{}
+	e := newSignedEnv(t, withLeases, func(c *Config, _ *fakeBroker) { c.Audit = audit.Writer(out) })
+	e.ok("ListStreams", m{}) // the signing key of one service must not serve for another
+	at := e.clock.now()
+	for _, c := range [][4]string{
+		{"APP", "Scan", `{"TableName":"app-1"}`, "ResourceNotFound"},
+		{"ADMIN", "CreateTable", newTable("other"), "ACTIVE"},
+		{"APP", "CreateTable", newTable("app-1"), "ACTIVE"},
+		{"APP", "ListTables", `{"Limit":5}`, `["app-1"]`},
+		{"APP", "UpdateItem", increment, "{}"},
+		{"APP", "DeleteItem", `{` + ownItem + `,"Expected":{"k":{"Exists":false}}}`, "ConditionalCheckFailed"},
+		{"APP", "GetItem", `{` + otherItem + `}`, "perform: dynamodb:GetItem on resource: arn:aws:dynamodb:eu-west-1:123456789012:table/other"},
+		{"APP", "TransactWriteItems", `{"TransactItems":[{"Delete":{` + ownItem + `}},{"Delete":{` + otherItem + `}}]}`, "AccessDenied"},
+		{"ORDERS", "GetItem", `{` + ownItem + `}`, "AccessDenied"},
+		{"OTHER", "GetItem", `{` + ownItem + `}`, "AccessDenied"},
+		{"CREATOR", "ListTables", `{}`, "AccessDenied"},
+		{"APP", "BatchGetItem", `{}`, "lease store"},
+	} {
+		e.lease(c[0], at, c[1], c[2], c[3])
+	}
+	e.clock.advance(time.Minute)
+	e.lease("APP", at, "UpdateItem", increment, "already used")
+	if got := e.do(e.request("DynamoDB_20120810.ListTables", "", []byte("{}"))).raw; !strings.Contains(string(got), "correct service: 'dynamodb'") {
+		t.Errorf("with a signature for Kinesis: %s", got)
+	}
+
+	e.g.service.Audit.Close(time.Minute)
+	got := ""
+	for text := range strings.Lines(out.String()) {
+		if l := (audit.Line{}); json.Unmarshal([]byte(text), &l) == nil && l.Key == "APP" {
+			got += fmt.Sprintln(l.Event, l.Operation, l.Resource, l.Outcome)
+		}
+	}
+	const want = `key-used dynamodb:Scan table/app-1 ResourceNotFoundException
+refused dynamodb:Scan table/app-1 ResourceNotFoundException
+change dynamodb:CreateTable table/app-1 ok
+control dynamodb:ListTables  ok
+refused dynamodb:GetItem table/other AccessDeniedException
+refused dynamodb:TransactWriteItems table/app-1 table/other AccessDeniedException
+refused dynamodb:none  UnknownOperationException
+unauthenticated dynamodb:UpdateItem  Replayed
+`
+	if got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
+func TestLeaseWriteTakesEffectOnce(t *testing.T) {
+	e := newEnv(t, withLeases)
+	e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "ACTIVE")
+	deposed := pb.ErrorKind(stream.NotLeader)
+	for i, c := range []struct {
+		fault *pb.LeaseResponse
+		want  string
+	}{
+		{&pb.LeaseResponse{Error: deposed, NoEffect: true}, "{}"},
+		{&pb.LeaseResponse{Error: deposed}, "InternalServerError"},
+		{&pb.LeaseResponse{}, "InternalServerError"},
+	} {
+		for _, call := range [][3]string{{"UpdateItem", increment, c.want}, {"GetItem", `{` + ownItem + `}`, fmt.Sprintf(`{"N":"%d"}`, i+1)}} {
+			e.broker.mu.Lock()
+			e.broker.leaseFault = c.fault
+			e.broker.mu.Unlock()
+			e.lease("", e.clock.now(), call[0], call[1], call[2])
+		}
+	}
+}
+
+func TestLeasesWaitForTheUpdate(t *testing.T) {
+	e := newEnv(t)
+	e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "until all brokers")
+}

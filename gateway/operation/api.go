@@ -1,0 +1,136 @@
+package operation
+
+import (
+	"net/http"
+	"strings"
+	"time"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/transport"
+)
+
+// API is another AWS service that the gateway serves on its port, because Kinesis clients need it.
+// Its calls are authenticated, charged, measured and audited like those of Kinesis. Their Call.Op has
+// the service's prefix, as in "dynamodb:GetItem".
+type API struct {
+	Prefix     string // of IAM actions, with the colon
+	Service    string // the name in a signature's credential scope
+	Operations map[string]Class
+	// Claims reports whether a request is for this API. The body may not have arrived yet.
+	Claims func(*transport.Request) bool
+	// Operation returns the name of a request's operation. The caller is not authenticated yet.
+	Operation func(*transport.Request) string
+	// Serve runs a call. It must authorize the caller, and refuse unknown operations.
+	Serve Handler
+	// Reply returns the answer in the API's protocol. failure is nil after a success.
+	Reply func(c *Call, failure *kinesis.Error) transport.Reply
+	// Routine is an error code that is part of normal work, so the audit log omits it.
+	Routine string
+}
+
+// Class determines how the gateway audits an operation, and whether it refuses replays.
+type Class int
+
+const (
+	Data     Class = iota // audited only if it fails
+	DataOnce              // like Data, but replays are refused
+	Control               // always audited
+	Change                // always audited, and replays are refused
+)
+
+func classOf(op kinesis.Op) Class {
+	switch op {
+	case "", kinesis.PutRecord, kinesis.PutRecords, kinesis.GetRecords, kinesis.GetShardIterator:
+		return Data
+	case kinesis.SubscribeToShard, kinesis.ReceiveQueueRecords, kinesis.ReceiveDeadLetterQueueRecords:
+		return DataOnce
+	}
+	switch {
+	case op.IsDelivery():
+		return Data
+	case op == kinesis.GetResourcePolicy, strings.HasPrefix(string(op), "Describe"), strings.HasPrefix(string(op), "List"):
+		return Control
+	}
+	return Change
+}
+
+// apiOf returns the API that claims a request, or nil for Kinesis.
+func (s *Service) apiOf(r *transport.Request) *API {
+	for _, api := range s.apis {
+		if api.Claims(r) {
+			return api
+		}
+	}
+	return nil
+}
+
+// signingService returns the service that a signature must name. api is nil for Kinesis.
+func (api *API) signingService() string {
+	if api == nil {
+		return "kinesis"
+	}
+	return api.Service
+}
+
+// answerAPI checks and runs a call of c.api.
+func (c *Call) answerAPI() transport.Reply {
+	name := c.api.Operation(c.Request)
+	class, known := c.api.Operations[name]
+	if !known {
+		name = "none" // clients must not create metric series
+	}
+	c.Op, c.class, c.Out = kinesis.Op(c.api.Prefix+name), class, transport.GetBuffer(0)
+	c.Deadline = time.Now().Add(c.Config.RequestTimeout)
+	failure := c.run(c.api.Serve)
+	answer := c.api.Reply(c, failure)
+	code, status := "ok", http.StatusOK
+	if failure != nil {
+		if code = failure.Code; code != c.api.Routine {
+			status = failure.Status
+		}
+	}
+	c.Metrics.Observe(string(c.Op), code, c.Started)
+	c.auditCall(c.Op, status, code)
+	return answer
+}
+
+// Caller returns the caller's access key, ARN and account. Without authentication, the key is "" and
+// the caller is the root user of the cluster's account.
+func (c *Call) Caller(clusterAccount string) (accessKey, arn, account string) {
+	if c.who == nil {
+		return "", "arn:aws:iam::" + clusterAccount + ":root", clusterAccount
+	}
+	arn, account = c.who.Principal(clusterAccount)
+	return c.who.AccessKey, arn, account
+}
+
+// AuthorizeLeases refuses the call unless the caller may use its operation on all these applications.
+// An application's name is that of its lease table and of its metrics' namespace. kind is the type of
+// the resources in ARNs, such as "table".
+func (c *Call) AuthorizeLeases(kind string, names ...string) *kinesis.Error {
+	c.resourceKind, c.resources = kind, names
+	m, failure := c.Cached()
+	if failure != nil || c.who == nil {
+		return failure
+	}
+	account := m.Cluster.AccountId
+	deny := func(name string) *kinesis.Error {
+		user, _ := c.who.Principal(account)
+		return kinesis.AccessDenied(user, c.Op, "arn:aws:"+c.api.Prefix+c.Region()+":"+account+":"+kind+"/"+name)
+	}
+	allowed := c.who.AllowsAction(string(c.Op))
+	for _, name := range names {
+		if !allowed || !c.who.HasLeases(name, account) {
+			return deny(name)
+		}
+	}
+	if !allowed {
+		return deny("*")
+	}
+	return nil
+}
+
+// HasLeases reports whether the caller's list of leases covers an application.
+func (c *Call) HasLeases(name string) bool {
+	return c.who == nil || c.who.HasLeases(name, c.Mirror.Load().Cluster.GetAccountId())
+}

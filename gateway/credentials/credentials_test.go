@@ -128,6 +128,8 @@ func TestMistakes(t *testing.T) {
 		"keys: [{access-key: a, secret-key: hunter2, actions: [PutRecrod]}]":                  `action "kinesis:PutRecrod" of a`,
 		"keys: [{access-key: a, secret-key: hunter2, actions: ['s3:*']}]":                     `action "s3:*" of a`,
 		"keys: [{access-key: a, secret-key: hunter2, actions: PutRecord}]":                    "line 1",
+		"keys: [{access-key: a, secret-key: hunter2, leases: ['a b']}]":                       `leases "a b" of a`,
+		"keys: [{access-key: a, secret-key: hunter2, leases: [x], actions: [Get*]}]":          "add dynamodb:*",
 		"keys: [{access-key: a, secret-key: hunter2, streams: ['a b']}]":                      `stream "a b" of a`,
 		"keys: [{access-key: a, secret-key: hunter2, streams: ['arn:aws:kinesis:stream/x']}]": `stream "arn:aws:kinesis:stream/x" of a`,
 	} {

@@ -66,7 +66,12 @@ type Reply struct {
 	Status      int
 	ContentType string // "" for none
 	Body        []byte
+	Fields      []Field // further header fields
 }
+
+// Field is a header field of an answer. The quick path does not escape it, so it must not contain
+// text from the client.
+type Field struct{ Name, Value string }
 
 // serveKinesis answers a request, or returns the event stream that answers it.
 func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request, p *peer) *Events {
@@ -189,6 +194,9 @@ func (s *Server) finish(w http.ResponseWriter, r *http.Request, a Reply) {
 	} else {
 		h["Content-Type"] = []string{a.ContentType}
 	}
+	for _, f := range a.Fields {
+		h.Set(f.Name, f.Value)
+	}
 	h["Content-Length"] = []string{strconv.Itoa(len(a.Body))}
 	rc := http.NewResponseController(w)
 	_ = rc.SetWriteDeadline(s.newPace().deadline(len(a.Body)))
@@ -224,7 +232,7 @@ func FormatOf(contentType string) kinesis.Format {
 // refusal returns the Busy error in the request's format.
 func refusal(contentType string) Reply {
 	e, format := Busy(), FormatOf(MediaType(contentType))
-	return Reply{e.Status, format.ContentType(), e.AppendBody(nil, format)}
+	return Reply{Status: e.Status, ContentType: format.ContentType(), Body: e.AppendBody(nil, format)}
 }
 
 // isSigned reports whether a request claims to be signed.

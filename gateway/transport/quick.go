@@ -392,6 +392,9 @@ func (q *quickConn) answer(id [16]byte, a Reply, closing bool) error {
 		out = append(out, "\r\nContent-Type: "...)
 		out = append(out, a.ContentType...)
 	}
+	for _, f := range a.Fields {
+		out = append(out, "\r\n"+f.Name+": "+f.Value...)
+	}
 	out = append(out, "\r\nContent-Length: "...)
 	out = strconv.AppendInt(out, int64(len(a.Body)), 10)
 	out = append(out, "\r\nDate: "...)

@@ -273,7 +273,7 @@ func listen(t testing.TB, serve func(net.Listener) error, stop func()) string {
 func twoServers(t testing.TB) (quick, plain string) {
 	s, quick := start(t, 100_000, func(r *Request) Reply {
 		head := fmt.Appendf(nil, "%s?%s %q %q ", r.Path, r.Query, r.Header.Get("X-Amz-Target"), r.Header.Get("Content-Type"))
-		return Reply{http.StatusOK, "text/plain", append(head, r.Body...)}
+		return Reply{Status: http.StatusOK, ContentType: "text/plain", Body: append(head, r.Body...)}
 	})
 	h := &http.Server{MaxHeaderBytes: s.http.MaxHeaderBytes, Protocols: s.http.Protocols}
 	h.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"shardstream/gateway/cloudwatch"
 	"shardstream/gateway/consumers"
 	"shardstream/gateway/deliveries"
 	"shardstream/gateway/leases"
@@ -22,6 +23,7 @@ import (
 	"shardstream/gateway/records"
 	"shardstream/gateway/resources"
 	"shardstream/gateway/streams"
+	"shardstream/gateway/sts"
 	"shardstream/gateway/transport"
 	"shardstream/metadata"
 	"shardstream/stream"
@@ -58,13 +60,14 @@ func New(cfg Config) (*Gateway, error) {
 		maps.Copy(served, family)
 	}
 	g := &Gateway{memory: transport.NewBudget(cfg.MaxInFlight)}
-	m, err := metrics.New(cfg.Registerer, g.memory.InUse)
+	cloudWatch, reported := cloudwatch.API(cfg.Now)
+	m, err := metrics.New(cfg.Registerer, g.memory.InUse, reported)
 	if err != nil {
 		return nil, &stream.Error{Kind: stream.Invalid, Op: "gateway.New", Err: err}
 	}
 	draining, drain := context.WithCancel(context.Background())
 	g.drain = drain
-	g.service = operation.New(cfg, m, draining, served, leases.API())
+	g.service = operation.New(cfg, m, draining, served, leases.API(), cloudWatch, sts.API())
 	var screen func(*transport.Request) string
 	if cfg.Credentials != nil {
 		screen = g.service.Screen

@@ -66,7 +66,10 @@ var arrows = map[string][]string{
 	"gateway/consumers":    {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/deliveries":   {"gateway/kinesis", "gateway/kms", "gateway/operation", "gateway/records", "gateway/transport", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/leases":       {"gateway/dynamodb", "gateway/kinesis", "gateway/operation", "gateway/transport", "lease", "metadata", "proto/shardstream/v1", "stream"},
-	"gateway":              {"gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/transport", "metadata", "stream"},
+	"gateway/awsquery":     {"gateway/kinesis", "gateway/transport"},
+	"gateway/cloudwatch":   {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
+	"gateway/sts":          {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
+	"gateway":              {"gateway/cloudwatch", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	// The command and its helpers.
 	"internal/text":              {},
 	"internal/wait":              {},

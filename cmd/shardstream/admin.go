@@ -53,7 +53,11 @@ func (f adminFlags) openAdmin(e *env, address string, ready func() error) (*admi
 	mux := http.NewServeMux()
 	mux.Handle("GET /healthz", probe(func() error { return nil }))
 	mux.Handle("GET /readyz", probe(ready))
-	mux.Handle("GET /metrics", promhttp.HandlerFor(e.metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes}))
+	// Clients choose labels with PutMetricData. The registry takes two series with the same 64-bit hash
+	// for duplicates, and that error must not fail the whole scrape.
+	mux.Handle("GET /metrics", promhttp.HandlerFor(e.metrics, promhttp.HandlerOpts{
+		MaxRequestsInFlight: maxScrapes, ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(e.log.Handler(), slog.LevelWarn),
+	}))
 	if f.Pprof {
 		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 		mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)

@@ -97,8 +97,8 @@ type Stream struct {
 }
 
 // New creates the metrics of a gateway and registers them with r, which may be nil. inFlight returns
-// the reserved bytes of all bodies.
-func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
+// the reserved bytes of all bodies. The collectors in more are registered and unregistered with the rest.
+func New(r prometheus.Registerer, inFlight func() int64, more ...prometheus.Collector) (*Metrics, error) {
 	counter := func(o prometheus.Opts, labels ...string) *prometheus.CounterVec {
 		return prometheus.NewCounterVec(prometheus.CounterOpts(o), labels)
 	}
@@ -137,7 +137,7 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 		m.Throttled, m.Failed, m.Retries, m.WatchBreaks, m.KeyCalls, m.Connections, m.Evicted, m.Paced,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descInFlight), func() float64 { return float64(inFlight()) }),
 	}
-	m.all = append(m.all, m.fanout.all()...)
+	m.all = append(append(m.all, m.fanout.all()...), more...)
 	m.all = append(append(m.all, m.byStream.collectors()...), newShardCollector(m), &m.quotas)
 	if r == nil {
 		return m, nil

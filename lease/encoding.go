@@ -2,6 +2,8 @@ package lease
 
 import (
 	"encoding/binary"
+	"errors"
+	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -11,21 +13,60 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// encode accepts only checked items, and the readers below accept only its results, so none can fail.
+// encode accepts only checked items, and the readers below accept only what Decode accepts, so none
+// can fail.
 func encode(item *pb.Item) []byte {
 	data, _ := proto.Marshal(item)
 	return data
 }
 
 func decode(data []byte) *pb.Item {
-	item := new(pb.Item)
-	_ = proto.Unmarshal(data, item)
+	item, _ := Decode(data)
 	return item
 }
 
-// cutField splits off the first field of a message. The field has a length and a tag of one byte.
+var errEncoding = errors.New("an item of the lease store is malformed")
+
+// Decode decodes an item that a store has encoded. The result refers to data. Unlike proto.Unmarshal,
+// Decode allocates nothing for each scalar, which would dominate the time of a failover's replay.
+func Decode(data []byte) (*pb.Item, error) {
+	n := 0
+	for rest := data; len(rest) > 0; n++ {
+		_, rest = cutField(rest)
+	}
+	item, attributes, values := &pb.Item{Attributes: make([]*pb.Attribute, n)}, make([]pb.Attribute, n), make([]pb.Value, n)
+	for i := range n {
+		var attribute []byte
+		attribute, data = cutField(data)
+		name, rest := cutField(attribute)
+		value, rest := cutField(rest)
+		a, v := &attributes[i], &values[i]
+		if len(value) == 0 || len(rest) > 0 || !decodeScalar(value, v) && proto.Unmarshal(value, v) != nil {
+			return nil, errEncoding
+		}
+		item.Attributes[i], a.Name, a.Value = a, string(name), v
+	}
+	return item, nil
+}
+
+// decodeScalar sets v, and reports whether data has a scalar that is not empty.
+func decodeScalar(data []byte, v *pb.Value) bool {
+	// A value starts with the tag and the number of its type.
+	if len(data) <= 2 || !isScalar(pb.Value_Type(data[1])) {
+		return false
+	}
+	scalar, rest := cutField(data[2:])
+	v.Type, v.Scalar = pb.Value_Type(data[1]), slices.Clip(scalar)
+	return len(scalar) > 0 && len(rest) == 0
+}
+
+// cutField splits off the first field of a message. The field must have a length and a tag of one
+// byte. Otherwise both results are nil.
 func cutField(data []byte) (content, rest []byte) {
-	content, n := protowire.ConsumeBytes(data[1:])
+	content, n := protowire.ConsumeBytes(data[min(1, len(data)):])
+	if n < 0 {
+		return nil, nil
+	}
 	return content, data[1+n:]
 }
 
@@ -55,10 +96,8 @@ func (n names) scalars(data []byte) *pb.Item {
 		if !n[string(name)] {
 			continue
 		}
-		// A value starts with the tag and the number of its type.
-		if value, _ := cutField(rest); len(value) > 2 && isScalar(pb.Value_Type(value[1])) {
-			scalar, _ := cutField(value[2:])
-			v := &pb.Value{Type: pb.Value_Type(value[1]), Scalar: scalar}
+		value, _ := cutField(rest)
+		if v := new(pb.Value); decodeScalar(value, v) {
 			item.Attributes = append(item.Attributes, &pb.Attribute{Name: string(name), Value: v})
 		}
 	}

@@ -3,7 +3,6 @@ package lease
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -42,9 +41,9 @@ func (s *Store) Apply(change *pb.LeaseChange) error {
 	case *pb.LeaseChange_DeleteTable:
 		s.dropTable(c.DeleteTable)
 	case *pb.LeaseChange_PutItem:
-		item := new(pb.Item)
-		if err := proto.Unmarshal(c.PutItem, item); err != nil {
-			return fmt.Errorf("decode an item of the lease store: %w", err)
+		item, err := Decode(c.PutItem)
+		if err != nil {
+			return err
 		}
 		return s.applyItem(change, item, true)
 	case *pb.LeaseChange_DeleteItem:
@@ -75,7 +74,7 @@ func (s *Store) applyItem(change *pb.LeaseChange, item *pb.Item, put bool) error
 	}
 	var next *row
 	if put {
-		next = t.newRow(key, item, change.WrittenMs)
+		next = t.newRow(key, item, change.GetPutItem(), change.WrittenMs)
 	}
 	s.used = s.used.plus(t.replace(t.find(key), next))
 	return nil

@@ -278,6 +278,14 @@ func BenchmarkStore(b *testing.B) {
 		}
 		must(b, s, put("t", o))
 	}
+	b.Run("replay", func(b *testing.B) {
+		changes, _ := s.Dump(&Cursor{}, 1<<30)
+		for i := 0; b.Loop(); i++ {
+			if err := s.Apply(changes[i%len(changes)]); err != nil {
+				b.Fatal(err)
+			}
+		}
+	})
 	for name, requests := range map[string][]any{
 		"renewal":      {edit("7", op("EQ", at("n"), 1), act("SET", "n", 1))},
 		"scan of 1000": {&pb.SearchItems{Table: "t", Limit: 1000}},

@@ -119,8 +119,8 @@ func (t *table) keys(primary string, item *pb.Item) []string {
 	return keys
 }
 
-func (t *table) newRow(key string, item *pb.Item, nowMs int64) *row {
-	return &row{data: encode(item), keys: t.keys(key, item), writtenMs: nowMs, size: Size(item), weight: weight(asMap(item))}
+func (t *table) newRow(key string, item *pb.Item, data []byte, nowMs int64) *row {
+	return &row{data: data, keys: t.keys(key, item), writtenMs: nowMs, size: Size(item), weight: weight(asMap(item))}
 }
 
 func (t *table) find(key string) *row {

@@ -136,7 +136,7 @@ func (c *call) evaluate(p *plan, nowMs int64) (f *pb.LeaseFailure) {
 		}
 	}
 	if next != nil {
-		p.next = p.table.newRow(p.key, next, nowMs)
+		p.next = p.table.newRow(p.key, next, encode(next), nowMs)
 		c.bytes += len(p.next.data)
 		if p.next.size > maxItemSize {
 			return invalid("Item size to update has exceeded the maximum allowed size")

@@ -9,8 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
+	"shardstream/lease"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -82,11 +81,11 @@ func appendAll[T any](dst []byte, brackets string, list []T, appendOne func([]by
 }
 
 func appendEncoded(dst, encoded []byte) []byte {
-	var it pb.Item
-	if err := proto.Unmarshal(encoded, &it); err != nil {
-		panic(fmt.Errorf("the lease store returned a malformed item: %w", err))
+	it, err := lease.Decode(encoded)
+	if err != nil {
+		panic(err)
 	}
-	return appendItem(dst, &it)
+	return appendItem(dst, it)
 }
 
 func appendItem(dst []byte, it *pb.Item) []byte {

@@ -33,7 +33,7 @@ func (c *Call) take(t *quota.Tenant, k quota.Kind, n int) time.Duration {
 	limiter := &m.Rates[k]
 	if c.Op == kinesis.DeleteStream || c.Op == kinesis.DeleteQueue || c.Op == kinesis.DecreaseStreamRetentionPeriod {
 		limiter = &m.Cleanups
-	} else if c.api != nil {
+	} else if c.api != nil && c.api.Service == "dynamodb" {
 		limiter = &m.Leases
 	}
 	delay := limiter.Take(t.Limits[k], c.elapsed(), int64(n))

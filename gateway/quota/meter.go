@@ -41,7 +41,7 @@ type Meter struct {
 	Cleanups Limiter
 	// DryRuns limits the dry runs that do not count towards Rates[Requests].
 	DryRuns Limiter
-	// Leases limits the calls of other APIs, so that busy producers cannot make a worker lose its leases.
+	// Leases limits lease calls, so that busy producers cannot make a worker lose its leases.
 	Leases Limiter
 }
 

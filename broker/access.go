@@ -34,7 +34,9 @@ var callers = map[string][]mtls.Role{
 	"/" + healthpb.Health_ServiceDesc.ServiceName: brokers,
 	"/" + pb.Data_ServiceDesc.ServiceName:         gateways,
 	pb.Data_Backlog_FullMethodName:                mtls.Roles,
-	pb.Cluster_Propose_FullMethodName:             gateways, // but see authorize
+	pb.Data_Progress_FullMethodName:               mtls.Roles,
+	pb.Data_Lease_FullMethodName:                  mtls.Roles, // but see authorize
+	pb.Cluster_Propose_FullMethodName:             gateways,   // but see authorize
 	pb.Cluster_WatchMetadata_FullMethodName:       mtls.Roles,
 	pb.Cluster_ReadIndex_FullMethodName:           mtls.Roles,
 	pb.Cluster_NodeStatus_FullMethodName:          observers,
@@ -62,9 +64,21 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 	if r, ok := request.(*pb.ProposeRequest); ok && controller.ForOperators(r.GetCommand()) {
 		roles = operators
 	}
+	lease, _ := request.(*pb.LeaseRequest)
+	switch lease.GetCall().(type) {
+	case *pb.LeaseRequest_CreateTable, *pb.LeaseRequest_UpdateTable, *pb.LeaseRequest_DeleteTable:
+		roles = gateways
+	}
 	if !slices.Contains(roles, who.role) {
 		b.cfg.TLS.NoteRefusal("from", from.Addr.String(), "certificate", who.name, "reason", "its role may not call "+method)
 		return status.Errorf(codes.PermissionDenied, "this call needs a certificate with the role %v, but the caller is %s", roles, who.name)
+	}
+	if writes := lease.GetWrite().GetWrites(); who.role == mtls.Operator && len(writes) > 0 {
+		tables := make(map[string]int)
+		for _, w := range writes {
+			tables[w.Table]++
+		}
+		b.logger.Info("an operator writes leases", "from", from.Addr.String(), "certificate", who.name, "items", tables)
 	}
 	if slices.Equal(roles, operators) {
 		b.logger.Info("an operator sends a command", "from", from.Addr.String(), "certificate", who.name, "request", request)

@@ -92,7 +92,7 @@ func TestRoles_I23(t *testing.T) {
 	b := openWithTLS(t, a)
 	for role, allowed := range map[mtls.Role]string{
 		mtls.Gateway:  `Data/|Cluster/(Propose|WatchMetadata|ReadIndex)`,
-		mtls.Operator: `Data/Backlog|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|^command`,
+		mtls.Operator: `Data/(Backlog|Progress|Lease)|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|^command`,
 		mtls.Broker:   `(Data|Replication|Controller|Health)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)`,
 	} {
 		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(b.group.Self().GRPC)
@@ -113,6 +113,7 @@ func TestRoles_I23(t *testing.T) {
 				check(method, method, &emptypb.Empty{})
 			}
 		}
+		check("Data/DeleteTable", pb.Data_Lease_FullMethodName, &pb.LeaseRequest{Call: &pb.LeaseRequest_DeleteTable{}})
 		for _, c := range []*pb.Command{
 			{Op: &pb.Command_DrainBroker{}},
 			{Op: &pb.Command_UndrainBroker{}},

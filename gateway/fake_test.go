@@ -423,6 +423,10 @@ func (f *fakeBroker) data(node, address string) (pb.DataClient, error) {
 	return fakeData{f, node}, nil
 }
 
+func (fakeData) Progress(context.Context, *pb.ProgressRequest, ...grpc.CallOption) (*pb.ProgressResponse, error) {
+	panic("the fake broker does not report progress")
+}
+
 // Stored counts 100 bytes for each record.
 func (d fakeData) Stored(_ context.Context, _ *pb.StoredRequest, _ ...grpc.CallOption) (*pb.StoredResponse, error) {
 	d.mu.Lock()

@@ -173,6 +173,9 @@ func (l *leader) execute(entry *pb.LeaseEntry) (results []result) {
 			break
 		}
 		response, changes := l.store.Execute(c.request, nowMs)
+		if c.request.GetSearch() != nil {
+			response.NowMs = nowMs
+		}
 		for _, change := range changes {
 			written += proto.Size(change)
 		}

@@ -198,6 +198,23 @@ func ignoreMissing(err error) error {
 	return stream.Errorf(stream.Internal, "recordlog.Read", "%w", err)
 }
 
+// Arrival returns the arrival time of the record at o (Unix ms), without reading the disk. Unless
+// exact is true, the time is only a lower bound, which can be 0.
+func (r *Replica) Arrival(o stream.Offset) (ms int64, exact bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if i := r.tailAt(o); i < len(r.tail) && r.tail[i].batch.Base() <= o {
+		return r.tail[i].batch.Arrival(), true
+	}
+	if o == r.start && r.startMs != 0 {
+		return r.startMs, true
+	}
+	if i := sort.Search(len(r.segs), func(i int) bool { return r.segs[i].end > o }); i > 0 {
+		ms = r.segs[i-1].lastMs
+	}
+	return max(ms, r.startMs), false
+}
+
 // FindTime returns the first visible offset that arrived at or after ms (Unix
 // milliseconds), or End if there is none. It returns the same errors as Read.
 func (r *Replica) FindTime(ms int64) (stream.Offset, error) {

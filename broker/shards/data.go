@@ -341,6 +341,10 @@ func (c inProcessData) Stored(ctx context.Context, in *pb.StoredRequest, _ ...gr
 	return link.Answer(c.service.Stored(ctx, in))
 }
 
+func (c inProcessData) Progress(ctx context.Context, in *pb.ProgressRequest, _ ...grpc.CallOption) (*pb.ProgressResponse, error) {
+	return link.Answer(c.service.Progress(ctx, in))
+}
+
 func (c inProcessData) Receive(ctx context.Context, in *pb.ReceiveRequest, _ ...grpc.CallOption) (*pb.ReceiveResponse, error) {
 	return link.Answer(c.service.Receive(ctx, in))
 }

@@ -219,6 +219,10 @@ func (t *tailReader) read(always bool, records int) (*pb.TailEvent, error) {
 	t.ended = t.atEnd()
 	e.Ended = t.ended
 	t.lastEvent = time.Now()
+	if t.subscription != nil {
+		t.subscription.next.Store(uint64(t.from))
+		t.subscription.epoch.Store(t.host.meta.State().Shard(uint64(t.shard.Stream), t.shard.Number).GetEpoch())
+	}
 	return e, nil
 }
 

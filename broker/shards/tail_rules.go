@@ -2,6 +2,7 @@ package shards
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -24,6 +25,8 @@ const (
 	// AlreadyExists instead of LimitExceeded.
 	callEvery = time.Second
 	callBurst = 2
+	// maxPositions limits the consumers whose position a shard keeps after their subscription.
+	maxPositions = 1000
 )
 
 // consumerID identifies a registered consumer of a stream. If a consumer is registered
@@ -42,6 +45,7 @@ type subscriptions struct {
 // consumerState holds a consumer's last calls and its subscription. subscriptions.mu guards it.
 type consumerState struct {
 	running *subscription // nil if there is none
+	ended   *subscription // the last subscription that ended with a position, or nil
 	// These fields describe the last successful call, even if its subscription has ended.
 	succeeded bool // false if there was none
 	id        [16]byte
@@ -51,6 +55,8 @@ type consumerState struct {
 
 type subscription struct {
 	replaced chan struct{} // closed when another subscription has replaced this one
+	next     atomic.Uint64 // the offset after the last event
+	epoch    atomic.Uint32 // the shard's epoch at the last event; 0 before the first event
 }
 
 // start starts or resumes a consumer's subscription, which replaces any running subscription.
@@ -106,7 +112,8 @@ func (s *subscriptions) addLocked(key consumerID, now time.Duration) *consumerSt
 		s.byConsumer = make(map[consumerID]*consumerState)
 	}
 	for k, t := range s.byConsumer {
-		if t.running == nil && (!t.succeeded || now-t.startedAt >= takeoverAfter) && t.burstAt <= now {
+		keep := t.ended != nil && len(s.byConsumer) <= maxPositions
+		if !keep && t.running == nil && (!t.succeeded || now-t.startedAt >= takeoverAfter) && t.burstAt <= now {
 			delete(s.byConsumer, k)
 		}
 	}
@@ -125,6 +132,9 @@ func (s *subscriptions) end(sub *pb.Subscription, h *subscription, served bool) 
 		return // another subscription has replaced h
 	}
 	t.running = nil
+	if h.epoch.Load() != 0 {
+		t.ended = h
+	}
 	if !served {
 		t.succeeded = false
 	}

@@ -1186,6 +1186,339 @@ func (x *LocateResponse) GetOffset() uint64 {
 	return 0
 }
 
+type ProgressRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shards        []*ProgressQuery       `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`
+	Consumer      string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"` // if set, report only the subscriptions of this consumer
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressRequest) Reset() {
+	*x = ProgressRequest{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressRequest) ProtoMessage() {}
+
+func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
+func (*ProgressRequest) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ProgressRequest) GetShards() []*ProgressQuery {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *ProgressRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+type ProgressQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Offsets       []uint64               `protobuf:"varint,2,rep,packed,name=offsets,proto3" json:"offsets,omitempty"` // the next offset of each reader
+	Subscriptions bool                   `protobuf:"varint,3,opt,name=subscriptions,proto3" json:"subscriptions,omitempty"`
+	FromMs        int64                  `protobuf:"varint,4,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"` // if set, ignore records that arrived before this time, Unix ms
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressQuery) Reset() {
+	*x = ProgressQuery{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressQuery) ProtoMessage() {}
+
+func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressQuery.ProtoReflect.Descriptor instead.
+func (*ProgressQuery) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ProgressQuery) GetShard() *ShardRef {
+	if x != nil {
+		return x.Shard
+	}
+	return nil
+}
+
+func (x *ProgressQuery) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *ProgressQuery) GetSubscriptions() bool {
+	if x != nil {
+		return x.Subscriptions
+	}
+	return false
+}
+
+func (x *ProgressQuery) GetFromMs() int64 {
+	if x != nil {
+		return x.FromMs
+	}
+	return 0
+}
+
+type ProgressResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shards        []*ShardProgress       `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`             // in the order of the request
+	NowMs         int64                  `protobuf:"varint,2,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"` // by the clock of arrival times
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressResponse) Reset() {
+	*x = ProgressResponse{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressResponse) ProtoMessage() {}
+
+func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
+func (*ProgressResponse) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ProgressResponse) GetShards() []*ShardProgress {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *ProgressResponse) GetNowMs() int64 {
+	if x != nil {
+		return x.NowMs
+	}
+	return 0
+}
+
+type ShardProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"` // why the other fields are not set
+	Start         uint64                 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`    // the first visible offset
+	HighWatermark uint64                 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
+	Readers       []*ReaderProgress      `protobuf:"bytes,4,rep,name=readers,proto3" json:"readers,omitempty"` // in the order of the offsets
+	Subscriptions []*ReaderProgress      `protobuf:"bytes,5,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardProgress) Reset() {
+	*x = ShardProgress{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardProgress) ProtoMessage() {}
+
+func (x *ShardProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardProgress.ProtoReflect.Descriptor instead.
+func (*ShardProgress) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ShardProgress) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *ShardProgress) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *ShardProgress) GetHighWatermark() uint64 {
+	if x != nil {
+		return x.HighWatermark
+	}
+	return 0
+}
+
+func (x *ShardProgress) GetReaders() []*ReaderProgress {
+	if x != nil {
+		return x.Readers
+	}
+	return nil
+}
+
+func (x *ShardProgress) GetSubscriptions() []*ReaderProgress {
+	if x != nil {
+		return x.Subscriptions
+	}
+	return nil
+}
+
+type ReaderProgress struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Offset    uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	ArrivalMs int64                  `protobuf:"varint,2,opt,name=arrival_ms,json=arrivalMs,proto3" json:"arrival_ms,omitempty"` // of the first visible record from the offset on; 0 if there is none
+	Estimated bool                   `protobuf:"varint,3,opt,name=estimated,proto3" json:"estimated,omitempty"`                  // arrival_ms is only a lower bound
+	// Only subscriptions have the other fields.
+	Consumer      string `protobuf:"bytes,4,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	Running       bool   `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`
+	SubscribedMs  int64  `protobuf:"varint,6,opt,name=subscribed_ms,json=subscribedMs,proto3" json:"subscribed_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReaderProgress) Reset() {
+	*x = ReaderProgress{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReaderProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReaderProgress) ProtoMessage() {}
+
+func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReaderProgress.ProtoReflect.Descriptor instead.
+func (*ReaderProgress) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ReaderProgress) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ReaderProgress) GetArrivalMs() int64 {
+	if x != nil {
+		return x.ArrivalMs
+	}
+	return 0
+}
+
+func (x *ReaderProgress) GetEstimated() bool {
+	if x != nil {
+		return x.Estimated
+	}
+	return false
+}
+
+func (x *ReaderProgress) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *ReaderProgress) GetRunning() bool {
+	if x != nil {
+		return x.Running
+	}
+	return false
+}
+
+func (x *ReaderProgress) GetSubscribedMs() int64 {
+	if x != nil {
+		return x.SubscribedMs
+	}
+	return 0
+}
+
 var File_shardstream_v1_data_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_data_proto_rawDesc = "" +
@@ -1281,13 +1614,38 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x0eLocateResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x04R\x06offset*y\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"d\n" +
+	"\x0fProgressRequest\x125\n" +
+	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ProgressQueryR\x06shards\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\"\x98\x01\n" +
+	"\rProgressQuery\x12.\n" +
+	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x18\n" +
+	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12$\n" +
+	"\rsubscriptions\x18\x03 \x01(\bR\rsubscriptions\x12\x17\n" +
+	"\afrom_ms\x18\x04 \x01(\x03R\x06fromMs\"`\n" +
+	"\x10ProgressResponse\x125\n" +
+	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ShardProgressR\x06shards\x12\x15\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\xe6\x01\n" +
+	"\rShardProgress\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x04R\x05start\x12%\n" +
+	"\x0ehigh_watermark\x18\x03 \x01(\x04R\rhighWatermark\x128\n" +
+	"\areaders\x18\x04 \x03(\v2\x1e.shardstream.v1.ReaderProgressR\areaders\x12D\n" +
+	"\rsubscriptions\x18\x05 \x03(\v2\x1e.shardstream.v1.ReaderProgressR\rsubscriptions\"\xc0\x01\n" +
+	"\x0eReaderProgress\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1d\n" +
+	"\n" +
+	"arrival_ms\x18\x02 \x01(\x03R\tarrivalMs\x12\x1c\n" +
+	"\testimated\x18\x03 \x01(\bR\testimated\x12\x1a\n" +
+	"\bconsumer\x18\x04 \x01(\tR\bconsumer\x12\x18\n" +
+	"\arunning\x18\x05 \x01(\bR\arunning\x12#\n" +
+	"\rsubscribed_ms\x18\x06 \x01(\x03R\fsubscribedMs*y\n" +
 	"\bPosition\x12\x14\n" +
 	"\x10POSITION_UNKNOWN\x10\x00\x12\x19\n" +
 	"\x15POSITION_TRIM_HORIZON\x10\x01\x12\x13\n" +
 	"\x0fPOSITION_LATEST\x10\x02\x12\x14\n" +
 	"\x10POSITION_AT_TIME\x10\x03\x12\x11\n" +
-	"\rPOSITION_NONE\x10\x042\xe2\x05\n" +
+	"\rPOSITION_NONE\x10\x042\xb1\x06\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12@\n" +
@@ -1299,7 +1657,8 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\aReceive\x12\x1e.shardstream.v1.ReceiveRequest\x1a\x1f.shardstream.v1.ReceiveResponse\x12G\n" +
 	"\x06Settle\x12\x1d.shardstream.v1.SettleRequest\x1a\x1e.shardstream.v1.SettleResponse\x12J\n" +
 	"\aBacklog\x12\x1e.shardstream.v1.BacklogRequest\x1a\x1f.shardstream.v1.BacklogResponse\x12D\n" +
-	"\x05Lease\x12\x1c.shardstream.v1.LeaseRequest\x1a\x1d.shardstream.v1.LeaseResponseB\xa8\x01\n" +
+	"\x05Lease\x12\x1c.shardstream.v1.LeaseRequest\x1a\x1d.shardstream.v1.LeaseResponse\x12M\n" +
+	"\bProgress\x12\x1f.shardstream.v1.ProgressRequest\x1a .shardstream.v1.ProgressResponseB\xa8\x01\n" +
 	"\x12com.shardstream.v1B\tDataProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -1315,7 +1674,7 @@ func file_shardstream_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_shardstream_v1_data_proto_goTypes = []any{
 	(Position)(0),              // 0: shardstream.v1.Position
 	(*StoredRequest)(nil),      // 1: shardstream.v1.StoredRequest
@@ -1334,57 +1693,69 @@ var file_shardstream_v1_data_proto_goTypes = []any{
 	(*TailEvent)(nil),          // 14: shardstream.v1.TailEvent
 	(*LocateRequest)(nil),      // 15: shardstream.v1.LocateRequest
 	(*LocateResponse)(nil),     // 16: shardstream.v1.LocateResponse
-	nil,                        // 17: shardstream.v1.StoredResponse.BytesEntry
-	(ErrorKind)(0),             // 18: shardstream.v1.ErrorKind
-	(*ReceiveRequest)(nil),     // 19: shardstream.v1.ReceiveRequest
-	(*SettleRequest)(nil),      // 20: shardstream.v1.SettleRequest
-	(*BacklogRequest)(nil),     // 21: shardstream.v1.BacklogRequest
-	(*LeaseRequest)(nil),       // 22: shardstream.v1.LeaseRequest
-	(*ReceiveResponse)(nil),    // 23: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),     // 24: shardstream.v1.SettleResponse
-	(*BacklogResponse)(nil),    // 25: shardstream.v1.BacklogResponse
-	(*LeaseResponse)(nil),      // 26: shardstream.v1.LeaseResponse
+	(*ProgressRequest)(nil),    // 17: shardstream.v1.ProgressRequest
+	(*ProgressQuery)(nil),      // 18: shardstream.v1.ProgressQuery
+	(*ProgressResponse)(nil),   // 19: shardstream.v1.ProgressResponse
+	(*ShardProgress)(nil),      // 20: shardstream.v1.ShardProgress
+	(*ReaderProgress)(nil),     // 21: shardstream.v1.ReaderProgress
+	nil,                        // 22: shardstream.v1.StoredResponse.BytesEntry
+	(ErrorKind)(0),             // 23: shardstream.v1.ErrorKind
+	(*ReceiveRequest)(nil),     // 24: shardstream.v1.ReceiveRequest
+	(*SettleRequest)(nil),      // 25: shardstream.v1.SettleRequest
+	(*BacklogRequest)(nil),     // 26: shardstream.v1.BacklogRequest
+	(*LeaseRequest)(nil),       // 27: shardstream.v1.LeaseRequest
+	(*ReceiveResponse)(nil),    // 28: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),     // 29: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),    // 30: shardstream.v1.BacklogResponse
+	(*LeaseResponse)(nil),      // 31: shardstream.v1.LeaseResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
-	17, // 0: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
+	22, // 0: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
 	5,  // 1: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
-	18, // 2: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
+	23, // 2: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
 	5,  // 3: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
 	6,  // 4: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
 	9,  // 5: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
-	18, // 6: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
+	23, // 6: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
 	5,  // 7: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
-	18, // 8: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
+	23, // 8: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
 	5,  // 9: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
 	13, // 10: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
 	5,  // 11: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
 	0,  // 12: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
-	18, // 13: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
-	7,  // 14: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
-	10, // 15: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
-	12, // 16: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
-	15, // 17: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
-	3,  // 18: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
-	1,  // 19: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
-	19, // 20: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
-	20, // 21: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
-	21, // 22: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
-	22, // 23: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
-	8,  // 24: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	11, // 25: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	14, // 26: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	16, // 27: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	4,  // 28: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	2,  // 29: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	23, // 30: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	24, // 31: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	25, // 32: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	26, // 33: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
-	24, // [24:34] is the sub-list for method output_type
-	14, // [14:24] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	23, // 13: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
+	18, // 14: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
+	5,  // 15: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
+	20, // 16: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
+	21, // 17: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
+	21, // 18: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
+	7,  // 19: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
+	10, // 20: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
+	12, // 21: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
+	15, // 22: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
+	3,  // 23: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
+	1,  // 24: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
+	24, // 25: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
+	25, // 26: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
+	26, // 27: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
+	27, // 28: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
+	17, // 29: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
+	8,  // 30: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	11, // 31: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	14, // 32: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
+	16, // 33: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	4,  // 34: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	2,  // 35: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	28, // 36: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	29, // 37: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	30, // 38: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	31, // 39: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	19, // 40: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
+	30, // [30:41] is the sub-list for method output_type
+	19, // [19:30] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_data_proto_init() }
@@ -1401,7 +1772,7 @@ func file_shardstream_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_data_proto_rawDesc), len(file_shardstream_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   17,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -31,6 +31,7 @@ const (
 	Data_Settle_FullMethodName     = "/shardstream.v1.Data/Settle"
 	Data_Backlog_FullMethodName    = "/shardstream.v1.Data/Backlog"
 	Data_Lease_FullMethodName      = "/shardstream.v1.Data/Lease"
+	Data_Progress_FullMethodName   = "/shardstream.v1.Data/Progress"
 )
 
 // DataClient is the client API for Data service.
@@ -67,6 +68,9 @@ type DataClient interface {
 	// Lease runs one call of the lease store, at the leader of its ledger. Even a read or a refusal
 	// returns only after a commit.
 	Lease(ctx context.Context, in *LeaseRequest, opts ...grpc.CallOption) (*LeaseResponse, error)
+	// Progress locates readers in many shards that the node leads. It returns no records, and does
+	// not count against the shards' limits.
+	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
 }
 
 type dataClient struct {
@@ -186,6 +190,16 @@ func (c *dataClient) Lease(ctx context.Context, in *LeaseRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *dataClient) Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ProgressResponse)
+	err := c.cc.Invoke(ctx, Data_Progress_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DataServer is the server API for Data service.
 // All implementations must embed UnimplementedDataServer
 // for forward compatibility.
@@ -220,6 +234,9 @@ type DataServer interface {
 	// Lease runs one call of the lease store, at the leader of its ledger. Even a read or a refusal
 	// returns only after a commit.
 	Lease(context.Context, *LeaseRequest) (*LeaseResponse, error)
+	// Progress locates readers in many shards that the node leads. It returns no records, and does
+	// not count against the shards' limits.
+	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
 	mustEmbedUnimplementedDataServer()
 }
 
@@ -259,6 +276,9 @@ func (UnimplementedDataServer) Backlog(context.Context, *BacklogRequest) (*Backl
 }
 func (UnimplementedDataServer) Lease(context.Context, *LeaseRequest) (*LeaseResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Lease not implemented")
+}
+func (UnimplementedDataServer) Progress(context.Context, *ProgressRequest) (*ProgressResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Progress not implemented")
 }
 func (UnimplementedDataServer) mustEmbedUnimplementedDataServer() {}
 func (UnimplementedDataServer) testEmbeddedByValue()              {}
@@ -454,6 +474,24 @@ func _Data_Lease_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Data_Progress_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ProgressRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).Progress(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_Progress_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).Progress(ctx, req.(*ProgressRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Data_ServiceDesc is the grpc.ServiceDesc for Data service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -496,6 +534,10 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Lease",
 			Handler:    _Data_Lease_Handler,
+		},
+		{
+			MethodName: "Progress",
+			Handler:    _Data_Progress_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

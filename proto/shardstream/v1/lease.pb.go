@@ -1644,6 +1644,7 @@ type LeaseResponse struct {
 	Count         uint32                 `protobuf:"varint,8,opt,name=count,proto3" json:"count,omitempty"`
 	Scanned       uint32                 `protobuf:"varint,9,opt,name=scanned,proto3" json:"scanned,omitempty"`
 	LastKey       *Item                  `protobuf:"bytes,10,opt,name=last_key,json=lastKey,proto3" json:"last_key,omitempty"`
+	NowMs         int64                  `protobuf:"varint,11,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"` // of a search: the store's clock, Unix ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1746,6 +1747,13 @@ func (x *LeaseResponse) GetLastKey() *Item {
 		return x.LastKey
 	}
 	return nil
+}
+
+func (x *LeaseResponse) GetNowMs() int64 {
+	if x != nil {
+		return x.NowMs
+	}
+	return 0
 }
 
 // LeaseFailure is an error of DynamoDB's API.
@@ -2226,7 +2234,7 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\asegment\x18\n" +
 	" \x01(\rR\asegment\x12\x1a\n" +
 	"\bsegments\x18\v \x01(\rR\bsegments\x12%\n" +
-	"\x0eall_attributes\x18\f \x01(\bR\rallAttributes\"\xf2\x02\n" +
+	"\x0eall_attributes\x18\f \x01(\bR\rallAttributes\"\x89\x03\n" +
 	"\rLeaseResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1b\n" +
@@ -2239,7 +2247,8 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x05count\x18\b \x01(\rR\x05count\x12\x18\n" +
 	"\ascanned\x18\t \x01(\rR\ascanned\x12/\n" +
 	"\blast_key\x18\n" +
-	" \x01(\v2\x14.shardstream.v1.ItemR\alastKey\"\x88\x01\n" +
+	" \x01(\v2\x14.shardstream.v1.ItemR\alastKey\x12\x15\n" +
+	"\x06now_ms\x18\v \x01(\x03R\x05nowMs\"\x88\x01\n" +
 	"\fLeaseFailure\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +

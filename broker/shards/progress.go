@@ -1,0 +1,116 @@
+package shards
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// When a Progress call has reached one of these limits, it estimates the arrival times that are not
+// in memory.
+const (
+	maxProgressReads = 1000
+	maxProgressTime  = time.Second
+)
+
+// progressCall is the state of one Progress call.
+type progressCall struct {
+	host       *Host
+	consumer   string
+	began      time.Time
+	reads      int
+	registered map[uint64]map[consumerID]bool // by stream id
+}
+
+// Progress locates readers and subscriptions in shards that this node leads.
+func (s *Data) Progress(ctx context.Context, req *pb.ProgressRequest) (*pb.ProgressResponse, error) {
+	c := progressCall{host: s.Host, consumer: req.Consumer, began: time.Now(), registered: make(map[uint64]map[consumerID]bool)}
+	response := &pb.ProgressResponse{NowMs: s.Host.clock.ArrivalMs()}
+	for _, q := range req.Shards {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		p, err := c.shard(q, response.NowMs)
+		if err != nil {
+			p = &pb.ShardProgress{Problem: err.Error()}
+		}
+		response.Shards = append(response.Shards, p)
+	}
+	return response, nil
+}
+
+func (c *progressCall) shard(q *pb.ProgressQuery, nowMs int64) (*pb.ShardProgress, error) {
+	id := shardOf(q.Shard)
+	h, err := c.host.reading(id)
+	if err != nil {
+		return nil, err
+	}
+	shard := c.host.meta.State().Shard(uint64(id.Stream), id.Number)
+	log := c.host.records.Replica(stream.ReplicaKey{Shard: id, Replica: stream.ReplicaID(shard.GetLeader())})
+	if log == nil {
+		return nil, stream.Errorf(stream.NotLeader, "broker.Progress", "this node does not lead shard %s", id)
+	}
+	start, startErr := h.Start(c.host.cutoff(h))
+	if q.FromMs != 0 {
+		start, startErr = h.FindTime(q.FromMs, c.host.cutoff(h))
+	}
+	end, err := h.Latest()
+	if err := cmp.Or(startErr, err); err != nil {
+		return nil, err
+	}
+	p := &pb.ShardProgress{Start: uint64(start), HighWatermark: uint64(end)}
+	for _, o := range q.Offsets {
+		p.Readers = append(p.Readers, &pb.ReaderProgress{Offset: o})
+	}
+	if q.Subscriptions {
+		p.Subscriptions = h.subscriptions.positions(c.consumersOf(shard.StreamId), c.consumer, shard.Epoch, nowMs-c.host.clock.Since().Milliseconds())
+	}
+	read := make(map[stream.Offset]int64) // arrival times from the disk
+	for _, r := range slices.Concat(p.Readers, p.Subscriptions) {
+		o := max(start, stream.Offset(r.Offset))
+		if o >= end {
+			continue
+		}
+		ms, exact := log.Arrival(o)
+		if !exact && read[o] == 0 && c.reads < maxProgressReads && time.Since(c.began) < maxProgressTime {
+			c.reads++
+			if batches, _ := log.Read(o, end, 1); len(batches) > 0 { // damage leaves the estimate
+				read[o] = batches[0].Arrival()
+			}
+		}
+		r.ArrivalMs, r.Estimated = cmp.Or(read[o], ms, max(shard.CreatedMs, c.host.cutoff(h))), !exact && read[o] == 0
+	}
+	return p, nil
+}
+
+func (c *progressCall) consumersOf(streamID uint64) map[consumerID]bool {
+	if c.registered[streamID] == nil {
+		c.registered[streamID] = make(map[consumerID]bool)
+		for _, consumer := range c.host.meta.State().Stream(streamID).GetConsumers() {
+			c.registered[streamID][consumerID{consumer.Name, consumer.CreatedMs / 1000}] = true
+		}
+	}
+	return c.registered[streamID]
+}
+
+// positions returns the positions of the registered consumers, or only that of the named one. It
+// ignores positions from other epochs, because the consumer may have continued at another leader.
+// zeroMs is the Unix time at which the monotonic clock was 0.
+func (s *subscriptions) positions(registered map[consumerID]bool, name string, epoch uint32, zeroMs int64) (list []*pb.ReaderProgress) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, t := range s.byConsumer {
+		if !registered[id] {
+			t.ended = nil // addLocked may now remove the state
+		} else if h := cmp.Or(t.running, t.ended); h != nil && h.epoch.Load() == epoch && (name == "" || name == id.name) {
+			list = append(list, &pb.ReaderProgress{
+				Offset: h.next.Load(), Consumer: id.name, Running: t.running != nil, SubscribedMs: zeroMs + t.startedAt.Milliseconds(),
+			})
+		}
+	}
+	return list
+}

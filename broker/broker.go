@@ -31,6 +31,7 @@ import (
 	"shardstream/broker/queues"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
+	"shardstream/lag"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -413,7 +414,9 @@ func (b *Broker) serve(running context.Context) {
 		b.running.Go(func() { b.recalls.run(running, b.meta, b.fail) })
 	}
 	if b.cfg.Registerer != nil {
-		b.cfg.Registerer.MustRegister(collector{b}, b.queues, b.leases)
+		lags := &lag.Exporter{Leads: b.meta.IsLeader, Cluster: b.lagCluster}
+		b.cfg.Registerer.MustRegister(collector{b}, b.queues, b.leases, lags)
+		b.running.Go(func() { lags.Run(running) })
 	}
 	b.running.Go(func() { b.watchdog.run(running) })
 	b.running.Go(func() { b.host.Run(running) })

@@ -1,0 +1,240 @@
+package lag
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	callTimeout = 5 * time.Second
+	// readersPerCall keeps the answer to a Progress call below 10 MiB.
+	readersPerCall = 50_000
+)
+
+// call calls a method of a node's Data service.
+func call[In, Out any](ctx context.Context, c Cluster, node string, method func(pb.DataClient, context.Context, In, ...grpc.CallOption) (Out, error), in In) (out Out, err error) {
+	if node == "" {
+		return out, errors.New("it has no leader")
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	data, err := c.Data(ctx, node)
+	if err == nil {
+		out, err = method(data, ctx, in)
+	}
+	if status.Code(err) == codes.Unimplemented {
+		err = fmt.Errorf("node %s runs an older release: update it", node)
+	} else if err != nil {
+		err = fmt.Errorf("node %s: %s", node, status.Convert(err).Message())
+	}
+	return out, err
+}
+
+var (
+	errNoTable = errors.New("the table was deleted")
+	errChanged = errors.New("a lease has changed since the plan: stop all workers")
+)
+
+func (c Cluster) lease(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	ledger := c.Meta.ByName[metadata.LeaseLedger]
+	if ledger == nil {
+		return nil, errNoTable
+	}
+	r, err := call(ctx, c, metadata.LeaderNode(ledger.Shard(0)), pb.DataClient.Lease, request)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("lease store: %w", err)
+	case r.Failure.GetCode() == "ResourceNotFoundException":
+		return nil, errNoTable
+	case slices.ContainsFunc(r.Failure.GetReasons(), func(f *pb.LeaseFailure) bool { return strings.HasPrefix(f.GetCode(), "ConditionalCheckFailed") }):
+		return nil, errChanged
+	case r.Failure != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE:
+		return nil, fmt.Errorf("lease store: %s", cmp.Or(r.Detail, r.Failure.GetMessage()))
+	}
+	return r, nil
+}
+
+// tablesAtOnce lets the scans of several tables share the store's commits.
+const tablesAtOnce = 4
+
+// applications returns the selected applications. After an error, some may be missing.
+func (c Cluster) applications(ctx context.Context, f Filter) ([]*application, error) {
+	if c.Meta.ByName[metadata.LeaseLedger] == nil {
+		return nil, nil
+	}
+	r, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_ListTables{ListTables: true}})
+	if err != nil {
+		return nil, err
+	}
+	only, _, _ := strings.Cut(f.Name, "/")
+	tables := slices.DeleteFunc(slices.Clone(r.Tables), func(t *pb.Table) bool { return layoutOf(t) == nil || only != "" && only != t.Name })
+	var apps []*application
+	for some := range slices.Chunk(tables, tablesAtOnce) {
+		var found [tablesAtOnce][]*application
+		var errs [tablesAtOnce]error
+		var reading sync.WaitGroup
+		for i, t := range some {
+			reading.Go(func() {
+				if found[i], errs[i] = c.readTable(ctx, t, f); errs[i] == errNoTable {
+					errs[i] = nil
+				}
+			})
+		}
+		reading.Wait()
+		apps = append(apps, slices.Concat(found[:]...)...)
+		if err := cmp.Or(errs[:]...); err != nil {
+			return apps, err
+		}
+	}
+	return apps, nil
+}
+
+// readTable returns the selected applications of a table. It scans whole items, because the store
+// would decode each item for a projection.
+func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*application, err error) {
+	described, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: t.Name}})
+	if err != nil {
+		return nil, err
+	}
+	streamName := described.Tables[0].Tags[StreamTag]
+	if f.Name != "" {
+		streamName = cmp.Or(streamName, f.Stream)
+	}
+	layout, bySource := layoutOf(t), make(map[source]*application)
+	for page := (*pb.LeaseResponse)(nil); page == nil || page.LastKey != nil; {
+		page, err = c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_Search{Search: &pb.SearchItems{Table: t.Name, After: page.GetLastKey()}}})
+		if err != nil {
+			return nil, err
+		}
+		for i, item := range page.Items {
+			from, leases := layout.parse(t.Name, item)
+			for _, l := range leases {
+				a := bySource[from]
+				if a == nil {
+					a = &application{source: from, layout: layout}
+					bySource[from], apps = a, append(apps, a)
+				}
+				l.writtenMs, l.readMs = page.WrittenMs[i], page.NowMs
+				a.leases = append(a.leases, l)
+			}
+		}
+	}
+	return slices.DeleteFunc(apps, func(a *application) bool {
+		slices.SortFunc(a.leases, func(x, y shardLease) int { return cmp.Compare(x.shard, y.shard) })
+		name := cmp.Or(a.streamName, streamName)
+		if a.findStream(c.Meta, name); a.stream != nil {
+			name = a.stream.Name
+		}
+		return !f.matches(a.name, name)
+	}), nil
+}
+
+// probe is a question to a shard's leader, and its answer.
+type probe struct {
+	query  pb.ProgressQuery
+	answer *pb.ShardProgress
+	nowMs  int64
+}
+
+type probes map[*pb.Shard]*probe
+
+func (p probes) of(s *pb.Shard) *probe {
+	if p[s] == nil {
+		p[s] = &probe{query: pb.ProgressQuery{Shard: &pb.ShardRef{StreamId: s.StreamId, Shard: s.Number}}}
+	}
+	return p[s]
+}
+
+// lag returns the lag of a reader whose next record did not arrive before afterMs.
+func (p *probe) lag(r *pb.ReaderProgress, afterMs int64) *Lag {
+	next := max(r.Offset, p.answer.Start)
+	if next >= p.answer.HighWatermark {
+		return &Lag{}
+	}
+	return &Lag{p.answer.HighWatermark - next, float64(max(0, p.nowMs-max(r.ArrivalMs, afterMs))) / 1000, r.Estimated}
+}
+
+// ask sets the answer of each probe. A silent node affects only its own shards.
+func (c Cluster) ask(ctx context.Context, all probes, consumer string) {
+	byNode := make(map[string][]*probe)
+	for shard, p := range all {
+		node := metadata.LeaderNode(shard)
+		byNode[node] = append(byNode[node], p)
+	}
+	var asking sync.WaitGroup
+	for node, left := range byNode {
+		asking.Go(func() {
+			for len(left) > 0 {
+				request := &pb.ProgressRequest{Consumer: consumer}
+				for i, readers := 0, 0; i < len(left) && readers < readersPerCall; i++ {
+					q := &left[i].query
+					request.Shards = append(request.Shards, q)
+					readers += 1 + len(q.Offsets) + len(c.Meta.ByID[q.Shard.StreamId].Consumers)
+				}
+				response, err := call(ctx, c, node, pb.DataClient.Progress, request)
+				if err != nil {
+					for _, p := range left {
+						p.answer = &pb.ShardProgress{Problem: err.Error()}
+					}
+					return
+				}
+				for i, answer := range response.Shards {
+					left[i].answer, left[i].nowMs = answer, response.NowMs
+				}
+				left = left[len(request.Shards):]
+			}
+		})
+	}
+	asking.Wait()
+}
+
+type queue struct {
+	*Consumer
+	ledger uint64
+}
+
+// measureQueues sets the shards of queues. It does not call a node again after a failure.
+func (c Cluster) measureQueues(ctx context.Context, byNode map[string][]queue) {
+	var asking sync.WaitGroup
+	for node, queues := range byNode {
+		asking.Go(func() {
+			for i, q := range queues {
+				r, err := call(ctx, c, node, pb.DataClient.Backlog, &pb.BacklogRequest{Ledger: q.ledger})
+				if err != nil {
+					for _, q := range queues[i:] {
+						q.Problem = err.Error()
+					}
+					return
+				}
+				q.setBacklog(r)
+			}
+		})
+	}
+	asking.Wait()
+}
+
+func (q queue) setBacklog(r *pb.BacklogResponse) {
+	if q.Problem = r.Detail; r.Backlog.GetTotal().GetIncomplete() {
+		q.Problem = "some shards are unreadable"
+	}
+	for _, shard := range r.Backlog.GetShards() {
+		row := Shard{Number: shard.Shard, State: Started}
+		if f := shard.Figures; !f.GetIncomplete() {
+			row.Lag = &Lag{Records: f.GetVisible() + f.GetInFlight(), Seconds: float64(f.GetOldestAgeMs()) / 1000}
+		}
+		q.Shards = append(q.Shards, row)
+	}
+}

@@ -1,0 +1,247 @@
+// Package lag finds the consumers of a cluster, measures how far they are behind, and rewinds them.
+// A consumer is an application with a table in the lease store, a registered fan-out consumer, or a
+// queue.
+//
+// A measurement scans the tables, interprets their items (items.go), decides where the consumer is
+// in each shard (positions.go), and then asks each broker about all its shards at once (calls.go).
+// The checkpoints are read before the shards' ends, so no valid checkpoint is after an end.
+package lag
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Cluster is the cluster to examine.
+type Cluster struct {
+	Meta *metadata.View
+	// Data returns a client for a node. It must be safe for concurrent use.
+	Data func(ctx context.Context, node string) (pb.DataClient, error)
+}
+
+// Filter selects consumers. An empty field selects all. If both fields are set, Stream is also the
+// stream of an application whose table does not name its stream.
+type Filter struct{ Name, Stream string }
+
+func (f Filter) matches(name, stream string) bool {
+	return (f.Name == "" || f.Name == name) && (f.Stream == "" || f.Stream == stream)
+}
+
+// Kind is the library or the mechanism with which a consumer reads.
+type Kind string
+
+const (
+	KCL      Kind = "kcl"
+	VMware   Kind = "vmware"
+	Harlow   Kind = "harlow"
+	Redpanda Kind = "redpanda"
+	Lifion   Kind = "lifion"
+	FanOut   Kind = "fan-out"
+	Queue    Kind = "queue"
+)
+
+// Lag describes the records that a consumer has not finished.
+type Lag struct {
+	Records   uint64  `json:"records"`
+	Seconds   float64 `json:"seconds"`             // the age of the oldest of these records
+	Estimated bool    `json:"estimated,omitempty"` // Seconds is an upper bound
+}
+
+// Consumer is one consumer of one stream.
+type Consumer struct {
+	Name   string `json:"name"`
+	Kind   Kind   `json:"kind"`
+	Stream string `json:"stream"` // empty if unknown
+	// Lag covers the shards in which the consumer's position is known. It is nil if Problem is set.
+	Lag           *Lag    `json:"lag"`
+	Problem       string  `json:"problem,omitempty"`
+	UnknownShards int     `json:"unknownShards"` // shards without a Lag
+	Workers       int     `json:"workers"`       // owners of active leases
+	Shards        []Shard `json:"shards,omitempty"`
+}
+
+// Shard is the state of a consumer in one shard.
+type Shard struct {
+	Number     uint32 `json:"shard"`
+	State      State  `json:"state"`
+	Owner      string `json:"owner,omitempty"`
+	Checkpoint string `json:"checkpoint,omitempty"`
+	RenewedMs  int64  `json:"renewedMs,omitempty"` // the last write of the lease, or the last subscription; Unix ms
+	Active     bool   `json:"active"`              // a worker holds the lease, or the subscription runs
+	Lag        *Lag   `json:"lag"`                 // nil if unknown
+
+	next    uint64 // the offset of the first unfinished record
+	afterMs int64  // that record did not arrive before this time
+	reader  int    // index in the shard's ProgressQuery.Offsets
+}
+
+// State is what is known about a consumer's position in a shard.
+type State string
+
+const (
+	Started  State = "started"
+	Unread   State = "unread"   // the consumer will start at the oldest record
+	Latest   State = "latest"   // the consumer will skip all present records
+	Finished State = "finished" // the shard is closed, and the consumer has left it
+	Unknown  State = "unknown"
+	Foreign  State = "foreign" // the checkpoint does not belong to this shard
+)
+
+// maxRows limits the shards of all consumers in one measurement.
+const maxRows = 500_000
+
+// Measure returns the consumers, sorted by name, stream and kind. If it can't read the lease store,
+// it returns an error together with the other consumers.
+func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
+	apps, err := c.applications(ctx, f)
+	list, rows := []*Consumer{}, 0
+	add := func(name string, kind Kind, s *metadata.Stream) (_ *Consumer, fits bool) {
+		n := &Consumer{Name: name, Kind: kind, Stream: s.Name}
+		list = append(list, n)
+		if rows += len(s.Shards); rows > maxRows {
+			n.Problem = "the cluster has too many consumers to measure at once: select one by name"
+		}
+		return n, n.Problem == ""
+	}
+	var readers []*Consumer
+	for _, a := range apps {
+		if a.stream == nil {
+			list = append(list, &Consumer{Name: a.name, Kind: a.layout.kind, Problem: a.problem, Shards: a.rows()})
+		} else if n, fits := add(a.name, a.layout.kind, a.stream); fits {
+			n.Shards, readers = complete(a.stream, a.rows(), true), append(readers, n)
+		}
+	}
+	queues := make(map[string][]queue) // by the leader's node
+	for _, name := range c.Meta.Names {
+		s := c.Meta.ByName[name]
+		for _, registered := range s.Consumers {
+			if f.matches(registered.Name, name) {
+				if n, fits := add(registered.Name, FanOut, s); fits {
+					readers = append(readers, n)
+				}
+			}
+		}
+		for _, id := range s.Ledgers {
+			if ledger := c.Meta.ByID[id]; ledger != nil && f.matches(ledger.Queue.GetName(), name) {
+				if n, fits := add(ledger.Queue.GetName(), Queue, s); fits {
+					node := metadata.LeaderNode(ledger.Shard(0))
+					queues[node] = append(queues[node], queue{n, id})
+				}
+			}
+		}
+	}
+	c.measureReaders(ctx, readers, f.Name)
+	c.measureQueues(ctx, queues)
+	for _, n := range list {
+		n.sum()
+	}
+	slices.SortStableFunc(list, compare)
+	return list, err
+}
+
+func compare(a, b *Consumer) int {
+	return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Stream, b.Stream), cmp.Compare(a.Kind, b.Kind))
+}
+
+// measureReaders sets the lag in each shard of applications and fan-out consumers.
+func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only string) {
+	probes := make(probes)
+	for _, n := range readers {
+		s := c.Meta.ByName[n.Stream]
+		for i, row := range n.Shards {
+			if row.State == Finished {
+				continue
+			}
+			if q := &probes.of(s.Shards[row.Number]).query; row.State == Started || row.State == Unread {
+				n.Shards[i].reader, q.Offsets = len(q.Offsets), append(q.Offsets, row.next)
+			}
+		}
+	}
+	subscribed := make(map[*metadata.Stream]map[string][]Shard) // by consumer
+	for _, n := range readers {
+		if s := c.Meta.ByName[n.Stream]; n.Kind == FanOut && subscribed[s] == nil {
+			subscribed[s] = make(map[string][]Shard)
+			for _, shard := range listed(s) {
+				q := &probes.of(shard).query
+				q.Subscriptions = true
+				if slices.ContainsFunc(shard.Parents, func(p uint32) bool { return metadata.IsListed(s.Shards[p]) }) {
+					q.Offsets = append(q.Offsets, 0) // the last reader stands for consumers that are still in a parent
+				}
+			}
+		}
+	}
+	c.ask(ctx, probes, only)
+	for s, rows := range subscribed {
+		for _, shard := range listed(s) {
+			p := probes[shard]
+			for _, r := range p.answer.Subscriptions {
+				row := Shard{Number: shard.Number, State: Started, RenewedMs: r.SubscribedMs, Active: r.Running, Lag: p.lag(r, 0)}
+				if isEnd(shard, r.Offset) {
+					row.State = Finished
+				}
+				rows[r.Consumer] = append(rows[r.Consumer], row)
+			}
+		}
+	}
+	for _, n := range readers {
+		s := c.Meta.ByName[n.Stream]
+		if n.Kind == FanOut {
+			n.Shards = complete(s, subscribed[s][n.Name], false)
+		}
+		for i := range n.Shards {
+			n.setLag(&n.Shards[i], probes[s.Shards[n.Shards[i].Number]])
+		}
+	}
+}
+
+func (n *Consumer) setLag(row *Shard, p *probe) {
+	switch {
+	case row.Lag != nil:
+	case row.State == Finished || row.State == Latest:
+		row.Lag = &Lag{}
+	case p.answer.Problem != "":
+		n.Problem = fmt.Sprintf("shard %d is unreadable: %s", row.Number, p.answer.Problem)
+	case row.State == Foreign || row.next > p.answer.HighWatermark:
+		row.State, n.Problem = Foreign, foreignProblem(row.Number, n.Stream)
+	case p.answer.Start == p.answer.HighWatermark:
+		row.Lag = &Lag{}
+	case row.State == Unknown:
+	case n.Kind == FanOut:
+		row.Lag = p.lag(p.answer.Readers[len(p.answer.Readers)-1], 0)
+	default:
+		row.Lag = p.lag(p.answer.Readers[row.reader], row.afterMs)
+	}
+}
+
+func foreignProblem(shard uint32, stream string) string {
+	return fmt.Sprintf("the lease of shard %d does not belong to stream %s: name the right stream, or delete the table if the stream was created again", shard, stream)
+}
+
+// sum computes the consumer's totals from its shards.
+func (n *Consumer) sum() {
+	total, owners, located := &Lag{}, make(map[string]bool), false
+	for _, row := range n.Shards {
+		if row.Active && row.Owner != "" {
+			owners[row.Owner] = true
+		}
+		if row.Lag == nil {
+			n.UnknownShards++
+			continue
+		}
+		located = located || row.State != Unknown && row.State != Finished
+		if total.Records += row.Lag.Records; row.Lag.Seconds > total.Seconds {
+			total.Seconds, total.Estimated = row.Lag.Seconds, row.Lag.Estimated
+		}
+	}
+	if !located && n.UnknownShards > 0 {
+		n.Problem = cmp.Or(n.Problem, "its position is unknown until it checkpoints or subscribes")
+	}
+	if n.Workers = len(owners); n.Problem == "" {
+		n.Lag = total
+	}
+}

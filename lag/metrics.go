@@ -1,0 +1,94 @@
+package lag
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+const (
+	measureEvery = 10 * time.Second
+	maxAge       = 30 * time.Second // of exported values, from the start of their measurement
+	maxExported  = 5000             // consumers
+)
+
+var (
+	labels      = []string{"consumer", "stream", "kind"}
+	descSeconds = prometheus.NewDesc("shardstream_consumer_lag_seconds", "Age of the oldest record that the consumer has not finished; 0 if there is none.", labels, nil)
+	descRecords = prometheus.NewDesc("shardstream_consumer_lag_records", "Records that the consumer has not finished.", labels, nil)
+	descUnknown = prometheus.NewDesc("shardstream_consumer_unknown_shards", "Shards in which the consumer's lag is unknown.", labels, nil)
+	descPartial = prometheus.NewDesc("shardstream_consumer_list_incomplete", "1 if consumers are missing, because the lease store did not answer or because there are too many.", nil, nil)
+)
+
+// Exporter is a prometheus.Collector of the lag of all consumers. A scrape makes no calls.
+type Exporter struct {
+	// Leads reports whether this process is the one in the cluster that exports the lag.
+	Leads   func() bool
+	Cluster func() Cluster
+
+	last atomic.Pointer[measurement]
+}
+
+type measurement struct {
+	began   time.Time
+	metrics []prometheus.Metric
+}
+
+// Run measures the lag while this process leads, until ctx ends.
+func (e *Exporter) Run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(measureEvery):
+			if e.Leads() {
+				e.measure(ctx)
+			}
+		}
+	}
+}
+
+func (e *Exporter) measure(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, maxAge)
+	defer cancel()
+	m := &measurement{began: time.Now()}
+	add := func(d *prometheus.Desc, value float64, labels ...string) {
+		if metric, err := prometheus.NewConstMetric(d, prometheus.GaugeValue, value, labels...); err == nil { // a name may be invalid UTF-8
+			m.metrics = append(m.metrics, metric)
+		}
+	}
+	list, err := e.Cluster().Measure(ctx, Filter{})
+	var partial float64
+	if err != nil || len(list) > maxExported {
+		partial = 1
+	}
+	add(descPartial, partial)
+	for i, n := range list[:min(len(list), maxExported)] {
+		if i > 0 && compare(list[i-1], n) == 0 {
+			continue // a table can name one stream in two ways, and equal labels would fail the scrape
+		}
+		labels := []string{n.Name, n.Stream, string(n.Kind)}
+		add(descUnknown, float64(n.UnknownShards), labels...)
+		if n.Lag != nil {
+			add(descSeconds, n.Lag.Seconds, labels...)
+			add(descRecords, float64(n.Lag.Records), labels...)
+		}
+	}
+	e.last.Store(m)
+}
+
+func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{descSeconds, descRecords, descUnknown, descPartial} {
+		out <- d
+	}
+}
+
+func (e *Exporter) Collect(out chan<- prometheus.Metric) {
+	if m := e.last.Load(); m != nil && time.Since(m.began) < maxAge && e.Leads() {
+		for _, metric := range m.metrics {
+			out <- metric
+		}
+	}
+}

@@ -1,0 +1,129 @@
+package lag
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// StreamTag is the tag of a table that names the application's stream.
+const StreamTag = "shardstream:stream"
+
+// findStream sets a.stream or a.problem. Without a name, exactly one stream must fit the
+// checkpoints. A sequence number contains no stream, only its shard's number and second of creation.
+func (a *application) findStream(m *metadata.View, name string) {
+	if name != "" {
+		if s := m.ByName[name]; s != nil && !metadata.IsLedger(s.Stream) {
+			a.stream = s
+		} else {
+			a.problem = fmt.Sprintf("its stream %q does not exist", name)
+		}
+		return
+	}
+	const remedy = ": name the stream with --stream, or in the table's tag " + StreamTag
+	if !slices.ContainsFunc(a.leases, shardLease.hasSequence) {
+		a.problem = "no checkpoint identifies its stream yet" + remedy
+		return
+	}
+	var fitting []string
+	for _, name := range m.Names {
+		s := m.ByName[name]
+		if !slices.ContainsFunc(a.leases, func(l shardLease) bool { return !l.fits(s) }) && (a.layout.kind != Harlow || strings.HasSuffix(a.name, "-"+name)) {
+			fitting = append(fitting, name)
+		}
+	}
+	switch len(fitting) {
+	case 0:
+		a.problem = "its checkpoints fit no stream: if its stream was deleted, delete the table"
+	case 1:
+		a.stream = m.ByName[fitting[0]]
+	default:
+		a.problem = fmt.Sprintf("its checkpoints fit both %s and %s%s", fitting[0], fitting[1], remedy)
+	}
+}
+
+func (l shardLease) hasSequence() bool { return l.sequence != stream.SequenceNumber{} }
+
+// fits reports whether the lease can belong to a stream.
+func (l shardLease) fits(s *metadata.Stream) bool {
+	shard := s.Shard(l.shard)
+	if shard == nil || l.checkpoint == shardEnd && shard.State == pb.ShardState_SHARD_STATE_OPEN {
+		return false
+	}
+	return !l.hasSequence() || l.sequence.Shard == l.shard && l.sequence.Created == metadata.CreatedSecond(shard)
+}
+
+// rows returns a Shard without a Lag for each lease.
+func (a *application) rows() []Shard {
+	rows := make([]Shard, len(a.leases))
+	for i, l := range a.leases {
+		row := Shard{Number: l.shard, State: Unknown, Owner: l.owner, Checkpoint: l.checkpoint, RenewedMs: l.writtenMs, Active: l.held(DefaultIdle)}
+		switch {
+		case a.stream == nil:
+		case !l.fits(a.stream):
+			row.State = Foreign
+		case l.checkpoint == shardEnd || l.hasSequence() && isEnd(a.stream.Shards[l.shard], l.sequence.Counter):
+			row.State = Finished
+		case l.checkpoint == trimHorizon:
+			row.State = Unread
+		case l.checkpoint == "LATEST":
+			row.State = Latest
+		case l.hasSequence():
+			row.State, row.next = Started, l.sequence.Counter
+			if !l.sequence.Behind {
+				row.afterMs = l.sequence.Arrival * 1000
+			}
+		}
+		rows[i] = row
+	}
+	return rows
+}
+
+// complete returns a row for each listed shard. It infers the unknown positions from those of the
+// shards' relatives, because libraries create a child's lease late and delete a parent's lease.
+// durable means that positions are never lost, so a child without a position is unread.
+func complete(s *metadata.Stream, known []Shard, durable bool) []Shard {
+	rows := make([]Shard, len(s.Shards))
+	for _, row := range known {
+		if int(row.Number) < len(rows) {
+			rows[row.Number] = row
+		}
+	}
+	passed := make([]bool, len(rows))                 // a descendant has a row
+	for i, shard := range slices.Backward(s.Shards) { // a child has a higher number than its parents
+		for _, p := range shard.Parents {
+			passed[p] = passed[p] || passed[i] || rows[i].State != ""
+		}
+	}
+	for i, shard := range s.Shards {
+		var waits, follows bool
+		for _, p := range shard.Parents {
+			waits = waits || metadata.IsListed(s.Shards[p]) && (rows[p].State == Started || rows[p].State == Unread)
+			follows = follows || durable && rows[p].State != Unknown
+		}
+		row := &rows[i]
+		switch row.Number = shard.Number; {
+		case row.State != "" && row.State != Unknown:
+		case row.State == "" && passed[i] && !waits:
+			row.State = Finished
+		case waits, follows && row.State == "":
+			row.State = Unread
+		default:
+			row.State = Unknown
+		}
+	}
+	return slices.DeleteFunc(rows, func(row Shard) bool { return !metadata.IsListed(s.Shards[row.Number]) })
+}
+
+func listed(s *metadata.Stream) []*pb.Shard {
+	return slices.DeleteFunc(slices.Clone(s.Shards), func(shard *pb.Shard) bool { return !metadata.IsListed(shard) })
+}
+
+// isEnd reports whether a shard will never have a record at or after an offset.
+func isEnd(s *pb.Shard, offset uint64) bool {
+	return s.State == pb.ShardState_SHARD_STATE_CLOSED && offset >= s.FinalOffset
+}

@@ -1,0 +1,226 @@
+package lag
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// Target is where a rewind continues: at the first record that arrived at or after a time, Unix ms.
+type Target int64
+
+const (
+	ToTrimHorizon Target = 0
+	ToLatest      Target = math.MaxInt64
+)
+
+// Step is the change of one lease.
+type Step struct {
+	Stream string
+	Shard  uint32
+	// From and To are checkpoints. From is empty if there is none.
+	From, To string
+	// Before and After count the records that are left to read. Before is nil if it is unknown.
+	Before *uint64
+	After  uint64
+
+	write *pb.WriteItem
+}
+
+// PlanRewind returns the steps that make the application f.Name continue at a target. It changes
+// nothing. It fails if a worker holds a lease; for idle, see DefaultIdle.
+//
+// The new checkpoints do not depend on the old ones, so a new plan completes an interrupted rewind.
+func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.Duration) ([]Step, error) {
+	apps, err := c.applications(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	if len(apps) == 0 || f.Name == "" {
+		return nil, fmt.Errorf("found no leases of application %q: see 'shardstream consumers list'; queues and fan-out consumers have no checkpoints", f.Name)
+	}
+	oldest, targets := make(probes), make(probes)
+	for _, a := range apps {
+		if err := a.checkRewind(idle); err != nil {
+			return nil, fmt.Errorf("can't rewind %s: %w", a.name, err)
+		}
+		for _, shard := range listed(a.stream) {
+			oldest.of(shard)
+			targets.of(shard).query.FromMs = int64(to)
+		}
+	}
+	for _, probes := range []probes{oldest, targets} {
+		c.ask(ctx, probes, "")
+		for shard, p := range probes {
+			if p.answer.Problem != "" {
+				return nil, fmt.Errorf("shard %d is unreadable: %s", shard.Number, p.answer.Problem)
+			}
+			if to != ToLatest && int64(to) > p.nowMs {
+				return nil, fmt.Errorf("%s is in the future: to skip all records, rewind to latest", time.UnixMilli(int64(to)).UTC().Format(time.RFC3339))
+			}
+		}
+	}
+	var steps []Step
+	for _, a := range apps {
+		steps = append(steps, a.plan(oldest, targets)...)
+	}
+	return steps, nil
+}
+
+func (a *application) checkRewind(idle time.Duration) error {
+	if a.layout.kind != KCL && a.layout.kind != VMware {
+		return fmt.Errorf("its table has the kind %s, and rewind supports only %s and %s", a.layout.kind, KCL, VMware)
+	}
+	if a.stream == nil {
+		return errors.New(a.problem)
+	}
+	for _, l := range a.leases {
+		if l.held(idle) {
+			return fmt.Errorf("worker %q holds the lease of shard %d, renewed %d s ago: stop all workers, and wait until their leases expire (%v for the KCL)",
+				l.owner, l.shard, (l.readMs-l.writtenMs)/1000, idle)
+		}
+		if !l.fits(a.stream) {
+			return errors.New(foreignProblem(l.shard, a.stream.Name))
+		}
+	}
+	return nil
+}
+
+// plan gives every listed shard a lease, because of how the KCL follows reshards:
+//
+//   - It reads a child at once if the parent has no lease.
+//   - It does not pass a merge if only one parent has a lease.
+//   - It deletes a finished parent's lease unless a child is still at TRIM_HORIZON.
+func (a *application) plan(oldest, targets probes) (steps []Step) {
+	leases, rows := make(map[uint32]shardLease), make(map[uint32]Shard)
+	for _, l := range a.leases {
+		leases[l.shard] = l
+	}
+	for _, row := range complete(a.stream, a.rows(), true) {
+		rows[row.Number] = row
+	}
+	unfinished := make(map[uint32]bool)
+	for _, shard := range a.stream.Shards {
+		old, exists := leases[shard.Number]
+		step := Step{Stream: a.stream.Name, Shard: shard.Number, From: old.checkpoint, To: shardEnd, Before: new(uint64)}
+		if metadata.IsListed(shard) {
+			start, next, end := oldest[shard].answer.Start, targets[shard].answer.Start, targets[shard].answer.HighWatermark
+			switch waits := slices.ContainsFunc(shard.Parents, func(p uint32) bool { return unfinished[p] }); {
+			case waits && next == start && a.layout.kind == KCL:
+				step.To = trimHorizon
+			case waits || !isEnd(shard, next):
+				// With a record's own number, the KCL would read most of that record again if it is aggregated.
+				created := metadata.CreatedSecond(shard)
+				step.To = stream.ContinuationSequence(shard.Number, created, stream.Offset(next), created).String()
+			}
+			switch row := rows[shard.Number]; row.State {
+			case Started, Unread:
+				*step.Before = end - min(end, max(start, row.next))
+			case Unknown:
+				step.Before = nil
+			}
+			step.After, unfinished[shard.Number] = end-next, step.To != shardEnd
+		} else if !exists || shard.State != pb.ShardState_SHARD_STATE_EXPIRED {
+			continue
+		}
+		step.write = a.write(shard, old, step.To)
+		steps = append(steps, step)
+	}
+	return steps
+}
+
+// write returns the update that sets a checkpoint and frees the lease, if the lease still equals old.
+func (a *application) write(shard *pb.Shard, old shardLease, checkpoint string) *pb.WriteItem {
+	l := a.layout
+	w := &pb.WriteItem{
+		Kind: pb.WriteItem_KIND_UPDATE, Table: a.name, Condition: operator(pb.Expression_KIND_AND),
+		Item: &pb.Item{Attributes: []*pb.Attribute{{Name: l.hashKey, Value: text(a.keyPrefix + stream.ShardName(shard.Number))}}},
+	}
+	expect := func(name string, v *pb.Value) {
+		attribute := &pb.Expression{Kind: pb.Expression_KIND_PATH, Path: path(name)}
+		term := operator(pb.Expression_KIND_EQ, attribute, constant(v))
+		if len(v.Scalar) == 0 { // old does not distinguish an absent attribute from an empty one
+			term = operator(pb.Expression_KIND_OR, operator(pb.Expression_KIND_EQ, attribute, constant(text(""))),
+				operator(pb.Expression_KIND_NOT, operator(pb.Expression_KIND_EXISTS, attribute)))
+		}
+		w.Condition.Arguments = append(w.Condition.Arguments, term)
+	}
+	set := func(name string, v *pb.Value) {
+		w.Updates = append(w.Updates, &pb.ItemUpdate{Action: pb.ItemUpdate_ACTION_SET, Path: path(name), Operand: constant(v)})
+	}
+	remove := func(names ...string) {
+		for _, name := range names {
+			w.Updates = append(w.Updates, &pb.ItemUpdate{Action: pb.ItemUpdate_ACTION_REMOVE, Path: path(name)})
+		}
+	}
+	expect(l.owner, text(old.owner))
+	expect(l.checkpoint, text(old.checkpoint))
+	set(l.checkpoint, text(checkpoint))
+	remove(l.owner)
+	if l.kind == VMware {
+		expect(l.expiry, text(old.expiry))
+		remove("ClaimRequest")
+		return w
+	}
+	// A worker that was only paused can't checkpoint after the counter has changed.
+	expect(l.counter, number(old.counter))
+	w.Updates = append(w.Updates, &pb.ItemUpdate{Action: pb.ItemUpdate_ACTION_ADD, Path: path(l.counter), Operand: constant(number("1"))})
+	set("checkpointSubSequenceNumber", number("0"))
+	set("ownerSwitchesSinceCheckpoint", number("0"))
+	set("startingHashKey", text(metadata.HashRange(shard).Start.String()))
+	set("endingHashKey", text(metadata.HashRange(shard).End.String()))
+	remove("checkpointOwner", "pendingCheckpoint", "pendingCheckpointSubSequenceNumber", "pendingCheckpointState")
+	if checkpoint != shardEnd {
+		remove("childShardIds")
+	}
+	if len(shard.Parents) > 0 {
+		parents := &pb.Value{Type: pb.Value_TYPE_SS}
+		for _, p := range slices.Sorted(slices.Values(shard.Parents)) {
+			parents.Members = append(parents.Members, []byte(stream.ShardName(p)))
+		}
+		set("parentShardId", parents)
+	}
+	if a.keyPrefix != "" {
+		set("streamName", text(a.keyPrefix[:len(a.keyPrefix)-1]))
+		set("shardId", text(stream.ShardName(shard.Number)))
+	}
+	return w
+}
+
+// stepsAtOnce is the store's limit for a transaction.
+const stepsAtOnce = 100
+
+// Rewind runs the steps of a plan. It stops if a lease has changed since the plan.
+func (c Cluster) Rewind(ctx context.Context, steps []Step) error {
+	done := 0
+	for some := range slices.Chunk(steps, stepsAtOnce) {
+		transaction := &pb.WriteItems{Transaction: true}
+		for _, s := range some {
+			transaction.Writes = append(transaction.Writes, s.write)
+		}
+		if _, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_Write{Write: transaction}}); err != nil {
+			return fmt.Errorf("the rewind stopped after %d of %d leases: %w; repeat the rewind before you start a worker", done, len(steps), err)
+		}
+		done += len(some)
+	}
+	return nil
+}
+
+func text(s string) *pb.Value   { return &pb.Value{Type: pb.Value_TYPE_S, Scalar: []byte(s)} }
+func number(s string) *pb.Value { return &pb.Value{Type: pb.Value_TYPE_N, Scalar: []byte(s)} }
+func path(name string) *pb.Path { return &pb.Path{Steps: []*pb.PathStep{{Name: name}}} }
+
+func constant(v *pb.Value) *pb.Expression {
+	return &pb.Expression{Kind: pb.Expression_KIND_VALUE, Value: v}
+}
+
+func operator(kind pb.Expression_Kind, arguments ...*pb.Expression) *pb.Expression {
+	return &pb.Expression{Kind: kind, Arguments: arguments}
+}

@@ -130,6 +130,11 @@ func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
 // confirm makes the operator type the number of records, so that nobody confirms by accident.
 func confirm(e *env, records uint64) error {
 	fmt.Fprintf(e.stdout, "\nThis gives up %s for good. Type %d to confirm: ", text.Plural(records, "record"), records)
+	return expectAnswer(e, strconv.FormatUint(records, 10))
+}
+
+// expectAnswer reads a line, and returns an error unless the line is want.
+func expectAnswer(e *env, want string) error {
 	answer := make(chan string, 1)
 	go func() { // ends with the process: a read from a terminal can't be interrupted
 		line, _ := bufio.NewReader(e.stdin).ReadString('\n')
@@ -139,7 +144,7 @@ func confirm(e *env, records uint64) error {
 	case <-e.ctx.Done():
 		fmt.Fprintln(e.stdout)
 	case line := <-answer:
-		if line == strconv.FormatUint(records, 10) {
+		if line == want {
 			return nil
 		}
 	}

@@ -50,6 +50,7 @@ type cli struct {
 	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
 	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`
 	Stream     streamCmd     `cmd:"" help:"List streams, and show where their shards are."`
+	Consumers  consumersCmd  `cmd:"" help:"Show how far consumers are behind, and rewind them."`
 	Certs      certsCmd      `cmd:"" help:"Create and renew the certificates of a cluster."`
 	Keyring    keyringCmd    `cmd:"" help:"Create and change a file of encryption keys."`
 	Log        logCmd        `cmd:"" help:"Check the data directory of a stopped node."`

@@ -175,6 +175,27 @@ func (v *View) address(b *pb.Broker) string {
 	return b.GrpcAddress
 }
 
+// DataClients returns a function that returns a node's client, and a function that closes all clients.
+func (v *View) DataClients() (data func(context.Context, string) (pb.DataClient, error), disconnect func()) {
+	conns := make(map[string]*grpc.ClientConn)
+	for _, b := range v.Meta.Brokers {
+		if conn, err := Dial(v.TLS, v.address(b), MaxSilence); err == nil {
+			conns[b.NodeId] = conn
+		}
+	}
+	data = func(_ context.Context, node string) (pb.DataClient, error) {
+		if conns[node] == nil {
+			return nil, errors.New("its address is unknown")
+		}
+		return pb.NewDataClient(conns[node]), nil
+	}
+	return data, func() {
+		for _, conn := range conns {
+			_ = conn.Close()
+		}
+	}
+}
+
 // AskBacklog returns a queue's backlog, or nil if the node does not report it. Call AskNodes first.
 func (v *View) AskBacklog(ctx context.Context, node string, ledger uint64) *pb.Backlog {
 	if n := v.Nodes[node]; n == nil || n.Status == nil {

@@ -53,7 +53,6 @@ venv() { # NAME: creates .cache/clients/NAME with the packages of NAME/requireme
     && "$state/$1/bin/pip" install --quiet --disable-pip-version-check -r "$1/requirements.txt"
 }
 
-component dynalite "node npm" dynamodb npm_ci dynamodb
 component sdk2 "java mvn" "java/pom.xml java/sdk2" maven sdk2
 component queues-java "java mvn" "java/pom.xml java/queues java/sdk2" maven queues
 component queues-js "node npm" queues/package-lock.json npm_ci queues

@@ -10,8 +10,8 @@ import (
 )
 
 // TestKCLFailover runs three workers on eight shards of a cluster while records are put. It kills a
-// worker and a broker, splits a shard and merges two. Every record must be processed, and the
-// workers' calls must pass checkLease.
+// worker and the leader of the lease store, splits a shard and merges two. Every record must be
+// processed, and the workers' calls must pass checkLease.
 func TestKCLFailover(t *testing.T) {
 	const http2 = "CBOR, HTTP/2 (h2c)"
 	jar := func(module string) func(*testing.T) string {
@@ -30,22 +30,18 @@ func TestKCLFailover(t *testing.T) {
 	} {
 		components := strings.Fields(c.components)
 		t.Run(components[0], func(t *testing.T) {
-			r := trial(t, c.client, c.wire, "polling: 3 brokers, 3 workers, 8 shards, a kill -9 of a worker and a broker, a split and a merge; every record processed, one holder per lease, no checkpoint lost")
+			r := trial(t, c.client, c.wire, "polling: 3 brokers, 3 workers, 8 shards, a kill -9 of a worker and of the lease store's leader, a split and a merge; every record processed, one holder per lease, no checkpoint lost")
 			for _, component := range components {
 				r.needs(t, component)
 			}
 			r.version = c.version(t)
 			const stream = "kcl"
 			s, a, h := startCluster(t), newApplication(), &leaseHistory{calls: map[string][]leaseCall{}}
-			d := startDynamo(t, r)
-			if c.components == "kcl3" {
-				d.createLeaseTable(t, a.name)
-			}
 			k := s.client(t)
 			proctest.CreateStream(t, k, stream, 8)
 			l := startLoad(t, k, stream)
 			for _, w := range []string{"w1", "w2", "w3"} {
-				env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+h.proxy(t, w, d.endpoint), "STREAM="+stream, "RETRIEVAL=polling", "APPLICATION="+a.name, "WORKER="+w)
+				env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+h.proxy(t, w, s.endpoint), "STREAM="+stream, "RETRIEVAL=polling", "APPLICATION="+a.name, "WORKER="+w)
 				a.workers[w] = launch(t, w, env, func(line string) { a.recordEvent(w, line) }, c.argv...)
 				if c.firstAlone && w == "w1" {
 					a.awaitProgress(t)
@@ -59,7 +55,7 @@ func TestKCLFailover(t *testing.T) {
 				t.Fatal(err)
 			}
 			delete(a.workers, "w1")
-			s.killLeader(t, stream)
+			s.killLeader(t, "leases/store")
 			l.History.AwaitMore(t, 3*batchSize)
 			proctest.Split(t, k, stream, "shardId-000000000000", "21267647932558653966460912964485513216")
 			proctest.Merge(t, k, stream, "shardId-000000000002", "shardId-000000000003")

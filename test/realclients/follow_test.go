@@ -13,7 +13,6 @@ type follower struct {
 	client, wire string   // for the compatibility table
 	component    string   // names from install.sh, separated by spaces
 	retrieval    string   // polling or fanout
-	dynamo       bool     // whether the client saves its position in DynamoDB
 	tellsEnds    bool     // as in application
 	valuesOnly   bool     // as in application
 	argv         []string // arguments with a slash are paths relative to test/clients
@@ -26,11 +25,11 @@ type follower struct {
 func TestFollowers(t *testing.T) {
 	for _, f := range []follower{
 		{
-			client: "vmware-go-kcl-v2", wire: "JSON, HTTP/1.1", component: "vmware", retrieval: "polling", dynamo: true, tellsEnds: true,
+			client: "vmware-go-kcl-v2", wire: "JSON, HTTP/1.1", component: "vmware", retrieval: "polling", tellsEnds: true,
 			argv: []string{"go/bin/vmware"}, version: moduleVersion("github.com/vmware/vmware-go-kcl-v2"),
 		},
 		{
-			client: "vmware-go-kcl-v2", wire: "JSON, event stream, HTTP/1.1", component: "vmware", retrieval: "fanout", dynamo: true, tellsEnds: true,
+			client: "vmware-go-kcl-v2", wire: "JSON, event stream, HTTP/1.1", component: "vmware", retrieval: "fanout", tellsEnds: true,
 			argv: []string{"go/bin/vmware"}, version: moduleVersion("github.com/vmware/vmware-go-kcl-v2"),
 		},
 		{
@@ -38,7 +37,7 @@ func TestFollowers(t *testing.T) {
 			argv: []string{"go/bin/harlow"}, version: moduleVersion("github.com/harlow/kinesis-consumer"),
 		},
 		{
-			client: "lifion-kinesis (JavaScript SDK v2)", wire: "JSON, HTTP/1.1", component: "node", retrieval: "polling", dynamo: true,
+			client: "lifion-kinesis (JavaScript SDK v2)", wire: "JSON, HTTP/1.1", component: "node", retrieval: "polling",
 			argv: []string{"node", "node/lifion.js"}, version: packageVersion("node", "lifion-kinesis"),
 		},
 		{
@@ -47,11 +46,11 @@ func TestFollowers(t *testing.T) {
 			cannot:  "for enhanced fan-out it always calls AWS's own address, whatever its option endpoint says",
 		},
 		{
-			client: "aws-kcl (Node.js, MultiLangDaemon)", wire: "CBOR, HTTP/2 (h2c)", component: "multilang node", retrieval: "polling", dynamo: true, tellsEnds: true,
+			client: "aws-kcl (Node.js, MultiLangDaemon)", wire: "CBOR, HTTP/2 (h2c)", component: "multilang node", retrieval: "polling", tellsEnds: true,
 			argv: []string{"node", "node/daemon.js"}, version: packageVersion("node", "aws-kcl"),
 		},
 		{
-			client: "aws-kcl (Node.js, MultiLangDaemon)", wire: "CBOR, HTTP/2 (h2c)", component: "multilang node", retrieval: "fanout", dynamo: true, tellsEnds: true,
+			client: "aws-kcl (Node.js, MultiLangDaemon)", wire: "CBOR, HTTP/2 (h2c)", component: "multilang node", retrieval: "fanout", tellsEnds: true,
 			argv: []string{"node", "node/daemon.js"}, version: packageVersion("node", "aws-kcl"),
 		},
 		{
@@ -68,7 +67,7 @@ func TestFollowers(t *testing.T) {
 			if f.cannot != "" {
 				r.unavailable(t, f.cannot)
 			}
-			follow(t, r, f)
+			follow(t, f)
 		})
 	}
 }
@@ -76,13 +75,10 @@ func TestFollowers(t *testing.T) {
 // retrievals maps each retrieval mode to its name in the compatibility table.
 var retrievals = map[string]string{"polling": "polling", "fanout": "enhanced fan-out"}
 
-func follow(t *testing.T, r *row, f follower) {
+func follow(t *testing.T, f follower) {
 	s := startServer(t)
 	const stream = "followed"
-	env := clientEnv("ENDPOINT="+s.endpoint, "STREAM="+stream, "RETRIEVAL="+f.retrieval, "APPLICATION=application", "WORKER=w1")
-	if f.dynamo {
-		env = append(env, "DYNAMODB="+startDynamo(t, r).endpoint)
-	}
+	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+s.endpoint, "STREAM="+stream, "RETRIEVAL="+f.retrieval, "APPLICATION=application", "WORKER=w1")
 	c := s.client(t)
 	proctest.CreateStream(t, c, stream, 4)
 	l := startLoad(t, c, stream)

@@ -26,23 +26,19 @@ func TestKCL(t *testing.T) {
 				retrievals[c.retrieval]+": 3 workers, 8 shards, splits, merges and a kill -9 of one worker while records are put; every record processed, closed shards read to their end")
 			r.needs(t, c.module)
 			r.version = jarVersion(t, c.module, "amazon-kinesis-client")
-			runKCL(t, r, c.module, c.retrieval)
+			runKCL(t, c.module, c.retrieval)
 		})
 	}
 }
 
-func runKCL(t *testing.T, r *row, module, retrieval string) {
-	d := startDynamo(t, r)
+func runKCL(t *testing.T, module, retrieval string) {
 	s := startServer(t)
 	c := s.client(t)
 	const stream = "kcl"
 	proctest.CreateStream(t, c, stream, 8)
 	a := newApplication()
-	if module == "kcl3" {
-		d.createLeaseTable(t, a.name)
-	}
 	l := startLoad(t, c, stream)
-	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+d.endpoint, "STREAM="+stream, "RETRIEVAL="+retrieval)
+	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+s.endpoint, "STREAM="+stream, "RETRIEVAL="+retrieval)
 	began := time.Now()
 	for _, worker := range []string{"w1", "w2", "w3"} {
 		a.startWorker(t, worker, module, env)
@@ -69,7 +65,7 @@ func runKCL(t *testing.T, r *row, module, retrieval string) {
 	a.checkAll(t, c, stream, l)
 	t.Logf("%d closed shards were read to their end, and all records processed, %s after the last split", len(closed), time.Since(began))
 	proctest.Eventually(t, func() error {
-		owner, checkpoint := a.leases(t, d)
+		owner, checkpoint := a.leases(t, s)
 		for _, shard := range closed {
 			// The KCL deletes the lease of an ended shard after some minutes.
 			if at, there := checkpoint[shard]; there && at != "SHARD_END" {
@@ -95,10 +91,10 @@ func runKCL(t *testing.T, r *row, module, retrieval string) {
 }
 
 // leases returns the owner and the checkpoint of every shard's lease.
-func (a *application) leases(t *testing.T, d *dynamo) (owner, checkpoint map[string]string) {
+func (a *application) leases(t *testing.T, s *server) (owner, checkpoint map[string]string) {
 	t.Helper()
 	owner, checkpoint = map[string]string{}, map[string]string{}
-	for _, item := range d.items(t, a.name) {
+	for _, item := range s.items(t, a.name) {
 		if shard := item.text("leaseKey"); strings.HasPrefix(shard, "shardId-") { // KCL 3 has other items in this table too
 			owner[shard], checkpoint[shard] = item.text("leaseOwner"), item.text("checkpoint")
 		}

@@ -32,7 +32,6 @@ func runKPL(t *testing.T, r *row, auto bool, kcl, retrieval string) {
 	r.needs(t, "kpl")
 	r.needs(t, kcl)
 	r.version = jarVersion(t, "kpl", "amazon-kinesis-producer")
-	d := startDynamo(t, r)
 	s := startServer(t, "--tls")
 	const stream = "kpl"
 	c := s.client(t)
@@ -61,10 +60,7 @@ func runKPL(t *testing.T, r *row, auto bool, kcl, retrieval string) {
 	}
 
 	a := newApplication()
-	if kcl == "kcl3" {
-		d.createLeaseTable(t, a.name)
-	}
-	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+d.endpoint, "STREAM="+stream, "RETRIEVAL="+retrieval)
+	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+s.endpoint, "STREAM="+stream, "RETRIEVAL="+retrieval)
 	a.startWorker(t, "w1", kcl, env, trustStore(t, s.trust)...)
 	proctest.Eventually(t, func() error {
 		if n := len(a.processed()); n < count+1 { // Producer.java puts one extra record first

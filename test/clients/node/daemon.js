@@ -30,7 +30,7 @@ AwsCredentialsProvider = EnvironmentVariableCredentialsProvider
 regionName = us-east-1
 kinesisEndpoint = ${ENDPOINT}
 dynamoDBEndpoint = ${DYNAMODB}
-metricsLevel = NONE
+cloudWatchClient.endpointOverride = ${ENDPOINT}
 initialPositionInStream = TRIM_HORIZON
 retrievalMode = ${RETRIEVAL === "fanout" ? "FANOUT" : "POLLING"}
 failoverTimeMillis = 5000

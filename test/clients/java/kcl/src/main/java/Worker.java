@@ -17,8 +17,6 @@ import software.amazon.kinesis.lifecycle.events.LeaseLostInput;
 import software.amazon.kinesis.lifecycle.events.ProcessRecordsInput;
 import software.amazon.kinesis.lifecycle.events.ShardEndedInput;
 import software.amazon.kinesis.lifecycle.events.ShutdownRequestedInput;
-import software.amazon.kinesis.metrics.MetricsLevel;
-import software.amazon.kinesis.metrics.NullMetricsFactory;
 import software.amazon.kinesis.processor.RecordProcessorCheckpointer;
 import software.amazon.kinesis.processor.ShardRecordProcessor;
 import software.amazon.kinesis.processor.SingleStreamTracker;
@@ -52,9 +50,8 @@ public final class Worker {
                 KinesisAsyncClient.builder().endpointOverride(URI.create(env("ENDPOINT"))).region(Region.US_EAST_1));
         DynamoDbAsyncClient dynamo = DynamoDbAsyncClient.builder()
                 .endpointOverride(URI.create(env("DYNAMODB"))).region(Region.US_EAST_1).build();
-        // The library requires this client but doesn't call it, because metrics are off. Nothing listens on port 9.
         CloudWatchAsyncClient cloudWatch = CloudWatchAsyncClient.builder()
-                .endpointOverride(URI.create("http://127.0.0.1:9")).region(Region.US_EAST_1).build();
+                .endpointOverride(URI.create(env("ENDPOINT"))).region(Region.US_EAST_1).build();
         SingleStreamTracker stream = new SingleStreamTracker(env("STREAM"),
                 InitialPositionInStreamExtended.newInitialPosition(InitialPositionInStream.TRIM_HORIZON));
         ConfigsBuilder configs = new ConfigsBuilder(
@@ -73,7 +70,7 @@ public final class Worker {
                 Tuning.shortTimes(configs.leaseManagementConfig().failoverTimeMillis(5000).shardSyncIntervalMillis(5000)
                         .leasesRecoveryAuditorExecutionFrequencyMillis(5000)),
                 configs.lifecycleConfig(),
-                configs.metricsConfig().metricsLevel(MetricsLevel.NONE).metricsFactory(new NullMetricsFactory()),
+                configs.metricsConfig(),
                 configs.processorConfig(),
                 retrieval);
         Thread run = new Thread(scheduler, "scheduler");

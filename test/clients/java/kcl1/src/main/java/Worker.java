@@ -2,6 +2,8 @@ import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 
 import com.amazonaws.auth.DefaultAWSCredentialsProviderChain;
+import com.amazonaws.client.builder.AwsClientBuilder.EndpointConfiguration;
+import com.amazonaws.services.cloudwatch.AmazonCloudWatchClientBuilder;
 import com.amazonaws.services.kinesis.clientlibrary.exceptions.InvalidStateException;
 import com.amazonaws.services.kinesis.clientlibrary.exceptions.KinesisClientLibDependencyException;
 import com.amazonaws.services.kinesis.clientlibrary.exceptions.ShutdownException;
@@ -15,7 +17,6 @@ import com.amazonaws.services.kinesis.clientlibrary.types.InitializationInput;
 import com.amazonaws.services.kinesis.clientlibrary.types.ProcessRecordsInput;
 import com.amazonaws.services.kinesis.clientlibrary.types.ShutdownInput;
 import com.amazonaws.services.kinesis.clientlibrary.types.UserRecord;
-import com.amazonaws.services.kinesis.metrics.interfaces.MetricsLevel;
 import com.amazonaws.services.kinesis.model.Record;
 
 /**
@@ -30,8 +31,6 @@ public final class Worker {
                 System.getenv("APPLICATION"), System.getenv("STREAM"), new DefaultAWSCredentialsProviderChain(), System.getenv("WORKER"))
                 .withKinesisEndpoint(System.getenv("ENDPOINT"))
                 .withDynamoDBEndpoint(System.getenv("DYNAMODB"))
-                .withRegionName("us-east-1")
-                .withMetricsLevel(MetricsLevel.NONE)
                 .withInitialPositionInStream(InitialPositionInStream.TRIM_HORIZON)
                 .withFailoverTimeMillis(5000)
                 .withShardSyncIntervalMillis(5000)
@@ -40,6 +39,8 @@ public final class Worker {
                 .withLeasesRecoveryAuditorExecutionFrequencyMillis(5000);
         com.amazonaws.services.kinesis.clientlibrary.lib.worker.Worker worker =
                 new com.amazonaws.services.kinesis.clientlibrary.lib.worker.Worker.Builder()
+                        .cloudWatchClient(AmazonCloudWatchClientBuilder.standard()
+                                .withEndpointConfiguration(new EndpointConfiguration(System.getenv("ENDPOINT"), "us-east-1")).build())
                         .config(configuration).recordProcessorFactory(Processor::new).build();
         Thread run = new Thread(worker, "worker");
         run.start();

@@ -38,6 +38,7 @@ type bubbleCluster struct {
 
 	replaceAfter       time.Duration
 	catchUpRate        int64
+	diskReserve        int64
 	spares             int  // machines that do not form the cluster, but can join it later
 	killsWhileFounding bool // inBubbleCluster must not wait until the nodes are up
 }
@@ -143,7 +144,7 @@ func (n *bubbleNode) config() Config {
 		DataDir: n.dir, NodeID: stream.NodeID(n.name), Zone: "z",
 		GRPCListener: c.net.listen(n.machine, 7070), RaftListener: c.net.listen(n.machine, 7071), GossipBind: n.machine + ":7072",
 		Join: seeds, BootstrapExpect: len(c.nodes) - c.spares,
-		JournalBudget: 8 << 20, TailCache: 4 << 20, DiskReserve: 1, ReplaceAfter: c.replaceAfter, CatchUpRate: c.catchUpRate,
+		JournalBudget: 8 << 20, TailCache: 4 << 20, DiskReserve: max(1, c.diskReserve), ReplaceAfter: c.replaceAfter, CatchUpRate: c.catchUpRate,
 		dial:   c.net.dialer(n.machine),
 		wall:   func() int64 { return time.Now().UnixMilli() + time.Duration(n.clockAhead.Load()).Milliseconds() },
 		gossip: func(m *member.Config) { m.Transport = c.gossip.Transport(n.machine + ":7072") },

@@ -93,6 +93,35 @@ func TestBubbleLeasesSurviveCompactionAndFailover_L1_L2(t *testing.T) {
 	})
 }
 
+func TestBubbleLeasesUseHalfOfTheDiskReserve(t *testing.T) {
+	const reserve = 64 << 20
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		c.awaitHealthy()
+		brokers := []*Broker{c.nodes[0].broker(), c.nodes[1].broker(), c.nodes[2].broker()}
+		createLeaseTable(c.t, brokers)
+		c.awaitHealthy()
+		leave := func(free int64) {
+			for _, n := range c.nodes {
+				n.expectErrors()
+				n.disk.SetCapacity(n.disk.Used() + free)
+			}
+			time.Sleep(3 * time.Second)
+		}
+		leave(reserve * 3 / 4)
+		_, old := leaseAt(c.t, brokers, putLease(1, 1))
+		c.nodes[old].kill()
+		brokers = slices.Delete(brokers, old, old+1)
+		leaseAt(c.t, brokers, putLease(2, 1))
+		leave(reserve / 4)
+		c.await("the leader refuses a write", func() bool {
+			return slices.ContainsFunc(brokers, func(b *Broker) bool {
+				r, _ := b.Data().Lease(c.t.Context(), putLease(3, 1))
+				return stream.Kind(r.GetError()) == stream.DiskFull
+			})
+		})
+	}, func(c *bubbleCluster) { c.diskReserve = reserve })
+}
+
 // openThree opens a cluster with real disks and sockets.
 func openThree(b *testing.B) []*Broker {
 	listen := func() net.Listener {

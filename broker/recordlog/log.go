@@ -451,9 +451,9 @@ func (l *Log) Adopt(as []Adoption) error {
 }
 
 // DiskFull reports whether the log refuses appends because space is short.
-func (l *Log) DiskFull() bool {
-	return l.full.Load() || l.free.Load() < l.cfg.DiskReserve
-}
+func (l *Log) DiskFull() bool { return l.lacks(l.cfg.DiskReserve) }
+
+func (l *Log) lacks(bytes int64) bool { return l.full.Load() || l.free.Load() < bytes }
 
 // checkSpace measures the free space and updates the result of DiskFull.
 func (l *Log) checkSpace() {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"shardstream/stream"
 )
@@ -21,6 +22,8 @@ type EpochStart struct {
 type Replica struct {
 	log *Log
 	key stream.ReplicaKey
+
+	usesReserve atomic.Bool
 
 	mu sync.Mutex
 	// These fields hold the logical state. Invariant: start <= durable <= end.
@@ -122,6 +125,9 @@ func (r *Replica) Damaged() bool {
 	return len(r.damage) > 0
 }
 
+// UseReserve lets Append use half of the disk reserve. The caller must bound the replica's size.
+func (r *Replica) UseReserve() { r.usesReserve.Store(true) }
+
 // Append takes ownership of a stamped batch and adds it at End. It never blocks;
 // see Admit. The batch's epoch must be between the last batch's epoch and the
 // adopted epoch, inclusive: a follower that catches up stores old batches
@@ -145,7 +151,7 @@ func (r *Replica) Append(b stream.Batch, done func(error)) error {
 	if len(checked) != len(b) || b.Shard() != r.key.Shard {
 		return stream.Errorf(stream.Invalid, op, "a batch of shard %s (length %d, buffer %d) is invalid for replica %s", b.Shard(), len(checked), len(b), r.key)
 	}
-	if l.DiskFull() {
+	if l.DiskFull() && (!r.usesReserve.Load() || l.lacks(l.cfg.DiskReserve/2)) {
 		return stream.Errorf(stream.DiskFull, op, "free space is below the disk reserve")
 	}
 	r.mu.Lock()

@@ -64,6 +64,7 @@ type hosted struct {
 // hostedStream is shared by all shards of a stream.
 type hostedStream struct {
 	ledger   bool
+	leases   bool
 	onDemand atomic.Bool
 }
 
@@ -311,7 +312,7 @@ func (h *Host) updateStream(state *metadata.State, s *pb.Stream) {
 	h.mu.Lock()
 	shared := h.streams[id]
 	if shared == nil {
-		shared = &hostedStream{ledger: metadata.IsLedger(s)}
+		shared = &hostedStream{ledger: metadata.IsLedger(s), leases: s.LeaseStore}
 		h.streams[id] = shared
 	}
 	h.mu.Unlock()
@@ -583,6 +584,9 @@ func (h *Host) serve(key stream.ReplicaKey) *hosted {
 	s := &hosted{
 		Replica: replica.New(key, h.node, h.incarnation, h.records.Replica(key), h.env, h.Memory),
 		stream:  h.streams[key.Shard.Stream],
+	}
+	if s.stream.leases { // consumers can't read without their leases
+		h.records.Replica(key).UseReserve()
 	}
 	h.shards[key.Shard] = s
 	h.unrestored = append(h.unrestored, s)

@@ -71,7 +71,7 @@ func (s *Store) Execute(request *pb.LeaseRequest, nowMs int64) (*pb.LeaseRespons
 		f = malformed("request")
 	}
 	if request.GetBackups() && f.GetCode() == codeNotFound {
-		f = fail("TableNotFoundException", "Table not found: %s", request.GetDescribeTable()+request.GetUpdateTable().GetName())
+		f = fail("TableNotFoundException", "Table not found: %s", request.GetDescribeTable())
 	}
 	if f != nil {
 		return &pb.LeaseResponse{Failure: f}, nil

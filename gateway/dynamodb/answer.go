@@ -159,10 +159,7 @@ func (r *Request) tableAnswer(tables []*pb.Table, arnPrefix string) object {
 		return object{"TimeToLiveDescription": object{"TimeToLiveStatus": "DISABLED"}}
 	case "UpdateContinuousBackups", "DescribeContinuousBackups":
 		recovery := object{"PointInTimeRecoveryStatus": "DISABLED"}
-		if days, err := strconv.Atoi(tables[0].Settings[recoverySetting]); err == nil {
-			recovery = object{"PointInTimeRecoveryStatus": "ENABLED", "RecoveryPeriodInDays": days}
-		}
-		return object{"ContinuousBackupsDescription": object{"ContinuousBackupsStatus": "ENABLED", "PointInTimeRecoveryDescription": recovery}}
+		return object{"ContinuousBackupsDescription": object{"ContinuousBackupsStatus": "DISABLED", "PointInTimeRecoveryDescription": recovery}}
 	case "ListTagsOfResource":
 		tags := []tag{}
 		for _, key := range sorted(tables[0].Tags) {

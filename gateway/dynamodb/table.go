@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -16,7 +15,6 @@ const (
 	billingSetting  = "billing"
 	capacitySetting = "capacity/" // before an index's name, or alone for the table; the value is "READ WRITE"
 	classSetting    = "class"
-	recoverySetting = "recovery" // days, or empty
 )
 
 const (
@@ -254,14 +252,12 @@ type backupsInput struct {
 	}
 }
 
+// updateBackups changes nothing. The KCL needs the call to succeed, but the answer says DISABLED.
 func (r *Request) updateBackups(in *backupsInput) {
-	u, spec := r.change(in.TableName), in.PointInTimeRecoverySpecification
+	r.describeTable(&nameInput{in.TableName})
+	spec := in.PointInTimeRecoverySpecification
 	require("pointInTimeRecoverySpecification.pointInTimeRecoveryEnabled", spec.PointInTimeRecoveryEnabled != nil)
-	days := cmp.Or(number("pointInTimeRecoverySpecification.recoveryPeriodInDays", spec.RecoveryPeriodInDays, 1, 35), 35)
-	u.Settings = map[string]string{recoverySetting: ""}
-	if *spec.PointInTimeRecoveryEnabled {
-		u.Settings[recoverySetting] = strconv.FormatInt(days, 10)
-	}
+	number("pointInTimeRecoverySpecification.recoveryPeriodInDays", spec.RecoveryPeriodInDays, 1, 35)
 }
 
 var tableARN = regexp.MustCompile(`^arn:[a-z-]+:dynamodb:[^:]+:\d+:table/([^/]{3,})$`)

@@ -61,6 +61,7 @@ var rules = map[string][]rule{
 		{"queries an empty hash key", `^Query`, `empty string value`, ok},
 	},
 	"moto": {
+		{"reports backups, which the store lacks", `^\w+Backups`, `BackupsStatus":"DISABLED`, ok},
 		{"ignores Expected in DeleteItem", `^DeleteItem.*"Expected"`, failed, ok},
 		existsOnly, bothAbsent, deleteNew, unchecked, emptyIndex, newIndex,
 		{"ignores ComparisonOperator beside Value", `},"ComparisonOperator":"NE"`, judged, judged},

@@ -18,6 +18,7 @@ import (
 // These limits bound the memory and the ledger (L3).
 const (
 	// maxWaiting limits the requests that have not run. Each counts its encoded size plus callOverhead.
+	// A caller may hold as much as stays free.
 	maxWaiting   = 32 << 20
 	callOverhead = 1 << 10
 
@@ -46,6 +47,14 @@ type call struct {
 	done    chan<- *pb.LeaseResponse
 }
 
+// caller has the waiting calls with one LeaseRequest.Caller. Callers take turns of at most one entry,
+// so a backlog of expensive calls does not make the leases of other callers expire.
+type caller struct {
+	name  string
+	calls []*call
+	bytes int
+}
+
 // result is the answer to a call, until its entry is committed.
 type result struct {
 	response *pb.LeaseResponse
@@ -58,8 +67,9 @@ type leader struct {
 	wake  func()
 	nowMs func() int64
 
-	callsMu      sync.Mutex // guards the next three fields, so that a new call does not wait for a Step
-	waiting      []*call
+	callsMu      sync.Mutex // guards the next four fields, so that a new call does not wait for a Step
+	callers      map[string]*caller
+	turns        []*caller // the same callers; the first has the turn
 	waitingBytes int
 	closed       bool
 
@@ -72,7 +82,10 @@ type leader struct {
 }
 
 func newLeader(c ledgerlog.Config, nowMs func() int64) *leader {
-	return &leader{wake: c.Wake, nowMs: nowMs, log: ledgerlog.NewWriter(c.Log, c.Epoch, c.Wake), store: lease.NewStore(lease.DefaultLimits)}
+	return &leader{
+		wake: c.Wake, nowMs: nowMs, callers: map[string]*caller{},
+		log: ledgerlog.NewWriter(c.Log, c.Epoch, c.Wake), store: lease.NewStore(lease.DefaultLimits),
+	}
 }
 
 // submit begins a call. The channel gets the answer, unless ctx ends first.
@@ -81,31 +94,52 @@ func (l *leader) submit(ctx context.Context, request *pb.LeaseRequest) <-chan *p
 	c := &call{ctx, request, callOverhead + proto.Size(request), done}
 	l.callsMu.Lock()
 	defer l.callsMu.Unlock()
+	from, known := l.callers[request.Caller]
+	if !known {
+		from = &caller{name: request.Caller}
+	}
 	switch {
 	case l.closed:
 		done <- failed(ledgerlog.ErrNotLeader, true)
-	case l.waitingBytes+c.size > maxWaiting:
+	case l.waitingBytes+from.bytes+c.size > maxWaiting:
 		done <- failed(errThrottled, true)
 	default:
-		l.waiting, l.waitingBytes = append(l.waiting, c), l.waitingBytes+c.size
+		if !known {
+			l.callers[from.name], l.turns = from, append(l.turns, from)
+		}
+		from.calls, from.bytes, l.waitingBytes = append(from.calls, c), from.bytes+c.size, l.waitingBytes+c.size
 		l.wake()
 	}
 	return done
 }
 
-// next removes and returns the oldest call whose caller still waits, or returns nil.
+// next removes and returns the next call that is not cancelled, or returns nil.
 func (l *leader) next() *call {
 	l.callsMu.Lock()
 	defer l.callsMu.Unlock()
-	for len(l.waiting) > 0 {
-		c := l.waiting[0]
-		l.waiting[0] = nil
-		l.waiting, l.waitingBytes = l.waiting[1:], l.waitingBytes-c.size
+	for len(l.turns) > 0 {
+		from := l.turns[0]
+		if len(from.calls) == 0 {
+			delete(l.callers, from.name)
+			l.turns = l.turns[1:]
+			continue
+		}
+		c := from.calls[0]
+		from.calls[0] = nil
+		from.calls, from.bytes, l.waitingBytes = from.calls[1:], from.bytes-c.size, l.waitingBytes-c.size
 		if c.ctx.Err() == nil {
 			return c
 		}
 	}
 	return nil
+}
+
+func (l *leader) endTurn() {
+	l.callsMu.Lock()
+	defer l.callsMu.Unlock()
+	if len(l.turns) > 1 {
+		l.turns = append(l.turns[1:], l.turns[0])
+	}
 }
 
 // SetMetadata does nothing, because the store has no settings.
@@ -183,6 +217,7 @@ func (l *leader) execute(entry *pb.LeaseEntry) (results []result) {
 		entry.Changes = append(entry.Changes, changes...)
 		results = append(results, result{response, len(changes) > 0, c.done})
 	}
+	l.endTurn()
 	l.growth += written
 	return results
 }

@@ -121,13 +121,26 @@ func TestCallsAreBoundedWithoutCommits_L3(t *testing.T) {
 				t.Fatalf("%d bytes wait", r.waitingBytes)
 			}
 		}
-		before := len(r.waiting)
+		before := len(r.turns[0].calls)
 		for range 10 {
 			r.step()
 		}
-		if ran := before - len(r.waiting); ran > 4*perEntry {
+		if ran := before - len(r.turns[0].calls); ran > 4*perEntry {
 			t.Errorf("%d calls have run, want at most 4 entries with %d", ran, perEntry)
 		}
+	}
+}
+
+func TestFloodDelaysAnotherCallerByOneEntry(t *testing.T) {
+	r := newRig(t)
+	for _, flood := range []*pb.LeaseRequest{put(0, entryChanges), scan} {
+		for len(r.submit(t.Context(), flood)) == 0 {
+		}
+	}
+	renewal, before := put(1, 100), len(r.batches)
+	renewal.Caller = "other"
+	if got := r.call(renewal); got.Error != 0 || len(r.batches) > before+3 {
+		t.Errorf("%v after %d entries", got, len(r.batches)-before)
 	}
 }
 

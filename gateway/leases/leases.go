@@ -84,6 +84,9 @@ func serve(c *operation.Call) *kinesis.Error {
 		sum := sha256.Sum256([]byte(r.Tables()[0] + "/" + w.Token))
 		w.Token = hex.EncodeToString(sum[:16])
 	}
+	if r.Lease.Caller = c.Owner; c.Owner == "" && len(r.Tables()) > 0 {
+		r.Lease.Caller = r.Tables()[0]
+	}
 	response, failure := execute(c, r)
 	switch {
 	case failure != nil:

@@ -1022,6 +1022,7 @@ type LeaseRequest struct {
 	//	*LeaseRequest_Search
 	Call          isLeaseRequest_Call `protobuf_oneof:"call"`
 	Backups       bool                `protobuf:"varint,9,opt,name=backups,proto3" json:"backups,omitempty"` // of an operation on backups, which has its own error for a missing table
+	Caller        string              `protobuf:"bytes,10,opt,name=caller,proto3" json:"caller,omitempty"`   // callers take turns at the leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1140,6 +1141,13 @@ func (x *LeaseRequest) GetBackups() bool {
 		return x.Backups
 	}
 	return false
+}
+
+func (x *LeaseRequest) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
 }
 
 type isLeaseRequest_Call interface {
@@ -2156,7 +2164,7 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
 	"\x03key\x18\x02 \x03(\v2\x17.shardstream.v1.KeyPartR\x03key\x12\x10\n" +
 	"\x03all\x18\x03 \x01(\bR\x03all\x12\x1a\n" +
-	"\bincluded\x18\x04 \x03(\tR\bincluded\"\xb7\x03\n" +
+	"\bincluded\x18\x04 \x03(\tR\bincluded\"\xcf\x03\n" +
 	"\fLeaseRequest\x12:\n" +
 	"\fcreate_table\x18\x01 \x01(\v2\x15.shardstream.v1.TableH\x00R\vcreateTable\x12@\n" +
 	"\fupdate_table\x18\x02 \x01(\v2\x1b.shardstream.v1.UpdateTableH\x00R\vupdateTable\x12#\n" +
@@ -2167,7 +2175,9 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x03get\x18\x06 \x01(\v2\x17.shardstream.v1.GetItemH\x00R\x03get\x122\n" +
 	"\x05write\x18\a \x01(\v2\x1a.shardstream.v1.WriteItemsH\x00R\x05write\x125\n" +
 	"\x06search\x18\b \x01(\v2\x1b.shardstream.v1.SearchItemsH\x00R\x06search\x12\x18\n" +
-	"\abackups\x18\t \x01(\bR\abackupsB\x06\n" +
+	"\abackups\x18\t \x01(\bR\abackups\x12\x16\n" +
+	"\x06caller\x18\n" +
+	" \x01(\tR\x06callerB\x06\n" +
 	"\x04call\"\xd5\x03\n" +
 	"\vUpdateTable\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12A\n" +

@@ -137,3 +137,40 @@ func TestLeasesWaitForTheUpdate(t *testing.T) {
 	e := newEnv(t)
 	e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "until all brokers")
 }
+
+// duringLease runs a function while a lease call holds its memory.
+type duringLease struct {
+	pb.DataClient
+	run func()
+}
+
+func (d duringLease) Lease(ctx context.Context, r *pb.LeaseRequest, _ ...grpc.CallOption) (*pb.LeaseResponse, error) {
+	if r.GetSearch() != nil {
+		d.run()
+	}
+	return d.DataClient.Lease(ctx, r)
+}
+
+func TestLeaseBudgetCountsEachUseOfAValue(t *testing.T) {
+	body := `{"TableName":"app-1","FilterExpression":"a IN (:v` + strings.Repeat(",:v", 99) + `)",
+		"ExpressionAttributeValues":{":v":{"S":"` + strings.Repeat("x", 20_000) + `"}}}`
+	wants := make(chan string, 4)
+	for _, want := range []string{"Count", "Count", "Count", "Too many bytes"} {
+		wants <- want
+	}
+	var e *env
+	scan := func() {
+		if len(wants) > 0 {
+			e.lease("", e.clock.now(), "Scan", body, <-wants)
+		}
+	}
+	e = newEnv(t, withLeases, func(c *Config, _ *fakeBroker) {
+		dial := c.Data
+		c.Data = func(node, address string) (pb.DataClient, error) {
+			data, err := dial(node, address)
+			return duringLease{data, scan}, err
+		}
+	})
+	e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "ACTIVE")
+	scan()
+}

@@ -78,6 +78,9 @@ func Parse(op string, body []byte) (r *Request, failure *pb.LeaseFailure) {
 // Tables returns the names of the tables that the request uses, each once. ListTables uses none.
 func (r *Request) Tables() []string { return r.tables }
 
+// Substituted returns the bytes that have replaced placeholders. They can far exceed the body.
+func (r *Request) Substituted() int { return r.substituted }
+
 // Changes reports whether the request can change the store.
 func (r *Request) Changes() bool {
 	l := r.Lease

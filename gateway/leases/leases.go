@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"shardstream/gateway/dynamodb"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -19,10 +21,22 @@ const (
 	targetPrefix = "DynamoDB_20120810."
 	contentType  = "application/x-amz-json-1.0"
 
-	// maxParsed limits the memory of parsed requests. Each counts parsedFactor times its body.
-	maxParsed    = 256 << 20
-	parsedFactor = 100
+	// maxParsed limits the memory of parsed requests. Each counts parsedFactor times its body, and an
+	// allowance for the store's response.
+	maxParsed     = 256 << 20
+	parsedFactor  = 100
+	itemAllowance = 128 << 10
+	pageAllowance = 1 << 20
+	// The leader decodes a value again for each use of its placeholder, at substitutedFactor times its size.
+	substitutedFactor = 40
+
+	// maxRendering limits the memory of responses while they become JSON. Each counts renderFactor
+	// times its size, because an escape has six bytes and buffers grow by copying.
+	maxRendering = 64 << 20
+	renderFactor = 20
 )
+
+type budgets struct{ parsed, rendering *transport.Budget }
 
 // API returns the DynamoDB API of one gateway.
 func API() *operation.API {
@@ -30,18 +44,10 @@ func API() *operation.API {
 	for _, op := range dynamodb.Operations {
 		classes[op] = classOf(op)
 	}
-	parsed := transport.NewBudget(maxParsed)
+	b := budgets{transport.NewBudget(maxParsed), transport.NewBudget(maxRendering)}
 	return &operation.API{
 		Prefix: "dynamodb:", Service: "dynamodb", Operations: classes, Routine: "ConditionalCheckFailedException",
-		Claims: claims, Operation: operationOf, Reply: reply,
-		Serve: func(c *operation.Call) *kinesis.Error {
-			share, cost := parsed.For(c.Owner), int64(parsedFactor*min(len(c.Body), dynamodb.MaxBody))
-			if !share.TryAcquire(cost) && share.Acquire(c.Context(), cost) != nil {
-				return transport.Busy()
-			}
-			defer share.Release(cost)
-			return serve(c)
-		},
+		Claims: claims, Operation: operationOf, Reply: reply, Serve: b.serve,
 	}
 }
 
@@ -70,15 +76,33 @@ func operationOf(r *transport.Request) string {
 	return r.Header.Get("X-Amz-Target")[len(targetPrefix):]
 }
 
-func serve(c *operation.Call) *kinesis.Error {
-	r, refusal := dynamodb.Parse(operationOf(c.Request), c.Body)
+func acquire(c *operation.Call, share transport.Share, n int64) bool {
+	return share.TryAcquire(n) || share.Acquire(c.Context(), n) == nil
+}
+
+func (b budgets) serve(c *operation.Call) *kinesis.Error {
+	op, share := operationOf(c.Request), b.parsed.For(c.Owner)
+	cost := int64(itemAllowance + parsedFactor*min(len(c.Body), dynamodb.MaxBody))
+	if op == "Scan" || op == "Query" {
+		cost += pageAllowance
+	}
+	if !acquire(c, share, cost) {
+		return transport.Busy()
+	}
+	defer share.Release(cost)
+	r, refusal := dynamodb.Parse(op, c.Body)
 	if refusal != nil {
 		return refuse(c, refusal)
 	}
 	if denied := c.AuthorizeLeases("table", r.Tables()...); denied != nil {
 		return denied
 	}
-	account := c.Mirror.Load().Cluster.GetAccountId()
+	if more := substitutedFactor*int64(r.Substituted()) - cost; more > 0 {
+		if !share.TryAcquire(more) { // waiting while holding memory could deadlock
+			return transport.Busy()
+		}
+		defer share.Release(more)
+	}
 	if w := r.Lease.GetWrite(); w.GetToken() != "" {
 		// A token counts only for its first table, so other applications can neither probe nor block it.
 		sum := sha256.Sum256([]byte(r.Tables()[0] + "/" + w.Token))
@@ -88,15 +112,27 @@ func serve(c *operation.Call) *kinesis.Error {
 		r.Lease.Caller = r.Tables()[0]
 	}
 	response, failure := execute(c, r)
-	switch {
-	case failure != nil:
+	if failure != nil {
 		return failure
+	}
+	return b.render(c, r, response)
+}
+
+func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.LeaseResponse) *kinesis.Error {
+	if cost := min(maxRendering, renderFactor*int64(proto.Size(response))); cost > itemAllowance {
+		share := b.rendering.For(c.Owner)
+		if !acquire(c, share, cost) {
+			return transport.Busy()
+		}
+		defer share.Release(cost)
+	}
+	switch {
 	case response.Failure != nil:
 		return refuse(c, response.Failure)
 	case r.Lease.GetListTables():
 		response = ownTables(c, response.Tables)
 	}
-	return keep(c, r.AppendAnswer(c.Out[:0], response, c.Region(), account))
+	return keep(c, r.AppendAnswer(c.Out[:0], response, c.Region(), c.Mirror.Load().Cluster.GetAccountId()))
 }
 
 func ownTables(c *operation.Call, all []*pb.Table) *pb.LeaseResponse {
@@ -117,7 +153,7 @@ func refuse(c *operation.Call, f *pb.LeaseFailure) *kinesis.Error {
 	return &kinesis.Error{Status: http.StatusBadRequest, Code: f.Code}
 }
 
-// keep makes body the call's answer. It does not wait for memory, because no budget covers body yet.
+// keep makes body the call's answer. It does not wait for memory, because slow readers would then stop all rendering.
 func keep(c *operation.Call, body []byte) *kinesis.Error {
 	if c.Request.Reserve(canceled, len(body)) != nil {
 		return transport.Busy()

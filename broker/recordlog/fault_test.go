@@ -352,6 +352,22 @@ func TestDiskReserve(t *testing.T) {
 	add(t, r, 1, 100)
 }
 
+func TestJournalDoesNotGrowIntoTheReserve(t *testing.T) {
+	fs := vfs.NewMem()
+	fs.SetCapacity(48 << 20)
+	cfg := small(fs)
+	cfg.DiskReserve, cfg.JournalBudget = 64<<20, 64<<20
+	l := open(t, cfg)
+	r := create(t, l, key(1))
+	r.UseReserve()
+	for range 20 {
+		if err := appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 1, 20_000)); err != nil {
+			t.Fatal(err)
+		}
+		waitFor(t, func() bool { return len(l.journal.filesNow()) <= 3 })
+	}
+}
+
 // TestManyReplicas checks that more replicas need no more goroutines or open files.
 func TestManyReplicas(t *testing.T) {
 	fs := vfs.NewMem()

@@ -55,6 +55,10 @@ func (l *Log) flush() {
 	if l.gaveUp.Swap(false) && l.checkpoint(0) != nil {
 		l.gaveUp.Store(true)
 	}
+	// The journal's budget can exceed the reserve, so the journal must reuse its files early.
+	if len(l.journal.filesNow()) > 2 && l.inReserve.Swap(false) {
+		_ = l.checkpoint(0)
+	}
 	// A checkpoint cannot free the active file, even if that file exceeds the budget.
 	if l.journal.liveBytes() > l.cfg.JournalBudget/2 && len(l.journal.filesNow()) > 1 {
 		_ = l.checkpoint(l.cfg.JournalBudget / 4)

@@ -141,6 +141,7 @@ type Log struct {
 	full          atomic.Bool  // a write found the disk full; checkSpace clears the flag
 	spaceChecked  bool         // checkSpace has run; after Open, only the flusher uses this field
 	gaveUp        atomic.Bool  // GiveUp has asked for a checkpoint
+	inReserve     atomic.Bool  // an append has used the disk reserve since the flusher last checked
 	spareNumber   atomic.Int64
 	removedNumber atomic.Int64 // number of the newest entry in removed/
 	closed        sync.Once

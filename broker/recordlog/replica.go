@@ -151,8 +151,11 @@ func (r *Replica) Append(b stream.Batch, done func(error)) error {
 	if len(checked) != len(b) || b.Shard() != r.key.Shard {
 		return stream.Errorf(stream.Invalid, op, "a batch of shard %s (length %d, buffer %d) is invalid for replica %s", b.Shard(), len(checked), len(b), r.key)
 	}
-	if l.DiskFull() && (!r.usesReserve.Load() || l.lacks(l.cfg.DiskReserve/2)) {
-		return stream.Errorf(stream.DiskFull, op, "free space is below the disk reserve")
+	if l.DiskFull() {
+		if !r.usesReserve.Load() || l.lacks(l.cfg.DiskReserve/2) {
+			return stream.Errorf(stream.DiskFull, op, "free space is below the disk reserve")
+		}
+		l.inReserve.Store(true)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

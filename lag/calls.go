@@ -167,6 +167,13 @@ func (p *probe) lag(r *pb.ReaderProgress, afterMs int64) *Lag {
 	return &Lag{p.answer.HighWatermark - next, float64(max(0, p.nowMs-max(r.ArrivalMs, afterMs))) / 1000, r.Estimated}
 }
 
+// contradicts reports whether the record at a sample's checkpoint arrived in another second than
+// the checkpoint says.
+func (p *probe) contradicts(sample *Shard) bool {
+	r := p.answer.Readers[sample.reader+1]
+	return r.Offset >= p.answer.Start && !r.Estimated && r.ArrivalMs/1000 != sample.afterMs/1000
+}
+
 // ask sets the answer of each probe. A silent node affects only its own shards.
 func (c Cluster) ask(ctx context.Context, all probes, consumer string) {
 	byNode := make(map[string][]*probe)

@@ -79,10 +79,11 @@ type source struct {
 
 type application struct {
 	source
-	layout  *layout
-	leases  []shardLease
-	stream  *metadata.Stream
-	problem string // why stream is nil
+	layout   *layout
+	leases   []shardLease
+	stream   *metadata.Stream
+	inferred bool   // only the checkpoints identify the stream
+	problem  string // why stream is nil
 }
 
 // parse returns the leases in an encoded item. Other items, such as the lock of KCL 3, have none.

@@ -63,6 +63,10 @@ type Consumer struct {
 	UnknownShards int     `json:"unknownShards"` // shards without a Lag
 	Workers       int     `json:"workers"`       // owners of active leases
 	Shards        []Shard `json:"shards,omitempty"`
+
+	// sample is a shard whose checkpoint must match its record, or nil. It is set if the stream was
+	// inferred, because a deleted stream may have had the same second of creation.
+	sample *Shard
 }
 
 // Shard is the state of a consumer in one shard.
@@ -114,6 +118,9 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 			list = append(list, &Consumer{Name: a.name, Kind: a.layout.kind, Problem: a.problem, Shards: a.rows()})
 		} else if n, fits := add(a.name, a.layout.kind, a.stream); fits {
 			n.Shards, readers = complete(a.stream, a.rows(), true), append(readers, n)
+			if i := slices.IndexFunc(n.Shards, func(s Shard) bool { return s.next > 0 && s.afterMs > 0 }); i >= 0 && a.inferred {
+				n.sample = &n.Shards[i]
+			}
 		}
 	}
 	queues := make(map[string][]queue) // by the leader's node
@@ -159,6 +166,9 @@ func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only s
 			}
 			if q := &probes.of(s.Shards[row.Number]).query; row.State == Started || row.State == Unread {
 				n.Shards[i].reader, q.Offsets = len(q.Offsets), append(q.Offsets, row.next)
+				if n.sample == &n.Shards[i] {
+					q.Offsets = append(q.Offsets, row.next-1)
+				}
 			}
 		}
 	}
@@ -206,7 +216,7 @@ func (n *Consumer) setLag(row *Shard, p *probe) {
 		row.Lag = &Lag{}
 	case p.answer.Problem != "":
 		n.Problem = fmt.Sprintf("shard %d is unreadable: %s", row.Number, p.answer.Problem)
-	case row.State == Foreign || row.next > p.answer.HighWatermark:
+	case row.State == Foreign || row.next > p.answer.HighWatermark || row == n.sample && p.contradicts(row):
 		row.State, n.Problem = Foreign, foreignProblem(row.Number, n.Stream)
 	case p.answer.Start == p.answer.HighWatermark:
 		row.Lag = &Lag{}

@@ -152,7 +152,7 @@ var shardName = stream.ShardName
 
 // after returns the checkpoint after n records of a shard of orders.
 func after(shard uint32, n stream.Offset) stream.SequenceNumber {
-	return stream.RecordSequence(shard, 1, n-1, 0)
+	return stream.RecordSequence(shard, 1, n-1, int64(shard)*10+int64(n-1))
 }
 
 func kcl(shard uint32, checkpoint any, more ...any) *pb.Item {
@@ -187,6 +187,7 @@ func TestApplications(t *testing.T) {
 		"wrong tag":               {tag: "orders", items: items(kcl(0, twin)), want: "does not belong"},
 		"after the end":           {items: items(kcl(3, after(3, 11))), want: "does not belong"},
 		"deleted stream":          {items: items(kcl(0, stream.StartSequence(0, 9))), want: "fit no stream"},
+		"deleted twin":            {items: items(kcl(0, stream.RecordSequence(0, 1, 3, 2))), want: "does not belong"},
 		"latest":                  {tag: "left", items: items(kcl(0, "LATEST")), want: ": 0 in 0s latest"},
 		"timestamp":               {tag: "left", items: items(kcl(0, "AT_TIMESTAMP")), want: "position is unknown"},
 		"vmware":                  {kind: VMware, items: vmware, want: "0 workers: 6 in 66s"},

@@ -40,7 +40,7 @@ func (a *application) findStream(m *metadata.View, name string) {
 	case 0:
 		a.problem = "its checkpoints fit no stream: if its stream was deleted, delete the table"
 	case 1:
-		a.stream = m.ByName[fitting[0]]
+		a.stream, a.inferred = m.ByName[fitting[0]], true
 	default:
 		a.problem = fmt.Sprintf("its checkpoints fit both %s and %s%s", fitting[0], fitting[1], remedy)
 	}

@@ -117,10 +117,8 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 		if a.stream == nil {
 			list = append(list, &Consumer{Name: a.name, Kind: a.layout.kind, Problem: a.problem, Shards: a.rows()})
 		} else if n, fits := add(a.name, a.layout.kind, a.stream); fits {
-			n.Shards, readers = complete(a.stream, a.rows(), true), append(readers, n)
-			if i := slices.IndexFunc(n.Shards, func(s Shard) bool { return s.next > 0 && s.afterMs > 0 }); i >= 0 && a.inferred {
-				n.sample = &n.Shards[i]
-			}
+			n.locate(a)
+			readers = append(readers, n)
 		}
 	}
 	queues := make(map[string][]queue) // by the leader's node
@@ -149,6 +147,14 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 	}
 	slices.SortStableFunc(list, compare)
 	return list, err
+}
+
+// locate sets the shards and the sample from an application's leases.
+func (n *Consumer) locate(a *application) {
+	n.Shards = complete(a.stream, a.rows(), true)
+	if i := slices.IndexFunc(n.Shards, func(s Shard) bool { return s.next > 0 && s.afterMs > 0 }); i >= 0 && a.inferred {
+		n.sample = &n.Shards[i]
+	}
 }
 
 func compare(a, b *Consumer) int {

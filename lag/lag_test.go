@@ -264,6 +264,10 @@ func TestRewindRefusals(t *testing.T) {
 		t.Errorf("after a renewal: %v", err)
 	}
 	w.expect(app, ": 5 in")
+	w.put("deleted twin", KCL, "", item("leaseKey", shardName(0), "checkpoint", stream.RecordSequence(0, 1, 3, 2)))
+	refused(Filter{Name: "deleted twin"}, ToLatest, "does not belong")
+	w.put("late renewal", VMware, "", vmware...)
+	refused(Filter{Name: "late renewal"}, ToLatest, "holds the lease")
 }
 
 func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {

@@ -48,7 +48,7 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.
 	}
 	oldest, targets := make(probes), make(probes)
 	for _, a := range apps {
-		if err := a.checkRewind(idle); err != nil {
+		if err := c.checkRewind(ctx, a, idle); err != nil {
 			return nil, fmt.Errorf("can't rewind %s: %w", a.name, err)
 		}
 		for _, shard := range listed(a.stream) {
@@ -74,7 +74,7 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.
 	return steps, nil
 }
 
-func (a *application) checkRewind(idle time.Duration) error {
+func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Duration) error {
 	if a.layout.kind != KCL && a.layout.kind != VMware {
 		return fmt.Errorf("its table has the kind %s, and rewind supports only %s and %s", a.layout.kind, KCL, VMware)
 	}
@@ -82,12 +82,20 @@ func (a *application) checkRewind(idle time.Duration) error {
 		return errors.New(a.problem)
 	}
 	for _, l := range a.leases {
-		if l.held(idle) {
-			return fmt.Errorf("worker %q holds the lease of shard %d, renewed %d s ago: stop all workers, and wait until their leases expire (%v for the KCL)",
+		// A vmware worker keeps writing checkpoints after its lease has expired.
+		if l.held(idle) || l.owner != "" && l.readMs < l.writtenMs+idle.Milliseconds() {
+			return fmt.Errorf("worker %.300q holds the lease of shard %d, renewed %d s ago: stop all workers, and wait until their leases expire (at least %v)",
 				l.owner, l.shard, (l.readMs-l.writtenMs)/1000, idle)
 		}
 		if !l.fits(a.stream) {
 			return errors.New(foreignProblem(l.shard, a.stream.Name))
+		}
+	}
+	if a.inferred { // the stream's records must confirm the inference
+		n := &Consumer{Kind: a.layout.kind, Stream: a.stream.Name}
+		n.locate(a)
+		if c.measureReaders(ctx, []*Consumer{n}, ""); n.Problem != "" {
+			return errors.New(n.Problem)
 		}
 	}
 	return nil

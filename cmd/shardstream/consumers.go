@@ -142,7 +142,7 @@ type consumersRewindCmd struct {
 	Name string `arg:"" help:"The application, which is the name of its lease table."`
 	To   string `required:"" env:"-" placeholder:"POSITION" help:"Where to continue: trim-horizon, latest, or a time like 2026-01-31T12:00:00Z."`
 	consumerFlags
-	Idle time.Duration `default:"30s" env:"-" help:"Time without a renewal after which a KCL worker counts as stopped. Use at least the KCL's failover time (${default})."`
+	Idle time.Duration `default:"30s" env:"-" help:"Time without a renewal after which a worker counts as stopped. Use at least the KCL's failover time (${default})."`
 	Yes  bool          `env:"-" help:"Do not ask for confirmation."`
 }
 

@@ -22,6 +22,9 @@ const (
 	callTimeout = 5 * time.Second
 	// readersPerCall keeps the answer to a Progress call below 10 MiB.
 	readersPerCall = 50_000
+	// The store's limits do not bound a measurement: each item can be an application of its own, and
+	// one item of lifion can have thousands of leases.
+	maxTableApplications, maxTableLeases = 1000, 60_000
 )
 
 // call calls a method of a node's Data service.
@@ -45,6 +48,7 @@ func call[In, Out any](ctx context.Context, c Cluster, node string, method func(
 
 var (
 	errNoTable = errors.New("the table was deleted")
+	errTooMany = errors.New("the cluster has too many consumers to measure at once: select one by name")
 	errChanged = errors.New("a lease has changed since the plan: stop all workers")
 )
 
@@ -82,7 +86,11 @@ func (c Cluster) applications(ctx context.Context, f Filter) ([]*application, er
 	only, _, _ := strings.Cut(f.Name, "/")
 	tables := slices.DeleteFunc(slices.Clone(r.Tables), func(t *pb.Table) bool { return layoutOf(t) == nil || only != "" && only != t.Name })
 	var apps []*application
+	leases := 0
 	for some := range slices.Chunk(tables, tablesAtOnce) {
+		if len(apps) > maxExported || leases > maxRows {
+			return apps, errTooMany
+		}
 		var found [tablesAtOnce][]*application
 		var errs [tablesAtOnce]error
 		var reading sync.WaitGroup
@@ -94,7 +102,9 @@ func (c Cluster) applications(ctx context.Context, f Filter) ([]*application, er
 			})
 		}
 		reading.Wait()
-		apps = append(apps, slices.Concat(found[:]...)...)
+		for _, a := range slices.Concat(found[:]...) {
+			apps, leases = append(apps, a), leases+len(a.leases)
+		}
 		if err := cmp.Or(errs[:]...); err != nil {
 			return apps, err
 		}
@@ -113,7 +123,7 @@ func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*
 	if f.Name != "" {
 		streamName = cmp.Or(streamName, f.Stream)
 	}
-	layout, bySource := layoutOf(t), make(map[source]*application)
+	layout, bySource, total := layoutOf(t), make(map[source]*application), 0
 	for page := (*pb.LeaseResponse)(nil); page == nil || page.LastKey != nil; {
 		page, err = c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_Search{Search: &pb.SearchItems{Table: t.Name, After: page.GetLastKey()}}})
 		if err != nil {
@@ -121,6 +131,9 @@ func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*
 		}
 		for i, item := range page.Items {
 			from, leases := layout.parse(t.Name, item)
+			if !f.matches(from.name, cmp.Or(from.streamName, f.Stream)) {
+				continue
+			}
 			for _, l := range leases {
 				a := bySource[from]
 				if a == nil {
@@ -129,6 +142,10 @@ func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*
 				}
 				l.writtenMs, l.readMs = page.WrittenMs[i], page.NowMs
 				a.leases = append(a.leases, l)
+			}
+			if total += len(leases); total > maxTableLeases || len(apps) > maxTableApplications {
+				problem := fmt.Sprintf("its table has more than %d consumers or %d leases: select one by name and stream", maxTableApplications, maxTableLeases)
+				return []*application{{source: source{name: t.Name}, layout: layout, problem: problem}}, nil
 			}
 		}
 	}

@@ -108,7 +108,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 		n := &Consumer{Name: name, Kind: kind, Stream: s.Name}
 		list = append(list, n)
 		if rows += len(s.Shards); rows > maxRows {
-			n.Problem = "the cluster has too many consumers to measure at once: select one by name"
+			n.Problem = errTooMany.Error()
 		}
 		return n, n.Problem == ""
 	}

@@ -203,6 +203,32 @@ func TestApplications(t *testing.T) {
 	}
 }
 
+func TestHugeTablesAreNotMeasured(t *testing.T) {
+	w := newWorld(t)
+	fill := func(table string, groups int, shards uint32) {
+		var leases []any
+		for shard := range shards {
+			leases = append(leases, shardName(shard), item())
+		}
+		for g := range groups {
+			w.put(table, Lifion, "", item("consumerGroup", fmt.Sprint(g), "streamName", "left", "shards", item(leases...)))
+		}
+	}
+	fill("a", 1001, 1)
+	fill("b", 7, 10_000)
+	w.put("c", KCL, "", kcl(3, after(3, 5)))
+	for _, want := range []string{"a on , 0 workers: its table has more", "b on , 0 workers: its table has more", "c on orders, 1 workers: 5 in"} {
+		w.expect(Filter{}, want)
+	}
+	w.expect(Filter{Name: "a/7"}, "a/7 on left")
+	for i := range 10 {
+		fill(fmt.Sprint("d", i), 1000, 1)
+	}
+	if list, err := w.Measure(t.Context(), Filter{}); err == nil {
+		t.Errorf("measured %d consumers", len(list))
+	}
+}
+
 func TestFanOutAndQueues(t *testing.T) {
 	w := newWorld(t)
 	orders, ledger := w.Meta.ByName["orders"], w.addStream("queue/1", 0, nil)

@@ -121,9 +121,10 @@ func printConsumers(w io.Writer, list []*lag.Consumer, asJSON bool) error {
 	return table.Flush()
 }
 
-// cell escapes the control characters in a text that a client wrote.
+// cell escapes the control characters in a text that a client wrote. It also cuts the text, because
+// each row is as wide as the widest.
 func cell(s string) string {
-	quoted := strconv.Quote(dash(s))
+	quoted := fmt.Sprintf("%.300q", dash(s))
 	return quoted[1 : len(quoted)-1]
 }
 

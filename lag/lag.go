@@ -145,7 +145,9 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 	for _, n := range list {
 		n.sum()
 	}
-	slices.SortStableFunc(list, compare)
+	// A KCL can keep the leases of a deleted stream beside those of a new stream with the same name.
+	// The exporter takes the first of equal consumers, so a consumer without a problem comes first.
+	slices.SortStableFunc(list, func(a, b *Consumer) int { return cmp.Or(compare(a, b), cmp.Compare(a.Problem, b.Problem)) })
 	return list, err
 }
 

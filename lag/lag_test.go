@@ -300,6 +300,9 @@ func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, leads, registry := newWorld(t), true, prometheus.NewPedanticRegistry()
 		w.put("app", KCL, "", kcl(3, after(3, 5)), multiStream[1])
+		for epoch := range 200 { // leases of deleted streams that had the same name
+			w.put("app", KCL, "", item("leaseKey", fmt.Sprintf("0:orders:%d:%s", 2+epoch, shardName(0)), "checkpoint", twin))
+		}
 		e := &Exporter{Leads: func() bool { return leads }, Cluster: func() Cluster { return w.Cluster }}
 		registry.MustRegister(e)
 		expect := func(want int) {

@@ -10,6 +10,20 @@
   <build>
     <plugins>
       <plugin><groupId>org.codehaus.mojo</groupId><artifactId>build-helper-maven-plugin</artifactId></plugin>
+      <plugin>
+        <!-- The test of the migration to one table starts with this version. -->
+        <artifactId>maven-dependency-plugin</artifactId>
+        <executions>
+          <execution>
+            <id>previous</id>
+            <goals><goal>copy</goal></goals>
+            <configuration>
+              <artifact>software.amazon.kinesis:amazon-kinesis-client:3.4.2</artifact>
+              <outputDirectory>${project.build.directory}/previous</outputDirectory>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
     </plugins>
   </build>
 

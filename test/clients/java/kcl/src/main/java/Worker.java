@@ -66,7 +66,7 @@ public final class Worker {
         }
         Scheduler scheduler = new Scheduler(
                 configs.checkpointConfig(),
-                configs.coordinatorConfig().parentShardPollIntervalMillis(1000),
+                Tuning.migration(configs.coordinatorConfig().parentShardPollIntervalMillis(1000)),
                 Tuning.shortTimes(configs.leaseManagementConfig().failoverTimeMillis(5000).shardSyncIntervalMillis(5000)
                         .leasesRecoveryAuditorExecutionFrequencyMillis(5000)),
                 configs.lifecycleConfig(),

@@ -1,3 +1,4 @@
+import software.amazon.kinesis.coordinator.CoordinatorConfig;
 import software.amazon.kinesis.leases.LeaseManagementConfig;
 
 /** The settings that differ between KCL 2 and KCL 3. */
@@ -12,5 +13,12 @@ final class Tuning {
         return c.leaseAssignmentIntervalMillis(4000L)
                 .dynamoDbLockBasedLeaderLeaseDurationInMillis(6000)
                 .dynamoDbLockBasedLeaderHeartbeatPeriodInMillis(2000);
+    }
+
+    /** Sets the phase of a migration from the system properties clientVersion and oneTable. KCL 3.4 lacks oneTable's setter. */
+    static CoordinatorConfig migration(CoordinatorConfig c) {
+        c.clientVersionConfig(CoordinatorConfig.ClientVersionConfig.valueOf(
+                "CLIENT_VERSION_CONFIG_" + System.getProperty("clientVersion", "3X")));
+        return Boolean.getBoolean("oneTable") ? c.migrateAllEntitiesToLeaseTable(true) : c;
     }
 }

@@ -24,7 +24,7 @@ func startCluster(t *testing.T) *cluster {
 	t.Helper()
 	free := freeAddresses(t, 14)
 	grpc, raft, gossip, admin, api := free[:3], free[3:6], free[6:9], free[9:13], free[13]
-	c := &cluster{server{endpoint: "http://" + api}, map[string]*process{}, strings.Join(grpc, ",")}
+	c := &cluster{server{endpoint: "http://" + api, admin: admin[3]}, map[string]*process{}, strings.Join(grpc, ",")}
 	for i := range grpc {
 		id := fmt.Sprintf("node-%d", i+1)
 		c.brokers[id] = launch(t, id, clientEnv(), nil, program, "broker", "--node-id", id, "--data-dir", t.TempDir(),

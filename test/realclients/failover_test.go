@@ -61,6 +61,9 @@ func TestKCLFailover(t *testing.T) {
 			proctest.Merge(t, k, stream, "shardId-000000000002", "shardId-000000000003")
 			a.checkAll(t, k, stream, l)
 			h.check(t)
+			if c.components != "vmware" { // vmware takes no endpoint for CloudWatch
+				s.awaitBehindMetric(t)
+			}
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			t.Logf("%d records processed %d times; all done %s after the kills", len(a.reads), a.deliveries, time.Since(began).Round(time.Second))

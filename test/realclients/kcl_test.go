@@ -38,7 +38,7 @@ func runKCL(t *testing.T, module, retrieval string) {
 	proctest.CreateStream(t, c, stream, 8)
 	a := newApplication()
 	l := startLoad(t, c, stream)
-	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+s.endpoint, "STREAM="+stream, "RETRIEVAL="+retrieval)
+	env := clientEnv("AWS_ACCESS_KEY_ID="+workerKey, "ENDPOINT="+s.endpoint, "DYNAMODB="+s.endpoint, "STREAM="+stream, "RETRIEVAL="+retrieval)
 	began := time.Now()
 	for _, worker := range []string{"w1", "w2", "w3"} {
 		a.startWorker(t, worker, module, env)
@@ -79,6 +79,7 @@ func runKCL(t *testing.T, module, retrieval string) {
 		}
 		return nil
 	})
+	s.awaitBehindMetric(t)
 	for _, p := range a.workers {
 		p.finish(t)
 	}

@@ -30,7 +30,7 @@ func startMigration(t *testing.T, exercised string, components ...string) *migra
 // deploy starts a worker, and stops the previous worker when both process records.
 func (m *migration) deploy(t *testing.T, worker string, argv []string) {
 	t.Helper()
-	env := clientEnv("ENDPOINT="+m.endpoint, "DYNAMODB="+m.history.proxy(t, worker, m.endpoint), "STREAM=kcl", "RETRIEVAL=polling", "APPLICATION="+m.name, "WORKER="+worker)
+	env := clientEnv("AWS_ACCESS_KEY_ID="+workerKey, "ENDPOINT="+m.endpoint, "DYNAMODB="+m.history.proxy(t, worker, m.endpoint), "STREAM=kcl", "RETRIEVAL=polling", "APPLICATION="+m.name, "WORKER="+worker)
 	m.workers[worker] = launch(t, worker, env, func(line string) { m.recordEvent(worker, line) }, argv...)
 	m.awaitProgress(t)
 	for name, p := range m.workers {

@@ -4,9 +4,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 	"time"
 
@@ -24,22 +26,31 @@ import (
 type server struct {
 	endpoint string // its URL
 	trust    string // the path of its certificate; "" without TLS
+	admin    string // the address of its admin port
 }
 
 // startServer starts `shardstream dev` on free ports and waits until it accepts requests. Requests
 // must be signed with the credentials in clientEnv. Streams stay CREATING or UPDATING for 100 ms.
 func startServer(t *testing.T, args ...string) *server {
 	t.Helper()
-	args = append([]string{program, "dev", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "100ms", "--auth", "sigv4", "--credentials", writeKeys(t)}, args...)
+	admin := freeAddresses(t, 1)[0]
+	args = append([]string{program, "dev", "--http-listen", admin, "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "100ms", "--auth", "sigv4", "--credentials", writeKeys(t)}, args...)
 	p := launch(t, "shardstream", clientEnv(), nil, args...)
-	return &server{endpoint: p.Banner(t, "endpoint"), trust: p.Banner(t, "trust")}
+	return &server{endpoint: p.Banner(t, "endpoint"), trust: p.Banner(t, "trust"), admin: admin}
 }
 
-// writeKeys writes a file with the credentials in clientEnv, and returns its path.
+// workerKey is an access key that may use only the stream and the tables of the KCL's tests.
+const workerKey = "AKIDWORKER"
+
+// writeKeys writes a file with workerKey and the credentials in clientEnv, and returns its path.
 func writeKeys(t *testing.T) string {
 	t.Helper()
 	keys := filepath.Join(t.TempDir(), "keys.yaml")
-	if err := os.WriteFile(keys, fmt.Appendf(nil, "keys:\n  - access-key: %s\n    secret-key: %s\n", accessKey, secretKey), 0o600); err != nil {
+	const text = `keys:
+  - {access-key: %s, secret-key: %s}
+  - {access-key: %s, secret-key: %[2]s, streams: [kcl], leases: [application, "application-*"]}
+`
+	if err := os.WriteFile(keys, fmt.Appendf(nil, text, accessKey, secretKey, workerKey), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return keys
@@ -63,6 +74,29 @@ func (s *server) client(t *testing.T) *kinesis.Client {
 		})
 	}
 	return kinesis.New(options)
+}
+
+// awaitBehindMetric waits until the server exports a MillisBehindLatest that a KCL has reported.
+func (s *server) awaitBehindMetric(t *testing.T) {
+	t.Helper()
+	series := regexp.MustCompile(`shardstream_client_behind_seconds\{application="application",shard="shardId-.*`)
+	proctest.Eventually(t, func() error {
+		resp, err := (&http.Client{Timeout: proctest.MaxWait}).Get("http://" + s.admin + "/metrics")
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		if err != nil {
+			return err
+		}
+		found := series.FindAll(text, -1)
+		if len(found) == 0 {
+			return fmt.Errorf("no metric matches %s", series)
+		}
+		t.Logf("%d series such as %s", len(found), found[0])
+		return nil
+	})
 }
 
 // listShards returns the open and the closed shards of a stream.

@@ -17,6 +17,9 @@ type Saboteur struct {
 // NeedsQueue reports whether only the workers of a queue can detect the saboteur.
 func (s Saboteur) NeedsQueue() bool { return strings.HasPrefix(s.Name, "queue-") }
 
+// NeedsLeases reports whether only the clients of the lease store can detect the saboteur.
+func (s Saboteur) NeedsLeases() bool { return strings.HasPrefix(s.Name, "leases-") }
+
 // All returns the saboteurs that a chaos run must detect. Rules that matter only in a rare order of
 // events have no saboteur, because test/sim covers them.
 func All() []Saboteur {
@@ -92,5 +95,16 @@ func All() []Saboteur {
 			Name: "queue-lease-in-memory", Rule: "a visibility timeout survives a failover (Q4)",
 			Edits: []mutants.Edit{{"broker/ledger/state.go", "UntilMs: r.until,", ""}},
 		}, []string{"kill"}},
+		{mutants.Mutant{
+			Name: "leases-answer-early", Rule: "the lease store answers only after a commit (L2)",
+			Edits: []mutants.Edit{{
+				"broker/leases/leader.go", "return idle, err // the commit wakes the leader",
+				"for ; err == nil && len(results) > 0; results = results[1:] {\nresults[0].done <- results[0].response\n}\nreturn idle, err",
+			}},
+		}, []string{"isolate-from-brokers", "power-slow"}},
+		{mutants.Mutant{
+			Name: "leases-repeat-write", Rule: "a gateway never repeats a write that may have taken effect (L1)",
+			Edits: []mutants.Edit{{"gateway/leases/execute.go", "if inDoubt && r.Changes() {", "if inDoubt && false {"}},
+		}, []string{"kill", "power-slow"}},
 	}
 }

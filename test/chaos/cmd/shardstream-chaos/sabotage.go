@@ -33,7 +33,7 @@ func (o options) sabotage(ctx context.Context, cfg run.Config) (failed bool, err
 			return false, err
 		}
 		cfg.Clocks = cfg.Program
-		cfg.Queues = o.queues || s.NeedsQueue()
+		cfg.Queues, cfg.Leases = o.queues || s.NeedsQueue(), o.leases || s.NeedsLeases()
 		cfg.Dir, cfg.Healing = filepath.Join(o.dir, s.Name), 40*time.Second
 		line, caught, err := o.catch(ctx, cfg, s)
 		if err != nil {

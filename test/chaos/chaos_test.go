@@ -22,8 +22,8 @@ import (
 // short lists the nemeses that TestShort runs.
 var short = []string{"clock-restart-all", "isolate-from-brokers", "power-slow", "rot", "reshard-kill", "everything"}
 
-// withQueue lists those that also have a queue, and aim at its leader. A drain takes about 4 s.
-var withQueue = []string{"isolate-from-brokers", "everything"}
+// withLedgers lists those that also have a queue and leases, and aim at their leaders. A drain takes about 4 s.
+var withLedgers = []string{"isolate-from-brokers", "everything"}
 
 // TestShort runs one episode for each nemesis in short. It prints its random seed. SHARDSTREAM_SEED
 // repeats a run, and SHARDSTREAM_KEEP names a directory for the logs and data of failed episodes.
@@ -60,7 +60,8 @@ func TestShort(t *testing.T) {
 	}
 	for i, name := range short {
 		t.Run(name, func(t *testing.T) {
-			cfg.Queues = slices.Contains(withQueue, name)
+			cfg.Queues = slices.Contains(withLedgers, name)
+			cfg.Leases = cfg.Queues
 			r, err := run.Episode(t.Context(), cfg, nemeses[name], seed+uint64(i))
 			if err != nil {
 				t.Fatal(err)
@@ -68,7 +69,7 @@ func TestShort(t *testing.T) {
 			t.Logf("seed %d, TLS %s: %d faults, %d records put, %d of unknown outcome, longest time without writes %s, with a majority %s; load %q",
 				r.Seed, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, r.Load)
 			if r.Queue != nil {
-				t.Logf("queue: %+v", *r.Queue)
+				t.Logf("queue: %+v; leases: %+v", *r.Queue, r.Leases)
 			}
 			if r.OK() {
 				return

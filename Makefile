@@ -42,10 +42,13 @@ ifeq ($(RACE),)
 	@echo "NOTE: no C compiler, so no cgo: the tests run WITHOUT the race detector."
 endif
 
+# The race detector slows these tests of the gateway down most. With it, the models run only three seeds.
+MODELS := PutsAreStoredOnce|TestConsumersSeeAllInOrder
+SEQUENTIAL := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce
 test-unit: race-note ## Tests of every package, with the race detector.
-	$(GO) test $(RACE) -timeout 20m $$($(GO) list ./... | grep -vE '/(metadata|ondemand|placement|test/(sim|conformance|e2e|cluster|flood|chaos|chaos/powerfs))$$')
+	SHARDSTREAM_SEEDS=3 $(GO) test $(RACE) -skip '$(SEQUENTIAL)' -timeout 20m $$($(GO) list ./... | grep -vE '/(metadata|ondemand|placement|test/(sim|conformance|e2e|cluster|flood|chaos|chaos/powerfs))$$')
 	$(GO) test -timeout 20m ./metadata ./ondemand ./placement ./test/sim # no goroutines, so no races
-	$(GO) test -timeout 20m -run Bubble ./broker # most of these are too slow under the race detector
+	$(GO) test -timeout 20m -run 'Bubble|$(MODELS)|$(SEQUENTIAL)' ./broker ./gateway # most of these are too slow under the race detector
 
 # -count=1, because the test cache does not notice changes of the binary.
 test-conformance: ## Compare the binary with the Kinesis API row by row, in JSON and CBOR.

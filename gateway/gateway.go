@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"shardstream/gateway/cloudwatch"
+	"shardstream/gateway/console"
 	"shardstream/gateway/consumers"
 	"shardstream/gateway/deliveries"
 	"shardstream/gateway/leases"
@@ -72,10 +73,14 @@ func New(cfg Config) (*Gateway, error) {
 	if cfg.Credentials != nil {
 		screen = g.service.Screen
 	}
+	var site transport.Site
+	if !cfg.NoConsole {
+		site = console.New(g.service)
+	}
 	g.Server = transport.New(transport.Config{
 		Serve: g.service.Answer, Unready: g.Unready, AppendDate: g.service.Clock.AppendDate, Log: g.service.Log, Metrics: m, Memory: g.memory,
 		MaxBody: cfg.MaxBody, MaxConnections: cfg.MaxConnections, BodyRate: cfg.BodyRate, RequestTimeout: cfg.RequestTimeout,
-		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout, CORSOrigins: cfg.CORSOrigins, Screen: screen,
+		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout, CORSOrigins: cfg.CORSOrigins, Screen: screen, Site: site,
 	})
 	g.tasks.Go(func() { g.service.FollowTenants(draining) })
 	return g, nil

@@ -70,7 +70,9 @@ var arrows = map[string][]string{
 	"gateway/awsquery":     {"gateway/kinesis", "gateway/transport"},
 	"gateway/cloudwatch":   {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"gateway/sts":          {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
-	"gateway":              {"gateway/cloudwatch", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
+	"internal/memo":        {},
+	"gateway/console":      {"gateway/kinesis", "gateway/operation", "gateway/transport"},
+	"gateway":              {"gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	// The command and its helpers.
 	"internal/text":              {},
 	"internal/wait":              {},

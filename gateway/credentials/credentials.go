@@ -65,6 +65,11 @@ func (c *Credential) IsFree(account string) bool {
 	return of == account
 }
 
+// IsUnrestricted is like IsFree, but also requires that the credential has no tenant and no list of leases.
+func (c *Credential) IsUnrestricted(account string) bool {
+	return c.IsFree(account) && c.Tenant == "" && c.leases == nil
+}
+
 // AllowsAction reports whether the credential's list of actions allows an action.
 func (c *Credential) AllowsAction(action string) bool {
 	return c.actions == nil || slices.ContainsFunc(c.actions, func(p string) bool { return policy.MatchAction(p, action) })

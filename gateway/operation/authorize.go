@@ -378,7 +378,7 @@ func (c *Call) authenticate() *kinesis.Error {
 	}
 	set, now := c.Config.Credentials(), c.Clock.Now()
 	scope := sigv4.Scope{Service: c.api.signingService(), Region: c.Config.SigningRegion}
-	r := sigv4.Request{Method: http.MethodPost, Path: c.Path, Query: c.Query, Fields: c.Header, Body: c.Body, BodyHash: c.DroppedHash}
+	r := sigv4.Request{Method: c.Method, Path: c.Path, Query: c.Query, Fields: c.Header, Body: c.Body, BodyHash: c.DroppedHash}
 	refusal := scope.Verify(&r, func(accessKey []byte) *sigv4.Secret {
 		if c.who = set.Find(accessKey); c.who == nil {
 			return nil

@@ -101,6 +101,9 @@ type Config struct {
 	// CORSOrigins lists the origins whose web pages may call the API. "*" allows
 	// all origins, as AWS does. Default: none.
 	CORSOrigins []string
+	// NoConsole turns off the web console and its API.
+	NoConsole bool
+	Version   string // of the program; the console shows it
 	// WatchSilence is how long the metadata watch may be silent before the
 	// gateway reopens it. The limit doubles if reopening does not help. Default
 	// 300 ms.

@@ -45,10 +45,12 @@ type Request struct {
 	Started time.Time
 	From    netip.AddrPort // the other end of the connection; zero if that is not TCP
 	Header  Header
+	Method  string
 	Path    string // not decoded
 	Query   string // the URL's raw query
 	Body    []byte
 	ID      [16]byte // the request id
+	ForSite bool     // Config.Site has claimed the request
 
 	// DroppedHash is the SHA-256 of a body that got no memory, or nil. If it is set, Body is nil, and
 	// Config.Serve must refuse the request.
@@ -73,21 +75,21 @@ type Reply struct {
 // text from the client.
 type Field struct{ Name, Value string }
 
-// serveKinesis answers a request, or returns the event stream that answers it.
-func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request, p *peer) *Events {
+// serveRequest answers a request, or returns the event stream that answers it.
+func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, forSite bool) *Events {
 	started := time.Now()
 	id := newRequestID()
 	h := w.Header()
 	setIDs(h, id)
 	h["Date"] = []string{string(s.cfg.AppendDate(nil))}
-	allowed := s.setCORS(h, r)
+	allowed := !forSite && s.setCORS(h, r)
 
 	if r.Method == http.MethodOptions && allowed {
 		servePreflight(h, r)
 		s.finish(w, r, Reply{Status: http.StatusOK})
 		return nil
 	}
-	if r.Method != http.MethodPost {
+	if r.Method != http.MethodPost && !forSite {
 		text := xmlMissingToken
 		if isSigned(r) {
 			text = AccessDenied
@@ -97,7 +99,7 @@ func (s *Server) serveKinesis(w http.ResponseWriter, r *http.Request, p *peer) *
 		return nil
 	}
 
-	c := &Request{server: s, peer: p, Client: r.Context(), Started: started, Header: httpFields{r}, Path: sentPath(r), Query: r.URL.RawQuery, ID: id}
+	c := &Request{server: s, peer: p, Client: r.Context(), Started: started, Header: httpFields{r}, Method: r.Method, Path: sentPath(r), Query: r.URL.RawQuery, ID: id, ForSite: forSite}
 	b := &c.body
 	if r.ProtoMajor == 2 {
 		if b.window = streamWindow; r.ContentLength >= 0 {

@@ -34,9 +34,18 @@ type Config struct {
 	// Request.Prove for each valid signature.
 	Screen func(*Request) string
 
+	Site Site // may be nil
+
 	CORSOrigins                                           []string
 	MaxBody, MaxConnections, BodyRate                     int
 	RequestTimeout, BodyGrace, HeaderTimeout, IdleTimeout time.Duration
+}
+
+// Site is a web site on the API's port. Its requests have the same limits as all others. They may
+// have any method, and Config.CORSOrigins does not apply to them.
+type Site interface {
+	Claims(*http.Request) bool
+	Answer(*Request) Reply
 }
 
 // The requests of an HTTP/2 connection share its window, and net/http buffers what they have not
@@ -232,11 +241,12 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request) *Events {
 	if r.ProtoMajor == 1 { // the meter counts HTTP/2 requests
 		p.charge(0, requestCost)
 	}
-	if path, own := strings.CutPrefix(r.URL.Path, "/_shardstream/"); own {
+	forSite := s.cfg.Site != nil && s.cfg.Site.Claims(r)
+	if path, own := strings.CutPrefix(r.URL.Path, "/_shardstream/"); own && !forSite {
 		s.serveOwn(w, path)
 		return nil
 	}
-	return s.serveKinesis(w, r, p)
+	return s.serveRequest(w, r, p, forSite)
 }
 
 // serveOwn answers the liveness probe (healthz) and the readiness probe

@@ -121,9 +121,13 @@ func (c *Request) Prove(key string) {
 	}
 }
 
-// serve calls Config.Serve, and informs the guard if the request had no valid signature.
-func (s *Server) serve(c *Request) Reply {
-	reply := s.cfg.Serve(c)
+// serve answers a request, and informs the guard if the request had no valid signature.
+func (s *Server) serve(c *Request) (reply Reply) {
+	if c.ForSite {
+		reply = s.cfg.Site.Answer(c)
+	} else {
+		reply = s.cfg.Serve(c)
+	}
 	if c.Owner == "" {
 		c.peer.charge(0, refusalWork)
 	}

@@ -1,0 +1,180 @@
+// Package console serves the web console: its page, and a JSON API for the page and for scripts.
+//
+// The handlers are thin. Their calls pass through the same limits, authentication, quotas and audit
+// as calls of the AWS API, and each handler checks the caller's rights.
+package console
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/gateway/transport"
+)
+
+const (
+	// PagePath is the path of the page on a gateway's port.
+	PagePath = "/_shardstream/console/"
+	apiPath  = "/_shardstream/api/"
+)
+
+// Console implements transport.Site.
+type Console struct {
+	service *operation.Service
+	table   []route
+}
+
+// New returns the console of a gateway.
+func New(service *operation.Service) *Console {
+	s := &Console{service: service}
+	s.table = s.routes()
+	return s
+}
+
+// A handler returns a value to encode as JSON. A json.RawMessage is sent as it is, so that viewers
+// can share an encoded answer.
+type handler func(c *operation.Call, r Request) (any, *kinesis.Error)
+
+// A route is one call of the API. A GET must change nothing, and is audited only if it fails.
+type route struct {
+	pattern      string // such as "GET streams/{stream}/load"
+	name         string // follows "console:" in metrics and in the audit log
+	serve        handler
+	unrestricted bool // the caller needs an unrestricted key
+	readOnly     bool // the route is audited like a GET, although it has another method
+}
+
+// Request holds the arguments of a call.
+type Request struct {
+	Path  map[string]string // the decoded values of the pattern's {wildcards}
+	Query url.Values
+	body  []byte
+}
+
+// Decode decodes the request's JSON body into v.
+func (r Request) Decode(v any) *kinesis.Error {
+	if err := json.Unmarshal(r.body, v); err != nil {
+		return kinesis.InvalidArgument("Cannot read the request's JSON: " + err.Error())
+	}
+	return nil
+}
+
+// Claims reports whether a request is for the console.
+func (s *Console) Claims(r *http.Request) bool {
+	return strings.HasPrefix(r.URL.Path, apiPath) || strings.HasPrefix(r.URL.Path+"/", PagePath)
+}
+
+// Answer answers a request that the console has claimed.
+func (s *Console) Answer(r *transport.Request) (reply transport.Reply) {
+	if path, ok := strings.CutPrefix(r.Path, apiPath); ok {
+		reply = s.answerAPI(r, path)
+		reply.Fields = append(reply.Fields, transport.Field{Name: "Cache-Control", Value: "no-store"})
+	} else {
+		reply = answerAsset(r)
+	}
+	reply.Fields = append(reply.Fields, securityFields...)
+	return reply
+}
+
+func (s *Console) answerAPI(r *transport.Request, path string) transport.Reply {
+	if failure := s.run(r, path); failure != nil {
+		return errorReply(failure)
+	}
+	if len(r.Out) == 0 {
+		r.Out = append(r.Out, "{}"...)
+	}
+	return transport.Reply{Status: http.StatusOK, ContentType: "application/json", Body: r.Out}
+}
+
+// run runs a call of the API, and leaves its answer in r.Out.
+func (s *Console) run(r *transport.Request, path string) *kinesis.Error {
+	if values, ok := match("POST kinesis/{operation}", r.Method, path); ok {
+		return s.service.RunForConsole(r, values["operation"])
+	}
+	found, values := s.find(r.Method, path)
+	class := operation.Change
+	if r.Method == http.MethodGet || found.readOnly {
+		class = operation.Data
+	}
+	return s.service.RunConsole(r, found.name, class, func(c *operation.Call) *kinesis.Error {
+		if found.unrestricted && !c.IsUnrestricted() {
+			return refuse(http.StatusForbidden, kinesis.CodeAccessDenied, "This needs an access key without a tenant and without lists of actions, streams or leases.")
+		}
+		query, _ := url.ParseQuery(r.Query) // on error, query still has the valid parameters
+		answer, failure := found.serve(c, Request{Path: values, Query: query, body: r.Body})
+		if failure != nil {
+			return failure
+		}
+		return writeAnswer(c, answer)
+	})
+}
+
+// find returns the first route that matches, and the values of its wildcards.
+func (s *Console) find(method, path string) (route, map[string]string) {
+	for _, candidate := range s.table {
+		if values, ok := match(candidate.pattern, method, path); ok {
+			return candidate, values
+		}
+	}
+	return route{name: "none", readOnly: true, serve: func(*operation.Call, Request) (any, *kinesis.Error) {
+		return nil, refuse(http.StatusNotFound, "UnknownRoute", "The console's API has no such method and path. See docs/console-api.md.")
+	}}, nil
+}
+
+func match(pattern, method, path string) (values map[string]string, ok bool) {
+	pattern, ok = strings.CutPrefix(pattern, method+" ")
+	if !ok || strings.Count(pattern, "/") != strings.Count(path, "/") {
+		return nil, false
+	}
+	values = make(map[string]string)
+	segments := strings.Split(path, "/")
+	for i, wanted := range strings.Split(pattern, "/") {
+		value, err := url.PathUnescape(segments[i])
+		switch {
+		case err != nil || value == "":
+			return nil, false
+		case strings.HasPrefix(wanted, "{"):
+			values[strings.Trim(wanted, "{}")] = value
+		case wanted != value:
+			return nil, false
+		}
+	}
+	return values, true
+}
+
+// writeAnswer encodes an answer into c.Out, within the gateway's memory budget.
+func writeAnswer(c *operation.Call, answer any) *kinesis.Error {
+	body, encoded := answer.(json.RawMessage)
+	if !encoded && answer != nil {
+		var err error
+		if body, err = json.Marshal(answer); err != nil {
+			return c.Fail(err, operation.Subject{})
+		}
+	}
+	if failure := c.Reserve(len(body)); failure != nil {
+		return failure
+	}
+	c.Out = append(c.Out[:0], body...)
+	return nil
+}
+
+func refuse(status int, code, format string, args ...any) *kinesis.Error {
+	return &kinesis.Error{Status: status, Code: code, Message: fmt.Sprintf(format, args...)}
+}
+
+// errorReply uses HTTP's usual statuses where Kinesis answers 400.
+func errorReply(failure *kinesis.Error) transport.Reply {
+	status := failure.Status
+	switch failure.Code {
+	case kinesis.CodeAccessDenied:
+		status = http.StatusForbidden
+	case kinesis.CodeResourceNotFound:
+		status = http.StatusNotFound
+	}
+	body, _ := json.Marshal(map[string]string{"code": failure.Code, "message": failure.Message}) // strings always encode
+	return transport.Reply{Status: status, ContentType: "application/json", Body: body}
+}

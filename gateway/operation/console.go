@@ -1,0 +1,84 @@
+package operation
+
+import (
+	"net/http"
+	"time"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/transport"
+)
+
+// consoleAPI marks the console's own calls. Scripts sign them like calls of Kinesis.
+var consoleAPI = &API{Prefix: "console:", Service: "kinesis"}
+
+// RunConsole authenticates, charges, runs, measures and audits a call of the console's API. After a
+// success, r.Out holds the answer. serve must authorize the caller.
+func (s *Service) RunConsole(r *transport.Request, name string, class Class, serve Handler) *kinesis.Error {
+	c := &Call{Request: r, Service: s, api: consoleAPI, Op: kinesis.Op(consoleAPI.Prefix + name), class: class}
+	return c.runForConsole(serve)
+}
+
+// RunForConsole is like RunConsole, but runs a Kinesis operation whose input and output are JSON.
+func (s *Service) RunForConsole(r *transport.Request, name string) *kinesis.Error {
+	op, _ := kinesis.LookupOp(name)
+	if s.served[op] == nil || op == kinesis.SubscribeToShard {
+		return s.RunConsole(r, "none", Data, func(*Call) *kinesis.Error { return kinesis.UnknownOperation() })
+	}
+	c := &Call{Request: r, Service: s, Op: op, class: classOf(op)}
+	return c.runForConsole(s.served[op])
+}
+
+func (c *Call) runForConsole(serve Handler) *kinesis.Error {
+	defer c.StopWaiting()
+	c.Format, c.Out, c.Deadline = kinesis.JSON, transport.GetBuffer(0), time.Now().Add(c.Config.RequestTimeout)
+	op := c.Op
+	failure := c.run(serve)
+	code, status := "ok", http.StatusOK
+	if failure != nil {
+		code, status = failure.Code, failure.Status
+	}
+	c.Metrics.Observe(string(op), code, c.Started)
+	c.auditCall(op, status, code)
+	return failure
+}
+
+// Require refuses the call unless the caller may use op on a stream, by its lists and the stream's
+// policy. The stream need not exist. For an operation on the account, streamName is "".
+func (c *Call) Require(op kinesis.Op, streamName string) *kinesis.Error {
+	c.streamName = streamName
+	return c.denial(op, mention{Address: Address{Name: streamName}})
+}
+
+// May reports whether Require would pass. Use it to filter lists.
+func (c *Call) May(op kinesis.Op, streamName string) bool {
+	return c.denial(op, mention{Address: Address{Name: streamName}}) == nil
+}
+
+// MayARN is like May for the ARN of a consumer or a queue.
+func (c *Call) MayARN(op kinesis.Op, arn string) bool {
+	return c.denial(op, resourceMention(c.Mirror.Load(), arn)) == nil
+}
+
+// MayReadLeases reports whether the caller may scan an application's lease table.
+func (c *Call) MayReadLeases(name string) bool {
+	return c.who == nil || c.who.AllowsAction("dynamodb:Scan") && c.HasLeases(name)
+}
+
+func (c *Call) denial(op kinesis.Op, n mention) *kinesis.Error {
+	if c.who == nil {
+		return nil
+	}
+	m, failure := c.Cached()
+	if failure != nil {
+		return failure
+	}
+	other := *c
+	other.Op = op
+	return other.authorize(m, n)
+}
+
+// IsUnrestricted reports whether the caller's key belongs to the cluster's account and has no lists
+// and no tenant. Without authentication, every caller is unrestricted.
+func (c *Call) IsUnrestricted() bool {
+	return c.who == nil || c.who.IsUnrestricted(c.Mirror.Load().Cluster.GetAccountId())
+}

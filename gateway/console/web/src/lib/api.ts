@@ -1,0 +1,45 @@
+const timeoutMs = 30_000;
+
+/** A failed call. The status is 0 if the node did not answer. */
+export class ApiError extends Error {
+  constructor(
+    readonly status: number,
+    readonly code: string,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+interface Options {
+  method?: string;
+  body?: unknown;
+  signal?: AbortSignal;
+}
+
+/** Calls the console's API. The method defaults to POST if there is a body. */
+export async function api<T>(path: string, { method, body, signal }: Options = {}): Promise<T> {
+  const timeout = AbortSignal.timeout(timeoutMs);
+  let response: Response;
+  let answer;
+  try {
+    response = await fetch(`../api/${path}`, {
+      method: method ?? (body === undefined ? "GET" : "POST"),
+      headers: { "Content-Type": "application/json", "X-Shardstream-Console": "1" },
+      body: JSON.stringify(body),
+      signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
+    });
+    answer = JSON.parse((await response.text()) || "{}");
+  } catch {
+    throw new ApiError(0, "Unreachable", "The node does not answer.");
+  }
+  if (!response.ok) {
+    throw new ApiError(response.status, answer.code ?? "Error", answer.message ?? response.statusText);
+  }
+  return answer;
+}
+
+/** Runs a Kinesis operation as the signed-in key. */
+export function kinesis<T = unknown>(operation: string, input: object): Promise<T> {
+  return api<T>(`kinesis/${operation}`, { body: input });
+}

@@ -1,0 +1,67 @@
+import { useEffect, useRef, useState } from "preact/hooks";
+import { api } from "./api";
+
+/** After a failure, data keeps the last good answer, which arrived at atMs. */
+export interface Poll<T> {
+  data?: T;
+  error?: Error;
+  atMs?: number;
+  refresh: () => void;
+}
+
+type Loader<T> = (previous: T | undefined, signal: AbortSignal) => Promise<T>;
+
+/**
+ * Polls an API path while the tab is visible. A null path polls nothing, and a new path drops the data.
+ * If load is given, it replaces the GET request and the path only identifies the data.
+ */
+export function usePoll<T>(path: string | null, pauseMs = 2000, load?: Loader<T>): Poll<T> {
+  const [state, setState] = useState<Omit<Poll<T>, "refresh"> & { path?: string }>({});
+  const [round, setRound] = useState(0);
+  const current = state.path === path ? state : {};
+  const latest = useRef({ current, load, pauseMs });
+  latest.current = { current, load, pauseMs };
+
+  useEffect(() => {
+    if (path === null) return;
+    const stop = new AbortController();
+    const { signal } = stop;
+    let timer: number;
+    const poll = async () => {
+      if (document.hidden) {
+        document.addEventListener("visibilitychange", poll, { once: true, signal });
+        return;
+      }
+      const { current, load } = latest.current;
+      const next = await (load ? load(current.data, signal) : api<T>(path, { signal })).then(
+        (data) => ({ data, atMs: Date.now() }),
+        (error: Error) => ({ ...current, error }),
+      );
+      if (signal.aborted) return;
+      setState({ ...next, path });
+      timer = setTimeout(poll, latest.current.pauseMs);
+    };
+    poll();
+    return () => {
+      stop.abort();
+      clearTimeout(timer);
+    };
+  }, [path, round]);
+
+  return { ...current, refresh: () => setRound((n) => n + 1) };
+}
+
+/** Tracks a change that the user starts, such as submitting a form. */
+export function useAction() {
+  const [state, setState] = useState<{ busy: boolean; error?: Error }>({ busy: false });
+  async function run(action: () => Promise<unknown>) {
+    setState({ busy: true });
+    try {
+      await action();
+      setState({ busy: false });
+    } catch (error) {
+      setState({ busy: false, error: error as Error });
+    }
+  }
+  return { ...state, run };
+}

@@ -1,0 +1,18 @@
+import { useEffect, useState } from "preact/hooks";
+
+/** Returns the parts of an address such as #/streams/orders/map?shard=3. */
+export function useRoute() {
+  const [hash, setHash] = useState(location.hash);
+  useEffect(() => {
+    const update = () => setHash(location.hash);
+    update();
+    addEventListener("hashchange", update);
+    return () => removeEventListener("hashchange", update);
+  }, []);
+  const [path, query] = hash.replace(/^#\/?/, "").split("?");
+  return { path: path.split("/"), query: new URLSearchParams(query) };
+}
+
+export function streamHref(stream: string, tab = "map", query?: Record<string, string>) {
+  return `#/streams/${encodeURIComponent(stream)}/${tab}${query ? `?${new URLSearchParams(query)}` : ""}`;
+}

@@ -1,0 +1,30 @@
+import type { ComponentType } from "preact";
+import { StreamList } from "./streams/StreamList";
+
+export interface Route<Props> {
+  path: string;
+  title: string;
+  view?: ComponentType<Props>;
+}
+
+/** The pages at #/PATH. */
+export const pages: Route<{}>[] = [
+  { path: "", title: "Streams", view: StreamList },
+
+  { path: "consumers", title: "Consumers" },
+
+  { path: "cluster", title: "Cluster" },
+];
+
+/** The tabs at #/streams/NAME/PATH. */
+export const streamTabs: Route<{ stream: string }>[] = [
+  { path: "map", title: "Map" },
+
+  { path: "tail", title: "Live tail" },
+
+  { path: "metrics", title: "Metrics" },
+
+  { path: "consumers", title: "Consumers" },
+
+  { path: "settings", title: "Settings" },
+];

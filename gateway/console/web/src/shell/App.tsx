@@ -1,0 +1,66 @@
+import { useEffect } from "preact/hooks";
+import { streamHref, useRoute } from "../lib/router";
+import { pages, streamTabs } from "../routes";
+import { Empty } from "../ui";
+import { ThemeSwitch } from "./ThemeSwitch";
+import "./shell.css";
+
+export function App() {
+  const [section, name = "", tab] = useRoute().path;
+  const stream = section === "streams" && /^[\w.-]+$/.test(name) ? name : undefined;
+  const page = pages.find(({ path }) => path === (section === "streams" ? "" : section));
+  const View = page?.view ?? NotFound;
+  useEffect(() => {
+    document.title = `${stream ?? page?.title ?? "Not found"} · Shardstream`;
+  }, [stream, page]);
+  return (
+    <>
+      <header class="topbar">
+        <a class="brand" href="#/">
+          <img src="icon.svg" alt="" width={24} height={24} />
+          Shardstream
+        </a>
+        <nav aria-label="Main">
+          {pages.map(({ path, title }) => (
+            <a href={`#/${path}`} aria-current={path === page?.path && "page"}>
+              {title}
+            </a>
+          ))}
+        </nav>
+        <div class="row topbar-tools">
+          <ThemeSwitch />
+        </div>
+      </header>
+      <main class="stack">
+        {stream ? <StreamPage key={stream} stream={stream} tab={tab || "map"} /> : <View />}
+      </main>
+    </>
+  );
+}
+
+function StreamPage({ stream, tab }: { stream: string; tab: string }) {
+  const View = streamTabs.find(({ path }) => path === tab)?.view ?? NotFound;
+  return (
+    <>
+      <div>
+        <h1>{stream}</h1>
+        <nav class="tabs" aria-label="Stream">
+          {streamTabs.map(({ path, title }) => (
+            <a href={streamHref(stream, path)} aria-current={path === tab && "page"}>
+              {title}
+            </a>
+          ))}
+        </nav>
+      </div>
+      <View stream={stream} />
+    </>
+  );
+}
+
+function NotFound() {
+  return (
+    <Empty title="This page does not exist">
+      <a href="#/">Show all streams</a>
+    </Empty>
+  );
+}

@@ -1,0 +1,5 @@
+import { PageHeader } from "../ui";
+
+export function StreamList() {
+  return <PageHeader title="Streams" />;
+}

@@ -1,0 +1,71 @@
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { formatNumber } from "../lib/format";
+import { Button } from "./basics";
+
+export interface Column<Row> {
+  title: string;
+  cell: (row: Row) => ComponentChildren;
+  numeric?: boolean;
+  /** Narrow screens omit the column. */
+  wideOnly?: boolean;
+}
+
+interface Props<Row> {
+  label: string;
+  columns: Column<Row>[];
+  rows: Row[];
+  rowKey: (row: Row) => string | number;
+  pageSize?: number;
+  empty?: ComponentChildren;
+}
+
+export function Table<Row>({ label, columns, rows, rowKey, pageSize = 25, empty }: Props<Row>) {
+  const [wantedPage, setPage] = useState(0);
+  if (rows.length === 0) return <div class="empty">{empty ?? "Nothing to show."}</div>;
+  const lastPage = Math.ceil(rows.length / pageSize) - 1;
+  const page = Math.min(wantedPage, lastPage);
+  const first = page * pageSize;
+  const shown = rows.slice(first, first + pageSize);
+  const classOf = (column: Column<Row>) =>
+    `${column.numeric ? "numeric" : ""} ${column.wideOnly ? "wide-only" : ""}`;
+  return (
+    <div>
+      <div class="table">
+        <table aria-label={label}>
+          <thead>
+            <tr>
+              {columns.map((column) => (
+                <th scope="col" class={classOf(column)}>
+                  {column.title}
+                </th>
+              ))}
+            </tr>
+          </thead>
+          <tbody>
+            {shown.map((row) => (
+              <tr key={rowKey(row)}>
+                {columns.map((column) => (
+                  <td class={classOf(column)}>{column.cell(row)}</td>
+                ))}
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      </div>
+      {lastPage > 0 && (
+        <div class="actions">
+          <small class="muted">
+            {formatNumber(first + 1)}–{formatNumber(first + shown.length)} of {formatNumber(rows.length)}
+          </small>
+          <Button small disabled={page === 0} onClick={() => setPage(page - 1)}>
+            Previous
+          </Button>
+          <Button small disabled={page === lastPage} onClick={() => setPage(page + 1)}>
+            Next
+          </Button>
+        </div>
+      )}
+    </div>
+  );
+}

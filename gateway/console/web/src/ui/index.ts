@@ -1,0 +1,5 @@
+export * from "./basics";
+export * from "./Code";
+export * from "./Dialog";
+export * from "./states";
+export * from "./Table";

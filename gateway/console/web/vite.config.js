@@ -1,0 +1,13 @@
+import { defineConfig } from "vite";
+
+export default defineConfig({
+  base: "./",
+  build: {
+    outDir: "../assets",
+    emptyOutDir: true,
+    modulePreload: false,
+    // The content security policy forbids data: addresses.
+    assetsInlineLimit: 0,
+    rolldownOptions: { output: { entryFileNames: "console.js", assetFileNames: "console[extname]" } },
+  },
+});

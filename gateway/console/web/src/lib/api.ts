@@ -15,17 +15,24 @@ interface Options {
   method?: string;
   body?: unknown;
   signal?: AbortSignal;
+  headers?: Record<string, string>;
+  /** The call continues if the tab closes. */
+  keepalive?: boolean;
 }
 
 /** Calls the console's API. The method defaults to POST if there is a body. */
-export async function api<T>(path: string, { method, body, signal }: Options = {}): Promise<T> {
+export async function api<T>(
+  path: string,
+  { method, body, signal, headers, keepalive }: Options = {},
+): Promise<T> {
   const timeout = AbortSignal.timeout(timeoutMs);
   let response: Response;
   let answer;
   try {
     response = await fetch(`../api/${path}`, {
       method: method ?? (body === undefined ? "GET" : "POST"),
-      headers: { "Content-Type": "application/json", "X-Shardstream-Console": "1" },
+      headers: { "Content-Type": "application/json", "X-Shardstream-Console": "1", ...headers },
+      keepalive,
       body: JSON.stringify(body),
       signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
     });
@@ -40,6 +47,6 @@ export async function api<T>(path: string, { method, body, signal }: Options = {
 }
 
 /** Runs a Kinesis operation as the signed-in key. */
-export function kinesis<T = unknown>(operation: string, input: object): Promise<T> {
-  return api<T>(`kinesis/${operation}`, { body: input });
+export function kinesis<T = unknown>(operation: string, input: object, options?: Options): Promise<T> {
+  return api<T>(`kinesis/${operation}`, { ...options, body: input });
 }

@@ -1,22 +1,59 @@
+// Turns a call of the Kinesis API into a command for the AWS CLI, version 1 or 2, in a POSIX shell.
+import { fromBase64 } from "./base64";
+
+/** A terminal can act on these characters, or they can disguise a command. */
+const invisible = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
+
+/** The CLI takes such a value for an option, or replaces it with the content of a file or URL. */
+const interpreted = /^(-|(fileb?|https?):\/\/)/;
+
+function isVisible(text: string): boolean {
+  return text.search(invisible) < 0;
+}
+
 /** Quotes a word for a POSIX shell. */
-export function shellQuote(word: string) {
+export function shellQuote(word: string): string {
   return /^[\w@%+:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 
-function kebabCase(name: string) {
+function visibleJSON(value: unknown): string {
+  const escape = (unit: string) => "\\u" + unit.charCodeAt(0).toString(16).padStart(4, "0");
+  return JSON.stringify(value).replace(invisible, (character) => character.split("").map(escape).join(""));
+}
+
+function kebabCase(name: string): string {
   return name.replace(/([a-z\d])([A-Z])/g, "$1-$2").toLowerCase();
 }
 
-function option(name: string, value: unknown) {
-  if (typeof value === "boolean") return `--${value ? "" : "no-"}${kebabCase(name)}`;
-  const text = typeof value === "string" ? value : JSON.stringify(value);
-  return `--${kebabCase(name)}${text.startsWith("-") ? "=" : " "}${shellQuote(text)}`;
+/** Returns a command that prints the data. */
+function printData(data: string): string {
+  const text = fromBase64(data);
+  if (text !== undefined && isVisible(text.replaceAll("\n", ""))) return `printf %s ${shellQuote(text)}`;
+  return `echo ${data} | base64 -d`;
 }
 
 /** Returns the AWS CLI command that equals kinesis(operation, input). */
-export function awsCommand(operation: string, input: object) {
-  const options = Object.entries({ EndpointUrl: location.origin, ...input })
-    .filter(([, value]) => value !== undefined)
-    .map(([name, value]) => option(name, value));
-  return [`aws kinesis ${kebabCase(operation)}`, ...options].join(" \\\n  ");
+export function awsCommand(operation: string, input: object): string {
+  const lines = [`aws kinesis ${kebabCase(operation)}`, `--endpoint-url ${shellQuote(location.origin)}`];
+  const literals: Record<string, string> = {};
+  let pipe = "";
+  for (const [member, value] of Object.entries(input)) {
+    if (value === undefined) continue;
+    const option = kebabCase(member);
+    if (member === "Data") {
+      // Version 1 reads the value of --data as text, and version 2 as base64. Both read a file as it is.
+      pipe = `${printData(String(value))} |\n`;
+      lines.push("--data fileb:///dev/stdin");
+    } else if (typeof value === "boolean") {
+      lines.push(value ? `--${option}` : `--no-${option}`);
+    } else if (typeof value !== "string") {
+      lines.push(`--${option} ${shellQuote(visibleJSON(value))}`);
+    } else if (interpreted.test(value) || !isVisible(value)) {
+      literals[member] = value;
+    } else {
+      lines.push(`--${option} ${shellQuote(value)}`);
+    }
+  }
+  if (Object.keys(literals).length > 0) lines.push(`--cli-input-json ${shellQuote(visibleJSON(literals))}`);
+  return pipe + lines.join(" \\\n  ");
 }

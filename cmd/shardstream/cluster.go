@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"text/tabwriter"
 
 	"shardstream/internal/health"
@@ -122,7 +121,7 @@ func memberRows(v *health.View) []memberRow {
 	}
 	for _, b := range v.Meta.Brokers {
 		r := row(b.NodeId)
-		r.State, r.Zone, r.Incarnation = stateName(b.State), b.Zone, b.Incarnation
+		r.State, r.Zone, r.Incarnation = health.BrokerState(b.State), b.Zone, b.Incarnation
 		r.GRPC, r.Raft, r.HTTP, r.GossipAt = b.GrpcAddress, b.RaftAddress, b.HttpAddress, b.GossipAddress
 	}
 	for _, m := range v.Members() {
@@ -142,10 +141,6 @@ func memberRows(v *health.View) []memberRow {
 		list = append(list, *rows[name])
 	}
 	return list
-}
-
-func stateName(s pb.BrokerState) string {
-	return strings.ToLower(strings.TrimPrefix(s.String(), "BROKER_STATE_"))
 }
 
 func dash(s string) string { return cmp.Or(s, "-") }

@@ -223,16 +223,8 @@ type moveWatch struct {
 	movement      func(*health.View) health.Movement
 	started, done string
 
-	samples []moveSample
+	rate health.MoveRate
 }
-
-// moveSample records how many bytes were left to copy.
-type moveSample struct {
-	at    time.Time
-	bytes uint64
-}
-
-const rateWindow = 30 * time.Second
 
 // run checks until the movement is done, or once without --wait.
 func (w *moveWatch) run(e *env) error {
@@ -247,7 +239,7 @@ func (w *moveWatch) run(e *env) error {
 			return err
 		case err == nil && v.Meta.Index >= w.index:
 			m := w.movement(v)
-			m.Seconds = w.secondsLeft(time.Now(), m.Bytes)
+			m.Seconds = w.rate.SecondsLeft(time.Now(), m.Bytes)
 			if err := w.show(e, m, redraw, &shown); err != nil || m.Done || !w.Wait {
 				return err
 			}
@@ -292,19 +284,4 @@ func (w *moveWatch) show(e *env, m health.Movement, redraw bool, shown *string) 
 	}
 	*shown = line
 	return err
-}
-
-// secondsLeft estimates the time left from the rate of the last half minute. It returns
-// -1 if the rate is unknown.
-func (w *moveWatch) secondsLeft(now time.Time, bytes uint64) int64 {
-	w.samples = append(w.samples, moveSample{now, bytes})
-	for len(w.samples) > 2 && now.Sub(w.samples[1].at) >= rateWindow {
-		w.samples = w.samples[1:]
-	}
-	first := w.samples[0]
-	moved, took := float64(first.bytes)-float64(bytes), now.Sub(first.at).Seconds()
-	if moved <= 0 || took <= 0 {
-		return -1
-	}
-	return int64(float64(bytes)*took/moved) + 1
 }

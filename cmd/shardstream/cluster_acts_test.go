@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"shardstream/internal/health"
 	"shardstream/internal/health/healthtest"
@@ -62,20 +61,6 @@ func TestCommandsThatChangeACluster(t *testing.T) {
 	}
 	if len(at.proposed) != 6 {
 		t.Errorf("%d commands were proposed: %v", len(at.proposed), at.proposed)
-	}
-}
-
-func TestSecondsLeft(t *testing.T) {
-	w := &moveWatch{}
-	at := time.Unix(1000, 0)
-	for i, c := range []struct {
-		after time.Duration
-		bytes uint64
-		want  int64
-	}{{0, 1000, -1}, {time.Second, 1000, -1}, {2 * time.Second, 800, 9}, {4 * time.Second, 0, 1}} {
-		if got := w.secondsLeft(at.Add(c.after), c.bytes); got != c.want {
-			t.Errorf("look %d: %d, want %d", i, got, c.want)
-		}
 	}
 }
 

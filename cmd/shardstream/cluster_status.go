@@ -14,7 +14,6 @@ import (
 	"shardstream/internal/health"
 	"shardstream/internal/text"
 	"shardstream/mtls"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 type clusterStatusCmd struct {
@@ -60,7 +59,7 @@ func (c *clusterStatusCmd) Run(e *env) error {
 		case err != nil:
 			_, err = fmt.Fprintf(e.stdout, "%s  %v\n", time.Now().Format(time.TimeOnly), err)
 		case c.JSON:
-			err = printLine(e.stdout, statusJSON(v, health.Examine(v)))
+			err = printLine(e.stdout, health.StatusOf(v, health.Examine(v)))
 		default:
 			fmt.Fprintln(e.stdout, time.Now().Format(time.TimeOnly))
 			err = printStatus(e.stdout, v, health.Examine(v))
@@ -83,7 +82,7 @@ func (c *clusterStatusCmd) once(e *env) error {
 	}
 	h := health.Examine(v)
 	if c.JSON {
-		err = printJSON(e.stdout, statusJSON(v, h))
+		err = printJSON(e.stdout, health.StatusOf(v, h))
 	} else {
 		err = printStatus(e.stdout, v, h)
 	}
@@ -96,83 +95,9 @@ func (c *clusterStatusCmd) once(e *env) error {
 // errSaid ends a command with exit status 1 if its output already says why.
 var errSaid = errors.New("not healthy")
 
-// statusReport is what --json prints.
-type statusReport struct {
-	Healthy  bool               `json:"healthy"`
-	Cluster  string             `json:"cluster"`
-	AskedAt  string             `json:"askedAt"`
-	Index    uint64             `json:"metadataIndex"`
-	Raft     raftReport         `json:"raft"`
-	Nodes    []nodeReport       `json:"nodes"`
-	Streams  int                `json:"streams"`
-	Shards   health.ShardCounts `json:"shards"`
-	CatchUp  []health.CatchUp   `json:"catchingUp"`
-	Findings []health.Finding   `json:"findings"`
-}
-
-type raftReport struct {
-	Leader    string   `json:"leader"`
-	Term      uint64   `json:"term"`
-	Voters    []string `json:"voters"`
-	Nonvoters []string `json:"nonvoters"`
-}
-
-type nodeReport struct {
-	Node      string `json:"node"`
-	State     string `json:"state"`
-	Reason    string `json:"reason,omitempty"`
-	Reachable bool   `json:"reachable"`
-	Problem   string `json:"problem,omitempty"` // why the node can't be reached
-	Zone      string `json:"zone"`
-	Address   string `json:"grpcAddress"`
-	RaftRole  string `json:"raftRole"`
-	Leads     int    `json:"leads"`
-	Replicas  int    `json:"replicas"`
-	InSync    int    `json:"inSync"`
-	DiskFree  int64  `json:"diskFreeBytes"`
-	Applied   uint64 `json:"appliedIndex"`
-	Version   string `json:"version"`
-	StartedMs int64  `json:"startedMs"`
-	TLS       string `json:"tlsMode,omitempty"`
-	ExpiryMs  int64  `json:"certificateExpiryMs,omitempty"`
-}
-
-func statusJSON(v *health.View, h *health.Report) statusReport {
-	raft := v.Raft()
-	r := statusReport{
-		Healthy: h.Healthy(), Cluster: v.Meta.Cluster.GetId(), AskedAt: v.AskedAt, Index: v.Meta.Index,
-		Raft: raftReport{Leader: raft.Leader, Term: raft.Term, Voters: []string{}, Nonvoters: []string{}}, Nodes: []nodeReport{},
-		Streams: len(v.Meta.Names), Shards: h.Shards, CatchUp: slices.Concat([]health.CatchUp{}, h.CatchUp), Findings: slices.Concat([]health.Finding{}, h.Findings),
-	}
-	for _, s := range raft.Servers {
-		if s.Voter {
-			r.Raft.Voters = append(r.Raft.Voters, s.NodeId)
-		} else {
-			r.Raft.Nonvoters = append(r.Raft.Nonvoters, s.NodeId)
-		}
-	}
-	slices.Sort(r.Raft.Voters)
-	slices.Sort(r.Raft.Nonvoters)
-	leads, replicas, inSync := v.Loads()
-	for _, b := range v.Meta.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_GONE {
-			continue
-		}
-		n := v.Nodes[b.NodeId]
-		r.Nodes = append(r.Nodes, nodeReport{
-			Node: b.NodeId, State: stateName(b.State), Reason: b.Reason, Reachable: n.Status != nil, Problem: n.Problem,
-			Zone: b.Zone, Address: b.GrpcAddress, RaftRole: raft.Role(b.NodeId),
-			Leads: leads[b.NodeId], Replicas: replicas[b.NodeId], InSync: inSync[b.NodeId],
-			DiskFree: n.Status.GetDiskFree(), Applied: n.Status.GetRaft().GetAppliedIndex(), Version: n.Status.GetVersion(), StartedMs: n.Status.GetStartedMs(),
-			TLS: n.Status.GetTlsMode(), ExpiryMs: n.Status.GetCertificateExpiryMs(),
-		})
-	}
-	return r
-}
-
 // printStatus prints text: first the verdict, then what to do, then the figures.
 func printStatus(w io.Writer, v *health.View, h *health.Report) error {
-	r := statusJSON(v, h)
+	r := health.StatusOf(v, h)
 	verdict := "healthy"
 	if !r.Healthy {
 		verdict = "NOT HEALTHY"
@@ -202,9 +127,9 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 }
 
 // tlsSummary returns the TLS modes of the nodes that answer, and their first expiry.
-func tlsSummary(nodes []nodeReport) string {
+func tlsSummary(nodes []health.NodeStatus) string {
 	var modes []string
-	var first nodeReport
+	var first health.NodeStatus
 	for _, n := range nodes {
 		if mode := cmp.Or(n.TLS, string(mtls.Off)); n.Reachable && !slices.Contains(modes, mode) {
 			modes = append(modes, mode)

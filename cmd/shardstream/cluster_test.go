@@ -121,7 +121,7 @@ func TestClusterStatusNamesProblems(t *testing.T) {
 		}
 	}
 	code, out, errs = runCLI(t, "", "cluster", "status", "--json", "--broker", fakes["node-3"].address)
-	var report statusReport
+	var report health.Status
 	if err := json.Unmarshal([]byte(out), &report); err != nil {
 		t.Fatalf("%v in %s", err, out)
 	}

@@ -128,6 +128,9 @@ func (x *examiner) raft() {
 	need := len(voters)/2 + 1
 	answering := len(voters) - len(silent)
 	switch {
+	case !slices.ContainsFunc(x.v.Meta.Brokers, func(b *pb.Broker) bool { return x.answers[b.NodeId] }):
+		x.noMajority = true
+		x.find(Critical, "start the brokers; if they run, look at the network between them and this machine", "no broker answers")
 	case len(voters) == 0:
 	case answering < need:
 		x.noMajority = true

@@ -397,3 +397,17 @@ func TestRecoveryTakesTheCopyThatLacksLeast(t *testing.T) {
 		})
 	}
 }
+
+func TestSecondsLeft(t *testing.T) {
+	var rate health.MoveRate
+	at := time.Unix(1000, 0)
+	for i, c := range []struct {
+		after time.Duration
+		bytes uint64
+		want  int64
+	}{{0, 1000, -1}, {time.Second, 1000, -1}, {2 * time.Second, 800, 9}, {4 * time.Second, 0, 1}} {
+		if got := rate.SecondsLeft(at.Add(c.after), c.bytes); got != c.want {
+			t.Errorf("look %d: %d, want %d", i, got, c.want)
+		}
+	}
+}

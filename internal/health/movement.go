@@ -180,3 +180,29 @@ func eachShard(v *View, f func(*pb.Shard)) {
 		}
 	}
 }
+
+// MoveRate follows the progress of one movement.
+type MoveRate struct{ samples []moveSample }
+
+// moveSample records how many bytes were left to copy.
+type moveSample struct {
+	at    time.Time
+	bytes uint64
+}
+
+const rateWindow = 30 * time.Second
+
+// SecondsLeft estimates the time left from the rate of the last half minute. It returns
+// -1 if the rate is unknown.
+func (r *MoveRate) SecondsLeft(now time.Time, bytes uint64) int64 {
+	r.samples = append(r.samples, moveSample{now, bytes})
+	for len(r.samples) > 2 && now.Sub(r.samples[1].at) >= rateWindow {
+		r.samples = r.samples[1:]
+	}
+	first := r.samples[0]
+	moved, took := float64(first.bytes)-float64(bytes), now.Sub(first.at).Seconds()
+	if moved <= 0 || took <= 0 {
+		return -1
+	}
+	return int64(float64(bytes)*took/moved) + 1
+}

@@ -1,4 +1,4 @@
-// Package health diagnoses a cluster and suggests remedies, for the operator commands.
+// Package health diagnoses a cluster and suggests remedies, for the operator commands and the console.
 //
 // A View holds what the brokers answered. The diagnosis reads the View and makes no further calls.
 package health
@@ -149,6 +149,11 @@ func (v *View) Loads() (leaders, replicas, inSync map[string]int) {
 
 // AskNodes fills v.Nodes with the status of each broker. It asks the brokers concurrently.
 func (v *View) AskNodes(ctx context.Context, req *pb.NodeStatusRequest) {
+	v.AskNodesWith(func(b *pb.Broker) (*pb.NodeStatusResponse, string) { return v.askNode(ctx, v.address(b), req) })
+}
+
+// AskNodesWith is like AskNodes for a caller that has its own connections.
+func (v *View) AskNodesWith(ask func(*pb.Broker) (_ *pb.NodeStatusResponse, problem string)) {
 	v.Nodes = make(map[string]*Node)
 	slots := make(chan struct{}, nodesAtOnce)
 	var asking sync.WaitGroup
@@ -162,7 +167,9 @@ func (v *View) AskNodes(ctx context.Context, req *pb.NodeStatusRequest) {
 		slots <- struct{}{}
 		asking.Go(func() {
 			defer func() { <-slots }()
-			n.Status, n.Problem = v.askNode(ctx, v.address(b), b.NodeId, req)
+			if n.Status, n.Problem = ask(b); n.Status != nil && n.Status.NodeId != b.NodeId {
+				n.Status, n.Problem = nil, fmt.Sprintf("node %s answers at %s", n.Status.NodeId, v.address(b))
+			}
 		})
 	}
 	asking.Wait()
@@ -210,7 +217,7 @@ func (v *View) AskBacklog(ctx context.Context, node string, ledger uint64) *pb.B
 	return answer.GetBacklog()
 }
 
-func (v *View) askNode(ctx context.Context, address, node string, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, string) {
+func (v *View) askNode(ctx context.Context, address string, req *pb.NodeStatusRequest) (*pb.NodeStatusResponse, string) {
 	if address == "" {
 		return nil, "its address is unknown"
 	}
@@ -220,11 +227,8 @@ func (v *View) askNode(ctx context.Context, address, node string, req *pb.NodeSt
 	}
 	defer conn.Close()
 	answer, err := pb.NewClusterClient(conn).NodeStatus(ctx, req)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, reasonOf(err)
-	case answer.NodeId != node:
-		return nil, fmt.Sprintf("node %s answers at %s", answer.NodeId, address)
 	}
 	return answer, ""
 }

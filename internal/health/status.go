@@ -1,0 +1,88 @@
+package health
+
+import (
+	"slices"
+	"strings"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Status is what `cluster status --json` prints and the console shows.
+type Status struct {
+	Healthy  bool         `json:"healthy"`
+	Cluster  string       `json:"cluster"`
+	AskedAt  string       `json:"askedAt"`
+	Index    uint64       `json:"metadataIndex"`
+	Raft     RaftStatus   `json:"raft"`
+	Nodes    []NodeStatus `json:"nodes"`
+	Streams  int          `json:"streams"`
+	Shards   ShardCounts  `json:"shards"`
+	CatchUp  []CatchUp    `json:"catchingUp"`
+	Findings []Finding    `json:"findings"`
+}
+
+type RaftStatus struct {
+	Leader    string   `json:"leader"`
+	Term      uint64   `json:"term"`
+	Voters    []string `json:"voters"`
+	Nonvoters []string `json:"nonvoters"`
+}
+
+type NodeStatus struct {
+	Node      string `json:"node"`
+	State     string `json:"state"`
+	Reason    string `json:"reason,omitempty"`
+	Reachable bool   `json:"reachable"`
+	Problem   string `json:"problem,omitempty"` // why the node can't be reached
+	Zone      string `json:"zone"`
+	Address   string `json:"grpcAddress"`
+	RaftRole  string `json:"raftRole"`
+	Leads     int    `json:"leads"`
+	Replicas  int    `json:"replicas"`
+	InSync    int    `json:"inSync"`
+	DiskFree  int64  `json:"diskFreeBytes"`
+	Applied   uint64 `json:"appliedIndex"`
+	Version   string `json:"version"`
+	StartedMs int64  `json:"startedMs"`
+	TLS       string `json:"tlsMode,omitempty"`
+	ExpiryMs  int64  `json:"certificateExpiryMs,omitempty"`
+}
+
+// StatusOf combines a view and its diagnosis.
+func StatusOf(v *View, h *Report) Status {
+	raft := v.Raft()
+	r := Status{
+		Healthy: h.Healthy(), Cluster: v.Meta.Cluster.GetId(), AskedAt: v.AskedAt, Index: v.Meta.Index,
+		Raft: RaftStatus{Leader: raft.Leader, Term: raft.Term, Voters: []string{}, Nonvoters: []string{}}, Nodes: []NodeStatus{},
+		Streams: len(v.Meta.Names), Shards: h.Shards, CatchUp: slices.Concat([]CatchUp{}, h.CatchUp), Findings: slices.Concat([]Finding{}, h.Findings),
+	}
+	for _, s := range raft.Servers {
+		if s.Voter {
+			r.Raft.Voters = append(r.Raft.Voters, s.NodeId)
+		} else {
+			r.Raft.Nonvoters = append(r.Raft.Nonvoters, s.NodeId)
+		}
+	}
+	slices.Sort(r.Raft.Voters)
+	slices.Sort(r.Raft.Nonvoters)
+	leads, replicas, inSync := v.Loads()
+	for _, b := range v.Meta.Brokers {
+		if b.State == pb.BrokerState_BROKER_STATE_GONE {
+			continue
+		}
+		n := v.Nodes[b.NodeId]
+		r.Nodes = append(r.Nodes, NodeStatus{
+			Node: b.NodeId, State: BrokerState(b.State), Reason: b.Reason, Reachable: n.Status != nil, Problem: n.Problem,
+			Zone: b.Zone, Address: b.GrpcAddress, RaftRole: raft.Role(b.NodeId),
+			Leads: leads[b.NodeId], Replicas: replicas[b.NodeId], InSync: inSync[b.NodeId],
+			DiskFree: n.Status.GetDiskFree(), Applied: n.Status.GetRaft().GetAppliedIndex(), Version: n.Status.GetVersion(), StartedMs: n.Status.GetStartedMs(),
+			TLS: n.Status.GetTlsMode(), ExpiryMs: n.Status.GetCertificateExpiryMs(),
+		})
+	}
+	return r
+}
+
+// BrokerState returns the name of a broker's state, such as "live".
+func BrokerState(s pb.BrokerState) string {
+	return strings.ToLower(strings.TrimPrefix(s.String(), "BROKER_STATE_"))
+}

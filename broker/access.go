@@ -39,7 +39,7 @@ var callers = map[string][]mtls.Role{
 	pb.Cluster_Propose_FullMethodName:             gateways,   // but see authorize
 	pb.Cluster_WatchMetadata_FullMethodName:       mtls.Roles,
 	pb.Cluster_ReadIndex_FullMethodName:           mtls.Roles,
-	pb.Cluster_NodeStatus_FullMethodName:          observers,
+	pb.Cluster_NodeStatus_FullMethodName:          mtls.Roles,
 	pb.Cluster_ListDamage_FullMethodName:          observers,
 	pb.Cluster_AcceptDamage_FullMethodName:        operators,
 }

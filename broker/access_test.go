@@ -91,7 +91,7 @@ func TestRoles_I23(t *testing.T) {
 	a := certs.New(t)
 	b := openWithTLS(t, a)
 	for role, allowed := range map[mtls.Role]string{
-		mtls.Gateway:  `Data/|Cluster/(Propose|WatchMetadata|ReadIndex)`,
+		mtls.Gateway:  `Data/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus)`,
 		mtls.Operator: `Data/(Backlog|Progress|Lease)|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|^command`,
 		mtls.Broker:   `(Data|Replication|Controller|Health)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)`,
 	} {

@@ -31,7 +31,6 @@ import (
 	"shardstream/broker/queues"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
-	"shardstream/lag"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -414,7 +413,8 @@ func (b *Broker) serve(running context.Context) {
 		b.running.Go(func() { b.recalls.run(running, b.meta, b.fail) })
 	}
 	if b.cfg.Registerer != nil {
-		lags := &lag.Exporter{Leads: b.meta.IsLeader, Cluster: b.lagCluster}
+		lags := &b.cluster.lags
+		lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster
 		b.cfg.Registerer.MustRegister(collector{b}, b.queues, b.leases, lags)
 		b.running.Go(func() { lags.Run(running) })
 	}

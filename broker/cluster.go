@@ -14,6 +14,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
+	"shardstream/lag"
 	"shardstream/metadata"
 	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
@@ -53,6 +54,7 @@ type clusterService struct {
 	// votersWait returns why a change of raft's voters has to wait, empty if none does. It
 	// is nil on a lone node.
 	votersWait func() string
+	lags       lag.Exporter
 }
 
 // maxCallerCommand limits a command from a gateway or an operator, in bytes. The metadata does not
@@ -302,6 +304,9 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 	}
 	if s.members != nil {
 		response.Members = s.members()
+	}
+	if req.Lag {
+		response.Lag = s.lags.Totals()
 	}
 	response.Replicas, response.OnDisk = s.host.Status(req)
 	return response, nil

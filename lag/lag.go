@@ -96,6 +96,9 @@ const (
 	Foreign  State = "foreign" // the checkpoint does not belong to this shard
 )
 
+// NoPosition is the Problem of a consumer that has not started.
+const NoPosition = "its position is unknown until it checkpoints or subscribes"
+
 // maxRows limits the shards of all consumers in one measurement.
 const maxRows = 500_000
 
@@ -257,7 +260,7 @@ func (n *Consumer) sum() {
 		}
 	}
 	if !located && n.UnknownShards > 0 {
-		n.Problem = cmp.Or(n.Problem, "its position is unknown until it checkpoints or subscribes")
+		n.Problem = cmp.Or(n.Problem, NoPosition)
 	}
 	if n.Workers = len(owners); n.Problem == "" {
 		n.Lag = total

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -313,6 +314,11 @@ func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {
 		}
 		e.measure(t.Context())
 		expect(4)
+		list, _ := w.Measure(t.Context(), Filter{})
+		list[0].Shards = nil
+		if got := FromTotals(e.Totals())[0]; !reflect.DeepEqual(got, list[0]) {
+			t.Errorf("got the totals %+v, want %+v", got, list[0])
+		}
 		leads = false
 		expect(0)
 		leads = true

@@ -1,17 +1,23 @@
 package lag
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	pb "shardstream/proto/shardstream/v1"
 )
 
 const (
-	measureEvery = 10 * time.Second
-	maxAge       = 30 * time.Second // of exported values, from the start of their measurement
-	maxExported  = 5000             // consumers
+	// The pause between measurements grows with their rows. A row is one consumer in one shard.
+	minPause    = 10 * time.Second
+	pausePerRow = 150 * time.Microsecond
+	// maxAge limits the age of exported values, from the start of their measurement. It grows with the pause.
+	maxAge      = 30 * time.Second
+	maxExported = 5000 // consumers
 )
 
 var (
@@ -33,18 +39,22 @@ type Exporter struct {
 
 type measurement struct {
 	began   time.Time
+	pause   time.Duration // until the next measurement
 	metrics []prometheus.Metric
+	totals  []*pb.ConsumerLag
+	problem string // why consumers are missing
 }
 
 // Run measures the lag while this process leads, until ctx ends.
 func (e *Exporter) Run(ctx context.Context) {
-	for {
+	for pause := minPause; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(measureEvery):
-			if e.Leads() {
+		case <-time.After(pause):
+			if pause = minPause; e.Leads() {
 				e.measure(ctx)
+				pause = e.last.Load().pause
 			}
 		}
 	}
@@ -62,13 +72,15 @@ func (e *Exporter) measure(ctx context.Context) {
 	list, err := e.Cluster().Measure(ctx, Filter{})
 	var partial float64
 	if err != nil || len(list) > maxExported {
-		partial = 1
+		partial, m.problem = 1, cmp.Or(err, errTooMany).Error()
 	}
 	add(descPartial, partial)
 	for i, n := range list[:min(len(list), maxExported)] {
+		m.pause += time.Duration(len(n.Shards)) * pausePerRow
 		if i > 0 && compare(list[i-1], n) == 0 {
 			continue // a table can name one stream in two ways, and equal labels would fail the scrape
 		}
+		m.totals = append(m.totals, n.message())
 		labels := []string{n.Name, n.Stream, string(n.Kind)}
 		add(descUnknown, float64(n.UnknownShards), labels...)
 		if n.Lag != nil {
@@ -76,7 +88,16 @@ func (e *Exporter) measure(ctx context.Context) {
 			add(descRecords, float64(n.Lag.Records), labels...)
 		}
 	}
+	m.pause = max(m.pause, minPause)
 	e.last.Store(m)
+}
+
+// fresh returns the measurement to export, or nil.
+func (e *Exporter) fresh() *measurement {
+	if m := e.last.Load(); m != nil && time.Since(m.began) < maxAge+m.pause-minPause && e.Leads() {
+		return m
+	}
+	return nil
 }
 
 func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
@@ -86,7 +107,7 @@ func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
 }
 
 func (e *Exporter) Collect(out chan<- prometheus.Metric) {
-	if m := e.last.Load(); m != nil && time.Since(m.began) < maxAge && e.Leads() {
+	if m := e.fresh(); m != nil {
 		for _, metric := range m.metrics {
 			out <- metric
 		}

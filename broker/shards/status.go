@@ -1,6 +1,8 @@
 package shards
 
 import (
+	"slices"
+
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
 	pb "shardstream/proto/shardstream/v1"
@@ -17,7 +19,9 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 				if log := h.records.Replica(s.Key()); log != nil && req.OnDisk {
 					status.Epochs = epochMessages(log)
 				}
-				served = append(served, status)
+				if !req.OnlyTroubled || isTroubled(status) {
+					served = append(served, status)
+				}
 			}
 		})
 	}
@@ -31,6 +35,10 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 		}
 	}
 	return served, others
+}
+
+func isTroubled(r *pb.ReplicaStatus) bool {
+	return r.Damaged || slices.ContainsFunc(r.Followers, func(f *pb.FollowerStatus) bool { return f.CatchingUp || f.BarredMs > 0 })
 }
 
 // copyStatus returns the status of a copy that this node does not serve. Its high watermark is the

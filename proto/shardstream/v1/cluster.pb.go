@@ -397,10 +397,14 @@ func (x *ReadIndexResponse) GetIndex() uint64 {
 }
 
 type NodeStatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Replicas      bool                   `protobuf:"varint,1,opt,name=replicas,proto3" json:"replicas,omitempty"`                 // include the replicas
-	StreamId      uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"` // only replicas of this stream; 0: of all streams
-	OnDisk        bool                   `protobuf:"varint,3,opt,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`       // include the copies that are only on disk
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Replicas bool                   `protobuf:"varint,1,opt,name=replicas,proto3" json:"replicas,omitempty"`                 // include the replicas
+	StreamId uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"` // only replicas of this stream; 0: of all streams
+	OnDisk   bool                   `protobuf:"varint,3,opt,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`       // include the copies that are only on disk
+	// Omit the replicas that are sound and have no follower that catches up or is barred.
+	// Older brokers ignore this field.
+	OnlyTroubled  bool `protobuf:"varint,4,opt,name=only_troubled,json=onlyTroubled,proto3" json:"only_troubled,omitempty"`
+	Lag           bool `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"` // include the consumers' lag
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -456,6 +460,20 @@ func (x *NodeStatusRequest) GetOnDisk() bool {
 	return false
 }
 
+func (x *NodeStatusRequest) GetOnlyTroubled() bool {
+	if x != nil {
+		return x.OnlyTroubled
+	}
+	return false
+}
+
+func (x *NodeStatusRequest) GetLag() bool {
+	if x != nil {
+		return x.Lag
+	}
+	return false
+}
+
 type NodeStatusResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -476,6 +494,7 @@ type NodeStatusResponse struct {
 	ClockAheadMs        int64            `protobuf:"varint,14,opt,name=clock_ahead_ms,json=clockAheadMs,proto3" json:"clock_ahead_ms,omitempty"`                      // how far the node's clock is ahead of the cluster's time; negative: behind
 	TlsMode             string           `protobuf:"bytes,15,opt,name=tls_mode,json=tlsMode,proto3" json:"tls_mode,omitempty"`                                        // value of --tls-mode; empty without TLS
 	CertificateExpiryMs int64            `protobuf:"varint,16,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // when the node's certificate or its authority expires; 0 without TLS
+	Lag                 *LagTotals       `protobuf:"bytes,17,opt,name=lag,proto3" json:"lag,omitempty"`                                                               // only from the raft leader, and only if it has measured lately
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -622,6 +641,183 @@ func (x *NodeStatusResponse) GetCertificateExpiryMs() int64 {
 	return 0
 }
 
+func (x *NodeStatusResponse) GetLag() *LagTotals {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
+}
+
+// LagTotals is the raft leader's latest measurement of all consumers.
+type LagTotals struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AgeMs         int64                  `protobuf:"varint,1,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"` // why consumers are missing
+	Consumers     []*ConsumerLag         `protobuf:"bytes,3,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LagTotals) Reset() {
+	*x = LagTotals{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LagTotals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LagTotals) ProtoMessage() {}
+
+func (x *LagTotals) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LagTotals.ProtoReflect.Descriptor instead.
+func (*LagTotals) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *LagTotals) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *LagTotals) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *LagTotals) GetConsumers() []*ConsumerLag {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
+}
+
+// ConsumerLag is a lag.Consumer without its shards.
+type ConsumerLag struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // from a lease table, so it may be invalid UTF-8
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	Stream        string                 `protobuf:"bytes,3,opt,name=stream,proto3" json:"stream,omitempty"`
+	Problem       string                 `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why records and seconds are unknown
+	Records       uint64                 `protobuf:"varint,5,opt,name=records,proto3" json:"records,omitempty"`
+	Seconds       float64                `protobuf:"fixed64,6,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	Estimated     bool                   `protobuf:"varint,7,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	UnknownShards uint32                 `protobuf:"varint,8,opt,name=unknown_shards,json=unknownShards,proto3" json:"unknown_shards,omitempty"`
+	Workers       uint32                 `protobuf:"varint,9,opt,name=workers,proto3" json:"workers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumerLag) Reset() {
+	*x = ConsumerLag{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumerLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumerLag) ProtoMessage() {}
+
+func (x *ConsumerLag) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumerLag.ProtoReflect.Descriptor instead.
+func (*ConsumerLag) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ConsumerLag) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *ConsumerLag) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ConsumerLag) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *ConsumerLag) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *ConsumerLag) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *ConsumerLag) GetSeconds() float64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *ConsumerLag) GetEstimated() bool {
+	if x != nil {
+		return x.Estimated
+	}
+	return false
+}
+
+func (x *ConsumerLag) GetUnknownShards() uint32 {
+	if x != nil {
+		return x.UnknownShards
+	}
+	return 0
+}
+
+func (x *ConsumerLag) GetWorkers() uint32 {
+	if x != nil {
+		return x.Workers
+	}
+	return 0
+}
+
 type RaftStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LeaderNode    string                 `protobuf:"bytes,1,opt,name=leader_node,json=leaderNode,proto3" json:"leader_node,omitempty"` // empty: unknown
@@ -636,7 +832,7 @@ type RaftStatus struct {
 
 func (x *RaftStatus) Reset() {
 	*x = RaftStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +844,7 @@ func (x *RaftStatus) String() string {
 func (*RaftStatus) ProtoMessage() {}
 
 func (x *RaftStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +857,7 @@ func (x *RaftStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftStatus.ProtoReflect.Descriptor instead.
 func (*RaftStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RaftStatus) GetLeaderNode() string {
@@ -717,7 +913,7 @@ type RaftServer struct {
 
 func (x *RaftServer) Reset() {
 	*x = RaftServer{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +925,7 @@ func (x *RaftServer) String() string {
 func (*RaftServer) ProtoMessage() {}
 
 func (x *RaftServer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +938,7 @@ func (x *RaftServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftServer.ProtoReflect.Descriptor instead.
 func (*RaftServer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RaftServer) GetNodeId() string {
@@ -779,7 +975,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -791,7 +987,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -804,7 +1000,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Member) GetNodeId() string {
@@ -865,7 +1061,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +1073,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1086,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReplicaStatus) GetReplica() *ReplicaRef {
@@ -1002,7 +1198,7 @@ type FollowerStatus struct {
 
 func (x *FollowerStatus) Reset() {
 	*x = FollowerStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1014,7 +1210,7 @@ func (x *FollowerStatus) String() string {
 func (*FollowerStatus) ProtoMessage() {}
 
 func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1027,7 +1223,7 @@ func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerStatus.ProtoReflect.Descriptor instead.
 func (*FollowerStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FollowerStatus) GetReplicaId() uint64 {
@@ -1094,7 +1290,7 @@ type ListDamageRequest struct {
 
 func (x *ListDamageRequest) Reset() {
 	*x = ListDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1302,7 @@ func (x *ListDamageRequest) String() string {
 func (*ListDamageRequest) ProtoMessage() {}
 
 func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1315,7 @@ func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageRequest.ProtoReflect.Descriptor instead.
 func (*ListDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 type ListDamageResponse struct {
@@ -1132,7 +1328,7 @@ type ListDamageResponse struct {
 
 func (x *ListDamageResponse) Reset() {
 	*x = ListDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1340,7 @@ func (x *ListDamageResponse) String() string {
 func (*ListDamageResponse) ProtoMessage() {}
 
 func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1353,7 @@ func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageResponse.ProtoReflect.Descriptor instead.
 func (*ListDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListDamageResponse) GetDamage() []*Damage {
@@ -1191,7 +1387,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1399,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1412,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Damage) GetReplica() *ReplicaRef {
@@ -1292,7 +1488,7 @@ type AcceptDamageRequest struct {
 
 func (x *AcceptDamageRequest) Reset() {
 	*x = AcceptDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1304,7 +1500,7 @@ func (x *AcceptDamageRequest) String() string {
 func (*AcceptDamageRequest) ProtoMessage() {}
 
 func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1317,7 +1513,7 @@ func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageRequest.ProtoReflect.Descriptor instead.
 func (*AcceptDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AcceptDamageRequest) GetBy() string {
@@ -1343,7 +1539,7 @@ type AcceptDamageResponse struct {
 
 func (x *AcceptDamageResponse) Reset() {
 	*x = AcceptDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1355,7 +1551,7 @@ func (x *AcceptDamageResponse) String() string {
 func (*AcceptDamageResponse) ProtoMessage() {}
 
 func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1368,7 +1564,7 @@ func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageResponse.ProtoReflect.Descriptor instead.
 func (*AcceptDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AcceptDamageResponse) GetAccepted() []*Damage {
@@ -1405,11 +1601,13 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"leaderless\"\x12\n" +
 	"\x10ReadIndexRequest\")\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"e\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\x9c\x01\n" +
 	"\x11NodeStatusRequest\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\bR\breplicas\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
-	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\"\xe8\x04\n" +
+	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
+	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\x95\x05\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1429,7 +1627,22 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\r \x03(\v2\x1d.shardstream.v1.ReplicaStatusR\x06onDisk\x12$\n" +
 	"\x0eclock_ahead_ms\x18\x0e \x01(\x03R\fclockAheadMs\x12\x19\n" +
 	"\btls_mode\x18\x0f \x01(\tR\atlsMode\x122\n" +
-	"\x15certificate_expiry_ms\x18\x10 \x01(\x03R\x13certificateExpiryMs\"\xdc\x01\n" +
+	"\x15certificate_expiry_ms\x18\x10 \x01(\x03R\x13certificateExpiryMs\x12+\n" +
+	"\x03lag\x18\x11 \x01(\v2\x19.shardstream.v1.LagTotalsR\x03lag\"w\n" +
+	"\tLagTotals\x12\x15\n" +
+	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +
+	"\tconsumers\x18\x03 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\tconsumers\"\xfa\x01\n" +
+	"\vConsumerLag\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06stream\x18\x03 \x01(\tR\x06stream\x12\x18\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x18\n" +
+	"\arecords\x18\x05 \x01(\x04R\arecords\x12\x18\n" +
+	"\aseconds\x18\x06 \x01(\x01R\aseconds\x12\x1c\n" +
+	"\testimated\x18\a \x01(\bR\testimated\x12%\n" +
+	"\x0eunknown_shards\x18\b \x01(\rR\runknownShards\x12\x18\n" +
+	"\aworkers\x18\t \x01(\rR\aworkers\"\xdc\x01\n" +
 	"\n" +
 	"RaftStatus\x12\x1f\n" +
 	"\vleader_node\x18\x01 \x01(\tR\n" +
@@ -1531,7 +1744,7 @@ func file_shardstream_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(ReplicaRole)(0),             // 0: shardstream.v1.ReplicaRole
 	(*ProposeRequest)(nil),       // 1: shardstream.v1.ProposeRequest
@@ -1542,62 +1755,66 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*ReadIndexResponse)(nil),    // 6: shardstream.v1.ReadIndexResponse
 	(*NodeStatusRequest)(nil),    // 7: shardstream.v1.NodeStatusRequest
 	(*NodeStatusResponse)(nil),   // 8: shardstream.v1.NodeStatusResponse
-	(*RaftStatus)(nil),           // 9: shardstream.v1.RaftStatus
-	(*RaftServer)(nil),           // 10: shardstream.v1.RaftServer
-	(*Member)(nil),               // 11: shardstream.v1.Member
-	(*ReplicaStatus)(nil),        // 12: shardstream.v1.ReplicaStatus
-	(*FollowerStatus)(nil),       // 13: shardstream.v1.FollowerStatus
-	(*ListDamageRequest)(nil),    // 14: shardstream.v1.ListDamageRequest
-	(*ListDamageResponse)(nil),   // 15: shardstream.v1.ListDamageResponse
-	(*Damage)(nil),               // 16: shardstream.v1.Damage
-	(*AcceptDamageRequest)(nil),  // 17: shardstream.v1.AcceptDamageRequest
-	(*AcceptDamageResponse)(nil), // 18: shardstream.v1.AcceptDamageResponse
-	(*Command)(nil),              // 19: shardstream.v1.Command
-	(*CommandResult)(nil),        // 20: shardstream.v1.CommandResult
-	(*ClusterInfo)(nil),          // 21: shardstream.v1.ClusterInfo
-	(*Stream)(nil),               // 22: shardstream.v1.Stream
-	(*Shard)(nil),                // 23: shardstream.v1.Shard
-	(*Broker)(nil),               // 24: shardstream.v1.Broker
-	(*ReplicaRef)(nil),           // 25: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 26: shardstream.v1.EpochStart
+	(*LagTotals)(nil),            // 9: shardstream.v1.LagTotals
+	(*ConsumerLag)(nil),          // 10: shardstream.v1.ConsumerLag
+	(*RaftStatus)(nil),           // 11: shardstream.v1.RaftStatus
+	(*RaftServer)(nil),           // 12: shardstream.v1.RaftServer
+	(*Member)(nil),               // 13: shardstream.v1.Member
+	(*ReplicaStatus)(nil),        // 14: shardstream.v1.ReplicaStatus
+	(*FollowerStatus)(nil),       // 15: shardstream.v1.FollowerStatus
+	(*ListDamageRequest)(nil),    // 16: shardstream.v1.ListDamageRequest
+	(*ListDamageResponse)(nil),   // 17: shardstream.v1.ListDamageResponse
+	(*Damage)(nil),               // 18: shardstream.v1.Damage
+	(*AcceptDamageRequest)(nil),  // 19: shardstream.v1.AcceptDamageRequest
+	(*AcceptDamageResponse)(nil), // 20: shardstream.v1.AcceptDamageResponse
+	(*Command)(nil),              // 21: shardstream.v1.Command
+	(*CommandResult)(nil),        // 22: shardstream.v1.CommandResult
+	(*ClusterInfo)(nil),          // 23: shardstream.v1.ClusterInfo
+	(*Stream)(nil),               // 24: shardstream.v1.Stream
+	(*Shard)(nil),                // 25: shardstream.v1.Shard
+	(*Broker)(nil),               // 26: shardstream.v1.Broker
+	(*ReplicaRef)(nil),           // 27: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 28: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
-	19, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
-	20, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
-	21, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
-	22, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
-	23, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
-	24, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
-	9,  // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
-	12, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
-	11, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
-	12, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
-	10, // 10: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	25, // 11: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 12: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	13, // 13: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	26, // 14: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	16, // 15: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	25, // 16: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	16, // 17: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	16, // 18: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	1,  // 19: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 20: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 21: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 22: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	14, // 23: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	17, // 24: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	2,  // 25: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 26: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 27: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 28: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	15, // 29: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	18, // 30: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	25, // [25:31] is the sub-list for method output_type
-	19, // [19:25] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	21, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
+	22, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
+	23, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
+	24, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
+	25, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
+	26, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
+	11, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
+	14, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
+	13, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
+	14, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
+	9,  // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
+	10, // 11: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	12, // 12: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	27, // 13: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 14: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	15, // 15: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	28, // 16: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	18, // 17: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	27, // 18: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	18, // 19: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	18, // 20: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	1,  // 21: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 22: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 23: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 24: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	16, // 25: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	19, // 26: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	2,  // 27: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 28: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 29: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 30: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	17, // 31: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	20, // 32: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	27, // [27:33] is the sub-list for method output_type
+	21, // [21:27] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }
@@ -1614,7 +1831,7 @@ func file_shardstream_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_cluster_proto_rawDesc), len(file_shardstream_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,42 @@
+package lag
+
+import (
+	"time"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Totals returns the exported measurement, or nil if there is none. It makes no calls.
+func (e *Exporter) Totals() *pb.LagTotals {
+	m := e.fresh()
+	if m == nil {
+		return nil
+	}
+	return &pb.LagTotals{AgeMs: time.Since(m.began).Milliseconds(), Problem: m.problem, Consumers: m.totals}
+}
+
+func (n *Consumer) message() *pb.ConsumerLag {
+	m := &pb.ConsumerLag{
+		Name: []byte(n.Name), Kind: string(n.Kind), Stream: n.Stream, Problem: n.Problem,
+		UnknownShards: uint32(n.UnknownShards), Workers: uint32(n.Workers),
+	}
+	if n.Lag != nil {
+		m.Records, m.Seconds, m.Estimated = n.Lag.Records, n.Lag.Seconds, n.Lag.Estimated
+	}
+	return m
+}
+
+// FromTotals returns the consumers of an exporter's measurement. They have no Shards.
+func FromTotals(totals *pb.LagTotals) []*Consumer {
+	list := make([]*Consumer, len(totals.Consumers))
+	for i, m := range totals.Consumers {
+		list[i] = &Consumer{
+			Name: string(m.Name), Kind: Kind(m.Kind), Stream: m.Stream, Problem: m.Problem,
+			UnknownShards: int(m.UnknownShards), Workers: int(m.Workers),
+		}
+		if m.Problem == "" {
+			list[i].Lag = &Lag{m.Records, m.Seconds, m.Estimated}
+		}
+	}
+	return list
+}

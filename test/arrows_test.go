@@ -58,6 +58,7 @@ var arrows = map[string][]string{
 	"gateway/brokers":      {"mtls", "proto/shardstream/v1", "stream", "tcp"},
 	"gateway/metrics":      {"gateway/kinesis", "gateway/quota", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/mirror":       {"gateway/metrics", "metadata", "proto/shardstream/v1", "stream"},
+	"gateway/survey":       {"internal/health", "internal/memo", "lag", "metadata", "proto/shardstream/v1"},
 	"gateway/transport":    {"gateway/kinesis", "gateway/metrics", "stream"},
 	"gateway/operation":    {"gateway/audit", "gateway/brokers", "gateway/credentials", "gateway/kinesis", "gateway/kms", "gateway/metrics", "gateway/mirror", "gateway/policy", "gateway/quota", "gateway/sigv4", "gateway/transport", "internal/wait", "metadata", "proto/shardstream/v1", "stream", "throttle"},
 	"gateway/resources":    {"gateway/kinesis", "gateway/operation", "gateway/policy", "metadata", "proto/shardstream/v1", "stream"},
@@ -71,7 +72,7 @@ var arrows = map[string][]string{
 	"gateway/cloudwatch":   {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"gateway/sts":          {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"internal/memo":        {},
-	"gateway/console":      {"gateway/kinesis", "gateway/operation", "gateway/transport"},
+	"gateway/console":      {"gateway/kinesis", "gateway/operation", "gateway/survey", "gateway/transport", "lag", "metadata"},
 	"gateway":              {"gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	// The command and its helpers.
 	"internal/text":              {},

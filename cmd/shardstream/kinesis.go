@@ -160,6 +160,12 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 // calls that broker without the network.
 func (p *kinesisPort) start(node *broker.Broker, metrics prometheus.Registerer) (err error) {
 	p.config.Registerer = metrics
+	p.config.Node = func(nodeID, address string) (pb.ClusterClient, error) {
+		if node != nil && nodeID == string(node.NodeID()) {
+			return node.Cluster(), nil
+		}
+		return p.pool.Node(nodeID, address)
+	}
 	if node != nil {
 		p.config.Cluster = node.Cluster()
 		p.config.Data = func(nodeID, address string) (pb.DataClient, error) {

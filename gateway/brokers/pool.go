@@ -134,6 +134,12 @@ func (p *Pool) Data(_, address string) (pb.DataClient, error) {
 	return c.client, nil
 }
 
+// Node returns the Cluster client for a broker's address. Its signature matches gateway.Config.Node.
+func (p *Pool) Node(_, address string) (pb.ClusterClient, error) {
+	conn, err := p.controlConn(address)
+	return pb.NewClusterClient(conn), err
+}
+
 // controlConn returns a separate connection for metadata and commands, so that records cannot delay
 // them.
 func (p *Pool) controlConn(address string) (*grpc.ClientConn, error) {

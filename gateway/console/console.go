@@ -13,6 +13,7 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
+	"shardstream/gateway/survey"
 	"shardstream/gateway/transport"
 )
 
@@ -25,12 +26,14 @@ const (
 // Console implements transport.Site.
 type Console struct {
 	service *operation.Service
+	survey  *survey.Survey
 	table   []route
 }
 
 // New returns the console of a gateway.
 func New(service *operation.Service) *Console {
 	s := &Console{service: service}
+	s.survey = survey.New(survey.Config{Meta: service.Mirror.Load, Node: service.Config.Node, Data: service.Broker})
 	s.table = s.routes()
 	return s
 }

@@ -13,8 +13,12 @@ func (s *Console) routes() []route {
 		// Throughput and latency
 
 		// Consumers
+		{pattern: "GET consumers", name: "ListConsumers", serve: s.listConsumers},
+		{pattern: "GET consumers/shards", name: "ListConsumerShards", serve: s.listConsumerShards},
 
 		// Cluster
+		{pattern: "GET cluster", name: "GetCluster", serve: s.getCluster, unrestricted: true},
+		{pattern: "GET cluster/shards", name: "ListPlacements", serve: s.listPlacements, unrestricted: true},
 
 		// Faults
 

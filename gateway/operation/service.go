@@ -31,6 +31,9 @@ type Config struct {
 	// Data returns the client for a node id and its gRPC address. The gateway
 	// calls Data for every put and get, so it must be fast.
 	Data func(nodeID, address string) (pb.DataClient, error)
+	// Node is like Data for the console's questions about one broker. The default returns Cluster,
+	// which suits a single node.
+	Node func(nodeID, address string) (pb.ClusterClient, error)
 
 	// KeyProvider wraps the data keys of encrypted streams. Without it, the
 	// gateway can neither encrypt nor decrypt records.
@@ -130,6 +133,9 @@ func (c Config) WithDefaults() Config {
 	setDefault(&c.MaxConnections, min(20_000, files-min(files/2, brokerFiles)))
 	setDefault(&c.WatchSilence, 300*time.Millisecond)
 	setDefault(&c.QuotaInterval, 2*time.Second)
+	if c.Node == nil {
+		c.Node = func(string, string) (pb.ClusterClient, error) { return c.Cluster, nil }
+	}
 	if c.Now == nil {
 		c.Now = time.Now
 	}

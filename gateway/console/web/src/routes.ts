@@ -1,4 +1,6 @@
 import type { ComponentType } from "preact";
+import { ClusterPage } from "./cluster/ClusterPage";
+import { Consumers, ConsumersPage } from "./consumers/Consumers";
 import { StreamList } from "./streams/StreamList";
 
 export interface Route<Props> {
@@ -11,9 +13,9 @@ export interface Route<Props> {
 export const pages: Route<{}>[] = [
   { path: "", title: "Streams", view: StreamList },
 
-  { path: "consumers", title: "Consumers" },
+  { path: "consumers", title: "Consumers", view: ConsumersPage },
 
-  { path: "cluster", title: "Cluster" },
+  { path: "cluster", title: "Cluster", view: ClusterPage },
 ];
 
 /** The tabs at #/streams/NAME/PATH. */
@@ -24,7 +26,7 @@ export const streamTabs: Route<{ stream: string }>[] = [
 
   { path: "metrics", title: "Metrics" },
 
-  { path: "consumers", title: "Consumers" },
+  { path: "consumers", title: "Consumers", view: Consumers },
 
   { path: "settings", title: "Settings" },
 ];

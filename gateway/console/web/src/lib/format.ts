@@ -27,3 +27,5 @@ export function formatDuration(ms: number) {
   if (ms < 48 * 3_600_000) return `${formatNumber(ms / 3_600_000)} h`;
   return plural(ms / 86_400_000, "day");
 }
+
+export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);

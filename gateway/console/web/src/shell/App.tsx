@@ -1,4 +1,5 @@
 import { useEffect } from "preact/hooks";
+import { HealthBadge } from "../cluster/HealthBadge";
 import { streamHref, useRoute } from "../lib/router";
 import { pages, streamTabs } from "../routes";
 import { Empty } from "../ui";
@@ -23,7 +24,7 @@ export function App() {
         <nav aria-label="Main">
           {pages.map(({ path, title }) => (
             <a href={`#/${path}`} aria-current={path === page?.path && "page"}>
-              {title}
+              {title} {path === "cluster" && <HealthBadge />}
             </a>
           ))}
         </nav>

@@ -53,19 +53,32 @@ export function Table<Row>({ label, columns, rows, rowKey, pageSize = 25, empty 
           </tbody>
         </table>
       </div>
-      {lastPage > 0 && (
-        <div class="actions">
-          <small class="muted">
-            {formatNumber(first + 1)}–{formatNumber(first + shown.length)} of {formatNumber(rows.length)}
-          </small>
-          <Button small disabled={page === 0} onClick={() => setPage(page - 1)}>
-            Previous
-          </Button>
-          <Button small disabled={page === lastPage} onClick={() => setPage(page + 1)}>
-            Next
-          </Button>
-        </div>
-      )}
+      <Pager page={page} pageSize={pageSize} total={rows.length} onPage={setPage} />
+    </div>
+  );
+}
+
+interface PagerProps {
+  page: number;
+  pageSize: number;
+  total: number;
+  onPage: (page: number) => void;
+}
+
+export function Pager({ page, pageSize, total, onPage }: PagerProps) {
+  if (total <= pageSize) return null;
+  const end = Math.min(total, (page + 1) * pageSize);
+  return (
+    <div class="actions">
+      <small class="muted">
+        {formatNumber(page * pageSize + 1)}–{formatNumber(end)} of {formatNumber(total)}
+      </small>
+      <Button small disabled={page === 0} onClick={() => onPage(page - 1)}>
+        Previous
+      </Button>
+      <Button small disabled={end === total} onClick={() => onPage(page + 1)}>
+        Next
+      </Button>
     </div>
   );
 }

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { ApiError } from "../lib/api";
-import { formatTime } from "../lib/format";
+import { formatDuration, formatTime } from "../lib/format";
 import type { Poll } from "../lib/hooks";
 import type { Parent, Tone } from "./basics";
 
@@ -53,4 +53,9 @@ export function Loaded<T>({ poll, children }: { poll: Poll<T>; children: (data: 
       {children(poll.data)}
     </>
   );
+}
+
+/** Shows the age of a measurement, unless it is nearly live. */
+export function Age({ ms = 0 }: { ms?: number }) {
+  return ms < 4000 ? null : <small class="muted">Measured {formatDuration(ms)} ago</small>;
 }

@@ -1,0 +1,27 @@
+import { useEffect, useState } from "preact/hooks";
+import { usePoll, type Poll } from "../lib/hooks";
+import { Badge } from "../ui";
+import { healthLabel, type Cluster } from "./model";
+
+let showInBadge: ((poll?: Poll<Cluster>) => void) | undefined;
+
+/** Polls the cluster for a view. Meanwhile the badge shows the same answers and does not poll. */
+export function useCluster() {
+  const poll = usePoll<Cluster>("cluster", 1000);
+  useEffect(() => showInBadge?.(poll), [poll.data, poll.error]);
+  useEffect(() => () => showInBadge?.(undefined), []);
+  return poll;
+}
+
+/** The cluster's health in one word. It needs an unrestricted key. */
+export function HealthBadge() {
+  const [ofView, setOfView] = useState<Poll<Cluster>>();
+  showInBadge = setOfView;
+  const allowed = usePoll<{ unrestricted: boolean }>("session", 60_000).data?.unrestricted;
+  const own = usePoll<Cluster>(allowed && !ofView?.data ? "cluster" : null, 5000);
+  const { data, error } = ofView?.data ? ofView : own;
+  if (error) return <Badge>Unknown</Badge>;
+  if (!data) return null;
+  const { text, tone } = healthLabel(data);
+  return <Badge tone={tone}>{text}</Badge>;
+}

@@ -1,0 +1,76 @@
+import { capitalize, plural } from "../lib/format";
+import type { Tone } from "../ui";
+
+export interface Finding {
+  severity: "critical" | "warning" | "note";
+  what: string;
+  do?: string;
+}
+
+export interface ClusterNode {
+  node: string;
+  state: string;
+  reachable: boolean;
+  problem?: string;
+  zone: string;
+  grpcAddress: string;
+  raftRole: string;
+  leads: number;
+  replicas: number;
+  inSync: number;
+  diskFreeBytes: number;
+  version: string;
+  startedMs: number;
+}
+
+export interface Move {
+  kind: "drain" | "rebalance" | "catch-up";
+  node?: string;
+  replicasLeft: number;
+  bytesLeft: number;
+  /** -1 if unknown. */
+  secondsLeft: number;
+  blocked: string[];
+}
+
+export interface Cluster {
+  healthy: boolean;
+  ageMs: number;
+  nodes: ClusterNode[];
+  shards: { total: number; offline: number; belowMinInSync: number; underReplicated: number };
+  findings: Finding[];
+  moves: Move[];
+}
+
+export interface Label {
+  text: string;
+  tone: Tone;
+}
+
+export const silentNodes = (cluster: Cluster) => cluster.nodes.filter((n) => !n.reachable).map((n) => n.node);
+
+const isCritical = (cluster: Cluster) => cluster.findings.some((f) => f.severity === "critical");
+
+export function healthLabel(cluster: Cluster): Label {
+  if (cluster.healthy) return { text: "Healthy", tone: "good" };
+  return isCritical(cluster) ? { text: "Critical", tone: "bad" } : { text: "Warning", tone: "warn" };
+}
+
+export function nodeLabel({ reachable, state }: ClusterNode): Label {
+  if (!reachable)
+    return state === "stopping" ? { text: "Stopped", tone: "warn" } : { text: "Down", tone: "bad" };
+  if (state === "live") return { text: "Up", tone: "good" };
+  return { text: capitalize(state), tone: state === "draining" ? "info" : "warn" };
+}
+
+/** Says which nodes are down, and what that means for clients. */
+export function verdict(cluster: Cluster) {
+  const { nodes } = cluster;
+  const silent = silentNodes(cluster);
+  if (silent.length === nodes.length) return "This gateway reaches no broker, so its puts and reads fail.";
+  if (cluster.healthy)
+    return `The cluster is healthy: ${plural(cluster.shards.total, "shard")} on ${plural(nodes.length, "node")}.`;
+  const effect = isCritical(cluster) ? "Some requests wait or fail." : "Puts and reads continue.";
+  if (silent.length === 0) return `The cluster needs attention. ${effect}`;
+  return `${new Intl.ListFormat("en").format(silent)} ${silent.length === 1 ? "is" : "are"} down. ${effect}`;
+}

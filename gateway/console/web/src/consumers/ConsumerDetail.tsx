@@ -1,0 +1,139 @@
+import { useState } from "preact/hooks";
+import { formatDuration, formatNumber } from "../lib/format";
+import { usePagedPoll } from "../lib/paging";
+import { streamHref } from "../lib/router";
+import { Age, Badge, Card, Loaded, Pager, Stat, Table, type Column } from "../ui";
+import {
+  describe,
+  formatOldest,
+  hasTable,
+  hasWorkers,
+  kindNames,
+  type Consumer,
+  type ConsumerId,
+  type ConsumerShard,
+} from "./model";
+
+interface Detail {
+  consumer: Consumer;
+  total: number;
+  shards: ConsumerShard[];
+  atMs: number;
+  ageMs: number;
+}
+
+export function ConsumerDetail({ id }: { id: ConsumerId }) {
+  const [order, setOrder] = useState("lag");
+  const { poll, pager } = usePagedPoll<Detail>("consumers/shards", { ...id, order });
+  const actions = (
+    <>
+      <Age ms={poll.data?.ageMs} />
+      <select aria-label="Order" value={order} onChange={(event) => setOrder(event.currentTarget.value)}>
+        <option value="lag">Furthest behind first</option>
+        <option value="shard">By shard number</option>
+      </select>
+    </>
+  );
+  return (
+    <Loaded poll={poll}>
+      {({ consumer, shards, atMs }) => (
+        <>
+          <p class="lead">{describe(consumer)}</p>
+          <Totals consumer={consumer} />
+          <Card title="Lag per shard" actions={actions}>
+            <div>
+              <Table
+                label="Shards"
+                columns={columns(consumer, atMs)}
+                rows={shards}
+                rowKey={(s) => s.shard}
+                empty="The consumer has no position in any shard."
+              />
+              <Pager {...pager} />
+            </div>
+          </Card>
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function Totals({ consumer }: { consumer: Consumer }) {
+  const { kind, stream, lag } = consumer;
+  return (
+    <div class="stats">
+      <Stat
+        label="Kind"
+        value={kindNames[kind]}
+        hint={
+          stream && (
+            <>
+              reads <a href={streamHref(stream)}>{stream}</a>
+            </>
+          )
+        }
+      />
+      <Stat
+        label="Records behind"
+        value={lag ? formatNumber(lag.records) : "unknown"}
+        hint={hasTable(consumer) && "after the checkpoints"}
+      />
+      <Stat label="Oldest waiting record" value={formatOldest(lag)} />
+      {hasWorkers(consumer) && (
+        <Stat label="Workers" value={formatNumber(consumer.workers)} hint="with an active lease" />
+      )}
+    </div>
+  );
+}
+
+const stateNames = {
+  started: "",
+  unread: "Unread",
+  latest: "Starts at latest",
+  finished: "Finished",
+  unknown: "No position",
+  foreign: "Wrong stream",
+};
+
+function columns(consumer: Consumer, atMs: number) {
+  const list: Column<ConsumerShard>[] = [
+    {
+      title: "Shard",
+      cell: (s) => (
+        <>
+          {s.shard} {stateNames[s.state] && <Badge>{stateNames[s.state]}</Badge>}
+        </>
+      ),
+    },
+  ];
+  if (consumer.kind !== "queue") {
+    const title = hasTable(consumer) ? "Owner" : "Subscription";
+    list.push({ title, cell: (s) => <Holder shard={s} atMs={atMs} /> });
+  }
+  if (hasTable(consumer)) {
+    list.push({
+      title: "Checkpoint",
+      wideOnly: true,
+      cell: (s) => <code class="client-text">{s.checkpoint ?? "–"}</code>,
+    });
+  }
+  list.push(
+    { title: "Behind", numeric: true, cell: (s) => (s.lag ? formatNumber(s.lag.records) : "unknown") },
+    { title: "Oldest", numeric: true, cell: (s) => formatOldest(s.lag) },
+  );
+  return list;
+}
+
+/** The holder of a lease or a subscription, and its last renewal before the measurement at atMs. */
+function Holder({ shard: { owner, active, renewedMs }, atMs }: { shard: ConsumerShard; atMs: number }) {
+  return (
+    <div class="client-text">
+      <div>
+        {owner ?? (active ? "active" : "none")} {owner && !active && <Badge tone="warn">Expired</Badge>}
+      </div>
+      {renewedMs && (
+        <small class="muted">renewed {formatDuration(Math.max(1000, atMs - renewedMs))} ago</small>
+      )}
+    </div>
+  );
+}

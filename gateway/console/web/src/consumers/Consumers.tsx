@@ -1,0 +1,166 @@
+import { useState } from "preact/hooks";
+import { capitalize, formatNumber } from "../lib/format";
+import { usePoll } from "../lib/hooks";
+import { streamHref, useRoute } from "../lib/router";
+import { Age, Badge, Card, Empty, Loaded, Notice, PageHeader, Table, type Column } from "../ui";
+import { ConsumerDetail } from "./ConsumerDetail";
+import {
+  consumerHref,
+  formatOldest,
+  hasWorkers,
+  kindNames,
+  sortByLag,
+  summarize,
+  type Consumer,
+  type ConsumerId,
+} from "./model";
+import "./consumers.css";
+
+export function ConsumersPage() {
+  return (
+    <>
+      <PageHeader title="Consumers" />
+      <Consumers stream="" />
+    </>
+  );
+}
+
+/** Shows the consumers of a stream, or of all streams if stream is empty. The address can select one consumer. */
+export function Consumers({ stream }: { stream: string }) {
+  const { query } = useRoute();
+  const name = query.get("name");
+  if (!name) return <ConsumerList stream={stream} />;
+  const id = { name, stream: stream || (query.get("stream") ?? ""), kind: query.get("kind") } as ConsumerId;
+  return (
+    <>
+      <div>
+        <a href={stream ? streamHref(stream, "consumers") : "#/consumers"}>← All consumers</a>
+      </div>
+      <ConsumerDetail key={query.toString()} id={id} />
+    </>
+  );
+}
+
+function ConsumerList({ stream }: { stream: string }) {
+  const poll = usePoll<{ consumers: Consumer[]; problem: string; ageMs: number }>(
+    `consumers?stream=${stream}`,
+    1500,
+  );
+  return (
+    <Loaded poll={poll}>
+      {({ consumers, problem, ageMs }) => (
+        <>
+          {problem && (
+            <Notice tone="warn" title="Applications may be missing">
+              {capitalize(problem)}.
+            </Notice>
+          )}
+          {consumers.length > 0 && (
+            <>
+              <p class="lead">{summarize(consumers, stream ? "This stream" : "The cluster")}</p>
+              <ConsumerTable consumers={consumers} inTab={stream !== ""} ageMs={ageMs} />
+            </>
+          )}
+          {consumers.length === 0 && !problem && <NoConsumers />}
+          <p class="muted">
+            Readers without a lease table in this cluster or a registration are not listed, such as plain
+            GetRecords loops and applications that keep their checkpoints elsewhere.
+            {stream && (
+              <>
+                {" "}
+                If a table does not identify its stream yet, its application is only among the{" "}
+                <a href="#/consumers">consumers of all streams</a>.
+              </>
+            )}
+          </p>
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function NoConsumers() {
+  return (
+    <Card>
+      <Empty title="No consumers yet">
+        <p>
+          Point the Kinesis and DynamoDB endpoints of a KCL application at <code>{location.origin}</code>. Or
+          add a fan-out consumer or a queue in a stream's settings.
+        </p>
+      </Empty>
+    </Card>
+  );
+}
+
+function ConsumerTable({
+  consumers,
+  inTab,
+  ageMs,
+}: {
+  consumers: Consumer[];
+  inTab: boolean;
+  ageMs: number;
+}) {
+  const [search, setSearch] = useState("");
+  const rows = sortByLag(
+    consumers.filter((c) => `${c.name} ${c.stream}`.toLowerCase().includes(search.toLowerCase())),
+  );
+  const actions = (
+    <>
+      <Age ms={ageMs} />
+      <input
+        type="search"
+        aria-label="Filter consumers"
+        placeholder="Filter"
+        value={search}
+        onInput={(event) => setSearch(event.currentTarget.value)}
+      />
+    </>
+  );
+  return (
+    <Card title="Who reads" actions={actions}>
+      <Table
+        label="Consumers"
+        columns={columns(inTab)}
+        rows={rows}
+        rowKey={(c) => consumerHref(c, false)}
+        empty="No consumer matches."
+      />
+    </Card>
+  );
+}
+
+function columns(inTab: boolean): Column<Consumer>[] {
+  return [
+    { title: "Consumer", cell: (c) => <NameCell consumer={c} inTab={inTab} /> },
+    {
+      title: "Workers",
+      numeric: true,
+      wideOnly: true,
+      cell: (c) => (hasWorkers(c) ? formatNumber(c.workers) : "–"),
+    },
+    {
+      title: "Records behind",
+      numeric: true,
+      cell: (c) =>
+        c.lag ? `${c.unknownShards > 0 ? "at least " : ""}${formatNumber(c.lag.records)}` : "unknown",
+    },
+    { title: "Oldest", numeric: true, cell: (c) => formatOldest(c.lag) },
+  ];
+}
+
+function NameCell({ consumer, inTab }: { consumer: Consumer; inTab: boolean }) {
+  const { name, kind, stream, lag, problem } = consumer;
+  return (
+    <div class="client-text">
+      <div class="row">
+        <a href={consumerHref(consumer, inTab)}>{name}</a>
+        {hasWorkers(consumer) && consumer.workers === 0 && <Badge tone="warn">No workers</Badge>}
+        {lag?.records === 0 && consumer.unknownShards === 0 && <Badge tone="good">Caught up</Badge>}
+      </div>
+      <small class="muted">
+        {[kindNames[kind], !inTab && stream && `reads ${stream}`, problem].filter(Boolean).join(" · ")}
+      </small>
+    </div>
+  );
+}

@@ -1,0 +1,103 @@
+package survey
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"shardstream/lag"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// The cost of a measurement is counted in rows. A row is one consumer in one shard.
+const (
+	rowsPerConsumer = 20 // stands for the calls that each consumer needs
+	// Above maxLiveRows, the survey takes the totals that the raft leader measures for its metrics.
+	maxLiveRows = 3000
+	pausePerRow = time.Millisecond
+	maxPause    = time.Minute
+)
+
+// Consumers is one measurement of lag.
+type Consumers struct {
+	List    []*lag.Consumer
+	Problem string // why consumers are missing
+	At      time.Time
+}
+
+// Consumers returns all consumers, without their shards. It fails only if ctx ends.
+func (s *Survey) Consumers(ctx context.Context) (*Consumers, error) {
+	c, _, err := s.consumers.Get(ctx, struct{}{}, func(ctx context.Context) (*Consumers, error) {
+		s.lastConsumers = s.refreshConsumers(ctx, s.lastConsumers)
+		return s.lastConsumers, nil
+	})
+	return c, err
+}
+
+func (s *Survey) refreshConsumers(ctx context.Context, last *Consumers) *Consumers {
+	m := s.cfg.Meta()
+	costUnknown := time.Since(last.At) > maxPause || last.Problem != ""
+	if costUnknown || last.rows(m) > maxLiveRows {
+		if exported := s.exported(ctx, m); exported != nil && exported.rows(m) > maxLiveRows {
+			return exported
+		}
+	}
+	if time.Since(last.At) < min(time.Duration(last.rows(m))*pausePerRow, maxPause) {
+		return last
+	}
+	measured := s.measure(ctx, lag.Filter{})
+	for _, n := range measured.List {
+		n.Shards = nil
+	}
+	return measured
+}
+
+func (c *Consumers) rows(m *metadata.View) int {
+	rows := rowsPerConsumer * len(c.List)
+	for _, n := range c.List {
+		if s := m.ByName[n.Stream]; s != nil {
+			rows += len(s.Shards)
+		}
+	}
+	return rows
+}
+
+// exported returns the raft leader's measurement. It returns nil if the leader is silent, is new, or
+// runs an older release.
+func (s *Survey) exported(ctx context.Context, m *metadata.View) *Consumers {
+	for _, n := range s.askNodes(ctx, m, &pb.NodeStatusRequest{Lag: true}).Nodes {
+		if totals := n.Status.GetLag(); totals != nil {
+			return &Consumers{lag.FromTotals(totals), totals.Problem, time.Now().Add(-time.Duration(totals.AgeMs) * time.Millisecond)}
+		}
+	}
+	return nil
+}
+
+// Details returns the selected consumers with their shards. It fails only if ctx ends.
+func (s *Survey) Details(ctx context.Context, f lag.Filter) (*Consumers, error) {
+	c, _, err := s.details.Get(ctx, f, func(ctx context.Context) (*Consumers, error) { return s.measure(ctx, f), nil })
+	return c, err
+}
+
+func (s *Survey) measure(ctx context.Context, f lag.Filter) *Consumers {
+	m, c := s.cfg.Meta(), &Consumers{At: time.Now()}
+	cluster := lag.Cluster{Meta: m, Data: func(_ context.Context, node string) (pb.DataClient, error) { return s.cfg.Data(m, node) }}
+	list, err := cluster.Measure(ctx, f)
+	if err != nil {
+		c.Problem = err.Error()
+	}
+	// Like the exporter, keep the first of equal consumers.
+	c.List = slices.CompactFunc(list, func(a, b *lag.Consumer) bool { return a.Name == b.Name && a.Stream == b.Stream && a.Kind == b.Kind })
+	return c
+}
+
+// Find returns a consumer, or nil.
+func (c *Consumers) Find(name, stream string, kind lag.Kind) *lag.Consumer {
+	for _, n := range c.List {
+		if n.Name == name && n.Stream == stream && n.Kind == kind {
+			return n
+		}
+	}
+	return nil
+}

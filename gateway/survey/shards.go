@@ -1,0 +1,101 @@
+package survey
+
+import (
+	"slices"
+	"strings"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Placement says where a shard's replicas are.
+type Placement struct {
+	Stream    string   `json:"stream"`
+	Ledger    string   `json:"ledger,omitempty"` // what the stream stores, if it is a ledger
+	Shard     uint32   `json:"shard"`
+	Condition string   `json:"condition"`
+	Leader    string   `json:"leader"`
+	InSync    []string `json:"inSync"`
+	OutOfSync []string `json:"outOfSync"`
+}
+
+// The conditions of a shard, the worst first.
+const (
+	offline = iota
+	leaderSilent
+	belowMinInSync
+	underReplicated
+	healthy
+)
+
+var conditionNames = [...]string{"offline", "leader-silent", "below-min-in-sync", "under-replicated", "healthy"}
+
+// ShardsByCondition returns the shards, the most troubled first. It selects the streams whose names
+// contain search, and the shards that leader leads. An empty argument selects all.
+func (c *Cluster) ShardsByCondition(search, leader string) []*pb.Shard {
+	m, live := c.view.Meta, c.liveNodes()
+	var groups [len(conditionNames)][]*pb.Shard
+	for _, name := range m.AllNames() {
+		s := m.ByName[name]
+		if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING || !strings.Contains(name, search) {
+			continue
+		}
+		for _, shard := range s.Shards {
+			if len(shard.Replicas) > 0 && shard.State != pb.ShardState_SHARD_STATE_CREATING && (leader == "" || leader == metadata.LeaderNode(shard)) {
+				condition := conditionOf(shard, live)
+				groups[condition] = append(groups[condition], shard)
+			}
+		}
+	}
+	return slices.Concat(groups[:]...)
+}
+
+// Placements describes shards that ShardsByCondition has returned.
+func (c *Cluster) Placements(shards []*pb.Shard) []Placement {
+	list, live := make([]Placement, len(shards)), c.liveNodes()
+	for i, shard := range shards {
+		s := c.view.Meta.ByID[shard.StreamId]
+		p := Placement{
+			Stream: s.Name, Shard: shard.Number, Condition: conditionNames[conditionOf(shard, live)],
+			Leader: metadata.LeaderNode(shard), InSync: []string{}, OutOfSync: []string{},
+		}
+		if s.LeaseStore {
+			p.Ledger = "lease store"
+		} else if s.Queue != nil {
+			p.Ledger = "queue " + s.Queue.Name
+		}
+		for _, r := range shard.Replicas {
+			if slices.Contains(shard.InSync, r.Id) {
+				p.InSync = append(p.InSync, r.NodeId)
+			} else {
+				p.OutOfSync = append(p.OutOfSync, r.NodeId)
+			}
+		}
+		slices.Sort(p.InSync)
+		slices.Sort(p.OutOfSync)
+		list[i] = p
+	}
+	return list
+}
+
+func (c *Cluster) liveNodes() map[string]bool {
+	live := make(map[string]bool)
+	for _, b := range c.view.Meta.Brokers {
+		live[b.NodeId] = c.view.Nodes[b.NodeId].Status != nil && b.State != pb.BrokerState_BROKER_STATE_FENCED
+	}
+	return live
+}
+
+func conditionOf(shard *pb.Shard, live map[string]bool) int {
+	switch leader := metadata.LeaderNode(shard); {
+	case leader == "":
+		return offline
+	case !live[leader]:
+		return leaderSilent
+	case metadata.Stranded(shard) || metadata.LiveInSync(shard, live) < int(shard.MinInSync):
+		return belowMinInSync
+	case metadata.IsUnderReplicated(shard, live):
+		return underReplicated
+	}
+	return healthy
+}

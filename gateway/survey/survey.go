@@ -1,0 +1,93 @@
+// Package survey measures the cluster's health and the consumers' lag for the console. All viewers
+// share the results, so the results ignore rights. Nothing runs while nobody asks.
+//
+// The pause after a survey of the whole cluster grows with the cluster's size. It does not grow with
+// the survey's duration, because a paused broker makes a survey slow just when viewers need news.
+package survey
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"shardstream/internal/health"
+	"shardstream/internal/memo"
+	"shardstream/lag"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	minPause = 500 * time.Millisecond
+	// A broker that takes longer than answerTimeout counts as silent. A fenced broker gets less time,
+	// because it probably is silent.
+	answerTimeout, fencedTimeout = 2 * time.Second, 300 * time.Millisecond
+)
+
+// Config connects a Survey to a gateway's metadata and connections.
+type Config struct {
+	Meta func() *metadata.View
+	Node func(nodeID, address string) (pb.ClusterClient, error)
+	Data func(m *metadata.View, nodeID string) (pb.DataClient, error)
+}
+
+// Survey is safe for concurrent use.
+type Survey struct {
+	cfg Config
+
+	cluster     memo.Cache[struct{}, *Cluster]
+	lastCluster *Cluster // only the computation of cluster uses it
+
+	consumers     memo.Cache[struct{}, *Consumers]
+	lastConsumers *Consumers // only the computation of consumers uses it
+
+	details memo.Cache[lag.Filter, *Consumers]
+}
+
+func New(cfg Config) *Survey {
+	s := &Survey{cfg: cfg, lastCluster: &Cluster{}, lastConsumers: &Consumers{}}
+	s.cluster.MinPause, s.cluster.MaxPause = minPause, minPause
+	s.consumers.MinPause, s.consumers.MaxPause = minPause, minPause
+	s.details.MinPause, s.details.MaxPause, s.details.MaxKeys = minPause, 5*time.Second, 16
+	return s
+}
+
+func (s *Survey) askNodes(ctx context.Context, m *metadata.View, request *pb.NodeStatusRequest) *health.View {
+	v := &health.View{Meta: m}
+	v.AskNodesWith(func(b *pb.Broker) (*pb.NodeStatusResponse, string) {
+		timeout := answerTimeout
+		if b.State == pb.BrokerState_BROKER_STATE_FENCED {
+			timeout = fencedTimeout
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		client, err := s.cfg.Node(b.NodeId, b.GrpcAddress)
+		if err != nil {
+			return nil, err.Error()
+		}
+		answer, err := client.NodeStatus(ctx, request)
+		if err != nil {
+			return nil, reasonOf(err)
+		}
+		return answer, ""
+	})
+	return v
+}
+
+// reasonOf explains why a broker has not reported its status.
+func reasonOf(err error) string {
+	s := status.Convert(err)
+	switch text := s.Message(); {
+	case s.Code() == codes.PermissionDenied:
+		return "it runs, but its older release does not report to gateways"
+	case strings.Contains(text, "connection refused"):
+		return "nothing listens on its port"
+	case s.Code() == codes.DeadlineExceeded, s.Code() == codes.Unavailable && !strings.Contains(strings.ToLower(text), "tls"):
+		return "it may be paused, overloaded or cut off"
+	default:
+		return text
+	}
+}

@@ -7,6 +7,8 @@ func (s *Console) routes() []route {
 		{pattern: "GET session", name: "GetSession", serve: s.getSession},
 
 		// Stream map
+		{pattern: "GET streams", name: "ListStreams", serve: listStreams},
+		{pattern: "GET streams/{stream}", name: "GetStreamMap", serve: getStreamMap},
 
 		// Live tail
 

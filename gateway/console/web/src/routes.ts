@@ -1,6 +1,7 @@
 import type { ComponentType } from "preact";
 import { ClusterPage } from "./cluster/ClusterPage";
 import { Consumers, ConsumersPage } from "./consumers/Consumers";
+import { StreamMap } from "./map/StreamMap";
 import { StreamList } from "./streams/StreamList";
 
 export interface Route<Props> {
@@ -20,7 +21,7 @@ export const pages: Route<{}>[] = [
 
 /** The tabs at #/streams/NAME/PATH. */
 export const streamTabs: Route<{ stream: string }>[] = [
-  { path: "map", title: "Map" },
+  { path: "map", title: "Map", view: StreamMap },
 
   { path: "tail", title: "Live tail" },
 

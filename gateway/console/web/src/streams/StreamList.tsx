@@ -1,5 +1,179 @@
-import { PageHeader } from "../ui";
+import { useState } from "preact/hooks";
+import { awsCommand } from "../lib/cli";
+import {
+  formatByteRate,
+  formatDuration,
+  formatNumber,
+  formatPercent,
+  formatRate,
+  plural,
+} from "../lib/format";
+import { usePoll } from "../lib/hooks";
+import { streamHref } from "../lib/router";
+import { Badge, Card, Code, Empty, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
+import { heatTone, hotShare } from "./heat";
+
+export interface StreamSummary {
+  name: string;
+  status: string;
+  onDemand: boolean;
+  auto: boolean;
+  openShards: number;
+  retentionHours: number;
+}
+
+interface StreamLoad {
+  writeBytes: number;
+  writeRecords: number;
+  readBytes: number;
+  throttled: number;
+  hottestShard: number;
+  hottestShare: number;
+  partial?: boolean;
+}
+
+type Row = StreamSummary & { load?: StreamLoad };
 
 export function StreamList() {
-  return <PageHeader title="Streams" />;
+  const list = usePoll<{ streams: StreamSummary[] }>("streams");
+  const load = usePoll<{ streams: Record<string, StreamLoad> }>("load");
+  const loads = new Map(load.data && !load.error ? Object.entries(load.data.streams) : []);
+  return (
+    <>
+      <PageHeader title="Streams" />
+      <Loaded poll={list}>
+        {({ streams }) =>
+          streams.length === 0 ? (
+            <NoStreams />
+          ) : (
+            <Streams rows={streams.map((stream) => ({ ...stream, load: loads.get(stream.name) }))} />
+          )
+        }
+      </Loaded>
+    </>
+  );
+}
+
+const columns: Column<Row>[] = [
+  { title: "Name", cell: (row) => <Name {...row} /> },
+  { title: "Mode", wideOnly: true, cell: (row) => (row.onDemand ? "On demand" : "Provisioned") },
+  {
+    title: "Retention",
+    numeric: true,
+    wideOnly: true,
+    cell: (row) => formatDuration(row.retentionHours * 3_600_000),
+  },
+  { title: "Shards", numeric: true, wideOnly: true, cell: (row) => formatNumber(row.openShards) },
+  {
+    title: "Records",
+    numeric: true,
+    wideOnly: true,
+    cell: ({ load }) => (load ? formatRate(load.writeRecords) : "–"),
+  },
+  { title: "Written", numeric: true, cell: ({ load }) => (load ? formatByteRate(load.writeBytes) : "–") },
+  {
+    title: "Read",
+    numeric: true,
+    wideOnly: true,
+    cell: ({ load }) => (load ? formatByteRate(load.readBytes) : "–"),
+  },
+  { title: "Busiest shard", numeric: true, cell: (row) => <BusiestShard {...row} /> },
+];
+
+function Streams({ rows }: { rows: Row[] }) {
+  const [search, setSearch] = useState("");
+  const found = rows.filter(({ name }) => name.toLowerCase().includes(search.trim().toLowerCase()));
+  return (
+    <>
+      <Summary rows={rows} />
+      <Card
+        title={plural(found.length, "stream")}
+        actions={
+          <input
+            type="search"
+            aria-label="Search streams"
+            placeholder="Search streams"
+            value={search}
+            onInput={(event) => setSearch(event.currentTarget.value)}
+          />
+        }
+      >
+        <Table
+          label="Streams"
+          columns={columns}
+          rows={found}
+          rowKey={(row) => row.name}
+          empty="No stream's name contains this text."
+        />
+      </Card>
+    </>
+  );
+}
+
+function Summary({ rows }: { rows: Row[] }) {
+  const loads = rows.flatMap(({ name, load }) => (load ? [{ name, ...load }] : []));
+  if (loads.length === 0) return <p class="lead muted">The load is unknown.</p>;
+  const written = loads.reduce((sum, load) => sum + load.writeBytes, 0);
+  const top = loads.reduce((a, b) => (b.hottestShare > a.hottestShare ? b : a));
+  return (
+    <p class="lead">
+      {written > 0 ? `Producers write ${formatByteRate(written)}. ` : "No records are arriving. "}
+      {top.hottestShare >= hotShare && (
+        <>
+          <a href={shardHref(top.name, top.hottestShard)}>
+            Shard {top.hottestShard} of {top.name}
+          </a>{" "}
+          is hot, at {formatPercent(top.hottestShare)} of its write limit.{" "}
+        </>
+      )}
+      {loads.some((load) => load.partial) && "This omits shards whose leader does not answer."}
+    </p>
+  );
+}
+
+const shardHref = (stream: string, shard: number) => streamHref(stream, "map", { shard: String(shard) });
+
+function Name({ name, status, load }: Row) {
+  return (
+    <div class="row">
+      <a class="breakable" href={streamHref(name)}>
+        <strong>{name}</strong>
+      </a>
+      {status !== "ACTIVE" && <Badge tone="info">{status.toLowerCase()}</Badge>}
+      {!!load?.throttled && <Badge tone="bad">throttled</Badge>}
+      {load?.partial && <Badge tone="warn">load incomplete</Badge>}
+    </div>
+  );
+}
+
+function BusiestShard({ name, load }: Row) {
+  if (!load?.hottestShare) return <span class="muted">–</span>;
+  return (
+    <>
+      <a class="wide-only" href={shardHref(name, load.hottestShard)}>
+        Shard {load.hottestShard}
+      </a>
+      &ensp;
+      <Meter share={load.hottestShare} tone={heatTone(load.hottestShare, load.throttled)}>
+        {formatPercent(load.hottestShare)}
+      </Meter>
+    </>
+  );
+}
+
+function NoStreams() {
+  return (
+    <Card>
+      <Empty title="Create your first stream">
+        <p>
+          A stream stores records in shards. Each record's partition key selects a shard, and each shard keeps
+          its records in order. Create a stream here, or with any Kinesis client:
+        </p>
+        <Code label="AWS CLI">{awsCommand("CreateStream", { StreamName: "orders", ShardCount: 4 })}</Code>
+        <small>
+          If a stream is missing here, your access key lacks the right DescribeStreamSummary for that stream.
+        </small>
+      </Empty>
+    </Card>
+  );
 }

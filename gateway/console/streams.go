@@ -1,0 +1,137 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/throttle"
+)
+
+type streamSummary struct {
+	Name           string `json:"name"`
+	Status         string `json:"status"`
+	OnDemand       bool   `json:"onDemand"`
+	Auto           bool   `json:"auto"` // the record distribution is AUTO
+	OpenShards     int    `json:"openShards"`
+	RetentionHours uint32 `json:"retentionHours"`
+}
+
+type streamMap struct {
+	streamSummary
+	Limits   shardLimits `json:"limits"`
+	Revision string      `json:"revision"`
+	Shards   []mapShard  `json:"shards,omitzero"` // nil if the caller has this revision
+}
+
+// shardLimits has Kinesis's limits per shard and second.
+type shardLimits struct {
+	WriteBytes   int64 `json:"writeBytes"`
+	WriteRecords int64 `json:"writeRecords"`
+	ReadBytes    int64 `json:"readBytes"`
+	Enforced     bool  `json:"enforced"` // by at least one broker
+}
+
+type mapShard struct {
+	Number    uint32   `json:"number"`
+	Start     string   `json:"start"`
+	End       string   `json:"end"`
+	Parents   []uint32 `json:"parents,omitempty"`
+	CreatedMs int64    `json:"createdMs"`
+	ClosedMs  int64    `json:"closedMs,omitempty"`
+	Offline   bool     `json:"offline,omitempty"`
+
+	// Only unrestricted keys see nodes.
+	Leader    string   `json:"leader,omitempty"`
+	InSync    []string `json:"inSync,omitempty"`
+	OutOfSync []string `json:"outOfSync,omitempty"`
+}
+
+func listStreams(c *operation.Call, _ Request) (any, *kinesis.Error) {
+	m, failure := c.Cached()
+	if failure != nil {
+		return nil, failure
+	}
+	streams := []streamSummary{}
+	for _, name := range m.Names {
+		if c.May(kinesis.DescribeStreamSummary, name) {
+			streams = append(streams, summarizeStream(m.ByName[name]))
+		}
+	}
+	return map[string]any{"streams": streams}, nil
+}
+
+func getStreamMap(c *operation.Call, r Request) (any, *kinesis.Error) {
+	name := r.Path["stream"]
+	for _, op := range []kinesis.Op{kinesis.DescribeStreamSummary, kinesis.ListShards} {
+		if failure := c.Require(op, name); failure != nil {
+			return nil, failure
+		}
+	}
+	m, failure := c.Cached()
+	if failure != nil {
+		return nil, failure
+	}
+	v, account := operation.Address{Name: name}.Find(m)
+	if v == nil {
+		return nil, kinesis.StreamNotFound(name, account)
+	}
+	answer := streamMap{streamSummary: summarizeStream(v), Revision: shardsRevision(v), Limits: shardLimits{
+		WriteBytes: int64(throttle.WriteBytes.PerSecond), WriteRecords: int64(throttle.WriteRecords.PerSecond),
+		ReadBytes: int64(throttle.ReadBytes.PerSecond), Enforced: slices.ContainsFunc(m.Brokers, (*pb.Broker).GetShardLimits),
+	}}
+	if r.Query.Get("revision") != answer.Revision {
+		answer.Shards = mapShards(v, c.IsUnrestricted())
+	}
+	return answer, nil
+}
+
+func summarizeStream(v *metadata.Stream) streamSummary {
+	return streamSummary{
+		Name: v.Name, Status: operation.StatusName(v.Status), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
+		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours,
+	}
+}
+
+// shardsRevision returns a text that changes with every change of a shard. A sum is enough, because
+// versions only increase and a stream keeps its expired shards.
+func shardsRevision(v *metadata.Stream) string {
+	var versions uint64
+	for _, s := range v.Shards {
+		versions += s.Version
+	}
+	return fmt.Sprintf("%d-%d-%d", v.Id, v.CreatedMs, versions)
+}
+
+func mapShards(v *metadata.Stream, withNodes bool) []mapShard {
+	shards := make([]mapShard, 0, v.OpenShards())
+	for _, s := range v.Shards {
+		if !metadata.IsListed(s) {
+			continue
+		}
+		keys := metadata.HashRange(s)
+		shard := mapShard{
+			Number: s.Number, Start: keys.Start.String(), End: keys.End.String(), Parents: s.Parents,
+			CreatedMs: s.CreatedMs, ClosedMs: s.ClosedMs, Offline: s.Leader == 0,
+		}
+		if withNodes {
+			shard.setNodes(s)
+		}
+		shards = append(shards, shard)
+	}
+	return shards
+}
+
+func (shard *mapShard) setNodes(s *pb.Shard) {
+	shard.Leader = metadata.LeaderNode(s)
+	for _, replica := range s.Replicas {
+		if slices.Contains(s.InSync, replica.Id) {
+			shard.InSync = append(shard.InSync, replica.NodeId)
+		} else {
+			shard.OutOfSync = append(shard.OutOfSync, replica.NodeId)
+		}
+	}
+}

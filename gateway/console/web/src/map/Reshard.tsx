@@ -1,0 +1,215 @@
+import { useState } from "preact/hooks";
+import { kinesis } from "../lib/api";
+import { awsCommand } from "../lib/cli";
+import { formatPercent, shardId } from "../lib/format";
+import { useAction } from "../lib/hooks";
+import { hotShare } from "../streams/heat";
+import { Button, Code, Dialog, ErrorNotice, Field, Notice } from "../ui";
+import { byRange, writeShare, type LoadOf, type Shard, type Stream } from "./data";
+import { Preview, type Part } from "./Preview";
+import { clamp, contains, keyAt, positionIn, shareOf, sizeOf, splitPoints } from "./ranges";
+
+interface Context {
+  stream: Stream;
+  loadOf: LoadOf;
+  hash?: bigint;
+  onChanged: () => void;
+}
+
+interface DialogProps extends Context {
+  parents: Shard[];
+  onClose: () => void;
+}
+
+export function ReshardButtons({ shard, ...context }: Context & { shard: Shard }) {
+  // An open dialog keeps its shards, even if the selection moves.
+  const [parents, setParents] = useState<Shard[]>([]);
+  const { stream } = context;
+  const obstacle = obstacleOf(stream, shard);
+  const neighbours = stream.open.filter(
+    (other) => other.end + 1n === shard.start || other.start === shard.end + 1n,
+  );
+  const dialog = { ...context, parents, onClose: () => setParents([]) };
+  return (
+    <>
+      {obstacle ? (
+        <p class="muted">{obstacle}</p>
+      ) : (
+        <div class="row">
+          <Button
+            variant="primary"
+            disabled={sizeOf(splitPoints(shard)) <= 0n}
+            onClick={() => setParents([shard])}
+          >
+            Split…
+          </Button>
+          {neighbours.map((other) => (
+            <Button onClick={() => setParents([shard, other].sort(byRange))}>
+              Merge with shard {other.number}…
+            </Button>
+          ))}
+        </div>
+      )}
+      {parents.length === 1 && <SplitDialog {...dialog} />}
+      {parents.length === 2 && <MergeDialog {...dialog} />}
+    </>
+  );
+}
+
+function obstacleOf(stream: Stream, shard: Shard) {
+  if (shard.closedMs)
+    return "This shard takes no more records. Consumers can read its records until they expire.";
+  if (stream.onDemand)
+    return "An on-demand stream chooses its own shards. To split or merge by hand, make the stream provisioned in Settings.";
+  if (stream.status !== "ACTIVE")
+    return `The stream is ${stream.status}. Splits and merges need an ACTIVE stream.`;
+}
+
+function currentParts({ parents, loadOf }: DialogProps): Part[] {
+  return parents.map((shard) => ({
+    ...shard,
+    name: `Shard ${shard.number}`,
+    share: loadOf(shard).known ? loadOf(shard).share : undefined,
+  }));
+}
+
+function SplitDialog(props: DialogProps) {
+  const { stream, hash, loadOf } = props;
+  const [shard] = props.parents;
+  const load = loadOf(shard);
+  const allowed = splitPoints(shard);
+  const pointAt = (position: number) => clamp(keyAt(shard, position), allowed.start, allowed.end);
+  const [text, setText] = useState(String(pointAt(0.5)));
+  const point = /^\d+$/.test(text) && contains(allowed, BigInt(text)) ? BigInt(text) : undefined;
+  const child = (name: string, start: bigint, end: bigint): Part => ({
+    name,
+    start,
+    end,
+    share: load.known ? load.share * shareOf({ start, end }, shard) : undefined,
+  });
+
+  return (
+    <Dialog title={`Split shard ${shard.number}`} onClose={props.onClose}>
+      <Field label="Split point">
+        <input
+          type="range"
+          min={0}
+          max={100}
+          value={point ? positionIn(shard, point) * 100 : 50}
+          onInput={(event) => setText(String(pointAt(event.currentTarget.valueAsNumber / 100)))}
+        />
+      </Field>
+      <Field
+        label="First hash key of the upper child"
+        error={point ? undefined : `Enter a number from ${allowed.start} to ${allowed.end}.`}
+        hint={
+          hash !== undefined &&
+          contains(allowed, hash) && (
+            <Button small onClick={() => setText(String(hash))}>
+              Split at your key
+            </Button>
+          )
+        }
+      >
+        <input
+          class="mono"
+          inputMode="numeric"
+          value={text}
+          onInput={(event) => setText(event.currentTarget.value.trim())}
+        />
+      </Field>
+      {point !== undefined && (
+        <>
+          <Preview
+            hash={hash}
+            before={currentParts(props)}
+            after={[child("Lower child", shard.start, point - 1n), child("Upper child", point, shard.end)]}
+          />
+          <Notice title="A split does not help a single hot key">
+            The estimate assumes many equally busy keys. If one key causes the load, one child gets all of it.
+            {load.throttled > 0 && " The shard throttles records, so the real demand is higher."}
+          </Notice>
+          <Confirmation
+            {...props}
+            label="Split shard"
+            operation="SplitShard"
+            input={{
+              StreamName: stream.name,
+              ShardToSplit: shardId(shard.number),
+              NewStartingHashKey: String(point),
+            }}
+          />
+        </>
+      )}
+    </Dialog>
+  );
+}
+
+function MergeDialog(props: DialogProps) {
+  const { stream, hash, parents, loadOf } = props;
+  const [lower, upper] = parents;
+  const [a, b] = parents.map(loadOf);
+  const share = writeShare(stream, a.writeBytes + b.writeBytes, a.writeRecords + b.writeRecords);
+  return (
+    <Dialog title={`Merge shards ${lower.number} and ${upper.number}`} onClose={props.onClose}>
+      <Preview
+        hash={hash}
+        before={currentParts(props)}
+        after={[
+          {
+            name: "Merged shard",
+            start: lower.start,
+            end: upper.end,
+            share: a.known && b.known ? share : undefined,
+          },
+        ]}
+      />
+      {share >= hotShare && (
+        <Notice tone="warn" title="The merged shard would be hot">
+          The current load needs {formatPercent(share)} of one shard's write limit.
+          {share >= 1 && stream.limits.enforced && " The shard would throttle puts."}
+        </Notice>
+      )}
+      <Confirmation
+        {...props}
+        label="Merge shards"
+        operation="MergeShards"
+        input={{
+          StreamName: stream.name,
+          ShardToMerge: shardId(lower.number),
+          AdjacentShardToMerge: shardId(upper.number),
+        }}
+      />
+    </Dialog>
+  );
+}
+
+function Confirmation({
+  label,
+  operation,
+  input,
+  onClose,
+  onChanged,
+}: DialogProps & { label: string; operation: string; input: object }) {
+  const { run, busy, error } = useAction();
+  async function confirm() {
+    await kinesis(operation, input);
+    onClose();
+    onChanged();
+  }
+  return (
+    <>
+      <Code label="AWS CLI">{awsCommand(operation, input)}</Code>
+      <ErrorNotice error={error} />
+      <div class="row spread">
+        <small class="muted">Puts continue. Stored records stay in their shard.</small>
+        <div class="row">
+          <Button onClick={onClose}>Cancel</Button>
+          <Button variant="primary" disabled={busy} onClick={() => run(confirm)}>
+            {label}
+          </Button>
+        </div>
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,144 @@
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { formatByteRate, formatPercent, formatRate, formatTime } from "../lib/format";
+import { useRoute } from "../lib/router";
+import { heatTone } from "../streams/heat";
+import { Card, Empty, Loaded, Meter, Notice, Table } from "../ui";
+import { byHeat, useLoad, useStream, type LoadOf, type Shard, type Stream } from "./data";
+import { HashChart } from "./HashChart";
+import { KeyLookup } from "./KeyLookup";
+import { contains, hashOf, shareOf } from "./ranges";
+import { ReshardButtons } from "./Reshard";
+import { ShardButton, ShardDetails } from "./ShardDetails";
+import { Verdict } from "./Verdict";
+import "./map.css";
+
+export function StreamMap({ stream: name }: { stream: string }) {
+  const [changing, setChanging] = useState(false);
+  const poll = useStream(name, changing ? 500 : 2000);
+  useEffect(
+    () => setChanging(!!poll.data && !poll.error && poll.data.status !== "ACTIVE"),
+    [poll.data, poll.error],
+  );
+  function followChange() {
+    setChanging(true);
+    poll.refresh();
+  }
+  return (
+    <Loaded poll={poll}>
+      {(stream) =>
+        stream.open.length > 0 ? (
+          <Explorer stream={stream} onChanged={followChange} />
+        ) : (
+          <Empty title="This stream has no open shards">Its status is {stream.status}.</Empty>
+        )
+      }
+    </Loaded>
+  );
+}
+
+function Explorer({ stream, onChanged }: { stream: Stream; onChanged: () => void }) {
+  const { loadOf, error, atMs } = useLoad(stream);
+  const ranked = useMemo(() => stream.open.toSorted(byHeat(loadOf)), [stream.open, loadOf]);
+  const [selected, select] = useSelection(stream, ranked[0], loadOf(ranked[0]).known);
+  const [key, setKey] = useState("");
+  const hash = key && !stream.auto ? hashOf(key) : undefined;
+  const keyShard = hash === undefined ? undefined : stream.open.find((shard) => contains(shard, hash));
+  useEffect(() => {
+    if (keyShard) select(keyShard);
+  }, [key, keyShard?.number]);
+
+  return (
+    <>
+      <Verdict ranked={ranked} loadOf={loadOf} />
+      {error && <Notice tone="warn">{error.message}</Notice>}
+      <HashChart stream={stream} loadOf={loadOf} selected={selected} hash={hash} onSelect={select}>
+        {stream.auto ? (
+          <Notice>
+            This stream's record distribution is AUTO. Gateways spread the records evenly and ignore partition
+            keys.
+          </Notice>
+        ) : (
+          <KeyLookup value={key} hash={hash} shard={keyShard} onInput={setKey} />
+        )}
+      </HashChart>
+      <div class="columns">
+        <ShardDetails stream={stream} shard={selected} load={loadOf(selected)} onSelect={select}>
+          <ReshardButtons
+            stream={stream}
+            shard={selected}
+            loadOf={loadOf}
+            hash={hash}
+            onChanged={onChanged}
+          />
+        </ShardDetails>
+        <Card
+          title="Busiest shards"
+          actions={!!atMs && <small class="muted">Measured at {formatTime(atMs)}</small>}
+        >
+          <Ranking shards={ranked} loadOf={loadOf} onSelect={select} />
+        </Card>
+      </div>
+    </>
+  );
+}
+
+/** Starts with the shard in the address, or else the busiest shard. Later loads do not move the selection. */
+function useSelection(stream: Stream, busiest: Shard, measured: boolean) {
+  const linked = useRoute().query.get("shard");
+  const [number, setNumber] = useState<number>();
+  useEffect(() => {
+    if (linked) setNumber(Number(linked));
+  }, [linked]);
+  useEffect(() => {
+    if (measured) setNumber((chosen) => chosen ?? busiest.number);
+  }, [measured]);
+  const selected = stream.shards.find((shard) => shard.number === number) ?? busiest;
+  return [selected, (shard: Shard) => setNumber(shard.number)] as const;
+}
+
+function Ranking({
+  shards,
+  loadOf,
+  onSelect,
+}: {
+  shards: Shard[];
+  loadOf: LoadOf;
+  onSelect: (shard: Shard) => void;
+}) {
+  return (
+    <Table
+      label="Open shards"
+      pageSize={7}
+      rows={shards.map((shard) => ({ shard, ...loadOf(shard) }))}
+      rowKey={(row) => row.shard.number}
+      columns={[
+        { title: "Shard", cell: (row) => <ShardButton shard={row.shard} onSelect={onSelect} /> },
+        { title: "Hash space", numeric: true, cell: (row) => formatPercent(shareOf(row.shard)) },
+        {
+          title: "Records",
+          numeric: true,
+          wideOnly: true,
+          cell: (row) => (row.known ? formatRate(row.writeRecords) : "–"),
+        },
+        {
+          title: "Written",
+          numeric: true,
+          wideOnly: true,
+          cell: (row) => (row.known ? formatByteRate(row.writeBytes) : "–"),
+        },
+        {
+          title: "Write limit used",
+          numeric: true,
+          cell: (row) =>
+            row.known ? (
+              <Meter share={row.share} tone={heatTone(row.share, row.throttled)}>
+                {formatPercent(row.share)}
+              </Meter>
+            ) : (
+              "unknown"
+            ),
+        },
+      ]}
+    />
+  );
+}

@@ -1,0 +1,167 @@
+// The browser tests run the real program and headless Chromium:
+//
+//   test("the list shows a stream", async (t) => {
+//     const server = await startDev(t, "--stream", "orders:2");
+//     const page = await server.open("#/");
+//     await page.getByRole("link", { name: "orders" }).waitFor();
+//     await screenshot(page, "streams");
+//   });
+//
+// `node test/NAME.test.mjs` runs one file, and `node test/all.mjs` runs all files in one browser.
+//
+//   SHARDSTREAM_PROGRAM      the binary; default: bin/shardstream
+//   SHARDSTREAM_BROWSER      default: /usr/bin/chromium
+//   SHARDSTREAM_ASSETS       a folder of built assets that replace those in the binary
+//   SHARDSTREAM_SCREENSHOTS  a folder; without it, screenshot does nothing
+//   SHARDSTREAM_BASE_PORT    the playground looks for free ports from here; default: 20000
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after } from "node:test";
+import { fileURLToPath } from "node:url";
+import { chromium } from "playwright-core";
+
+const { env } = process;
+const program =
+  env.SHARDSTREAM_PROGRAM ?? fileURLToPath(new URL("../../../../bin/shardstream", import.meta.url));
+const patienceMs = 60_000;
+const viewports = { wide: { width: 1440, height: 900 }, narrow: { width: 390, height: 844 } };
+
+let browser; // a promise
+after(async () => (await browser)?.close());
+
+/** Starts `shardstream dev` with further flags. It stops when the test ends. */
+export function startDev(t, ...flags) {
+  const ports = ["--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0"];
+  return start(t, (dir) => ["dev", "--data-dir", dir, ...ports, "--transition-delay", "0", ...flags]);
+}
+
+/** Starts `shardstream playground` with further flags. It stops when the test ends. */
+export async function startPlayground(t, ...flags) {
+  const base = await freePorts(60);
+  const ports = ["--base-port", String(base), "--gateway-listen", `127.0.0.1:${base}`];
+  return start(t, (dir) => ["playground", "--dir", dir, ...ports, ...flags]);
+}
+
+async function start(t, argumentsFor) {
+  browser ??= chromium.launch({ executablePath: env.SHARDSTREAM_BROWSER ?? "/usr/bin/chromium" });
+  const dir = await mkdtemp(join(tmpdir(), "shardstream-console-"));
+  // The program reads its settings from such variables too.
+  const ownEnv = Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("SHARDSTREAM_")));
+  const child = spawn(program, argumentsFor(dir), { env: ownEnv });
+  const ended = new Promise((resolve) => child.on("close", resolve));
+  const server = new Server(dir);
+  t.after(async () => {
+    await Promise.allSettled(server.pages.map((page) => page.context().close()));
+    child.kill();
+    await ended;
+    await rm(dir, { recursive: true, force: true });
+    assert.deepEqual(server.problems, [], "the browser reported errors");
+  });
+  server.endpoint = await printedEndpoint(child);
+  return server;
+}
+
+function printedEndpoint(child) {
+  return new Promise((resolve, reject) => {
+    let output = "";
+    const read = (chunk) => {
+      output += chunk;
+      const found = output.match(/^endpoint: (\S+)\n/m);
+      if (found) resolve(found[1]);
+    };
+    const fail = () => reject(new Error(`${program} did not start:\n${output}`));
+    child.stdout.on("data", read);
+    child.stderr.on("data", read);
+    child.on("error", reject).on("close", fail);
+    setTimeout(fail, patienceMs).unref();
+  });
+}
+
+class Server {
+  endpoint = "";
+  pages = [];
+  problems = [];
+
+  constructor(dir) {
+    this.dir = dir;
+  }
+
+  /** Calls the console's API without a key, and returns the answer. It throws after an error. */
+  async api(path, body, method = body ? "POST" : "GET") {
+    const response = await fetch(`${this.endpoint}/_shardstream/api/${path}`, {
+      method,
+      body: JSON.stringify(body),
+    });
+    const answer = await response.json();
+    assert.ok(response.ok, `${method} ${path}: ${answer.code}: ${answer.message}`);
+    return answer;
+  }
+
+  kinesis(operation, input = {}) {
+    return this.api(`kinesis/${operation}`, input);
+  }
+
+  /**
+   * Opens the console at a route such as "#/cluster". Any exception, logged error or CSP violation
+   * fails the test. Chromium also logs each error status of the API: list the expected statuses.
+   */
+  async open(hash = "#/", { expectedStatuses = [] } = {}) {
+    const page = await (await browser).newPage({ viewport: viewports.wide, ignoreHTTPSErrors: true });
+    this.pages.push(page);
+    page.setDefaultTimeout(patienceMs);
+    page.on("pageerror", (error) => this.problems.push(error.stack));
+    page.on("console", (message) => {
+      const expected = expectedStatuses.some((status) => message.text().includes(`a status of ${status}`));
+      if (message.type() === "error" && !expected)
+        this.problems.push(`${message.text()} ${message.location().url}`);
+    });
+    const url = `${this.endpoint}/_shardstream/console/`;
+    if (env.SHARDSTREAM_ASSETS) await replaceAssets(page, url, env.SHARDSTREAM_ASSETS);
+    await page.goto(url + hash);
+    return page;
+  }
+}
+
+/** Serves the page's files from a folder, with the program's content security policy. */
+async function replaceAssets(page, url, folder) {
+  const policy = (await page.request.get(url)).headers()["content-security-policy"];
+  await page.route(`${url}**`, (route) => {
+    const name = new URL(route.request().url()).pathname.split("/").pop() || "index.html";
+    return route.fulfill({ path: join(folder, name), headers: { "content-security-policy": policy } });
+  });
+}
+
+/** Saves the page as NAME-wide-light.png, NAME-narrow-dark.png and the two other combinations. */
+export async function screenshot(page, name) {
+  if (!env.SHARDSTREAM_SCREENSHOTS) return;
+  for (const width of ["narrow", "wide"]) {
+    for (const colorScheme of ["dark", "light"]) {
+      await page.setViewportSize(viewports[width]);
+      await page.emulateMedia({ colorScheme });
+      await page.waitForTimeout(200); // plots redraw after a resize
+      const path = join(env.SHARDSTREAM_SCREENSHOTS, `${name}-${width}-${colorScheme}.png`);
+      await page.screenshot({ path, fullPage: true, caret: "initial" });
+    }
+  }
+}
+
+/** Returns the first of `count` consecutive free ports. */
+async function freePorts(count) {
+  let base = Number(env.SHARDSTREAM_BASE_PORT ?? 20_000);
+  for (let port = base; port < base + count; port++) {
+    const listener = createServer().listen(port, "127.0.0.1");
+    try {
+      await once(listener, "listening");
+      await once(listener.close(), "close");
+    } catch {
+      base = port + 1;
+    }
+  }
+  return base;
+}

@@ -85,7 +85,7 @@ var arrows = map[string][]string{
 	"internal/health/healthtest": {"internal/health", "metadata", "proto/shardstream/v1"},
 	"internal/bench":             {"internal/bench/client", "internal/text", "internal/wait"},
 	"internal/bench/client":      {},
-	"cmd/shardstream":            {"broker", "broker/member", "broker/recordlog", "gateway", "gateway/audit", "gateway/brokers", "gateway/credentials", "gateway/kms", "internal/bench", "internal/bench/client", "internal/child", "internal/health", "internal/pipe", "internal/queue", "internal/reload", "internal/text", "internal/wait", "internal/work", "lag", "metadata", "mtls", "mtls/authority", "ondemand", "proto/shardstream/v1", "stream", "tcp"},
+	"cmd/shardstream":            {"broker", "broker/member", "broker/recordlog", "gateway", "gateway/audit", "gateway/brokers", "gateway/console", "gateway/credentials", "gateway/kms", "internal/bench", "internal/bench/client", "internal/child", "internal/health", "internal/pipe", "internal/queue", "internal/reload", "internal/text", "internal/wait", "internal/work", "lag", "metadata", "mtls", "mtls/authority", "ondemand", "proto/shardstream/v1", "stream", "tcp"},
 	// Tests, and the programs that they run.
 	"test":                             {},
 	"test/certs":                       {"mtls", "mtls/authority"},

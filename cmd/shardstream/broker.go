@@ -136,7 +136,7 @@ func (c *brokerCmd) Run(e *env) (err error) {
 		if err := p.start(node, e.metrics); err != nil {
 			return err
 		}
-		fmt.Fprintf(e.stdout, "endpoint: %s\n", p.endpoint())
+		fmt.Fprint(e.stdout, c.addresses(p.endpoint()))
 	}
 	if err := serve(e.ctx, p, node, func() { fmt.Fprintln(e.stdout, "ready") }); err != nil {
 		return err

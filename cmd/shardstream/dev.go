@@ -165,7 +165,7 @@ func (c *devCmd) listenGRPC() (net.Listener, error) {
 
 func (c *devCmd) banner(out io.Writer, endpoint string, grpc net.Addr, certificate string, node stream.NodeID) {
 	fmt.Fprintf(out, "Shardstream dev, node %s: a durable Kinesis endpoint\n\n", node)
-	fmt.Fprintf(out, "endpoint: %s\n", endpoint)
+	fmt.Fprint(out, c.addresses(endpoint))
 	fmt.Fprintf(out, "operator: %s  (shardstream cluster recover --broker %s)\n", grpc, grpc)
 	if c.Ephemeral {
 		fmt.Fprintf(out, "data:     %s  (removed at exit)\n", c.DataDir)

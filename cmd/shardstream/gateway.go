@@ -56,7 +56,7 @@ func (c *gatewayCmd) Run(e *env) (err error) {
 	if a != nil {
 		fmt.Fprintf(e.stdout, "admin:    http://%s/metrics\n", a.address)
 	}
-	fmt.Fprintf(e.stdout, "endpoint: %s\n", p.endpoint())
+	fmt.Fprint(e.stdout, c.addresses(p.endpoint()))
 	if err := serve(e.ctx, p, nil, func() { fmt.Fprintln(e.stdout, "ready") }); err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"shardstream/gateway"
 	"shardstream/gateway/audit"
 	"shardstream/gateway/brokers"
+	"shardstream/gateway/console"
 	"shardstream/gateway/kms"
 	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
@@ -36,6 +37,9 @@ type gatewayFlags struct {
 	AccountLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's quotas for an account (aws): calls per second of each operation at each gateway, streams and consumers being created, consumers per stream, changes per day. Shard quotas are separate."`
 
 	QueuesOnProvisioned bool `help:"Allow queues on provisioned streams. AWS allows them only on on-demand streams."`
+
+	Console     string   `enum:"on,off" default:"on" help:"Serve the web console and its API on the port of the Kinesis API (on or off)."`
+	ConsoleHost []string `placeholder:"NAME" help:"Without authentication, let the console answer at these domain names. IP addresses and names without a dot always work."`
 
 	RequestTimeout time.Duration `default:"10s" help:"How long a request waits for a failover before its client gets a retryable error. At most 2m."`
 	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait."`
@@ -87,6 +91,16 @@ func (f *gatewayFlags) auditLog(e *env) (sink audit.Sink, stream string, err err
 		}
 	}
 	return sink, stream, err
+}
+
+// addresses returns the lines that tell where the API and the console are.
+func (f *gatewayFlags) addresses(endpoint string) string {
+	lines := "endpoint: " + endpoint + "\n"
+	if f.Console != "off" {
+		scheme, address, _ := strings.Cut(endpoint, "://")
+		lines += "console:  " + scheme + "://" + reachable(address) + console.PagePath + "\n"
+	}
+	return lines
 }
 
 // kinesisPort serves the Kinesis API: for dev, for gateway, and for broker
@@ -148,6 +162,7 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 		TransitionDelay:     f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.log,
 	}
+	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, readBuildInfo().short()
 	host, _ := os.Hostname()
 	_, port, _ := net.SplitHostPort(p.listener.Addr().String())
 	p.config.Audit, p.config.AuditStream, p.config.Name = sink, auditStream, host+":"+port

@@ -249,7 +249,7 @@ func (c *playgroundCmd) banner(out io.Writer, nodes []*child.Process) {
 	fmt.Fprintln(out)
 	if c.GatewayListen != "" {
 		endpoint := "http://" + reachable(c.GatewayListen)
-		fmt.Fprintf(out, "endpoint: %s\n\n", endpoint)
+		fmt.Fprintln(out, new(gatewayFlags).addresses(endpoint))
 		fmt.Fprintf(out, "In another shell (any credentials work):\n")
 		fmt.Fprintf(out, "  export AWS_ACCESS_KEY_ID=dev AWS_SECRET_ACCESS_KEY=dev AWS_DEFAULT_REGION=us-east-1\n")
 		fmt.Fprintf(out, "  aws kinesis create-stream --stream-name Foo --shard-count 6 --endpoint-url %s\n", endpoint)

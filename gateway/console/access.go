@@ -1,6 +1,12 @@
 package console
 
 import (
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
@@ -28,4 +34,66 @@ func (s *Console) getSession(c *operation.Call, _ Request) (any, *kinesis.Error)
 	account := c.Mirror.Load().Cluster.GetAccountId()
 	key, user, _ := c.Caller(account)
 	return sessionAnswer{AccessKey: key, User: user, Account: account, Region: c.Region(), Version: c.Config.Version, Unrestricted: c.IsUnrestricted()}, nil
+}
+
+func signIn(c *operation.Call, r Request) (any, *kinesis.Error) {
+	var in struct {
+		ProofHash string `json:"proofHash"`
+	}
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	value, failure := c.StartSession(in.ProofHash)
+	if failure != nil {
+		return nil, failure
+	}
+	*r.fields = append(*r.fields, sessionCookie(c, value, int(operation.SessionLife.Seconds())))
+	return nil, nil
+}
+
+func signOut(c *operation.Call, r Request) (any, *kinesis.Error) {
+	*r.fields = append(*r.fields, sessionCookie(c, "", -1))
+	return nil, nil
+}
+
+func sessionCookie(c *operation.Call, value string, maxAge int) transport.Field {
+	cookie := http.Cookie{
+		Name: operation.SessionCookie(c.Request), Value: value, Path: apiPath, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		// The origin has the browser's scheme, even if a proxy ends TLS.
+		Secure: !strings.HasPrefix(c.Header.Get("Origin"), "http://"),
+	}
+	return transport.Field{Name: "Set-Cookie", Value: cookie.String()}
+}
+
+// askForKey answers a caller who is not authenticated. The sign-in page needs the region.
+func (s *Console) askForKey(failure *kinesis.Error) transport.Reply {
+	reply := errorReply(failure)
+	reply.Status = http.StatusUnauthorized
+	reply.Fields = []transport.Field{{Name: "WWW-Authenticate", Value: `AWS4-HMAC-SHA256 region="` + s.service.ConsoleRegion() + `"`}}
+	return reply
+}
+
+// refuseOtherSites refuses a call that a web page of another origin may have caused.
+func (s *Console) refuseOtherSites(r *transport.Request) *kinesis.Error {
+	// The check lets every GET pass, so present each call as a POST.
+	asPost := &http.Request{Method: http.MethodPost, Host: r.Host(), URL: &url.URL{}, Header: http.Header{
+		"Origin": {r.Header.Get("Origin")}, "Sec-Fetch-Site": {r.Header.Get("Sec-Fetch-Site")},
+	}}
+	if new(http.CrossOriginProtection).Check(asPost) != nil {
+		return refuse(http.StatusForbidden, kinesis.CodeAccessDenied, "Web pages of other origins cannot call the console's API.")
+	}
+	// An attacker can point a domain at this address (DNS rebinding), but gets no session that way.
+	host := strings.ToLower((&url.URL{Host: r.Host()}).Hostname())
+	if s.service.Config.Credentials == nil && !s.isOwnHost(host) {
+		return refuse(http.StatusForbidden, kinesis.CodeAccessDenied,
+			"Without authentication, the console does not answer at this domain name. Use the IP address, or start the gateway with --console-host %.253s.", host)
+	}
+	return nil
+}
+
+// isOwnHost reports whether the operator has listed a host, or nobody can register it as a domain.
+func (s *Console) isOwnHost(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil || !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") ||
+		slices.ContainsFunc(s.service.Config.ConsoleHosts, func(listed string) bool { return strings.EqualFold(listed, host) })
 }

@@ -18,7 +18,7 @@ import (
 
 // built holds what `make console` builds from the folder web.
 //
-//go:embed assets*
+//go:embed assets
 var built embed.FS
 
 type asset struct {

@@ -42,7 +42,7 @@ func New(service *operation.Service) *Console {
 // can share an encoded answer.
 type handler func(c *operation.Call, r Request) (any, *kinesis.Error)
 
-// A route is one call of the API. A GET must change nothing, and is audited only if it fails.
+// A route is one call of the API. A GET must change nothing, and is audited only if it is denied.
 type route struct {
 	pattern      string // such as "GET streams/{stream}/load"
 	name         string // follows "console:" in metrics and in the audit log
@@ -53,9 +53,10 @@ type route struct {
 
 // Request holds the arguments of a call.
 type Request struct {
-	Path  map[string]string // the decoded values of the pattern's {wildcards}
-	Query url.Values
-	body  []byte
+	Path   map[string]string // the decoded values of the pattern's {wildcards}
+	Query  url.Values
+	body   []byte
+	fields *[]transport.Field // further header fields of a successful answer
 }
 
 // Decode decodes the request's JSON body into v.
@@ -68,6 +69,10 @@ func (r Request) Decode(v any) *kinesis.Error {
 
 // Claims reports whether a request is for the console.
 func (s *Console) Claims(r *http.Request) bool {
+	if r.Method == http.MethodGet && r.RequestURI == "/" {
+		// A browser is led to the page. Other clients get AWS's error.
+		return strings.HasPrefix(r.Header.Get("Accept"), "text/html") && r.Header.Get("Authorization") == ""
+	}
 	return strings.HasPrefix(r.URL.Path, apiPath) || strings.HasPrefix(r.URL.Path+"/", PagePath)
 }
 
@@ -84,17 +89,24 @@ func (s *Console) Answer(r *transport.Request) (reply transport.Reply) {
 }
 
 func (s *Console) answerAPI(r *transport.Request, path string) transport.Reply {
-	if failure := s.run(r, path); failure != nil {
+	var fields []transport.Field
+	if failure := s.run(r, path, &fields); failure != nil {
+		if s.service.Config.Credentials != nil && r.Owner == "" && failure.Status < http.StatusInternalServerError {
+			return s.askForKey(failure)
+		}
 		return errorReply(failure)
 	}
 	if len(r.Out) == 0 {
 		r.Out = append(r.Out, "{}"...)
 	}
-	return transport.Reply{Status: http.StatusOK, ContentType: "application/json", Body: r.Out}
+	return transport.Reply{Status: http.StatusOK, ContentType: "application/json", Body: r.Out, Fields: fields}
 }
 
 // run runs a call of the API, and leaves its answer in r.Out.
-func (s *Console) run(r *transport.Request, path string) *kinesis.Error {
+func (s *Console) run(r *transport.Request, path string, fields *[]transport.Field) *kinesis.Error {
+	if failure := s.refuseOtherSites(r); failure != nil {
+		return s.service.RunConsole(r, "none", operation.Data, func(*operation.Call) *kinesis.Error { return failure })
+	}
 	if values, ok := match("POST kinesis/{operation}", r.Method, path); ok {
 		return s.service.RunForConsole(r, values["operation"])
 	}
@@ -108,7 +120,7 @@ func (s *Console) run(r *transport.Request, path string) *kinesis.Error {
 			return refuse(http.StatusForbidden, kinesis.CodeAccessDenied, "This needs an access key without a tenant and without lists of actions, streams or leases.")
 		}
 		query, _ := url.ParseQuery(r.Query) // on error, query still has the valid parameters
-		answer, failure := found.serve(c, Request{Path: values, Query: query, body: r.Body})
+		answer, failure := found.serve(c, Request{Path: values, Query: query, body: r.Body, fields: fields})
 		if failure != nil {
 			return failure
 		}

@@ -5,6 +5,8 @@ func (s *Console) routes() []route {
 	return []route{
 		// Access
 		{pattern: "GET session", name: "GetSession", serve: s.getSession},
+		{pattern: "POST session", name: "SignIn", serve: signIn},
+		{pattern: "DELETE session", name: "SignOut", serve: signOut},
 
 		// Stream map
 		{pattern: "GET streams", name: "ListStreams", serve: listStreams},

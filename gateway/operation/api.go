@@ -56,6 +56,9 @@ func classOf(op kinesis.Op) Class {
 
 // apiOf returns the API that claims a request, or nil for Kinesis.
 func (s *Service) apiOf(r *transport.Request) *API {
+	if r.ForSite {
+		return consoleAPI
+	}
 	for _, api := range s.apis {
 		if api.Claims(r) {
 			return api

@@ -389,6 +389,9 @@ func (c *Call) authenticate() *kinesis.Error {
 		c.Prove(c.who.AccessKey)
 		return nil
 	}
+	if refusal.Reason == sigv4.Missing && c.ForSite {
+		return c.resumeSession()
+	}
 	if refusal.Reason == sigv4.Mismatch && refusal.Canonical != "" && c.Log.Enabled(c.Client, slog.LevelDebug) {
 		c.Log.Debug("signature does not match", "request", c.RequestID(), "access_key", c.who.AccessKey,
 			"canonical", sessionToken.ReplaceAllString(refusal.Canonical, "$1(not shown)"), "to_sign", refusal.ToSign)
@@ -400,6 +403,11 @@ func (c *Call) authenticate() *kinesis.Error {
 // Screen implements transport.Config.Screen. It needs Config.Credentials.
 func (s *Service) Screen(c *transport.Request) string {
 	var who *credentials.Credential
+	if c.ForSite {
+		if who = s.sessionOf(c); who != nil {
+			return who.AccessKey
+		}
+	}
 	scope := sigv4.Scope{Service: s.apiOf(c).signingService(), Region: s.Config.SigningRegion}
 	if !scope.Plausible(&sigv4.Request{Query: c.Query, Fields: c.Header}, func(accessKey []byte) *sigv4.Secret {
 		if who = s.Config.Credentials().Find(accessKey); who == nil {

@@ -47,6 +47,8 @@ type Call struct {
 	who    *credentials.Credential // the caller; nil if authentication is off
 	api    *API                    // nil for Kinesis
 	class  Class
+	// inSession means that a session of the console has authenticated the call. It has no signature.
+	inSession bool
 
 	// These fields are for the audit log. Most puts have no decoded input.
 	input                 any
@@ -112,7 +114,12 @@ func (c *Call) Reserve(n int) *kinesis.Error {
 }
 
 // Region returns the region in the request's signature, or defaultRegion.
-func (c *Call) Region() string { return regionOf(c.Header, c.Query) }
+func (c *Call) Region() string {
+	if c.inSession {
+		return c.ConsoleRegion()
+	}
+	return regionOf(c.Header, c.Query)
+}
 
 // Answer checks and runs a request. The reply uses the request's buffers, so
 // the caller must write the reply before it releases them.
@@ -160,7 +167,7 @@ func (c *Call) run(serve Handler) (failure *kinesis.Error) {
 		}
 	}()
 	if failure := c.authenticate(); failure != nil {
-		if c.api == nil && c.isMalformed(c.Format) {
+		if c.api == nil && !c.ForSite && c.isMalformed(c.Format) {
 			return kinesis.MalformedBody() // AWS checks the syntax before the signature
 		}
 		return failure

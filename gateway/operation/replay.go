@@ -28,7 +28,7 @@ func (c *Call) isUnique(claim sigv4.Claim) bool {
 // BatchID returns the request id for a put's batches. If the signature is unique, all gateways
 // derive the same id from it, so that the shard's leader treats a replay as a repeat (I22).
 func (c *Call) BatchID() [16]byte {
-	if c.who == nil {
+	if c.who == nil || c.inSession {
 		return c.ID
 	}
 	claim := sigv4.ClaimOf(c.Query, c.Header)
@@ -53,7 +53,7 @@ var Overtaken = unavailable("Another attempt of this request has arrived. Send t
 // refuseReplay refuses a call of class Change or DataOnce that this gateway has seen before. The
 // outcome of the first request does not matter: a DeleteStream that failed must not succeed later.
 func (c *Call) refuseReplay() *kinesis.Error {
-	if c.who == nil || c.class != Change && c.class != DataOnce {
+	if c.who == nil || c.inSession || c.class != Change && c.class != DataOnce {
 		return nil
 	}
 	claim := sigv4.ClaimOf(c.Query, c.Header)

@@ -107,6 +107,8 @@ type Config struct {
 	// NoConsole turns off the web console and its API.
 	NoConsole bool
 	Version   string // of the program; the console shows it
+	// ConsoleHosts lists the domain names at which the console answers without Credentials.
+	ConsoleHosts []string
 	// WatchSilence is how long the metadata watch may be silent before the
 	// gateway reopens it. The limit doubles if reopening does not help. Default
 	// 300 ms.

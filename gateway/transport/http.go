@@ -64,6 +64,12 @@ type Request struct {
 	held, large int64
 }
 
+// Host returns the host, with any port, that the client has asked for.
+func (c *Request) Host() string {
+	host, _ := c.Header.Append(nil, []byte("host"), 0)
+	return string(host)
+}
+
 type Reply struct {
 	Status      int
 	ContentType string // "" for none

@@ -423,8 +423,22 @@ func (f *fakeBroker) data(node, address string) (pb.DataClient, error) {
 	return fakeData{f, node}, nil
 }
 
-func (fakeData) Progress(context.Context, *pb.ProgressRequest, ...grpc.CallOption) (*pb.ProgressResponse, error) {
-	panic("the fake broker does not report progress")
+// Progress reports the bounds of shards, but no readers.
+func (d fakeData) Progress(_ context.Context, in *pb.ProgressRequest, _ ...grpc.CallOption) (*pb.ProgressResponse, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	out := &pb.ProgressResponse{}
+	for _, q := range in.Shards {
+		log := d.logs[shardOf(q.Shard)]
+		start := log.start
+		for _, b := range log.batches {
+			if b.Arrival() < q.FromMs {
+				start = max(start, b.End())
+			}
+		}
+		out.Shards = append(out.Shards, &pb.ShardProgress{Start: uint64(start), HighWatermark: uint64(log.high())})
+	}
+	return out, nil
 }
 
 // Stored counts 100 bytes for each record.

@@ -13,6 +13,7 @@ func (s *Console) routes() []route {
 		{pattern: "GET streams/{stream}", name: "GetStreamMap", serve: getStreamMap},
 
 		// Live tail
+		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: newTailHandler(), readOnly: true},
 
 		// Throughput and latency
 

@@ -1,0 +1,116 @@
+package tail
+
+import (
+	"cmp"
+	"slices"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// A live tail starts with at most latestRecords records, from the most recently written shards.
+const (
+	latestRecords = 200
+	latestShards  = 50
+)
+
+func (p *poll) filter(keep func(*shard) bool) []*shard {
+	return slices.DeleteFunc(slices.Clone(p.shards), func(s *shard) bool { return !keep(s) })
+}
+
+// findEnds gets the high watermarks of all unfinished shards, and places shards without a position.
+func (p *poll) findEnds() {
+	shards := p.filter(func(s *shard) bool { return metadata.IsListed(s.Shard) && !s.isFinished() })
+	answers := p.askLeaders(shards, func(s *shard, q *pb.ProgressQuery) {
+		if !s.placed {
+			q.FromMs = p.cursor.fromMs
+		}
+	})
+	for _, s := range shards {
+		a := answers[s.Number]
+		if s.problem = a.Problem; s.problem != "" {
+			continue
+		}
+		if !s.placed {
+			p.cost += searchCost
+		} else if a.Start > s.next {
+			p.answer.Expired += a.Start - s.next
+		}
+		s.placed, s.next, s.high = true, max(s.next, a.Start), a.HighWatermark
+	}
+}
+
+// startAtLatest moves a new live tail from the oldest records to the latest records.
+func (p *poll) startAtLatest() {
+	p.answer.Expired = 0
+	for _, s := range p.filter(func(s *shard) bool { return s.problem != "" }) {
+		if s.placed = s.isClosed(); s.placed {
+			s.next = s.FinalOffset // an old shard must not block its children
+		}
+	}
+	shards := p.filter(func(s *shard) bool { return s.backlog() > 0 })
+	if len(shards) > latestShards {
+		p.cost += searchCost * len(shards)
+		answers := p.askLeaders(shards, func(s *shard, q *pb.ProgressQuery) { q.Offsets = []uint64{s.high - 1} })
+		lastArrival := func(s *shard) int64 {
+			if readers := answers[s.Number].Readers; len(readers) > 0 {
+				return readers[0].ArrivalMs
+			}
+			return 0
+		}
+		slices.SortFunc(shards, func(x, y *shard) int { return cmp.Compare(lastArrival(y), lastArrival(x)) })
+		for _, s := range shards[latestShards:] {
+			s.next = s.high
+		}
+		shards = shards[:latestShards]
+	}
+	// Short shards come first, and leave the rest of their share to longer shards.
+	slices.SortFunc(shards, func(x, y *shard) int { return cmp.Compare(x.backlog(), y.backlog()) })
+	left := uint64(latestRecords)
+	for i, s := range shards {
+		s.next = s.high - min(s.backlog(), left/uint64(len(shards)-i))
+		left -= s.backlog()
+	}
+}
+
+// plan returns the shards to read, in the order of their turns, and sets their shares.
+func (p *poll) plan() []*shard {
+	blocked := p.descendants(func(s *shard) bool { return s.problem != "" && !s.isFinished() })
+	isReady := func(s *shard) bool { return s.backlog() > 0 && !blocked[s.Number] }
+	ready := p.filter(isReady)
+	backlog := backlogOf(ready)
+	skip := !p.cursor.replay && backlog > maxBacklog
+	if !skip && (backlog > maxRecords || len(ready) > maxShards) {
+		// Parents may not finish in this poll, and collect would then drop their children's records.
+		blocked = p.descendants(func(s *shard) bool { return !s.isFinished() })
+		ready = p.filter(isReady)
+	}
+	first := max(0, slices.IndexFunc(ready, func(s *shard) bool { return uint64(s.Number) >= p.cursor.turn }))
+	chosen := slices.Concat(ready[first:], ready[:first])[:min(len(ready), maxShards)]
+	setShares(chosen)
+	if skip {
+		for _, s := range ready {
+			p.answer.Skipped += s.backlog() - s.share
+			s.next = s.high - s.share
+		}
+	}
+	return chosen
+}
+
+// setShares gives each shard one record, and divides the rest of maxRecords in proportion to the
+// backlogs. Busy and quiet shards then advance through time at about the same speed.
+func setShares(shards []*shard) {
+	total := backlogOf(shards)
+	for _, s := range shards {
+		if s.share = s.backlog(); total > maxRecords {
+			s.share = 1 + s.backlog()*uint64(maxRecords-len(shards))/total
+		}
+	}
+}
+
+func backlogOf(shards []*shard) (total uint64) {
+	for _, s := range shards {
+		total += s.backlog()
+	}
+	return total
+}

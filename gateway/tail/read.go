@@ -1,0 +1,135 @@
+package tail
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"shardstream/gateway/operation"
+	"shardstream/gateway/records"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// leaderWait limits each step of a poll, so that a silent leader does not stop the other shards.
+	leaderWait = 2 * time.Second
+	// readWidth is how many shards a poll reads at a time.
+	readWidth = 4
+)
+
+func (s *shard) ref() *pb.ShardRef { return &pb.ShardRef{StreamId: s.StreamId, Shard: s.Number} }
+
+// askLeaders makes one Progress call per leader, and returns the answers by shard number.
+func (p *poll) askLeaders(shards []*shard, complete func(*shard, *pb.ProgressQuery)) []*pb.ShardProgress {
+	byNode := make(map[string][]*pb.ProgressQuery)
+	for _, s := range shards {
+		node, q := metadata.LeaderNode(s.Shard), &pb.ProgressQuery{Shard: s.ref()}
+		complete(s, q)
+		byNode[node] = append(byNode[node], q)
+	}
+	ctx, cancel := context.WithTimeout(p.call.Context(), leaderWait)
+	defer cancel()
+	answers := make([]*pb.ShardProgress, len(p.shards))
+	var wg sync.WaitGroup
+	for node, queries := range byNode {
+		wg.Go(func() {
+			var response *pb.ProgressResponse
+			if data, err := p.call.Broker(p.view, node); err == nil {
+				response, _ = data.Progress(ctx, &pb.ProgressRequest{Shards: queries}) // an error leaves all queries unanswered
+			}
+			unanswered := &pb.ShardProgress{Problem: "No leader is ready."}
+			for i, q := range queries {
+				answers[q.Shard.Shard] = unanswered
+				if i < len(response.GetShards()) && response.Shards[i].Problem == "" {
+					answers[q.Shard.Shard] = response.Shards[i]
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return answers
+}
+
+// readAll reads the shards in order until it reaches maxCost, and passes the turn to the next shard.
+func (p *poll) readAll(shards []*shard) error {
+	if len(shards) == 0 {
+		return nil
+	}
+	memory := p.call.Reads.For(p.call.Owner)
+	if err := memory.Acquire(p.call.Context(), answerBytes); err != nil {
+		return err
+	}
+	defer memory.Release(answerBytes)
+	ctx, cancel := context.WithTimeout(p.call.Context(), leaderWait)
+	defer cancel()
+	total := 0
+	for _, s := range shards {
+		total += int(s.share)
+	}
+	bytesPerRecord := max(1, p.call.ReadLimit(answerBytes)/total)
+	var cost atomic.Int64
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, readWidth)
+	for _, s := range shards {
+		if slots <- struct{}{}; cost.Load() >= maxCost || ctx.Err() != nil {
+			break
+		}
+		p.cursor.turn = uint64(s.Number) + 1
+		c := p.call.Fork()
+		c.Client = ctx
+		wg.Go(func() {
+			defer func() { <-slots }()
+			bytes, err := p.read(c, s, bytesPerRecord*int(s.share))
+			cost.Add(int64(bytes))
+			if err != nil {
+				s.problem = cmp.Or(c.Fail(err, p.target(s).Subject()).Message, "The read failed.")
+			}
+		})
+	}
+	wg.Wait()
+	p.cost += int(cost.Load())
+	return nil
+}
+
+func (p *poll) target(s *shard) operation.Target {
+	return operation.Target{Metadata: p.view, Stream: p.stream, Shard: s.Shard, Account: p.view.Cluster.AccountId}
+}
+
+// read sets s.records and s.readTo. The cost is the size of the leader's batches or the weight of the
+// records, whichever is larger.
+func (p *poll) read(c *operation.Call, s *shard, maxBytes int) (cost int, err error) {
+	var response *pb.ReadResponse
+	err = c.OnceAtLeader(p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
+		// ForQueue leaves the shard's read limits to its consumers.
+		response, err = data.Read(ctx, &pb.ReadRequest{Shard: s.ref(), Offset: s.next, MaxRecords: uint32(s.share), MaxBytes: uint32(maxBytes), ForQueue: true})
+		return response.GetError(), response.GetDetail(), err
+	})
+	if err != nil {
+		return 0, err
+	}
+	for _, b := range response.Batches {
+		cost += len(b)
+	}
+	run, err := records.Choose(response.Batches, stream.Offset(s.next), int(s.share), cost, func(b stream.Batch) (stream.Batch, error) {
+		return records.Decrypt(c, c.Client, p.view, p.stream, b)
+	})
+	if err != nil {
+		return cost, err
+	}
+	s.readTo = response.LogStart // after a hole, if there are no batches
+	weight := 0
+	for _, b := range run.Batches {
+		for o, stored := range b.Records() {
+			if o >= run.From && o < run.To && weight < maxBytes {
+				r := newRecord(s.Shard, o, b.Arrival(), stored)
+				s.records, s.readTo = append(s.records, r), uint64(o)+1
+				weight += r.weight()
+			}
+		}
+	}
+	return max(cost, weight), nil
+}

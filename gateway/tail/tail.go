@@ -1,0 +1,161 @@
+// Package tail reads all shards of a stream for a person who watches it in the console.
+//
+// The caller polls with a cursor, so gateways keep no state except the rate caps. A poll asks each
+// leader once for the ends of its shards, and reads only shards that have new records. These reads do
+// not count against the shards' limits or in the stream's read metrics.
+package tail
+
+import (
+	"cmp"
+	"slices"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Request continues a tail if it has a cursor, and otherwise starts a tail.
+type Request struct {
+	Cursor []byte `json:"cursor"`
+	// FromMs starts a replay, which falls behind instead of skipping records. Without FromMs, the tail
+	// starts with the latest records.
+	FromMs *int64 `json:"fromMs"`
+}
+
+// Answer is the result of a poll. Its counts treat an aggregate as one record.
+type Answer struct {
+	Records    []Record `json:"records"`
+	Cursor     []byte   `json:"cursor"`
+	Skipped    uint64   `json:"skipped"`    // records that this poll passed over to stay live
+	Expired    uint64   `json:"expired"`    // records that were gone before the tail reached them
+	Behind     uint64   `json:"behind"`     // records that remain for later polls
+	Unreadable []uint32 `json:"unreadable"` // shards that the next poll tries again
+	Problem    string   `json:"problem"`    // why the first unreadable shard failed
+	PauseMs    int      `json:"pauseMs"`    // the advised pause before the next poll
+}
+
+// poll is the state of one call.
+type poll struct {
+	call   *operation.Call
+	view   *metadata.View
+	stream *metadata.Stream
+	cursor cursor
+	shards []*shard // indexed by number, so parents precede their children
+	answer Answer
+	cost   int // bytes to charge to the rate caps
+}
+
+// shard is a shard's part in a poll.
+type shard struct {
+	*pb.Shard
+	placed  bool   // next is known
+	next    uint64 // the first offset that the caller has not seen
+	high    uint64 // the high watermark; 0 if unknown
+	problem string
+
+	share   uint64 // how many records to read
+	records []Record
+	readTo  uint64 // becomes next if records join the answer
+}
+
+func (s *shard) backlog() uint64 { return max(s.high, s.next) - s.next }
+
+func (s *shard) isClosed() bool { return s.State == pb.ShardState_SHARD_STATE_CLOSED }
+
+func (s *shard) isFinished() bool {
+	return s.State == pb.ShardState_SHARD_STATE_EXPIRED || s.isClosed() && s.next >= s.FinalOffset
+}
+
+// Poll authorizes the caller and returns the next records of a stream.
+func Poll(c *operation.Call, caps *Caps, name string, r Request) (*Answer, *kinesis.Error) {
+	if failure := cmp.Or(c.Require(kinesis.GetShardIterator, name), c.Require(kinesis.GetRecords, name)); failure != nil {
+		return nil, failure
+	}
+	if failure := caps.admit(c.Owner, c.Config.Now()); failure != nil {
+		return nil, failure
+	}
+	p, failure := newPoll(c, name, r)
+	if failure != nil {
+		return nil, failure
+	}
+	defer func() { caps.charge(c.Owner, c.Config.Now(), p.cost) }()
+	p.findEnds()
+	if len(r.Cursor) == 0 && !p.cursor.replay {
+		p.startAtLatest()
+	}
+	if err := p.readAll(p.plan()); err != nil {
+		return nil, c.Fail(err, operation.Subject{})
+	}
+	p.collect()
+	bytes := 0
+	for _, record := range p.answer.Records {
+		bytes += record.Size + len(record.Key)
+	}
+	return &p.answer, c.ChargeRead(bytes)
+}
+
+func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) {
+	m, failure := c.Cached()
+	if failure != nil {
+		return nil, failure
+	}
+	v, account := operation.Address{Name: name}.Find(m)
+	if v == nil {
+		return nil, kinesis.StreamNotFound(name, account)
+	}
+	p := &poll{call: c, view: m, stream: v, cursor: cursor{stream: v.Id, fromMs: c.Clock.NowMs()}}
+	// The cost of findEnds grows with the number of shards.
+	p.answer = Answer{Records: []Record{}, Unreadable: []uint32{}, PauseMs: 1000 + len(v.Routes)}
+	switch {
+	case len(r.Cursor) > 0:
+		var ok bool
+		if p.cursor, ok = parseCursor(r.Cursor); !ok || p.cursor.stream != v.Id {
+			return nil, kinesis.InvalidArgument("The cursor does not belong to this stream. The stream may have been deleted and created again. Start a new tail.")
+		}
+	case r.FromMs != nil:
+		p.cursor.replay, p.cursor.fromMs = true, max(1, *r.FromMs)
+	}
+	p.shards = p.cursor.place(v)
+	return p, nil
+}
+
+// descendants reports for each shard whether one of its ancestors matches. It calls match for parents
+// before their children, and not for the descendants of a matching shard.
+func (p *poll) descendants(match func(*shard) bool) []bool {
+	below, matched := make([]bool, len(p.shards)), make([]bool, len(p.shards))
+	for i, s := range p.shards {
+		below[i] = slices.ContainsFunc(s.Parents, func(parent uint32) bool { return matched[parent] })
+		matched[i] = below[i] || match(s)
+	}
+	return below
+}
+
+// collect completes the answer. It drops a child's records unless all its ancestors are finished, so
+// that each key's records keep their order. A later poll reads the dropped records again.
+func (p *poll) collect() {
+	a := &p.answer
+	latest := make([]int64, len(p.shards)) // the highest Record.order of each shard and its ancestors
+	p.descendants(func(s *shard) bool {
+		for _, parent := range s.Parents {
+			latest[s.Number] = max(latest[s.Number], latest[parent])
+		}
+		for _, r := range s.records {
+			r.order = max(r.ArrivalMs, latest[s.Number])
+			a.Records, latest[s.Number] = append(a.Records, r), r.order
+		}
+		if s.readTo > s.next {
+			a.Expired += s.readTo - s.next - uint64(len(s.records))
+			s.next = s.readTo
+		}
+		return !s.isFinished()
+	})
+	slices.SortStableFunc(a.Records, func(x, y Record) int { return cmp.Compare(x.order, y.order) })
+	for _, s := range p.shards {
+		a.Behind += s.backlog()
+		if s.problem != "" {
+			a.Unreadable, a.Problem = append(a.Unreadable, s.Number), cmp.Or(a.Problem, s.problem)
+		}
+	}
+	a.Cursor = p.cursor.encode(p.shards)
+}

@@ -62,6 +62,31 @@ func mustThrottle(t *testing.T, r *pb.AppendResult, records uint32) {
 	}
 }
 
+func TestTrafficCountsEachRecordOnce(t *testing.T) {
+	b, s, _ := limited(t)
+	mustStore(t, send(t, b, s, 1, 1, 1, 600, 10, false), 0)
+	mustStore(t, send(t, b, s, 4, 1, 2, 600, 10, false), 0) // a repeat
+	mustThrottle(t, send(t, b, s, 2, 0, 0, 500, 10, false), 400)
+	mustStore(t, send(t, b, s, 2, 0, 0, 400, 10, true), 600)
+	for range 6 {
+		_, err := b.Data().Read(t.Context(), &pb.ReadRequest{Shard: &pb.ShardRef{StreamId: s.Id}, MaxRecords: 3, MaxBytes: 1 << 20})
+		must(t, err)
+	}
+	got, err := b.Data().Traffic(t.Context(), &pb.TrafficRequest{})
+	must(t, err)
+	if len(got.Shards) != 1 {
+		t.Fatalf("%v, want no row for the idle shard", got)
+	}
+	for counter, want := range map[stream.Counter]uint64{
+		stream.WriteRecords: 1000, stream.WriteBytes: 10_000, stream.Writes: 2, stream.ThrottledRecords: 100,
+		stream.Reads: 5, stream.ReadBytes: 150, stream.ThrottledReads: 1, stream.Lags: 5,
+	} {
+		if got.Counters[counter] != want {
+			t.Errorf("counter %d is %d, want %d", counter, got.Counters[counter], want)
+		}
+	}
+}
+
 func TestWritesAreLimited(t *testing.T) {
 	b, s, now := limited(t)
 	mustStore(t, send(t, b, s, 1, 0, 0, 600, 10, false), 0)

@@ -441,6 +441,10 @@ func (d fakeData) Progress(_ context.Context, in *pb.ProgressRequest, _ ...grpc.
 	return out, nil
 }
 
+func (fakeData) Traffic(context.Context, *pb.TrafficRequest, ...grpc.CallOption) (*pb.TrafficResponse, error) {
+	return &pb.TrafficResponse{}, nil
+}
+
 // Stored counts 100 bytes for each record.
 func (d fakeData) Stored(_ context.Context, _ *pb.StoredRequest, _ ...grpc.CallOption) (*pb.StoredResponse, error) {
 	d.mu.Lock()

@@ -64,7 +64,7 @@ func shardOf(ref *pb.ShardRef) stream.ShardID {
 // that they share the journal's next frame. It never reports a batch as stored if the batch
 // failed or its outcome is unknown (I19).
 func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendResponse, error) {
-	a := &appendCall{results: make([]appendResult, len(req.Batches)), done: make(chan struct{})}
+	a := &appendCall{results: make([]appendResult, len(req.Batches)), done: make(chan struct{}), began: time.Now()}
 	a.pending.Store(int32(len(req.Batches)) + 1)
 	size := 0
 	for _, b := range req.Batches {
@@ -93,6 +93,7 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 	for i := range a.results {
 		if r := &a.results[i]; r.ended.Load() {
 			response.Results[i] = &r.AppendResult
+			r.count()
 		} else {
 			response.Results[i] = &pb.AppendResult{Error: pb.ErrorKind_ERROR_KIND_TIMEOUT, Detail: "the batch is not committed yet"}
 		}
@@ -105,11 +106,16 @@ type appendCall struct {
 	results []appendResult
 	pending atomic.Int32 // batches without an outcome, plus 1 until Append has submitted them all
 	done    chan struct{}
+	began   time.Time
 }
 
 type appendResult struct {
 	pb.AppendResult // read only after ended is set
 	ended           atomic.Bool
+	took            time.Duration // read only after ended is set
+
+	traffic        *traffic // nil if the batch is a repeat or did not reach its shard
+	bytes, records int
 }
 
 func (a *appendCall) finish() {
@@ -127,6 +133,7 @@ func (a *appendCall) end(i int, err error) {
 			r.Admitted = uint32(n)
 		}
 	}
+	r.took = time.Since(a.began)
 	r.ended.Store(true)
 	a.finish()
 }
@@ -160,6 +167,9 @@ func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error)
 	}
 	size, records := dataBytes(b), b.Count()
 	base, arrival, err := h.Append(b, options, func(err error) { a.end(i, err) })
+	if r := &a.results[i]; err != nil || b.Epoch() != 0 {
+		r.traffic, r.bytes, r.records = &h.traffic, size, records
+	}
 	if err != nil {
 		return err
 	}
@@ -210,14 +220,25 @@ func (s *Data) read(id stream.ShardID, from stream.Offset, maxRecords, maxBytes 
 	}
 	if limits != nil {
 		if err := limits.read(id); err != nil {
+			h.traffic.add(stream.ThrottledReads, 1)
 			return replica.ReadResult{}, err
 		}
 	}
+	began := time.Now()
 	r, err := h.Read(from, s.Host.cutoff(h), maxRecords, maxBytes)
-	if err == nil && limits != nil {
-		err = limits.addBytes(id, bytesRead(r.Batches, from, maxRecords, maxBytes))
+	if err != nil || forQueue {
+		return r, err
 	}
-	return r, err
+	bytes := bytesRead(r.Batches, from, maxRecords, maxBytes)
+	if limits != nil {
+		if err := limits.addBytes(id, bytes); err != nil {
+			h.traffic.add(stream.ThrottledReads, 1)
+			return r, err
+		}
+	}
+	h.traffic.addRead(bytes, time.Since(began))
+	h.traffic.addLag(r.Batches, s.Host.clock)
+	return r, nil
 }
 
 // Locate returns the offset of a position.

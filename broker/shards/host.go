@@ -58,6 +58,7 @@ type hosted struct {
 	*replica.Replica
 	stream        *hostedStream
 	written       writeCount
+	traffic       traffic
 	subscriptions subscriptions // used while this node leads the shard
 }
 

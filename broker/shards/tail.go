@@ -211,6 +211,10 @@ func (t *tailReader) read(always bool, records int) (*pb.TailEvent, error) {
 			e.Batches[i] = b
 		}
 		t.limit.add(r.Batches, t.from)
+		if t.subscription != nil {
+			h.traffic.addFanOut(r.Batches, t.from)
+			h.traffic.addLag(r.Batches, t.host.clock)
+		}
 		t.from = r.Batches[n-1].End()
 	} else if records > 0 {
 		t.from = r.HighWatermark // the skipped records have expired, or an operator has given them up

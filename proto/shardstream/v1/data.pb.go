@@ -78,6 +78,122 @@ func (Position) EnumDescriptor() ([]byte, []int) {
 	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{0}
 }
 
+type TrafficRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrafficRequest) Reset() {
+	*x = TrafficRequest{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrafficRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrafficRequest) ProtoMessage() {}
+
+func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
+func (*TrafficRequest) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{0}
+}
+
+// TrafficResponse is a table with one row for each replica that has served clients. A replica's
+// counters start at 0 when the node opens it, and stay when the leader changes.
+type TrafficResponse struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The node's monotonic clock. Only values of the same incarnation are comparable.
+	ElapsedMs int64    `protobuf:"varint,2,opt,name=elapsed_ms,json=elapsedMs,proto3" json:"elapsed_ms,omitempty"`
+	StreamIds []uint64 `protobuf:"varint,3,rep,packed,name=stream_ids,json=streamIds,proto3" json:"stream_ids,omitempty"`
+	Shards    []uint32 `protobuf:"varint,4,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	// Row after row, each in the order of stream.Counter. Later releases may have longer rows.
+	Counters      []uint64 `protobuf:"varint,5,rep,packed,name=counters,proto3" json:"counters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrafficResponse) Reset() {
+	*x = TrafficResponse{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrafficResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrafficResponse) ProtoMessage() {}
+
+func (x *TrafficResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrafficResponse.ProtoReflect.Descriptor instead.
+func (*TrafficResponse) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TrafficResponse) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *TrafficResponse) GetElapsedMs() int64 {
+	if x != nil {
+		return x.ElapsedMs
+	}
+	return 0
+}
+
+func (x *TrafficResponse) GetStreamIds() []uint64 {
+	if x != nil {
+		return x.StreamIds
+	}
+	return nil
+}
+
+func (x *TrafficResponse) GetShards() []uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *TrafficResponse) GetCounters() []uint64 {
+	if x != nil {
+		return x.Counters
+	}
+	return nil
+}
+
 type StoredRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StreamIds     []uint64               `protobuf:"varint,1,rep,packed,name=stream_ids,json=streamIds,proto3" json:"stream_ids,omitempty"`
@@ -87,7 +203,7 @@ type StoredRequest struct {
 
 func (x *StoredRequest) Reset() {
 	*x = StoredRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	mi := &file_shardstream_v1_data_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -99,7 +215,7 @@ func (x *StoredRequest) String() string {
 func (*StoredRequest) ProtoMessage() {}
 
 func (x *StoredRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	mi := &file_shardstream_v1_data_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -112,7 +228,7 @@ func (x *StoredRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredRequest.ProtoReflect.Descriptor instead.
 func (*StoredRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{0}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *StoredRequest) GetStreamIds() []uint64 {
@@ -131,7 +247,7 @@ type StoredResponse struct {
 
 func (x *StoredResponse) Reset() {
 	*x = StoredResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	mi := &file_shardstream_v1_data_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -143,7 +259,7 @@ func (x *StoredResponse) String() string {
 func (*StoredResponse) ProtoMessage() {}
 
 func (x *StoredResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	mi := &file_shardstream_v1_data_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -156,7 +272,7 @@ func (x *StoredResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResponse.ProtoReflect.Descriptor instead.
 func (*StoredResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{1}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StoredResponse) GetBytes() map[uint64]uint64 {
@@ -185,7 +301,7 @@ type FindRepeatRequest struct {
 
 func (x *FindRepeatRequest) Reset() {
 	*x = FindRepeatRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[2]
+	mi := &file_shardstream_v1_data_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -197,7 +313,7 @@ func (x *FindRepeatRequest) String() string {
 func (*FindRepeatRequest) ProtoMessage() {}
 
 func (x *FindRepeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[2]
+	mi := &file_shardstream_v1_data_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -210,7 +326,7 @@ func (x *FindRepeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRepeatRequest.ProtoReflect.Descriptor instead.
 func (*FindRepeatRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *FindRepeatRequest) GetShard() *ShardRef {
@@ -277,7 +393,7 @@ type FindRepeatResponse struct {
 
 func (x *FindRepeatResponse) Reset() {
 	*x = FindRepeatResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[3]
+	mi := &file_shardstream_v1_data_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -289,7 +405,7 @@ func (x *FindRepeatResponse) String() string {
 func (*FindRepeatResponse) ProtoMessage() {}
 
 func (x *FindRepeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[3]
+	mi := &file_shardstream_v1_data_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -302,7 +418,7 @@ func (x *FindRepeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRepeatResponse.ProtoReflect.Descriptor instead.
 func (*FindRepeatResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FindRepeatResponse) GetError() ErrorKind {
@@ -357,7 +473,7 @@ type ShardRef struct {
 
 func (x *ShardRef) Reset() {
 	*x = ShardRef{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[4]
+	mi := &file_shardstream_v1_data_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -369,7 +485,7 @@ func (x *ShardRef) String() string {
 func (*ShardRef) ProtoMessage() {}
 
 func (x *ShardRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[4]
+	mi := &file_shardstream_v1_data_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -382,7 +498,7 @@ func (x *ShardRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRef.ProtoReflect.Descriptor instead.
 func (*ShardRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ShardRef) GetStreamId() uint64 {
@@ -418,7 +534,7 @@ type ShardBatch struct {
 
 func (x *ShardBatch) Reset() {
 	*x = ShardBatch{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[5]
+	mi := &file_shardstream_v1_data_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -430,7 +546,7 @@ func (x *ShardBatch) String() string {
 func (*ShardBatch) ProtoMessage() {}
 
 func (x *ShardBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[5]
+	mi := &file_shardstream_v1_data_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -443,7 +559,7 @@ func (x *ShardBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardBatch.ProtoReflect.Descriptor instead.
 func (*ShardBatch) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ShardBatch) GetShard() *ShardRef {
@@ -490,7 +606,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[6]
+	mi := &file_shardstream_v1_data_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -502,7 +618,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[6]
+	mi := &file_shardstream_v1_data_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -515,7 +631,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AppendRequest) GetBatches() []*ShardBatch {
@@ -534,7 +650,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[7]
+	mi := &file_shardstream_v1_data_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -546,7 +662,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[7]
+	mi := &file_shardstream_v1_data_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -559,7 +675,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -584,7 +700,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	mi := &file_shardstream_v1_data_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +712,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	mi := &file_shardstream_v1_data_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +725,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AppendResult) GetError() ErrorKind {
@@ -660,7 +776,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[9]
+	mi := &file_shardstream_v1_data_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +788,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[9]
+	mi := &file_shardstream_v1_data_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +801,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReadRequest) GetShard() *ShardRef {
@@ -742,7 +858,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[10]
+	mi := &file_shardstream_v1_data_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +870,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[10]
+	mi := &file_shardstream_v1_data_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +883,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReadResponse) GetError() ErrorKind {
@@ -832,7 +948,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[11]
+	mi := &file_shardstream_v1_data_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +960,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[11]
+	mi := &file_shardstream_v1_data_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +973,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TailRequest) GetShard() *ShardRef {
@@ -908,7 +1024,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[12]
+	mi := &file_shardstream_v1_data_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -920,7 +1036,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[12]
+	mi := &file_shardstream_v1_data_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -933,7 +1049,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Subscription) GetConsumer() string {
@@ -988,7 +1104,7 @@ type TailEvent struct {
 
 func (x *TailEvent) Reset() {
 	*x = TailEvent{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[13]
+	mi := &file_shardstream_v1_data_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1116,7 @@ func (x *TailEvent) String() string {
 func (*TailEvent) ProtoMessage() {}
 
 func (x *TailEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[13]
+	mi := &file_shardstream_v1_data_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1129,7 @@ func (x *TailEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEvent.ProtoReflect.Descriptor instead.
 func (*TailEvent) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TailEvent) GetBatches() [][]byte {
@@ -1070,7 +1186,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[14]
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +1198,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[14]
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +1211,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LocateRequest) GetShard() *ShardRef {
@@ -1137,7 +1253,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[15]
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1149,7 +1265,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[15]
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1162,7 +1278,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LocateResponse) GetError() ErrorKind {
@@ -1196,7 +1312,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1324,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1337,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ProgressRequest) GetShards() []*ProgressQuery {
@@ -1250,7 +1366,7 @@ type ProgressQuery struct {
 
 func (x *ProgressQuery) Reset() {
 	*x = ProgressQuery{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1262,7 +1378,7 @@ func (x *ProgressQuery) String() string {
 func (*ProgressQuery) ProtoMessage() {}
 
 func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1275,7 +1391,7 @@ func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressQuery.ProtoReflect.Descriptor instead.
 func (*ProgressQuery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ProgressQuery) GetShard() *ShardRef {
@@ -1316,7 +1432,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1328,7 +1444,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1341,7 +1457,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ProgressResponse) GetShards() []*ShardProgress {
@@ -1371,7 +1487,7 @@ type ShardProgress struct {
 
 func (x *ShardProgress) Reset() {
 	*x = ShardProgress{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	mi := &file_shardstream_v1_data_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1499,7 @@ func (x *ShardProgress) String() string {
 func (*ShardProgress) ProtoMessage() {}
 
 func (x *ShardProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	mi := &file_shardstream_v1_data_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1512,7 @@ func (x *ShardProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardProgress.ProtoReflect.Descriptor instead.
 func (*ShardProgress) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ShardProgress) GetProblem() string {
@@ -1449,7 +1565,7 @@ type ReaderProgress struct {
 
 func (x *ReaderProgress) Reset() {
 	*x = ReaderProgress{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	mi := &file_shardstream_v1_data_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1577,7 @@ func (x *ReaderProgress) String() string {
 func (*ReaderProgress) ProtoMessage() {}
 
 func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	mi := &file_shardstream_v1_data_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1590,7 @@ func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaderProgress.ProtoReflect.Descriptor instead.
 func (*ReaderProgress) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReaderProgress) GetOffset() uint64 {
@@ -1523,7 +1639,16 @@ var File_shardstream_v1_data_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\n" +
-	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1ashardstream/v1/lease.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\".\n" +
+	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1ashardstream/v1/lease.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"\x10\n" +
+	"\x0eTrafficRequest\"\xa5\x01\n" +
+	"\x0fTrafficResponse\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1d\n" +
+	"\n" +
+	"elapsed_ms\x18\x02 \x01(\x03R\telapsedMs\x12\x1d\n" +
+	"\n" +
+	"stream_ids\x18\x03 \x03(\x04R\tstreamIds\x12\x16\n" +
+	"\x06shards\x18\x04 \x03(\rR\x06shards\x12\x1a\n" +
+	"\bcounters\x18\x05 \x03(\x04R\bcounters\".\n" +
 	"\rStoredRequest\x12\x1d\n" +
 	"\n" +
 	"stream_ids\x18\x01 \x03(\x04R\tstreamIds\"\x8b\x01\n" +
@@ -1645,7 +1770,7 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x15POSITION_TRIM_HORIZON\x10\x01\x12\x13\n" +
 	"\x0fPOSITION_LATEST\x10\x02\x12\x14\n" +
 	"\x10POSITION_AT_TIME\x10\x03\x12\x11\n" +
-	"\rPOSITION_NONE\x10\x042\xb1\x06\n" +
+	"\rPOSITION_NONE\x10\x042\xfd\x06\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12@\n" +
@@ -1658,7 +1783,8 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x06Settle\x12\x1d.shardstream.v1.SettleRequest\x1a\x1e.shardstream.v1.SettleResponse\x12J\n" +
 	"\aBacklog\x12\x1e.shardstream.v1.BacklogRequest\x1a\x1f.shardstream.v1.BacklogResponse\x12D\n" +
 	"\x05Lease\x12\x1c.shardstream.v1.LeaseRequest\x1a\x1d.shardstream.v1.LeaseResponse\x12M\n" +
-	"\bProgress\x12\x1f.shardstream.v1.ProgressRequest\x1a .shardstream.v1.ProgressResponseB\xa8\x01\n" +
+	"\bProgress\x12\x1f.shardstream.v1.ProgressRequest\x1a .shardstream.v1.ProgressResponse\x12J\n" +
+	"\aTraffic\x12\x1e.shardstream.v1.TrafficRequest\x1a\x1f.shardstream.v1.TrafficResponseB\xa8\x01\n" +
 	"\x12com.shardstream.v1B\tDataProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -1674,85 +1800,89 @@ func file_shardstream_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_shardstream_v1_data_proto_goTypes = []any{
 	(Position)(0),              // 0: shardstream.v1.Position
-	(*StoredRequest)(nil),      // 1: shardstream.v1.StoredRequest
-	(*StoredResponse)(nil),     // 2: shardstream.v1.StoredResponse
-	(*FindRepeatRequest)(nil),  // 3: shardstream.v1.FindRepeatRequest
-	(*FindRepeatResponse)(nil), // 4: shardstream.v1.FindRepeatResponse
-	(*ShardRef)(nil),           // 5: shardstream.v1.ShardRef
-	(*ShardBatch)(nil),         // 6: shardstream.v1.ShardBatch
-	(*AppendRequest)(nil),      // 7: shardstream.v1.AppendRequest
-	(*AppendResponse)(nil),     // 8: shardstream.v1.AppendResponse
-	(*AppendResult)(nil),       // 9: shardstream.v1.AppendResult
-	(*ReadRequest)(nil),        // 10: shardstream.v1.ReadRequest
-	(*ReadResponse)(nil),       // 11: shardstream.v1.ReadResponse
-	(*TailRequest)(nil),        // 12: shardstream.v1.TailRequest
-	(*Subscription)(nil),       // 13: shardstream.v1.Subscription
-	(*TailEvent)(nil),          // 14: shardstream.v1.TailEvent
-	(*LocateRequest)(nil),      // 15: shardstream.v1.LocateRequest
-	(*LocateResponse)(nil),     // 16: shardstream.v1.LocateResponse
-	(*ProgressRequest)(nil),    // 17: shardstream.v1.ProgressRequest
-	(*ProgressQuery)(nil),      // 18: shardstream.v1.ProgressQuery
-	(*ProgressResponse)(nil),   // 19: shardstream.v1.ProgressResponse
-	(*ShardProgress)(nil),      // 20: shardstream.v1.ShardProgress
-	(*ReaderProgress)(nil),     // 21: shardstream.v1.ReaderProgress
-	nil,                        // 22: shardstream.v1.StoredResponse.BytesEntry
-	(ErrorKind)(0),             // 23: shardstream.v1.ErrorKind
-	(*ReceiveRequest)(nil),     // 24: shardstream.v1.ReceiveRequest
-	(*SettleRequest)(nil),      // 25: shardstream.v1.SettleRequest
-	(*BacklogRequest)(nil),     // 26: shardstream.v1.BacklogRequest
-	(*LeaseRequest)(nil),       // 27: shardstream.v1.LeaseRequest
-	(*ReceiveResponse)(nil),    // 28: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),     // 29: shardstream.v1.SettleResponse
-	(*BacklogResponse)(nil),    // 30: shardstream.v1.BacklogResponse
-	(*LeaseResponse)(nil),      // 31: shardstream.v1.LeaseResponse
+	(*TrafficRequest)(nil),     // 1: shardstream.v1.TrafficRequest
+	(*TrafficResponse)(nil),    // 2: shardstream.v1.TrafficResponse
+	(*StoredRequest)(nil),      // 3: shardstream.v1.StoredRequest
+	(*StoredResponse)(nil),     // 4: shardstream.v1.StoredResponse
+	(*FindRepeatRequest)(nil),  // 5: shardstream.v1.FindRepeatRequest
+	(*FindRepeatResponse)(nil), // 6: shardstream.v1.FindRepeatResponse
+	(*ShardRef)(nil),           // 7: shardstream.v1.ShardRef
+	(*ShardBatch)(nil),         // 8: shardstream.v1.ShardBatch
+	(*AppendRequest)(nil),      // 9: shardstream.v1.AppendRequest
+	(*AppendResponse)(nil),     // 10: shardstream.v1.AppendResponse
+	(*AppendResult)(nil),       // 11: shardstream.v1.AppendResult
+	(*ReadRequest)(nil),        // 12: shardstream.v1.ReadRequest
+	(*ReadResponse)(nil),       // 13: shardstream.v1.ReadResponse
+	(*TailRequest)(nil),        // 14: shardstream.v1.TailRequest
+	(*Subscription)(nil),       // 15: shardstream.v1.Subscription
+	(*TailEvent)(nil),          // 16: shardstream.v1.TailEvent
+	(*LocateRequest)(nil),      // 17: shardstream.v1.LocateRequest
+	(*LocateResponse)(nil),     // 18: shardstream.v1.LocateResponse
+	(*ProgressRequest)(nil),    // 19: shardstream.v1.ProgressRequest
+	(*ProgressQuery)(nil),      // 20: shardstream.v1.ProgressQuery
+	(*ProgressResponse)(nil),   // 21: shardstream.v1.ProgressResponse
+	(*ShardProgress)(nil),      // 22: shardstream.v1.ShardProgress
+	(*ReaderProgress)(nil),     // 23: shardstream.v1.ReaderProgress
+	nil,                        // 24: shardstream.v1.StoredResponse.BytesEntry
+	(ErrorKind)(0),             // 25: shardstream.v1.ErrorKind
+	(*ReceiveRequest)(nil),     // 26: shardstream.v1.ReceiveRequest
+	(*SettleRequest)(nil),      // 27: shardstream.v1.SettleRequest
+	(*BacklogRequest)(nil),     // 28: shardstream.v1.BacklogRequest
+	(*LeaseRequest)(nil),       // 29: shardstream.v1.LeaseRequest
+	(*ReceiveResponse)(nil),    // 30: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),     // 31: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),    // 32: shardstream.v1.BacklogResponse
+	(*LeaseResponse)(nil),      // 33: shardstream.v1.LeaseResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
-	22, // 0: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
-	5,  // 1: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
-	23, // 2: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
-	5,  // 3: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
-	6,  // 4: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
-	9,  // 5: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
-	23, // 6: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
-	5,  // 7: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
-	23, // 8: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
-	5,  // 9: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
-	13, // 10: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
-	5,  // 11: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
+	24, // 0: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
+	7,  // 1: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
+	25, // 2: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
+	7,  // 3: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
+	8,  // 4: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
+	11, // 5: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
+	25, // 6: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
+	7,  // 7: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
+	25, // 8: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
+	7,  // 9: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
+	15, // 10: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
+	7,  // 11: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
 	0,  // 12: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
-	23, // 13: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
-	18, // 14: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
-	5,  // 15: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
-	20, // 16: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
-	21, // 17: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
-	21, // 18: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
-	7,  // 19: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
-	10, // 20: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
-	12, // 21: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
-	15, // 22: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
-	3,  // 23: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
-	1,  // 24: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
-	24, // 25: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
-	25, // 26: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
-	26, // 27: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
-	27, // 28: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
-	17, // 29: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
-	8,  // 30: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	11, // 31: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	14, // 32: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	16, // 33: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	4,  // 34: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	2,  // 35: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	28, // 36: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	29, // 37: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	30, // 38: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	31, // 39: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
-	19, // 40: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
-	30, // [30:41] is the sub-list for method output_type
-	19, // [19:30] is the sub-list for method input_type
+	25, // 13: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
+	20, // 14: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
+	7,  // 15: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
+	22, // 16: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
+	23, // 17: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
+	23, // 18: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
+	9,  // 19: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
+	12, // 20: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
+	14, // 21: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
+	17, // 22: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
+	5,  // 23: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
+	3,  // 24: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
+	26, // 25: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
+	27, // 26: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
+	28, // 27: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
+	29, // 28: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
+	19, // 29: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
+	1,  // 30: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
+	10, // 31: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	13, // 32: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	16, // 33: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
+	18, // 34: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	6,  // 35: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	4,  // 36: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	30, // 37: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	31, // 38: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	32, // 39: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	33, // 40: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	21, // 41: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
+	2,  // 42: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
+	31, // [31:43] is the sub-list for method output_type
+	19, // [19:31] is the sub-list for method input_type
 	19, // [19:19] is the sub-list for extension type_name
 	19, // [19:19] is the sub-list for extension extendee
 	0,  // [0:19] is the sub-list for field type_name
@@ -1772,7 +1902,7 @@ func file_shardstream_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_data_proto_rawDesc), len(file_shardstream_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

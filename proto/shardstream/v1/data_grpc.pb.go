@@ -32,6 +32,7 @@ const (
 	Data_Backlog_FullMethodName    = "/shardstream.v1.Data/Backlog"
 	Data_Lease_FullMethodName      = "/shardstream.v1.Data/Lease"
 	Data_Progress_FullMethodName   = "/shardstream.v1.Data/Progress"
+	Data_Traffic_FullMethodName    = "/shardstream.v1.Data/Traffic"
 )
 
 // DataClient is the client API for Data service.
@@ -71,6 +72,8 @@ type DataClient interface {
 	// Progress locates readers in many shards that the node leads. It returns no records, and does
 	// not count against the shards' limits.
 	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
+	// Traffic returns what the node has served as the leader of shards.
+	Traffic(ctx context.Context, in *TrafficRequest, opts ...grpc.CallOption) (*TrafficResponse, error)
 }
 
 type dataClient struct {
@@ -200,6 +203,16 @@ func (c *dataClient) Progress(ctx context.Context, in *ProgressRequest, opts ...
 	return out, nil
 }
 
+func (c *dataClient) Traffic(ctx context.Context, in *TrafficRequest, opts ...grpc.CallOption) (*TrafficResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TrafficResponse)
+	err := c.cc.Invoke(ctx, Data_Traffic_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DataServer is the server API for Data service.
 // All implementations must embed UnimplementedDataServer
 // for forward compatibility.
@@ -237,6 +250,8 @@ type DataServer interface {
 	// Progress locates readers in many shards that the node leads. It returns no records, and does
 	// not count against the shards' limits.
 	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
+	// Traffic returns what the node has served as the leader of shards.
+	Traffic(context.Context, *TrafficRequest) (*TrafficResponse, error)
 	mustEmbedUnimplementedDataServer()
 }
 
@@ -279,6 +294,9 @@ func (UnimplementedDataServer) Lease(context.Context, *LeaseRequest) (*LeaseResp
 }
 func (UnimplementedDataServer) Progress(context.Context, *ProgressRequest) (*ProgressResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Progress not implemented")
+}
+func (UnimplementedDataServer) Traffic(context.Context, *TrafficRequest) (*TrafficResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Traffic not implemented")
 }
 func (UnimplementedDataServer) mustEmbedUnimplementedDataServer() {}
 func (UnimplementedDataServer) testEmbeddedByValue()              {}
@@ -492,6 +510,24 @@ func _Data_Progress_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Data_Traffic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TrafficRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).Traffic(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_Traffic_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).Traffic(ctx, req.(*TrafficRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Data_ServiceDesc is the grpc.ServiceDesc for Data service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -538,6 +574,10 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Progress",
 			Handler:    _Data_Progress_Handler,
+		},
+		{
+			MethodName: "Traffic",
+			Handler:    _Data_Traffic_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -75,7 +75,9 @@ func New(cfg Config) (*Gateway, error) {
 	}
 	var site transport.Site
 	if !cfg.NoConsole {
-		site = console.New(g.service)
+		web := console.New(g.service)
+		g.tasks.Go(func() { web.SampleTraffic(draining) })
+		site = web
 	}
 	g.Server = transport.New(transport.Config{
 		Serve: g.service.Answer, Unready: g.Unready, AppendDate: g.service.Clock.AppendDate, Log: g.service.Log, Metrics: m, Memory: g.memory,

@@ -480,7 +480,7 @@ func TestPutIdentities(t *testing.T) {
 func TestPutsToSeveralNodes(t *testing.T) {
 	var arrived sync.WaitGroup
 	arrived.Add(2)
-	e := newEnv(t)
+	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.NoConsole = true })
 	e.broker.addNode("n2")
 	id := e.create("s", 4)
 	for n := uint32(0); n < 4; n += 2 {

@@ -290,7 +290,7 @@ func runReadModel(t *testing.T, seed uint64) {
 	f.onRead = func(stream.ShardID) stream.Kind { return fails() }
 	f.onTail = func(string, *pb.TailRequest) stream.Kind { return fails() }
 	g, err := New(Config{
-		Cluster: f, Data: f.data, WatchSilence: time.Hour, KeyProvider: &testProvider{},
+		Cluster: f, Data: f.data, WatchSilence: time.Hour, KeyProvider: &testProvider{}, NoConsole: true,
 		SubscriptionLife: 10 * time.Second, SubscriptionBeat: time.Second,
 	})
 	if err != nil {

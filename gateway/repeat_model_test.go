@@ -672,7 +672,7 @@ keys: [{access-key: A, secret-key: s, tenant: a}]`))
 	var gateways []*Gateway
 	for _, cluster := range []pb.ClusterClient{w.broker, lateCluster{w.broker, w}} {
 		g, err := New(Config{
-			Cluster: cluster, WatchSilence: time.Hour, KeyProvider: &testProvider{}, Credentials: keys,
+			Cluster: cluster, WatchSilence: time.Hour, KeyProvider: &testProvider{}, Credentials: keys, NoConsole: true,
 			Data: func(node, _ string) (pb.DataClient, error) { return modelData{world: w, node: node}, nil },
 		})
 		if err != nil {

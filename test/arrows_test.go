@@ -57,6 +57,7 @@ var arrows = map[string][]string{
 	"gateway/kms":          {"internal/durable", "stream"},
 	"gateway/brokers":      {"mtls", "proto/shardstream/v1", "stream", "tcp"},
 	"gateway/metrics":      {"gateway/kinesis", "gateway/quota", "metadata", "proto/shardstream/v1", "stream"},
+	"gateway/traffic":      {"gateway/metrics", "metadata", "proto/shardstream/v1", "stream", "throttle"},
 	"gateway/mirror":       {"gateway/metrics", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/survey":       {"internal/health", "internal/memo", "lag", "metadata", "proto/shardstream/v1"},
 	"gateway/transport":    {"gateway/kinesis", "gateway/metrics", "stream"},
@@ -73,7 +74,7 @@ var arrows = map[string][]string{
 	"gateway/cloudwatch":   {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"gateway/sts":          {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"internal/memo":        {},
-	"gateway/console":      {"gateway/kinesis", "gateway/operation", "gateway/survey", "gateway/tail", "gateway/transport", "lag", "metadata", "throttle"},
+	"gateway/console":      {"gateway/kinesis", "gateway/operation", "gateway/survey", "gateway/tail", "gateway/traffic", "gateway/transport", "lag", "metadata", "throttle"},
 	"gateway":              {"gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	// The command and its helpers.
 	"internal/text":              {},

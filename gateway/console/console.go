@@ -14,6 +14,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/survey"
+	"shardstream/gateway/traffic"
 	"shardstream/gateway/transport"
 )
 
@@ -27,6 +28,7 @@ const (
 type Console struct {
 	service *operation.Service
 	survey  *survey.Survey
+	traffic *traffic.Sampler
 	table   []route
 }
 
@@ -34,6 +36,7 @@ type Console struct {
 func New(service *operation.Service) *Console {
 	s := &Console{service: service}
 	s.survey = survey.New(survey.Config{Meta: service.Mirror.Load, Node: service.Config.Node, Data: service.Broker})
+	s.traffic = traffic.New(traffic.Config{View: service.Mirror.Load, Broker: service.Broker, Metrics: service.Metrics})
 	s.table = s.routes()
 	return s
 }

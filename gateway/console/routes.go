@@ -16,6 +16,10 @@ func (s *Console) routes() []route {
 		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: newTailHandler(), readOnly: true},
 
 		// Throughput and latency
+		{pattern: "GET load", name: "GetLoad", serve: s.getLoad},
+		{pattern: "GET streams/{stream}/load", name: "GetStreamLoad", serve: s.getStreamLoad},
+		{pattern: "GET traffic", name: "GetTraffic", serve: s.getTraffic, unrestricted: true},
+		{pattern: "GET streams/{stream}/traffic", name: "GetStreamTraffic", serve: s.getStreamTraffic},
 
 		// Consumers
 		{pattern: "GET consumers", name: "ListConsumers", serve: s.listConsumers},

@@ -1,0 +1,131 @@
+package traffic
+
+import (
+	"math"
+	"strconv"
+
+	"shardstream/metadata"
+	"shardstream/stream"
+)
+
+// Values encodes as a JSON array of rounded numbers, with null for an unknown value.
+type Values []float32
+
+func (values Values) MarshalJSON() ([]byte, error) {
+	out := append(make([]byte, 0, 2+6*len(values)), '[')
+	for i, value := range values {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		switch v := float64(value); {
+		case math.IsNaN(v) || math.IsInf(v, 0):
+			out = append(out, "null"...)
+		case v == 0 || v >= 100:
+			out = strconv.AppendInt(out, int64(math.Round(v)), 10)
+		default:
+			out = strconv.AppendFloat(out, v, 'g', 3, 32)
+		}
+	}
+	return append(out, ']'), nil
+}
+
+// ShardLoads has the rates of a stream's active shards, in parallel arrays.
+type ShardLoads struct {
+	AtMs         int64    `json:"atMs"`
+	Shards       []uint32 `json:"shards"`
+	WriteBytes   Values   `json:"writeBytes"`
+	WriteRecords Values   `json:"writeRecords"`
+	ReadBytes    Values   `json:"readBytes"`
+	Throttled    Values   `json:"throttled"`
+	Unknown      []uint32 `json:"unknown"` // shards whose leader did not answer
+}
+
+// ShardLoads returns the load of each shard of a stream.
+func (s *Sample) ShardLoads(v *metadata.Stream) ShardLoads {
+	l := ShardLoads{AtMs: s.AtMs, Shards: []uint32{}, Unknown: []uint32{}}
+	for number := range uint32(len(v.Shards)) {
+		if id := shardID(v.Id, number); s.unknown[id] {
+			l.Unknown = append(l.Unknown, number)
+		} else if r := s.shards[id]; r != nil {
+			l.Shards = append(l.Shards, number)
+			l.WriteBytes = append(l.WriteBytes, r[stream.WriteBytes])
+			l.WriteRecords = append(l.WriteRecords, r[stream.WriteRecords])
+			l.ReadBytes = append(l.ReadBytes, r[stream.ReadBytes])
+			l.Throttled = append(l.Throttled, r[stream.ThrottledRecords])
+		}
+	}
+	return l
+}
+
+// StreamLoad has the rates of a whole stream.
+type StreamLoad struct {
+	WriteBytes   float32 `json:"writeBytes"`
+	WriteRecords float32 `json:"writeRecords"`
+	ReadBytes    float32 `json:"readBytes"`
+	Throttled    float32 `json:"throttled"`
+	HottestShard uint32  `json:"hottestShard"`
+	HottestShare float32 `json:"hottestShare"`      // of its write limit; 0 without writes
+	Partial      bool    `json:"partial,omitempty"` // the rates lack shards whose leader did not answer
+}
+
+// StreamLoad returns the load of a stream, which is zero if the stream is idle.
+func (s *Sample) StreamLoad(streamID uint64) StreamLoad {
+	id := stream.StreamID(streamID)
+	l := StreamLoad{Partial: s.partial[id]}
+	if r := s.streams[id]; r != nil {
+		l.WriteBytes, l.WriteRecords = r[stream.WriteBytes], r[stream.WriteRecords]
+		l.ReadBytes, l.Throttled = r[stream.ReadBytes], r[stream.ThrottledRecords]
+	}
+	if hottest, ok := s.hottest[id]; ok {
+		l.HottestShard, l.HottestShare = hottest.Number, s.shards[hottest].writeShare()
+	}
+	return l
+}
+
+// Series is a history in parallel arrays. Each value is the mean since the previous time.
+type Series struct {
+	AtMs    []int64           `json:"atMs"`
+	Leaders map[string]Values `json:"leaders"` // covers the calls of all gateways
+	Gateway map[string]Values `json:"gateway"` // covers only the calls of this gateway
+}
+
+func newSeries(points []point) Series {
+	rate := func(c stream.Counter) Values {
+		values := make(Values, len(points))
+		for i := range points {
+			values[i] = points[i].rates[c]
+		}
+		return values
+	}
+	meanMs := func(sum, count stream.Counter, unitsPerMs float32) Values {
+		values := rate(sum)
+		for i := range points {
+			values[i] /= points[i].rates[count] * unitsPerMs // unknown if there were no calls
+		}
+		return values
+	}
+	times := make([]int64, len(points))
+	for i := range points {
+		times[i] = points[i].toMs
+	}
+	return Series{
+		AtMs: times,
+		Leaders: map[string]Values{
+			"writeBytes":     rate(stream.WriteBytes),
+			"writeRecords":   rate(stream.WriteRecords),
+			"readBytes":      rate(stream.ReadBytes),
+			"fanOutBytes":    rate(stream.FanOutBytes),
+			"throttled":      rate(stream.ThrottledRecords),
+			"throttledReads": rate(stream.ThrottledReads),
+			"commitMs":       meanMs(stream.WriteMicros, stream.Writes, 1000),
+			"readMs":         meanMs(stream.ReadMicros, stream.Reads, 1000),
+			"lagMs":          meanMs(stream.LagMillis, stream.Lags, 1),
+		},
+		Gateway: map[string]Values{
+			"putMs":         meanMs(putMillis, puts, 1),
+			"getMs":         meanMs(getMillis, gets, 1),
+			"iteratorAgeMs": meanMs(iteratorAgeMillis, gets, 1),
+			"failedRecords": rate(failedRecords),
+		},
+	}
+}

@@ -1,0 +1,198 @@
+// Package traffic turns the counters of the shards' leaders and of this gateway into rates, and keeps
+// their history in bounded memory. Its callers never wait for a broker.
+package traffic
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"shardstream/gateway/metrics"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// The pause between two readings grows with their size, so the sampler's share of a core is bounded.
+const (
+	minPause      = time.Second
+	pausePerShard = 50 * time.Microsecond
+	pausePerRow   = time.Millisecond // for each row of counters
+	idleFactor    = 10               // lengthens the pause while nobody asks
+	viewedFor     = 10 * time.Second // how long a question counts
+)
+
+type Config struct {
+	View    func() *metadata.View
+	Broker  func(m *metadata.View, node string) (pb.DataClient, error)
+	Metrics *metrics.Metrics
+}
+
+// Sampler reads all counters at intervals.
+type Sampler struct {
+	cfg     Config
+	started time.Time
+	wake    chan struct{} // capacity 1; has a value if somebody asked
+
+	mu      sync.Mutex // protects all below
+	askedAt time.Time
+	latest  *Sample
+	total   history
+	streams histories[stream.StreamID]
+	shards  histories[stream.ShardID]
+}
+
+// New returns a sampler. The caller must call Run.
+func New(cfg Config) *Sampler {
+	return &Sampler{
+		cfg: cfg, started: time.Now(), wake: make(chan struct{}, 1), latest: new(Sample),
+		streams: histories[stream.StreamID]{maxStreams, streamPoints, make(map[stream.StreamID]*history)},
+		shards:  histories[stream.ShardID]{maxShards, shardPoints, make(map[stream.ShardID]*history)},
+	}
+}
+
+// Run samples until ctx ends.
+func (s *Sampler) Run(ctx context.Context) {
+	before := s.read(ctx, minPause)
+	for {
+		pause := before.pause()
+		if !s.wait(ctx, pause) {
+			return
+		}
+		now := s.read(ctx, pause)
+		s.record(before, now)
+		before = now
+	}
+}
+
+func (r *reading) pause() time.Duration {
+	rows, shards := len(r.gateway), 0
+	for _, b := range r.brokers {
+		rows += len(b.shards)
+	}
+	for _, v := range r.view.ByID {
+		shards += len(v.Shards)
+	}
+	return max(minPause, time.Duration(rows)*pausePerRow+time.Duration(shards)*pausePerShard)
+}
+
+// wait waits until the next reading is due. It returns false if ctx has ended.
+func (s *Sampler) wait(ctx context.Context, pause time.Duration) bool {
+	for began := time.Now(); ; {
+		due := pause
+		s.mu.Lock()
+		if time.Since(s.askedAt) > viewedFor {
+			due *= idleFactor
+		}
+		s.mu.Unlock()
+		select {
+		case <-ctx.Done():
+			return false
+		case <-s.wake:
+		case <-time.After(due - time.Since(began)):
+			return true
+		}
+	}
+}
+
+// askedLocked makes the sampler use its short pause for a while.
+func (s *Sampler) askedLocked() {
+	if time.Since(s.askedAt) > viewedFor {
+		select {
+		case s.wake <- struct{}{}:
+		default:
+		}
+	}
+	s.askedAt = time.Now()
+}
+
+func (s *Sampler) read(ctx context.Context, timeout time.Duration) *reading {
+	r := &reading{at: time.Now(), view: s.cfg.View(), brokers: make(map[string]*brokerCounters), gateway: make(map[string]metrics.Totals)}
+	for _, name := range r.view.Names {
+		if totals := s.cfg.Metrics.OfStream(name).Totals(); totals != (metrics.Totals{}) {
+			r.gateway[name] = totals
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	answers := make([]*brokerCounters, len(r.view.Brokers))
+	var asking sync.WaitGroup
+	for i, b := range r.view.Brokers {
+		if b.State != pb.BrokerState_BROKER_STATE_FENCED && b.State != pb.BrokerState_BROKER_STATE_GONE {
+			asking.Go(func() { answers[i] = s.ask(ctx, r.view, b.NodeId) })
+		}
+	}
+	asking.Wait()
+	for i, answer := range answers {
+		if answer != nil {
+			r.brokers[r.view.Brokers[i].NodeId] = answer
+		}
+	}
+	return r
+}
+
+// ask returns nil if the broker is silent, or runs a release without these counters.
+func (s *Sampler) ask(ctx context.Context, view *metadata.View, node string) *brokerCounters {
+	data, err := s.cfg.Broker(view, node)
+	if err != nil {
+		return nil
+	}
+	response, err := data.Traffic(ctx, &pb.TrafficRequest{})
+	if err != nil {
+		return nil
+	}
+	return parseCounters(response)
+}
+
+func (s *Sampler) record(before, now *reading) {
+	sample := newSample(before, now)
+	fromMs, toMs := s.unixMs(before.at), s.unixMs(now.at)
+	sample.AtMs = toMs
+	isDeleted := func(id stream.StreamID) bool { return now.view.ByID[uint64(id)] == nil }
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.latest = sample
+	s.total.add(point{fromMs, toMs, sample.total}, streamPoints)
+	maps.DeleteFunc(s.streams.byKey, func(id stream.StreamID, _ *history) bool { return isDeleted(id) })
+	maps.DeleteFunc(s.shards.byKey, func(id stream.ShardID, _ *history) bool { return isDeleted(id.Stream) })
+	s.streams.record(fromMs, toMs, sample.streams, sample.partial)
+	s.shards.record(fromMs, toMs, sample.shards, sample.unknown)
+}
+
+// unixMs follows the monotonic clock, so that points stay in order if the wall clock jumps.
+func (s *Sampler) unixMs(t time.Time) int64 { return s.started.Add(t.Sub(s.started)).UnixMilli() }
+
+// Latest returns the latest sample.
+func (s *Sampler) Latest() *Sample {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.askedLocked()
+	return s.latest
+}
+
+// OfCluster returns the history of all streams together, after a time.
+func (s *Sampler) OfCluster(afterMs int64) Series {
+	return s.series(afterMs, func() *history { return &s.total })
+}
+
+// OfStream returns the history of a stream after a time.
+func (s *Sampler) OfStream(id uint64, afterMs int64) Series {
+	return s.series(afterMs, func() *history { return s.streams.view(stream.StreamID(id)) })
+}
+
+// OfShard returns the history of a shard after a time.
+func (s *Sampler) OfShard(streamID uint64, number uint32, afterMs int64) Series {
+	series := s.series(afterMs, func() *history { return s.shards.view(shardID(streamID, number)) })
+	clear(series.Gateway) // the gateway counts by stream
+	return series
+}
+
+func (s *Sampler) series(afterMs int64, findLocked func() *history) Series {
+	s.mu.Lock()
+	s.askedLocked()
+	points := findLocked().after(afterMs)
+	s.mu.Unlock()
+	return newSeries(points)
+}

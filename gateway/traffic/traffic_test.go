@@ -1,0 +1,156 @@
+package traffic
+
+import (
+	"context"
+	"encoding/json"
+	"math"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// ledBy returns metadata with brokers a and b, and with stream 1, whose shards the given nodes lead.
+func ledBy(nodes ...string) *metadata.View {
+	v := &metadata.Stream{Stream: &pb.Stream{Id: 1}}
+	for i, node := range nodes {
+		v.Shards = append(v.Shards, &pb.Shard{Number: uint32(i)})
+		v.Routes = append(v.Routes, metadata.Route{Shard: v.Shards[i], Node: node})
+	}
+	return &metadata.View{ByID: map[uint64]*metadata.Stream{1: v}, Brokers: []*pb.Broker{{NodeId: "a"}, {NodeId: "b"}}}
+}
+
+// written returns a table with the records of each shard. Its rows are those of a later release.
+func written(incarnation uint64, elapsedMs int64, records ...uint64) *pb.TrafficResponse {
+	r := &pb.TrafficResponse{Incarnation: incarnation, ElapsedMs: elapsedMs}
+	for i, n := range records {
+		row := [stream.Counters + 1]uint64{stream.WriteRecords: n}
+		r.StreamIds, r.Shards, r.Counters = append(r.StreamIds, 1), append(r.Shards, uint32(i)), append(r.Counters, row[:]...)
+	}
+	return r
+}
+
+func readingOf(second int64, view *metadata.View, a, b *pb.TrafficResponse) *reading {
+	r := &reading{at: time.Unix(second, 0), view: view, brokers: map[string]*brokerCounters{"b": parseCounters(b)}}
+	if a != nil {
+		r.brokers["a"] = parseCounters(a)
+	}
+	return r
+}
+
+func TestRatesHaveGapsInsteadOfZerosOrSpikes(t *testing.T) {
+	for name, c := range map[string]struct {
+		leader       string
+		before, a, b *pb.TrafficResponse
+		want         string
+	}{
+		"steady":        {"a", written(1, 0, 900), written(1, 2000, 920), written(1, 2000), "[10]"},
+		"idle":          {"a", written(1, 0, 900), written(1, 2000, 900), written(1, 2000), "[0]"},
+		"leader moved":  {"b", written(1, 0, 900), written(1, 2000, 908), written(1, 2000, 12), "[10]"},
+		"new replica":   {"a", written(1, 0, 900), written(1, 2000, 20), written(1, 2000), "[10]"},
+		"restart":       {"a", written(1, 0, 900), written(2, 2000, 20), written(1, 2000), "[null]"},
+		"silent":        {"a", written(1, 0, 900), nil, written(1, 2000), "[null]"},
+		"leader died":   {"b", written(1, 0, 900), nil, written(1, 2000, 12), "[null]"},
+		"answers again": {"a", nil, written(1, 2000, 920), written(1, 2000), "[null]"},
+	} {
+		s := New(Config{})
+		s.OfStream(1, 0)
+		s.OfShard(1, 0, 0)
+		s.record(readingOf(1, ledBy("a"), c.before, written(1, 0)), readingOf(3, ledBy(c.leader), c.a, c.b))
+		for _, series := range []Series{s.OfStream(1, 0), s.OfShard(1, 0, 0)} {
+			if got, _ := json.Marshal(series.Leaders["writeRecords"]); string(got) != c.want {
+				t.Errorf("%s: %s, want %s", name, got, c.want)
+			}
+		}
+	}
+}
+
+func TestAThrottledShardIsTheHottest(t *testing.T) {
+	view, now := ledBy("a", "a"), written(1, 1000, 990, 1000)
+	now.Counters[stream.ThrottledRecords] = 500
+	s := newSample(readingOf(1, view, written(1, 0), written(1, 0)), readingOf(2, view, now, written(1, 1000)))
+	if got, want := s.StreamLoad(1), (StreamLoad{WriteRecords: 1990, Throttled: 500, HottestShare: 0.99}); got != want {
+		t.Fatalf("%+v, want %+v", got, want)
+	}
+}
+
+func TestHistoryKeepsItsStartAndItsSumInBoundedMemory(t *testing.T) {
+	const seconds = 10_000
+	var h history
+	for i := range int64(seconds) {
+		h.add(point{i * 1000, (i + 1) * 1000, rates{float32(i % 2)}}, shardPoints)
+	}
+	sum := 0.0
+	for _, p := range h.points {
+		sum += float64(p.rates[0]) * float64(p.toMs-p.fromMs) / 1000
+	}
+	recent := len(h.after((seconds - 20) * 1000))
+	if cap(h.points) > shardPoints || h.points[0].fromMs != 0 || math.Abs(sum-seconds/2) > 1 || recent != 20 {
+		t.Fatalf("%d points from %d ms with the sum %f; the last 20 s have %d", cap(h.points), h.points[0].fromMs, sum, recent)
+	}
+}
+
+func TestBusyAndViewedShardsKeepTheirHistory(t *testing.T) {
+	h := histories[string]{2, shardPoints, make(map[string]*history)}
+	h.admit(map[string]*rates{"calm": {1}, "calmer": {0.5}})
+	h.view("viewed")
+	h.admit(map[string]*rates{"warm": {5}, "hot": {50}})
+	if len(h.byKey) != 2 || h.byKey["viewed"] == nil || h.byKey["hot"] == nil {
+		t.Fatal(h.byKey)
+	}
+}
+
+type fakeBroker struct {
+	pb.DataClient
+	paused bool
+	calls  atomic.Int64
+}
+
+func (b *fakeBroker) Traffic(ctx context.Context, _ *pb.TrafficRequest, _ ...grpc.CallOption) (*pb.TrafficResponse, error) {
+	if b.paused {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return written(1, time.Now().UnixMilli(), uint64(b.calls.Add(1))), nil
+}
+
+func TestSamplerHurriesOnlyForViewersAndSurvivesAPausedBroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		view, brokers := ledBy("a", "b"), map[string]*fakeBroker{"a": {}, "b": {paused: true}}
+		s := New(Config{
+			View:   func() *metadata.View { return view },
+			Broker: func(_ *metadata.View, node string) (pb.DataClient, error) { return brokers[node], nil },
+		})
+		go s.Run(t.Context())
+		time.Sleep(time.Minute)
+		idle := brokers["a"].calls.Swap(0)
+		load := s.Latest().ShardLoads(view.ByID[1])
+		time.Sleep(viewedFor)
+		if viewed := brokers["a"].calls.Load(); idle > 6 || viewed < 5 || len(load.Shards) != 1 || len(load.Unknown) != 1 {
+			t.Fatalf("%d readings in an idle minute, %d for a viewer; %+v", idle, viewed, load)
+		}
+	})
+}
+
+// BenchmarkSample reports the percentage of a core that a viewer of 2,000 busy shards costs, without RPCs.
+func BenchmarkSample(b *testing.B) {
+	nodes, records := make([]string, 2000), make([]uint64, 2000)
+	for i := range nodes {
+		nodes[i], records[i] = "a", 1
+	}
+	s, view, table := New(Config{}), ledBy(nodes...), written(1, 1000, records...)
+	before := readingOf(0, view, written(1, 0, make([]uint64, 2000)...), written(1, 0))
+	for b.Loop() {
+		now := readingOf(before.at.Unix()+1, view, table, written(1, 1000))
+		s.record(before, now)
+		before.at = now.at
+		_, _ = json.Marshal(s.Latest().ShardLoads(view.ByID[1]))
+	}
+	b.ReportMetric(100*b.Elapsed().Seconds()/float64(b.N)/before.pause().Seconds(), "%core")
+}

@@ -3,6 +3,7 @@ import { ClusterPage } from "./cluster/ClusterPage";
 import { Consumers, ConsumersPage } from "./consumers/Consumers";
 import { StreamMap } from "./map/StreamMap";
 import { StreamList } from "./streams/StreamList";
+import { Metrics } from "./traffic/Metrics";
 
 export interface Route<Props> {
   path: string;
@@ -25,7 +26,7 @@ export const streamTabs: Route<{ stream: string }>[] = [
 
   { path: "tail", title: "Live tail" },
 
-  { path: "metrics", title: "Metrics" },
+  { path: "metrics", title: "Metrics", view: Metrics },
 
   { path: "consumers", title: "Consumers", view: Consumers },
 

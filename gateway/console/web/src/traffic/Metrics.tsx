@@ -1,0 +1,149 @@
+import { useState } from "preact/hooks";
+import { formatByteRate, formatDateTime, formatPercent, formatTime, plural } from "../lib/format";
+import { streamHref, useRoute } from "../lib/router";
+import { Button, Card, Loaded } from "../ui";
+import { Chart } from "./Chart";
+import { useHistory, type StreamHistory } from "./history";
+import { panelsOf, shardLimits } from "./panels";
+
+const minute = 60_000;
+const ranges = {
+  "1 min": minute,
+  "5 min": 5 * minute,
+  "1 h": 60 * minute,
+  "24 h": 1440 * minute,
+  All: Infinity,
+};
+
+interface Subject {
+  stream: string;
+  /** The shard's number, or "" for the whole stream. */
+  shard: string;
+}
+
+const metricsHref = (stream: string, shard: string) =>
+  streamHref(stream, "metrics", shard ? { shard } : undefined);
+
+export function Metrics({ stream }: { stream: string }) {
+  const shard = useRoute().query.get("shard") ?? "";
+  const [rangeMs, setRangeMs] = useState(ranges["5 min"]);
+  const poll = useHistory<StreamHistory>(`streams/${stream}/traffic`, shard ? { shard } : {});
+  return (
+    <>
+      <div class="row spread">
+        <ShardPicker stream={stream} shard={shard} />
+        <div class="row" role="group" aria-label="Time range">
+          {Object.entries(ranges).map(([label, ms]) => (
+            <Button small aria-pressed={ms === rangeMs} onClick={() => setRangeMs(ms)}>
+              {label}
+            </Button>
+          ))}
+        </div>
+      </div>
+      <Loaded poll={poll}>
+        {(history) => (
+          <>
+            <p class="lead">
+              <Summary stream={stream} shard={shard} history={history} />
+            </p>
+            {history.atMs.length > 0 && (
+              <Charts
+                key={shard}
+                history={history}
+                shards={shard ? 1 : history.openShards}
+                rangeMs={rangeMs}
+              />
+            )}
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+function ShardPicker({ stream, shard }: Subject) {
+  return (
+    <div class="row">
+      <label class="row">
+        Shard
+        <input
+          class="traffic-shard"
+          type="number"
+          min={0}
+          placeholder="All"
+          value={shard}
+          onInput={(event) => location.replace(metricsHref(stream, event.currentTarget.value))}
+        />
+      </label>
+      {shard && <a href={metricsHref(stream, "")}>Show all shards</a>}
+    </div>
+  );
+}
+
+function Summary({ stream, shard, history }: Subject & { history: StreamHistory }) {
+  const { leaders, load, atMs } = history;
+  const subject = shard ? `Shard ${shard}` : "This stream";
+  const records = leaders.writeRecords.at(-1);
+  const bytes = leaders.writeBytes.at(-1) ?? 0;
+  const throttled = leaders.throttled.at(-1) ?? 0;
+  if (atMs.length === 0) return <>Waiting for the first measurement…</>;
+  if (records == null) {
+    return (
+      <>
+        The current load is unknown, because a shard's leader did not answer.{" "}
+        <a href="#/cluster">Check the cluster</a>.
+      </>
+    );
+  }
+  if (records + throttled === 0) {
+    return (
+      <>
+        {subject} gets no records now. <a href={streamHref(stream, "settings")}>Put a test record</a> to see
+        it here.
+      </>
+    );
+  }
+  const share = Math.max(records / shardLimits.writeRecords, bytes / shardLimits.writeBytes);
+  return (
+    <>
+      {subject} stores <strong>{plural(records, "record")}/s</strong> ({formatByteRate(bytes)})
+      {throttled > 0 && (
+        <>
+          {" "}
+          and <strong class="tone-bad">throttles {plural(throttled, "record")}/s</strong>
+        </>
+      )}
+      .{" "}
+      {shard ? (
+        "It is"
+      ) : (
+        <>
+          <a href={metricsHref(stream, String(load.hottestShard))}>Shard {load.hottestShard}</a> is the
+          hottest,
+        </>
+      )}{" "}
+      at {formatPercent(shard ? share : load.hottestShare)} of its write limit.
+    </>
+  );
+}
+
+function Charts({ history, shards, rangeMs }: { history: StreamHistory; shards: number; rangeMs: number }) {
+  const { atMs } = history;
+  return (
+    <>
+      <div class="columns traffic-charts">
+        {panelsOf(history, shards).map(({ title, note, ...chart }) => (
+          <Card key={title} title={title} actions={<small class="muted">{note}</small>}>
+            <Chart label={title} atMs={atMs} rangeMs={rangeMs} {...chart} />
+          </Card>
+        ))}
+      </div>
+      <small class="muted">
+        Measured from {formatDateTime(atMs[0])} to {formatTime(atMs.at(-1)!)}; older points are means over
+        longer times. Lines cover all gateways unless they say otherwise. Limits are those of Kinesis for{" "}
+        {plural(shards, "shard")}. A gap means that a leader did not answer, or that there was no call to
+        time.
+      </small>
+    </>
+  );
+}

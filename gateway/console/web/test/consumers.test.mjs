@@ -1,0 +1,83 @@
+import assert from "node:assert/strict";
+import { connect } from "node:http2";
+import { test } from "node:test";
+import { screenshot, startDev } from "./harness.mjs";
+
+const ShardId = "shardId-000000000000";
+const owner = "<b>worker-1</b>";
+
+/** Puts records into shard 0, and returns their sequence numbers. */
+async function put(server, count) {
+  const Records = Array(count).fill({ PartitionKey: "k", ExplicitHashKey: "0", Data: "eA==" });
+  const answer = await server.kinesis("PutRecords", { StreamName: "orders", Records });
+  return answer.Records.map((record) => record.SequenceNumber);
+}
+
+async function dynamodb(server, operation, input) {
+  const headers = {
+    "X-Amz-Target": `DynamoDB_20120810.${operation}`,
+    "Content-Type": "application/x-amz-json-1.0",
+  };
+  const response = await fetch(server.endpoint, { method: "POST", headers, body: JSON.stringify(input) });
+  assert.ok(response.ok, await response.text());
+}
+
+function checkpoint(server, sequenceNumber) {
+  const Item = { leaseKey: { S: ShardId }, leaseOwner: { S: owner }, checkpoint: { S: sequenceNumber } };
+  return dynamodb(server, "PutItem", { TableName: "billing", Item });
+}
+
+/** Subscribes to shard 0 until the returned connection is destroyed. */
+function subscribe(server, ConsumerARN) {
+  const connection = connect(server.endpoint).on("error", () => {});
+  connection
+    .request({
+      ":method": "POST",
+      "x-amz-target": "Kinesis_20131202.SubscribeToShard",
+      "content-type": "application/x-amz-json-1.1",
+    })
+    .on("error", () => {})
+    .resume()
+    .end(JSON.stringify({ ConsumerARN, ShardId, StartingPosition: { Type: "TRIM_HORIZON" } }));
+  return connection;
+}
+
+const cell = (page, row, name) =>
+  page.getByRole("row", { name: row }).getByRole("cell", { name, exact: true });
+
+test("consumers of each kind show their exact lag", async (t) => {
+  const server = await startDev(t, "--stream", "orders:22", "--queues-on-provisioned");
+  const { StreamARN } = (await server.kinesis("DescribeStreamSummary", { StreamName: "orders" }))
+    .StreamDescriptionSummary;
+  const { Consumer } = await server.kinesis("RegisterStreamConsumer", { StreamARN, ConsumerName: "search" });
+  await server.kinesis("CreateQueue", { QueueName: "mailer", StreamConfigurationList: [{ StreamARN }] });
+  await dynamodb(server, "CreateTable", {
+    TableName: "billing",
+    BillingMode: "PAY_PER_REQUEST",
+    KeySchema: [{ AttributeName: "leaseKey", KeyType: "HASH" }],
+    AttributeDefinitions: [{ AttributeName: "leaseKey", AttributeType: "S" }],
+  });
+  await checkpoint(server, (await put(server, 10))[2]);
+
+  const subscription = subscribe(server, Consumer.ConsumerARN);
+  const page = await server.open("#/streams/orders/consumers?name=search&kind=fan-out");
+  await page.getByText("search has caught up.").waitFor();
+  subscription.destroy();
+  await page.getByRole("cell", { name: /^none renewed/ }).waitFor();
+  const last = (await put(server, 5)).at(-1);
+
+  await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Consumers" }).click();
+  await cell(page, /billing.*KCL/, "12").waitFor();
+  await cell(page, /search.*Fan-out/, "5").waitFor();
+  await cell(page, /mailer.*Queue/, "15").waitFor();
+  await screenshot(page, "consumers");
+
+  await page.getByRole("link", { name: "billing" }).click();
+  await cell(page, owner, "12").waitFor();
+  await screenshot(page, "consumer");
+  await checkpoint(server, last);
+  await cell(page, owner, last).waitFor();
+  await page.getByText("billing has caught up.").waitFor();
+  await page.getByRole("button", { name: "Next" }).click();
+  await page.getByRole("cell", { name: /^21 / }).waitFor();
+});

@@ -20,7 +20,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build test test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases clean race-note
+.PHONY: help run build console check-console test test-console test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -32,9 +32,39 @@ build: ## Build bin/shardstream.
 	@mkdir -p bin
 	$(GO) build -o $(BIN) ./cmd/shardstream
 
+# The console's built assets are committed, so that `make build` needs no node.
+WEB    := gateway/console/web
+ASSETS := gateway/console/assets
+NPM    := $(shell command -v npm)
+SHARDSTREAM_BROWSER ?= $(shell command -v chromium || command -v chromium-browser || command -v google-chrome)
+
+$(WEB)/node_modules/installed: $(WEB)/package-lock.json
+	cd $(WEB) && npm ci --no-audit --no-fund --silent
+	@touch $@
+
+console: $(WEB)/node_modules/installed ## Build the console's assets from their source. Commit them.
+	cd $(WEB) && npm run --silent build
+
+check-console: $(if $(NPM),$(WEB)/node_modules/installed) ## Check the console's types, format and size, and that its assets match their source.
+	@size=$$(gzip -c $(ASSETS)/* | wc -c); echo "The console has $$size bytes with gzip. The limit is 150000."; test $$size -lt 150000
+ifeq ($(NPM),)
+	@echo "NOTE: no node: the console's source is not checked."; test -z "$$CI"
+else
+	cd $(WEB) && npm run --silent check && npm run --silent build -- --outDir $(abspath $(CACHE))/console
+	@diff -rq $(CACHE)/console $(ASSETS) || { echo "the console's assets are stale (make console)"; exit 1; }
+endif
+
+test-console: ## Test the binary's console in headless Chromium.
+ifeq ($(and $(NPM),$(SHARDSTREAM_BROWSER)),)
+	@echo "NOTE: no node or no Chromium: the browser tests of the console are skipped."
+else
+	@$(MAKE) --no-print-directory -s build $(WEB)/node_modules/installed
+	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/all.mjs
+endif
+
 test: race-note test-unit ## All tests, in the short form.
 	@echo "Two suites of real processes run at a time. Each prints its output when it ends, after up to 20 minutes."
-	@$(MAKE) -k --no-print-directory -j2 $(if $(filter output-sync,$(.FEATURES)),-O) test-conformance test-e2e test-cluster \
+	@$(MAKE) -k --no-print-directory -j2 $(if $(filter output-sync,$(.FEATURES)),-O) test-conformance test-e2e test-cluster test-console \
 	  || { echo 'Some tests failed. Search the output above for "--- FAIL" and "***".'; exit 1; }
 
 race-note:
@@ -135,9 +165,9 @@ lint: ## Check formatting, vet, staticcheck, protos and white space.
 	$(TOOL) buf lint
 	@rm -rf $(CACHE)/proto && mkdir -p $(CACHE)/proto && $(TOOL) buf generate -o $(CACHE)/proto \
 	  && diff -r -x '*.proto' -x doc.go $(CACHE)/proto/proto proto || { echo "the generated code is stale (make proto)"; exit 1; }
-	@! git grep -nIE '[[:space:]]+$$' -- ':!*.pb.go' || { echo "white space at line ends"; exit 1; }
-	@! git grep -lI "$$(printf '\r')" || { echo "CRLF line ends"; exit 1; }
-	@bad=$$(git ls-files -z ':!*/testdata/*' | xargs -0 -r sh -c 'for f; do test ! -s "$$f" || test -z "$$(tail -c1 "$$f")" || echo "$$f"; done' sh); \
+	@! git grep -nIE '[[:space:]]+$$' -- ':!*.pb.go' ':!$(ASSETS)' || { echo "white space at line ends"; exit 1; }
+	@! git grep -lI "$$(printf '\r')" -- ':!$(ASSETS)' || { echo "CRLF line ends"; exit 1; }
+	@bad=$$(git ls-files -z ':!*/testdata/*' ':!*.png' ':!$(ASSETS)' | xargs -0 -r sh -c 'for f; do test ! -s "$$f" || test -z "$$(tail -c1 "$$f")" || echo "$$f"; done' sh); \
 	  test -z "$$bad" || { echo "no line end at the end of:"; echo "$$bad"; exit 1; }
 
 vuln: ## Check that the program calls no code with a known vulnerability.
@@ -147,7 +177,7 @@ vuln: ## Check that the program calls no code with a known vulnerability.
 test-model: ## Check that the newest botocore has no Kinesis operation or member that is new to us.
 	$(GO) test -C tools -v -count=1 ./kinesisgen
 
-licences: ## List and check the licences of all imported modules.
+licences: ## List and check the licences of all imported modules and of the console's libraries.
 	GO=$(GO) tools/licences.sh
 
 format: ## Format all Go files.
@@ -178,4 +208,4 @@ bench-leases: build ## Measure the lease store with 50,000 leases on one node an
 	$(GO) run ./test/queuebench -shardstream $(BIN) -leases -duration 15s
 
 clean: ## Remove everything that was built or installed.
-	rm -rf bin $(CACHE) test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin
+	rm -rf bin $(CACHE) $(WEB)/node_modules test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin

@@ -23,6 +23,10 @@ table=$(echo "$modules" | sort -u | while read -r module dir; do
     echo "$(licence "$dir/$file") $module ($file)"
   done
 done)
+# Vite lists the libraries that it has bundled into the console, as "## NAME - VERSION (LICENCE)".
+bundled=$(awk '/^## / { print ($NF ~ /^\((MIT|Apache-2.0|BSD-.-Clause)\)$/ ? substr($NF, 2, length($NF) - 2) : "REFUSED"), $2, "(console)" }' \
+  gateway/console/assets/licences.txt)
+table=$(printf '%s\n' "$table" "$bundled")
 echo "$table" | sort
 case $table in *REFUSED*)
   echo "Replace each REFUSED module. If its licence allows a release under Apache-2.0, add the licence to $0."

@@ -5,6 +5,7 @@ export default defineConfig({
   build: {
     outDir: "../assets",
     emptyOutDir: true,
+    license: { fileName: "licences.txt" },
     modulePreload: false,
     // The content security policy forbids data: addresses.
     assetsInlineLimit: 0,

@@ -1,6 +1,12 @@
 import "./ui/tokens.css";
 import "./ui/ui.css";
 import { render } from "preact";
+import { Access } from "./access/Access";
 import { App } from "./shell/App";
 
-render(<App />, document.getElementById("app")!);
+render(
+  <Access>
+    <App />
+  </Access>,
+  document.getElementById("app")!,
+);

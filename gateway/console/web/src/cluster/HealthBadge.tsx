@@ -1,3 +1,4 @@
+import { useSession } from "../access/session";
 import { useEffect, useState } from "preact/hooks";
 import { usePoll, type Poll } from "../lib/hooks";
 import { Badge } from "../ui";
@@ -17,7 +18,7 @@ export function useCluster() {
 export function HealthBadge() {
   const [ofView, setOfView] = useState<Poll<Cluster>>();
   showInBadge = setOfView;
-  const allowed = usePoll<{ unrestricted: boolean }>("session", 60_000).data?.unrestricted;
+  const allowed = useSession().unrestricted;
   const own = usePoll<Cluster>(allowed && !ofView?.data ? "cluster" : null, 5000);
   const { data, error } = ofView?.data ? ofView : own;
   if (error) return <Badge>Unknown</Badge>;

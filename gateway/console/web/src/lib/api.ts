@@ -1,5 +1,10 @@
 const timeoutMs = 30_000;
 
+/** Names the header field and the stored item that hold the session's proof. */
+export const proofName = "X-Console-Proof";
+/** The window gets this event when a view's call finds that the session has ended. */
+export const signedOutEvent = "signed-out";
+
 /** A failed call. The status is 0 if the node did not answer. */
 export class ApiError extends Error {
   constructor(
@@ -31,7 +36,11 @@ export async function api<T>(
   try {
     response = await fetch(`../api/${path}`, {
       method: method ?? (body === undefined ? "GET" : "POST"),
-      headers: { "Content-Type": "application/json", "X-Shardstream-Console": "1", ...headers },
+      headers: {
+        "Content-Type": "application/json",
+        [proofName]: localStorage.getItem(proofName) ?? "",
+        ...headers,
+      },
       keepalive,
       body: JSON.stringify(body),
       signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
@@ -40,6 +49,7 @@ export async function api<T>(
   } catch {
     throw new ApiError(0, "Unreachable", "The node does not answer.");
   }
+  if (response.status === 401 && path !== "session") dispatchEvent(new Event(signedOutEvent));
   if (!response.ok) {
     throw new ApiError(response.status, answer.code ?? "Error", answer.message ?? response.statusText);
   }

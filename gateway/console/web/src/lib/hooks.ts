@@ -1,5 +1,8 @@
 import { useEffect, useRef, useState } from "preact/hooks";
-import { api } from "./api";
+import { api, ApiError } from "./api";
+
+// The audit log records each denial.
+const deniedPauseMs = 60_000;
 
 /** After a failure, data keeps the last good answer, which arrived at atMs. */
 export interface Poll<T> {
@@ -39,7 +42,8 @@ export function usePoll<T>(path: string | null, pauseMs = 2000, load?: Loader<T>
       );
       if (signal.aborted) return;
       setState({ ...next, path });
-      timer = setTimeout(poll, latest.current.pauseMs);
+      const denied = "error" in next && next.error instanceof ApiError && next.error.status === 403;
+      timer = setTimeout(poll, denied ? deniedPauseMs : latest.current.pauseMs);
     };
     poll();
     return () => {

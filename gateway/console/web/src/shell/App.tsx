@@ -1,4 +1,5 @@
 import { useEffect } from "preact/hooks";
+import { SignedInUser } from "../access/Access";
 import { HealthBadge } from "../cluster/HealthBadge";
 import { streamHref, useRoute } from "../lib/router";
 import { pages, streamTabs } from "../routes";
@@ -30,6 +31,7 @@ export function App() {
         </nav>
         <div class="row topbar-tools">
           <ThemeSwitch />
+          <SignedInUser />
         </div>
       </header>
       <main class="stack">

@@ -63,6 +63,7 @@ type Consumer struct {
 	UnknownShards int     `json:"unknownShards"` // shards without a Lag
 	Workers       int     `json:"workers"`       // owners of active leases
 	Shards        []Shard `json:"shards,omitempty"`
+	DeadLetters   uint64  `json:"deadLetters,omitempty"` // of a queue; Lag excludes them
 
 	// sample is a shard whose checkpoint must match its record, or nil. It is set if the stream was
 	// inferred, because a deleted stream may have had the same second of creation.

@@ -2,6 +2,7 @@ import type { ComponentType } from "preact";
 import { ClusterPage } from "./cluster/ClusterPage";
 import { Consumers, ConsumersPage } from "./consumers/Consumers";
 import { StreamMap } from "./map/StreamMap";
+import { Settings } from "./manage/Settings";
 import { StreamList } from "./streams/StreamList";
 import { Metrics } from "./traffic/Metrics";
 
@@ -30,5 +31,5 @@ export const streamTabs: Route<{ stream: string }>[] = [
 
   { path: "consumers", title: "Consumers", view: Consumers },
 
-  { path: "settings", title: "Settings" },
+  { path: "settings", title: "Settings", view: Settings },
 ];

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { formatDuration, formatNumber } from "../lib/format";
 import { usePagedPoll } from "../lib/paging";
 import { streamHref } from "../lib/router";
+import { DeadLettersButton } from "../manage/DeadLetters";
 import { Age, Badge, Card, Loaded, Pager, Stat, Table, type Column } from "../ui";
 import {
   describe,
@@ -38,7 +39,15 @@ export function ConsumerDetail({ id }: { id: ConsumerId }) {
     <Loaded poll={poll}>
       {({ consumer, shards, atMs }) => (
         <>
-          <p class="lead">{describe(consumer)}</p>
+          <div class="row spread">
+            <p class="lead">{describe(consumer)}</p>
+            {consumer.queueArn && (
+              <DeadLettersButton
+                queue={{ name: consumer.name, arn: consumer.queueArn }}
+                count={consumer.deadLetters}
+              />
+            )}
+          </div>
           <Totals consumer={consumer} />
           <Card title="Lag per shard" actions={actions}>
             <div>

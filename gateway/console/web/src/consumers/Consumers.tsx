@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { capitalize, formatNumber } from "../lib/format";
+import { capitalize, formatNumber, plural } from "../lib/format";
 import { usePoll } from "../lib/hooks";
 import { streamHref, useRoute } from "../lib/router";
 import { Age, Badge, Card, Empty, Loaded, Notice, PageHeader, Table, type Column } from "../ui";
@@ -157,6 +157,7 @@ function NameCell({ consumer, inTab }: { consumer: Consumer; inTab: boolean }) {
         <a href={consumerHref(consumer, inTab)}>{name}</a>
         {hasWorkers(consumer) && consumer.workers === 0 && <Badge tone="warn">No workers</Badge>}
         {lag?.records === 0 && consumer.unknownShards === 0 && <Badge tone="good">Caught up</Badge>}
+        {consumer.deadLetters && <Badge tone="warn">{plural(consumer.deadLetters, "dead letter")}</Badge>}
       </div>
       <small class="muted">
         {[kindNames[kind], !inTab && stream && `reads ${stream}`, problem].filter(Boolean).join(" · ")}

@@ -26,6 +26,7 @@ export interface Consumer extends ConsumerId {
   unknownShards: number;
   workers: number;
   queueArn?: string;
+  deadLetters?: number;
 }
 
 export interface ConsumerShard {

@@ -2,8 +2,10 @@ import { useEffect } from "preact/hooks";
 import { SignedInUser } from "../access/Access";
 import { HealthBadge } from "../cluster/HealthBadge";
 import { streamHref, useRoute } from "../lib/router";
+import { FormButton } from "../manage/FormDialog";
+import { putRecord } from "../manage/forms";
 import { pages, streamTabs } from "../routes";
-import { Empty } from "../ui";
+import { Empty, PageHeader } from "../ui";
 import { ThemeSwitch } from "./ThemeSwitch";
 import "./shell.css";
 
@@ -46,7 +48,9 @@ function StreamPage({ stream, tab }: { stream: string; tab: string }) {
   return (
     <>
       <div>
-        <h1>{stream}</h1>
+        <PageHeader title={stream}>
+          <FormButton form={putRecord(stream)} />
+        </PageHeader>
         <nav class="tabs" aria-label="Stream">
           {streamTabs.map(({ path, title }) => (
             <a href={streamHref(stream, path)} aria-current={path === tab && "page"}>

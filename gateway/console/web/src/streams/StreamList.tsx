@@ -10,6 +10,8 @@ import {
 } from "../lib/format";
 import { usePoll } from "../lib/hooks";
 import { streamHref } from "../lib/router";
+import { FormButton } from "../manage/FormDialog";
+import { createStream } from "../manage/forms";
 import { Badge, Card, Code, Empty, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
 import { heatTone, hotShare } from "./heat";
 
@@ -40,7 +42,13 @@ export function StreamList() {
   const loads = new Map(load.data && !load.error ? Object.entries(load.data.streams) : []);
   return (
     <>
-      <PageHeader title="Streams" />
+      <PageHeader title="Streams">
+        <FormButton
+          variant="primary"
+          form={createStream()}
+          onDone={({ name }) => location.assign(streamHref(name))}
+        />
+      </PageHeader>
       <Loaded poll={list}>
         {({ streams }) =>
           streams.length === 0 ? (

@@ -1,0 +1,187 @@
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { fromBase64 } from "../lib/base64";
+import { formatDateTime, formatDuration, formatNumber, plural } from "../lib/format";
+import { useAction } from "../lib/hooks";
+import { Button, Code, Dialog, ErrorNotice, Meter, Notice, Table } from "../ui";
+import { loadQueue, useSetting } from "./load";
+import { type DeadLetter, holdMs, Scan } from "./scan";
+import "./manage.css";
+
+const maxShown = 100;
+const excerptLength = 80;
+
+interface Queue {
+  name: string;
+  arn: string;
+}
+
+/** A button that opens a queue's dead letters. onChange runs when the dialog closes. */
+export function DeadLettersButton({
+  queue,
+  count,
+  onChange,
+}: {
+  queue: Queue;
+  count?: number;
+  onChange?: () => void;
+}) {
+  const [open, setOpen] = useState(false);
+  function close() {
+    setOpen(false);
+    onChange?.();
+  }
+  return (
+    <>
+      <Button small onClick={() => setOpen(true)}>
+        {count ? plural(count, "dead letter") : "Dead letters"}
+      </Button>
+      {open && (
+        <Dialog title={`Dead letters of ${queue.name}`} onClose={close}>
+          <DeadLetters arn={queue.arn} />
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+function useScan(arn: string) {
+  const [, setRound] = useState(0);
+  const scan = useMemo(() => new Scan(arn, () => setRound((round) => round + 1)), [arn]);
+  useEffect(() => {
+    const release = () => scan.release();
+    addEventListener("pagehide", release);
+    return () => {
+      removeEventListener("pagehide", release);
+      scan.close();
+    };
+  }, [scan]);
+  return scan;
+}
+
+/** Polls only the count. Receiving dead letters has side effects, so it needs a click. */
+function DeadLetters({ arn }: { arn: string }) {
+  const details = useSetting(arn, () => loadQueue(arn));
+  const count = details.data?.deadLetters;
+  const scan = useScan(arn);
+  const action = useAction();
+  // The count at the start of a running "Restore all", or 0 if that count was unknown.
+  const [goal, setGoal] = useState<number>();
+  const [searched, setSearched] = useState(false);
+
+  async function run(step: () => Promise<void>) {
+    await action.run(step);
+    details.refresh();
+  }
+  async function restoreAll() {
+    setGoal(count ?? 0);
+    await run(() => scan.restoreAll());
+    setGoal(undefined);
+    setSearched(true);
+  }
+  const foundNothing = scan.exhausted || (searched && scan.restored === 0 && scan.shown.length === 0);
+
+  return (
+    <div class="manage-dialog stack">
+      <p class="lead">{details.data || details.error ? describeCount(count) : "Counting…"}</p>
+      <p class="muted">
+        A dead letter is a record that used up its deliveries. Fix the cause first, because workers get a
+        restored record at once. Showing dead letters adds 1 to their receive counts, and hides them from
+        other readers until you close this dialog, for at most {formatDuration(holdMs)}.
+      </p>
+      <ErrorNotice error={action.error ?? details.error} />
+      {scan.shown.length > 0 && (
+        <Letters
+          letters={scan.shown}
+          busy={action.busy}
+          onRestore={(letter) => run(() => scan.restore([letter]))}
+        />
+      )}
+      {foundNothing && !action.busy && !action.error && (
+        <Notice>
+          No more dead letters are visible. If the count is higher, another reader holds the rest.
+        </Notice>
+      )}
+      {goal !== undefined ? (
+        <div class="row spread">
+          <Meter share={goal && scan.restored / goal}>
+            Restored {formatNumber(scan.restored)}
+            {goal >= scan.restored && ` of ${formatNumber(goal)}`}…
+          </Meter>
+          <Button onClick={() => scan.stop()}>Stop</Button>
+        </div>
+      ) : (
+        <div class="row spread">
+          <span class="tone-good" role="status">
+            {scan.restored > 0 && `Restored ${plural(scan.restored, "dead letter")}.`}
+          </span>
+          <div class="row">
+            <Button
+              disabled={action.busy || scan.shown.length >= Math.min(maxShown, count ?? maxShown)}
+              onClick={() => run(() => scan.showMore())}
+            >
+              {scan.shown.length > 0 ? "Show more" : "Show dead letters"}
+            </Button>
+            <Button variant="primary" disabled={action.busy || count === 0} onClick={restoreAll}>
+              Restore all
+            </Button>
+          </div>
+        </div>
+      )}
+    </div>
+  );
+}
+
+function describeCount(count?: number) {
+  if (count === undefined) return "The number of dead letters is unknown.";
+  return `This queue has ${count === 0 ? "no dead letters" : plural(count, "dead letter")}.`;
+}
+
+function Letters({
+  letters,
+  busy,
+  onRestore,
+}: {
+  letters: DeadLetter[];
+  busy: boolean;
+  onRestore: (letter: DeadLetter) => void;
+}) {
+  return (
+    <Table
+      label="Dead letters"
+      rows={letters}
+      rowKey={(letter) => letter.RecordId}
+      pageSize={maxShown}
+      columns={[
+        {
+          title: "Arrived",
+          wideOnly: true,
+          cell: (letter) => formatDateTime(letter.ApproximateArrivalTimestamp * 1000),
+        },
+        { title: "Key", cell: (letter) => <code class="breakable">{letter.PartitionKey}</code> },
+        { title: "Data", cell: (letter) => <Data letter={letter} /> },
+        {
+          title: "Actions",
+          numeric: true,
+          cell: (letter) => (
+            <Button small disabled={busy} onClick={() => onRestore(letter)}>
+              Restore
+            </Button>
+          ),
+        },
+      ]}
+    />
+  );
+}
+
+function Data({ letter }: { letter: DeadLetter }) {
+  const text = useMemo(() => fromBase64(letter.Data), [letter]);
+  const excerpt = text && text.length > excerptLength ? `${text.slice(0, excerptLength)}…` : text;
+  return (
+    <details class="breakable">
+      <summary class="mono">{excerpt === undefined ? "Binary data" : excerpt || "No data"}</summary>
+      <Code label={`Record ${letter.RecordId}${text === undefined ? " in base64" : ""}`}>
+        {text ?? letter.Data}
+      </Code>
+    </details>
+  );
+}

@@ -1,0 +1,144 @@
+import type { ComponentProps } from "preact";
+import { useState } from "preact/hooks";
+import { kinesis } from "../lib/api";
+import { awsCommand } from "../lib/cli";
+import { useAction } from "../lib/hooks";
+import { Button, Code, Dialog, ErrorNotice, Field, Notice } from "../ui";
+import { type Field as FormField, type Form, initialValues, type Values } from "./forms";
+import "./manage.css";
+
+interface Props {
+  form: Form;
+  /** Runs after the call has succeeded. */
+  onDone?: (values: Values) => void;
+}
+
+type ButtonStyle = Pick<ComponentProps<typeof Button>, "variant" | "small">;
+
+/** A button that opens a form. Its text defaults to the form's title. */
+export function FormButton({ form, onDone, text, ...style }: Props & ButtonStyle & { text?: string }) {
+  const [open, setOpen] = useState(false);
+  return (
+    <>
+      <Button
+        variant={form.destructive ? "danger" : "plain"}
+        aria-label={form.title}
+        onClick={() => setOpen(true)}
+        {...style}
+      >
+        {text ?? form.title}
+      </Button>
+      {open && <FormDialog form={form} onDone={onDone} onClose={() => setOpen(false)} />}
+    </>
+  );
+}
+
+function FormDialog({ form, onDone, onClose }: Props & { onClose: () => void }) {
+  const [values, setValues] = useState(() => initialValues(form));
+  const [receipt, setReceipt] = useState<string>();
+  const action = useAction();
+  const { operation, input } = form.call(values);
+  const warning = form.warning?.(values);
+  const fields = Object.entries(form.fields).filter(([, field]) => field.shown?.(values) ?? true);
+
+  function submit(event: Event) {
+    event.preventDefault();
+    if (action.busy) return;
+    setReceipt(undefined);
+    action.run(async () => {
+      const output = await kinesis<Record<string, unknown>>(operation, input);
+      if (form.receipt) setReceipt(form.receipt(output));
+      else onClose();
+      onDone?.(values);
+    });
+  }
+
+  return (
+    <Dialog title={form.title} onClose={onClose}>
+      <div class="manage-dialog columns">
+        <form class="stack" onSubmit={submit}>
+          {form.explanation && <p>{form.explanation}</p>}
+          {fields.map(([name, field]) => (
+            <Field key={name} label={field.label} hint={field.hint}>
+              <Control
+                field={field}
+                value={values[name]}
+                onChange={(value) => setValues((previous) => ({ ...previous, [name]: value }))}
+              />
+            </Field>
+          ))}
+          {warning && <Notice tone="warn">{warning}</Notice>}
+          <ErrorNotice error={action.error} />
+          <div class="actions">
+            <Button onClick={onClose}>{receipt ? "Done" : "Cancel"}</Button>
+            <Button
+              type="submit"
+              variant={form.destructive ? "danger" : "primary"}
+              disabled={form.confirmed?.(values) === false}
+            >
+              {action.busy ? "Sending…" : form.submit}
+            </Button>
+          </div>
+          {form.receipt && <div role="status">{receipt && <Notice tone="good">{receipt}</Notice>}</div>}
+        </form>
+        <Equivalents operation={operation} input={input} terraform={form.terraform(values)} />
+      </div>
+    </Dialog>
+  );
+}
+
+function Control({
+  field,
+  value,
+  onChange,
+}: {
+  field: FormField;
+  value: string;
+  onChange: (value: string) => void;
+}) {
+  const shared = {
+    value,
+    required: !field.optional,
+    onInput: (event: { currentTarget: { value: string } }) => onChange(event.currentTarget.value),
+  };
+  if (field.choices) {
+    return (
+      <select {...shared}>
+        {Object.entries(field.choices).map(([choice, label]) => (
+          <option value={choice}>{label}</option>
+        ))}
+      </select>
+    );
+  }
+  if (field.kind === "lines") return <textarea class="mono" rows={6} spellcheck={false} {...shared} />;
+  if (field.kind === "number") return <input type="number" {...shared} />;
+  return <input type="text" autocomplete="off" autocapitalize="off" spellcheck={false} {...shared} />;
+}
+
+function Equivalents({
+  operation,
+  input,
+  terraform,
+}: {
+  operation: string;
+  input: object;
+  terraform: ReturnType<Form["terraform"]>;
+}) {
+  return (
+    <div class="stack">
+      <Code label={operation.includes("Queue") ? "AWS CLI 2.41 or later" : "AWS CLI"}>
+        {awsCommand(operation, input)}
+      </Code>
+      {typeof terraform === "string" ? (
+        <>
+          <Code label="Terraform">{terraform}</Code>
+          <small class="muted">
+            To apply this here, set the provider's Kinesis endpoint to {location.origin}.
+          </small>
+        </>
+      ) : (
+        <small class="muted">{terraform.note}</small>
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,222 @@
+import { formatNumber, plural } from "../lib/format";
+import type { Poll } from "../lib/hooks";
+import { Badge, Card, Loaded, type Parent, Stat, Table } from "../ui";
+import { DeadLettersButton } from "./DeadLetters";
+import { FormButton } from "./FormDialog";
+import * as forms from "./forms";
+import { inTransition, loadConsumers, loadQueue, loadQueues, loadStream, loadTags, useSetting } from "./load";
+import type { Reader, Stream, Tags } from "./model";
+
+export function Settings({ stream: name }: { stream: string }) {
+  const summary = useSetting(name, () => loadStream(name), inTransition);
+  const tags = useSetting(name, () => loadTags(name));
+  return (
+    <Loaded poll={summary}>
+      {(loaded) => {
+        const stream = { ...loaded, tags: tags.data };
+        return (
+          <div class="stack manage-settings">
+            <p class="lead">
+              This stream has {plural(stream.shards, "open shard")} and keeps records for{" "}
+              {plural(stream.retentionHours, "hour")}. <Status of={stream} />
+            </p>
+            <div class="columns">
+              <div class="stack">
+                <CapacityCard stream={stream} onChange={summary.refresh} />
+                <TagsCard stream={stream} poll={tags} />
+              </div>
+              <div class="stack">
+                <ConsumersCard stream={stream} />
+                <QueuesCard stream={stream} />
+                <DeleteCard stream={stream} />
+              </div>
+            </div>
+          </div>
+        );
+      }}
+    </Loaded>
+  );
+}
+
+function Status({ of }: { of: { status: string } }) {
+  return <Badge tone={inTransition(of) ? "warn" : "good"}>{of.status.toLowerCase()}</Badge>;
+}
+
+function Setting({ label, value, children }: Parent & { label: string; value: string }) {
+  return (
+    <div class="manage-setting">
+      <Stat label={label} value={value} />
+      {children}
+    </div>
+  );
+}
+
+function CapacityCard({ stream, onChange }: { stream: Stream; onChange: () => void }) {
+  const change = (form: forms.Form) => <FormButton small text="Change" form={form} onDone={onChange} />;
+  return (
+    <Card title="Capacity">
+      <Setting label="Retention" value={plural(stream.retentionHours, "hour")}>
+        {change(forms.changeRetention(stream))}
+      </Setting>
+      <Setting label="Mode" value={forms.modes[stream.mode]}>
+        {change(forms.changeMode(stream))}
+      </Setting>
+      <Setting label="Open shards" value={formatNumber(stream.shards)}>
+        {stream.mode === "PROVISIONED" ? (
+          change(forms.changeShardCount(stream))
+        ) : (
+          <small class="muted">Automatic in on-demand mode</small>
+        )}
+      </Setting>
+      <code class="muted breakable">{stream.arn}</code>
+    </Card>
+  );
+}
+
+function TagsCard({ stream, poll }: { stream: Stream; poll: Poll<Tags> }) {
+  const actions = (key: string) => (
+    <div class="actions">
+      <FormButton small text="Change" form={forms.setTag(stream, key)} onDone={poll.refresh} />
+      <FormButton small text="Remove" form={forms.removeTag(stream, key)} onDone={poll.refresh} />
+    </div>
+  );
+  return (
+    <Card title="Tags" actions={<FormButton small form={forms.setTag(stream)} onDone={poll.refresh} />}>
+      <Loaded poll={poll}>
+        {(tags) => (
+          <Table
+            label="Tags"
+            rows={Object.keys(tags)}
+            rowKey={(key) => key}
+            pageSize={10}
+            empty="No tags. A tag can name the stream's owner or purpose."
+            columns={[
+              { title: "Key", cell: (key) => <span class="breakable">{key}</span> },
+              { title: "Value", cell: (key) => <span class="breakable">{tags[key]}</span> },
+              { title: "Actions", numeric: true, cell: actions },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+const anyInTransition = (readers: Reader[]) => readers.some(inTransition);
+
+function ReaderName({ reader }: { reader: Reader }) {
+  return (
+    <div class="breakable">
+      {reader.name} <Status of={reader} />
+    </div>
+  );
+}
+
+function ConsumersCard({ stream }: { stream: Stream }) {
+  const poll = useSetting(stream.arn, () => loadConsumers(stream.arn), anyInTransition);
+  const actions = (consumer: Reader) => (
+    <FormButton small text="Deregister" form={forms.deregisterConsumer(consumer)} onDone={poll.refresh} />
+  );
+  return (
+    <Card
+      title="Fan-out consumers"
+      actions={<FormButton small form={forms.registerConsumer(stream)} onDone={poll.refresh} />}
+    >
+      <Loaded poll={poll}>
+        {(consumers) => (
+          <Table
+            label="Fan-out consumers"
+            rows={consumers}
+            rowKey={({ arn }) => arn}
+            pageSize={10}
+            empty="No fan-out consumers. Register a consumer to give an application its own read limit."
+            columns={[
+              { title: "Consumer", cell: (consumer) => <ReaderName reader={consumer} /> },
+              { title: "Actions", numeric: true, cell: actions },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function QueuesCard({ stream }: { stream: Stream }) {
+  const poll = useSetting(stream.arn, () => loadQueues(stream.arn), anyInTransition);
+  return (
+    <Card
+      title="Queues"
+      actions={<FormButton small form={forms.createQueue(stream)} onDone={poll.refresh} />}
+    >
+      <Loaded poll={poll}>
+        {(queues) => (
+          <Table
+            label="Queues"
+            rows={queues}
+            rowKey={({ arn }) => arn}
+            pageSize={5}
+            empty="No queues. A queue shares the records of an on-demand stream among any number of workers."
+            columns={[
+              {
+                title: "Queue",
+                cell: (queue) =>
+                  queue.status === "DELETING" ? (
+                    <ReaderName reader={queue} />
+                  ) : (
+                    <QueueRow queue={queue} onChange={poll.refresh} />
+                  ),
+              },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function QueueRow({ queue, onChange }: { queue: Reader; onChange: () => void }) {
+  const { data: details, error, refresh } = useSetting(queue.arn, () => loadQueue(queue.arn));
+  function changed() {
+    refresh();
+    onChange();
+  }
+  return (
+    <div class="row spread">
+      <div class="breakable">
+        <ReaderName reader={queue} />
+        {details && (
+          <small class="muted">
+            Visibility timeout: {details.visibilitySeconds} s. Maximum deliveries:{" "}
+            {details.maxReceives ?? "no limit"}.
+          </small>
+        )}
+        {error && <p class="tone-bad">{error.message}</p>}
+      </div>
+      <div class="row">
+        <DeadLettersButton queue={queue} count={details?.deadLetters} onChange={refresh} />
+        {details && (
+          <FormButton small text="Change" form={forms.changeQueue(queue, details)} onDone={changed} />
+        )}
+        <FormButton small text="Delete" form={forms.deleteQueue(queue)} onDone={onChange} />
+      </div>
+    </div>
+  );
+}
+
+function DeleteCard({ stream }: { stream: Stream }) {
+  return (
+    <Card
+      title="Delete this stream"
+      actions={
+        <FormButton
+          small
+          text="Delete"
+          form={forms.deleteStream(stream)}
+          onDone={() => location.assign("#/")}
+        />
+      }
+    >
+      <p class="muted">Deleting a stream removes its records permanently.</p>
+    </Card>
+  );
+}

@@ -1,0 +1,318 @@
+// Describes each form as data. FormDialog shows any of them.
+import { toBase64 } from "../lib/base64";
+import type { QueueDetails, Reader, Stream } from "./model";
+import { consumerResource, streamResource } from "./terraform";
+
+/** The text of each field, by the field's name. */
+export type Values<Name extends string = string> = Record<Name, string>;
+
+export interface Field<Name extends string = string> {
+  label: string;
+  hint?: string;
+  initial?: string | number;
+  kind?: "number" | "lines";
+  /** Labels by value. A field with choices is a drop-down list. */
+  choices?: Record<string, string>;
+  optional?: boolean;
+  shown?(values: Values<Name>): boolean;
+}
+
+/** A form makes one call. It leaves limits to the server, so that people see AWS's errors. */
+export interface Form<Name extends string = string> {
+  title: string;
+  submit: string;
+  explanation?: string;
+  destructive?: boolean;
+  fields: Record<Name, Field<NoInfer<Name>>>;
+  call(values: Values<NoInfer<Name>>): { operation: string; input: object };
+  /** Returns the resource after the change, or a note that says why there is none. */
+  terraform(values: Values<NoInfer<Name>>): string | { note: string };
+  /** Reports whether the form may be sent. */
+  confirmed?(values: Values<NoInfer<Name>>): boolean;
+  /** Returns a warning if these values lose data. */
+  warning?(values: Values<NoInfer<Name>>): string | undefined;
+  /** Describes the call's output. A form with a receipt stays open for the next call. */
+  receipt?(output: Record<string, unknown>): string;
+}
+
+/** Lets the compiler check the names of a form's fields. */
+function form<Name extends string>(description: Form<Name>): Form {
+  return description;
+}
+
+export function initialValues({ fields }: Form): Values {
+  return Object.fromEntries(
+    Object.entries(fields).map(([name, field]) => [name, String(field.initial ?? "")]),
+  );
+}
+
+export const modes: Record<string, string> = { ON_DEMAND: "On demand", PROVISIONED: "Provisioned" };
+
+const nameField = { label: "Name", hint: "Letters, digits, hyphens, underscores and periods." };
+const modeField = {
+  label: "Mode",
+  choices: modes,
+  hint: "An on-demand stream adds shards under load, and can have queues. In provisioned mode, you set the shard count.",
+};
+
+export const createStream = () =>
+  form({
+    title: "Create stream",
+    submit: "Create",
+    fields: {
+      name: nameField,
+      mode: { ...modeField, initial: "ON_DEMAND" },
+      shards: { label: "Shards", kind: "number", initial: 2, shown: ({ mode }) => mode === "PROVISIONED" },
+    },
+    call: ({ name, mode, shards }) => ({
+      operation: "CreateStream",
+      input: {
+        StreamName: name,
+        StreamModeDetails: { StreamMode: mode },
+        ShardCount: mode === "PROVISIONED" ? Number(shards) : undefined,
+      },
+    }),
+    terraform: ({ name, mode, shards }) =>
+      streamResource({ name, mode, shards: Number(shards), retentionHours: 24, tags: {} }),
+  });
+
+export const putRecord = (streamName: string) =>
+  form({
+    title: "Put a record",
+    submit: "Put",
+    explanation: `Every consumer of ${streamName} gets this record.`,
+    fields: {
+      key: { label: "Partition key", initial: "test", hint: "The key's hash selects the shard." },
+      data: {
+        label: "Data",
+        kind: "lines",
+        initial: '{"hello":"world"}',
+        optional: true,
+        hint: "Text, stored as UTF-8.",
+      },
+    },
+    call: ({ key, data }) => ({
+      operation: "PutRecord",
+      input: { StreamName: streamName, PartitionKey: key, Data: toBase64(data) },
+    }),
+    terraform: () => ({ note: "Terraform's AWS provider has no resource for records." }),
+    receipt: (output) => `Stored in ${output.ShardId} with sequence number ${output.SequenceNumber}`,
+  });
+
+export const changeRetention = (stream: Stream) =>
+  form({
+    title: "Change retention",
+    submit: "Save",
+    fields: {
+      hours: {
+        label: "Retention in hours",
+        kind: "number",
+        initial: stream.retentionHours,
+        hint: "From 24 to 8,760. A week has 168 hours.",
+      },
+    },
+    call: ({ hours }) => ({
+      operation:
+        Number(hours) < stream.retentionHours
+          ? "DecreaseStreamRetentionPeriod"
+          : "IncreaseStreamRetentionPeriod",
+      input: { StreamName: stream.name, RetentionPeriodHours: Number(hours) },
+    }),
+    terraform: ({ hours }) => streamResource({ ...stream, retentionHours: Number(hours) }),
+    warning: ({ hours }) =>
+      Number(hours) >= 24 && Number(hours) < stream.retentionHours
+        ? `Records older than ${hours} hours expire at once. You cannot get them back.`
+        : undefined,
+  });
+
+export const changeMode = (stream: Stream) =>
+  form({
+    title: "Change mode",
+    submit: "Save",
+    explanation: "The stream keeps its shards and records.",
+    fields: { mode: { ...modeField, initial: stream.mode } },
+    call: ({ mode }) => ({
+      operation: "UpdateStreamMode",
+      input: { StreamARN: stream.arn, StreamModeDetails: { StreamMode: mode } },
+    }),
+    terraform: ({ mode }) => streamResource({ ...stream, mode }),
+  });
+
+export const changeShardCount = (stream: Stream) =>
+  form({
+    title: "Change shard count",
+    submit: "Save",
+    explanation: "The stream splits and merges shards until all have equal ranges. Puts and reads continue.",
+    fields: {
+      shards: {
+        label: "Shards",
+        kind: "number",
+        initial: stream.shards,
+        hint: `From ${Math.ceil(stream.shards / 2)} to ${stream.shards * 2} in one step.`,
+      },
+    },
+    call: ({ shards }) => ({
+      operation: "UpdateShardCount",
+      input: { StreamName: stream.name, TargetShardCount: Number(shards), ScalingType: "UNIFORM_SCALING" },
+    }),
+    terraform: ({ shards }) => streamResource({ ...stream, shards: Number(shards) }),
+  });
+
+export const setTag = (stream: Stream, existingKey?: string) =>
+  form({
+    title: existingKey ? `Change tag ${existingKey}` : "Add tag",
+    submit: "Save",
+    fields: {
+      key: { label: "Key", initial: existingKey, shown: () => !existingKey },
+      value: { label: "Value", initial: existingKey && stream.tags?.[existingKey], optional: true },
+    },
+    call: ({ key, value }) => ({
+      operation: "AddTagsToStream",
+      input: { StreamName: stream.name, Tags: { [key]: value } },
+    }),
+    terraform: ({ key, value }) =>
+      streamResource({ ...stream, tags: stream.tags && { ...stream.tags, [key]: value } }),
+  });
+
+export const removeTag = (stream: Stream, key: string) =>
+  form({
+    title: `Remove tag ${key}`,
+    submit: "Remove",
+    explanation: "The stream keeps its other tags.",
+    destructive: true,
+    fields: {},
+    call: () => ({ operation: "RemoveTagsFromStream", input: { StreamName: stream.name, TagKeys: [key] } }),
+    terraform: () => {
+      const tags = { ...stream.tags };
+      delete tags[key];
+      return streamResource({ ...stream, tags });
+    },
+  });
+
+export const deleteStream = (stream: Stream) =>
+  form({
+    title: `Delete stream ${stream.name}`,
+    submit: "Delete",
+    explanation:
+      "This deletes all records of the stream. You cannot undo it. If the stream has queues, delete them first.",
+    destructive: true,
+    fields: {
+      name: { label: "Type the stream's name" },
+      consumers: {
+        label: "If it has fan-out consumers",
+        initial: "refuse",
+        choices: { refuse: "Do not delete the stream", delete: "Delete them too" },
+      },
+    },
+    confirmed: ({ name }) => name === stream.name,
+    call: ({ consumers }) => ({
+      operation: "DeleteStream",
+      input: { StreamName: stream.name, EnforceConsumerDeletion: consumers === "delete" || undefined },
+    }),
+    terraform: () => ({ note: "In Terraform, remove the aws_kinesis_stream resource, and apply." }),
+  });
+
+export const registerConsumer = (stream: Stream) =>
+  form({
+    title: "Register consumer",
+    submit: "Register",
+    explanation: "A fan-out consumer gets records pushed to it, and has its own read limit.",
+    fields: { name: nameField },
+    call: ({ name }) => ({
+      operation: "RegisterStreamConsumer",
+      input: { StreamARN: stream.arn, ConsumerName: name },
+    }),
+    terraform: ({ name }) => consumerResource(name, stream.arn),
+  });
+
+export const deregisterConsumer = (consumer: Reader) =>
+  form({
+    title: `Deregister consumer ${consumer.name}`,
+    submit: "Deregister",
+    explanation: "Applications can no longer subscribe as this consumer. The stream keeps its records.",
+    destructive: true,
+    fields: {},
+    call: () => ({ operation: "DeregisterStreamConsumer", input: { ConsumerARN: consumer.arn } }),
+    terraform: () => ({ note: "In Terraform, remove the aws_kinesis_stream_consumer resource, and apply." }),
+  });
+
+const noQueueResource = () => ({
+  note: "Terraform's AWS provider has no resource for Kinesis queues, as of version 6.46.",
+});
+
+type QueueField = "visibility" | "maxReceives";
+
+function queueFields(queue: QueueDetails): Record<QueueField, Field<QueueField>> {
+  return {
+    visibility: {
+      label: "Visibility timeout in seconds",
+      kind: "number",
+      initial: queue.visibilitySeconds,
+      hint: "If a worker does not acknowledge a record in this time, the record comes again.",
+    },
+    maxReceives: {
+      label: "Maximum deliveries",
+      kind: "number",
+      initial: queue.maxReceives,
+      optional: true,
+      hint: "Then a record becomes a dead letter. Leave this empty for no limit.",
+    },
+  };
+}
+
+function queueAttributes({ visibility, maxReceives }: Values<QueueField>) {
+  return {
+    VisibilityTimeoutSeconds: Number(visibility),
+    DeadLetterConfiguration: maxReceives
+      ? { TargetType: "BUILT_IN", MaxReceiveCount: Number(maxReceives) }
+      : { TargetType: "NONE" },
+  };
+}
+
+export const createQueue = (stream: Stream) =>
+  form({
+    title: "Create queue",
+    submit: "Create",
+    fields: {
+      name: { label: "Name" },
+      start: {
+        label: "Start with",
+        initial: "LATEST",
+        choices: { LATEST: "New records", TRIM_HORIZON: "The oldest record" },
+      },
+      ...queueFields({ visibilitySeconds: 30, maxReceives: 6 }),
+    },
+    call: (values) => ({
+      operation: "CreateQueue",
+      input: {
+        QueueName: values.name,
+        StreamConfigurationList: [{ StreamARN: stream.arn, StartingPosition: { Type: values.start } }],
+        QueueAttributes: queueAttributes(values),
+      },
+    }),
+    terraform: noQueueResource,
+  });
+
+export const changeQueue = (queue: Reader, details: QueueDetails) =>
+  form({
+    title: `Change queue ${queue.name}`,
+    submit: "Save",
+    fields: queueFields(details),
+    call: (values) => ({
+      operation: "UpdateQueue",
+      input: { QueueARN: queue.arn, QueueAttributes: queueAttributes(values) },
+    }),
+    terraform: noQueueResource,
+  });
+
+export const deleteQueue = (queue: Reader) =>
+  form({
+    title: `Delete queue ${queue.name}`,
+    submit: "Delete",
+    explanation: "You lose the queue's progress and its list of dead letters. The stream keeps its records.",
+    destructive: true,
+    fields: { name: { label: "Type the queue's name" } },
+    confirmed: ({ name }) => name === queue.name,
+    call: () => ({ operation: "DeleteQueue", input: { QueueARN: queue.arn } }),
+    terraform: noQueueResource,
+  });

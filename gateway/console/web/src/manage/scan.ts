@@ -1,0 +1,148 @@
+import { ApiError, kinesis } from "../lib/api";
+
+export interface DeadLetter {
+  RecordId: string;
+  ReceiptHandle: string;
+  PartitionKey?: string;
+  Data: string;
+  /** Unix seconds. */
+  ApproximateArrivalTimestamp: number;
+}
+
+export const holdMs = 5 * 60_000;
+/** The scan stops using a receipt handle this long before its hold ends. */
+const marginMs = 30_000;
+const maxBatch = 10;
+/** As in internal/queue, this is below the limit of records in flight, at which a queue would seem empty. */
+const maxScan = 100_000;
+
+interface Results {
+  Successful: { ReceiptHandle: string }[];
+  Failed: { ErrorCode: string; ErrorMessage?: string }[];
+}
+
+function batches<T>(items: T[]): T[][] {
+  return Array.from({ length: Math.ceil(items.length / maxBatch) }, (_, i) =>
+    items.slice(i * maxBatch, (i + 1) * maxBatch),
+  );
+}
+
+/**
+ * Reads and restores the dead letters of a queue. Run one method at a time, except for stop and close.
+ *
+ * The API cannot list dead letters. A scan receives them, which hides them from other readers, and
+ * holds them until it closes. A restore with an outdated receipt handle succeeds and does nothing,
+ * so the scan never uses a handle after its hold.
+ */
+export class Scan {
+  /** The dead letters that the user has asked to see. */
+  shown: DeadLetter[] = [];
+  restored = 0;
+  /** Whether the last receive returned nothing. */
+  exhausted = false;
+  /** The end of each hold in Unix ms, by receipt handle. */
+  private holds = new Map<string, number>();
+  private stopped = false;
+  private closed = false;
+
+  constructor(
+    private readonly queueARN: string,
+    private readonly onProgress: () => void,
+  ) {}
+
+  async showMore() {
+    const letters = await this.receive();
+    this.shown = [...this.shown.filter((letter) => this.isHeld(letter)), ...letters];
+  }
+
+  async restore(letters: DeadLetter[]) {
+    if (letters.length === 0) return;
+    if (!letters.every((letter) => this.isHeld(letter))) {
+      await this.release();
+      throw new Error("The list was too old to restore from. Show the dead letters again.");
+    }
+    const { Successful, Failed } = await kinesis<Results>("RestoreDeadLetterQueueRecords", {
+      QueueARN: this.queueARN,
+      Entries: letters.map(({ ReceiptHandle }) => ({ ReceiptHandle })),
+    });
+    for (const { ReceiptHandle } of Successful) this.holds.delete(ReceiptHandle);
+    this.shown = this.shown.filter(({ ReceiptHandle }) => this.holds.has(ReceiptHandle));
+    this.restored += Successful.length;
+    this.onProgress();
+    if (Failed.length > 0) throw new ApiError(400, Failed[0].ErrorCode, Failed[0].ErrorMessage ?? "");
+  }
+
+  /** Restores each visible dead letter once, although a record can become a dead letter again meanwhile. */
+  async restoreAll() {
+    this.stopped = false;
+    this.restored = 0;
+    const sightings = new Map<string, number>();
+    await this.release();
+    try {
+      while (!this.stopped && !this.exhausted) {
+        const letters = await this.receive();
+        if (this.stopped) break;
+        await this.restore(letters.filter(({ RecordId }) => !sightings.has(RecordId)));
+        for (const { RecordId } of letters) {
+          const count = (sightings.get(RecordId) ?? 0) + 1;
+          sightings.set(RecordId, count);
+          // A third sighting means that a hold has ended, so the scan might never finish.
+          if (count > 2 || sightings.size >= maxScan)
+            throw new Error(
+              "The restore reached the limit of one run. Start it again for the remaining dead letters.",
+            );
+        }
+      }
+    } finally {
+      await this.release();
+    }
+  }
+
+  stop() {
+    this.stopped = true;
+  }
+
+  close() {
+    this.stopped = this.closed = true;
+    this.release();
+  }
+
+  /** Makes the held dead letters visible again. If a call fails, their holds end by themselves. */
+  async release() {
+    const handles = [...this.holds.keys()];
+    this.holds.clear();
+    this.shown = [];
+    this.exhausted = false;
+    const reveal = (batch: string[]) => {
+      const Entries = batch.map((ReceiptHandle) => ({ ReceiptHandle, VisibilityTimeoutSeconds: 0 }));
+      return kinesis(
+        "UpdateDeadLetterQueueRecordsVisibility",
+        { QueueARN: this.queueARN, Entries },
+        { keepalive: true },
+      );
+    };
+    // Ten calls start at once, because a closing tab cannot wait for answers.
+    for (const calls of batches(batches(handles))) await Promise.allSettled(calls.map(reveal));
+  }
+
+  private isHeld(letter: DeadLetter) {
+    return Date.now() + marginMs < (this.holds.get(letter.ReceiptHandle) ?? 0);
+  }
+
+  private async receive() {
+    const untilMs = Date.now() + holdMs;
+    const { QueueRecords: letters } = await kinesis<{ QueueRecords: DeadLetter[] }>(
+      "ReceiveDeadLetterQueueRecords",
+      {
+        QueueARN: this.queueARN,
+        Limit: maxBatch,
+        WaitTimeSeconds: 1,
+        VisibilityTimeoutSeconds: holdMs / 1000,
+      },
+    );
+    for (const { ReceiptHandle } of letters) this.holds.set(ReceiptHandle, untilMs);
+    this.exhausted = letters.length === 0;
+    if (this.closed) await this.release();
+    return letters;
+  }
+}

@@ -1,0 +1,138 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { test } from "node:test";
+import { screenshot, startDev } from "./harness.mjs";
+
+const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+
+/** Opens a form and fills its fields, which are given by label. */
+async function fill(page, title, fields = {}) {
+  await button(page, title).press("Enter");
+  const dialog = page.getByRole("dialog");
+  for (const [label, value] of Object.entries(fields)) {
+    if (value.choice) await dialog.getByLabel(label).selectOption(value.choice);
+    else await dialog.getByLabel(label).fill(value);
+  }
+  return dialog;
+}
+
+const submit = (dialog) => dialog.locator("[type=submit]").press("Enter");
+
+async function change(page, title, fields) {
+  const dialog = await fill(page, title, fields);
+  await submit(dialog);
+  await dialog.waitFor({ state: "detached" });
+}
+
+test("forms create, change and delete a stream", async (t) => {
+  const server = await startDev(t);
+  const page = await server.open("#/", { expectedStatuses: [400, 404] });
+
+  const dialog = await fill(page, "Create stream", { Name: '"${x}', Mode: { choice: "PROVISIONED" } });
+  await dialog.getByText(String.raw`= "\"$\u007bx}"`).waitFor();
+  await submit(dialog);
+  await dialog.getByText("ValidationException").waitFor();
+  await screenshot(page, "create-stream");
+  await dialog.getByLabel("Name").fill("orders");
+  await submit(dialog);
+  await page.getByRole("link", { name: "Settings" }).press("Enter");
+
+  await change(page, "Change retention", { Retention: "48" });
+  await change(page, "Change shard count", { Shards: "4" });
+  await page.getByText("4 open shards and keeps records for 48 hours. active").waitFor();
+  await change(page, "Change mode", { Mode: { choice: "ON_DEMAND" } });
+  await change(page, "Add tag", { Key: "team", Value: "payments" });
+  await change(page, "Register consumer", { Name: "billing" });
+  await change(page, "Create queue", { Name: "mail" });
+  await page.getByText("mail active").waitFor();
+  await change(page, "Change queue mail", { "Maximum deliveries": "" });
+  await page.getByText("Maximum deliveries: no limit").waitFor();
+  await screenshot(page, "settings");
+
+  await change(page, "Remove tag team");
+  await change(page, "Deregister consumer billing");
+  await change(page, "Delete queue mail", { name: "mail" });
+  for (const text of ["No tags", "No fan-out consumers", "No queues"]) await page.getByText(text).waitFor();
+
+  await fill(page, "Delete stream orders", { name: "order" });
+  assert.ok(await button(dialog, "Delete").isDisabled());
+  await dialog.getByLabel("name").fill("orders");
+  await submit(dialog);
+  await page.getByText("Create your first stream").waitFor();
+});
+
+test("a put shows its sequence number, and its command quotes hostile text", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  const page = await server.open("#/streams/orders/settings");
+  const [key, data] = ["file:///it's", "'$(echo é)' `echo b` \\ %s\n"];
+  const dialog = await fill(page, "Put a record", { "Partition key": key, Data: data });
+  await submit(dialog);
+  const receipt = await dialog.getByText("Stored in").textContent();
+  await screenshot(page, "put-record");
+
+  const start = { StreamName: "orders", ShardId: "shardId-000000000000", ShardIteratorType: "TRIM_HORIZON" };
+  const [record] = (await server.kinesis("GetRecords", await server.kinesis("GetShardIterator", start)))
+    .Records;
+  assert.equal(receipt, `Stored in ${start.ShardId} with sequence number ${record.SequenceNumber}`);
+  assert.equal(Buffer.from(record.Data, "base64").toString(), data);
+
+  const script = `aws() { printf '%s\\n' "$@"; cat; }\n${await dialog.locator("pre").textContent()}`;
+  const seen = execFileSync("sh", ["-c", script], { encoding: "utf8" });
+  assert.ok(seen.endsWith(`--cli-input-json\n{"PartitionKey":"${key}"}\n${data}`), seen);
+});
+
+/** Returns the backlog's figures that are not 0. */
+async function backlog(server, QueueARN) {
+  const response = await fetch(`${server.endpoint}/_shardstream/api/kinesis/DescribeQueue`, {
+    method: "POST",
+    headers: { "Shardstream-Backlog": "true" },
+    body: JSON.stringify({ QueueARN }),
+  });
+  const { oldestAgeMs, ...counts } = (await response.json()).ShardstreamBacklog.total;
+  return counts;
+}
+
+/** Creates a queue with this many dead letters, and one record in flight. It returns the queue's ARN. */
+async function queueWithDeadLetters(server, count) {
+  const { StreamARN } = (await server.kinesis("DescribeStream", { StreamName: "photos" })).StreamDescription;
+  const created = await server.kinesis("CreateQueue", {
+    QueueName: "resize",
+    StreamConfigurationList: [{ StreamARN }],
+    QueueAttributes: { DeadLetterConfiguration: { TargetType: "BUILT_IN", MaxReceiveCount: 1 } },
+  });
+  const { QueueARN } = created.QueueDescription;
+  for (let i = 0; i <= count; i++) {
+    await server.kinesis("PutRecord", {
+      StreamARN,
+      PartitionKey: `user-${i}`,
+      Data: btoa(`<img src="${i}.png">`),
+    });
+    await server.kinesis("ReceiveQueueRecords", { QueueARN, VisibilityTimeoutSeconds: i < count ? 0 : 3600 });
+  }
+  return QueueARN;
+}
+
+test("the dialog restores one or all dead letters, and releases the others", async (t) => {
+  const server = await startDev(t, "--stream", "photos:1", "--queues-on-provisioned");
+  const arn = await queueWithDeadLetters(server, 12);
+  const page = await server.open("#/streams/photos/consumers");
+  await page.getByRole("row", { name: "12 dead letters" }).getByRole("link").press("Enter");
+  await button(page, "12 dead letters").press("Enter");
+  await page.getByText("This queue has 12 dead letters").waitFor();
+  assert.deepEqual(await backlog(server, arn), { inFlight: "1", deadVisible: "12" });
+
+  await button(page, "Show dead letters").click();
+  await button(page.getByRole("row").filter({ hasText: '"3.png"' }), "Restore").click();
+  await page.getByText("This queue has 11 dead letters").waitFor();
+  await screenshot(page, "dead-letters");
+  await Promise.all([page.waitForResponse(/UpdateDeadLetter/), page.keyboard.press("Escape")]);
+  await screenshot(page, "queue");
+  assert.deepEqual(await backlog(server, arn), { visible: "1", inFlight: "1", deadVisible: "11" });
+
+  await page.getByRole("link", { name: "Settings" }).press("Enter");
+  await button(page.locator(".manage-settings"), "11 dead letters").press("Enter");
+  await button(page, "Show dead letters").click();
+  await button(page, "Restore all").click();
+  await page.getByText("Restored 11 dead letters").waitFor();
+  assert.deepEqual(await backlog(server, arn), { visible: "12", inFlight: "1" });
+});

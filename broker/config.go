@@ -56,6 +56,10 @@ type Config struct {
 	TLS        *mtls.Identity // nil: anyone may call this node
 	GossipKeys *member.Keys   // nil: gossip is not encrypted
 
+	// Shaper lets the playground break gossip and outgoing connections. The caller wraps the two
+	// listeners. Shaper is nil in production.
+	Shaper *tcp.Shaper
+
 	// ReplaceAfter is how long a broker must be dead before its replicas are copied to
 	// other brokers. It only matters while this node is the controller. Default 10 min.
 	ReplaceAfter time.Duration
@@ -102,7 +106,7 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("on-demand-%w", err)
 	}
 	if c.dial == nil {
-		c.dial = tcp.Dial
+		c.dial = c.Shaper.Dial
 	}
 	c.dial = c.TLS.Dialer(c.dial)
 	if c.Logger == nil {

@@ -29,7 +29,7 @@ func startGossip(cfg Config, c *link.Conns, id *identity, hasRaft bool) (*member
 		Expect: cfg.BootstrapExpect,
 	}
 	gossip := member.Config{
-		Facts: facts, Bind: cfg.GossipBind, AdvertiseIP: ip, Seeds: cfg.Join, Keys: cfg.GossipKeys, TLS: cfg.TLS, Logger: cfg.Logger,
+		Facts: facts, Bind: cfg.GossipBind, AdvertiseIP: ip, Seeds: cfg.Join, Keys: cfg.GossipKeys, TLS: cfg.TLS, Shaper: cfg.Shaper, Logger: cfg.Logger,
 	}
 	if cfg.gossip != nil {
 		cfg.gossip(&gossip)

@@ -1,5 +1,5 @@
 // Package tcp closes connections that would only hold resources: those to a dead broker, and those
-// of too many unknown clients.
+// of too many unknown clients. In the playground, it also cuts off and slows down connections.
 package tcp
 
 import (

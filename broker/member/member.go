@@ -29,6 +29,7 @@ import (
 
 	"shardstream/mtls"
 	"shardstream/stream"
+	"shardstream/tcp"
 )
 
 // State is a member's state according to gossip. It is not a reason to fence the member.
@@ -84,7 +85,8 @@ type Config struct {
 	Keys  *Keys // nil: gossip is not encrypted
 	// TLS protects the TCP connections of gossip. Keys alone would let an unknown client send
 	// megabytes before memberlist checks them.
-	TLS *mtls.Identity
+	TLS    *mtls.Identity
+	Shaper *tcp.Shaper // nil outside the playground
 
 	Logger *slog.Logger
 
@@ -193,7 +195,7 @@ func (g *Group) memberlistConfig(ctx context.Context) (*memberlist.Config, error
 	if conf.Transport != nil {
 		return conf, nil
 	}
-	t, err := listen(ctx, g.cfg.Bind, g.cfg.TLS, g.cfg.Keys, conf.Logger)
+	t, err := listen(ctx, g.cfg.Bind, g.cfg.TLS, g.cfg.Keys, g.cfg.Shaper, conf.Logger)
 	if err != nil {
 		return nil, err
 	}

@@ -21,10 +21,11 @@ import (
 // with ctx, so Close does not wait for an address that does not answer.
 type transport struct {
 	*memberlist.NetTransport
-	ctx  context.Context
-	bind net.IP // nil: all addresses
-	tls  *mtls.Identity
-	keys *Keys
+	ctx    context.Context
+	bind   net.IP // nil: all addresses
+	tls    *mtls.Identity
+	keys   *Keys
+	shaper *tcp.Shaper
 
 	streams chan net.Conn
 	packets chan *memberlist.Packet
@@ -33,7 +34,7 @@ type transport struct {
 
 var _ memberlist.NodeAwareTransport = transport{}
 
-func listen(ctx context.Context, bind string, tls *mtls.Identity, keys *Keys, logger *log.Logger) (transport, error) {
+func listen(ctx context.Context, bind string, tls *mtls.Identity, keys *Keys, shaper *tcp.Shaper, logger *log.Logger) (transport, error) {
 	host, portText, err := net.SplitHostPort(bind)
 	if err != nil {
 		return transport{}, listenError(bind, fmt.Errorf("want HOST:PORT"))
@@ -42,7 +43,7 @@ func listen(ctx context.Context, bind string, tls *mtls.Identity, keys *Keys, lo
 	if err != nil {
 		return transport{}, listenError(bind, fmt.Errorf("port %q is not a number below 65536", portText))
 	}
-	t := transport{ctx: ctx, tls: tls, keys: keys, streams: make(chan net.Conn), packets: make(chan *memberlist.Packet)}
+	t := transport{ctx: ctx, tls: tls, keys: keys, shaper: shaper, streams: make(chan net.Conn), packets: make(chan *memberlist.Packet)}
 	if host != "" {
 		// memberlist would listen on all addresses if it got a name.
 		a, err := net.ResolveIPAddr("ip", host)
@@ -91,13 +92,24 @@ func forward[T any](from <-chan T, to chan<- T, stopped <-chan struct{}, check f
 }
 
 func (t transport) checkStream(c net.Conn) (net.Conn, bool) {
-	return t.tls.Server(c, mtls.Broker), true
+	return t.tls.Server(t.shaper.Conn(c), mtls.Broker), true
 }
 
 // checkPacket drops packets of encryption version 0, which no node sends. memberlist 0.6.0 does not
 // authenticate the version byte, and panics if someone resends a recorded packet with version 0.
 func (t transport) checkPacket(p *memberlist.Packet) (*memberlist.Packet, bool) {
+	if t.shaper.IsCut() {
+		return nil, false
+	}
 	return p, t.keys == nil || t.keys.mode != mtls.Require || p.Buf[0] != 0 // NetTransport drops empty packets
+}
+
+// WriteToAddress sends a packet. memberlist sends all packets through this method.
+func (t transport) WriteToAddress(packet []byte, to memberlist.Address) (time.Time, error) {
+	if t.shaper.IsCut() {
+		return time.Now(), nil
+	}
+	return t.NetTransport.WriteToAddress(packet, to)
 }
 
 func (t transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
@@ -134,7 +146,7 @@ func PrivateIP() (net.IP, error) {
 func (t transport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
-	c, err := t.tls.Dialer(tcp.Dial)(ctx, address)
+	c, err := t.tls.Dialer(t.shaper.Dial)(ctx, address)
 	if err != nil {
 		return nil, err
 	}

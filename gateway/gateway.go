@@ -85,6 +85,9 @@ func New(cfg Config) (*Gateway, error) {
 		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout, CORSOrigins: cfg.CORSOrigins, Screen: screen, Site: site,
 	})
 	g.tasks.Go(func() { g.service.FollowTenants(draining) })
+	if cfg.Faults != nil {
+		g.tasks.Go(func() { cfg.Faults.Run(draining) })
+	}
 	return g, nil
 }
 

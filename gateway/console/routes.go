@@ -30,6 +30,10 @@ func (s *Console) routes() []route {
 		{pattern: "GET cluster/shards", name: "ListPlacements", serve: s.listPlacements, unrestricted: true},
 
 		// Faults
+		{pattern: "GET faults", name: "ListFaults", serve: listFaults, unrestricted: true},
+		{pattern: "POST faults", name: "InjectFault", serve: injectFault, unrestricted: true},
+		{pattern: "DELETE faults", name: "ClearFaults", serve: clearFaults, unrestricted: true},
+		{pattern: "DELETE faults/{id}", name: "ClearFault", serve: clearFaults, unrestricted: true},
 
 		// Create and change
 	}

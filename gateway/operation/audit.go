@@ -41,6 +41,9 @@ func (c *Call) auditCall(op kinesis.Op, status int, outcome string) {
 	}
 }
 
+// AuditResources names the call's resources in the audit log, each as KIND/NAME.
+func (c *Call) AuditResources(kind string, names []string) { c.resourceKind, c.resources = kind, names }
+
 // auditLine omits the error's message, which can quote the request's header or body.
 func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
 	line := audit.Line{Request: c.RequestID(), Proven: new(c.who != nil), Operation: string(op), Outcome: outcome}

@@ -14,6 +14,7 @@ import (
 
 	"shardstream/gateway/audit"
 	"shardstream/gateway/credentials"
+	"shardstream/gateway/faults"
 	"shardstream/gateway/kms"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/mirror"
@@ -109,6 +110,8 @@ type Config struct {
 	Version   string // of the program; the console shows it
 	// ConsoleHosts lists the domain names at which the console answers without Credentials.
 	ConsoleHosts []string
+	// Faults holds the faults that users inject. If it is nil, the gateway allows none.
+	Faults *faults.Set
 	// WatchSilence is how long the metadata watch may be silent before the
 	// gateway reopens it. The limit doubles if reopening does not help. Default
 	// 300 ms.

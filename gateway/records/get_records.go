@@ -130,6 +130,9 @@ func read(c *operation.Call, t operation.Target, i operation.Iterator, limit int
 // answerRead reads from the shard's leader and writes the answer to c.Out. It
 // returns the answer's records and MillisBehindLatest for the metrics.
 func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, limit int) (run ReadRun, behindMs int64, failure *kinesis.Error) {
+	if failure := readFault(c, t); failure != nil {
+		return run, 0, failure
+	}
 	response := &pb.ReadResponse{}
 	held, about := 0, t.Subject()
 	defer func() { c.Reads.For(c.Owner).Release(int64(held)) }()

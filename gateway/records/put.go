@@ -12,6 +12,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"shardstream/gateway/faults"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
@@ -119,6 +120,9 @@ type put struct {
 	places    []stream.HashKey // the hash keys that spread has chosen, by record
 	survey    survey
 	overtaken bool // another attempt has claimed the call, so this attempt stops
+
+	faults    faults.Rates // nil unless a user has injected faults
+	faultSeed uint64       // selects the records that fail
 
 	stored, storedBytes, failed int
 	failure                     *kinesis.Error // the error of the last failed record, which PutRecord returns
@@ -250,11 +254,12 @@ func (p *put) tooLarge(failure *kinesis.Error) *kinesis.Error {
 func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) bool {
 	defer p.count(c, v)
 	p.request = c.BatchID()
+	p.takeFaults(c, v)
 	p.placed, p.survey.needed = false, p.attempt > 1 && mayBeSpread(c, v)
 	// Normally build finds invalid data before anything is sent. After an SDK's
-	// retry or a reshard, the first build may skip records, so check all data
-	// now.
-	if (p.attempt > 1 || !v.Settled(forgotten(c))) && !p.decodes() {
+	// retry, a reshard or an injected fault, the first build may skip records, so
+	// check all data now.
+	if (p.attempt > 1 || !v.Settled(forgotten(c)) || p.faults != nil) && !p.decodes() {
 		return false
 	}
 	patience := operation.Patience{Call: c, Stream: v.Id}
@@ -294,6 +299,9 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 // round sends the unfinished records once. It returns the reason to wait for another round, or 0.
 func round(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) (again stream.Kind, decoded bool) {
 	again = askParents(c, p, m, v)
+	if p.faults != nil {
+		p.injectFaults(c, v, account)
+	}
 	waiting, missing := p.route(v)
 	if !p.build(c, v) {
 		return 0, false

@@ -1,0 +1,65 @@
+package records
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"shardstream/gateway/faults"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/metadata"
+	"shardstream/stream"
+)
+
+// takeFaults sets the injected faults for all rounds of a put.
+//
+// An SDK repeats a PutRecords if the answer is lost. The repeat must fail the same records, or the
+// leader would not recognise the batch (I22). A PutRecord gets a new chance with each attempt,
+// because the SDK repeats it after the injected error.
+func (p *put) takeFaults(c *operation.Call, v *metadata.Stream) {
+	switch p.faults = c.Config.Faults.OfStream(v.Name); {
+	case p.faults == nil:
+	case c.Op == kinesis.PutRecords && p.invocation != [16]byte{}:
+		p.faultSeed = xxhash.Sum64(p.invocation[:])
+	default:
+		p.faultSeed = xxhash.Sum64(p.request[:]) + uint64(p.attempt)
+	}
+}
+
+// injectFaults fails records before a leader gets them. Each round picks the same records.
+func (p *put) injectFaults(c *operation.Call, v *metadata.Stream, account string) {
+	random := rand.New(rand.NewPCG(p.faultSeed, p.faultSeed))
+	for i := range p.records {
+		fault := p.faults.Pick(random.Float64(), faults.Throttle, faults.InternalError)
+		to := v.Route(p.records[i].hash)
+		if fault == "" || p.records[i].done || to == nil {
+			continue
+		}
+		kind := stream.Internal
+		if fault == faults.Throttle {
+			kind = stream.Throttled
+			c.Metrics.OfStream(v.Name).Shard(to.Shard.Number).WriteExceeded()
+		}
+		p.fail(i, kind, operation.Subject{Name: v.Name, Account: account, Shard: stream.ShardName(to.Shard.Number)})
+	}
+}
+
+// readFault returns the injected error of a GetRecords, or nil.
+func readFault(c *operation.Call, t operation.Target) *kinesis.Error {
+	rates := c.Config.Faults.OfStream(t.Stream.Name)
+	if rates == nil {
+		return nil
+	}
+	switch rates.Pick(rand.Float64(), faults.ExpiredIterator, faults.Throttle, faults.InternalError) {
+	case faults.ExpiredIterator:
+		now := c.Clock.Now()
+		return kinesis.ExpiredIterator(now.Add(-kinesis.TokenLifetime-time.Second), now)
+	case faults.Throttle:
+		return operation.AnswerKind(stream.Throttled, t.Subject())
+	case faults.InternalError:
+		return kinesis.InternalFailure()
+	}
+	return nil
+}

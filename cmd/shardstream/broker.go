@@ -14,9 +14,11 @@ import (
 
 	"shardstream/broker"
 	"shardstream/broker/member"
+	"shardstream/internal/playground"
 	"shardstream/mtls"
 	"shardstream/ondemand"
 	"shardstream/stream"
+	"shardstream/tcp"
 )
 
 // brokerCmd is `shardstream broker`: one storage node of a cluster.
@@ -47,6 +49,8 @@ type brokerCmd struct {
 	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
 	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown may take to hand over leaderships and finish requests in flight."`
+
+	InPlayground bool `hidden:"" env:"-" help:"Take network faults from the playground that started this process."`
 }
 
 func (brokerCmd) Help() string {
@@ -77,6 +81,14 @@ func (c *brokerCmd) Run(e *env) (err error) {
 	if err := c.secure(e, &cfg); err != nil {
 		return err
 	}
+	if c.InPlayground {
+		pipe, err := playground.InheritedPipe()
+		if err != nil {
+			return usagef("--in-playground: %w", err)
+		}
+		cfg.Shaper = new(tcp.Shaper)
+		e.background(func(ctx context.Context) { playground.Shape(ctx, pipe, cfg.Shaper) })
+	}
 	for _, l := range []struct {
 		flag, address string
 		to            *net.Listener
@@ -85,6 +97,7 @@ func (c *brokerCmd) Run(e *env) (err error) {
 			return err
 		}
 		defer (*l.to).Close()
+		*l.to = cfg.Shaper.Listener(*l.to)
 	}
 	var ready readiness
 	var opened atomic.Pointer[broker.Broker] // not nil once ready.get returns nil

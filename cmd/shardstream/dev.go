@@ -120,6 +120,7 @@ func (c *devCmd) Run(e *env) (err error) {
 			return fmt.Errorf("can't set up TLS: %w", err)
 		}
 	}
+	c.AllowFaults = cmp.Or(c.AllowFaults, new(true))
 	if err := p.open(e, &c.gatewayFlags); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"shardstream/internal/playground"
 	"shardstream/mtls"
 )
 
@@ -20,6 +21,8 @@ type gatewayCmd struct {
 	adminFlags
 
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight."`
+
+	PlaygroundNodes []string `hidden:"" env:"-" help:"Send the faults of these nodes to the playground that started this process."`
 }
 
 func (gatewayCmd) Help() string {
@@ -40,6 +43,14 @@ func (c *gatewayCmd) Run(e *env) (err error) {
 	}
 	if p.tls, err = c.tlsFlags.config(e); err != nil {
 		return err
+	}
+	if len(c.PlaygroundNodes) > 0 {
+		pipe, err := playground.InheritedPipe()
+		if err != nil {
+			return usagef("--playground-nodes: %w", err)
+		}
+		defer pipe.Close()
+		p.nodes = playground.Nodes(pipe, c.PlaygroundNodes)
 	}
 	if err := p.open(e, &c.gatewayFlags); err != nil {
 		return err

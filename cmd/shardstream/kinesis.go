@@ -21,6 +21,7 @@ import (
 	"shardstream/gateway/audit"
 	"shardstream/gateway/brokers"
 	"shardstream/gateway/console"
+	"shardstream/gateway/faults"
 	"shardstream/gateway/kms"
 	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
@@ -36,7 +37,8 @@ type gatewayFlags struct {
 	TransitionDelay time.Duration `default:"1s" help:"Minimum time that a stream stays CREATING, UPDATING and DELETING. Clients meet these states on AWS, where they take several seconds. With 0, a call answers once its change has taken effect."`
 	AccountLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's quotas for an account (aws): calls per second of each operation at each gateway, streams and consumers being created, consumers per stream, changes per day. Shard quotas are separate."`
 
-	QueuesOnProvisioned bool `help:"Allow queues on provisioned streams. AWS allows them only on on-demand streams."`
+	QueuesOnProvisioned bool  `help:"Allow queues on provisioned streams. AWS allows them only on on-demand streams."`
+	AllowFaults         *bool `negatable:"" help:"Let unrestricted keys make this gateway fail requests, with 'shardstream fault' or the console (default: only in dev)."`
 
 	Console     string   `enum:"on,off" default:"on" help:"Serve the web console and its API on the port of the Kinesis API (on or off)."`
 	ConsoleHost []string `placeholder:"NAME" help:"Without authentication, let the console answer at these domain names. IP addresses and names without a dot always work."`
@@ -113,6 +115,7 @@ type kinesisPort struct {
 	identity        *mtls.Identity // for calls to brokers; nil: no TLS
 	ownKeyring      string         // see gatewayFlags.keyProvider
 	shutdownTimeout time.Duration
+	nodes           faults.Nodes // zero outside the playground
 
 	ready  chan struct{} // closed when the gateway knows the cluster
 	served chan error    // gets the reason if the port stops serving
@@ -163,6 +166,9 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.log,
 	}
 	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, readBuildInfo().short()
+	if f.AllowFaults != nil && *f.AllowFaults {
+		p.config.Faults = faults.NewSet(p.nodes, e.log)
+	}
 	host, _ := os.Hostname()
 	_, port, _ := net.SplitHostPort(p.listener.Addr().String())
 	p.config.Audit, p.config.AuditStream, p.config.Name = sink, auditStream, host+":"+port

@@ -42,6 +42,7 @@ type cli struct {
 	Gateway    gatewayCmd    `cmd:"" help:"Run a gateway: the Kinesis API in front of brokers."`
 	Broker     brokerCmd     `cmd:"" help:"Run one storage node of a cluster."`
 	Playground playgroundCmd `cmd:"" help:"Run a cluster on this machine to try it out."`
+	Fault      faultCmd      `cmd:"" help:"Inject faults to see how a cluster and your application behave."`
 	Put        putCmd        `cmd:"" help:"Put lines from stdin into a stream."`
 	Tail       tailCmd       `cmd:"" help:"Print a stream's records as they arrive."`
 	Queue      queueCmd      `cmd:"" help:"Create and inspect queues, and restore their dead letters."`

@@ -95,6 +95,7 @@ func TestHelpHasExamples(t *testing.T) {
 		{"keyring", "--help"},
 		{"gateway", "--help"},
 		{"playground", "--help"},
+		{"fault", "--help"},
 	} {
 		status, stdout, stderr := runCLI(t, "", args...)
 		if status != exitOK || stderr != "" || !strings.Contains(stdout, "Usage: shardstream") {

@@ -1,4 +1,4 @@
-// Package child runs child processes, each with a log and a file with its process id. The
+// Package child runs child processes, each with a log and a file with its process id. On Linux, the
 // children die with this process, even if it is killed.
 package child
 
@@ -22,6 +22,9 @@ import (
 // killAfter is the time from SIGTERM to SIGKILL.
 const killAfter = 10 * time.Second
 
+// InheritedFD is the file descriptor of Process.Inherited in the child.
+const InheritedFD = 3
+
 // Process is a child process. Start can run it again after it has ended.
 type Process struct {
 	// The caller sets these fields before the first Start.
@@ -30,6 +33,9 @@ type Process struct {
 	Program string
 	Args    []string
 	Ready   string // URL that answers 200 when the process serves
+
+	// Inherited is an open file for the next Start to pass on, or nil. The caller closes it.
+	Inherited *os.File
 
 	mu      sync.Mutex
 	process *os.Process
@@ -52,7 +58,7 @@ func (n *Process) Start(s *Spawner, ended chan<- *Process) error {
 		return err
 	}
 	defer log.Close()
-	cmd, err := s.start(n.Program, n.Args, log)
+	cmd, err := s.start(n.Program, n.Args, log, n.Inherited)
 	if err != nil {
 		return fmt.Errorf("can't start %s: %w", n.Name, err)
 	}
@@ -84,6 +90,13 @@ func (n *Process) PID() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.process.Pid
+}
+
+// Signal sends a signal to the last process that was started, unless that process has ended.
+func (n *Process) Signal(s syscall.Signal) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	signalUnlessDone(n.process, s)
 }
 
 // Outcome describes how the process ended, such as "exit status 1".
@@ -208,12 +221,16 @@ func (s *Spawner) Close() {
 	s.done.Wait()
 }
 
-func (s *Spawner) start(program string, args []string, log *os.File) (*exec.Cmd, error) {
+func (s *Spawner) start(program string, args []string, log, inherited *os.File) (*exec.Cmd, error) {
 	cmd := exec.Command(program, args...)
 	cmd.Stdout, cmd.Stderr = log, log
+	if inherited != nil {
+		cmd.ExtraFiles = []*os.File{inherited}
+	}
 	// In its own process group a child gets no signal from Ctrl-C: this process stops
 	// the children in order.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	dieWithParent(cmd.SysProcAttr)
 	// Children must not inherit the settings of this command.
 	for _, v := range os.Environ() {
 		if !strings.HasPrefix(v, "SHARDSTREAM_") {

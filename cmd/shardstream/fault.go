@@ -1,0 +1,143 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"text/tabwriter"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"shardstream/gateway/faults"
+	"shardstream/internal/pipe"
+)
+
+// faultCmd is `shardstream fault`. A subcommand that injects a fault has the name of the fault's kind.
+type faultCmd struct {
+	Throttle        apiFaultCmd   `cmd:"" help:"Fail a stream's puts and gets with ProvisionedThroughputExceededException."`
+	InternalError   apiFaultCmd   `cmd:"" help:"Fail a stream's puts and gets with InternalFailure."`
+	ExpiredIterator apiFaultCmd   `cmd:"" help:"Fail a stream's gets with ExpiredIteratorException."`
+	Kill            nodeFaultCmd  `cmd:"" help:"Kill a node of the playground. It starts again when the fault ends."`
+	Pause           nodeFaultCmd  `cmd:"" help:"Pause a node of the playground, like a frozen machine."`
+	CutOff          nodeFaultCmd  `cmd:"" help:"Stop all traffic to and from a node of the playground."`
+	Slow            slowFaultCmd  `cmd:"" help:"Delay what a node of the playground sends."`
+	List            faultListCmd  `cmd:"" help:"List the active faults."`
+	Clear           faultClearCmd `cmd:"" help:"End one fault, or all."`
+}
+
+func (faultCmd) Help() string {
+	return `Shows how your application behaves when Kinesis fails. A fault ends after a minute, unless you give --for.
+API faults work in 'dev', in the playground, and at a gateway with --allow-faults. They affect only that gateway.
+Node faults need 'shardstream playground'. The command signs with the usual AWS credentials, and needs an unrestricted key.
+
+Examples:
+  shardstream fault throttle orders --rate 0.2    # does the producer resend failed records?
+  shardstream fault expired-iterator orders       # does the consumer get a new iterator?
+  shardstream fault kill node-2 --for 20s         # do puts go on?
+  shardstream fault slow node-1 --delay 200ms     # are the timeouts long enough?
+  shardstream fault list
+  shardstream fault clear`
+}
+
+func (f endpointFlags) callConsole(e *env, method, path string, in, out any) error {
+	client, err := f.client(e.ctx)
+	if err != nil {
+		return err
+	}
+	return pipe.CallConsole(e.ctx, client, method, path, in, out)
+}
+
+type injectFlags struct {
+	For time.Duration `default:"1m" env:"-" help:"How long the fault lasts. With 0, it lasts until you clear it."`
+	endpointFlags
+}
+
+func (f injectFlags) inject(e *env, command *kong.Context, spec faults.Spec) error {
+	if f.For != 0 && f.For < time.Millisecond {
+		return usagef("--for %v: want a time such as 30s, or 0 for no end", f.For)
+	}
+	spec.Kind, spec.DurationMs = faults.Kind(command.Selected().Name), new(f.For.Milliseconds())
+	var fault faults.Fault
+	if err := f.callConsole(e, http.MethodPost, "faults", spec, &fault); err != nil {
+		return err
+	}
+	if f.For > 0 {
+		fault.Text += " for " + f.For.String()
+	}
+	fmt.Fprintf(e.stdout, "%s; to end it now: shardstream fault clear %d\n", fault.Text, fault.ID)
+	return nil
+}
+
+type apiFaultCmd struct {
+	StreamName string  `arg:"" name:"stream" help:"Name of the stream."`
+	Rate       float64 `default:"0.5" env:"-" help:"Share of the calls that fail, above 0 and at most 1. In PutRecords, each record fails on its own and is not stored."`
+	injectFlags
+}
+
+func (c *apiFaultCmd) Run(e *env, command *kong.Context) error {
+	return c.inject(e, command, faults.Spec{Stream: c.StreamName, Rate: c.Rate})
+}
+
+type nodeFaultCmd struct {
+	Node string `arg:"" help:"Name of the node, such as node-2. The fault replaces the node's previous fault."`
+	injectFlags
+}
+
+func (c *nodeFaultCmd) Run(e *env, command *kong.Context) error {
+	return c.inject(e, command, faults.Spec{Node: c.Node})
+}
+
+type slowFaultCmd struct {
+	Delay time.Duration `default:"100ms" env:"-" help:"How long the node waits before each write to a connection, at most 5s."`
+	nodeFaultCmd
+}
+
+func (c *slowFaultCmd) Run(e *env, command *kong.Context) error {
+	return c.inject(e, command, faults.Spec{Node: c.Node, DelayMs: c.Delay.Milliseconds()})
+}
+
+type faultListCmd struct{ endpointFlags }
+
+func (c *faultListCmd) Run(e *env) error {
+	var status faults.Status
+	if err := c.callConsole(e, http.MethodGet, "faults", nil, &status); err != nil {
+		return err
+	}
+	if len(status.Faults) == 0 {
+		fmt.Fprintln(e.stdout, "no fault is active")
+		return nil
+	}
+	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "ID\tFAULT\tENDS")
+	for _, f := range status.Faults {
+		ends := "when cleared"
+		if f.EndsMs != 0 {
+			ends = "in " + (time.Duration(f.EndsMs-status.AtMs) * time.Millisecond).Round(time.Second).String()
+		}
+		fmt.Fprintf(table, "%d\t%s\t%s\n", f.ID, f.Text, ends)
+	}
+	return table.Flush()
+}
+
+type faultClearCmd struct {
+	ID *int `arg:"" optional:"" help:"Id from 'shardstream fault list' (default: all faults)."`
+	endpointFlags
+}
+
+func (c *faultClearCmd) Run(e *env) error {
+	path := "faults"
+	if c.ID != nil {
+		path = fmt.Sprint("faults/", *c.ID)
+	}
+	var answer struct{ Ended []faults.Fault }
+	if err := c.callConsole(e, http.MethodDelete, path, nil, &answer); err != nil {
+		return err
+	}
+	if len(answer.Ended) == 0 {
+		fmt.Fprintln(e.stdout, "found no fault to end")
+	}
+	for _, f := range answer.Ended {
+		fmt.Fprintln(e.stdout, "ended:", f.Text)
+	}
+	return nil
+}

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestFaultCommandSignsAndIsAudited(t *testing.T) {
+	keys := filepath.Join(t.TempDir(), "keys.yaml")
+	writeFile(t, keys, "keys: [{access-key: A, secret-key: s}]")
+	d := startCommand(t, "dev", "--ephemeral", "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--stream", "s",
+		"--auth", "sigv4", "--credentials", keys, "--audit-log=-")
+	t.Setenv("SHARDSTREAM_ENDPOINT", d.printed(`endpoint: (\S+)`))
+	t.Setenv("AWS_ACCESS_KEY_ID", "A")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "s")
+	t.Setenv("AWS_SESSION_TOKEN", "")
+	for _, c := range []struct{ args, want string }{
+		{"throttle s --rate 0.2 --for 1h", "s throttles 20 % of puts and gets for 1h"},
+		{"expired-iterator s --for 0", "fault clear 2"},
+		{"internal-error t", "Stream t under account"},
+		{"cut-off node-1", "node faults need the playground"},
+		{"clear 1", "ended: s throttles"},
+		{"list", "s expires 50 % of iterators  when cleared"},
+		{"clear", "ended: s expires"},
+		{"clear", "found no fault"},
+	} {
+		if _, stdout, stderr := runCLI(t, "", strings.Fields("fault "+c.args)...); !strings.Contains(stdout+stderr, c.want) {
+			t.Fatalf("%s: %q, want %q", c.args, stdout+stderr, c.want)
+		}
+	}
+	d.printed(`"change".*"console:InjectFault","resource":"fault/throttle/s"`)
+}

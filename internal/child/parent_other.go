@@ -1,0 +1,8 @@
+//go:build !linux
+
+package child
+
+import "syscall"
+
+// dieWithParent does nothing, because there is no portable way.
+func dieWithParent(*syscall.SysProcAttr) {}

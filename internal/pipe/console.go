@@ -1,0 +1,71 @@
+package pipe
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+)
+
+const (
+	consoleTimeout   = 15 * time.Second
+	maxConsoleAnswer = 1 << 20
+)
+
+// CallConsole calls the console's API with the client's endpoint, credentials and trusted
+// certificates. It sends in as JSON unless in is nil, and decodes the answer into out.
+func CallConsole(ctx context.Context, client *kinesis.Client, method, path string, in, out any) error {
+	ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
+	defer cancel()
+	request, err := consoleRequest(ctx, client.Options(), method, path, in)
+	if err != nil {
+		return err
+	}
+	response, err := client.Options().HTTPClient.Do(request)
+	if err != nil {
+		return PlainError(err)
+	}
+	defer response.Body.Close()
+	answer := json.NewDecoder(io.LimitReader(response.Body, maxConsoleAnswer))
+	if response.StatusCode == http.StatusOK {
+		return answer.Decode(out)
+	}
+	var failure struct{ Code, Message string }
+	if answer.Decode(&failure) != nil || failure.Code == "" {
+		return fmt.Errorf("the endpoint answers %s: check that it is a Shardstream gateway and serves the console", response.Status)
+	}
+	return fmt.Errorf("%s: %s", failure.Code, failure.Message)
+}
+
+func consoleRequest(ctx context.Context, o kinesis.Options, method, path string, in any) (r *http.Request, err error) {
+	if o.BaseEndpoint == nil {
+		return nil, errors.New("this command does not work with AWS: give a Shardstream gateway as --endpoint")
+	}
+	var body []byte
+	if in != nil {
+		if body, err = json.Marshal(in); err != nil {
+			return nil, err
+		}
+	}
+	url := strings.TrimSuffix(*o.BaseEndpoint, "/") + "/_shardstream/api/" + path
+	if r, err = http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body)); err != nil {
+		return nil, err
+	}
+	r.Header.Set("Content-Type", "application/json")
+	r.Header.Set("Amz-Sdk-Invocation-Id", rand.Text()) // otherwise equal calls within a second look like replays
+	key, err := o.Credentials.Retrieve(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return r, v4.NewSigner().SignHTTP(ctx, key, r, fmt.Sprintf("%x", sha256.Sum256(body)), "kinesis", o.Region, time.Now())
+}

@@ -1,0 +1,171 @@
+// Package playground runs a cluster as processes on this machine, and applies node faults to them.
+package playground
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"shardstream/internal/child"
+	"shardstream/internal/text"
+)
+
+const (
+	host        = "127.0.0.1"
+	gatewayName = "gateway"
+)
+
+// Config describes a playground. The first group of fields holds the flags of `shardstream playground`.
+type Config struct {
+	Nodes         int
+	Dir           string
+	BasePort      int
+	GatewayListen string
+	Insecure      bool
+	Restart       bool
+
+	Endpoint string // the URL at which this machine reaches the gateway
+	Console  string // the URL of the console
+	Keyring  string // the gateway's keyring file
+	Out      io.Writer
+	Logger   *slog.Logger
+}
+
+// Run starts all brokers, then the gateway, and prints what to type. It watches its children until ctx
+// ends, and then stops them in the reverse order. The caller must hold the Lock of c.Dir.
+func Run(ctx context.Context, c *Config) error {
+	program, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("can't find this program's own file: %w", err)
+	}
+	s := newSupervisor(ctx, c)
+	defer s.stop()
+	nodes, names := make([]*child.Process, c.Nodes), make([]string, c.Nodes)
+	for i := range nodes {
+		nodes[i] = c.broker(program, i+1)
+		names[i] = nodes[i].Name
+		if err := s.add(nodes[i]); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(c.Out, "starting %s in %s\n", text.Plural(c.Nodes, "broker"), c.Dir)
+	for _, n := range nodes {
+		if err := n.AwaitReady(ctx); err != nil {
+			return err
+		}
+	}
+	if c.GatewayListen != "" {
+		gateway := c.gateway(program, names)
+		if err := s.add(gateway); err != nil {
+			return err
+		}
+		if err := gateway.AwaitReady(ctx); err != nil {
+			return err
+		}
+	}
+	c.banner(c.Out, nodes)
+	s.watch()
+	return nil
+}
+
+func (c *Config) port(node, offset int) string {
+	return net.JoinHostPort(host, strconv.Itoa(c.BasePort+10*node+offset))
+}
+
+// ports returns one address of each node, separated by commas. offset selects the port: 0 for gRPC,
+// 1 for raft, 2 for gossip, 3 for HTTP.
+func (c *Config) ports(offset int) string {
+	list := make([]string, c.Nodes)
+	for i := range list {
+		list[i] = c.port(i+1, offset)
+	}
+	return strings.Join(list, ",")
+}
+
+func (c *Config) broker(program string, i int) *child.Process {
+	name := fmt.Sprintf("node-%d", i)
+	return &child.Process{
+		Name: name, Dir: filepath.Join(c.Dir, name), Program: program, Ready: "http://" + c.port(i, 3) + "/readyz",
+		Args: []string{
+			"broker", "--node-id", name, "--data-dir", filepath.Join(c.Dir, name),
+			"--grpc-listen", c.port(i, 0), "--raft-listen", c.port(i, 1), "--gossip-listen", c.port(i, 2), "--http-listen", c.port(i, 3),
+			"--advertise", host, "--join", c.ports(2), "--bootstrap-expect", strconv.Itoa(c.Nodes),
+			"--journal-budget", "268435456", "--disk-reserve", "268435456", "--shutdown-timeout", "5s", "--in-playground",
+			"--certs=", // ignores an operator's SHARDSTREAM_CERTS
+		},
+	}
+}
+
+func (c *Config) gateway(program string, nodes []string) *child.Process {
+	return &child.Process{
+		Name: gatewayName, Dir: filepath.Join(c.Dir, gatewayName), Program: program,
+		Ready: c.Endpoint + "/_shardstream/readyz",
+		Args: []string{
+			"gateway", "--listen", c.GatewayListen, "--brokers", c.ports(0), "--kms-keyring", c.Keyring,
+			"--http-listen", "", "--insecure=" + strconv.FormatBool(c.Insecure), "--certs=", "--shutdown-timeout", "5s",
+			"--allow-faults", "--playground-nodes", strings.Join(nodes, ","),
+		},
+	}
+}
+
+// CheckPorts fails if a broker's port is in use. Otherwise the error would appear only in a child's log.
+func (c *Config) CheckPorts() error {
+	var taken []string
+	for i := range c.Nodes {
+		for offset := range 4 {
+			address := c.port(i+1, offset)
+			if l, err := net.Listen("tcp", address); err != nil {
+				taken = append(taken, address)
+			} else {
+				l.Close()
+			}
+		}
+	}
+	if len(taken) > 0 {
+		return fmt.Errorf("ports in use: %s: stop the other playground, or give another --base-port", strings.Join(taken, ", "))
+	}
+	return nil
+}
+
+// Lock creates the directory and reserves it for this process.
+func Lock(dir string) (release func(), err error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("--dir: %w", err)
+	}
+	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_RDWR|os.O_CREATE, 0o644)
+	if err != nil {
+		return nil, fmt.Errorf("--dir: %w", err)
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		f.Close()
+		return nil, fmt.Errorf("--dir %s: another playground runs on it: stop that one, or give another --dir and --base-port", dir)
+	}
+	return func() { f.Close() }, nil
+}
+
+func (c *Config) banner(out io.Writer, nodes []*child.Process) {
+	fmt.Fprintf(out, "\nShardstream playground: %s on this machine\n\n", text.Plural(c.Nodes, "broker"))
+	for i, n := range nodes {
+		fmt.Fprintf(out, "  %-8s pid %-7d  grpc %s  http %s  log %s\n", n.Name, n.PID(), c.port(i+1, 0), c.port(i+1, 3), n.LogPath())
+	}
+	fmt.Fprintln(out)
+	if c.GatewayListen != "" {
+		fmt.Fprintf(out, "endpoint: %s\nconsole:  %s\n\n", c.Endpoint, c.Console)
+		fmt.Fprintf(out, "In another shell (any credentials work):\n")
+		fmt.Fprintf(out, "  export AWS_ACCESS_KEY_ID=dev AWS_SECRET_ACCESS_KEY=dev AWS_DEFAULT_REGION=us-east-1\n")
+		fmt.Fprintf(out, "  aws kinesis create-stream --stream-name Foo --shard-count 6 --endpoint-url %s\n", c.Endpoint)
+		fmt.Fprintf(out, "  shardstream fault cut-off node-1 --for 20s --endpoint %s\n", c.Endpoint)
+	} else {
+		fmt.Fprintf(out, "In another shell:\n")
+	}
+	fmt.Fprintf(out, "  shardstream cluster status --watch --broker %s\n", c.ports(0))
+	fmt.Fprintf(out, "  kill -9 $(cat %s)\n\n", filepath.Join(nodes[min(1, len(nodes)-1)].Dir, "pid"))
+	fmt.Fprintln(out, "Ctrl-C stops all.")
+}

@@ -6,6 +6,7 @@ import type { Tone } from "../ui";
 import { dashes, limitDash, plotOptions, type PlotProps } from "./plot";
 import "./traffic.css";
 
+const noCursor = -10; // uPlot hides a cursor at a negative position
 const arrowSteps: Record<string, number> = { ArrowLeft: -1, ArrowRight: 1 };
 
 /** A live chart. Its legend states the latest values, or those at the cursor, which all charts share. */
@@ -23,9 +24,10 @@ export function Chart(props: PlotProps & { label: string }) {
     const options = plotOptions(figure.current!, () => latest.current, setCursor);
     const created = new uPlot(options, dataOf(latest.current), area.current!);
     plot.current = created;
-    const sizes = new ResizeObserver(([{ contentRect }]) =>
-      created.setSize({ width: contentRect.width, height: options.height }),
-    );
+    const sizes = new ResizeObserver(([{ contentRect }]) => {
+      created.setCursor({ left: noCursor, top: 0 });
+      created.setSize({ width: contentRect.width, height: options.height });
+    });
     sizes.observe(area.current!);
     const stopWatching = watchTheme(() => created.redraw());
     return () => {
@@ -37,7 +39,7 @@ export function Chart(props: PlotProps & { label: string }) {
   useEffect(() => plot.current!.setData(dataOf(props)), [atMs.at(-1), atMs.length, rangeMs, limit]);
 
   function moveCursor(event: KeyboardEvent) {
-    const ms = atMs[index + arrowSteps[event.key]];
+    const ms = atMs[Math.min(index + arrowSteps[event.key], atMs.length - 1)];
     if (ms >= plot.current!.scales.x.min!) {
       event.preventDefault();
       setCursors(ms);
@@ -99,7 +101,7 @@ const dataOf = ({ atMs, lines }: PlotProps): uPlot.AlignedData => [atMs, ...line
 
 function setCursors(ms: number | null) {
   for (const plot of uPlot.sync("traffic").plots) {
-    plot.setCursor({ left: ms === null ? -10 : plot.valToPos(ms, "x"), top: 0 });
+    plot.setCursor({ left: ms === null ? noCursor : plot.valToPos(ms, "x"), top: 0 });
   }
 }
 

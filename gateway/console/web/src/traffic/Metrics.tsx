@@ -81,7 +81,7 @@ function ShardPicker({ stream, shard }: Subject) {
 }
 
 function Summary({ stream, shard, history }: Subject & { history: StreamHistory }) {
-  const { leaders, load, atMs } = history;
+  const { leaders, gateway, load, atMs } = history;
   const subject = shard ? `Shard ${shard}` : "This stream";
   const records = leaders.writeRecords.at(-1);
   const bytes = leaders.writeBytes.at(-1) ?? 0;
@@ -96,6 +96,8 @@ function Summary({ stream, shard, history }: Subject & { history: StreamHistory 
     );
   }
   if (records + throttled === 0) {
+    if (!shard && gateway.failedRecords.at(-1))
+      return <strong class="tone-bad">All puts to this stream fail now.</strong>;
     return (
       <>
         {subject} gets no records now. <a href={streamHref(stream, "settings")}>Put a test record</a> to see

@@ -47,7 +47,7 @@ export function plotOptions(
   props: () => PlotProps,
   onCursor: (index: number | null) => void,
 ): uPlot.Options {
-  const { lines, unit, height = 170 } = props();
+  const { lines, unit, height = 150 } = props();
   const style = getComputedStyle(figure);
   const lineColour = (i: number) => getComputedStyle(figure.querySelectorAll("svg")[i]).color;
   const axis: uPlot.Axis = {

@@ -96,6 +96,15 @@ func TestTailAccountsForEveryRecord(t *testing.T) {
 	expect("a replay", 4700, 0)
 }
 
+func TestTailStaysLiveWithLargeRecords(t *testing.T) {
+	e := newEnv(t)
+	e.broker.fill(t, e.create("s", 1), 22)
+	first, _ := e.pollTail("s", tail.Request{})
+	if next, _ := e.pollTail("s", tail.Request{Cursor: first.Cursor}); next.Skipped != 16 || next.Behind != 4 {
+		t.Errorf("%d skipped and %d behind, want 16 and 4", next.Skipped, next.Behind)
+	}
+}
+
 func TestTailCaps(t *testing.T) {
 	e := newEnv(t)
 	e.broker.fill(t, e.create("large", 1), 1)

@@ -17,8 +17,10 @@ const (
 	// so a poll also starts no further read after maxCost bytes.
 	answerBytes = 768 << 10
 	maxCost     = 2 << 20
-	// A live tail skips records if it is more than maxBacklog records behind.
-	maxBacklog = 4 * maxRecords
+	// A live tail skips records if it is more than maxPollsBehind polls behind. It assumes that a poll
+	// returns at least minPace records.
+	maxPollsBehind = 4
+	minPace        = 5
 	// searchCost is the charge in bytes for a question that a leader may have to answer from its disk.
 	searchCost = 4 << 10
 )

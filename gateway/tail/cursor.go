@@ -13,6 +13,7 @@ type cursor struct {
 	stream uint64
 	fromMs int64  // where shards without a position start
 	turn   uint64 // the shard to read first, so that no shard starves
+	pace   uint64 // how many records fitted into the previous poll; 0 unless their size was the limit
 	// positions has each shard's next offset plus 1, or 0 if the shard's leader has never answered.
 	positions []uint64
 }
@@ -36,10 +37,10 @@ func parseCursor(b []byte) (c cursor, ok bool) {
 		}
 		fields, rest = append(fields, field), rest[n:]
 	}
-	if len(fields) < 3 {
+	if len(fields) < 4 {
 		return c, false
 	}
-	return cursor{replay: b[0] == modeReplay, stream: fields[0], fromMs: int64(fields[1]), turn: fields[2], positions: fields[3:]}, true
+	return cursor{replay: b[0] == modeReplay, stream: fields[0], fromMs: int64(fields[1]), turn: fields[2], pace: min(fields[3], maxRecords), positions: fields[4:]}, true
 }
 
 // place returns the stream's shards at the cursor's positions.
@@ -74,7 +75,7 @@ func (c cursor) encode(shards []*shard) []byte {
 			positions[i] = s.next + 1
 		}
 	}
-	for _, field := range append([]uint64{c.stream, uint64(c.fromMs), c.turn}, positions...) {
+	for _, field := range append([]uint64{c.stream, uint64(c.fromMs), c.turn, c.pace}, positions...) {
 		b = binary.AppendUvarint(b, field)
 	}
 	return b

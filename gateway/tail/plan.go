@@ -20,6 +20,12 @@ func (p *poll) filter(keep func(*shard) bool) []*shard {
 
 // findEnds gets the high watermarks of all unfinished shards, and places shards without a position.
 func (p *poll) findEnds() {
+	for _, s := range p.shards {
+		if s.State == pb.ShardState_SHARD_STATE_EXPIRED && s.placed && s.next < s.FinalOffset {
+			p.answer.Expired += s.FinalOffset - s.next
+			s.next = s.FinalOffset
+		}
+	}
 	shards := p.filter(func(s *shard) bool { return metadata.IsListed(s.Shard) && !s.isFinished() })
 	answers := p.askLeaders(shards, func(s *shard, q *pb.ProgressQuery) {
 		if !s.placed {
@@ -79,15 +85,18 @@ func (p *poll) plan() []*shard {
 	isReady := func(s *shard) bool { return s.backlog() > 0 && !blocked[s.Number] }
 	ready := p.filter(isReady)
 	backlog := backlogOf(ready)
-	skip := !p.cursor.replay && backlog > maxBacklog
-	if !skip && (backlog > maxRecords || len(ready) > maxShards) {
+	pace, limit := cmp.Or(p.cursor.pace, maxRecords), uint64(maxRecords)
+	skip := !p.cursor.replay && backlog > maxPollsBehind*pace
+	if skip {
+		limit = pace
+	} else if backlog > pace || len(ready) > maxShards {
 		// Parents may not finish in this poll, and collect would then drop their children's records.
 		blocked = p.descendants(func(s *shard) bool { return !s.isFinished() })
 		ready = p.filter(isReady)
 	}
 	first := max(0, slices.IndexFunc(ready, func(s *shard) bool { return uint64(s.Number) >= p.cursor.turn }))
-	chosen := slices.Concat(ready[first:], ready[:first])[:min(len(ready), maxShards)]
-	setShares(chosen)
+	chosen := slices.Concat(ready[first:], ready[:first])[:min(len(ready), maxShards, int(limit))]
+	setShares(chosen, limit)
 	if skip {
 		for _, s := range ready {
 			p.answer.Skipped += s.backlog() - s.share
@@ -97,13 +106,13 @@ func (p *poll) plan() []*shard {
 	return chosen
 }
 
-// setShares gives each shard one record, and divides the rest of maxRecords in proportion to the
+// setShares gives each shard one record, and divides the rest of limit in proportion to the
 // backlogs. Busy and quiet shards then advance through time at about the same speed.
-func setShares(shards []*shard) {
+func setShares(shards []*shard, limit uint64) {
 	total := backlogOf(shards)
 	for _, s := range shards {
-		if s.share = s.backlog(); total > maxRecords {
-			s.share = 1 + s.backlog()*uint64(maxRecords-len(shards))/total
+		if s.share = s.backlog(); total > limit {
+			s.share = 1 + s.backlog()*(limit-uint64(len(shards)))/total
 		}
 	}
 }

@@ -56,6 +56,7 @@ func (p *poll) askLeaders(shards []*shard, complete func(*shard, *pb.ProgressQue
 
 // readAll reads the shards in order until it reaches maxCost, and passes the turn to the next shard.
 func (p *poll) readAll(shards []*shard) error {
+	p.cursor.pace = 0
 	if len(shards) == 0 {
 		return nil
 	}
@@ -80,10 +81,10 @@ func (p *poll) readAll(shards []*shard) error {
 		}
 		p.cursor.turn = uint64(s.Number) + 1
 		c := p.call.Fork()
-		c.Client = ctx
+		c.Deadline, _ = ctx.Deadline()
 		wg.Go(func() {
 			defer func() { <-slots }()
-			bytes, err := p.read(c, s, bytesPerRecord*int(s.share))
+			bytes, err := p.read(ctx, c, s, bytesPerRecord*int(s.share))
 			cost.Add(int64(bytes))
 			if err != nil {
 				s.problem = cmp.Or(c.Fail(err, p.target(s).Subject()).Message, "The read failed.")
@@ -92,6 +93,13 @@ func (p *poll) readAll(shards []*shard) error {
 	}
 	wg.Wait()
 	p.cost += int(cost.Load())
+	got := 0
+	for _, s := range shards {
+		got += len(s.records)
+	}
+	if got < total && cost.Load() >= answerBytes/2 {
+		p.cursor.pace = uint64(max(got, minPace))
+	}
 	return nil
 }
 
@@ -101,7 +109,7 @@ func (p *poll) target(s *shard) operation.Target {
 
 // read sets s.records and s.readTo. The cost is the size of the leader's batches or the weight of the
 // records, whichever is larger.
-func (p *poll) read(c *operation.Call, s *shard, maxBytes int) (cost int, err error) {
+func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes int) (cost int, err error) {
 	var response *pb.ReadResponse
 	err = c.OnceAtLeader(p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		// ForQueue leaves the shard's read limits to its consumers.
@@ -115,7 +123,7 @@ func (p *poll) read(c *operation.Call, s *shard, maxBytes int) (cost int, err er
 		cost += len(b)
 	}
 	run, err := records.Choose(response.Batches, stream.Offset(s.next), int(s.share), cost, func(b stream.Batch) (stream.Batch, error) {
-		return records.Decrypt(c, c.Client, p.view, p.stream, b)
+		return records.Decrypt(c, ctx, p.view, p.stream, b)
 	})
 	if err != nil {
 		return cost, err

@@ -106,7 +106,7 @@ func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) 
 	}
 	p := &poll{call: c, view: m, stream: v, cursor: cursor{stream: v.Id, fromMs: c.Clock.NowMs()}}
 	// The cost of findEnds grows with the number of shards.
-	p.answer = Answer{Records: []Record{}, Unreadable: []uint32{}, PauseMs: 1000 + len(v.Routes)}
+	p.answer = Answer{Records: []Record{}, Unreadable: []uint32{}, PauseMs: 1000 + len(v.Routes)/2}
 	switch {
 	case len(r.Cursor) > 0:
 		var ok bool

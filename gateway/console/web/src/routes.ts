@@ -5,6 +5,7 @@ import { StreamMap } from "./map/StreamMap";
 import { Settings } from "./manage/Settings";
 import { StreamList } from "./streams/StreamList";
 import { Metrics } from "./traffic/Metrics";
+import { TailView } from "./tail/TailView";
 
 export interface Route<Props> {
   path: string;
@@ -25,7 +26,7 @@ export const pages: Route<{}>[] = [
 export const streamTabs: Route<{ stream: string }>[] = [
   { path: "map", title: "Map", view: StreamMap },
 
-  { path: "tail", title: "Live tail" },
+  { path: "tail", title: "Live tail", view: TailView },
 
   { path: "metrics", title: "Metrics", view: Metrics },
 

@@ -1,0 +1,123 @@
+import { useState } from "preact/hooks";
+import { formatBytes, formatDateTime, formatTime, shardId } from "../lib/format";
+import { Badge, Button, Code, Dialog, Notice, Table, type Column } from "../ui";
+import { formats, parseJson, preview, printable, render, type Format } from "./render";
+import { isTruncated, type Row } from "./rows";
+
+const millis = (ms: number) => `.${String(ms % 1000).padStart(3, "0")}`;
+
+function formatArrival(ms: number) {
+  const today = new Date(ms).toDateString() === new Date().toDateString();
+  return today ? formatTime(ms) + millis(ms) : formatDateTime(ms);
+}
+
+interface Props {
+  rows: Row[];
+  caption: string;
+  oldestFirst: boolean;
+  /** Runs when the focus enters the list. The rows must then stop moving. */
+  onInspect: () => void;
+}
+
+export function RecordList({ rows, caption, oldestFirst, onInspect }: Props) {
+  const [format, setFormat] = useState<Format>("Text");
+  const [opened, setOpened] = useState<Row>();
+  const columns: Column<Row>[] = [
+    { title: "Arrived", cell: (row) => <span class="mono muted">{formatArrival(row.arrivalMs)}</span> },
+    { title: "Shard", cell: (row) => row.shard, wideOnly: true },
+    { title: "Key", cell: (row) => <code>{printable(row.key)}</code> },
+    { title: "Data", cell: (row) => <DataCell row={row} format={format} onOpen={() => setOpened(row)} /> },
+    {
+      title: "Size",
+      cell: (row) => <span class="muted">{formatBytes(row.size)}</span>,
+      numeric: true,
+      wideOnly: true,
+    },
+  ];
+  return (
+    <>
+      <div class="row spread">
+        <p class="muted">
+          {caption} {oldestFirst ? "Oldest" : "Newest"} first in each shard.
+        </p>
+        <FormatSwitch format={format} onChange={setFormat} />
+      </div>
+      <div class="tail-records" onFocusIn={onInspect}>
+        <Table
+          label="Records"
+          columns={columns}
+          rows={oldestFirst ? rows : rows.toReversed()}
+          rowKey={(row) => row.id}
+          pageSize={50}
+          empty="No record in this page matches. To search older records, jump to a time."
+        />
+      </div>
+      {opened && <RecordDialog row={opened} listFormat={format} onClose={() => setOpened(undefined)} />}
+    </>
+  );
+}
+
+function DataCell({ row, format, onOpen }: { row: Row; format: Format; onOpen: () => void }) {
+  return (
+    <button type="button" class="tail-data" aria-haspopup="dialog" onClick={onOpen}>
+      <code class={format === "JSON" ? "indented" : ""}>{preview(row, format)}</code>
+      {row.size === 0 && <Badge>Empty</Badge>}
+      {row.part !== undefined && (
+        <Badge tone="info">
+          KPL {row.part + 1}/{row.partCount}
+        </Badge>
+      )}
+      {row.badAggregate && <Badge tone="warn">Invalid aggregate</Badge>}
+      {isTruncated(row) && <Badge tone="warn">Truncated</Badge>}
+    </button>
+  );
+}
+
+function FormatSwitch({ format, onChange }: { format: Format; onChange: (format: Format) => void }) {
+  return (
+    <div class="row" role="group" aria-label="Show data as">
+      {formats.map((name) => (
+        <Button small aria-pressed={name === format} onClick={() => onChange(name)}>
+          {name}
+        </Button>
+      ))}
+    </div>
+  );
+}
+
+function RecordDialog({ row, listFormat, onClose }: { row: Row; listFormat: Format; onClose: () => void }) {
+  const isJson = parseJson(row.text) !== undefined;
+  const [format, setFormat] = useState(isJson && listFormat === "Text" ? "JSON" : listFormat);
+  return (
+    <Dialog title="Record" onClose={onClose}>
+      <dl class="facts">
+        <dt>Key</dt>
+        <dd class="mono">{printable(row.key)}</dd>
+        <dt>Arrived</dt>
+        <dd class="mono">{formatDateTime(row.arrivalMs) + millis(row.arrivalMs)}</dd>
+        <dt>Shard</dt>
+        <dd class="mono">{shardId(row.shard)}</dd>
+        <dt>Sequence</dt>
+        <dd class="mono">
+          {row.sequence}
+          {row.part !== undefined && `, sub-sequence ${row.part}`}
+        </dd>
+      </dl>
+      {isTruncated(row) && (
+        <Notice tone="warn">
+          This is the first {formatBytes(row.bytes.length)} of {formatBytes(row.size)}. The CLI command prints
+          whole records.
+        </Notice>
+      )}
+      {row.badAggregate && (
+        <Notice tone="warn">
+          The data starts like a KPL aggregate, but its MD5 or its structure is wrong.
+        </Notice>
+      )}
+      <FormatSwitch format={format} onChange={setFormat} />
+      <Code label={format === "JSON" && !isJson ? "Not JSON; shown as text" : formatBytes(row.size)}>
+        {render(row, format)}
+      </Code>
+    </Dialog>
+  );
+}

@@ -1,0 +1,146 @@
+import { useMemo, useState } from "preact/hooks";
+import { formatDateTime, formatNumber, plural } from "../lib/format";
+import { useRoute } from "../lib/router";
+import { Badge, Button, Card, Empty, Field, Loaded, Notice } from "../ui";
+import { CommandDialog, JumpDialog } from "./dialogs";
+import { compileFilter, type Filter, type FilterTexts } from "./filter";
+import { RecordList } from "./RecordList";
+import { isTruncated } from "./rows";
+import { useTail, type Tail } from "./useTail";
+import "./tail.css";
+
+export function TailView({ stream }: { stream: string }) {
+  const [texts, setTexts] = useState({ key: useRoute().query.get("key") ?? "", text: "", path: "" });
+  const [dialog, setDialog] = useState<"jump" | "command">();
+  const filter = useMemo(() => compileFilter(texts), [texts]);
+  const { poll, fromMs, paused, pause, resume, restart } = useTail(stream, filter);
+  const replay = fromMs !== undefined;
+  const closeDialog = () => setDialog(undefined);
+  return (
+    <>
+      <div class="row spread">
+        <p class="lead">
+          <State failed={Boolean(poll.error)} paused={paused} replay={replay} />{" "}
+          {poll.data && summary(poll.data, paused, fromMs)}
+        </p>
+        <div class="row">
+          <Button variant={paused ? "primary" : "plain"} onClick={paused ? resume : pause}>
+            {paused ? "Resume" : "Pause"}
+          </Button>
+          {(replay || poll.error) && <Button onClick={() => restart()}>Go live</Button>}
+          <Button onClick={() => setDialog("jump")}>Jump to a time</Button>
+          <Button onClick={() => setDialog("command")}>CLI command</Button>
+        </div>
+      </div>
+      <Loaded poll={poll}>
+        {(tail) => (
+          <>
+            <Gaps tail={tail} />
+            <Card>
+              <FilterFields texts={texts} pathError={filter.pathError} onChange={setTexts} />
+              {tail.received === 0 ? (
+                <Empty title={replay ? "No records since that time" : "Waiting for records"}>
+                  <p>New records of all shards appear here. Choose “Put a record” to send a test record.</p>
+                </Empty>
+              ) : (
+                <RecordList
+                  rows={tail.rows.filter(filter.matches)}
+                  caption={scope(tail, filter, replay)}
+                  oldestFirst={replay}
+                  onInspect={pause}
+                />
+              )}
+            </Card>
+          </>
+        )}
+      </Loaded>
+      {dialog === "jump" && <JumpDialog fromMs={fromMs} onJump={restart} onClose={closeDialog} />}
+      {dialog === "command" && <CommandDialog stream={stream} fromMs={fromMs} onClose={closeDialog} />}
+    </>
+  );
+}
+
+function State({ failed, paused, replay }: { failed: boolean; paused: boolean; replay: boolean }) {
+  if (paused) return <Badge>Paused</Badge>;
+  if (failed) return <Badge tone="warn">Retrying</Badge>;
+  return replay ? <Badge tone="info">Replay</Badge> : <Badge tone="good">Live</Badge>;
+}
+
+function summary(tail: Tail, paused: boolean, fromMs?: number) {
+  const since = fromMs === undefined ? "" : ` since ${fromMs ? formatDateTime(fromMs) : "the oldest record"}`;
+  const read = `Received ${plural(tail.received, "record")}${since}.`;
+  if (tail.behind > 0)
+    return `${read} The tail is ${paused ? "at least " : ""}${plural(tail.behind, "record")} behind.`;
+  return read;
+}
+
+/** Returns which records the list and the filters cover. */
+function scope({ rows, received }: Tail, filter: Filter, replay: boolean) {
+  const kept = plural(rows.length, "record");
+  if (!filter.active) {
+    if (rows.length < received) return `The page keeps ${kept}.`;
+    return replay ? "" : "The tail began with the last records of recently written shards.";
+  }
+  const found = `Found ${formatNumber(rows.filter(filter.matches).length)} among the ${kept} in this page.`;
+  const truncated = rows.filter(isTruncated).length;
+  return truncated
+    ? `${found} Filters see only the start of ${plural(truncated, "truncated record")}.`
+    : found;
+}
+
+/** Lists everything that the tail has not shown. */
+function Gaps({ tail: { skipped, expired, omittedParts, unreadable, problem } }: { tail: Tail }) {
+  return (
+    <>
+      {unreadable.length > 0 && (
+        <Notice
+          tone="warn"
+          title={`Cannot read ${unreadable.length === 1 ? `shard ${unreadable[0]}` : plural(unreadable.length, "shard")}`}
+        >
+          {problem} The tail keeps its position and tries again.
+        </Notice>
+      )}
+      {skipped > 0 && (
+        <Notice tone="warn" title={`Skipped ${plural(skipped, "record")} to stay live`}>
+          The records exceeded the tail’s rate cap. Filters do not see skipped records. To read every record,
+          jump to a time or use the CLI command.
+        </Notice>
+      )}
+      {expired > 0 && (
+        <Notice tone="warn">{plural(expired, "record")} expired before the tail got there.</Notice>
+      )}
+      {omittedParts > 0 && (
+        <Notice tone="warn">
+          The tail left out {plural(omittedParts, "part")} of aggregates with more than 1,000 parts or 64 KiB.
+        </Notice>
+      )}
+    </>
+  );
+}
+
+interface FilterProps {
+  texts: FilterTexts;
+  pathError?: string;
+  onChange: (texts: FilterTexts) => void;
+}
+
+function FilterFields({ texts, pathError, onChange }: FilterProps) {
+  const input = (name: keyof FilterTexts, placeholder: string) => (
+    <input
+      type="search"
+      spellcheck={false}
+      placeholder={placeholder}
+      value={texts[name]}
+      onInput={(event) => onChange({ ...texts, [name]: event.currentTarget.value })}
+    />
+  );
+  return (
+    <div class="tail-filters" role="search">
+      <Field label="Partition key">{input("key", "user-7 or user-*")}</Field>
+      <Field label="Data contains">{input("text", "any text")}</Field>
+      <Field label="JSON path" error={pathError}>
+        {input("path", "$.items[*].price > 10")}
+      </Field>
+    </div>
+  );
+}

@@ -1,0 +1,65 @@
+import { parseJson } from "./render";
+import type { Row } from "./rows";
+
+export interface FilterTexts {
+  key: string;
+  text: string;
+  path: string;
+}
+
+const stepPattern = /^(?:\.([^\s.[\]=!<>]+)|\[(\d+|\*)\]|\["([^"]*)"\])/;
+const comparisonPattern = /^(==?|!=|<=?|>=?)\s*([^=\s].*)$/;
+
+/** Returns a test for a condition such as $.items[*].price > 10, or undefined if the syntax is wrong. */
+function parseCondition(condition: string) {
+  let rest = /^[$.[]/.test(condition) ? condition.replace(/^\$/, "") : `.${condition}`;
+  const steps: string[] = [];
+  for (let step; (step = stepPattern.exec(rest)); rest = rest.slice(step[0].length)) {
+    steps.push(step[1] ?? step[2] ?? step[3]);
+  }
+  const comparison = comparisonPattern.exec(rest.trim());
+  if (rest && !comparison) return undefined;
+  return (text: string) =>
+    steps
+      .reduce(descend, [parseJson(text)])
+      .some((value) => value !== undefined && (!comparison || compare(value, comparison[1], comparison[2])));
+}
+
+function descend(values: unknown[], step: string): unknown[] {
+  return values
+    .flatMap((value) => (value && typeof value === "object" ? Object.entries(value) : []))
+    .filter(([name]) => step === "*" || name === step)
+    .map(([, member]) => member);
+}
+
+/** Compares numbers by value, and everything else as text. Quotes around the operand are optional. */
+function compare(value: unknown, operator: string, operand: string) {
+  const wanted = operand.replace(/^(["'])(.*)\1$/, "$2");
+  const left = typeof value === "number" || typeof value === "string" ? value : JSON.stringify(value);
+  const right = typeof value === "number" ? Number(wanted) : wanted;
+  if (operator === "!=") return left !== right;
+  if (left === right) return operator.endsWith("=");
+  if (typeof value === "object") return false;
+  return (operator[0] === "<" && left < right) || (operator[0] === ">" && left > right);
+}
+
+/** Returns a filter that tests each row only once. The filter ignores an invalid path. */
+export function compileFilter({ key, text, path }: FilterTexts) {
+  const condition = path.trim() ? parseCondition(path.trim()) : null;
+  const test = (row: Row) =>
+    (!key || (key.endsWith("*") ? row.key.startsWith(key.slice(0, -1)) : row.key === key)) &&
+    (!text || row.text.toLowerCase().includes(text.toLowerCase())) &&
+    (!condition || condition(row.text));
+  const results = new WeakMap<Row, boolean>();
+  return {
+    active: Boolean(key || text || condition),
+    pathError:
+      condition === undefined ? "Write a path like $.user.id, or a test like $.total > 10." : undefined,
+    matches(row: Row) {
+      if (!results.has(row)) results.set(row, test(row));
+      return results.get(row)!;
+    },
+  };
+}
+
+export type Filter = ReturnType<typeof compileFilter>;

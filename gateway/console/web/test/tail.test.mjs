@@ -1,0 +1,92 @@
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { test } from "node:test";
+import { screenshot, startDev } from "./harness.mjs";
+
+const hostile = "<img src=x onerror=alert(1)>";
+
+/** Returns a KPL aggregate of short texts with one key. */
+function aggregate(key, ...texts) {
+  const field = (tag, value) => tag + String.fromCharCode(value.length) + value;
+  const parts = texts.map((text) => field("\x1a", "\x08\x00" + field("\x1a", text)));
+  const message = Buffer.from(field("\x0a", key) + parts.join(""));
+  return Buffer.concat([Buffer.from("f3899ac2", "hex"), message, createHash("md5").update(message).digest()]);
+}
+
+const orders = (from, length) =>
+  Array.from({ length }, (_, i) => from + i).map((n) => [
+    `user-${n % 4}`,
+    JSON.stringify({ n, items: [{ price: 2 * n }] }),
+  ]);
+
+test("the tail follows a split, filters records and replays them", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  const put = (records) =>
+    server.kinesis("PutRecords", {
+      StreamName: "orders",
+      Records: records.map(([key, data]) => ({
+        PartitionKey: key,
+        Data: Buffer.from(data).toString("base64"),
+      })),
+    });
+  await put(orders(0, 4));
+  const page = await server.open("#/streams/orders/tail");
+  const click = (name) => page.getByRole("button", { name, exact: true }).click();
+  const column = (n) => page.locator(`tbody td:nth-child(${n})`).allTextContents();
+  await page.getByText("Received 4 records.").waitFor();
+
+  await click("Pause");
+  await put(orders(4, 4));
+  await server.kinesis("SplitShard", {
+    StreamName: "orders",
+    ShardToSplit: "shardId-000000000000",
+    NewStartingHashKey: String(2n ** 127n),
+  });
+  await put(orders(8, 8));
+  assert.equal((await column(4)).length, 4);
+  await click("Resume");
+  await page.getByText("Received 16 records.").waitFor();
+  assert.deepEqual(new Set(await column(2)), new Set(["0", "1", "2"]));
+  const numbers = (await column(4)).map((text) => JSON.parse(text).n).reverse();
+  for (const key of [0, 1, 2, 3]) {
+    assert.deepEqual(
+      numbers.filter((n) => n % 4 === key),
+      [key, key + 4, key + 8, key + 12],
+    );
+  }
+
+  await put([
+    ["outer", aggregate("inner", "first", '{"id":9007199254740993}')],
+    [hostile, hostile],
+    ["large", "x".repeat(100_000)],
+  ]);
+  await page.getByText("Received 20 records.").waitFor();
+  assert.equal(await page.getByText(hostile).count(), 2);
+  await screenshot(page, "tail");
+  for (const [label, text, count] of [
+    ["Partition key", "inner", 2],
+    ["Partition key", "user-*", 16],
+    ["Data contains", "ONERROR", 1],
+    ["JSON path", "$.items[*].price >= 8", 12],
+    ["JSON path", "items[0]", 16],
+    ["JSON path", "id = 9007199254740993", 1],
+    ["JSON path", "id = 9007199254740992", 0],
+  ]) {
+    await page.getByLabel(label).fill(text);
+    await page.getByText(new RegExp(`Found ${count} among the 20 .* 1 truncated`)).waitFor();
+    assert.equal((await column(4)).length, count);
+    await page.getByLabel(label).clear();
+  }
+
+  await click("Hex");
+  await page.getByText("KPL 1/2").click();
+  await page.getByText("0000 66 69 72 73 74 first").waitFor();
+  await screenshot(page, "tail-record");
+  await page.keyboard.press("Escape");
+
+  await click("Jump to a time");
+  await click("Jump");
+  await page.getByText("Received 20 records since").waitFor();
+  await click("CLI command");
+  await page.getByText(/^shardstream tail .* --from \S+Z orders$/).waitFor();
+});

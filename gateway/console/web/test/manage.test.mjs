@@ -37,6 +37,7 @@ test("forms create, change and delete a stream", async (t) => {
   await submit(dialog);
   await page.getByRole("link", { name: "Settings" }).press("Enter");
 
+  await page.getByText("24 hours. active").waitFor();
   await change(page, "Change retention", { Retention: "48" });
   await change(page, "Change shard count", { Shards: "4" });
   await page.getByText("4 open shards and keeps records for 48 hours. active").waitFor();
@@ -100,7 +101,11 @@ async function queueWithDeadLetters(server, count) {
     StreamConfigurationList: [{ StreamARN }],
     QueueAttributes: { DeadLetterConfiguration: { TargetType: "BUILT_IN", MaxReceiveCount: 1 } },
   });
-  const { QueueARN } = created.QueueDescription;
+  let queue = created.QueueDescription;
+  const { QueueARN } = queue;
+  while (queue.QueueStatus === "CREATING") {
+    queue = (await server.kinesis("DescribeQueue", { QueueARN })).QueueDescription;
+  }
   for (let i = 0; i <= count; i++) {
     await server.kinesis("PutRecord", {
       StreamARN,

@@ -89,13 +89,6 @@ function DeadLetters({ arn }: { arn: string }) {
         other readers until you close this dialog, for at most {formatDuration(holdMs)}.
       </p>
       <ErrorNotice error={action.error ?? details.error} />
-      {scan.shown.length > 0 && (
-        <Letters
-          letters={scan.shown}
-          busy={action.busy}
-          onRestore={(letter) => run(() => scan.restore([letter]))}
-        />
-      )}
       {foundNothing && !action.busy && !action.error && (
         <Notice>
           No more dead letters are visible. If the count is higher, another reader holds the rest.
@@ -126,6 +119,13 @@ function DeadLetters({ arn }: { arn: string }) {
             </Button>
           </div>
         </div>
+      )}
+      {scan.shown.length > 0 && (
+        <Letters
+          letters={scan.shown}
+          busy={action.busy}
+          onRestore={(letter) => run(() => scan.restore([letter]))}
+        />
       )}
     </div>
   );
@@ -163,7 +163,8 @@ function Letters({
           title: "Actions",
           numeric: true,
           cell: (letter) => (
-            <Button small disabled={busy} onClick={() => onRestore(letter)}>
+            // The second click of a double click would hit the row that has moved up.
+            <Button small disabled={busy} onClick={(event) => event.detail < 2 && onRestore(letter)}>
               Restore
             </Button>
           ),

@@ -17,8 +17,10 @@ test("the cluster view shows a killed node, its remedy and the new leader", asyn
   await page.getByText("The cluster is healthy: 6 shards on 3 nodes.").waitFor();
   await navigation.getByText("Healthy").waitFor();
 
+  await page.getByLabel("Duration").selectOption("600000");
   const victim = await leader.innerText();
-  await kill(server, victim);
+  await page.getByRole("button", { name: `Kill ${victim}` }).click();
+  await page.getByRole("region", { name: "Injected faults" }).getByText(`${victim} is killed`).waitFor();
   await page.getByText(`${victim} is down. Puts and reads continue.`).waitFor();
   await findings
     .filter({ hasText: `Broker ${victim} at` })

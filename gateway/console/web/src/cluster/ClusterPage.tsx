@@ -1,3 +1,4 @@
+import { BreakIt } from "../faults/BreakIt";
 import { capitalize, formatBytes, formatDuration, formatNumber } from "../lib/format";
 import { Age, Badge, Card, Loaded, Notice, PageHeader, Table, type Column } from "../ui";
 import { useCluster } from "./HealthBadge";
@@ -26,6 +27,8 @@ export function ClusterPage() {
                 {verdict(cluster)}
               </p>
             )}
+            {/* Findings come and go with each fault, and must not move the buttons. */}
+            <BreakIt />
             {cluster.findings.length > 0 && <Findings findings={cluster.findings} />}
             <Nodes nodes={cluster.nodes} />
             {cluster.moves.length > 0 && <Moves moves={cluster.moves} />}

@@ -1,6 +1,7 @@
 import { useEffect } from "preact/hooks";
 import { SignedInUser } from "../access/Access";
 import { HealthBadge } from "../cluster/HealthBadge";
+import { WithFaults } from "../faults/FaultBanner";
 import { streamHref, useRoute } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { putRecord } from "../manage/forms";
@@ -37,7 +38,9 @@ export function App() {
         </div>
       </header>
       <main class="stack">
-        {stream ? <StreamPage key={stream} stream={stream} tab={tab || "map"} /> : <View />}
+        <WithFaults>
+          {stream ? <StreamPage key={stream} stream={stream} tab={tab || "map"} /> : <View />}
+        </WithFaults>
       </main>
     </>
   );

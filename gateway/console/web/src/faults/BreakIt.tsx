@@ -1,0 +1,133 @@
+import { useState } from "preact/hooks";
+import { formatDuration, formatPercent } from "../lib/format";
+import { usePoll } from "../lib/hooks";
+import { Button, Card, ErrorNotice, Field } from "../ui";
+import { inject, prepareStream, testStream, undo, useFaults } from "./model";
+import type { FaultSpec, Streams } from "./model";
+import { TestPuts } from "./TestPuts";
+
+const nodeFaults = [
+  { kind: "kill", label: "Kill", hint: "Ends the process. It starts again when the fault ends." },
+  { kind: "pause", label: "Pause", hint: "Stops the process, like a frozen machine." },
+  { kind: "cut-off", label: "Cut off", hint: "The process runs, but no traffic gets in or out." },
+  { kind: "slow", label: "Slow down", hint: "Delays what the node sends by 100 ms.", delayMs: 100 },
+];
+
+const apiFaults = [
+  { kind: "throttle", label: "Throttle", hint: "ProvisionedThroughputExceededException for puts and gets" },
+  { kind: "internal-error", label: "Internal errors", hint: "InternalFailure for puts and gets" },
+  { kind: "expired-iterator", label: "Expire iterators", hint: "ExpiredIteratorException for gets" },
+];
+
+/** The panel that injects faults. It is absent if the gateway allows none. */
+export function BreakIt() {
+  const { status, change, error } = useFaults();
+  const [durationMs, setDurationMs] = useState(60_000);
+  const [stream, setStream] = useState(testStream);
+  const [rate, setRate] = useState(0.5);
+  const streams = usePoll<Streams>(status?.allowed ? "streams" : null, 5000).data?.streams ?? [];
+  if (!status?.allowed) return null;
+  const names = [...new Set([testStream, ...streams.map(({ name }) => name), stream])];
+  const common = { durationMs, change };
+  return (
+    <Card title="Break it">
+      <p class="muted">
+        Send test puts, inject a fault, and watch what happens. Press a fault's button again to undo it.
+        Scripts can use <code>shardstream fault</code>.
+      </p>
+      <div class="columns break-it">
+        <div class="stack">
+          <div class="row">
+            <Choice label="Stream" options={names} format={String} value={stream} onChange={setStream} />
+            <Choice
+              label="Error rate"
+              options={[0.01, 0.1, 0.5, 1]}
+              format={formatPercent}
+              value={rate}
+              onChange={setRate}
+            />
+            <Choice
+              label="Duration"
+              options={[10_000, 60_000, 600_000]}
+              format={formatDuration}
+              value={durationMs}
+              onChange={setDurationMs}
+            />
+          </div>
+          <div class="fault-row">
+            <strong>API</strong>
+            {apiFaults.map((fault) => (
+              <FaultButton {...fault} {...common} stream={stream} rate={rate} />
+            ))}
+          </div>
+          {status.nodes.map((node) => (
+            <div class="fault-row">
+              <strong>{node}</strong>
+              {nodeFaults.map((fault) => (
+                <FaultButton {...fault} {...common} node={node} />
+              ))}
+            </div>
+          ))}
+          {status.nodes.length === 0 && (
+            <p class="muted">
+              To kill, pause, cut off or slow down nodes, run <code>shardstream playground</code>. It starts
+              each node as a separate process.
+            </p>
+          )}
+          <ErrorNotice error={error} />
+        </div>
+        <TestPuts key={stream} stream={stream} />
+      </div>
+    </Card>
+  );
+}
+
+interface FaultButtonProps extends FaultSpec {
+  label: string;
+  hint: string;
+  change: (action: () => Promise<unknown>) => void;
+}
+
+function FaultButton({ label, hint, change, ...spec }: FaultButtonProps) {
+  const active = useFaults().status?.faults.find(
+    ({ kind, node, stream }) => kind === spec.kind && node === spec.node && stream === spec.stream,
+  );
+  async function toggle() {
+    if (active) return undo(active);
+    if (spec.stream) await prepareStream(spec.stream);
+    return inject(spec);
+  }
+  return (
+    <Button
+      small
+      title={hint}
+      aria-label={`${label} ${spec.node ?? spec.stream}`}
+      aria-pressed={Boolean(active)}
+      onClick={() => change(toggle)}
+    >
+      {label}
+    </Button>
+  );
+}
+
+interface ChoiceProps<T> {
+  label: string;
+  options: T[];
+  format: (option: T) => string;
+  value: T;
+  onChange: (option: T) => void;
+}
+
+function Choice<T extends string | number>({ label, options, format, value, onChange }: ChoiceProps<T>) {
+  return (
+    <Field label={label}>
+      <select value={value} onChange={(event) => onChange(options[event.currentTarget.selectedIndex]!)}>
+        {options.map((option) => (
+          <option key={option} value={option}>
+            {format(option)}
+          </option>
+        ))}
+      </select>
+    </Field>
+  );
+}

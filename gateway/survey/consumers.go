@@ -76,7 +76,11 @@ func (s *Survey) exported(ctx context.Context, m *metadata.View) *Consumers {
 
 // Details returns the selected consumers with their shards. It fails only if ctx ends.
 func (s *Survey) Details(ctx context.Context, f lag.Filter) (*Consumers, error) {
-	c, _, err := s.details.Get(ctx, f, func(ctx context.Context) (*Consumers, error) { return s.measure(ctx, f), nil })
+	cache := &s.largeDetails
+	if stream := s.cfg.Meta().ByName[f.Stream]; stream != nil && time.Duration(len(stream.Shards))*pausePerRow <= minPause {
+		cache = &s.smallDetails
+	}
+	c, _, err := cache.Get(ctx, f, func(ctx context.Context) (*Consumers, error) { return s.measure(ctx, f), nil })
 	return c, err
 }
 

@@ -44,14 +44,16 @@ type Survey struct {
 	consumers     memo.Cache[struct{}, *Consumers]
 	lastConsumers *Consumers // only the computation of consumers uses it
 
-	details memo.Cache[lag.Filter, *Consumers]
+	// The pause after the details of a large stream grows with the duration of their measurement.
+	smallDetails, largeDetails memo.Cache[lag.Filter, *Consumers]
 }
 
 func New(cfg Config) *Survey {
 	s := &Survey{cfg: cfg, lastCluster: &Cluster{}, lastConsumers: &Consumers{}}
 	s.cluster.MinPause, s.cluster.MaxPause = minPause, minPause
 	s.consumers.MinPause, s.consumers.MaxPause = minPause, minPause
-	s.details.MinPause, s.details.MaxPause, s.details.MaxKeys = minPause, 5*time.Second, 16
+	s.smallDetails.MinPause, s.smallDetails.MaxPause, s.smallDetails.MaxKeys = minPause, minPause, 16
+	s.largeDetails.MaxPause, s.largeDetails.MaxKeys = 10*time.Second, 16
 	return s
 }
 

@@ -2,7 +2,7 @@ import { BreakIt } from "../faults/BreakIt";
 import { capitalize, formatBytes, formatDuration, formatNumber } from "../lib/format";
 import { Age, Badge, Card, Loaded, Notice, PageHeader, Table, type Column } from "../ui";
 import { useCluster } from "./HealthBadge";
-import { verdict, type Finding, type Move } from "./model";
+import { remediesFirst, shortenShardIds, verdict, type Finding, type Move } from "./model";
 import { Nodes } from "./Nodes";
 import { Placements } from "./Placements";
 import "./cluster.css";
@@ -46,11 +46,11 @@ function Findings({ findings }: { findings: Finding[] }) {
   return (
     <Card title="Findings">
       <ul class="findings">
-        {findings.map((finding) => (
+        {remediesFirst(findings).map((finding) => (
           <li>
             <Badge tone={severityTones[finding.severity]}>{capitalize(finding.severity)}</Badge>
             <div>
-              <p>{capitalize(finding.what)}</p>
+              <p>{capitalize(shortenShardIds(finding.what))}</p>
               {finding.do && (
                 <p>
                   <span class="muted">What to do:</span> <strong>{finding.do}</strong>

@@ -51,7 +51,7 @@ export function Placements({ cluster }: { cluster: Cluster }) {
     <Card title="Who leads what" actions={filters}>
       <div class="stats">
         <Count label="Shards" count={cluster.shards.total} />
-        <Count label="Offline" count={cluster.shards.offline} tone="bad" />
+        <Count label="No leader assigned" count={cluster.shards.offline} tone="bad" />
         <Count label="Puts wait" count={cluster.shards.belowMinInSync} tone="bad" />
         <Count label="Under-replicated" count={cluster.shards.underReplicated} tone="warn" />
       </div>

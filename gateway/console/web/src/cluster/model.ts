@@ -74,3 +74,11 @@ export function verdict(cluster: Cluster) {
   if (silent.length === 0) return `The cluster needs attention. ${effect}`;
   return `${new Intl.ListFormat("en").format(silent)} ${silent.length === 1 ? "is" : "are"} down. ${effect}`;
 }
+
+/** Sorts by severity. Within a severity, the findings with a remedy come first. */
+export function remediesFirst(findings: Finding[]) {
+  const rank = ({ severity }: Finding) => ["critical", "warning", "note"].indexOf(severity);
+  return [...findings].sort((a, b) => rank(a) - rank(b) || Number(!a.do) - Number(!b.do));
+}
+
+export const shortenShardIds = (text: string) => text.replace(/\/shardId-0*(?=\d)/g, "/");

@@ -65,7 +65,9 @@ export function sortByLag(consumers: Consumer[]) {
 /** Says how many consumers read, and which is furthest behind. */
 export function summarize(consumers: Consumer[], subject: string) {
   const sentences = [`${subject} has ${plural(consumers.length, "consumer")}.`];
-  const [worst] = consumers.filter((c) => c.lag?.records).sort((a, b) => b.lag!.seconds - a.lag!.seconds);
+  const [worst] = consumers
+    .filter((c) => c.lag?.records)
+    .sort((a, b) => Math.round(b.lag!.seconds - a.lag!.seconds) || b.lag!.records - a.lag!.records);
   const unknown = consumers.filter((c) => !c.lag || c.unknownShards > 0).length;
   if (worst) sentences.push(`${worst.name} is furthest behind: ${describeLag(worst.lag!)}.`);
   if (unknown > 0) sentences.push(`The lag of ${plural(unknown, "consumer")} is not fully known.`);

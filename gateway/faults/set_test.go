@@ -32,8 +32,10 @@ func TestFaultsReplaceEachOtherAndExpire(t *testing.T) {
 			`1 ["pause" "kill" ""] map[internal-error:0.1]`,
 		} {
 			time.Sleep(40 * time.Second)
-			synctest.Wait()
-			if got := fmt.Sprintf("%d %q %v", len(s.Status().Faults), applied, s.OfStream("s")); got != want {
+			s.mu.Lock() // also guards applied
+			got := fmt.Sprintf("%d %q %v", len(s.active), applied, s.OfStream("s"))
+			s.mu.Unlock()
+			if got != want {
 				t.Errorf("got %s, want %s", got, want)
 			}
 		}

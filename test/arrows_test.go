@@ -75,7 +75,7 @@ var arrows = map[string][]string{
 	"gateway/cloudwatch":   {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"gateway/sts":          {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"internal/memo":        {},
-	"gateway/console":      {"gateway/faults", "gateway/kinesis", "gateway/operation", "gateway/survey", "gateway/tail", "gateway/traffic", "gateway/transport", "lag", "metadata", "throttle"},
+	"gateway/console":      {"gateway/faults", "gateway/kinesis", "gateway/operation", "gateway/survey", "gateway/tail", "gateway/traffic", "gateway/transport", "lag", "metadata", "proto/shardstream/v1", "throttle"},
 	"gateway":              {"gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	// The command and its helpers.
 	"internal/text":              {},

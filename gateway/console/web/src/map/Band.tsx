@@ -1,7 +1,8 @@
+import { useMemo } from "preact/hooks";
 import { formatPercent } from "../lib/format";
 import { heatTone } from "../streams/heat";
 import { byHeat, type Load, type LoadOf, type Shard, type Stream } from "./data";
-import { blocksOf, middleOf, spanOf, type Block, type Scale } from "./layout";
+import { blocksOf, middleOf, outlineOf, type Block, type Scale } from "./layout";
 import { clamp, contains, hashSpace, keyAt, overlaps, positionIn, shareOf } from "./ranges";
 
 export interface LayerProps {
@@ -34,9 +35,10 @@ export function Band({
   const limitHeight =
     maxBarHeight / stream.open.reduce((top, shard) => Math.max(top, loadOf(shard).share), 1);
   const limitY = height - limitHeight;
-  return (
-    <svg height={height + axisHeight}>
-      {blocksOf(stream.open, scale).map((block) => {
+  // Selecting a shard or typing a key must not redraw hundreds of blocks.
+  const blocks = useMemo(
+    () =>
+      blocksOf(stream.open, scale).map((block) => {
         const shard = block.shards.find((shard) => shard.offline) ?? block.shards.toSorted(byHeat(loadOf))[0];
         return (
           <ShardBlock
@@ -48,7 +50,12 @@ export function Band({
             onClick={() => onSelect(shard)}
           />
         );
-      })}
+      }),
+    [stream.open, scale, loadOf, onSelect],
+  );
+  return (
+    <svg height={height + axisHeight}>
+      {blocks}
       <text class="map-axis" x={-8} y={18} text-anchor="end">
         now
       </text>
@@ -57,7 +64,7 @@ export function Band({
       </text>
       <path class="map-limit" d={`M-4 ${limitY}H${scale.width}`} />
       {!selected.closedMs && overlaps(selected, scale.view) && (
-        <rect class="map-selection" {...spanOf(selected, scale)} height={height} rx={4} />
+        <rect class="map-selection" {...outlineOf(selected, scale)} height={height} rx={4} />
       )}
       <Axis {...scale} />
       {hash !== undefined && contains(scale.view, hash) && (
@@ -81,8 +88,8 @@ interface BlockProps {
 }
 
 function ShardBlock({ block, shard, load, limitHeight, onClick }: BlockProps) {
-  const gap = block.width > 16 ? 3 : 1;
-  const box = { x: block.x + gap / 2, width: block.width - gap, rx: gap };
+  const gap = block.width > 16 ? 2 : 1;
+  const box = { x: block.x + gap / 2, width: block.width - gap, rx: gap * 2 - 1 };
   const bar = load.share > 0 ? Math.max(2, load.share * limitHeight) : 0;
   const tone = shard.offline ? "bad" : load.known ? heatTone(load.share, load.throttled) : "neutral";
   const figure = shard.offline ? "offline" : load.known ? formatPercent(load.share) : "?";
@@ -112,7 +119,7 @@ function ShardBlock({ block, shard, load, limitHeight, onClick }: BlockProps) {
 
 /** Shows the first choice that fits into the block. */
 export function Label({ block, y, choices }: { block: Block; y: number; choices: string[] }) {
-  const text = choices.find((choice) => choice.length * 8 + 8 < block.width);
+  const text = choices.find((choice) => choice.length * 8 + 10 < block.width);
   return text ? (
     <text x={middleOf(block)} y={y} text-anchor="middle">
       {text}

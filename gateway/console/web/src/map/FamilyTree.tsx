@@ -1,7 +1,8 @@
+import { useMemo } from "preact/hooks";
 import { formatDateTime, formatTime } from "../lib/format";
 import { Label, type LayerProps } from "./Band";
 import type { Shard } from "./data";
-import { blocksOf, middleOf, spanOf, type Span } from "./layout";
+import { blocksOf, middleOf, outlineOf, spanOf, type Span } from "./layout";
 import { overlaps } from "./ranges";
 
 const shardHeight = 20;
@@ -10,11 +11,34 @@ const rowHeight = shardHeight + gap;
 /** Lines from narrower parents would blur together. */
 const minLinkedWidth = 10;
 
+type Props = LayerProps & { rows: Shard[][] };
 type Placed = Span & { y: number };
 
 /** The closed shards above their children. Time runs downwards, one row per reshard. */
-export function FamilyTree({ stream, scale, selected, onSelect, rows }: LayerProps & { rows: Shard[][] }) {
+export function FamilyTree({ stream, scale, selected, onSelect, rows }: Props) {
+  const tree = useMemo(
+    () => <Generations stream={stream} scale={scale} rows={rows} onSelect={onSelect} />,
+    [stream.open, scale, rows, onSelect],
+  );
   if (rows.length === 0) return null;
+  const selectedRow = rows.findIndex((row) => row.includes(selected));
+  return (
+    <svg height={rows.length * rowHeight}>
+      {tree}
+      {selectedRow >= 0 && (
+        <rect
+          class="map-selection"
+          {...outlineOf(selected, scale)}
+          y={selectedRow * rowHeight}
+          height={shardHeight}
+          rx={4}
+        />
+      )}
+    </svg>
+  );
+}
+
+function Generations({ stream, scale, onSelect, rows }: Omit<Props, "selected">) {
   const placed = new Map<number, Placed>();
   const links: string[] = [];
   [...rows, stream.open].forEach((row, i) => {
@@ -28,7 +52,7 @@ export function FamilyTree({ stream, scale, selected, onSelect, rows }: LayerPro
     }
   });
   return (
-    <svg height={rows.length * rowHeight}>
+    <>
       <path class="map-links" d={links.join("")} />
       {rows.map((row, i) => (
         <g key={row[0].number} transform={`translate(0 ${i * rowHeight})`}>
@@ -39,11 +63,7 @@ export function FamilyTree({ stream, scale, selected, onSelect, rows }: LayerPro
           {blocksOf(row, scale).map((block) => {
             const [shard] = block.shards;
             return (
-              <g
-                key={shard.number}
-                class={`map-closed ${block.shards.includes(selected) ? "selected" : ""}`}
-                onClick={() => onSelect(shard)}
-              >
+              <g key={shard.number} class="map-closed" onClick={() => onSelect(shard)}>
                 <title>
                   Shard {shard.number} closed at {formatDateTime(shard.closedMs!)}
                 </title>
@@ -54,7 +74,7 @@ export function FamilyTree({ stream, scale, selected, onSelect, rows }: LayerPro
           })}
         </g>
       ))}
-    </svg>
+    </>
   );
 }
 

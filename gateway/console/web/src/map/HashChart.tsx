@@ -38,6 +38,8 @@ export function HashChart({ stream, loadOf, selected, hash, onSelect, children }
     () => generationsOf(stream.shards.filter((shard) => overlaps(shard, view))),
     [stream.shards, view],
   );
+  const rows = useMemo(() => generations.slice(-depth), [generations, depth]);
+  const scale = useMemo(() => ({ view, width }), [view, width]);
   const index = stream.open.findIndex((shard) => contains(shard, selected.start));
 
   function onKeyDown(event: KeyboardEvent) {
@@ -59,7 +61,7 @@ export function HashChart({ stream, loadOf, selected, hash, onSelect, children }
     actions[event.key]();
   }
 
-  const shared = { stream, scale: { view, width }, selected, onSelect };
+  const shared = { stream, scale, selected, onSelect };
   return (
     <Card
       title="Hash space"
@@ -99,7 +101,7 @@ export function HashChart({ stream, loadOf, selected, hash, onSelect, children }
         <div ref={ref}>
           {width > 0 && (
             <>
-              <FamilyTree {...shared} rows={generations.slice(-depth)} />
+              <FamilyTree {...shared} rows={rows} />
               <Band {...shared} loadOf={loadOf} hash={hash} />
             </>
           )}
@@ -170,7 +172,7 @@ function Legend({ limits }: Pick<Stream, "limits">) {
   return (
     <small class="map-legend muted">
       <span>
-        <i class="tone-info" /> Write load
+        <i class="tone-info" /> Share of the write limit
       </span>
       <span>
         <i class="tone-warn" /> From {formatPercent(hotShare)}

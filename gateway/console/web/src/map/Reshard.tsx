@@ -125,10 +125,7 @@ function SplitDialog(props: DialogProps) {
             before={currentParts(props)}
             after={[child("Lower child", shard.start, point - 1n), child("Upper child", point, shard.end)]}
           />
-          <Notice title="A split does not help a single hot key">
-            The estimate assumes many equally busy keys. If one key causes the load, one child gets all of it.
-            {load.throttled > 0 && " The shard throttles records, so the real demand is higher."}
-          </Notice>
+          <HotKeyNotice {...props} />
           <Confirmation
             {...props}
             label="Split shard"
@@ -142,6 +139,21 @@ function SplitDialog(props: DialogProps) {
         </>
       )}
     </Dialog>
+  );
+}
+
+/** Many equally busy keys would load each shard in proportion to its range. A shard far above that has hot keys. */
+function HotKeyNotice({ stream, parents: [shard], loadOf }: DialogProps) {
+  const loads = stream.open.map(loadOf);
+  const load = loadOf(shard);
+  const expected = loads.reduce((sum, { share }) => sum + share, 0) * shareOf(shard);
+  const skewed = loads.every(({ known }) => known) && load.share > 1.5 * expected;
+  return (
+    <Notice tone={skewed ? "warn" : "info"} title="A split does not help a single hot key">
+      The estimate assumes many equally busy keys. If one key causes the load, one child gets all of it.
+      {skewed && " This shard takes more load than its range explains, so hot keys are likely."}
+      {load.throttled > 0 && " The shard throttles records, so the real demand is higher."}
+    </Notice>
   );
 }
 

@@ -9,9 +9,11 @@ interface Selectable {
 
 export function ShardButton({ shard, onSelect }: Selectable) {
   return (
-    <Button small variant="quiet" onClick={() => onSelect(shard)}>
-      Shard {shard.number}
-    </Button>
+    <span class="map-shard-button">
+      <Button small variant="quiet" onClick={() => onSelect(shard)}>
+        Shard {shard.number}
+      </Button>
+    </span>
   );
 }
 
@@ -40,6 +42,7 @@ export function ShardDetails({
         </>
       }
     >
+      {children}
       {load.known && <Figures load={load} limits={stream.limits} />}
       <dl class="facts">
         <Fact label="First hash key">
@@ -60,7 +63,6 @@ export function ShardDetails({
           </Fact>
         )}
       </dl>
-      {children}
     </Card>
   );
 }

@@ -1,4 +1,4 @@
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useCallback, useEffect, useMemo, useState } from "preact/hooks";
 import { formatByteRate, formatPercent, formatRate, formatTime } from "../lib/format";
 import { useRoute } from "../lib/router";
 import { heatTone } from "../streams/heat";
@@ -39,7 +39,7 @@ export function StreamMap({ stream: name }: { stream: string }) {
 function Explorer({ stream, onChanged }: { stream: Stream; onChanged: () => void }) {
   const { loadOf, error, atMs } = useLoad(stream);
   const ranked = useMemo(() => stream.open.toSorted(byHeat(loadOf)), [stream.open, loadOf]);
-  const [selected, select] = useSelection(stream, ranked[0], loadOf(ranked[0]).known);
+  const [selected, select] = useSelection(stream, ranked[0], loadOf(ranked[0]).share > 0);
   const [key, setKey] = useState("");
   const hash = key && !stream.auto ? hashOf(key) : undefined;
   const keyShard = hash === undefined ? undefined : stream.open.find((shard) => contains(shard, hash));
@@ -83,17 +83,18 @@ function Explorer({ stream, onChanged }: { stream: Stream; onChanged: () => void
 }
 
 /** Starts with the shard in the address, or else the busiest shard. Later loads do not move the selection. */
-function useSelection(stream: Stream, busiest: Shard, measured: boolean) {
+function useSelection(stream: Stream, busiest: Shard, hasLoad: boolean) {
   const linked = useRoute().query.get("shard");
   const [number, setNumber] = useState<number>();
   useEffect(() => {
     if (linked) setNumber(Number(linked));
   }, [linked]);
   useEffect(() => {
-    if (measured) setNumber((chosen) => chosen ?? busiest.number);
-  }, [measured]);
+    if (hasLoad) setNumber((chosen) => chosen ?? busiest.number);
+  }, [hasLoad]);
   const selected = stream.shards.find((shard) => shard.number === number) ?? busiest;
-  return [selected, (shard: Shard) => setNumber(shard.number)] as const;
+  const select = useCallback((shard: Shard) => setNumber(shard.number), []);
+  return [selected, select] as const;
 }
 
 function Ranking({

@@ -18,6 +18,7 @@ export interface Block extends Span {
 }
 
 const minWidth = 5;
+const snap = (x: number) => Math.floor(x / minWidth) * minWidth;
 
 export const middleOf = (span: Span) => span.x + span.width / 2;
 
@@ -37,7 +38,7 @@ export function blocksOf(shards: Shard[], scale: Scale): Block[] {
   for (const shard of shards) {
     if (!overlaps(shard, scale.view)) continue;
     const span = spanOf(shard, scale);
-    const x = Math.floor(span.x / minWidth) * minWidth;
+    const x = snap(span.x);
     if (span.width > minWidth) wide.push({ ...span, shards: [shard] });
     else if (narrow.has(x)) narrow.get(x)!.shards.push(shard);
     else narrow.set(x, { x, width: minWidth, shards: [shard] });
@@ -61,4 +62,10 @@ export function generationsOf(shards: Shard[]): Shard[][] {
     lastRow.add(shard.number);
   }
   return rows.map((row) => row.sort(byRange));
+}
+
+/** Returns the span of a selection's outline, which leaves a narrow shard's block visible. */
+export function outlineOf(range: Range, scale: Scale): Span {
+  const span = spanOf(range, scale);
+  return span.width > minWidth ? span : { x: snap(span.x) - 2, width: minWidth + 4 };
 }

@@ -54,7 +54,10 @@ export function StreamList() {
           streams.length === 0 ? (
             <NoStreams />
           ) : (
-            <Streams rows={streams.map((stream) => ({ ...stream, load: loads.get(stream.name) }))} />
+            <Streams
+              measured={!!load.data && !load.error}
+              rows={streams.map((stream) => ({ ...stream, load: loads.get(stream.name) }))}
+            />
           )
         }
       </Loaded>
@@ -88,12 +91,12 @@ const columns: Column<Row>[] = [
   { title: "Busiest shard", numeric: true, cell: (row) => <BusiestShard {...row} /> },
 ];
 
-function Streams({ rows }: { rows: Row[] }) {
+function Streams({ rows, measured }: { rows: Row[]; measured: boolean }) {
   const [search, setSearch] = useState("");
   const found = rows.filter(({ name }) => name.toLowerCase().includes(search.trim().toLowerCase()));
   return (
     <>
-      <Summary rows={rows} />
+      {measured ? <Summary rows={rows} /> : <p class="lead muted">The load is unknown.</p>}
       <Card
         title={plural(found.length, "stream")}
         actions={
@@ -120,7 +123,7 @@ function Streams({ rows }: { rows: Row[] }) {
 
 function Summary({ rows }: { rows: Row[] }) {
   const loads = rows.flatMap(({ name, load }) => (load ? [{ name, ...load }] : []));
-  if (loads.length === 0) return <p class="lead muted">The load is unknown.</p>;
+  if (loads.length === 0) return <p class="lead">No stream shows any traffic.</p>;
   const written = loads.reduce((sum, load) => sum + load.writeBytes, 0);
   const top = loads.reduce((a, b) => (b.hottestShare > a.hottestShare ? b : a));
   return (

@@ -20,7 +20,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build console check-console test test-console test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases clean race-note
+.PHONY: help run build console check-console test test-console test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-console clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -206,6 +206,9 @@ bench-queues: build ## Measure queues with busy and idle workers on one node, th
 
 bench-leases: build ## Measure the lease store with 50,000 leases on one node and on three, and puts and failovers beside it (four minutes).
 	$(GO) run ./test/queuebench -shardstream $(BIN) -leases -duration 15s
+
+bench-console: build $(WEB)/node_modules/installed ## Measure what each view of the console costs with 2,000 shards and 100 consumers (six minutes).
+	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/cost.mjs
 
 clean: ## Remove everything that was built or installed.
 	rm -rf bin $(CACHE) $(WEB)/node_modules test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin

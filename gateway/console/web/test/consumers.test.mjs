@@ -13,18 +13,9 @@ async function put(server, count) {
   return answer.Records.map((record) => record.SequenceNumber);
 }
 
-async function dynamodb(server, operation, input) {
-  const headers = {
-    "X-Amz-Target": `DynamoDB_20120810.${operation}`,
-    "Content-Type": "application/x-amz-json-1.0",
-  };
-  const response = await fetch(server.endpoint, { method: "POST", headers, body: JSON.stringify(input) });
-  assert.ok(response.ok, await response.text());
-}
-
 function checkpoint(server, sequenceNumber) {
   const Item = { leaseKey: { S: ShardId }, leaseOwner: { S: owner }, checkpoint: { S: sequenceNumber } };
-  return dynamodb(server, "PutItem", { TableName: "billing", Item });
+  return server.dynamodb("PutItem", { TableName: "billing", Item });
 }
 
 /** Subscribes to shard 0 until the returned connection is destroyed. */
@@ -51,12 +42,7 @@ test("consumers of each kind show their exact lag", async (t) => {
     .StreamDescriptionSummary;
   const { Consumer } = await server.kinesis("RegisterStreamConsumer", { StreamARN, ConsumerName: "search" });
   await server.kinesis("CreateQueue", { QueueName: "mailer", StreamConfigurationList: [{ StreamARN }] });
-  await dynamodb(server, "CreateTable", {
-    TableName: "billing",
-    BillingMode: "PAY_PER_REQUEST",
-    KeySchema: [{ AttributeName: "leaseKey", KeyType: "HASH" }],
-    AttributeDefinitions: [{ AttributeName: "leaseKey", AttributeType: "S" }],
-  });
+  await server.createLeaseTable("billing");
   await checkpoint(server, (await put(server, 10))[2]);
 
   const subscription = subscribe(server, Consumer.ConsumerARN);

@@ -55,7 +55,7 @@ async function start(t, argumentsFor) {
   const ownEnv = Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("SHARDSTREAM_")));
   const child = spawn(program, argumentsFor(dir), { env: ownEnv });
   const ended = new Promise((resolve) => child.on("close", resolve));
-  const server = new Server(dir);
+  const server = new Server(dir, child.pid);
   t.after(async () => {
     await Promise.allSettled(server.pages.map((page) => page.context().close()));
     child.kill();
@@ -88,8 +88,9 @@ class Server {
   pages = [];
   problems = [];
 
-  constructor(dir) {
+  constructor(dir, pid) {
     this.dir = dir;
+    this.pid = pid;
   }
 
   /** Calls the console's API without a key, and returns the answer. It throws after an error. */
@@ -105,6 +106,25 @@ class Server {
 
   kinesis(operation, input = {}) {
     return this.api(`kinesis/${operation}`, input);
+  }
+
+  async dynamodb(operation, input) {
+    const headers = {
+      "X-Amz-Target": `DynamoDB_20120810.${operation}`,
+      "Content-Type": "application/x-amz-json-1.0",
+    };
+    const response = await fetch(this.endpoint, { method: "POST", headers, body: JSON.stringify(input) });
+    assert.ok(response.ok, await response.text());
+  }
+
+  /** Creates a table as the KCL does. */
+  createLeaseTable(TableName) {
+    return this.dynamodb("CreateTable", {
+      TableName,
+      BillingMode: "PAY_PER_REQUEST",
+      KeySchema: [{ AttributeName: "leaseKey", KeyType: "HASH" }],
+      AttributeDefinitions: [{ AttributeName: "leaseKey", AttributeType: "S" }],
+    });
   }
 
   /**

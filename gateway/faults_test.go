@@ -92,3 +92,24 @@ func TestFaultThrottlesSingleRecords(t *testing.T) {
 		t.Errorf("the retry stored %v, want %v", again, stored)
 	}
 }
+
+func TestRetryAcrossTheStartOrEndOfAFault_I22(t *testing.T) {
+	for _, methods := range [][]string{{http.MethodPost, http.MethodDelete}, {http.MethodDelete, http.MethodPost}} {
+		e := newEnv(t, allowFaults)
+		e.create("s", 1)
+		data := strings.Split("abcdefghijklmnop", "")
+		var last answer
+		for i, method := range methods {
+			e.callFaults(method, faultOf(faults.Throttle, 0.5), 200)
+			last = e.call("PutRecords", lowAndHigh(data...), "Amz-Sdk-Invocation-Id", "11111111-2222-3333-4444-555555555555", "Amz-Sdk-Request", fmt.Sprint("attempt=", i+1))
+		}
+		e.callFaults(http.MethodDelete, "", 200)
+		var acknowledged []string
+		for i, r := range last.body["Records"].([]any) {
+			if toMap(r)["ErrorCode"] == nil {
+				acknowledged = append(acknowledged, data[i])
+			}
+		}
+		e.stored(strings.Join(acknowledged, " "))
+	}
+}

@@ -51,7 +51,7 @@ var arrows = map[string][]string{
 	"gateway/dynamodb":     {"lease", "proto/shardstream/v1"},
 	"gateway/sigv4":        {},
 	"gateway/audit":        {"throttle"},
-	"gateway/faults":       {},
+	"gateway/faults":       {"stream"},
 	"gateway/policy":       {},
 	"gateway/quota":        {"throttle"},
 	"gateway/credentials":  {"gateway/dynamodb", "gateway/kinesis", "gateway/policy", "gateway/quota", "gateway/sigv4"},

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"shardstream/stream"
 )
 
 const (
@@ -24,21 +27,22 @@ type Nodes struct {
 }
 
 // Set holds a gateway's active faults. A gateway that allows no faults has a nil Set, on which only
-// OfStream and Status work.
+// OfStream, IsRecent and Status work.
 type Set struct {
 	nodes Nodes
 	log   *slog.Logger
 	rates atomic.Pointer[map[string]Rates] // by stream; nil without faults
 	added chan struct{}                    // wakes Run
 
-	mu     sync.Mutex
-	active []Fault // oldest first
-	lastID int
+	mu         sync.Mutex
+	active     []Fault // oldest first
+	lastID     int
+	lastActive map[string]time.Time // by stream; see IsRecent
 }
 
 // NewSet returns an empty set. The caller must call Run.
 func NewSet(nodes Nodes, log *slog.Logger) *Set {
-	return &Set{nodes: nodes, log: log, added: make(chan struct{}, 1)}
+	return &Set{nodes: nodes, log: log, added: make(chan struct{}, 1), lastActive: make(map[string]time.Time)}
 }
 
 // OfStream returns a stream's API faults. Without faults, it costs one atomic load.
@@ -50,6 +54,16 @@ func (s *Set) OfStream(name string) Rates {
 		return (*all)[name]
 	}
 	return nil
+}
+
+// IsRecent reports whether a stream has a fault, or had one during a put that leaders may still remember.
+func (s *Set) IsRecent(name string) bool {
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.OfStream(name) != nil || time.Since(s.lastActive[name]) < stream.RepeatWindow
 }
 
 // Status shows what a gateway can break, and what it has broken.
@@ -145,6 +159,10 @@ func (s *Set) applyToNode(spec Spec) error {
 
 // publish replaces the active faults. The caller holds s.mu.
 func (s *Set) publish(active []Fault) {
+	maps.DeleteFunc(s.lastActive, func(_ string, at time.Time) bool { return time.Since(at) >= stream.RepeatWindow })
+	for _, f := range s.active {
+		s.lastActive[f.Stream] = time.Now()
+	}
 	if s.active = active; len(active) == 0 {
 		s.rates.Store(nil)
 		return

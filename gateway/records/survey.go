@@ -34,15 +34,16 @@ const (
 	refreshWait = time.Second
 )
 
-// mayBeSpread reports whether shards may remember a put that no key has routed.
-func mayBeSpread(c *operation.Call, v *metadata.Stream) bool {
-	return v.AutoDistribution || v.AutoEndedMs != 0 && v.AutoEndedMs >= forgotten(c)
+// needsSurvey reports whether a retry may build other batches than the earlier attempts did. That
+// happens if no key routes the records, or if an injected fault begins or ends between the attempts.
+func needsSurvey(c *operation.Call, v *metadata.Stream) bool {
+	return v.AutoDistribution || v.AutoEndedMs != 0 && v.AutoEndedMs >= forgotten(c) || c.Config.Faults.IsRecent(v.Name)
 }
 
 // mayRemember reports whether a closed shard may remember a batch or a claim. The shards between
 // the parents and the children of a reshard have no replicas to ask.
 func mayRemember(c *operation.Call, v *metadata.Stream, s *pb.Shard) bool {
-	return s.FinalOffset > 0 || s.Leader != 0 && mayBeSpread(c, v)
+	return s.FinalOffset > 0 || s.Leader != 0 && needsSurvey(c, v)
 }
 
 // refresh updates the cached metadata for a retry, because the first attempt's gateway may have

@@ -146,3 +146,21 @@ func TestTenantGetsNoShardsThatDoNotCount(t *testing.T) {
 		t.Errorf("CreateStream before the metadata has the quota: %d %s", a.status, a.raw)
 	}
 }
+
+func TestOpenConsoleThrottlesNoClient(t *testing.T) {
+	e, _ := newTenantEnv(t, "requests-per-second: 2, read-bytes-per-second: 10")
+	e.create("a-1", 1)
+	e.put("a-1", "k", "more than the rate allows")
+	a := e.as("A")
+	a.expectStatus(200, "POST streams/a-1/tail", "{}")
+	a.expectStatus(400, "POST streams/a-1/tail", "{}")
+	for range 9 {
+		a.expectStatus(200, "GET streams", "")
+		a.expectStatus(200, "POST kinesis/ListShards", `{"StreamName":"a-1"}`)
+	}
+	a.expectStatus(400, "GET streams", "")
+	a.read(e.iterator("a-1", shard0, "TRIM_HORIZON", nil), nil)
+	a.put("a-1", "k", "x")
+	e.clock.advance(100 * time.Millisecond) // enough for a poll, but not for a put
+	a.expectStatus(400, "POST kinesis/PutRecord", `{"StreamName":"a-1","PartitionKey":"k","Data":""}`)
+}

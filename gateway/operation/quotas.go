@@ -46,11 +46,29 @@ func (c *Call) take(t *quota.Tenant, k quota.Kind, n int) time.Duration {
 // charge charges n to a rate of the caller's tenant, or refuses the call.
 func (c *Call) charge(k quota.Kind, n int) *kinesis.Error {
 	t := c.tenant()
+	if t != nil && c.ForSite && (c.api != nil || c.class == Control) {
+		return c.chargePoll(t, k, n)
+	}
 	if t == nil || c.take(t, k, n) == 0 {
 		return nil
 	}
 	c.meters.Of(t.Name).Refused[k].Add(1)
 	return kinesis.TenantRateExceeded(c.Op, t.Name, k.String(), t.Limits[k])
+}
+
+// minPollRate lets a tenant with a small quota use the console. It is in calls per second.
+const minPollRate = 20
+
+// chargePoll is like charge for the console's separate allowance, which the tenant's metrics omit.
+func (c *Call) chargePoll(t *quota.Tenant, k quota.Kind, n int) *kinesis.Error {
+	limit := t.Limits[k]
+	if k == quota.Requests && limit > 0 {
+		limit = max(limit, minPollRate)
+	}
+	if c.meters.Of(t.Name).Polls[k].Take(limit, c.elapsed(), int64(n)) == 0 {
+		return nil
+	}
+	return kinesis.TenantRateExceeded(c.Op, t.Name, k.String()+" for the console", limit)
 }
 
 func (c *Call) overQuota(tenant string, k quota.Kind, limit, needed int64) *kinesis.Error {

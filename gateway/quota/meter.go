@@ -43,6 +43,8 @@ type Meter struct {
 	DryRuns Limiter
 	// Leases limits lease calls, so that busy producers cannot make a worker lose its leases.
 	Leases Limiter
+	// Polls limits what the console reads, so that an open page cannot throttle the tenant's clients.
+	Polls [Kinds]Limiter
 }
 
 // Limiter is a token bucket with a burst of one second. It is safe for concurrent use.

@@ -276,3 +276,16 @@ func TestTenantsShareTheMemoryForHeads(t *testing.T) {
 		})
 	}
 }
+
+// largePage answers each request with 256 KiB.
+type largePage struct{ Site }
+
+func (largePage) Answer(*Request) Reply { return Reply{Body: make([]byte, 256<<10)} }
+
+func TestPublicFilesArePaidBeforeTheyAreSent(t *testing.T) {
+	s := New(Config{Site: largePage{}, Memory: NewBudget(0), Log: slog.New(slog.DiscardHandler)})
+	p := testGuard(t).add(endless{from: "192.0.2.1"})
+	if reply := s.serve(&Request{peer: p, ForSite: true}); p.paid.Load() < int64(len(reply.Body)) {
+		t.Errorf("paid for %d of %d bytes", p.paid.Load(), len(reply.Body))
+	}
+}

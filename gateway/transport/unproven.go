@@ -131,6 +131,11 @@ func (s *Server) serve(c *Request) (reply Reply) {
 	if c.Owner == "" {
 		c.peer.charge(0, refusalWork)
 	}
+	if c.Owner == "" && c.ForSite && c.peer.isUnproven() {
+		// Pay now, because one read can bring hundreds of requests for a large public file.
+		c.peer.charge(0, len(reply.Body))
+		c.peer.awaitTurn()
+	}
 	return reply
 }
 

@@ -113,9 +113,10 @@ func TestTailCaps(t *testing.T) {
 	if r := large.Records[0]; len(r.Data) != 64<<10 || r.Size != 1<<20-1 {
 		t.Errorf("got %d of %d bytes", len(r.Data), r.Size)
 	}
-	for _, cursor := range [][]byte{large.Cursor, []byte("L"), []byte("L\xff")} {
+	idle, _ := e.pollTail("idle", tail.Request{})
+	for _, cursor := range [][]byte{large.Cursor, append(idle.Cursor, make([]byte, 100_000)...), []byte("L"), []byte("L\xff")} {
 		if _, status := e.pollTail("idle", tail.Request{Cursor: cursor}); status != http.StatusBadRequest {
-			t.Errorf("cursor %q: status %d", cursor, status)
+			t.Errorf("cursor %.20q: status %d", cursor, status)
 		}
 	}
 	for name, allowed := range map[string]int{"large": 8, "idle": 20} {

@@ -51,6 +51,8 @@ func (u *usage) admit(r rates, now time.Duration) bool {
 	return u.bytes.Take(r.bytes, now, 0) && u.polls.Take(r.polls, now, 1)
 }
 
+// admit charges maxCost in advance, which limits how many polls hold batches in memory at once. After
+// a success, the caller must call settle.
 func (c *Caps) admit(key string, at time.Time) *kinesis.Error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,6 +60,7 @@ func (c *Caps) admit(key string, at time.Time) *kinesis.Error {
 		c.zero = at
 	}
 	if now := at.Sub(c.zero); c.keys.At(key, now).admit(keyRates, now) && c.gateway.admit(gatewayRates, now) {
+		c.chargeLocked(key, now, maxCost)
 		return nil
 	}
 	return &kinesis.Error{
@@ -66,11 +69,17 @@ func (c *Caps) admit(key string, at time.Time) *kinesis.Error {
 	}
 }
 
-// charge counts the bytes of an admitted poll.
-func (c *Caps) charge(key string, at time.Time, bytes int) {
+// settle replaces the advance of an admitted poll with its real cost.
+func (c *Caps) settle(key string, at time.Time, bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := at.Sub(c.zero)
+	c.chargeLocked(key, now, bytes)
+	c.keys.At(key, now).bytes.Refund(maxCost)
+	c.gateway.bytes.Refund(maxCost)
+}
+
+func (c *Caps) chargeLocked(key string, now time.Duration, bytes int) {
 	c.keys.At(key, now).bytes.Overdraw(keyRates.bytes, now, int64(bytes))
 	c.gateway.bytes.Overdraw(gatewayRates.bytes, now, int64(bytes))
 }

@@ -22,11 +22,12 @@ const (
 	modeLive   = 'L'
 	modeReplay = 'R'
 
-	maxCursorBytes = 1 << 20
+	// spareCursorBytes leaves room for shards that this gateway does not know yet.
+	spareCursorBytes = 64 << 10
 )
 
-func parseCursor(b []byte) (c cursor, ok bool) {
-	if len(b) > maxCursorBytes || b[0] != modeLive && b[0] != modeReplay {
+func parseCursor(b []byte, shards int) (c cursor, ok bool) {
+	if len(b) > shards*binary.MaxVarintLen64+spareCursorBytes || b[0] != modeLive && b[0] != modeReplay {
 		return c, false
 	}
 	var fields []uint64

@@ -77,9 +77,10 @@ func Poll(c *operation.Call, caps *Caps, name string, r Request) (*Answer, *kine
 	}
 	p, failure := newPoll(c, name, r)
 	if failure != nil {
+		caps.settle(c.Owner, c.Config.Now(), 0)
 		return nil, failure
 	}
-	defer func() { caps.charge(c.Owner, c.Config.Now(), p.cost) }()
+	defer func() { caps.settle(c.Owner, c.Config.Now(), p.cost) }()
 	p.findEnds()
 	if len(r.Cursor) == 0 && !p.cursor.replay {
 		p.startAtLatest()
@@ -110,7 +111,7 @@ func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) 
 	switch {
 	case len(r.Cursor) > 0:
 		var ok bool
-		if p.cursor, ok = parseCursor(r.Cursor); !ok || p.cursor.stream != v.Id {
+		if p.cursor, ok = parseCursor(r.Cursor, len(v.Shards)); !ok || p.cursor.stream != v.Id {
 			return nil, kinesis.InvalidArgument("The cursor does not belong to this stream. The stream may have been deleted and created again. Start a new tail.")
 		}
 	case r.FromMs != nil:

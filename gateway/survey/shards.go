@@ -81,7 +81,7 @@ func (c *Cluster) Placements(shards []*pb.Shard) []Placement {
 func (c *Cluster) liveNodes() map[string]bool {
 	live := make(map[string]bool)
 	for _, b := range c.view.Meta.Brokers {
-		live[b.NodeId] = c.view.Nodes[b.NodeId].Status != nil && b.State != pb.BrokerState_BROKER_STATE_FENCED
+		live[b.NodeId] = c.view.Nodes[b.NodeId].Answers() && b.State != pb.BrokerState_BROKER_STATE_FENCED
 	}
 	return live
 }

@@ -84,7 +84,7 @@ func reasonOf(err error) string {
 	s := status.Convert(err)
 	switch text := s.Message(); {
 	case s.Code() == codes.PermissionDenied:
-		return "it runs, but its older release does not report to gateways"
+		return health.OlderRelease
 	case strings.Contains(text, "connection refused"):
 		return "nothing listens on its port"
 	case s.Code() == codes.DeadlineExceeded, s.Code() == codes.Unavailable && !strings.Contains(strings.ToLower(text), "tls"):

@@ -62,7 +62,7 @@ func Examine(v *View) *Report {
 	x := &examiner{v: v, h: &Report{}, answers: make(map[string]bool), live: make(map[string]bool), brokers: make(map[string]*pb.Broker)}
 	for _, b := range v.Meta.Brokers {
 		x.brokers[b.NodeId] = b
-		x.answers[b.NodeId] = v.Nodes[b.NodeId].Status != nil
+		x.answers[b.NodeId] = v.Nodes[b.NodeId].Answers()
 		x.live[b.NodeId] = x.answers[b.NodeId] && b.State != pb.BrokerState_BROKER_STATE_FENCED
 	}
 	x.raft()
@@ -176,9 +176,9 @@ func (x *examiner) nodes() {
 		switch {
 		case b.State == pb.BrokerState_BROKER_STATE_GONE:
 			continue
-		case n.Status == nil && b.State == pb.BrokerState_BROKER_STATE_STOPPING:
+		case !n.Answers() && b.State == pb.BrokerState_BROKER_STATE_STOPPING:
 			x.find(Warning, "start it again when its maintenance is over", "%s was stopped on purpose", name)
-		case n.Status == nil:
+		case !n.Answers():
 			x.find(Warning, "start it, or look at its log and its network", "%s at %s does not answer: %s%s", name, at, n.Problem, fenced(b))
 		case b.State == pb.BrokerState_BROKER_STATE_FENCED:
 			x.find(Warning, "it comes back by itself; if it does not within a minute, look at its log", "%s answers, but is fenced%s", name, reason(b))
@@ -186,6 +186,9 @@ func (x *examiner) nodes() {
 			x.find(Warning, "", "%s is stopping", name)
 		case b.State == pb.BrokerState_BROKER_STATE_DRAINING:
 			x.draining(b.NodeId)
+		}
+		if n.Problem == OlderRelease {
+			x.find(Note, "finish the upgrade; until then, use 'shardstream cluster status'", "%s runs, but %s", name, n.Problem)
 		}
 		if n.Status == nil {
 			continue

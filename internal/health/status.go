@@ -33,7 +33,7 @@ type NodeStatus struct {
 	State     string `json:"state"`
 	Reason    string `json:"reason,omitempty"`
 	Reachable bool   `json:"reachable"`
-	Problem   string `json:"problem,omitempty"` // why the node can't be reached
+	Problem   string `json:"problem,omitempty"` // why the node has not reported its status
 	Zone      string `json:"zone"`
 	Address   string `json:"grpcAddress"`
 	RaftRole  string `json:"raftRole"`
@@ -72,7 +72,7 @@ func StatusOf(v *View, h *Report) Status {
 		}
 		n := v.Nodes[b.NodeId]
 		r.Nodes = append(r.Nodes, NodeStatus{
-			Node: b.NodeId, State: BrokerState(b.State), Reason: b.Reason, Reachable: n.Status != nil, Problem: n.Problem,
+			Node: b.NodeId, State: BrokerState(b.State), Reason: b.Reason, Reachable: n.Answers(), Problem: n.Problem,
 			Zone: b.Zone, Address: b.GrpcAddress, RaftRole: raft.Role(b.NodeId),
 			Leads: leads[b.NodeId], Replicas: replicas[b.NodeId], InSync: inSync[b.NodeId],
 			DiskFree: n.Status.GetDiskFree(), Applied: n.Status.GetRaft().GetAppliedIndex(), Version: n.Status.GetVersion(), StartedMs: n.Status.GetStartedMs(),

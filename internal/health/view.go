@@ -52,6 +52,12 @@ type Node struct {
 	Problem string                 // why Status is nil
 }
 
+// OlderRelease is the Problem of a broker that runs, but refuses a gateway's question.
+const OlderRelease = "its older release does not report to gateways"
+
+// Answers reports whether the node has answered, with its status or with a refusal.
+func (n *Node) Answers() bool { return n.Status != nil || n.Problem == OlderRelease }
+
 // Look reads the metadata from the first address that answers. View.Nodes stays nil until AskNodes
 // is called.
 func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, error) {

@@ -48,7 +48,7 @@ function NodeTile({ node }: { node: ClusterNode }) {
         <dd>{node.raftRole || "–"}</dd>
         <dt>Address</dt>
         <dd>{node.grpcAddress || "–"}</dd>
-        {node.reachable ? (
+        {!node.problem ? (
           <>
             <dt>Disk</dt>
             <dd>{formatBytes(Math.max(0, node.diskFreeBytes))} free</dd>
@@ -60,7 +60,7 @@ function NodeTile({ node }: { node: ClusterNode }) {
         ) : (
           <>
             <dt>Problem</dt>
-            <dd class="tone-bad">{node.problem}</dd>
+            <dd class={node.reachable ? "muted" : "tone-bad"}>{node.problem}</dd>
           </>
         )}
       </dl>

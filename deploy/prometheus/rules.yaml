@@ -156,7 +156,7 @@ groups:
 
       - alert: ShardstreamRequestsFail
         expr: >-
-          sum by (job, operation) (rate(shardstream_gateway_requests_total{code=~"InternalFailure|ServiceUnavailable"}[5m]))
+          sum by (job, operation) (rate(shardstream_gateway_requests_total{code=~"InternalFailure|ServiceUnavailable",operation!~"console:.*"}[5m]))
           / sum by (job, operation) (rate(shardstream_gateway_requests_total[5m])) > 0.01
         for: 2m
         labels: {severity: page}

@@ -76,7 +76,7 @@ const tablesAtOnce = 4
 
 // applications returns the selected applications. After an error, some may be missing.
 func (c Cluster) applications(ctx context.Context, f Filter) ([]*application, error) {
-	if c.Meta.ByName[metadata.LeaseLedger] == nil {
+	if c.NoTables || c.Meta.ByName[metadata.LeaseLedger] == nil {
 		return nil, nil
 	}
 	r, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_ListTables{ListTables: true}})

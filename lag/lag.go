@@ -22,6 +22,8 @@ type Cluster struct {
 	Meta *metadata.View
 	// Data returns a client for a node. It must be safe for concurrent use.
 	Data func(ctx context.Context, node string) (pb.DataClient, error)
+	// NoTables leaves out the applications, so that the lease store gets no calls.
+	NoTables bool
 }
 
 // Filter selects consumers. An empty field selects all. If both fields are set, Stream is also the

@@ -46,7 +46,7 @@ func (s *Console) listConsumerShards(c *operation.Call, r Request) (any, *kinesi
 	if !maySeeConsumer(c, &lag.Consumer{Name: name, Stream: stream, Kind: kind}) {
 		return nil, missing
 	}
-	found, err := s.survey.Details(c.Context(), lag.Filter{Name: name, Stream: stream})
+	found, err := s.survey.Details(c.Context(), name, stream, kind)
 	if err != nil {
 		return nil, c.Fail(err, operation.Subject{})
 	}

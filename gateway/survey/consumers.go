@@ -46,7 +46,7 @@ func (s *Survey) refreshConsumers(ctx context.Context, last *Consumers) *Consume
 	if time.Since(last.At) < min(time.Duration(last.rows(m))*pausePerRow, maxPause) {
 		return last
 	}
-	measured := s.measure(ctx, lag.Filter{})
+	measured := s.measure(ctx, selection{})
 	for _, n := range measured.List {
 		n.Shards = nil
 	}
@@ -74,20 +74,40 @@ func (s *Survey) exported(ctx context.Context, m *metadata.View) *Consumers {
 	return nil
 }
 
-// Details returns the selected consumers with their shards. It fails only if ctx ends.
-func (s *Survey) Details(ctx context.Context, f lag.Filter) (*Consumers, error) {
+// scansAtOnce limits the table scans of Details, because callers can avoid its cache with new names.
+const scansAtOnce = 4
+
+type selection struct {
+	lag.Filter
+	noTables bool
+}
+
+// Details returns a measurement that includes a consumer's shards. It fails only if ctx ends.
+func (s *Survey) Details(ctx context.Context, name, stream string, kind lag.Kind) (*Consumers, error) {
+	// The caller may have no right to a table with the name of its fan-out consumer or queue.
+	f := selection{lag.Filter{Name: name, Stream: stream}, kind == lag.FanOut || kind == lag.Queue}
 	cache := &s.largeDetails
-	if stream := s.cfg.Meta().ByName[f.Stream]; stream != nil && time.Duration(len(stream.Shards))*pausePerRow <= minPause {
+	if v := s.cfg.Meta().ByName[stream]; v != nil && time.Duration(len(v.Shards))*pausePerRow <= minPause {
 		cache = &s.smallDetails
 	}
-	c, _, err := cache.Get(ctx, f, func(ctx context.Context) (*Consumers, error) { return s.measure(ctx, f), nil })
+	c, _, err := cache.Get(ctx, f, func(ctx context.Context) (*Consumers, error) {
+		if !f.noTables {
+			select {
+			case s.scans <- struct{}{}:
+				defer func() { <-s.scans }()
+			case <-ctx.Done():
+				return &Consumers{Problem: "too many measurements are running", At: time.Now()}, nil
+			}
+		}
+		return s.measure(ctx, f), nil
+	})
 	return c, err
 }
 
-func (s *Survey) measure(ctx context.Context, f lag.Filter) *Consumers {
+func (s *Survey) measure(ctx context.Context, f selection) *Consumers {
 	m, c := s.cfg.Meta(), &Consumers{At: time.Now()}
-	cluster := lag.Cluster{Meta: m, Data: func(_ context.Context, node string) (pb.DataClient, error) { return s.cfg.Data(m, node) }}
-	list, err := cluster.Measure(ctx, f)
+	cluster := lag.Cluster{Meta: m, NoTables: f.noTables, Data: func(_ context.Context, node string) (pb.DataClient, error) { return s.cfg.Data(m, node) }}
+	list, err := cluster.Measure(ctx, f.Filter)
 	if err != nil {
 		c.Problem = err.Error()
 	}

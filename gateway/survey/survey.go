@@ -15,7 +15,6 @@ import (
 
 	"shardstream/internal/health"
 	"shardstream/internal/memo"
-	"shardstream/lag"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -45,11 +44,13 @@ type Survey struct {
 	lastConsumers *Consumers // only the computation of consumers uses it
 
 	// The pause after the details of a large stream grows with the duration of their measurement.
-	smallDetails, largeDetails memo.Cache[lag.Filter, *Consumers]
+	smallDetails, largeDetails memo.Cache[selection, *Consumers]
+
+	scans chan struct{} // a semaphore that enforces scansAtOnce
 }
 
 func New(cfg Config) *Survey {
-	s := &Survey{cfg: cfg, lastCluster: &Cluster{}, lastConsumers: &Consumers{}}
+	s := &Survey{cfg: cfg, lastCluster: &Cluster{}, lastConsumers: &Consumers{}, scans: make(chan struct{}, scansAtOnce)}
 	s.cluster.MinPause, s.cluster.MaxPause = minPause, minPause
 	s.consumers.MinPause, s.consumers.MaxPause = minPause, minPause
 	s.smallDetails.MinPause, s.smallDetails.MaxPause, s.smallDetails.MaxKeys = minPause, minPause, 16

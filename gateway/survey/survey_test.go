@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	"shardstream/internal/health"
 	"shardstream/internal/health/healthtest"
+	"shardstream/lag"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -114,5 +116,27 @@ func TestOlderBrokersAreNotDown(t *testing.T) {
 		if worst := c.Placements(c.ShardsByCondition("", ""))[0]; !c.Healthy || !c.Nodes[0].Reachable || len(c.Findings) == 0 || worst.Condition != "healthy" {
 			t.Errorf("%s: got %+v and %+v, want only notes", older, c.Findings, worst)
 		}
+	}
+}
+
+func TestDetailsScanFewTablesAtOnce(t *testing.T) {
+	for kind, want := range map[lag.Kind]int32{lag.KCL: scansAtOnce, lag.FanOut: 0, lag.Queue: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			v := healthtest.ThreeNodes(1)
+			v.Meta.ByName[metadata.LeaseLedger] = v.Meta.ByID[1]
+			s := surveyOf(v)
+			var scans atomic.Int32
+			s.cfg.Data = func(*metadata.View, string) (pb.DataClient, error) {
+				scans.Add(1)
+				<-t.Context().Done()
+				return nil, t.Context().Err()
+			}
+			for i := range 50 {
+				go func() { _, _ = s.Details(t.Context(), "table", fmt.Sprint(i), kind) }()
+			}
+			if synctest.Wait(); scans.Load() != want {
+				t.Errorf("%s: %d scans run, want %d", kind, scans.Load(), want)
+			}
+		})
 	}
 }

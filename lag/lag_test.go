@@ -356,3 +356,10 @@ func BenchmarkMeasure(b *testing.B) {
 		})
 	}
 }
+
+func TestTotalsKeepDeadLetters(t *testing.T) {
+	want := &Consumer{Name: "q", Kind: Queue, Lag: &Lag{}, DeadLetters: 3}
+	if got := FromTotals(&pb.LagTotals{Consumers: []*pb.ConsumerLag{want.message()}})[0]; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v", got)
+	}
+}

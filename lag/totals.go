@@ -18,7 +18,7 @@ func (e *Exporter) Totals() *pb.LagTotals {
 func (n *Consumer) message() *pb.ConsumerLag {
 	m := &pb.ConsumerLag{
 		Name: []byte(n.Name), Kind: string(n.Kind), Stream: n.Stream, Problem: n.Problem,
-		UnknownShards: uint32(n.UnknownShards), Workers: uint32(n.Workers),
+		UnknownShards: uint32(n.UnknownShards), Workers: uint32(n.Workers), DeadLetters: n.DeadLetters,
 	}
 	if n.Lag != nil {
 		m.Records, m.Seconds, m.Estimated = n.Lag.Records, n.Lag.Seconds, n.Lag.Estimated
@@ -32,7 +32,7 @@ func FromTotals(totals *pb.LagTotals) []*Consumer {
 	for i, m := range totals.Consumers {
 		list[i] = &Consumer{
 			Name: string(m.Name), Kind: Kind(m.Kind), Stream: m.Stream, Problem: m.Problem,
-			UnknownShards: int(m.UnknownShards), Workers: int(m.Workers),
+			UnknownShards: int(m.UnknownShards), Workers: int(m.Workers), DeadLetters: m.DeadLetters,
 		}
 		if m.Problem == "" {
 			list[i].Lag = &Lag{m.Records, m.Seconds, m.Estimated}

@@ -721,6 +721,7 @@ type ConsumerLag struct {
 	Estimated     bool                   `protobuf:"varint,7,opt,name=estimated,proto3" json:"estimated,omitempty"`
 	UnknownShards uint32                 `protobuf:"varint,8,opt,name=unknown_shards,json=unknownShards,proto3" json:"unknown_shards,omitempty"`
 	Workers       uint32                 `protobuf:"varint,9,opt,name=workers,proto3" json:"workers,omitempty"`
+	DeadLetters   uint64                 `protobuf:"varint,10,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -814,6 +815,13 @@ func (x *ConsumerLag) GetUnknownShards() uint32 {
 func (x *ConsumerLag) GetWorkers() uint32 {
 	if x != nil {
 		return x.Workers
+	}
+	return 0
+}
+
+func (x *ConsumerLag) GetDeadLetters() uint64 {
+	if x != nil {
+		return x.DeadLetters
 	}
 	return 0
 }
@@ -1632,7 +1640,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tLagTotals\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +
-	"\tconsumers\x18\x03 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\tconsumers\"\xfa\x01\n" +
+	"\tconsumers\x18\x03 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\tconsumers\"\x9d\x02\n" +
 	"\vConsumerLag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -1642,7 +1650,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aseconds\x18\x06 \x01(\x01R\aseconds\x12\x1c\n" +
 	"\testimated\x18\a \x01(\bR\testimated\x12%\n" +
 	"\x0eunknown_shards\x18\b \x01(\rR\runknownShards\x12\x18\n" +
-	"\aworkers\x18\t \x01(\rR\aworkers\"\xdc\x01\n" +
+	"\aworkers\x18\t \x01(\rR\aworkers\x12!\n" +
+	"\fdead_letters\x18\n" +
+	" \x01(\x04R\vdeadLetters\"\xdc\x01\n" +
 	"\n" +
 	"RaftStatus\x12\x1f\n" +
 	"\vleader_node\x18\x01 \x01(\tR\n" +

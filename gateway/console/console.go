@@ -120,7 +120,7 @@ func (s *Console) run(r *transport.Request, path string, fields *[]transport.Fie
 	}
 	return s.service.RunConsole(r, found.name, class, func(c *operation.Call) *kinesis.Error {
 		if found.unrestricted && !c.IsUnrestricted() {
-			return refuse(http.StatusForbidden, kinesis.CodeAccessDenied, "This needs an access key without a tenant and without lists of actions, streams or leases.")
+			return refuse(http.StatusForbidden, kinesis.CodeAccessDenied, "Your access key is limited to some streams, actions or applications. Use a key with full access.")
 		}
 		query, _ := url.ParseQuery(r.Query) // on error, query still has the valid parameters
 		answer, failure := found.serve(c, Request{Path: values, Query: query, body: r.Body, fields: fields})

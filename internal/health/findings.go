@@ -379,6 +379,8 @@ func (x *examiner) shards() {
 				do := "nothing: the cluster repairs it by itself, see who is catching up"
 				if x.liveNodes() < int(shard.ReplicationFactor) {
 					do = fmt.Sprintf("start or add brokers: each shard needs %d, and only %d %s up", shard.ReplicationFactor, x.liveNodes(), choose(x.liveNodes(), "is", "are"))
+				} else if down := x.downHolders(shard); len(down) > 0 {
+					do = "start " + someOf(len(down), down) + "; otherwise other brokers copy the missing replicas after --replace-after (default: 10 minutes)"
 				}
 				if len(p.electable) > 0 { // otherwise there is nothing to copy from
 					under.add(do, name)
@@ -425,6 +427,17 @@ func (x *examiner) shards() {
 		t := under[do]
 		x.find(Warning, do, "%s %s fewer in-sync replicas than wanted: %s", text.Plural(t.count, "shard"), choose(t.count, "has", "have"), t)
 	}
+}
+
+// downHolders returns the sorted nodes that have a replica of the shard and do not answer.
+func (x *examiner) downHolders(shard *pb.Shard) (nodes []string) {
+	for _, r := range shard.Replicas {
+		if !x.answers[r.NodeId] {
+			nodes = append(nodes, r.NodeId)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
 }
 
 func (x *examiner) liveNodes() (n int) {

@@ -80,6 +80,14 @@ func TestFindings(t *testing.T) {
 			"warning: broker node-2 at 10.0.0.2:7070 does not answer: connection refused; it is fenced (no beat for 600 ms)|start it",
 			"warning: 6 shards have fewer in-sync replicas than wanted: orders/shardId-000000000000, orders/shardId-000000000001, orders/shardId-000000000002 and 3 more|",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 6}},
+		{"killed, with a spare broker", func(v *health.View) {
+			v.Meta.Brokers = append(v.Meta.Brokers, &pb.Broker{NodeId: "node-4", State: pb.BrokerState_BROKER_STATE_LIVE})
+			v.Nodes["node-4"] = v.Nodes["node-3"]
+			healthtest.Silence(v, 2)
+			fence(v, 2)
+		}, []string{
+			"warning: voter node-2", "warning: broker node-2", "warning: 6 shards have fewer|start broker node-2; otherwise",
+		}, health.ShardCounts{Total: 6, UnderReplicated: 6}},
 		{"two of three down", func(v *health.View) {
 			healthtest.Silence(v, 2)
 			fence(v, 2)

@@ -56,13 +56,11 @@ export function Band({
   return (
     <svg height={height + axisHeight}>
       {blocks}
-      <text class="map-axis" x={-8} y={18} text-anchor="end">
-        now
-      </text>
-      <text class="map-axis" x={-8} y={limitY + 4} text-anchor="end">
+
+      <text class="map-axis" x={-18} y={limitY + 4} text-anchor="end">
         limit
       </text>
-      <path class="map-limit" d={`M-4 ${limitY}H${scale.width}`} />
+      <path class="map-limit" d={`M-12 ${limitY}H${scale.width}`} />
       {!selected.closedMs && overlaps(selected, scale.view) && (
         <rect class="map-selection" {...outlineOf(selected, scale)} height={height} rx={4} />
       )}
@@ -119,7 +117,7 @@ function ShardBlock({ block, shard, load, limitHeight, onClick }: BlockProps) {
 
 /** Shows the first choice that fits into the block. */
 export function Label({ block, y, choices }: { block: Block; y: number; choices: string[] }) {
-  const text = choices.find((choice) => choice.length * 8 + 10 < block.width);
+  const text = choices.find((choice) => choice.length * 8 + 4 < block.width);
   return text ? (
     <text x={middleOf(block)} y={y} text-anchor="middle">
       {text}

@@ -10,27 +10,21 @@ import { TailView } from "./tail/TailView";
 export interface Route<Props> {
   path: string;
   title: string;
-  view?: ComponentType<Props>;
+  view: ComponentType<Props>;
 }
 
 /** The pages at #/PATH. */
 export const pages: Route<{}>[] = [
   { path: "", title: "Streams", view: StreamList },
-
   { path: "consumers", title: "Consumers", view: ConsumersPage },
-
   { path: "cluster", title: "Cluster", view: ClusterPage },
 ];
 
 /** The tabs at #/streams/NAME/PATH. */
 export const streamTabs: Route<{ stream: string }>[] = [
   { path: "map", title: "Map", view: StreamMap },
-
   { path: "tail", title: "Live tail", view: TailView },
-
   { path: "metrics", title: "Metrics", view: Metrics },
-
   { path: "consumers", title: "Consumers", view: Consumers },
-
   { path: "settings", title: "Settings", view: Settings },
 ];

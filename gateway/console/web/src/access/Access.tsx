@@ -37,7 +37,7 @@ export function SignedInUser() {
   if (!accessKey) return null;
   return (
     <>
-      <span class="muted signed-in-user" title={`${user}, access key ${accessKey}`}>
+      <span class="muted truncated signed-in-user" title={`${user}, access key ${accessKey}`}>
         {user.split("/").pop()}
       </span>
       <Button small onClick={signOut}>

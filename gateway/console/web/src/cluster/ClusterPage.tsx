@@ -1,8 +1,8 @@
 import { BreakIt } from "../faults/BreakIt";
 import { capitalize, formatBytes, formatDuration, formatNumber } from "../lib/format";
-import { Age, Badge, Card, Loaded, Notice, PageHeader, Table, type Column } from "../ui";
+import { Age, Badge, Card, Lead, Loaded, Notice, PageHeader, Table, type Column } from "../ui";
 import { useCluster } from "./HealthBadge";
-import { remediesFirst, shortenShardIds, verdict, type Finding, type Move } from "./model";
+import { healthLabel, remediesFirst, shortenShardIds, verdict, type Finding, type Move } from "./model";
 import { Nodes } from "./Nodes";
 import { Placements } from "./Placements";
 import "./cluster.css";
@@ -23,9 +23,9 @@ export function ClusterPage() {
                 <code>shardstream cluster status</code>.
               </Notice>
             ) : (
-              <p class="lead" role="status">
-                {verdict(cluster)}
-              </p>
+              <div role="status">
+                <Lead {...verdict(cluster)} tone={healthLabel(cluster).tone} />
+              </div>
             )}
             {/* Findings come and go with each fault, and must not move the buttons. */}
             <BreakIt />

@@ -1,5 +1,5 @@
 import { formatAgo, formatBytes, formatNumber, plural } from "../lib/format";
-import { Badge, Card } from "../ui";
+import { Badge, Card, Fact } from "../ui";
 import { nodeLabel, type ClusterNode } from "./model";
 
 export function Nodes({ nodes }: { nodes: ClusterNode[] }) {
@@ -38,30 +38,22 @@ function NodeTile({ node }: { node: ClusterNode }) {
         <Badge tone={tone}>{text}</Badge>
       </header>
       <dl class="facts">
-        <dt>Leads</dt>
-        <dd>{plural(node.leads, "shard")}</dd>
-        <dt>In sync</dt>
-        <dd>
+        <Fact label="Leads">{plural(node.leads, "shard")}</Fact>
+        <Fact label="In sync">
           {formatNumber(node.inSync)} of {plural(node.replicas, "replica")}
-        </dd>
-        <dt>Metadata</dt>
-        <dd>{node.raftRole || "–"}</dd>
-        <dt>Address</dt>
-        <dd>{node.grpcAddress || "–"}</dd>
+        </Fact>
+        <Fact label="Metadata">{node.raftRole || "–"}</Fact>
+        <Fact label="Address">{node.grpcAddress || "–"}</Fact>
         {!node.problem ? (
           <>
-            <dt>Disk</dt>
-            <dd>{formatBytes(Math.max(0, node.diskFreeBytes))} free</dd>
-            <dt>Started</dt>
-            <dd>{formatAgo(node.startedMs)}</dd>
-            <dt>Version</dt>
-            <dd>{node.version}</dd>
+            <Fact label="Disk">{formatBytes(Math.max(0, node.diskFreeBytes))} free</Fact>
+            <Fact label="Started">{formatAgo(node.startedMs)}</Fact>
+            <Fact label="Version">{node.version}</Fact>
           </>
         ) : (
-          <>
-            <dt>Problem</dt>
-            <dd class={node.reachable ? "muted" : "tone-bad"}>{node.problem}</dd>
-          </>
+          <Fact label="Problem">
+            <span class={node.reachable ? "muted" : "tone-bad"}>{node.problem}</span>
+          </Fact>
         )}
       </dl>
     </article>

@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { formatNumber } from "../lib/format";
 import { usePagedPoll } from "../lib/paging";
 import { streamHref } from "../lib/router";
-import { Badge, Card, Loaded, Pager, Stat, Table, type Column, type Tone } from "../ui";
+import { Badge, Card, FilterInput, Loaded, Pager, Stat, Table, type Column, type Tone } from "../ui";
 import { silentNodes, type Cluster, type Label } from "./model";
 
 const conditions = {
@@ -32,13 +32,7 @@ export function Placements({ cluster }: { cluster: Cluster }) {
   });
   const filters = (
     <>
-      <input
-        type="search"
-        aria-label="Filter by stream"
-        placeholder="Filter by stream"
-        value={search}
-        onInput={(event) => setSearch(event.currentTarget.value)}
-      />
+      <FilterInput label="Filter by stream" value={search} onChange={setSearch} />
       <select aria-label="Leader" value={leader} onChange={(event) => setLeader(event.currentTarget.value)}>
         <option value="">Any leader</option>
         {cluster.nodes.map(({ node }) => (
@@ -93,7 +87,7 @@ function ShardCell({ placement: { stream, ledger, shard, condition } }: { placem
       {ledger ? (
         `Ledger: ${ledger}`
       ) : (
-        <a href={streamHref(stream, "map", { shard: String(shard) })}>
+        <a class="breakable" href={streamHref(stream, "map", { shard: String(shard) })}>
           {stream} / {shard}
         </a>
       )}

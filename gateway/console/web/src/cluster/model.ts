@@ -1,5 +1,5 @@
 import { capitalize, plural } from "../lib/format";
-import type { Tone } from "../ui";
+import type { Answer, Tone } from "../ui";
 
 export interface Finding {
   severity: "critical" | "warning" | "note";
@@ -64,15 +64,22 @@ export function nodeLabel({ reachable, state }: ClusterNode): Label {
 }
 
 /** Says which nodes are down, and what that means for clients. */
-export function verdict(cluster: Cluster) {
+export function verdict(cluster: Cluster): Answer {
   const { nodes } = cluster;
   const silent = silentNodes(cluster);
-  if (silent.length === nodes.length) return "This gateway reaches no broker, so its puts and reads fail.";
+  if (silent.length === nodes.length)
+    return { headline: "This gateway reaches no broker", rest: ", so its puts and reads fail." };
   if (cluster.healthy)
-    return `The cluster is healthy: ${plural(cluster.shards.total, "shard")} on ${plural(nodes.length, "node")}.`;
-  const effect = isCritical(cluster) ? "Some requests wait or fail." : "Puts and reads continue.";
-  if (silent.length === 0) return `The cluster needs attention. ${effect}`;
-  return `${new Intl.ListFormat("en").format(silent)} ${silent.length === 1 ? "is" : "are"} down. ${effect}`;
+    return {
+      headline: "The cluster is healthy",
+      rest: `: ${plural(cluster.shards.total, "shard")} on ${plural(nodes.length, "node")}.`,
+    };
+  const rest = isCritical(cluster) ? " Some requests wait or fail." : " Puts and reads continue.";
+  if (silent.length === 0) return { headline: "The cluster needs attention.", rest };
+  return {
+    headline: `${new Intl.ListFormat("en").format(silent)} ${silent.length === 1 ? "is" : "are"} down.`,
+    rest,
+  };
 }
 
 /** Sorts by severity. Within a severity, the findings with a remedy come first. */

@@ -1,9 +1,9 @@
 import { useState } from "preact/hooks";
-import { formatDuration, formatNumber } from "../lib/format";
+import { formatDuration, formatNumber, formatPercent } from "../lib/format";
 import { usePagedPoll } from "../lib/paging";
 import { streamHref } from "../lib/router";
 import { DeadLettersButton } from "../manage/DeadLetters";
-import { Age, Badge, Card, Loaded, Pager, Stat, Table, type Column } from "../ui";
+import { Age, Badge, Card, Lead, Loaded, Meter, Pager, Stat, Table, type Column } from "../ui";
 import {
   describe,
   formatOldest,
@@ -40,7 +40,7 @@ export function ConsumerDetail({ id }: { id: ConsumerId }) {
       {({ consumer, shards, atMs }) => (
         <>
           <div class="row spread">
-            <p class="lead">{describe(consumer)}</p>
+            <Lead {...describe(consumer)} />
             {consumer.queueArn && (
               <DeadLettersButton
                 queue={{ name: consumer.name, arn: consumer.queueArn }}
@@ -87,7 +87,7 @@ function Totals({ consumer }: { consumer: Consumer }) {
         value={lag ? formatNumber(lag.records) : "unknown"}
         hint={hasTable(consumer) && "after the checkpoints"}
       />
-      <Stat label="Oldest waiting record" value={formatOldest(lag)} />
+      <Stat label="Time behind" hint="age of the oldest waiting record" value={formatOldest(lag)} />
       {hasWorkers(consumer) && (
         <Stat label="Workers" value={formatNumber(consumer.workers)} hint="with an active lease" />
       )}
@@ -123,25 +123,38 @@ function columns(consumer: Consumer, atMs: number) {
     list.push({
       title: "Checkpoint",
       wideOnly: true,
-      cell: (s) => <code class="client-text">{s.checkpoint ?? "–"}</code>,
+      cell: (s) => <code class="client-text muted">{s.checkpoint ?? "–"}</code>,
     });
   }
   list.push(
-    { title: "Behind", numeric: true, cell: (s) => (s.lag ? formatNumber(s.lag.records) : "unknown") },
-    { title: "Oldest", numeric: true, cell: (s) => formatOldest(s.lag) },
+    {
+      title: "Share of the lag",
+      numeric: true,
+      wideOnly: true,
+      cell: (s) => <LagShare part={s.lag?.records} total={consumer.lag?.records} />,
+    },
+    {
+      title: "Records behind",
+      numeric: true,
+      cell: (s) => (s.lag ? formatNumber(s.lag.records) : "unknown"),
+    },
+    { title: "Time behind", numeric: true, cell: (s) => formatOldest(s.lag) },
   );
   return list;
+}
+
+function LagShare({ part, total }: { part?: number; total?: number }) {
+  if (!part || !total) return <>–</>;
+  return <Meter share={part / total}>{formatPercent(part / total)}</Meter>;
 }
 
 /** The holder of a lease or a subscription, and its last renewal before the measurement at atMs. */
 function Holder({ shard: { owner, active, renewedMs }, atMs }: { shard: ConsumerShard; atMs: number }) {
   return (
     <div class="client-text">
-      <div>
-        {owner ?? (active ? "active" : "none")} {owner && !active && <Badge tone="warn">Expired</Badge>}
-      </div>
+      {owner ?? (active ? "active" : "none")} {owner && !active && <Badge tone="warn">Expired</Badge>}{" "}
       {renewedMs && (
-        <small class="muted">renewed {formatDuration(Math.max(1000, atMs - renewedMs))} ago</small>
+        <small class="muted wide-only">renewed {formatDuration(Math.max(1000, atMs - renewedMs))} ago</small>
       )}
     </div>
   );

@@ -2,7 +2,19 @@ import { useState } from "preact/hooks";
 import { capitalize, formatNumber, plural } from "../lib/format";
 import { usePoll } from "../lib/hooks";
 import { streamHref, useRoute } from "../lib/router";
-import { Age, Badge, Card, Empty, Loaded, Notice, PageHeader, Table, type Column } from "../ui";
+import {
+  Age,
+  Badge,
+  Card,
+  Empty,
+  FilterInput,
+  Lead,
+  Loaded,
+  Notice,
+  PageHeader,
+  Table,
+  type Column,
+} from "../ui";
 import { ConsumerDetail } from "./ConsumerDetail";
 import {
   consumerHref,
@@ -57,18 +69,17 @@ function ConsumerList({ stream }: { stream: string }) {
           )}
           {consumers.length > 0 && (
             <>
-              <p class="lead">{summarize(consumers, stream ? "This stream" : "The cluster")}</p>
+              <Lead {...summarize(consumers)} />
               <ConsumerTable consumers={consumers} inTab={stream !== ""} ageMs={ageMs} />
             </>
           )}
           {consumers.length === 0 && !problem && <NoConsumers />}
-          <p class="muted">
-            Readers without a lease table in this cluster or a registration are not listed, such as plain
-            GetRecords loops and applications that keep their checkpoints elsewhere.
+          <p class="footnote">
+            This list omits plain GetRecords loops, and applications that keep their checkpoints elsewhere.
             {stream && (
               <>
                 {" "}
-                If a table does not identify its stream yet, its application is only among the{" "}
+                A new application may first appear only among the{" "}
                 <a href="#/consumers">consumers of all streams</a>.
               </>
             )}
@@ -108,17 +119,11 @@ function ConsumerTable({
   const actions = (
     <>
       <Age ms={ageMs} />
-      <input
-        type="search"
-        aria-label="Filter consumers"
-        placeholder="Filter"
-        value={search}
-        onInput={(event) => setSearch(event.currentTarget.value)}
-      />
+      <FilterInput label="Filter consumers" value={search} onChange={setSearch} />
     </>
   );
   return (
-    <Card title="Who reads" actions={actions}>
+    <Card title={plural(rows.length, "consumer")} actions={actions}>
       <Table
         label="Consumers"
         columns={columns(inTab)}
@@ -145,7 +150,7 @@ function columns(inTab: boolean): Column<Consumer>[] {
       cell: (c) =>
         c.lag ? `${c.unknownShards > 0 ? "at least " : ""}${formatNumber(c.lag.records)}` : "unknown",
     },
-    { title: "Oldest", numeric: true, cell: (c) => formatOldest(c.lag) },
+    { title: "Time behind", numeric: true, cell: (c) => formatOldest(c.lag) },
   ];
 }
 
@@ -154,7 +159,9 @@ function NameCell({ consumer, inTab }: { consumer: Consumer; inTab: boolean }) {
   return (
     <div class="client-text">
       <div class="row">
-        <a href={consumerHref(consumer, inTab)}>{name}</a>
+        <a href={consumerHref(consumer, inTab)}>
+          <strong>{name}</strong>
+        </a>
         {hasWorkers(consumer) && consumer.workers === 0 && <Badge tone="warn">No workers</Badge>}
         {lag?.records === 0 && consumer.unknownShards === 0 && <Badge tone="good">Caught up</Badge>}
         {consumer.deadLetters && <Badge tone="warn">{plural(consumer.deadLetters, "dead letter")}</Badge>}

@@ -1,5 +1,6 @@
 import { formatDuration, plural } from "../lib/format";
 import { streamHref } from "../lib/router";
+import type { Answer } from "../ui";
 
 export const kindNames = {
   kcl: "KCL",
@@ -62,23 +63,21 @@ export function sortByLag(consumers: Consumer[]) {
   return [...consumers].sort((a, b) => minutes(b) - minutes(a));
 }
 
-/** Says how many consumers read, and which is furthest behind. */
-export function summarize(consumers: Consumer[], subject: string) {
-  const sentences = [`${subject} has ${plural(consumers.length, "consumer")}.`];
+/** Returns which consumer is furthest behind. */
+export function summarize(consumers: Consumer[]): Answer {
   const [worst] = consumers
     .filter((c) => c.lag?.records)
     .sort((a, b) => Math.round(b.lag!.seconds - a.lag!.seconds) || b.lag!.records - a.lag!.records);
   const unknown = consumers.filter((c) => !c.lag || c.unknownShards > 0).length;
-  if (worst) sentences.push(`${worst.name} is furthest behind: ${describeLag(worst.lag!)}.`);
-  if (unknown > 0) sentences.push(`The lag of ${plural(unknown, "consumer")} is not fully known.`);
-  if (!worst && unknown === 0) sentences.push("No records wait.");
-  return sentences.join(" ");
+  const caveat = unknown > 0 ? ` The lag of ${plural(unknown, "consumer")} is not fully known.` : "";
+  if (!worst) return { headline: caveat ? "" : "All consumers have caught up.", rest: caveat };
+  return { headline: `${worst.name} is furthest behind`, rest: `: ${describeLag(worst.lag!)}.${caveat}` };
 }
 
-export function describe({ name, lag, problem, unknownShards }: Consumer) {
-  if (!lag) return `The lag of ${name} is unknown: ${problem}.`;
-  const known = lag.records > 0 ? `${name} is behind by ${describeLag(lag)}.` : `${name} has caught up.`;
-  return unknownShards > 0
-    ? `${known} This omits ${plural(unknownShards, "shard")} without a known position.`
-    : known;
+export function describe({ name, lag, problem, unknownShards }: Consumer): Answer {
+  if (!lag) return { headline: `The lag of ${name} is unknown`, rest: `: ${problem}.` };
+  const caveat =
+    unknownShards > 0 ? ` This omits ${plural(unknownShards, "shard")} without a known position.` : "";
+  if (lag.records === 0) return { headline: `${name} has caught up.`, rest: caveat };
+  return { headline: `${name} is behind`, rest: ` by ${describeLag(lag)}.${caveat}` };
 }

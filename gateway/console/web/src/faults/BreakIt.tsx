@@ -32,8 +32,8 @@ export function BreakIt() {
   return (
     <Card title="Break it">
       <p class="muted">
-        Send test puts, inject a fault, and watch what happens. Press a fault's button again to undo it.
-        Scripts can use <code>shardstream fault</code>.
+        Inject a fault and watch the puts. Press its button again to undo it. Scripts can use{" "}
+        <code>shardstream fault</code>.
       </p>
       <div class="columns break-it">
         <div class="stack">

@@ -38,12 +38,16 @@ async function putUntilStopped(stream: string, signal: AbortSignal, show: (tally
   await prepareStream(stream);
   while (!signal.aborted) {
     const began = performance.now();
+    const longestMs = () => Math.max(tally.longestMs, performance.now() - began);
+    // A call that hangs must show before it ends.
+    const ticker = setInterval(() => show({ ...tally, longestMs: longestMs() }), 500);
     const codes = await put(stream, signal);
+    clearInterval(ticker);
     if (signal.aborted) return;
     tally = {
       acknowledged: tally.acknowledged + recordsPerCall - codes.length,
       failed: tally.failed + codes.length,
-      longestMs: Math.max(tally.longestMs, performance.now() - began),
+      longestMs: longestMs(),
       lastCode: codes[0] ?? tally.lastCode,
     };
     show(tally);

@@ -5,7 +5,7 @@ export const proofName = "X-Console-Proof";
 /** The window gets this event when a view's call finds that the session has ended. */
 export const signedOutEvent = "signed-out";
 
-/** A failed call. The status is 0 if the node did not answer. */
+/** A failed call. The status is 0 if the gateway did not answer. */
 export class ApiError extends Error {
   constructor(
     readonly status: number,
@@ -47,7 +47,7 @@ export async function api<T>(
     });
     answer = JSON.parse((await response.text()) || "{}");
   } catch {
-    throw new ApiError(0, "Unreachable", "The node does not answer.");
+    throw new ApiError(0, "Unreachable", "The gateway does not answer.");
   }
   if (response.status === 401 && path !== "session") dispatchEvent(new Event(signedOutEvent));
   if (!response.ok) {

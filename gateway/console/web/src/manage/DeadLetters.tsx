@@ -81,12 +81,10 @@ function DeadLetters({ arn }: { arn: string }) {
   const foundNothing = scan.exhausted || (searched && scan.restored === 0 && scan.shown.length === 0);
 
   return (
-    <div class="manage-dialog stack">
+    <div class="manage-dialog dead-letters stack">
       <p class="lead">{details.data || details.error ? describeCount(count) : "Counting…"}</p>
       <p class="muted">
-        A dead letter is a record that used up its deliveries. Fix the cause first, because workers get a
-        restored record at once. Showing dead letters adds 1 to their receive counts, and hides them from
-        other readers until you close this dialog, for at most {formatDuration(holdMs)}.
+        These records used up their deliveries. Fix the cause first: workers get a restored record at once.
       </p>
       <ErrorNotice error={action.error ?? details.error} />
       {foundNothing && !action.busy && !action.error && (
@@ -127,6 +125,10 @@ function DeadLetters({ arn }: { arn: string }) {
           onRestore={(letter) => run(() => scan.restore([letter]))}
         />
       )}
+      <p class="footnote">
+        Showing dead letters adds 1 to their receive counts. It hides them from other readers until you close
+        this dialog, for at most {formatDuration(holdMs)}.
+      </p>
     </div>
   );
 }
@@ -155,7 +157,9 @@ function Letters({
         {
           title: "Arrived",
           wideOnly: true,
-          cell: (letter) => formatDateTime(letter.ApproximateArrivalTimestamp * 1000),
+          cell: (letter) => (
+            <code class="muted">{formatDateTime(letter.ApproximateArrivalTimestamp * 1000)}</code>
+          ),
         },
         { title: "Key", cell: (letter) => <code class="breakable">{letter.PartitionKey}</code> },
         { title: "Data", cell: (letter) => <Data letter={letter} /> },
@@ -179,7 +183,7 @@ function Data({ letter }: { letter: DeadLetter }) {
   const excerpt = text && text.length > excerptLength ? `${text.slice(0, excerptLength)}…` : text;
   return (
     <details class="breakable">
-      <summary class="mono">{excerpt === undefined ? "Binary data" : excerpt || "No data"}</summary>
+      <summary class="mono truncated">{excerpt === undefined ? "Binary data" : excerpt || "No data"}</summary>
       <Code label={`Record ${letter.RecordId}${text === undefined ? " in base64" : ""}`}>
         {text ?? letter.Data}
       </Code>

@@ -1,4 +1,4 @@
-import { formatNumber, plural } from "../lib/format";
+import { capitalize, formatNumber, plural } from "../lib/format";
 import type { Poll } from "../lib/hooks";
 import { Badge, Card, Loaded, type Parent, Stat, Table } from "../ui";
 import { DeadLettersButton } from "./DeadLetters";
@@ -39,7 +39,7 @@ export function Settings({ stream: name }: { stream: string }) {
 }
 
 function Status({ of }: { of: { status: string } }) {
-  return <Badge tone={inTransition(of) ? "warn" : "good"}>{of.status.toLowerCase()}</Badge>;
+  return <Badge tone={inTransition(of) ? "info" : "good"}>{capitalize(of.status.toLowerCase())}</Badge>;
 }
 
 function Setting({ label, value, children }: Parent & { label: string; value: string }) {

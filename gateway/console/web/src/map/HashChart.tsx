@@ -172,15 +172,15 @@ function Legend({ limits }: Pick<Stream, "limits">) {
   return (
     <small class="map-legend muted">
       <span>
-        <i class="tone-info" /> Share of the write limit
+        <i class="tone-info" /> Write limit used
       </span>
       <span>
-        <i class="tone-warn" /> From {formatPercent(hotShare)}
+        <i class="tone-warn" /> Hot, from {formatPercent(hotShare)}
       </span>
       <span>
         <i class="tone-bad" /> At the limit: {formatByteRate(limits.writeBytes)} or{" "}
         {formatNumber(limits.writeRecords)} records/s
-        {!limits.enforced && " (AWS's limit; this cluster does not enforce it)"}
+        {!limits.enforced && " (AWS's limit, not enforced here)"}
       </span>
       <span id="map-keys" class="wide-only">
         Arrow keys select · Enter zooms · Esc shows all

@@ -213,7 +213,7 @@ function Confirmation({
     <>
       <Code label="AWS CLI">{awsCommand(operation, input)}</Code>
       <ErrorNotice error={error} />
-      <div class="row spread">
+      <div class="actions">
         <small class="muted">Puts continue. Stored records stay in their shard.</small>
         <div class="row">
           <Button onClick={onClose}>Cancel</Button>

@@ -1,5 +1,5 @@
 import { formatByteRate, formatDateTime, formatPercent, formatRate, shardId } from "../lib/format";
-import { Badge, Button, Card, Stat, type Parent } from "../ui";
+import { Badge, Button, Card, Fact, Stat, type Parent } from "../ui";
 import { childrenOf, parentsOf, type Load, type Shard, type Stream } from "./data";
 
 interface Selectable {
@@ -56,7 +56,7 @@ export function ShardDetails({
         {relatives("Parents", parentsOf(stream, shard))}
         {relatives("Children", childrenOf(stream, shard))}
         {shard.leader && <Fact label="Leader">{shard.leader}</Fact>}
-        {shard.inSync && <Fact label="In sync">{shard.inSync.join(", ")}</Fact>}
+        {shard.inSync && <Fact label="In sync">{shard.inSync.toSorted().join(", ")}</Fact>}
         {shard.outOfSync && (
           <Fact label="Out of sync">
             <span class="tone-warn">{shard.outOfSync.join(", ")}</span>
@@ -67,18 +67,9 @@ export function ShardDetails({
   );
 }
 
-function Fact({ label, children }: Parent & { label: string }) {
-  return (
-    <>
-      <dt>{label}</dt>
-      <dd>{children}</dd>
-    </>
-  );
-}
-
 function State({ shard }: { shard: Shard }) {
-  if (shard.offline) return <Badge tone="bad">offline</Badge>;
-  return shard.closedMs ? <Badge>closed</Badge> : <Badge tone="good">open</Badge>;
+  if (shard.offline) return <Badge tone="bad">Offline</Badge>;
+  return shard.closedMs ? <Badge>Closed</Badge> : <Badge tone="good">Open</Badge>;
 }
 
 function Figures({ load, limits }: { load: Load; limits: Stream["limits"] }) {

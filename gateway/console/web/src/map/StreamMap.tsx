@@ -27,7 +27,7 @@ export function StreamMap({ stream: name }: { stream: string }) {
     <Loaded poll={poll}>
       {(stream) =>
         stream.open.length > 0 ? (
-          <Explorer stream={stream} onChanged={followChange} />
+          <Explorer stream={stream} stale={!!poll.error} onChanged={followChange} />
         ) : (
           <Empty title="This stream has no open shards">Its status is {stream.status}.</Empty>
         )
@@ -36,7 +36,7 @@ export function StreamMap({ stream: name }: { stream: string }) {
   );
 }
 
-function Explorer({ stream, onChanged }: { stream: Stream; onChanged: () => void }) {
+function Explorer({ stream, stale, onChanged }: { stream: Stream; stale: boolean; onChanged: () => void }) {
   const { loadOf, error, atMs } = useLoad(stream);
   const ranked = useMemo(() => stream.open.toSorted(byHeat(loadOf)), [stream.open, loadOf]);
   const [selected, select] = useSelection(stream, ranked[0], loadOf(ranked[0]).share > 0);
@@ -50,13 +50,13 @@ function Explorer({ stream, onChanged }: { stream: Stream; onChanged: () => void
   return (
     <>
       <Verdict ranked={ranked} loadOf={loadOf} />
-      {error && <Notice tone="warn">{error.message}</Notice>}
+      {error && !stale && <Notice tone="warn">{error.message}</Notice>}
       <HashChart stream={stream} loadOf={loadOf} selected={selected} hash={hash} onSelect={select}>
         {stream.auto ? (
-          <Notice>
-            This stream's record distribution is AUTO. Gateways spread the records evenly and ignore partition
-            keys.
-          </Notice>
+          <p class="muted">
+            This stream's record distribution is AUTO: gateways ignore partition keys, and the load evens out
+            over time.
+          </p>
         ) : (
           <KeyLookup value={key} hash={hash} shard={keyShard} onInput={setKey} />
         )}

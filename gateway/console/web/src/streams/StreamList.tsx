@@ -1,6 +1,8 @@
 import { useState } from "preact/hooks";
+import { useSession } from "../access/session";
 import { awsCommand } from "../lib/cli";
 import {
+  capitalize,
   formatByteRate,
   formatDuration,
   formatNumber,
@@ -8,11 +10,11 @@ import {
   formatRate,
   plural,
 } from "../lib/format";
-import { usePoll } from "../lib/hooks";
+import { usePoll, type Poll } from "../lib/hooks";
 import { streamHref } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { createStream } from "../manage/forms";
-import { Badge, Card, Code, Empty, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
+import { Badge, Card, Code, Empty, FilterInput, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
 import { heatTone, hotShare } from "./heat";
 
 export interface StreamSummary {
@@ -55,7 +57,7 @@ export function StreamList() {
             <NoStreams />
           ) : (
             <Streams
-              measured={!!load.data && !load.error}
+              load={load}
               rows={streams.map((stream) => ({ ...stream, load: loads.get(stream.name) }))}
             />
           )
@@ -67,7 +69,11 @@ export function StreamList() {
 
 const columns: Column<Row>[] = [
   { title: "Name", cell: (row) => <Name {...row} /> },
-  { title: "Mode", wideOnly: true, cell: (row) => (row.onDemand ? "On demand" : "Provisioned") },
+  {
+    title: "Mode",
+    wideOnly: true,
+    cell: (row) => (row.onDemand ? "On demand" : "Provisioned") + (row.auto ? ", AUTO" : ""),
+  },
   {
     title: "Retention",
     numeric: true,
@@ -91,30 +97,26 @@ const columns: Column<Row>[] = [
   { title: "Busiest shard", numeric: true, cell: (row) => <BusiestShard {...row} /> },
 ];
 
-function Streams({ rows, measured }: { rows: Row[]; measured: boolean }) {
+function Streams({ rows, load }: { rows: Row[]; load: Poll<unknown> }) {
   const [search, setSearch] = useState("");
   const found = rows.filter(({ name }) => name.toLowerCase().includes(search.trim().toLowerCase()));
   return (
     <>
-      {measured ? <Summary rows={rows} /> : <p class="lead muted">The load is unknown.</p>}
+      {load.data && !load.error ? (
+        <Summary rows={rows} />
+      ) : (
+        <p class="lead muted">{load.error ? "The load is unknown." : "Measuring the load…"}</p>
+      )}
       <Card
         title={plural(found.length, "stream")}
-        actions={
-          <input
-            type="search"
-            aria-label="Search streams"
-            placeholder="Search streams"
-            value={search}
-            onInput={(event) => setSearch(event.currentTarget.value)}
-          />
-        }
+        actions={<FilterInput label="Filter streams" value={search} onChange={setSearch} />}
       >
         <Table
           label="Streams"
           columns={columns}
           rows={found}
           rowKey={(row) => row.name}
-          empty="No stream's name contains this text."
+          empty="No stream matches."
         />
       </Card>
     </>
@@ -123,20 +125,25 @@ function Streams({ rows, measured }: { rows: Row[]; measured: boolean }) {
 
 function Summary({ rows }: { rows: Row[] }) {
   const loads = rows.flatMap(({ name, load }) => (load ? [{ name, ...load }] : []));
-  if (loads.length === 0) return <p class="lead">No stream shows any traffic.</p>;
+  if (loads.length === 0) return <p class="lead">No records are arriving.</p>;
   const written = loads.reduce((sum, load) => sum + load.writeBytes, 0);
   const top = loads.reduce((a, b) => (b.hottestShare > a.hottestShare ? b : a));
   return (
     <p class="lead">
-      {written > 0 ? `Producers write ${formatByteRate(written)}. ` : "No records are arriving. "}
       {top.hottestShare >= hotShare && (
         <>
-          <a href={shardHref(top.name, top.hottestShard)}>
-            Shard {top.hottestShard} of {top.name}
-          </a>{" "}
-          is hot, at {formatPercent(top.hottestShare)} of its write limit.{" "}
+          <a
+            href={shardHref(top.name, top.hottestShard)}
+            class={`tone-${heatTone(top.hottestShare, top.throttled)}`}
+          >
+            <strong>
+              Shard {top.hottestShard} of {top.name} is hot
+            </strong>
+          </a>
+          , at {formatPercent(top.hottestShare)} of its write limit.{" "}
         </>
       )}
+      {written > 0 ? `Producers write ${formatByteRate(written)} in total. ` : "No records are arriving. "}
       {loads.some((load) => load.partial) && "This omits shards whose leader does not answer."}
     </p>
   );
@@ -150,9 +157,9 @@ function Name({ name, status, load }: Row) {
       <a class="breakable" href={streamHref(name)}>
         <strong>{name}</strong>
       </a>
-      {status !== "ACTIVE" && <Badge tone="info">{status.toLowerCase()}</Badge>}
-      {!!load?.throttled && <Badge tone="bad">throttled</Badge>}
-      {load?.partial && <Badge tone="warn">load incomplete</Badge>}
+      {status !== "ACTIVE" && <Badge tone="info">{capitalize(status.toLowerCase())}</Badge>}
+      {!!load?.throttled && <Badge tone="bad">Throttled</Badge>}
+      {load?.partial && <Badge tone="warn">Load incomplete</Badge>}
     </div>
   );
 }
@@ -173,6 +180,7 @@ function BusiestShard({ name, load }: Row) {
 }
 
 function NoStreams() {
+  const { unrestricted } = useSession();
   return (
     <Card>
       <Empty title="Create your first stream">
@@ -181,9 +189,12 @@ function NoStreams() {
           its records in order. Create a stream here, or with any Kinesis client:
         </p>
         <Code label="AWS CLI">{awsCommand("CreateStream", { StreamName: "orders", ShardCount: 4 })}</Code>
-        <small>
-          If a stream is missing here, your access key lacks the right DescribeStreamSummary for that stream.
-        </small>
+        {!unrestricted && (
+          <small>
+            If a stream is missing here, your access key lacks the right DescribeStreamSummary for that
+            stream.
+          </small>
+        )}
       </Empty>
     </Card>
   );

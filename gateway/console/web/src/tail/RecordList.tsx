@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { formatBytes, formatDateTime, formatTime, shardId } from "../lib/format";
-import { Badge, Button, Code, Dialog, Notice, Table, type Column } from "../ui";
+import { Badge, Code, Dialog, Notice, Segments, Table, type Column } from "../ui";
 import { formats, parseJson, preview, printable, render, type Format } from "./render";
 import { isTruncated, type Row } from "./rows";
 
@@ -37,10 +37,10 @@ export function RecordList({ rows, caption, oldestFirst, onInspect }: Props) {
   return (
     <>
       <div class="row spread">
-        <p class="muted">
+        <p class="footnote">
           {caption} {oldestFirst ? "Oldest" : "Newest"} first in each shard.
         </p>
-        <FormatSwitch format={format} onChange={setFormat} />
+        <Segments label="Show data as" options={formats} value={format} onChange={setFormat} />
       </div>
       <div class="tail-records" onFocusIn={onInspect}>
         <Table
@@ -60,7 +60,7 @@ export function RecordList({ rows, caption, oldestFirst, onInspect }: Props) {
 function DataCell({ row, format, onOpen }: { row: Row; format: Format; onOpen: () => void }) {
   return (
     <button type="button" class="tail-data" aria-haspopup="dialog" onClick={onOpen}>
-      <code class={format === "JSON" ? "indented" : ""}>{preview(row, format)}</code>
+      <code class={format === "JSON" ? "truncated indented" : "truncated"}>{preview(row, format)}</code>
       {row.size === 0 && <Badge>Empty</Badge>}
       {row.part !== undefined && (
         <Badge tone="info">
@@ -70,18 +70,6 @@ function DataCell({ row, format, onOpen }: { row: Row; format: Format; onOpen: (
       {row.badAggregate && <Badge tone="warn">Invalid aggregate</Badge>}
       {isTruncated(row) && <Badge tone="warn">Truncated</Badge>}
     </button>
-  );
-}
-
-function FormatSwitch({ format, onChange }: { format: Format; onChange: (format: Format) => void }) {
-  return (
-    <div class="row" role="group" aria-label="Show data as">
-      {formats.map((name) => (
-        <Button small aria-pressed={name === format} onClick={() => onChange(name)}>
-          {name}
-        </Button>
-      ))}
-    </div>
   );
 }
 
@@ -114,7 +102,7 @@ function RecordDialog({ row, listFormat, onClose }: { row: Row; listFormat: Form
           The data starts like a KPL aggregate, but its MD5 or its structure is wrong.
         </Notice>
       )}
-      <FormatSwitch format={format} onChange={setFormat} />
+      <Segments label="Show data as" options={formats} value={format} onChange={setFormat} />
       <Code label={format === "JSON" && !isJson ? "Not JSON; shown as text" : formatBytes(row.size)}>
         {render(row, format)}
       </Code>

@@ -79,7 +79,7 @@ function scope({ rows, received }: Tail, filter: Filter, replay: boolean) {
   const kept = plural(rows.length, "record");
   if (!filter.active) {
     if (rows.length < received) return `The page keeps ${kept}.`;
-    return replay ? "" : "The tail began with the last records of recently written shards.";
+    return replay ? "" : "The tail began with a few recent records.";
   }
   const found = `Found ${formatNumber(rows.filter(filter.matches).length)} among the ${kept} in this page.`;
   const truncated = rows.filter(isTruncated).length;

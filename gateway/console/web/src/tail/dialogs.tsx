@@ -45,6 +45,7 @@ export function JumpDialog({ fromMs, onJump, onClose }: Props & { onJump: (ms: n
           />
         </Field>
         <div class="actions">
+          <Button onClick={onClose}>Cancel</Button>
           <Button type="submit" variant="primary">
             Jump
           </Button>

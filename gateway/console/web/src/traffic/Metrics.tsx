@@ -1,13 +1,13 @@
 import { useState } from "preact/hooks";
 import { formatByteRate, formatDateTime, formatPercent, formatTime, plural } from "../lib/format";
 import { streamHref, useRoute } from "../lib/router";
-import { Button, Card, Loaded } from "../ui";
+import { Card, Loaded, Segments } from "../ui";
 import { Chart } from "./Chart";
 import { useHistory, type StreamHistory } from "./history";
 import { panelsOf, shardLimits } from "./panels";
 
 const minute = 60_000;
-const ranges = {
+const ranges: Record<string, number> = {
   "1 min": minute,
   "5 min": 5 * minute,
   "1 h": 60 * minute,
@@ -26,36 +26,28 @@ const metricsHref = (stream: string, shard: string) =>
 
 export function Metrics({ stream }: { stream: string }) {
   const shard = useRoute().query.get("shard") ?? "";
-  const [rangeMs, setRangeMs] = useState(ranges["5 min"]);
+  const [range, setRange] = useState("5 min");
   const poll = useHistory<StreamHistory>(`streams/${stream}/traffic`, shard ? { shard } : {});
   return (
     <>
       <div class="row spread">
-        <ShardPicker stream={stream} shard={shard} />
-        <div class="row" role="group" aria-label="Time range">
-          {Object.entries(ranges).map(([label, ms]) => (
-            <Button small aria-pressed={ms === rangeMs} onClick={() => setRangeMs(ms)}>
-              {label}
-            </Button>
-          ))}
+        <p class="lead">{poll.data && <Summary stream={stream} shard={shard} history={poll.data} />}</p>
+        <div class="row">
+          <ShardPicker stream={stream} shard={shard} />
+          <Segments label="Time range" options={Object.keys(ranges)} value={range} onChange={setRange} />
         </div>
       </div>
       <Loaded poll={poll}>
-        {(history) => (
-          <>
-            <p class="lead">
-              <Summary stream={stream} shard={shard} history={history} />
-            </p>
-            {history.atMs.length > 0 && (
-              <Charts
-                key={shard}
-                history={history}
-                shards={shard ? 1 : history.openShards}
-                rangeMs={rangeMs}
-              />
-            )}
-          </>
-        )}
+        {(history) =>
+          history.atMs.length > 0 && (
+            <Charts
+              key={shard}
+              history={history}
+              shards={shard ? 1 : history.openShards}
+              rangeMs={ranges[range]}
+            />
+          )
+        }
       </Loaded>
     </>
   );
@@ -98,12 +90,7 @@ function Summary({ stream, shard, history }: Subject & { history: StreamHistory 
   if (records + throttled === 0) {
     if (!shard && gateway.failedRecords.at(-1))
       return <strong class="tone-bad">All puts to this stream fail now.</strong>;
-    return (
-      <>
-        {subject} gets no records now. <a href={streamHref(stream, "settings")}>Put a test record</a> to see
-        it here.
-      </>
-    );
+    return <>{subject} gets no records now. Choose “Put a record” to send a test record.</>;
   }
   const share = Math.max(records / shardLimits.writeRecords, bytes / shardLimits.writeBytes);
   return (
@@ -121,7 +108,7 @@ function Summary({ stream, shard, history }: Subject & { history: StreamHistory 
       ) : (
         <>
           <a href={metricsHref(stream, String(load.hottestShard))}>Shard {load.hottestShard}</a> is the
-          hottest,
+          busiest,
         </>
       )}{" "}
       at {formatPercent(shard ? share : load.hottestShare)} of its write limit.
@@ -140,12 +127,12 @@ function Charts({ history, shards, rangeMs }: { history: StreamHistory; shards: 
           </Card>
         ))}
       </div>
-      <small class="muted">
+      <p class="footnote">
         Measured from {formatDateTime(atMs[0])} to {formatTime(atMs.at(-1)!)}; older points are means over
         longer times. Lines cover all gateways unless they say otherwise. Limits are those of Kinesis for{" "}
         {plural(shards, "shard")}. A gap means that a leader did not answer, or that there was no call to
         time.
-      </small>
+      </p>
     </>
   );
 }

@@ -24,7 +24,9 @@ export function Code({ label, children }: { label?: string; children: string }) 
           {copied ? "Copied" : "Copy"}
         </Button>
       </div>
-      <pre ref={block}>{children}</pre>
+      <pre ref={block} tabIndex={0}>
+        {children}
+      </pre>
     </div>
   );
 }

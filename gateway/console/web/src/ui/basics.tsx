@@ -8,10 +8,25 @@ export interface Parent {
 /** The title of a page. The children are its actions. */
 export function PageHeader({ title, children }: Parent & { title: string }) {
   return (
-    <div class="row spread">
-      <h1>{title}</h1>
+    <div class="row spread page-header">
+      <h1 title={title}>{title}</h1>
       <div class="row">{children}</div>
     </div>
+  );
+}
+
+/** A view's answer in a few strong words, and the rest of the text with its leading punctuation. */
+export interface Answer {
+  headline: string;
+  rest: string;
+}
+
+export function Lead({ headline, rest, tone }: Answer & { tone?: Tone }) {
+  return (
+    <p class="lead">
+      <strong class={tone && `tone-${tone}`}>{headline}</strong>
+      {rest}
+    </p>
   );
 }
 
@@ -100,5 +115,15 @@ export function Meter({ share, tone = "info", children }: Parent & { share: numb
       </span>
       <span>{children}</span>
     </span>
+  );
+}
+
+/** One entry of a list of the class "facts". */
+export function Fact({ label, children }: Parent & { label: string }) {
+  return (
+    <>
+      <dt>{label}</dt>
+      <dd>{children}</dd>
+    </>
   );
 }

@@ -3,3 +3,4 @@ export * from "./Code";
 export * from "./Dialog";
 export * from "./states";
 export * from "./Table";
+export * from "./controls";

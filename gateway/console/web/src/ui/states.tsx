@@ -13,11 +13,13 @@ export function Notice({ tone = "info", title, children }: Parent & { tone?: Ton
   );
 }
 
+const deniedTitle = "Your access key lacks this right";
+
 export function ErrorNotice({ error }: { error?: Error }) {
   if (!error) return null;
   const code = error instanceof ApiError ? error.code : undefined;
   return (
-    <Notice tone="bad" title={code === "AccessDeniedException" ? "Your access key lacks this right" : code}>
+    <Notice tone="bad" title={code === "AccessDeniedException" ? deniedTitle : code}>
       {error.message}
     </Notice>
   );
@@ -32,11 +34,29 @@ export function Empty({ title, children }: Parent & { title: string }) {
   );
 }
 
+const failureTitles: Record<string, string> = {
+  AccessDeniedException: deniedTitle,
+  ResourceNotFoundException: "Not found",
+};
+
+/** Replaces a view that has no data. */
+function Failure({ error }: { error: Error }) {
+  const title = error instanceof ApiError && failureTitles[error.code];
+  return (
+    <div role="alert">
+      <Empty title={title || "This view cannot load"}>
+        <p>{error.message}</p>
+        {title ? <a href="#/">Show all streams</a> : <p>The page keeps trying.</p>}
+      </Empty>
+    </div>
+  );
+}
+
 /** Shows the loading, denied, failed and stale states of a poll around its data. */
 export function Loaded<T>({ poll, children }: { poll: Poll<T>; children: (data: T) => ComponentChildren }) {
   if (poll.data === undefined) {
     return poll.error ? (
-      <ErrorNotice error={poll.error} />
+      <Failure error={poll.error} />
     ) : (
       <p class="empty" role="status">
         Loading…
@@ -47,7 +67,7 @@ export function Loaded<T>({ poll, children }: { poll: Poll<T>; children: (data: 
     <>
       {poll.error && (
         <Notice tone="warn" title={`This view is from ${formatTime(poll.atMs!)}`}>
-          {poll.error.message}
+          {poll.error.message} The page keeps trying.
         </Notice>
       )}
       {children(poll.data)}

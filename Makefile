@@ -20,7 +20,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build console check-console test test-console test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-console clean race-note
+.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-console clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -53,6 +53,10 @@ else
 	cd $(WEB) && npm run --silent check && npm run --silent build -- --outDir $(abspath $(CACHE))/console
 	@diff -rq $(CACHE)/console $(ASSETS) || { echo "the console's assets are stale (make console)"; exit 1; }
 endif
+
+screenshots: build $(WEB)/node_modules/installed ## Save pictures of all views of the console under load.
+	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' SHARDSTREAM_SCREENSHOTS=$(CACHE)/screenshots node $(WEB)/test/screenshots.mjs
+	@echo "The pictures are in $(CACHE)/screenshots."
 
 test-console: ## Test the binary's console in headless Chromium.
 ifeq ($(and $(NPM),$(SHARDSTREAM_BROWSER)),)

@@ -1,9 +1,7 @@
-import assert from "node:assert/strict";
-import { connect } from "node:http2";
 import { test } from "node:test";
+import { checkpoint, subscribe } from "./clients.mjs";
 import { screenshot, startDev } from "./harness.mjs";
 
-const ShardId = "shardId-000000000000";
 const owner = "<b>worker-1</b>";
 
 /** Puts records into shard 0, and returns their sequence numbers. */
@@ -11,26 +9,6 @@ async function put(server, count) {
   const Records = Array(count).fill({ PartitionKey: "k", ExplicitHashKey: "0", Data: "eA==" });
   const answer = await server.kinesis("PutRecords", { StreamName: "orders", Records });
   return answer.Records.map((record) => record.SequenceNumber);
-}
-
-function checkpoint(server, sequenceNumber) {
-  const Item = { leaseKey: { S: ShardId }, leaseOwner: { S: owner }, checkpoint: { S: sequenceNumber } };
-  return server.dynamodb("PutItem", { TableName: "billing", Item });
-}
-
-/** Subscribes to shard 0 until the returned connection is destroyed. */
-function subscribe(server, ConsumerARN) {
-  const connection = connect(server.endpoint).on("error", () => {});
-  connection
-    .request({
-      ":method": "POST",
-      "x-amz-target": "Kinesis_20131202.SubscribeToShard",
-      "content-type": "application/x-amz-json-1.1",
-    })
-    .on("error", () => {})
-    .resume()
-    .end(JSON.stringify({ ConsumerARN, ShardId, StartingPosition: { Type: "TRIM_HORIZON" } }));
-  return connection;
 }
 
 const cell = (page, row, name) =>
@@ -43,9 +21,9 @@ test("consumers of each kind show their exact lag", async (t) => {
   const { Consumer } = await server.kinesis("RegisterStreamConsumer", { StreamARN, ConsumerName: "search" });
   await server.kinesis("CreateQueue", { QueueName: "mailer", StreamConfigurationList: [{ StreamARN }] });
   await server.createLeaseTable("billing");
-  await checkpoint(server, (await put(server, 10))[2]);
+  await checkpoint(server, "billing", 0, owner, (await put(server, 10))[2]);
 
-  const subscription = subscribe(server, Consumer.ConsumerARN);
+  const subscription = subscribe(server, Consumer.ConsumerARN, 0);
   const page = await server.open("#/streams/orders/consumers?name=search&kind=fan-out");
   await page.getByText("search has caught up.").waitFor();
   subscription.destroy();
@@ -61,7 +39,7 @@ test("consumers of each kind show their exact lag", async (t) => {
   await page.getByRole("link", { name: "billing" }).click();
   await cell(page, owner, "12").waitFor();
   await screenshot(page, "consumer");
-  await checkpoint(server, last);
+  await checkpoint(server, "billing", 0, owner, last);
   await cell(page, owner, last).waitFor();
   await page.getByText("billing has caught up.").waitFor();
   await page.getByRole("button", { name: "Next" }).click();

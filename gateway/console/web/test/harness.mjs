@@ -157,7 +157,7 @@ async function replaceAssets(page, url, folder) {
   });
 }
 
-/** Saves the page as NAME-wide-light.png, NAME-narrow-dark.png and the two other combinations. */
+/** Saves the page as NAME-wide-light.png, NAME-narrow-dark.png and the two other combinations. Overflow fails the test. */
 export async function screenshot(page, name) {
   if (!env.SHARDSTREAM_SCREENSHOTS) return;
   for (const width of ["narrow", "wide"]) {
@@ -166,7 +166,12 @@ export async function screenshot(page, name) {
       await page.emulateMedia({ colorScheme });
       await page.waitForTimeout(200); // plots redraw after a resize
       const path = join(env.SHARDSTREAM_SCREENSHOTS, `${name}-${width}-${colorScheme}.png`);
-      await page.screenshot({ path, fullPage: true, caret: "initial" });
+      const fullPage = (await page.getByRole("dialog").count()) === 0;
+      await page.screenshot({ path, fullPage, caret: "initial" });
+      const overflows = await page
+        .locator("html, dialog")
+        .evaluateAll((boxes) => boxes.some((box) => box.scrollWidth > box.clientWidth));
+      assert.ok(!overflows, `${path} is wider than the screen`);
     }
   }
 }

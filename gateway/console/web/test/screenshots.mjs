@@ -1,0 +1,99 @@
+// `make screenshots` saves every view and main dialog under real load: light and dark, wide and narrow.
+// It fails if a page is wider than the screen. Look at the pictures after you change a view.
+
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { screenshot, startDev, startPlayground } from "./harness.mjs";
+import { change, putOrders, repeat, startShop } from "./scene.mjs";
+
+const press = (page, name) => page.getByRole("button", { name }).first().press("Enter");
+
+/** Goes to a route, waits for a text, and saves the page. */
+async function view(page, name, route, text) {
+  await page.evaluate((route) => (location.hash = `/${route}`), route);
+  await page.getByText(text).first().waitFor();
+  await screenshot(page, name);
+}
+
+async function dialog(page, name, button, prepare) {
+  await press(page, button);
+  await prepare?.();
+  await screenshot(page, name);
+  await page.keyboard.press("Escape");
+}
+
+test("a shop on three nodes", async (t) => {
+  const server = await startPlayground(t);
+  await startShop(t, server);
+  const page = await server.open("#/", { expectedStatuses: [500, 503] });
+  await view(page, "streams", "", "is hot");
+  await dialog(page, "create-stream", "Create stream", () => page.getByLabel("Name").fill("returns"));
+  await view(page, "map-auto", "streams/clicks/map", "is the busiest");
+  await view(page, "tail", "streams/payments/tail", "customer-");
+  await dialog(page, "tail-record", /"order"/);
+  await dialog(page, "tail-jump", "Jump to a time");
+  await dialog(page, "put-record", "Put a record");
+  await view(page, "settings", "streams/receipts/settings", "Visibility timeout");
+  await dialog(page, "delete-stream", "Delete stream");
+  await dialog(page, "dead-letters", "dead letters", () => press(page, "Show dead letters"));
+  await view(page, "consumers", "consumers", "billing");
+  await view(page, "consumer", "streams/orders/consumers?name=billing&kind=kcl", "worker-1");
+  await page.getByRole("link", { name: "Map" }).click();
+  await page.getByLabel("Find a partition key").fill("customer-42");
+  await view(page, "map", "streams/orders/map", "is hot");
+  await dialog(page, "map-split", "Split…");
+  await dialog(page, "map-merge", "Merge with");
+  await view(page, "metrics", "streams/orders/metrics", "This stream stores");
+  await view(page, "cluster", "cluster", "is healthy");
+  await page.getByRole("switch", { name: "Send test puts" }).check();
+  await page.getByText(/^Acknowledged[1-9]/).waitFor();
+  await press(page, "Kill node-2");
+  await page.getByText(/^Acknowledged([3-9]\d\d|\d,)/).waitFor();
+  await view(page, "cluster-killed", "cluster", "node-2 is down. Puts and reads continue.");
+  await press(page, "Kill node-3");
+  await view(page, "cluster-no-majority", "cluster", "no majority");
+});
+
+test("empty and troubled states", async (t) => {
+  const server = await startDev(t, "--shard-limits", "aws");
+  const page = await server.open("#/", { expectedStatuses: [400, 404, 502] });
+  await view(page, "empty-streams", "", "Create your first stream");
+  await view(page, "empty-consumers", "consumers", "No consumers yet");
+  await view(page, "unknown-stream", "streams/typo/map", "Not found");
+
+  const long = "long_name_".repeat(13).slice(0, 128);
+  await change(server, "CreateStream", { StreamName: long, ShardCount: 3 });
+  await view(page, "long-tail", `streams/${long}/tail`, "Waiting for records");
+  await view(page, "long-cluster", "cluster", `${long} / 0`);
+  repeat(t, 250, () => putOrders(server, long, 500, 0.7));
+  await view(page, "throttled-streams", "", "throttled");
+  await view(page, "throttled-map", `streams/${long}/map`, "It throttles");
+
+  // These two states come from changed answers.
+  const stream = await server.api(`streams/${long}`);
+  Object.assign(stream.shards[0], { offline: true, leader: undefined });
+  await page.route(/\?revision=/, (route) => route.fulfill({ json: stream }));
+  await view(page, "offline-shard", `streams/${long}/map`, "is offline");
+  await page.route("**/api/**", (route) => route.fulfill({ status: 502, body: "Bad Gateway" }));
+  await view(page, "unreachable", `streams/${long}/map`, "This view is from");
+});
+
+test("a key with few rights", async (t) => {
+  const key = { "access-key": "AKID", "secret-key": "secret", user: "alice", streams: ["orders"] };
+  const dir = await mkdtemp(join(tmpdir(), "shardstream-keys-"));
+  const keys = join(dir, "keys.yaml");
+  await writeFile(keys, JSON.stringify({ keys: [key] }), { mode: 0o600 });
+  const server = await startDev(t, "--auth=sigv4", "--credentials", keys, "--stream=orders");
+  t.after(() => rm(dir, { recursive: true }));
+  const page = await server.open("#/", { expectedStatuses: [401, 403] });
+  await view(page, "sign-in", "", "Sign in");
+  await page.getByLabel("Access key").fill("AKID");
+  await page.getByLabel("Secret key").fill("secret");
+  await press(page, "Sign in");
+  await page.getByText("Sign out").waitFor();
+  await view(page, "signed-in", "", "orders");
+  await view(page, "denied-stream", "streams/payroll/map", "lacks this right");
+  await view(page, "denied-cluster", "cluster", "lacks this right");
+});

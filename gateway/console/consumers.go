@@ -29,6 +29,9 @@ func (s *Console) listConsumers(c *operation.Call, r Request) (any, *kinesis.Err
 		return nil, c.Fail(err, operation.Subject{})
 	}
 	list, only := []shownConsumer{}, r.Query.Get("stream")
+	if only != "" && c.Mirror.Load().ByName[only] == nil && c.May(kinesis.ListShards, only) {
+		return nil, refuse(http.StatusNotFound, kinesis.CodeResourceNotFound, "Stream %s does not exist.", only)
+	}
 	for _, n := range all.List {
 		if (only == "" || only == n.Stream) && maySeeConsumer(c, n) {
 			list = append(list, showConsumer(c, n))

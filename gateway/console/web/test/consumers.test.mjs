@@ -23,6 +23,8 @@ test("consumers of each kind show their exact lag", async (t) => {
   await server.createLeaseTable("billing");
   await checkpoint(server, "billing", 0, owner, (await put(server, 10))[2]);
 
+  await assert.rejects(server.api("consumers?stream=typo"), /does not exist/);
+
   const subscription = subscribe(server, Consumer.ConsumerARN, 0);
   const page = await server.open("#/streams/orders/consumers?name=search&kind=fan-out");
   await page.getByText("search has caught up.").waitFor();

@@ -87,6 +87,16 @@ function watchFrames() {
   new PerformanceObserver(note).observe({ type: "long-animation-frame" });
 }
 
+/** Scrolls, and steps through the shards if the page has a map. */
+async function use(page) {
+  const map = page.locator(".map-chart");
+  for (let i = 0; i < 40; i++) {
+    if (await map.count()) await map.press("ArrowRight");
+    await page.mouse.wheel(0, i < 20 ? 40 : -40);
+    await pause(100);
+  }
+}
+
 test("the cost of each view", async (t) => {
   const nodes = await Promise.all([startNode(t), startNode(t, "--console", "off")]);
   const row = (name, [on, off], frames = []) => {
@@ -100,7 +110,8 @@ test("the cost of each view", async (t) => {
     const page = await nodes[0].open(hash);
     await load(nodes, 3);
     await page.evaluate(watchFrames);
-    row(name, await load(nodes, seconds), await page.evaluate(() => window.longFrames));
+    const [loads] = await Promise.all([load(nodes, seconds), use(page)]);
+    row(name, loads, await page.evaluate(() => window.longFrames));
     await screenshot(page, `large-${name}`);
     await page.close();
   }

@@ -13,7 +13,7 @@
 //   SHARDSTREAM_BROWSER      default: /usr/bin/chromium
 //   SHARDSTREAM_ASSETS       a folder of built assets that replace those in the binary
 //   SHARDSTREAM_SCREENSHOTS  a folder; without it, screenshot does nothing
-//   SHARDSTREAM_BASE_PORT    the playground looks for free ports from here; default: 20000
+//   SHARDSTREAM_BASE_PORT    the playground looks for free ports from here; default: 9000
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -178,7 +178,7 @@ export async function screenshot(page, name) {
 
 /** Returns the first of `count` consecutive free ports. */
 async function freePorts(count) {
-  let base = Number(env.SHARDSTREAM_BASE_PORT ?? 20_000);
+  let base = Number(env.SHARDSTREAM_BASE_PORT ?? 9000); // below the ports of test/cluster, which runs at the same time
   for (let port = base; port < base + count; port++) {
     const listener = createServer().listen(port, "127.0.0.1");
     try {

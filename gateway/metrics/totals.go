@@ -7,10 +7,9 @@ import (
 
 // Totals has what this gateway has counted for a stream so far.
 type Totals struct {
-	Puts, PutSeconds   float64
-	Gets, GetSeconds   float64
-	FailedRecords      float64 // includes throttled records
-	IteratorAgeSeconds float64 // of the latest GetRecords
+	Puts, PutSeconds float64
+	Gets, GetSeconds float64
+	FailedRecords    float64 // includes throttled records
 }
 
 // Totals reads the stream's series. It creates none.
@@ -23,7 +22,6 @@ func (s *Stream) Totals() (t Totals) {
 		calls := read(o.seconds.(prometheus.Metric)).GetSummary()
 		if op == GetRecords {
 			t.Gets, t.GetSeconds = float64(calls.GetSampleCount()), calls.GetSampleSum()
-			t.IteratorAgeSeconds = read(s.Age).GetGauge().GetValue()
 			continue
 		}
 		t.Puts += float64(calls.GetSampleCount())

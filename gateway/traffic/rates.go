@@ -14,7 +14,6 @@ const (
 	putMillis
 	gets
 	getMillis
-	iteratorAgeMillis // summed over gets
 	failedRecords
 	allCounters
 )
@@ -53,7 +52,6 @@ func gatewayRates(before, now metrics.Totals, seconds float64) (r rates) {
 	rate := func(growth float64) float32 { return float32(max(0, growth) / seconds) }
 	r[puts], r[putMillis] = rate(now.Puts-before.Puts), 1000*rate(now.PutSeconds-before.PutSeconds)
 	r[gets], r[getMillis] = rate(now.Gets-before.Gets), 1000*rate(now.GetSeconds-before.GetSeconds)
-	r[iteratorAgeMillis] = r[gets] * 1000 * float32(now.IteratorAgeSeconds)
 	r[failedRecords] = rate(now.FailedRecords - before.FailedRecords)
 	return r
 }

@@ -124,7 +124,6 @@ func newSeries(points []point) Series {
 		Gateway: map[string]Values{
 			"putMs":         meanMs(putMillis, puts, 1),
 			"getMs":         meanMs(getMillis, gets, 1),
-			"iteratorAgeMs": meanMs(iteratorAgeMillis, gets, 1),
 			"failedRecords": rate(failedRecords),
 		},
 	}

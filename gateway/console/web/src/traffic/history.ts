@@ -14,7 +14,7 @@ type LeaderColumn =
   | "commitMs"
   | "readMs"
   | "lagMs";
-type GatewayColumn = "putMs" | "getMs" | "iteratorAgeMs" | "failedRecords";
+type GatewayColumn = "putMs" | "getMs" | "failedRecords";
 
 export interface History {
   atMs: number[];

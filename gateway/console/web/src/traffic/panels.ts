@@ -69,10 +69,7 @@ export function panelsOf({ leaders, gateway }: History, shards: number): Panel[]
       title: "Put-to-get lag",
       note: "Age of each read's oldest record",
       unit: milliseconds,
-      lines: [
-        { label: "Mean", values: leaders.lagMs, tone: "info" },
-        { label: "Iterator age, this gateway", values: gateway.iteratorAgeMs, tone: "good" },
-      ],
+      lines: [{ label: "Mean", values: leaders.lagMs, tone: "info" }],
     },
     {
       title: "Failed puts",

@@ -556,7 +556,7 @@ func (d fakeData) Read(_ context.Context, in *pb.ReadRequest, _ ...grpc.CallOpti
 		}
 		out.Batches = append(out.Batches, b)
 		size += len(b)
-		records += b.Count()
+		records += int(b.End() - max(stream.Offset(in.Offset), b.Base()))
 	}
 	return out, nil
 }

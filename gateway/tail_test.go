@@ -3,6 +3,7 @@ package gateway
 import (
 	"encoding/json"
 	"net/http"
+	"reflect"
 	"slices"
 	"strconv"
 	"testing"
@@ -130,6 +131,38 @@ func TestTailCaps(t *testing.T) {
 	e.allReleased()
 }
 
+func (e *env) sampleKeys(name, shard string) (out tail.Sample, status int) {
+	e.t.Helper()
+	r := e.request("", "application/json", nil)
+	r.Method, r.URL.Path, r.URL.RawQuery = http.MethodGet, "/_shardstream/api/streams/"+name+"/keys", "shard="+shard
+	a := e.do(r)
+	if err := json.Unmarshal(a.raw, &out); err != nil {
+		e.t.Fatal(err)
+	}
+	return out, a.status
+}
+
+func TestSampleCountsLatestKeys(t *testing.T) {
+	e := newEnv(t)
+	e.create("s", 1)
+	e.putNumbers(100, 700)
+	e.broker.fill(t, e.create("large", 1), 2)
+	routed := tail.KeyCount{Key: "k", Hash: stream.HashPartitionKey([]byte("k")).String(), Records: 1, Bytes: 2}
+	for name, want := range map[string][]*tail.KeyCount{"s": {{Key: "k", Records: 499, Bytes: 499 * 4}, &routed}, "large": {&routed}} {
+		e.ok("PutRecord", m{"StreamName": name, "PartitionKey": "k", "Data": []byte("x")})
+		if got, status := e.sampleKeys(name, "0"); !reflect.DeepEqual(got.Keys, want) {
+			text, _ := json.Marshal(got)
+			t.Errorf("stream %s: status %d, %s", name, status, text)
+		}
+	}
+	for _, shard := range []string{"", "-1", "1"} {
+		if _, status := e.sampleKeys("s", shard); status != http.StatusBadRequest {
+			t.Errorf("shard %q: status %d", shard, status)
+		}
+	}
+	e.allReleased()
+}
+
 func TestTailNeedsReadRights(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	for _, c := range []struct {
@@ -138,6 +171,9 @@ func TestTailNeedsReadRights(t *testing.T) {
 	}{{"READER", "orders", 200}, {"READER", "other", 403}, {"READER", "missing", 403}, {"WRITER", "orders", 403}} {
 		if _, status := e.as(c.key).pollTail(c.stream, tail.Request{}); status != c.status {
 			t.Errorf("%+v: got status %d", c, status)
+		}
+		if _, status := e.as(c.key).sampleKeys(c.stream, "0"); status != c.status {
+			t.Errorf("%+v: the sample got status %d", c, status)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/survey"
+	"shardstream/gateway/tail"
 	"shardstream/gateway/traffic"
 	"shardstream/gateway/transport"
 )
@@ -30,6 +31,8 @@ type Console struct {
 	survey  *survey.Survey
 	traffic *traffic.Sampler
 	table   []route
+
+	tailCaps tail.Caps
 }
 
 // New returns the console of a gateway.

@@ -13,7 +13,8 @@ func (s *Console) routes() []route {
 		{pattern: "GET streams/{stream}", name: "GetStreamMap", serve: getStreamMap},
 
 		// Live tail
-		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: newTailHandler(), readOnly: true},
+		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: s.pollTail, readOnly: true},
+		{pattern: "GET streams/{stream}/keys", name: "SampleKeys", serve: s.sampleKeys},
 
 		// Throughput and latency
 		{pattern: "GET load", name: "GetLoad", serve: s.getLoad},

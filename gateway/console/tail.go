@@ -1,19 +1,25 @@
 package console
 
 import (
+	"strconv"
+
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/tail"
 )
 
-// newTailHandler returns the handler for polls of the live tail. All polls share its rate caps.
-func newTailHandler() handler {
-	caps := new(tail.Caps)
-	return func(c *operation.Call, r Request) (any, *kinesis.Error) {
-		var in tail.Request
-		if failure := r.Decode(&in); failure != nil {
-			return nil, failure
-		}
-		return tail.Poll(c, caps, r.Path["stream"], in)
+func (s *Console) pollTail(c *operation.Call, r Request) (any, *kinesis.Error) {
+	var in tail.Request
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
 	}
+	return tail.Poll(c, &s.tailCaps, r.Path["stream"], in)
+}
+
+func (s *Console) sampleKeys(c *operation.Call, r Request) (any, *kinesis.Error) {
+	shard, err := strconv.ParseUint(r.Query.Get("shard"), 10, 32)
+	if err != nil {
+		return nil, kinesis.InvalidArgument("Pass the number of a shard.")
+	}
+	return tail.SampleKeys(c, &s.tailCaps, r.Path["stream"], shard)
 }

@@ -26,7 +26,10 @@ func (p *poll) findEnds() {
 			s.next = s.FinalOffset
 		}
 	}
-	shards := p.filter(func(s *shard) bool { return metadata.IsListed(s.Shard) && !s.isFinished() })
+	p.findEndsOf(p.filter(func(s *shard) bool { return metadata.IsListed(s.Shard) && !s.isFinished() }))
+}
+
+func (p *poll) findEndsOf(shards []*shard) {
 	answers := p.askLeaders(shards, func(s *shard, q *pb.ProgressQuery) {
 		if !s.placed {
 			q.FromMs = p.cursor.fromMs

@@ -47,7 +47,8 @@ type Record struct {
 	PartCount    int       `json:"partCount,omitempty"`    // includes parts that did not fit
 	BadAggregate bool      `json:"badAggregate,omitempty"` // the data has the KPL's prefix, but a wrong MD5 or structure
 
-	order int64 // ArrivalMs, or later if a parent's clock was ahead
+	order        int64 // ArrivalMs, or later if a parent's clock was ahead
+	explicitHash bool
 }
 
 // newPayload copies the data, so that an answer does not keep whole batches in memory.
@@ -64,7 +65,7 @@ func newRecord(s *pb.Shard, o stream.Offset, arrivalMs int64, stored stream.Reco
 			room = 0
 		}
 	}
-	r.Payload = newPayload(stored.PartitionKey, stored.Data, room)
+	r.Payload, r.explicitHash = newPayload(stored.PartitionKey, stored.Data, room), stored.ExplicitHash
 	return r
 }
 

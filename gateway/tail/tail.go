@@ -69,6 +69,24 @@ func (s *shard) isFinished() bool {
 
 // Poll authorizes the caller and returns the next records of a stream.
 func Poll(c *operation.Call, caps *Caps, name string, r Request) (*Answer, *kinesis.Error) {
+	p, failure := admitPoll(c, caps, name, r)
+	if failure != nil {
+		return nil, failure
+	}
+	defer p.settle(caps)
+	p.findEnds()
+	if len(r.Cursor) == 0 && !p.cursor.replay {
+		p.startAtLatest()
+	}
+	if err := p.readAll(p.plan()); err != nil {
+		return nil, c.Fail(err, operation.Subject{})
+	}
+	p.collect()
+	return &p.answer, p.chargeRead(p.answer.Records)
+}
+
+// admitPoll checks the caller's rights and the rate caps. After a success, the caller must call settle.
+func admitPoll(c *operation.Call, caps *Caps, name string, r Request) (*poll, *kinesis.Error) {
 	if failure := cmp.Or(c.Require(kinesis.GetShardIterator, name), c.Require(kinesis.GetRecords, name)); failure != nil {
 		return nil, failure
 	}
@@ -80,20 +98,17 @@ func Poll(c *operation.Call, caps *Caps, name string, r Request) (*Answer, *kine
 		caps.settle(c.Owner, c.Config.Now(), 0)
 		return nil, failure
 	}
-	defer func() { caps.settle(c.Owner, c.Config.Now(), p.cost) }()
-	p.findEnds()
-	if len(r.Cursor) == 0 && !p.cursor.replay {
-		p.startAtLatest()
-	}
-	if err := p.readAll(p.plan()); err != nil {
-		return nil, c.Fail(err, operation.Subject{})
-	}
-	p.collect()
+	return p, nil
+}
+
+func (p *poll) settle(caps *Caps) { caps.settle(p.call.Owner, p.call.Config.Now(), p.cost) }
+
+func (p *poll) chargeRead(records []Record) *kinesis.Error {
 	bytes := 0
-	for _, record := range p.answer.Records {
+	for _, record := range records {
 		bytes += record.Size + len(record.Key)
 	}
-	return &p.answer, c.ChargeRead(bytes)
+	return p.call.ChargeRead(bytes)
 }
 
 func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) {

@@ -24,7 +24,7 @@ test("the map finds a key's shard through a split and a merge", async (t) => {
   await page.getByLabel("Find a partition key").fill(key);
   const parent = await put();
   await expectKeyIn(parent);
-  await page.getByRole("heading", { name: `Shard ${parent}` }).waitFor();
+  await page.getByRole("heading", { name: `Shard ${parent}`, exact: true }).waitFor();
 
   // The key's hash becomes the upper child's first hash key, so any rounding fails the test.
   await press("Split…");
@@ -42,11 +42,37 @@ test("the map finds a key's shard through a split and a merge", async (t) => {
   await press("Merge with shard 3…");
   await press("Merge shards");
   await expectKeyIn(5);
-  await page.getByRole("heading", { name: "Shard 5" }).waitFor();
+  await page.getByRole("heading", { name: "Shard 5", exact: true }).waitFor();
 
   for (const ancestor of [3, parent]) {
     await page.getByRole("slider", { name: "Selected shard" }).press("ArrowUp");
-    await page.getByRole("heading", { name: `Shard ${ancestor}` }).waitFor();
+    await page.getByRole("heading", { name: `Shard ${ancestor}`, exact: true }).waitFor();
   }
   await screenshot(page, "map");
+});
+
+test("the map names a hot key, and a split's preview follows the sample", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  // The hashes of "a" and "c" lie at 5% and 29% of the hash space.
+  const Records = [..."aaaac".repeat(5)].map((PartitionKey) => ({ PartitionKey, Data: "eA==" }));
+  await server.kinesis("PutRecords", { StreamName: "orders", Records });
+  const page = await server.open("#/", { expectedStatuses: [403] });
+  const load = { shards: [0], writeRecords: [900], writeBytes: [0], readBytes: [0], throttled: [0] };
+  await page.route("**/orders/load", (route) => route.fulfill({ json: { ...load, atMs: 1, unknown: [] } }));
+  const press = (name) => page.getByRole("button", { name, exact: true }).press("Enter");
+  const expectLoads = (lower, upper) =>
+    page.getByText(`Lower child · ${lower}%Upper child · ${upper}%`).waitFor();
+
+  await page.getByRole("link", { name: "orders", exact: true }).click();
+  await page.getByRole("row", { name: "a 80% 80%" }).waitFor();
+  await press("Split…");
+  await page.getByText("One key dominates").waitFor();
+  await expectLoads(90, 0);
+  await press("Balance the load");
+  await expectLoads(72, 18);
+  await press("Cancel");
+
+  await page.route(/keys\?shard/, (route) => route.fulfill({ status: 403, json: {} }));
+  await press("Split…");
+  await expectLoads(45, 45);
 });

@@ -42,8 +42,9 @@ test("a shop on three nodes", async (t) => {
   await view(page, "consumer", "streams/orders/consumers?name=billing&kind=kcl", "worker-1");
   await page.getByRole("link", { name: "Map" }).click();
   await page.getByLabel("Find a partition key").fill("customer-42");
+  await page.getByRole("cell", { name: "customer-42", exact: true }).waitFor();
   await view(page, "map", "streams/orders/map", "is hot");
-  await dialog(page, "map-split", "Split…");
+  await dialog(page, "map-split", "Split…", () => press(page, "Balance the load"));
   await dialog(page, "map-merge", "Merge with");
   await view(page, "metrics", "streams/orders/metrics", "This stream stores");
   await view(page, "cluster", "cluster", "is healthy");

@@ -1,13 +1,15 @@
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { kinesis } from "../lib/api";
 import { awsCommand } from "../lib/cli";
 import { formatPercent, shardId } from "../lib/format";
 import { useAction } from "../lib/hooks";
 import { hotShare } from "../streams/heat";
 import { Button, Code, Dialog, ErrorNotice, Field, Notice } from "../ui";
+import { BusiestKey } from "./BusiestKeys";
 import { byRange, writeShare, type LoadOf, type Shard, type Stream } from "./data";
 import { Preview, type Part } from "./Preview";
 import { clamp, contains, keyAt, positionIn, shareOf, sizeOf, splitPoints } from "./ranges";
+import { dominantShare, spreadOf, useSample, type Spread } from "./sample";
 
 interface Context {
   stream: Stream;
@@ -77,6 +79,10 @@ function SplitDialog(props: DialogProps) {
   const { stream, hash, loadOf } = props;
   const [shard] = props.parents;
   const load = loadOf(shard);
+  const sample = useSample(stream, shard);
+  const sampling = !sample.data && !sample.error;
+  const spread = useMemo(() => sample.data && spreadOf(stream, sample.data), [sample.data]);
+  const balancePoint = spread?.balancePoint;
   const allowed = splitPoints(shard);
   const pointAt = (position: number) => clamp(keyAt(shard, position), allowed.start, allowed.end);
   const [text, setText] = useState(String(pointAt(0.5)));
@@ -85,7 +91,10 @@ function SplitDialog(props: DialogProps) {
     name,
     start,
     end,
-    share: load.known ? load.share * shareOf({ start, end }, shard) : undefined,
+    share:
+      load.known && !sampling
+        ? load.share * (spread?.shareIn({ start, end }) ?? shareOf({ start, end }, shard))
+        : undefined,
   });
 
   return (
@@ -103,12 +112,18 @@ function SplitDialog(props: DialogProps) {
         label="First hash key of the upper child"
         error={point ? undefined : `Enter a number from ${allowed.start} to ${allowed.end}.`}
         hint={
-          hash !== undefined &&
-          contains(allowed, hash) && (
-            <Button small onClick={() => setText(String(hash))}>
-              Split at your key
-            </Button>
-          )
+          <span class="row">
+            {balancePoint !== undefined && contains(allowed, balancePoint) && (
+              <Button small onClick={() => setText(String(balancePoint))}>
+                Balance the load
+              </Button>
+            )}
+            {hash !== undefined && contains(allowed, hash) && (
+              <Button small onClick={() => setText(String(hash))}>
+                Split at your key
+              </Button>
+            )}
+          </span>
         }
       >
         <input
@@ -125,7 +140,8 @@ function SplitDialog(props: DialogProps) {
             before={currentParts(props)}
             after={[child("Lower child", shard.start, point - 1n), child("Upper child", point, shard.end)]}
           />
-          <HotKeyNotice {...props} />
+          {spread ? <SampleNotice spread={spread} /> : !sampling && <HotKeyNotice {...props} />}
+          {load.throttled > 0 && <p>The shard throttles records, so the real demand is higher.</p>}
           <Confirmation
             {...props}
             label="Split shard"
@@ -142,6 +158,19 @@ function SplitDialog(props: DialogProps) {
   );
 }
 
+function SampleNotice({ spread }: { spread: Spread }) {
+  const dominated = spread.busiest.share >= dominantShare;
+  return (
+    <Notice
+      tone={dominated ? "warn" : "info"}
+      title={dominated ? "One key dominates, so a split cannot even out the load" : undefined}
+    >
+      <BusiestKey {...spread} />
+      The estimate uses the keys of the latest {spread.records} records.
+    </Notice>
+  );
+}
+
 /** Many equally busy keys would load each shard in proportion to its range. A shard far above that has hot keys. */
 function HotKeyNotice({ stream, parents: [shard], loadOf }: DialogProps) {
   const loads = stream.open.map(loadOf);
@@ -150,9 +179,9 @@ function HotKeyNotice({ stream, parents: [shard], loadOf }: DialogProps) {
   const skewed = loads.every(({ known }) => known) && load.share > 1.5 * expected;
   return (
     <Notice tone={skewed ? "warn" : "info"} title="A split does not help a single hot key">
-      The estimate assumes many equally busy keys. If one key causes the load, one child gets all of it.
+      Without a usable sample, the estimate assumes many equally busy keys. If one key causes the load, one
+      child gets all of it.
       {skewed && " This shard takes more load than its range explains, so hot keys are likely."}
-      {load.throttled > 0 && " The shard throttles records, so the real demand is higher."}
     </Notice>
   );
 }

@@ -3,6 +3,7 @@ import { formatByteRate, formatPercent, formatRate, formatTime } from "../lib/fo
 import { useRoute } from "../lib/router";
 import { heatTone } from "../streams/heat";
 import { Card, Empty, Loaded, Meter, Notice, Table } from "../ui";
+import { BusiestKeys } from "./BusiestKeys";
 import { byHeat, useLoad, useStream, type LoadOf, type Shard, type Stream } from "./data";
 import { HashChart } from "./HashChart";
 import { KeyLookup } from "./KeyLookup";
@@ -71,13 +72,14 @@ function Explorer({ stream, stale, onChanged }: { stream: Stream; stale: boolean
             onChanged={onChanged}
           />
         </ShardDetails>
-        <Card
-          title="Busiest shards"
-          actions={!!atMs && <small class="muted">Measured at {formatTime(atMs)}</small>}
-        >
-          <Ranking shards={ranked} loadOf={loadOf} onSelect={select} />
-        </Card>
+        {!stream.auto && <BusiestKeys stream={stream} shard={selected} />}
       </div>
+      <Card
+        title="Busiest shards"
+        actions={!!atMs && <small class="muted">Measured at {formatTime(atMs)}</small>}
+      >
+        <Ranking shards={ranked} loadOf={loadOf} onSelect={select} />
+      </Card>
     </>
   );
 }

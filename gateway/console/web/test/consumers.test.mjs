@@ -21,7 +21,10 @@ test("consumers of each kind show their exact lag", async (t) => {
   const { Consumer } = await server.kinesis("RegisterStreamConsumer", { StreamARN, ConsumerName: "search" });
   await server.kinesis("CreateQueue", { QueueName: "mailer", StreamConfigurationList: [{ StreamARN }] });
   await server.createLeaseTable("billing");
-  await checkpoint(server, "billing", 0, owner, (await put(server, 10))[2]);
+  await server.createLeaseTable("archive");
+  const sequences = await put(server, 10);
+  await checkpoint(server, "billing", 0, owner, sequences[2]);
+  await checkpoint(server, "archive", 0, "", sequences[5]);
 
   await assert.rejects(server.api("consumers?stream=typo"), /does not exist/);
 
@@ -32,10 +35,13 @@ test("consumers of each kind show their exact lag", async (t) => {
   await page.getByRole("cell", { name: /^none renewed/ }).waitFor();
   const last = (await put(server, 5)).at(-1);
 
+  await page.getByRole("link", { name: "Streams", exact: true }).click();
+  await cell(page, /orders/, /^1?\d records, /).waitFor();
   await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Consumers" }).click();
   await cell(page, /billing.*KCL/, "12").waitFor();
   await cell(page, /search.*Fan-out/, "5").waitFor();
   await cell(page, /mailer.*Queue/, "15").waitFor();
+  await page.getByText("archive has stopped: it has no workers.").waitFor();
   await screenshot(page, "consumers");
 
   await page.getByRole("link", { name: "billing" }).click();

@@ -63,21 +63,39 @@ export function sortByLag(consumers: Consumer[]) {
   return [...consumers].sort((a, b) => minutes(b) - minutes(a));
 }
 
-/** Returns which consumer is furthest behind. */
-export function summarize(consumers: Consumer[]): Answer {
-  const [worst] = consumers
+export const isStopped = (c: Consumer) => hasWorkers(c) && c.workers === 0 && !!c.lag?.records;
+
+/** Returns the consumers that have a lag, the furthest behind first. */
+export const lagging = (consumers: Consumer[]) =>
+  consumers
     .filter((c) => c.lag?.records)
     .sort((a, b) => Math.round(b.lag!.seconds - a.lag!.seconds) || b.lag!.records - a.lag!.records);
+
+const stoppedAnswer = (name: string, lag: Lag, caveat: string): Answer => ({
+  headline: `${name} has stopped`,
+  rest: `: it has no workers. It is behind by ${describeLag(lag)}.${caveat}`,
+});
+
+/** Returns which consumer has stopped, or else which is furthest behind. */
+export function summarize(consumers: Consumer[]): Answer {
+  const [worst] = lagging(consumers);
+  const stopped = lagging(consumers).filter(isStopped);
   const unknown = consumers.filter((c) => !c.lag || c.unknownShards > 0).length;
   const caveat = unknown > 0 ? ` The lag of ${plural(unknown, "consumer")} is not fully known.` : "";
+  if (stopped.length > 0) {
+    const others = stopped.length > 1 ? ` In total, ${stopped.length} consumers have stopped.` : "";
+    return stoppedAnswer(stopped[0].name, stopped[0].lag!, others + caveat);
+  }
   if (!worst) return { headline: caveat ? "" : "All consumers have caught up.", rest: caveat };
   return { headline: `${worst.name} is furthest behind`, rest: `: ${describeLag(worst.lag!)}.${caveat}` };
 }
 
-export function describe({ name, lag, problem, unknownShards }: Consumer): Answer {
+export function describe(consumer: Consumer): Answer {
+  const { name, lag, problem, unknownShards } = consumer;
   if (!lag) return { headline: `The lag of ${name} is unknown`, rest: `: ${problem}.` };
   const caveat =
     unknownShards > 0 ? ` This omits ${plural(unknownShards, "shard")} without a known position.` : "";
+  if (isStopped(consumer)) return stoppedAnswer(name, lag, caveat);
   if (lag.records === 0) return { headline: `${name} has caught up.`, rest: caveat };
   return { headline: `${name} is behind`, rest: ` by ${describeLag(lag)}.${caveat}` };
 }

@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 import { useSession } from "../access/session";
+import { consumerHref, formatOldest, isStopped, lagging, type Consumer } from "../consumers/model";
 import { awsCommand } from "../lib/cli";
 import {
   capitalize,
@@ -36,11 +37,13 @@ interface StreamLoad {
   partial?: boolean;
 }
 
-type Row = StreamSummary & { load?: StreamLoad };
+type Row = StreamSummary & { load?: StreamLoad; consumers: Consumer[] };
 
 export function StreamList() {
   const list = usePoll<{ streams: StreamSummary[] }>("streams");
   const load = usePoll<{ streams: Record<string, StreamLoad> }>("load");
+  const lag = usePoll<{ consumers: Consumer[] }>("consumers", 15_000);
+  const consumers = lag.data && !lag.error ? lag.data.consumers : [];
   const loads = new Map(load.data && !load.error ? Object.entries(load.data.streams) : []);
   return (
     <>
@@ -58,7 +61,11 @@ export function StreamList() {
           ) : (
             <Streams
               load={load}
-              rows={streams.map((stream) => ({ ...stream, load: loads.get(stream.name) }))}
+              rows={streams.map((stream) => ({
+                ...stream,
+                load: loads.get(stream.name),
+                consumers: consumers.filter((c) => c.stream === stream.name),
+              }))}
             />
           )
         }
@@ -94,6 +101,7 @@ const columns: Column<Row>[] = [
     wideOnly: true,
     cell: ({ load }) => (load ? formatByteRate(load.readBytes) : "–"),
   },
+  { title: "Largest lag", numeric: true, wideOnly: true, cell: (row) => <LargestLag {...row} /> },
   { title: "Busiest shard", numeric: true, cell: (row) => <BusiestShard {...row} /> },
 ];
 
@@ -151,7 +159,7 @@ function Summary({ rows }: { rows: Row[] }) {
 
 const shardHref = (stream: string, shard: number) => streamHref(stream, "map", { shard: String(shard) });
 
-function Name({ name, status, load }: Row) {
+function Name({ name, status, load, consumers }: Row) {
   return (
     <div class="row">
       <a class="breakable" href={streamHref(name)}>
@@ -159,9 +167,22 @@ function Name({ name, status, load }: Row) {
       </a>
       {status !== "ACTIVE" && <Badge tone="info">{capitalize(status.toLowerCase())}</Badge>}
       {!!load?.throttled && <Badge tone="bad">Throttled</Badge>}
+      {consumers.some(isStopped) && <Badge tone="warn">Consumer stopped</Badge>}
       {load?.partial && <Badge tone="warn">Load incomplete</Badge>}
     </div>
   );
+}
+
+function LargestLag({ consumers }: Row) {
+  const [worst] = lagging(consumers);
+  if (worst)
+    return (
+      <a href={consumerHref(worst, true)} title={worst.name}>
+        {plural(worst.lag!.records, "record")}, {formatOldest(worst.lag)}
+      </a>
+    );
+  if (consumers.length === 0) return <span class="muted">–</span>;
+  return <>{consumers.every((c) => c.lag && c.unknownShards === 0) ? "Caught up" : "unknown"}</>;
 }
 
 function BusiestShard({ name, load }: Row) {

@@ -87,6 +87,17 @@ test("the tail follows a split, filters records and replays them", async (t) => 
   await click("Jump to a time");
   await click("Jump");
   await page.getByText("Received 20 records since").waitFor();
+
+  // A later poll can bring an older record of another shard.
+  const late = { shard: 9, sequence: "1", arrivalMs: 1, key: "late", size: 0 };
+  await page.route(
+    "**/tail",
+    async (route) => route.fulfill({ json: { ...(await (await route.fetch()).json()), records: [late] } }),
+    { times: 1 },
+  );
+  await page.getByText("Received 21 records since").waitFor();
+  assert.equal((await column(3))[0], "late");
+
   await click("CLI command");
   await page.getByText(/^shardstream tail .* --from \S+Z orders$/).waitFor();
 });

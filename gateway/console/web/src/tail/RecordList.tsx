@@ -38,7 +38,7 @@ export function RecordList({ rows, caption, oldestFirst, onInspect }: Props) {
     <>
       <div class="row spread">
         <p class="footnote">
-          {caption} {oldestFirst ? "Oldest" : "Newest"} first in each shard.
+          {caption} {oldestFirst ? "Oldest" : "Newest"} first.
         </p>
         <Segments label="Show data as" options={formats} value={format} onChange={setFormat} />
       </div>

@@ -29,6 +29,9 @@ const replayStep = 400;
 
 const omittedParts = ({ partCount = 0, parts = [] }: StoredRecord) => partCount - parts.length;
 
+/** A stable sort keeps each key's order: arrival times never decrease in a shard, or from a parent to its child. */
+const byArrival = (a: Row, b: Row) => a.arrivalMs - b.arrivalMs;
+
 export function useTail(stream: string, filter: Filter) {
   const [start, setStart] = useState<{ run: number; fromMs?: number }>({ run: 0 });
   const [paused, setPaused] = useState(false);
@@ -46,7 +49,7 @@ export function useTail(stream: string, filter: Filter) {
     if (start.fromMs !== undefined && answer.behind > 0 && latest.newMatches >= replayStep) setPaused(true);
     return {
       ...answer,
-      rows: trim([...(previous?.rows ?? []), ...rows], latest.filter.matches),
+      rows: trim([...(previous?.rows ?? []), ...rows].sort(byArrival), latest.filter.matches),
       received: (previous?.received ?? 0) + rows.length,
       skipped: (previous?.skipped ?? 0) + answer.skipped,
       expired: (previous?.expired ?? 0) + answer.expired,

@@ -31,9 +31,13 @@ test("forms create, change and delete a stream", async (t) => {
   const dialog = await fill(page, "Create stream", { Name: '"${x}', Mode: { choice: "PROVISIONED" } });
   await dialog.getByText(String.raw`= "\"$\u007bx}"`).waitFor();
   await submit(dialog);
+  await dialog.locator("input:user-invalid").waitFor();
+  await dialog.getByLabel("Name").fill("orders");
+  await dialog.getByLabel(/^Shards/).fill("0");
+  await submit(dialog);
   await dialog.getByText("ValidationException").waitFor();
   await screenshot(page, "create-stream");
-  await dialog.getByLabel("Name").fill("orders");
+  await dialog.getByLabel(/^Shards/).fill("2");
   await submit(dialog);
   await page.getByRole("link", { name: "Settings" }).press("Enter");
 
@@ -80,6 +84,9 @@ test("a put shows its sequence number, and its command quotes hostile text", asy
   const script = `aws() { printf '%s\\n' "$@"; cat; }\n${await dialog.locator("pre").textContent()}`;
   const seen = execFileSync("sh", ["-c", script], { encoding: "utf8" });
   assert.ok(seen.endsWith(`--cli-input-json\n{"PartitionKey":"${key}"}\n${data}`), seen);
+
+  await dialog.getByRole("link", { name: "See it in the live tail" }).click();
+  await page.getByRole("cell", { name: key }).first().click();
 });
 
 /** Returns the backlog's figures that are not 0. */

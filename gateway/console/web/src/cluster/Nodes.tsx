@@ -2,6 +2,12 @@ import { formatAgo, formatBytes, formatNumber, plural } from "../lib/format";
 import { Badge, Card, Fact } from "../ui";
 import { nodeLabel, type ClusterNode } from "./model";
 
+const raftRoles: Record<string, string> = {
+  leader: "leads and votes",
+  voter: "votes",
+  nonvoter: "has a copy, but no vote",
+};
+
 export function Nodes({ nodes }: { nodes: ClusterNode[] }) {
   if (nodes.length === 0) return null;
   const zones = [...new Set(nodes.map((n) => n.zone))].sort();
@@ -14,7 +20,9 @@ export function Nodes({ nodes }: { nodes: ClusterNode[] }) {
       <div class="node-grid">
         {zones.map((zone) => (
           <div key={zone} class="zone">
-            {zones.some(Boolean) && <small class="muted">{zone ? `Zone ${zone}` : "No zone"}</small>}
+            {zones.some(Boolean) && (
+              <small class="muted">{zone ? `Availability zone: ${zone}` : "No zone"}</small>
+            )}
             <div class="node-grid">
               {nodes
                 .filter((n) => n.zone === zone)
@@ -42,7 +50,7 @@ function NodeTile({ node }: { node: ClusterNode }) {
         <Fact label="In sync">
           {formatNumber(node.inSync)} of {plural(node.replicas, "replica")}
         </Fact>
-        <Fact label="Metadata">{node.raftRole || "–"}</Fact>
+        <Fact label="Metadata">{raftRoles[node.raftRole] ?? "–"}</Fact>
         <Fact label="Address">{node.grpcAddress || "–"}</Fact>
         {!node.problem ? (
           <>

@@ -8,7 +8,7 @@ import { silentNodes, type Cluster, type Label } from "./model";
 const conditions = {
   offline: { text: "Offline", tone: "bad" },
   "leader-silent": { text: "Leader down", tone: "bad" },
-  "below-min-in-sync": { text: "Puts wait", tone: "bad" },
+  "below-min-in-sync": { text: "Puts blocked", tone: "bad" },
   "under-replicated": { text: "Under-replicated", tone: "warn" },
   healthy: { text: "Healthy", tone: "good" },
 } satisfies Record<string, Label>;
@@ -46,7 +46,7 @@ export function Placements({ cluster }: { cluster: Cluster }) {
       <div class="stats">
         <Count label="Shards" count={cluster.shards.total} />
         <Count label="No leader assigned" count={cluster.shards.offline} tone="bad" />
-        <Count label="Puts wait" count={cluster.shards.belowMinInSync} tone="bad" />
+        <Count label="Puts blocked" count={cluster.shards.belowMinInSync} tone="bad" />
         <Count label="Under-replicated" count={cluster.shards.underReplicated} tone="warn" />
       </div>
       <Loaded poll={poll}>
@@ -85,7 +85,7 @@ function ShardCell({ placement: { stream, ledger, shard, condition } }: { placem
   return (
     <div class="row">
       {ledger ? (
-        `Ledger: ${ledger}`
+        `Internal: ${ledger}`
       ) : (
         <a class="breakable" href={streamHref(stream, "map", { shard: String(shard) })}>
           {stream} / {shard}

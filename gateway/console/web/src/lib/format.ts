@@ -2,8 +2,9 @@ const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const short = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
 
 export const formatNumber = (n: number) => (Math.abs(n) < 10 ? short : whole).format(n);
-export const formatPercent = (share: number) =>
-  share > 0 && share < 0.0001 ? "<0.01%" : `${formatNumber(share * 100)}%`;
+const formatTenths = (n: number) =>
+  n > 0 && n < 0.1 ? "<0.1" : formatNumber(n < 1 ? Math.round(n * 10) / 10 : n);
+export const formatPercent = (share: number) => `${formatTenths(share * 100)}%`;
 export const formatRate = (perSecond: number) => `${formatNumber(perSecond)}/s`;
 export const formatByteRate = (perSecond: number) => `${formatBytes(perSecond)}/s`;
 export const formatAgo = (ms: number) => `${formatDuration(Math.max(1000, Date.now() - ms))} ago`;
@@ -21,7 +22,7 @@ export function formatBytes(bytes: number) {
 }
 
 export function formatDuration(ms: number) {
-  if (ms < 1000) return `${formatNumber(ms)} ms`;
+  if (ms < 1000) return `${formatTenths(ms)} ms`;
   if (ms < 60_000) return `${formatNumber(ms / 1000)} s`;
   if (ms < 3_600_000) return `${formatNumber(ms / 60_000)} min`;
   if (ms < 48 * 3_600_000) return `${formatNumber(ms / 3_600_000)} h`;

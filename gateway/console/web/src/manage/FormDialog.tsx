@@ -80,6 +80,11 @@ function FormDialog({ form, onDone, onClose }: Props & { onClose: () => void }) 
             </Button>
           </div>
           {form.receipt && <div role="status">{receipt && <Notice tone="good">{receipt}</Notice>}</div>}
+          {receipt && form.next && (
+            <a href={form.next.href} onClick={onClose}>
+              {form.next.text}
+            </a>
+          )}
         </form>
         <Equivalents operation={operation} input={input} terraform={form.terraform(values)} />
       </div>
@@ -98,6 +103,7 @@ function Control({
 }) {
   const shared = {
     value,
+    placeholder: field.placeholder,
     required: !field.optional,
     onInput: (event: { currentTarget: { value: string } }) => onChange(event.currentTarget.value),
   };
@@ -112,7 +118,17 @@ function Control({
   }
   if (field.kind === "lines") return <textarea class="mono" rows={6} spellcheck={false} {...shared} />;
   if (field.kind === "number") return <input type="number" {...shared} />;
-  return <input type="text" autocomplete="off" autocapitalize="off" spellcheck={false} {...shared} />;
+  return (
+    <input
+      type="text"
+      pattern={field.pattern}
+      title={field.pattern && field.hint}
+      autocomplete="off"
+      autocapitalize="off"
+      spellcheck={false}
+      {...shared}
+    />
+  );
 }
 
 function Equivalents({

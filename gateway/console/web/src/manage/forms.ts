@@ -1,5 +1,6 @@
 // Describes each form as data. FormDialog shows any of them.
 import { toBase64 } from "../lib/base64";
+import { streamHref } from "../lib/router";
 import type { QueueDetails, Reader, Stream } from "./model";
 import { consumerResource, streamResource } from "./terraform";
 
@@ -10,6 +11,9 @@ export interface Field<Name extends string = string> {
   label: string;
   hint?: string;
   initial?: string | number;
+  placeholder?: string;
+  /** The browser refuses other text, and shows the hint. */
+  pattern?: string;
   kind?: "number" | "lines";
   /** Labels by value. A field with choices is a drop-down list. */
   choices?: Record<string, string>;
@@ -17,7 +21,7 @@ export interface Field<Name extends string = string> {
   shown?(values: Values<Name>): boolean;
 }
 
-/** A form makes one call. It leaves limits to the server, so that people see AWS's errors. */
+/** A form makes one call. It leaves numeric limits to the server, so that people see AWS's errors. */
 export interface Form<Name extends string = string> {
   title: string;
   submit: string;
@@ -33,6 +37,8 @@ export interface Form<Name extends string = string> {
   warning?(values: Values<NoInfer<Name>>): string | undefined;
   /** Describes the call's output. A form with a receipt stays open for the next call. */
   receipt?(output: Record<string, unknown>): string;
+  /** A link below the receipt. */
+  next?: { text: string; href: string };
 }
 
 /** Lets the compiler check the names of a form's fields. */
@@ -48,7 +54,11 @@ export function initialValues({ fields }: Form): Values {
 
 export const modes: Record<string, string> = { ON_DEMAND: "On demand", PROVISIONED: "Provisioned" };
 
-const nameField = { label: "Name", hint: "Letters, digits, hyphens, underscores and periods." };
+const nameField = {
+  label: "Name",
+  pattern: "[\\w.\\-]{1,128}",
+  hint: "Up to 128 letters (A to Z), digits, hyphens, underscores and periods. No spaces.",
+};
 const modeField = {
   label: "Mode",
   choices: modes,
@@ -82,11 +92,11 @@ export const putRecord = (streamName: string) =>
     submit: "Put",
     explanation: `Every consumer of ${streamName} gets this record.`,
     fields: {
-      key: { label: "Partition key", initial: "test", hint: "The key's hash selects the shard." },
+      key: { label: "Partition key", placeholder: "customer-42", hint: "The key's hash selects the shard." },
       data: {
         label: "Data",
         kind: "lines",
-        initial: '{"hello":"world"}',
+        placeholder: '{"hello":"world"}',
         optional: true,
         hint: "Text, stored as UTF-8.",
       },
@@ -97,6 +107,7 @@ export const putRecord = (streamName: string) =>
     }),
     terraform: () => ({ note: "Terraform's AWS provider has no resource for records." }),
     receipt: (output) => `Stored in ${output.ShardId} with sequence number ${output.SequenceNumber}`,
+    next: { text: "See it in the live tail", href: streamHref(streamName, "tail") },
   });
 
 export const changeRetention = (stream: Stream) =>

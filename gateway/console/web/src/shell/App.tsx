@@ -10,6 +10,8 @@ import { Empty, PageHeader } from "../ui";
 import { ThemeSwitch } from "./ThemeSwitch";
 import "./shell.css";
 
+const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+
 export function App() {
   const [section, name = "", tab] = useRoute().path;
   const stream = section === "streams" && /^[\w.-]+$/.test(name) ? name : undefined;
@@ -41,6 +43,7 @@ export function App() {
         <WithFaults>
           {stream ? <StreamPage key={stream} stream={stream} tab={tab || "map"} /> : <View />}
         </WithFaults>
+        <p class="footnote">Times are in your time zone, {timeZone}.</p>
       </main>
     </>
   );

@@ -130,8 +130,8 @@ function Charts({ history, shards, rangeMs }: { history: StreamHistory; shards: 
       <p class="footnote">
         Measured from {formatDateTime(atMs[0])} to {formatTime(atMs.at(-1)!)}; older points are means over
         longer times. Lines cover all gateways unless they say otherwise. Limits are those of Kinesis for{" "}
-        {plural(shards, "shard")}. A gap means that a leader did not answer, or that there was no call to
-        time.
+        {plural(shards, "shard")}. A gap means that a leader did not answer. Latency and lag also have gaps
+        while nobody puts or reads.
       </p>
     </>
   );

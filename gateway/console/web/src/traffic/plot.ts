@@ -20,7 +20,10 @@ export const bytesPerSecond: Unit = {
   format: formatByteRate,
   steps: Array.from({ length: 42 }, (_, i) => 2 ** i),
 };
-export const milliseconds: Unit = { format: formatDuration };
+export const milliseconds: Unit = {
+  format: formatDuration,
+  steps: Array.from({ length: 13 }, (_, i) => [1, 2, 5].map((n) => (n * 10 ** i) / 10)).flat(),
+};
 
 export interface PlotProps {
   atMs: number[];
@@ -37,6 +40,8 @@ export const dashes = [[], [6, 3], [2, 3]];
 export const limitDash = [10, 4];
 
 const shortestRangeMs = 30_000;
+/** Leaves room for one step of the axis of milliseconds. */
+const lowestTop = 0.1;
 const dayMs = 86_400_000;
 /** Below this share of the limit, the limit stays above the chart, because it would flatten the lines. */
 const limitShownFrom = 0.1;
@@ -109,7 +114,7 @@ function timeRange({ atMs, rangeMs }: PlotProps): [number, number] {
 
 function topOfScale(peak: number | null, limit = 0) {
   if (!peak) return 1.1 * (limit || 1);
-  return 1.1 * (peak >= limit * limitShownFrom ? Math.max(peak, limit) : peak);
+  return 1.1 * Math.max(lowestTop, peak, peak >= limit * limitShownFrom ? limit : 0);
 }
 
 function timeLabels(times: number[]) {

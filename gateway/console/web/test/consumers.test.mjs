@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkpoint, subscribe } from "./clients.mjs";
 import { screenshot, startDev } from "./harness.mjs";

@@ -52,7 +52,7 @@ func (c *Call) StartSession(proofHash string) (string, *kinesis.Error) {
 	if failure != nil {
 		return "", failure
 	}
-	return sessionValue(c.who, m.Cluster.TokenKey, c.Clock.Now().Add(SessionLife).Unix(), proofHash), nil
+	return sessionValue(c.who, m.Cluster.TokenKey, c.Clock.NowMs()+SessionLife.Milliseconds(), proofHash), nil
 }
 
 // sessionValue uses the access key's secret as the MAC's key, because every holder of a certificate
@@ -70,10 +70,10 @@ func (s *Service) sessionOf(r *transport.Request) *credentials.Credential {
 		return nil
 	}
 	accessKey, rest, _ := strings.Cut(cookie.Value, ":")
-	seconds, _, _ := strings.Cut(rest, ":")
-	expiry, err := strconv.ParseInt(seconds, 10, 64)
+	ms, _, _ := strings.Cut(rest, ":")
+	expiry, err := strconv.ParseInt(ms, 10, 64)
 	who, now := s.Config.Credentials().Find([]byte(accessKey)), s.Clock.Now()
-	if err != nil || who == nil || now.Unix() >= expiry || who.Secret.Admit([]byte(who.Secret.Token), now) != nil {
+	if err != nil || who == nil || s.Clock.NowMs() >= expiry || who.Secret.Admit([]byte(who.Secret.Token), now) != nil {
 		return nil
 	}
 	proofHash := fmt.Sprintf("%x", sha256.Sum256([]byte(r.Header.Get(proofHeader))))

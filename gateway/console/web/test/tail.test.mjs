@@ -56,7 +56,7 @@ test("the tail follows a split, filters records and replays them", async (t) => 
   }
 
   await put([
-    ["outer", aggregate("inner", "first", '{"id":9007199254740993}')],
+    ["outer", aggregate("inner", "first", '{"id":9007199254740993,"rate":1.123456789012345678}')],
     [hostile, hostile],
     ["large", "x".repeat(100_000)],
   ]);
@@ -71,6 +71,9 @@ test("the tail follows a split, filters records and replays them", async (t) => 
     ["JSON path", "items[0]", 16],
     ["JSON path", "id = 9007199254740993", 1],
     ["JSON path", "id = 9007199254740992", 0],
+    ["JSON path", "id > 9007199254740992", 1],
+    ["JSON path", "rate > 1", 1],
+    ["JSON path", "n = 3.0", 1],
   ]) {
     await page.getByLabel(label).fill(text);
     await page.getByText(new RegExp(`Found ${count} among the 20 .* 1 truncated`)).waitFor();
@@ -78,6 +81,8 @@ test("the tail follows a split, filters records and replays them", async (t) => 
     await page.getByLabel(label).clear();
   }
 
+  await click("JSON");
+  await page.getByText('"rate": 1.123456789012345678').waitFor();
   await click("Hex");
   await page.getByText("KPL 1/2").click();
   await page.getByText("0000 66 69 72 73 74 first").waitFor();

@@ -1,4 +1,4 @@
-import { parseJson } from "./render";
+import { isNumber, parseJson } from "./render";
 import type { Row } from "./rows";
 
 export interface FilterTexts {
@@ -27,19 +27,23 @@ function parseCondition(condition: string) {
 
 function descend(values: unknown[], step: string): unknown[] {
   return values
-    .flatMap((value) => (value && typeof value === "object" ? Object.entries(value) : []))
+    .flatMap((value) => (value && typeof value === "object" && !isNumber(value) ? Object.entries(value) : []))
     .filter(([name]) => step === "*" || name === step)
     .map(([, member]) => member);
 }
 
+/** Integers stay exact. */
+const toNumber = (text: string) => (/^-?\d+$/.test(text) ? BigInt(text) : Number(text));
+
 /** Compares numbers by value, and everything else as text. Quotes around the operand are optional. */
 function compare(value: unknown, operator: string, operand: string) {
   const wanted = operand.replace(/^(["'])(.*)\1$/, "$2");
-  const left = typeof value === "number" || typeof value === "string" ? value : JSON.stringify(value);
-  const right = typeof value === "number" ? Number(wanted) : wanted;
-  if (operator === "!=") return left !== right;
-  if (left === right) return operator.endsWith("=");
-  if (typeof value === "object") return false;
+  const text = typeof value === "string" ? value : JSON.stringify(value);
+  const [left, right] = isNumber(value) ? [text, wanted].map(toNumber) : [text, wanted];
+  const equal = left == right; // a bigint can equal a number
+  if (operator === "!=") return !equal;
+  if (equal) return operator.endsWith("=");
+  if (typeof value === "object" && !isNumber(value)) return false;
   return (operator[0] === "<" && left < right) || (operator[0] === ">" && left > right);
 }
 

@@ -3,7 +3,13 @@ import type { Row } from "./rows";
 export const formats = ["Text", "JSON", "Hex"] as const;
 export type Format = (typeof formats)[number];
 
-const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown };
+const { rawJSON, isRawJSON } = JSON as {
+  rawJSON?(text: string): unknown;
+  isRawJSON?(value: unknown): boolean;
+};
+
+/** Reports whether a value from parseJson is a number. JSON.stringify returns its digits. */
+export const isNumber = (value: unknown) => typeof value === "number" || Boolean(isRawJSON?.(value));
 
 /** Deeper JSON counts as text, because its indentation could take megabytes. */
 const maxDepth = 40;
@@ -13,11 +19,11 @@ function fitsDepth(value: unknown, depth: number): boolean {
   return depth > 0 && Object.values(value).every((member) => fitsDepth(member, depth - 1));
 }
 
-/** Returns undefined if the text is not JSON. Large integers keep their digits if the browser allows. */
+/** Returns undefined if the text is not JSON. Numbers keep their digits if the browser allows. */
 export function parseJson(text: string): unknown {
   try {
     const parsed = JSON.parse(text, (_, value, context?: { source: string }) =>
-      rawJSON && typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER
+      rawJSON && typeof value === "number" && String(value) !== context!.source
         ? rawJSON(context!.source)
         : value,
     );

@@ -71,7 +71,7 @@ test("a put shows its sequence number, and its command quotes hostile text", asy
   const page = await server.open("#/streams/orders/settings");
   const [key, data] = ["file:///it's", "'$(echo é)' `echo b` \\ %s\n"];
   const dialog = await fill(page, "Put a record", { "Partition key": key, Data: data });
-  await submit(dialog);
+  await button(dialog, "Put").dblclick({ delay: 100 }); // puts one record
   const receipt = await dialog.getByText("Stored in").textContent();
   await screenshot(page, "put-record");
 
@@ -87,6 +87,9 @@ test("a put shows its sequence number, and its command quotes hostile text", asy
 
   await dialog.getByRole("link", { name: "See it in the live tail" }).click();
   await page.getByRole("cell", { name: key }).first().click();
+
+  await page.evaluate(() => location.assign("#/streams/../metrics"));
+  await page.getByText("This view cannot show this stream").waitFor();
 });
 
 /** Returns the backlog's figures that are not 0. */

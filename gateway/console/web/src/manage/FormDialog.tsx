@@ -75,6 +75,8 @@ function FormDialog({ form, onDone, onClose }: Props & { onClose: () => void }) 
               type="submit"
               variant={form.destructive ? "danger" : "primary"}
               disabled={form.confirmed?.(values) === false}
+              // A fast call ends between the clicks of a double click.
+              onClick={(event) => event.detail > 1 && event.preventDefault()}
             >
               {action.busy ? "Sending…" : form.submit}
             </Button>

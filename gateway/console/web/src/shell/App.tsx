@@ -51,6 +51,8 @@ export function App() {
 
 function StreamPage({ stream, tab }: { stream: string; tab: string }) {
   const View = streamTabs.find(({ path }) => path === tab)?.view ?? NotFound;
+  // These tabs put the name into a path of the API, where "." and ".." would select another route.
+  const unreachable = [".", ".."].includes(stream) && ["map", "tail", "metrics"].includes(tab);
   return (
     <>
       <div>
@@ -65,7 +67,13 @@ function StreamPage({ stream, tab }: { stream: string; tab: string }) {
           ))}
         </nav>
       </div>
-      <View stream={stream} />
+      {unreachable ? (
+        <Empty title="This view cannot show this stream">
+          <p>Browsers remove the name “{stream}” from addresses. Use Consumers, Settings or the AWS CLI.</p>
+        </Empty>
+      ) : (
+        <View stream={stream} />
+      )}
     </>
   );
 }

@@ -27,9 +27,10 @@ test("the charts show a throttled shard, its readers and its idle neighbour", as
     await page.getByText(/This stream stores .* and throttles .* Shard 1 is the busiest/).waitFor();
     await shows("Records written", /Stored [1-9].*Limit 2,000\/s/);
     await shows("Bytes read", /GetRecords [1-9]/);
-    await shows("Put latency", /Commit \d.*this gateway \d/);
-    await shows("Get latency", /Log read \d.*this gateway \d/);
-    await shows("Put-to-get lag", /Mean \d/);
+    // A fast machine shows "<0.1 ms".
+    await shows("Put latency", /Commit <?\d.*this gateway <?\d/);
+    await shows("Get latency", /Log read <?\d.*this gateway <?\d/);
+    await shows("Put-to-get lag", /Mean <?\d/);
     await shows("Failed puts", /this gateway [1-9]/);
     await screenshot(page, "metrics");
 

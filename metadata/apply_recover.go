@@ -7,6 +7,9 @@ import (
 	"shardstream/stream"
 )
 
+// FeatureRecovery is the feature level that adds the recovery from disasters.
+const FeatureRecovery = 9
+
 // rebalance records the start or the end of a rebalance. The controller plans
 // the moves.
 func (d *draft) rebalance(c *pb.Rebalance) *pb.CommandResult {

@@ -14,7 +14,7 @@ import (
 // proposes such a command until all brokers have registered with the feature level that it needs.
 
 // FeatureLevel is the feature level of this release. Package metadata lists the levels.
-const FeatureLevel = metadata.FeatureLeases
+const FeatureLevel = metadata.FeatureRecovery
 
 // CommandName returns a command's name for logs and errors.
 func CommandName(c *pb.Command) string {

@@ -400,7 +400,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		p.drop = append(p.drop, h.onDisk(id)...)
 		return
 	}
-	gone := superseded(state, shard, h.onDisk(id))
+	gone := superseded(state, shard, h.onDisk(id), damaged)
 	p.aside = append(p.aside, endedByRecovery(shard, gone)...)
 	p.drop = append(p.drop, gone...)
 	mine := metadata.ReplicaOn(shard, h.node)
@@ -453,8 +453,11 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 // their ids were assigned, and the shard no longer lists them (I16). It returns none if the
 // shard has no leader or too few healthy in-sync replicas, because an operator may still
 // recover the shard from a copy.
-func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaKey) (gone []stream.ReplicaKey) {
-	if shard.Leader == 0 || len(shard.InSync) < int(shard.MinInSync) {
+//
+// A damaged copy stays until the shard has all its replicas again. The other in-sync replicas may
+// be on dead brokers that the controller has not fenced yet.
+func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaKey, damaged map[stream.ReplicaKey][]recordlog.Damage) (gone []stream.ReplicaKey) {
+	if shard.Leader == 0 || len(shard.InSync) < int(max(shard.MinInSync, min(2, shard.ReplicationFactor))) {
 		return nil
 	}
 	listed := make(map[uint64]bool, len(shard.Replicas))
@@ -465,6 +468,9 @@ func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaK
 		}
 	}
 	for _, key := range onDisk {
+		if len(damaged[key]) > 0 && len(shard.InSync) < int(shard.ReplicationFactor) {
+			continue
+		}
 		if id := uint64(key.Replica); !listed[id] && id < state.Cluster().GetNextReplicaId() {
 			gone = append(gone, key)
 		}

@@ -279,3 +279,23 @@ func TestDeletedStream_I16(t *testing.T) {
 		t.Error("only a stream that RemoveStream has removed must count as deleted")
 	}
 }
+
+// TestLastCopiesAreKept_I16 checks when the host deletes a copy that its shard no longer lists.
+func TestLastCopiesAreKept_I16(t *testing.T) {
+	h := loneHost(t)
+	h.createStream(t, &pb.CreateStream{Name: "s", ShardCount: 1})
+	unlisted := stream.ReplicaKey{Replica: 1}
+	for _, c := range []struct {
+		inSync        int
+		damaged, gone bool
+	}{{1, false, false}, {2, false, true}, {2, true, false}, {3, true, true}} {
+		shard := &pb.Shard{Leader: 11, ReplicationFactor: 3, MinInSync: 1, InSync: []uint64{11, 12, 13}[:c.inSync]}
+		damaged := map[stream.ReplicaKey][]recordlog.Damage{}
+		if c.damaged {
+			damaged[unlisted] = []recordlog.Damage{{}}
+		}
+		if gone := superseded(h.meta.State(), shard, []stream.ReplicaKey{unlisted}, damaged); (len(gone) > 0) != c.gone {
+			t.Errorf("%+v: deletes %v", c, gone)
+		}
+	}
+}

@@ -126,6 +126,9 @@ func (d *draft) registerBroker(c *pb.RegisterBroker) *pb.CommandResult {
 // sameDisk reports whether a registration comes from the previously registered
 // disk, and that disk was not rolled back.
 func sameDisk(old *pb.Broker, c *pb.RegisterBroker) bool {
+	if old.GetIncarnation() == 0 { // a restore has named the broker, and could not know its disk
+		return true
+	}
 	if old.GetDiskId() != c.GetBroker().GetDiskId() {
 		return false
 	}

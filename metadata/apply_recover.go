@@ -52,7 +52,10 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 			replicas = append(replicas, d.newReplica(node))
 		}
 	}
-	sh.Replicas = replicas
+	if c.GetLostFrom() < c.GetLostTo() || len(c.GetDamage()) > 0 {
+		recovery.Ended = append(recovery.Ended, without(sh.GetLastInSync(), c.GetReplicaId())...)
+	}
+	sh.Replicas, sh.LastInSync = replicas, nil
 	sh.InSync = []uint64{c.GetReplicaId()}
 	sh.Recoveries = append(slices.Clip(sh.GetRecoveries()), recovery)
 	for _, lost := range c.GetDamage() {

@@ -54,6 +54,7 @@ func (d *draft) editCluster() *pb.ClusterInfo {
 		NextStreamId: c.GetNextStreamId(), NextReplicaId: c.GetNextReplicaId(),
 		AccountId: c.GetAccountId(), Limits: c.GetLimits(), RebalancingSinceMs: c.GetRebalancingSinceMs(),
 		Commitment: c.GetCommitment(), GapsMs: c.GetGapsMs(), LatestMs: c.GetLatestMs(), Quotas: c.GetQuotas(),
+		OriginId: c.GetOriginId(), RefoundedMs: c.GetRefoundedMs(),
 	}
 	return d.cluster
 }
@@ -154,7 +155,7 @@ func copyShard(s *pb.Shard) *pb.Shard {
 		State: s.GetState(), FinalOffset: s.GetFinalOffset(), CreatedMs: s.GetCreatedMs(), ClosedMs: s.GetClosedMs(),
 		ReplicationFactor: s.GetReplicationFactor(), MinInSync: s.GetMinInSync(), Replicas: s.GetReplicas(),
 		Leader: s.GetLeader(), Epoch: s.GetEpoch(), InSync: s.GetInSync(), Version: s.GetVersion(),
-		Recoveries: s.GetRecoveries(), Sealed: s.GetSealed(), LastArrivalMs: s.GetLastArrivalMs(),
+		Recoveries: s.GetRecoveries(), Sealed: s.GetSealed(), LastArrivalMs: s.GetLastArrivalMs(), LastInSync: s.GetLastInSync(),
 	}
 }
 

@@ -285,6 +285,19 @@ func TestRecoveryAndExpiry_Q1(t *testing.T) {
 	}
 }
 
+// TestShardOfALostReshard_Q1 recovers a cluster from metadata that lacks a shard which the ledger knows.
+func TestShardOfALostReshard_Q1(t *testing.T) {
+	r := newRig(t, DefaultLimits, 0)
+	r.SetMark(&pb.Mark{Shard: 1, Epoch: 1, HighWatermark: 1})
+	r.do(acknowledge, r.expect(hold, "1/0#1")[0], 0)
+	recovered := []*pb.Shard{{Recoveries: []*pb.Recovery{{BehindEnd: true}}}}
+	r.SetMetadata(r.cfg.Queue, recovered)
+	r.pass(0)
+	r.SetMetadata(r.cfg.Queue, append(recovered, &pb.Shard{Number: 1, Leader: 2, Epoch: 1}))
+	r.failOver()
+	r.expect(hold, "1/0#1")
+}
+
 func TestRunsEqualAList(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var want [21]status

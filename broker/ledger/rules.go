@@ -12,6 +12,7 @@ const MaxHidden = 12 * time.Hour
 // followShards brings the state in line with the stream: its shards, recoveries and expired records.
 func (l *Leader) followShards() {
 	l.changed = false
+	recovered := false
 	for _, meta := range l.cfg.Shards {
 		if meta.State == pb.ShardState_SHARD_STATE_EXPIRED {
 			l.drop(meta.Number)
@@ -24,11 +25,16 @@ func (l *Leader) followShards() {
 			h.recoveries++
 			if recovery.BehindEnd { // new records get the offsets of the lost records (Q1)
 				l.write(h, run{recovery.Start, endless, status{phase: fresh}})
+				recovered = true
 			}
 		}
 		if start, oldest := h.mark.GetLogStart(), h.at(0); h.served() && start > 0 && (oldest.phase != finished || oldest.to < start) {
 			l.write(h, run{0, start, status{phase: finished}})
 		}
+	}
+	// A recovered cluster can lack shards that the ledger knows. New shards will get their numbers (Q1).
+	for i := len(l.shards) - 1; recovered && i >= 0 && int(l.shards[i].number) >= len(l.cfg.Shards); i-- {
+		l.write(l.shards[i], run{0, endless, status{phase: fresh}})
 	}
 }
 

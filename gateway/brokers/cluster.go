@@ -172,7 +172,7 @@ func (w *watch) Recv() (*pb.MetadataEvent, error) {
 		return nil, stream.Errorf(KindOf(err), "brokers.WatchMetadata", "%s: %w", w.address, err)
 	}
 	if e.Cluster != nil {
-		if err := w.pool.accept(w.Context(), w.address, e.Cluster.Id); err != nil {
+		if err := w.pool.accept(w.Context(), w.address, e.Cluster); err != nil {
 			return nil, err
 		}
 		w.cluster = e.Cluster.Id

@@ -1,6 +1,7 @@
 package brokers
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -56,16 +57,25 @@ func (p *Pool) named(ctx context.Context) context.Context {
 
 // accept returns an error if a watched broker belongs to another cluster. If the seeds
 // resolve to the broker's address, accept allows the other cluster, so that an operator can
-// replace a cluster.
-func (p *Pool) accept(ctx context.Context, address, cluster string) error {
+// replace a cluster. But accept never returns from a recovered cluster to its predecessor, which
+// lost disks form again if they come back.
+func (p *Pool) accept(ctx context.Context, address string, c *pb.ClusterInfo) error {
+	const op = "brokers.WatchMetadata"
 	p.mu.Lock()
 	if p.cluster == "" {
-		p.cluster = cluster
+		p.cluster = c.Id
 	}
 	known := p.cluster
+	if c.RefoundedMs > p.successor.GetRefoundedMs() {
+		p.successor = c
+	}
+	successor := p.successor
 	p.mu.Unlock()
-	if known != "" && known != cluster && !slices.Contains(p.resolve(ctx), address) {
-		return stream.Errorf(stream.Stale, "brokers.WatchMetadata", "%s now belongs to another cluster, %s", address, cluster)
+	switch {
+	case c.RefoundedMs < successor.GetRefoundedMs() && cmp.Or(c.OriginId, c.Id) == successor.OriginId:
+		return stream.Errorf(stream.Stale, op, "%s belongs to cluster %s, which the recovered cluster %s has replaced: stop that broker", address, c.Id, successor.Id)
+	case known != "" && known != c.Id && !slices.Contains(p.resolve(ctx), address):
+		return stream.Errorf(stream.Stale, op, "%s now belongs to another cluster, %s", address, c.Id)
 	}
 	return nil
 }

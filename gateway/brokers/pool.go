@@ -46,13 +46,15 @@ type Pool struct {
 
 	mu      sync.Mutex // protects all below
 	closed  bool
-	cluster string                      // id of the cluster whose metadata the gateway has; "" if none
-	data    map[string]*dataConn        // by address
-	control map[string]*grpc.ClientConn // by address
-	members []string                    // addresses of the brokers in the metadata
-	current string                      // address of the broker that is watched; "" if none
-	tried   map[string]uint64           // the value of choices at each address's latest try
-	choices uint64                      // number of tries so far
+	cluster string // id of the cluster whose metadata the gateway has; "" if none
+	// successor is the newest recovered cluster that the pool has seen, or nil.
+	successor *pb.ClusterInfo
+	data      map[string]*dataConn        // by address
+	control   map[string]*grpc.ClientConn // by address
+	members   []string                    // addresses of the brokers in the metadata
+	current   string                      // address of the broker that is watched; "" if none
+	tried     map[string]uint64           // the value of choices at each address's latest try
+	choices   uint64                      // number of tries so far
 
 	fruitless int // number of tries since a broker last answered a call or sent an event
 }

@@ -327,7 +327,7 @@ func OpenKey(c *operation.Call, ctx func() context.Context, m *metadata.View, v 
 	}
 	return c.Keys.Get(ctx, kms.DataKey{
 		KeyID: k.KeyId, Wrapped: k.Wrapped,
-		Context: kms.Context{Cluster: m.Cluster.GetId(), Stream: v.Name},
+		Context: kms.Context{Cluster: metadata.OriginID(m.Cluster), Stream: v.Name},
 	})
 }
 

@@ -87,7 +87,7 @@ func reshard(c *operation.Call, name, arn *string, command *pb.Reshard, key stri
 	if failure != nil {
 		return t, 0, failure
 	}
-	t = updateTarget{v: v, account: m.Cluster.AccountId, cluster: m.Cluster.Id}
+	t = updateTarget{v: v, account: m.Cluster.AccountId, cluster: metadata.OriginID(m.Cluster)}
 	command.StreamId, command.TransitionAfterMs = v.Id, c.TransitionEnd()
 	r, failure := c.ProposeWithinQuota(&pb.Command{Op: &pb.Command_Reshard{Reshard: command}}, operation.Subject{Name: v.Name, Account: t.account})
 	if failure != nil {

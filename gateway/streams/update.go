@@ -175,7 +175,7 @@ func updatable(c *operation.Call, name, arn *string) (t updateTarget, failure *k
 	if failure != nil {
 		return t, failure
 	}
-	t = updateTarget{v: v, account: m.Cluster.AccountId, cluster: m.Cluster.Id}
+	t = updateTarget{v: v, account: m.Cluster.AccountId, cluster: metadata.OriginID(m.Cluster)}
 	return t, operation.MustBeActive(v, t.account)
 }
 

@@ -529,9 +529,12 @@ type ClusterInfo struct {
 	// Gaps in the cluster's time, in order: two numbers each, Unix ms, for the beginning
 	// and the end. The cluster was down then, or a clock jumped. Retention does not
 	// count gaps.
-	GapsMs        []int64  `protobuf:"varint,11,rep,packed,name=gaps_ms,json=gapsMs,proto3" json:"gaps_ms,omitempty"`
-	LatestMs      int64    `protobuf:"varint,12,opt,name=latest_ms,json=latestMs,proto3" json:"latest_ms,omitempty"` // the largest now_ms that was corrected to an earlier time
-	Quotas        []*Quota `protobuf:"bytes,13,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	GapsMs   []int64  `protobuf:"varint,11,rep,packed,name=gaps_ms,json=gapsMs,proto3" json:"gaps_ms,omitempty"`
+	LatestMs int64    `protobuf:"varint,12,opt,name=latest_ms,json=latestMs,proto3" json:"latest_ms,omitempty"` // the largest now_ms that was corrected to an earlier time
+	Quotas   []*Quota `protobuf:"bytes,13,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	// If this cluster is the result of a recovery or a restore: the id of the first cluster.
+	OriginId      string `protobuf:"bytes,14,opt,name=origin_id,json=originId,proto3" json:"origin_id,omitempty"`
+	RefoundedMs   int64  `protobuf:"varint,15,opt,name=refounded_ms,json=refoundedMs,proto3" json:"refounded_ms,omitempty"` // when that recovery or restore took place
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -655,6 +658,20 @@ func (x *ClusterInfo) GetQuotas() []*Quota {
 		return x.Quotas
 	}
 	return nil
+}
+
+func (x *ClusterInfo) GetOriginId() string {
+	if x != nil {
+		return x.OriginId
+	}
+	return ""
+}
+
+func (x *ClusterInfo) GetRefoundedMs() int64 {
+	if x != nil {
+		return x.RefoundedMs
+	}
+	return 0
 }
 
 // Quota limits the streams and shards of a tenant. No two patterns of a cluster's
@@ -1885,6 +1902,9 @@ type Shard struct {
 	// parents of its reshard are sealed, and then becomes CLOSED.
 	Sealed        bool  `protobuf:"varint,17,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	LastArrivalMs int64 `protobuf:"varint,18,opt,name=last_arrival_ms,json=lastArrivalMs,proto3" json:"last_arrival_ms,omitempty"` // of the last record; 0 until the shard is sealed
+	// The in-sync set when the previous cluster ended. It is set until an operator has chosen
+	// the copy with which the shard continues.
+	LastInSync    []uint64 `protobuf:"varint,19,rep,packed,name=last_in_sync,json=lastInSync,proto3" json:"last_in_sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2045,6 +2065,13 @@ func (x *Shard) GetLastArrivalMs() int64 {
 	return 0
 }
 
+func (x *Shard) GetLastInSync() []uint64 {
+	if x != nil {
+		return x.LastInSync
+	}
+	return nil
+}
+
 // Recovery records that an operator has accepted the loss of a range of offsets.
 type Recovery struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -2154,7 +2181,7 @@ var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\"\xe8\x03\n" +
+	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\"\xa8\x04\n" +
 	"\vClusterInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\rR\rformatVersion\x12\x1b\n" +
@@ -2172,7 +2199,9 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"commitment\x12\x17\n" +
 	"\agaps_ms\x18\v \x03(\x03R\x06gapsMs\x12\x1b\n" +
 	"\tlatest_ms\x18\f \x01(\x03R\blatestMs\x12-\n" +
-	"\x06quotas\x18\r \x03(\v2\x15.shardstream.v1.QuotaR\x06quotas\"m\n" +
+	"\x06quotas\x18\r \x03(\v2\x15.shardstream.v1.QuotaR\x06quotas\x12\x1b\n" +
+	"\torigin_id\x18\x0e \x01(\tR\boriginId\x12!\n" +
+	"\frefounded_ms\x18\x0f \x01(\x03R\vrefoundedMs\"m\n" +
 	"\x05Quota\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1a\n" +
 	"\bpatterns\x18\x02 \x03(\tR\bpatterns\x12\x18\n" +
@@ -2304,7 +2333,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x122\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xf7\x04\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\x99\x05\n" +
 	"\x05Shard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12/\n" +
@@ -2327,7 +2356,9 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"recoveries\x18\x10 \x03(\v2\x18.shardstream.v1.RecoveryR\n" +
 	"recoveries\x12\x16\n" +
 	"\x06sealed\x18\x11 \x01(\bR\x06sealed\x12&\n" +
-	"\x0flast_arrival_ms\x18\x12 \x01(\x03R\rlastArrivalMs\"\xc3\x01\n" +
+	"\x0flast_arrival_ms\x18\x12 \x01(\x03R\rlastArrivalMs\x12 \n" +
+	"\flast_in_sync\x18\x13 \x03(\x04R\n" +
+	"lastInSync\"\xc3\x01\n" +
 	"\bRecovery\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x1d\n" +

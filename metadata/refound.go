@@ -1,0 +1,197 @@
+package metadata
+
+import (
+	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"shardstream/placement"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// The previous cluster may have continued after the state that a successor starts from. The
+// successor skips these many replica ids and epochs, so that it uses none of them twice (I4, I8).
+const (
+	replicaIDsSkipped = 1 << 24
+	epochsSkipped     = 1 << 16
+)
+
+// Refounding describes the successor of a cluster that has lost its majority or all its disks.
+type Refounding struct {
+	ClusterID    string
+	NowMs        int64
+	FeatureLevel uint32
+	Founder      string // the node that stores the successor's first state
+
+	// Only a restore from a backup sets the other fields.
+	TokenKey []byte
+	Nodes    []string // they replace the brokers, and include Founder
+	// Restored returns the node that gets a shard's records, and the offset at which they end.
+	Restored func(*pb.Shard) (node string, end uint64)
+}
+
+// Refound returns the first state of a successor of the cluster. All its brokers are FENCED until
+// they register.
+//
+// Clients may have seen records that the successor lacks. So each open shard is closed where its
+// copy ends, and a child with the same hash keys takes the new records (I24). A restore knows each
+// shard's copy. Otherwise all shards are offline until RecoverShard chooses their copies.
+func (s *State) Refound(r Refounding) *State {
+	d := newDraft(s, s.index+1, &pb.Command{TimeMs: r.NowMs, TimeMayJump: true})
+	c := d.editCluster()
+	c.OriginId, c.Id, c.RebalancingSinceMs = OriginID(c), r.ClusterID, 0
+	c.RefoundedMs = max(c.GetRefoundedMs()+1, r.NowMs)
+	c.NextReplicaId += replicaIDsSkipped
+	if r.TokenKey != nil {
+		c.TokenKey = r.TokenKey
+	}
+	d.refoundBrokers(r)
+
+	var empty []*pb.Shard                         // the shards that have no records yet
+	for _, e := range slices.Backward(s.byID()) { // a queue comes before its stream
+		if e.stream.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
+			if IsQueue(e.stream) {
+				d.detachQueue(e.stream)
+			}
+			d.remove(e.stream.GetId())
+			continue
+		}
+		empty = append(empty, d.refoundStream(e.stream.GetId(), r)...)
+	}
+	var brokers []placement.Broker
+	for _, b := range d.brokers {
+		brokers = append(brokers, placement.Broker{Node: stream.NodeID(b.GetNodeId()), Zone: b.GetZone()})
+	}
+	for i, chosen := range placement.Assign(len(empty), int(d.refoundedFactor()), brokers) {
+		var nodes []string
+		for _, node := range chosen {
+			nodes = append(nodes, string(node))
+		}
+		d.placeShard(empty[i], nodes)
+		empty[i].Epoch += epochsSkipped
+	}
+	return d.finish()
+}
+
+// OriginID returns the id of the first cluster in a line of successors. Values that must outlast a
+// recovery depend on this id, such as wrapped data keys.
+func OriginID(c *pb.ClusterInfo) string { return cmp.Or(c.GetOriginId(), c.GetId()) }
+
+// AwaitsCopy reports whether Refound has taken the shard offline, and no operator has chosen its
+// copy since.
+func AwaitsCopy(sh *pb.Shard) bool { return len(sh.GetLastInSync()) > 0 }
+
+func (d *draft) refoundedFactor() uint32 { return uint32(min(3, len(d.brokers))) }
+
+func (d *draft) refoundBrokers(r Refounding) {
+	old := d.brokers
+	d.brokers = nil
+	if r.Nodes != nil {
+		old = nil
+		for _, node := range r.Nodes {
+			old = append(old, &pb.Broker{NodeId: node}) // sameDisk trusts the first disk of such a broker
+		}
+	}
+	for _, b := range old {
+		if b.GetState() == pb.BrokerState_BROKER_STATE_GONE && b.GetNodeId() != r.Founder {
+			continue
+		}
+		b = proto.CloneOf(b)
+		b.State, b.Reason, b.ChangedMs = pb.BrokerState_BROKER_STATE_FENCED, "it has not joined the recovered cluster yet", d.now
+		b.FeatureLevel, b.Draining = r.FeatureLevel, false
+		d.putBroker(b)
+	}
+}
+
+// refoundStream changes one stream for Refound, and returns the shards that need a placement.
+func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
+	s := d.editStream(id)
+	e := d.entry(id)
+	// A reshard in progress is undone. Its new shards are last in the list, and have no records.
+	e.shards = e.shards[:len(e.shards)-len(s.GetReshard().GetChildren())-len(s.GetReshard().GetPassing())]
+	if s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING {
+		s.CreatedMs = d.now
+	}
+	re := &pb.Resharding{StartedMs: d.now}
+	for n := range uint32(len(e.shards)) {
+		if finished(e.shards[n]) {
+			continue
+		}
+		sh := d.editShard(id, n)
+		if sh.GetState() == pb.ShardState_SHARD_STATE_CREATING {
+			// The new creation time changes the shard's sequence numbers (I24).
+			sh.CreatedMs, sh.Replicas, sh.InSync, sh.Leader, sh.LastInSync = d.now, nil, nil, 0, nil
+			empty = append(empty, sh)
+			continue
+		}
+		if sh.GetState() != pb.ShardState_SHARD_STATE_CLOSED && !IsLedger(s) {
+			sh.State, sh.Sealed, sh.FinalOffset, sh.LastArrivalMs = pb.ShardState_SHARD_STATE_SEALING, false, 0, 0
+			child := &pb.Shard{
+				StreamId: id, Number: uint32(len(e.shards)), State: pb.ShardState_SHARD_STATE_CREATING, CreatedMs: d.now,
+				Range: sh.GetRange(), Parents: []uint32{n},
+				// A queue's ledger may be newer than this metadata, and know a lost shard with this number.
+				Recoveries: []*pb.Recovery{{AtMs: d.now, Reason: "the cluster was recovered", BehindEnd: true}},
+			}
+			re.Parents, re.Children = append(re.Parents, n), append(re.Children, child.GetNumber())
+			e.shards, empty = append(e.shards, child), append(empty, child)
+		}
+		d.refoundShard(sh, IsLedger(s), r)
+	}
+	if len(re.GetParents()) > 0 {
+		s.Status, s.Reshard = pb.StreamStatus_STREAM_STATUS_UPDATING, re
+	}
+	s.TransitionAfterMs, s.NextShardNumber = 0, uint32(len(e.shards))
+	d.recount(e)
+	return empty
+}
+
+// refoundShard replaces the replicas of a shard that may have records.
+func (d *draft) refoundShard(sh *pb.Shard, ledger bool, r Refounding) {
+	// A stream's shard takes no more records, so it can end on a single copy. Otherwise puts to its
+	// child would wait until another broker has copied the whole shard.
+	sh.ReplicationFactor, sh.MinInSync = d.refoundedFactor(), 1
+	if ledger {
+		sh.MinInSync = min(2, sh.GetReplicationFactor())
+	}
+	sh.Leader = 0
+	sh.Epoch += epochsSkipped
+	only := d.newReplica(r.Founder)
+	if r.Restored == nil {
+		if !AwaitsCopy(sh) {
+			sh.LastInSync = append(slices.Clone(sh.GetInSync()), only.GetId()) // never empty
+		}
+		// The founder's registration adds an empty replica, for the case that no disk has a copy.
+		only.State = pb.ReplicaState_REPLICA_STATE_LOST
+		sh.Replicas, sh.InSync = []*pb.Replica{only}, []uint64{only.GetId()}
+		return
+	}
+	node, end := r.Restored(sh)
+	only.NodeId, only.State = node, pb.ReplicaState_REPLICA_STATE_CREATED
+	sh.Replicas, sh.InSync, sh.LastInSync = []*pb.Replica{only}, []uint64{only.GetId()}, nil
+	if hasEnd(sh) {
+		sh.FinalOffset = min(sh.GetFinalOffset(), end)
+	}
+	var recoveries []*pb.Recovery
+	for _, old := range sh.GetRecoveries() {
+		old = proto.CloneOf(old)
+		old.ReplicaId = only.GetId() // the restored copy may have the same holes
+		recoveries = append(recoveries, old)
+	}
+	sh.Recoveries = append(recoveries, &pb.Recovery{
+		AtMs: d.now, ReplicaId: only.GetId(), Start: end, End: end, Reason: "restored from a backup", BehindEnd: true,
+	})
+}
+
+// State returns the view as a state, for a backup.
+func (m *View) State() *State {
+	d := newDraft(&State{index: m.Index, cluster: m.Cluster, brokers: m.Brokers, table: new(table), names: NewState().names}, m.Index, &pb.Command{})
+	for id, s := range m.ByID {
+		e := &entry{stream: s.Stream, shards: s.Shards}
+		d.put(e)
+		d.recount(e)
+		d.ownNames().Insert([]byte(s.GetName()), id)
+	}
+	return d.finish()
+}

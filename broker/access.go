@@ -24,6 +24,8 @@ var (
 	gateways  = []mtls.Role{mtls.Gateway, mtls.Broker} // a broker's process can contain a gateway
 	operators = []mtls.Role{mtls.Operator}
 	observers = []mtls.Role{mtls.Operator, mtls.Broker}
+	readers   = []mtls.Role{mtls.Gateway, mtls.Broker, mtls.Backup}
+	members   = []mtls.Role{mtls.Broker, mtls.Gateway, mtls.Operator}
 )
 
 // callers lists the roles that may call a gRPC method, or all methods of a service. authorize
@@ -33,15 +35,19 @@ var callers = map[string][]mtls.Role{
 	"/" + pb.Controller_ServiceDesc.ServiceName:   brokers,
 	"/" + healthpb.Health_ServiceDesc.ServiceName: brokers,
 	"/" + pb.Data_ServiceDesc.ServiceName:         gateways,
-	pb.Data_Backlog_FullMethodName:                mtls.Roles,
-	pb.Data_Progress_FullMethodName:               mtls.Roles,
-	pb.Data_Lease_FullMethodName:                  mtls.Roles, // but see authorize
-	pb.Cluster_Propose_FullMethodName:             gateways,   // but see authorize
+	pb.Data_Read_FullMethodName:                   readers,
+	pb.Data_Locate_FullMethodName:                 readers,
+	pb.Data_Backlog_FullMethodName:                members,
+	pb.Data_Progress_FullMethodName:               members,
+	pb.Data_Lease_FullMethodName:                  members,  // but see authorize
+	pb.Cluster_Propose_FullMethodName:             gateways, // but see authorize
 	pb.Cluster_WatchMetadata_FullMethodName:       mtls.Roles,
 	pb.Cluster_ReadIndex_FullMethodName:           mtls.Roles,
-	pb.Cluster_NodeStatus_FullMethodName:          mtls.Roles,
+	pb.Cluster_NodeStatus_FullMethodName:          members,
 	pb.Cluster_ListDamage_FullMethodName:          observers,
 	pb.Cluster_AcceptDamage_FullMethodName:        operators,
+	pb.ClusterRecovery_Inspect_FullMethodName:     members,
+	pb.ClusterRecovery_Refound_FullMethodName:     operators,
 }
 
 // authorize refuses a call that the role of the caller's certificate does not allow. It logs each
@@ -53,7 +59,7 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 		return nil
 	}
 	// Brokers and gateways keep their connections after a renewal, so their expiry here can be old.
-	if who.role == mtls.Operator && time.Now().After(who.expiry) {
+	if (who.role == mtls.Operator || who.role == mtls.Backup) && time.Now().After(who.expiry) {
 		b.cfg.TLS.NoteRefusal("from", from.Addr.String(), "certificate", who.name, "reason", "it has expired")
 		return status.Errorf(codes.PermissionDenied, "the certificate of %s has expired: renew it ('shardstream certs renew')", who.name)
 	}

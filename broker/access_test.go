@@ -91,9 +91,10 @@ func TestRoles_I23(t *testing.T) {
 	a := certs.New(t)
 	b := openWithTLS(t, a)
 	for role, allowed := range map[mtls.Role]string{
-		mtls.Gateway:  `Data/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus)`,
-		mtls.Operator: `Data/(Backlog|Progress|Lease)|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|^command`,
-		mtls.Broker:   `(Data|Replication|Controller|Health)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)`,
+		mtls.Gateway:  `Data/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus)|Recovery/Inspect`,
+		mtls.Backup:   `Data/(Read|Locate)$|Cluster/(WatchMetadata|ReadIndex)`,
+		mtls.Operator: `Data/(Backlog|Progress|Lease)|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|Recovery/|^command`,
+		mtls.Broker:   `(Data|Replication|Controller|Health)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)|Recovery/Inspect`,
 	} {
 		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(b.group.Self().GRPC)
 		must(t, err)
@@ -180,7 +181,7 @@ func TestExpiredOperatorIsRefused(t *testing.T) {
 		}
 		time.Sleep(366 * 24 * time.Hour) // simulated time
 		for role, ctx := range callers {
-			if err := b.authorize(ctx, pb.Cluster_ReadIndex_FullMethodName, nil); (err != nil) != (role == mtls.Operator) {
+			if err := b.authorize(ctx, pb.Cluster_ReadIndex_FullMethodName, nil); (err != nil) != (role == mtls.Operator || role == mtls.Backup) {
 				t.Errorf("%s: %v", role, err)
 			}
 		}

@@ -62,6 +62,7 @@ type Broker struct {
 	cluster    *clusterService
 	controller *controller.Service
 	push       *shards.Replication
+	recovery   *recoveryService
 	grpc       *grpc.Server
 	unlock     func() error
 
@@ -88,7 +89,7 @@ type Broker struct {
 //
 // Each step needs those before it: the lock and the identity, the record log, the cluster, the
 // metadata, the registration, and the shards. A node with peers finds its cluster by gossip and
-// gRPC. Until Open returns, its gRPC server only answers calls that help other nodes to start.
+// gRPC. Until Open returns, its gRPC server only answers servedWhileStarting.
 func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, err
@@ -114,6 +115,7 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	}
 	b.data, b.cluster, b.push = &shards.Data{Stopped: b.stopped}, &clusterService{stopped: b.stopped, tls: cfg.TLS, version: cfg.Version, startedMs: time.Now().UnixMilli()}, &shards.Replication{}
 	b.controller = &controller.Service{Stopped: b.stopped}
+	b.recovery = &recoveryService{dir: cfg.DataDir, fail: b.fail}
 	defer func() {
 		if err != nil {
 			select {
@@ -139,6 +141,9 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 		if err := b.finishRenewal(); err != nil {
 			return b, fmt.Errorf("can't finish the start on a new disk id: %w", err)
 		}
+	}
+	if err := b.refound(); err != nil {
+		return b, fmt.Errorf("can't move this node to the recovered cluster: %w", err)
 	}
 	raftConfig, err := b.openStores(ctx)
 	if err != nil {
@@ -204,16 +209,14 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 	switch {
 	case damage != nil:
 	case resumes:
-		var newest uint64
-		var voters []string
-		newest, voters, damage = raftfsm.Verify(b.raftDir(), string(b.identity.NodeID))
+		b.recovery.disk, damage = raftfsm.Verify(b.raftDir(), string(b.identity.NodeID))
 		if damage != nil && !errors.Is(damage, stream.Corrupt) {
 			return fmt.Errorf("can't open the metadata: %w", damage)
 		}
-		if newest < registered.Confirmed { // only raft/ was restored from an old copy
+		if newest := b.recovery.disk.Incarnation; newest < registered.Confirmed { // only raft/ was restored from an old copy
 			registered = incarnationMark{Confirmed: newest}
 		} else {
-			b.recalls.correctVoters(voters)
+			b.recalls.correctVoters(nodesOf(b.recovery.disk.Voters))
 		}
 	case registered != incarnationMark{}:
 		damage = stream.Errorf(stream.Corrupt, "broker.Open", "%s is empty, although this node has registered", b.raftDir())
@@ -222,7 +225,11 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 		return err
 	}
 	group := b.group
-	b.running.Go(func() { b.endInForeignCluster(group) })
+	if !b.identity.Successor {
+		b.running.Go(func() { b.endInForeignCluster(group) })
+	}
+	b.recovery.recalls = b.recalls
+	b.recovery.group.Store(group)
 	gate := &promiseGate{}
 	gate.Store(b.founding)
 	b.controller.Founding, b.controller.Remembered = gate, b.recalls.answer
@@ -230,6 +237,9 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 		b.recalls.damaged.Store(true)
 	}
 	b.serveGRPC(b.cfg.GRPCListener)
+	// A restore leaves one voter. That node asks its peers, because an operator may have repeated the
+	// restore of a cluster that already runs.
+	restored := slices.Equal(b.recovery.disk.Voters, []string{raftfsm.ServerID(string(b.identity.NodeID), b.identity.DiskID)})
 	switch {
 	case damage != nil && !b.recalls.hasOtherVoters(string(b.identity.NodeID)):
 		return fmt.Errorf("can't open the metadata, and no other node is known to have it: %w", damage)
@@ -238,7 +248,7 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 			"damage", damage)
 	case !resumes || b.identity.ClusterID == "":
 		return nil
-	case neverRegistered && !b.recalls.hasOtherVoters(string(b.identity.NodeID)):
+	case neverRegistered && !b.recalls.hasOtherVoters(string(b.identity.NodeID)) && !restored:
 		return nil // the peers can remember only a previous disk
 	}
 	var copied bool
@@ -260,6 +270,8 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 		return err
 	}
 	gate.Store(b.founding)
+	b.recovery.group.Store(b.group)
+	b.recovery.oldCopy.Store(false)
 	b.recalls.damaged.Store(false)
 	return nil
 }
@@ -317,6 +329,7 @@ func (b *Broker) openMetadata(raftConfig raftfsm.Config) (err error) {
 	if b.meta, err = raftfsm.Open(raftConfig); err != nil {
 		return fmt.Errorf("can't open the metadata: %w", err)
 	}
+	b.recovery.meta.Store(b.meta)
 	b.clock.Metadata = func() (int64, bool) { return link.TimeOf(b.meta.State()) }
 	return nil
 }
@@ -447,6 +460,10 @@ func (b *Broker) reportRecovery() {
 	}
 }
 
+var servedWhileStarting = []string{
+	pb.Controller_Promise_FullMethodName, pb.Controller_Recall_FullMethodName, pb.ClusterRecovery_Inspect_FullMethodName, pb.ClusterRecovery_Refound_FullMethodName,
+}
+
 func (b *Broker) serveGRPC(l net.Listener) {
 	b.grpc = grpc.NewServer(
 		grpc.Creds(serverTLS{insecure.NewCredentials(), b.cfg.TLS}),
@@ -460,7 +477,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			if err := b.authorize(ctx, info.FullMethod, req); err != nil {
 				return nil, err
 			}
-			if info.FullMethod != pb.Controller_Promise_FullMethodName && info.FullMethod != pb.Controller_Recall_FullMethodName {
+			if !slices.Contains(servedWhileStarting, info.FullMethod) {
 				if err := b.admit(ctx); err != nil {
 					return nil, link.ToStatus(err)
 				}
@@ -481,6 +498,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 	pb.RegisterClusterServer(b.grpc, b.cluster)
 	b.controller.Register(b.grpc)
 	pb.RegisterReplicationServer(b.grpc, b.push)
+	pb.RegisterClusterRecoveryServer(b.grpc, b.recovery)
 	b.running.Go(func() {
 		if err := b.grpc.Serve(l); err != nil {
 			b.fail(fmt.Errorf("gRPC stopped serving: %w", err))

@@ -31,6 +31,9 @@ type identity struct {
 	// Renewed means that the disk has a new id, but raft/ and incarnation.json still belong to the
 	// previous id. The node must remove them before it does anything else.
 	Renewed bool `json:"renewed,omitempty"`
+	// Successor means that the cluster is the result of a recovery or a restore. Disks of the previous
+	// cluster may then answer at the addresses of --join.
+	Successor bool `json:"successor,omitempty"`
 }
 
 func (id identity) checksum() string {
@@ -115,9 +118,9 @@ func makePrivate(dir string) error {
 	shared := statErr != nil || info.Mode()&fs.ModeSticky != 0
 	for _, e := range entries {
 		switch e.Name() {
-		case "raft", "journal", "shards", "removed", "trash":
+		case "raft", newRaftDir, "journal", "shards", "removed", "trash":
 			err = errors.Join(err, os.Chmod(filepath.Join(dir, e.Name()), 0o700))
-		case "LOCK", "identity.json", "incarnation.json", "promise.json", "peers.json", "keyring.yaml", "tls", "lost+found":
+		case "LOCK", "identity.json", "incarnation.json", "promise.json", "peers.json", refoundFile, "keyring.yaml", "tls", "lost+found":
 		default:
 			shared = true
 		}

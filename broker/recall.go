@@ -46,6 +46,7 @@ type recalled struct {
 	DiskID      string `json:"disk_id"`
 	Frame       uint64 `json:"journal_frame"`
 	Voter       bool   `json:"voter"`
+	Removed     bool   `json:"removed,omitempty"`
 }
 
 // recalls is what this node remembers of the other nodes, in memory and in peers.json.
@@ -97,6 +98,18 @@ func (r *recalls) answer(node string) (*pb.RecallResponse, error) {
 	return &pb.RecallResponse{Incarnation: known.Incarnation, DiskId: known.DiskID, JournalFrame: known.Frame}, nil
 }
 
+// known returns all nodes that this node remembers, except removed ones.
+func (r *recalls) known() (nodes []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for node, known := range r.nodes {
+		if !known.Removed {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
 // voters returns the nodes that were raft voters at the last update.
 func (r *recalls) voters() (nodes []string) {
 	r.mu.Lock()
@@ -139,7 +152,7 @@ func (r *recalls) hasOtherVoters(self string) bool {
 func fromMetadata(state *metadata.State, servers []raftfsm.Server) map[string]recalled {
 	now := make(map[string]recalled)
 	for _, b := range state.Brokers() {
-		now[b.NodeId] = recalled{Incarnation: b.Incarnation, DiskID: b.DiskId, Frame: b.NotedFrame}
+		now[b.NodeId] = recalled{Incarnation: b.Incarnation, DiskID: b.DiskId, Frame: b.NotedFrame, Removed: b.State == pb.BrokerState_BROKER_STATE_GONE}
 	}
 	for _, s := range servers {
 		if s.Voter { // even if the server has not registered yet
@@ -245,6 +258,9 @@ func (b *Broker) recall(ctx context.Context, m member.Member) *pb.RecallResponse
 // no raft leader, because the whole cluster is starting, answers from a majority of the voters are
 // enough, since raft needs that majority too. This node counts towards the majority if it is a
 // voter, unless its metadata is damaged.
+//
+// An old copy waits for a raft leader. Without one, the other disks may be old copies too, and an
+// operator may need this disk's metadata.
 func (b *Broker) askPeers(ctx context.Context, group *member.Group, mark incarnationMark, damaged bool) (copied bool, err error) {
 	voters := b.recalls.voters()
 	self := string(b.identity.NodeID)
@@ -259,7 +275,7 @@ func (b *Broker) askPeers(ctx context.Context, group *member.Group, mark incarna
 				missing++
 			}
 		}
-		if (len(voters)-missing)*2 > len(voters) {
+		if (len(voters)-missing)*2 > len(voters) && !copied {
 			return false, nil
 		}
 		for _, m := range members {
@@ -269,13 +285,15 @@ func (b *Broker) askPeers(ctx context.Context, group *member.Group, mark incarna
 			}
 			node := string(m.NodeID)
 			heard[node] = true
-			if rolledBack(answer, b.identity.DiskID, mark, frame) {
-				b.logger.Error("this data directory is an old copy; the node joins as a new, empty disk, and gets all data again",
+			if !copied && rolledBack(answer, b.identity.DiskID, mark, frame) {
+				copied = true
+				b.recovery.oldCopy.Store(true)
+				b.logger.Error("this data directory is an old copy; when the other nodes have a raft leader, this node joins as a new disk and gets all data again; "+
+					"if they get none, run 'shardstream cluster recover'",
 					"remembered by", node, "incarnation", answer.Incarnation, "here", mark.Confirmed, "journal frame", answer.JournalFrame, "here frame", frame)
-				return true, nil
 			}
 			if answer.Verified {
-				return false, nil
+				return copied, nil
 			}
 		}
 		if !told {
@@ -353,7 +371,12 @@ func (b *Broker) askAnybody(ctx context.Context, group *member.Group, mark incar
 // start calls finishRenewal.
 func (b *Broker) startAnew() error {
 	renewed := b.identity
-	renewed.DiskID, renewed.Renewed = uuid.NewString(), true
+	renewed.DiskID = uuid.NewString()
+	return b.renewAs(renewed)
+}
+
+func (b *Broker) renewAs(renewed identity) error {
+	renewed.Renewed = true
 	if err := renewed.save(b.cfg.DataDir); err != nil {
 		return err
 	}

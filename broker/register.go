@@ -28,6 +28,10 @@ func (b *Broker) initCluster(ctx context.Context) error {
 			if known != b.identity.ClusterID {
 				return fmt.Errorf("the metadata belongs to cluster %s, but identity.json to cluster %s: these files do not belong together", known, b.identity.ClusterID)
 			}
+			if state.Cluster().GetOriginId() != "" && !b.identity.Successor { // this node has joined a successor
+				b.identity.Successor = true
+				return b.identity.save(b.cfg.DataDir)
+			}
 			return nil
 		}
 		if b.cfg.Lone && len(b.records.Replicas()) > 0 {

@@ -42,10 +42,11 @@ const (
 	Broker   Role = "broker"
 	Gateway  Role = "gateway"
 	Operator Role = "operator"
+	Backup   Role = "backup"
 )
 
 // Roles lists all roles.
-var Roles = []Role{Broker, Gateway, Operator}
+var Roles = []Role{Broker, Gateway, Operator, Backup}
 
 // Unit returns the organizational unit (OU) that names the role in a certificate's subject.
 func (r Role) Unit() string { return "shardstream-" + string(r) }

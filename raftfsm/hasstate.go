@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"errors"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -13,80 +14,104 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// Contents describes a raft directory.
+type Contents struct {
+	// Incarnation is an upper bound of the node's incarnation. It may be too high, because the
+	// metadata may refuse some registrations.
+	Incarnation         uint64
+	Voters              []string // server ids
+	LastTerm, LastIndex uint64
+	TimeMs              int64 // of the last command, Unix ms
+}
+
 // Verify reads a whole raft directory and fails with Kind Corrupt if it finds
-// damage. It returns an upper bound of the node's incarnation according to that
-// directory, and the nodes that vote. The directory must not be in use.
-func Verify(dir, node string) (incarnation uint64, voters []string, err error) {
+// damage. The directory must not be in use.
+func Verify(dir, node string) (c Contents, err error) {
+	errNewer := errors.New("a newer release wrote the snapshot")
+	err = readDir(dir, func(meta *raft.SnapshotMeta, state *metadata.State, err error) error {
+		if err != nil {
+			return errNewer
+		}
+		c = Contents{state.Broker(node).GetIncarnation(), votingServers(meta.Configuration), meta.Term, meta.Index, state.Cluster().GetNowMs()}
+		return nil
+	}, func(entry *raft.Log) error {
+		c.LastTerm, c.LastIndex = entry.Term, entry.Index
+		if entry.Type == raft.LogConfiguration {
+			c.Voters = votingServers(raft.DecodeConfiguration(entry.Data))
+		}
+		var command pb.Command
+		if entry.Type != raft.LogCommand || proto.Unmarshal(entry.Data, &command) != nil {
+			return nil
+		}
+		c.TimeMs = max(c.TimeMs, command.GetTimeMs())
+		switch r := command.GetRegisterBroker(); {
+		case r.GetBroker().GetNodeId() != node:
+		case r.ExpectedIncarnation == nil: // older releases do not set this field
+			c.Incarnation++
+		default:
+			c.Incarnation = max(c.Incarnation, r.GetExpectedIncarnation()+1)
+		}
+		return nil
+	})
+	switch {
+	case errors.Is(err, errNewer): // Open will refuse the snapshot
+		return Contents{Incarnation: math.MaxUint64}, nil
+	case err != nil:
+		return Contents{}, err
+	}
+	return c, nil
+}
+
+// readDir passes the newest snapshot of a raft directory to first, or an empty state if there is
+// none. It then passes each later entry to next.
+func readDir(dir string, first func(*raft.SnapshotMeta, *metadata.State, error) error, next func(*raft.Log) error) (err error) {
 	ignore := func(error) {} // the stores also return each error
 	snaps, err := openSnapStore(filepath.Join(dir, "snapshots"), ignore)
 	if err != nil {
-		return 0, nil, err
+		return err
 	}
 	logs, err := openStore(dir, ignore)
 	if err != nil {
-		return 0, nil, err
+		return err
 	}
-	if err = joinUp(logs, snaps); err == nil {
-		incarnation, voters, err = registered(logs, snaps, node)
+	defer func() { err = errors.Join(err, logs.Close()) }()
+	if err := joinUp(logs, snaps); err != nil {
+		return err
 	}
-	return incarnation, voters, errors.Join(err, logs.Close())
-}
-
-// registered returns the node's incarnation and the voters according to the newest snapshot and
-// the log. The incarnation may be too high, because the metadata may refuse some registrations.
-func registered(logs *store, snaps *snapStore, node string) (incarnation uint64, voters []string, err error) {
-	first, last, err := logs.bounds()
+	_, last, err := logs.bounds()
 	if err != nil {
-		return 0, nil, err
+		return err
 	}
 	list, err := snaps.List()
 	if err != nil {
-		return 0, nil, err
+		return err
 	}
+	meta, state := &raft.SnapshotMeta{}, metadata.NewState()
 	if len(list) > 0 {
-		_, content, err := snaps.Open(list[0].ID)
-		if err != nil {
-			return 0, nil, err
+		var content io.ReadCloser
+		if meta, content, err = snaps.Open(list[0].ID); err != nil {
+			return err
 		}
-		state, err := metadata.ReadSnapshot(content)
+		state, err = metadata.ReadSnapshot(content)
 		_ = content.Close()
-		if err != nil {
-			return math.MaxUint64, nil, nil // a newer release wrote the snapshot; Open will refuse it
-		}
-		incarnation, first = state.Broker(node).GetIncarnation(), max(first, list[0].Index+1)
-		voters = votingNodes(list[0].Configuration)
 	}
-	for i := max(first, 1); i <= last; i++ {
+	err = first(meta, state, err)
+	for i := meta.Index + 1; i <= last && err == nil; i++ {
 		var entry raft.Log
-		if err := logs.GetLog(i, &entry); err != nil {
-			return 0, nil, err
-		}
-		if entry.Type == raft.LogConfiguration {
-			voters = votingNodes(raft.DecodeConfiguration(entry.Data))
-		}
-		var c pb.Command
-		if entry.Type != raft.LogCommand || proto.Unmarshal(entry.Data, &c) != nil {
-			continue
-		}
-		switch r := c.GetRegisterBroker(); {
-		case r.GetBroker().GetNodeId() != node:
-		case r.ExpectedIncarnation == nil: // older releases do not set this field
-			incarnation++
-		default:
-			incarnation = max(incarnation, r.GetExpectedIncarnation()+1)
+		if err = logs.GetLog(i, &entry); err == nil {
+			err = next(&entry)
 		}
 	}
-	return incarnation, voters, nil
+	return err
 }
 
-// votingNodes returns the nodes that have a voter in a configuration.
-func votingNodes(c raft.Configuration) (nodes []string) {
+func votingServers(c raft.Configuration) (ids []string) {
 	for _, s := range c.Servers {
 		if s.Suffrage == raft.Voter {
-			nodes = append(nodes, NodeOf(string(s.ID)))
+			ids = append(ids, string(s.ID))
 		}
 	}
-	return nodes
+	return ids
 }
 
 // HasState reports whether a raft directory holds any state of a cluster. If so,

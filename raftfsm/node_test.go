@@ -112,8 +112,8 @@ func TestVerifyFindsTheLastRegistration(t *testing.T) {
 	dir := t.TempDir()
 	check := func(want uint64) {
 		t.Helper()
-		if got, voters, err := Verify(dir, "a"); err != nil || got != want || want > 0 && len(voters) != 1 {
-			t.Errorf("incarnation %d, voters %v, %v; want %d", got, voters, err, want)
+		if got, err := Verify(dir, "a"); err != nil || got.Incarnation != want || want > 0 && len(got.Voters) != 1 {
+			t.Errorf("%+v, %v; want incarnation %d", got, err, want)
 		}
 	}
 	check(0)

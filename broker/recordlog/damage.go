@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -135,6 +136,23 @@ func (r *Replica) giveUp(lost stream.OffsetRange) error {
 	}
 	r.giveUpLocked(lost)
 	return nil
+}
+
+// Skip adds a hole from End to an offset, and waits until the hole is durable. A restore uses it
+// for records that the backup lacks. The caller must not append meanwhile.
+func (r *Replica) Skip(to stream.Offset) error {
+	if err := r.log.journal.do(op{}); err != nil { // earlier batches would lower the durable end again
+		return err
+	}
+	r.mu.Lock()
+	hole := stream.OffsetRange{Start: r.end, End: to}
+	_, err := r.log.journal.push(op{key: r.key, typ: entryHole, base: hole.Start, end: hole.End})
+	if err == nil {
+		r.giveUpLocked(hole)
+		r.end, r.durable = to, to
+	}
+	r.mu.Unlock()
+	return errors.Join(err, r.log.journal.do(op{}))
 }
 
 // giveUpLocked adds a hole and removes the damage that the hole covers.

@@ -22,7 +22,7 @@ type certsCmd struct {
 	Dir string `default:"./certs" env:"-" placeholder:"DIR" help:"The authority's directory (${default})."`
 
 	Init   certsInitCmd   `cmd:"" help:"Create the authority of a cluster."`
-	Issue  certsIssueCmd  `cmd:"" help:"Create certificates for brokers, gateways or operators."`
+	Issue  certsIssueCmd  `cmd:"" help:"Create certificates for brokers, gateways, operators or backups."`
 	Renew  certsRenewCmd  `cmd:"" help:"Extend certificates."`
 	List   certsListCmd   `cmd:"" help:"List the certificates and their expiry."`
 	Rotate certsRotateCmd `cmd:"" help:"Replace the authority, all keys and the gossip key while the cluster runs."`
@@ -126,7 +126,7 @@ func (f validityFlags) Validate() error {
 func (f validityFlags) expiry() time.Time { return time.Now().AddDate(0, 0, f.Days) }
 
 type certsIssueCmd struct {
-	Role  mtls.Role `arg:"" enum:"broker,gateway,operator" help:"broker (replicates and votes), gateway (serves the Kinesis API) or operator (runs 'shardstream cluster')."`
+	Role  mtls.Role `arg:"" enum:"broker,gateway,operator,backup" help:"broker (replicates and votes), gateway (serves the Kinesis API), operator (runs 'shardstream cluster') or backup (reads all records)."`
 	Names []string  `arg:"" name:"name" help:"A name for each certificate and its folder. Logs show this name."`
 	Host  []string  `env:"-" placeholder:"HOST" help:"DNS names or IP addresses by which clients reach the Kinesis API. Only a certificate for --tls-cert needs them."`
 	validityFlags

@@ -50,7 +50,11 @@ func InheritedPipe() (*os.File, error) {
 	if err := syscall.SetNonblock(child.InheritedFD, true); err != nil { // deadlines and Close need this mode
 		return nil, err
 	}
-	return os.NewFile(child.InheritedFD, "pipe to the playground"), nil
+	fd, err := syscall.Dup(child.InheritedFD) // a broker that starts again in its process needs the pipe again
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), "pipe to the playground"), nil
 }
 
 // Nodes returns a gateway's access to the named brokers.

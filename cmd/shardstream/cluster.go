@@ -22,7 +22,7 @@ type clusterCmd struct {
 	Undrain   undrainCmd        `cmd:"" help:"Cancel a drain."`
 	Remove    removeCmd         `cmd:"" help:"Remove a drained broker from the cluster."`
 	Rebalance rebalanceCmd      `cmd:"" help:"Spread replicas and leaderships evenly over the brokers."`
-	Recover   recoverCmd        `cmd:"" help:"Accept the loss of records, so that their shards serve the rest again."`
+	Recover   recoverCmd        `cmd:"" help:"Continue after the loss of disks or records, with what is left."`
 }
 
 // brokerFlags name the brokers through which a command finds the cluster.
@@ -52,7 +52,13 @@ func (f *brokerFlags) look(ctx context.Context) (*health.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return health.Look(ctx, id, f.Broker)
+	v, err := health.Look(ctx, id, f.Broker)
+	if err != nil { // brokers that start without a majority serve no metadata
+		if lost := health.FindLostMajority(ctx, id, f.Broker); lost != nil {
+			err = fmt.Errorf("%s. To do: %s", lost.Finding().What, lost.Finding().Do)
+		}
+	}
+	return v, err
 }
 
 // lookAround reads the metadata and asks every node for its status, which includes the node's
@@ -61,6 +67,9 @@ func (f *brokerFlags) lookAround(ctx context.Context, replicas bool) (*health.Vi
 	v, err := f.look(ctx)
 	if err == nil {
 		v.AskNodes(ctx, &pb.NodeStatusRequest{Replicas: replicas})
+		if v.Raft().Leader == "" {
+			v.Lost = health.FindLostMajority(ctx, v.TLS, f.Broker)
+		}
 	}
 	return v, err
 }

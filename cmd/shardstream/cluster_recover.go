@@ -24,13 +24,14 @@ import (
 // recoverCmd is `shardstream cluster recover`: the only way to accept loss.
 type recoverCmd struct {
 	brokerFlags
-	AcceptLoss *uint64       `env:"-" placeholder:"RECORDS" help:"In a cluster, in place of the confirmation: how many records may be lost, exactly as listed."`
-	Gone       []string      `env:"-" placeholder:"NODE" help:"In a cluster: a broker whose disk is lost for good. Repeatable."`
-	Yes        bool          `env:"-" help:"On a single node: do not ask for confirmation."`
-	JSON       bool          `name:"json" help:"Print JSON. Without --yes or --accept-loss, only list the damage."`
-	Reason     string        `env:"-" placeholder:"TEXT" help:"Reason, kept in the metadata."`
-	By         string        `placeholder:"NAME" help:"Who accepts the loss, kept in the metadata (default: user and host)."`
-	Timeout    time.Duration `default:"30s" help:"How long the broker may take (${default})."`
+	AcceptLoss    *uint64       `env:"-" placeholder:"RECORDS" help:"In a cluster, in place of the confirmation: how many records may be lost, exactly as listed."`
+	Gone          []string      `env:"-" placeholder:"NODE" help:"In a cluster: a broker whose disk is lost for good. Repeatable."`
+	ForceMajority bool          `env:"-" help:"In a cluster without a majority, in place of the confirmation: continue with the newest metadata."`
+	Yes           bool          `env:"-" help:"On a single node: do not ask for confirmation."`
+	JSON          bool          `name:"json" help:"Print JSON. Without --yes or --accept-loss, only list the damage."`
+	Reason        string        `env:"-" placeholder:"TEXT" help:"Reason, kept in the metadata."`
+	By            string        `placeholder:"NAME" help:"Who accepts the loss, kept in the metadata (default: user and host)."`
+	Timeout       time.Duration `default:"30s" help:"How long the broker may take (${default})."`
 }
 
 func (recoverCmd) Help() string {
@@ -42,16 +43,30 @@ needs recover. It shows what each remaining copy has and lacks, and asks you to 
 the shard continues with the copy that lacks the fewest. The other brokers copy that one, and keep what they had below
 trash/ in their data directories.
 
+If the metadata has lost its majority, as when two of three disks are lost, recover first shows what each disk has. Once
+you confirm, the surviving brokers form a new majority. Then start the other brokers with empty data directories.
+
 Records that you give up are lost for good, so first copy the disks if the data matters.
 
 Examples:
   shardstream cluster recover
   shardstream cluster recover --json
+  shardstream cluster recover --gone node-2 --gone node-3
   shardstream cluster recover --broker 10.0.0.5:7070 --yes --by ops
   shardstream cluster recover --gone node-2 --accept-loss 120 --by ops --reason "rack 7 burnt"`
 }
 
 func (c *recoverCmd) Run(e *env) error {
+	id, err := c.identity()
+	if err != nil {
+		return err
+	}
+	e.stdin = bufio.NewReader(e.stdin) // two questions must share one buffer
+	if lost := health.FindLostMajority(e.ctx, id, c.Broker); lost != nil {
+		if err := c.forceMajority(e, id, lost); err != nil {
+			return err
+		}
+	}
 	v, err := c.look(e.ctx)
 	if err != nil {
 		return err
@@ -292,11 +307,13 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 			return fmt.Errorf("%s: %w (recovered before it: %d of %d)", name, err, len(report.Recovered), len(ready))
 		}
 		report.Recovered = append(report.Recovered, name)
-		if !c.JSON {
+		if !c.JSON && !l.Complete() {
 			fmt.Fprintf(e.stdout, "%s continues with the copy of broker %s, from offset %d\n", name, l.Copies[0].Node, l.Copies[0].Shared)
 		}
 	}
-	if !c.JSON {
+	if !c.JSON && ready[0].Refounded {
+		fmt.Fprintf(e.stdout, "Recovered %s. Start the other brokers with empty data directories: puts continue once two brokers run.\n", text.Plural(len(ready), "shard"))
+	} else if !c.JSON {
 		fmt.Fprintln(e.stdout, "The shards accept puts again when enough other brokers have copied them. Those brokers keep their previous copies below trash/\n"+
 			"in their data directories. Readers that were past these offsets must start again from them.")
 	}
@@ -317,7 +334,20 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		_, err := fmt.Fprintln(w, "no shard needs to be recovered: each has a leader")
 		return err
 	}
+	if l := report.Shards[0]; l.Refounded && len(l.Waits) > 0 {
+		_, err := fmt.Fprintf(w, "The recovery waits for %s, whose disks may have records. Start them. Only if the disks are lost for good, run: %s\n",
+			strings.Join(l.Waits, " and "), health.RecoverCommand(report.Silent))
+		return err
+	}
+	complete, newest := 0, ""
 	for _, l := range report.Shards {
+		if len(l.Copies) > 0 {
+			newest = max(newest, l.Copies[0].Last)
+		}
+		if l.Complete() {
+			complete++
+			continue
+		}
 		fmt.Fprintf(w, "%s is offline", l.Title)
 		switch {
 		case len(l.Waits) > 0:
@@ -340,11 +370,21 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		if err := table.Flush(); err != nil {
 			return err
 		}
+		if l.Refounded && l.Recoverable() && !l.Copies[0].WasInSync {
+			fmt.Fprintln(w, "  The best copy was not in sync. Only the lost disks had the records after its end, so they can't be counted.")
+		}
 		if l.Queue != "" || l.Stream == metadata.LeaseLedger {
 			fmt.Fprintln(w, "  "+ledgerLoss(l.Stream))
 		} else if l.ReadOnly() {
 			fmt.Fprintln(w, "  Other brokers can't copy a damaged range: this shard will serve reads, but accept no puts. Split it, or merge it with a neighbour: the new shards accept puts at once.")
 		}
+	}
+	if complete > 0 {
+		fmt.Fprintf(w, "%s of %s have a copy that was in sync, as far as the surviving disks know.\n", text.Count(complete), text.Plural(len(report.Shards), "shard"))
+	}
+	if report.Shards[0].Refounded {
+		_, err := fmt.Fprintf(w, "The newest surviving record arrived at %s.\nIF THE CLUSTER TOOK PUTS AFTER THAT TIME, THOSE RECORDS ARE LOST TOO. Only the lost disks could count them.\n", dash(newest))
+		return err
 	}
 	if len(report.Silent) > 0 {
 		fmt.Fprintf(w, "No answer from broker %s, or it is fenced: records that only its disk has would be lost too.\n", strings.Join(report.Silent, ", "))

@@ -72,6 +72,9 @@ func Examine(v *View) *Report {
 	x.shards()
 	x.barred()
 	x.progress()
+	if v.Lost != nil && v.Lost.needsRecovery() { // the other remedies can't work
+		x.h.Findings = []Finding{v.Lost.Finding()}
+	}
 	slices.SortStableFunc(x.h.Findings, func(a, b Finding) int { return cmp.Compare(rank(a.Severity), rank(b.Severity)) })
 	return x.h
 }
@@ -139,6 +142,7 @@ func (x *examiner) raft() {
 		if len(startable) < need-answering {
 			do = "bring back the lost disk of " + strings.Join(lost, ", ")
 		}
+		do += "; only if the disks are lost for good, continue from the disks that are left: " + RecoverCommand(startable)
 		x.find(Critical, do,
 			"the metadata has no majority: %d of %d voters answer, %d are needed; nothing fails over and no stream can be changed until then", answering, len(voters), need)
 	case raft.Leader == "" || !x.answers[raft.Leader]:
@@ -343,7 +347,7 @@ func (g *group) String() string {
 // shards reports the problems of shards, grouped by remedy, so that a dead node with ten thousand
 // shards does not cause ten thousand lines.
 func (x *examiner) shards() {
-	offline, waiting, lost, stranded, under, leaderSilent := groups{}, groups{}, groups{}, groups{}, groups{}, groups{}
+	offline, waiting, lost, stranded, under, leaderSilent, unfinished := groups{}, groups{}, groups{}, groups{}, groups{}, groups{}, groups{}
 	for _, name := range x.v.Meta.AllNames() {
 		s := x.v.Meta.ByName[name]
 		for _, shard := range s.Shards {
@@ -354,6 +358,14 @@ func (x *examiner) shards() {
 			name := x.v.shardTitle(shard)
 			p, leader, live := x.placeOf(shard), metadata.LeaderNode(shard), metadata.LiveInSync(shard, x.live)
 			switch {
+			case metadata.AwaitsCopy(shard):
+				x.h.Shards.Offline++
+				unfinished.add("finish the recovery: "+RecoverCommand(x.fencedNodes()), name)
+				continue
+			case !metadata.IsFormed(shard): // a recovery has opened the shard
+				x.h.Shards.Offline++
+				unfinished.add("start a second broker, with an empty data directory if its disk is lost", name)
+				continue
 			case leader == "" && len(p.electable) == 0:
 				x.h.Shards.Offline++
 				lost.add(strings.Join(p.inSync, ", "), name)
@@ -387,6 +399,10 @@ func (x *examiner) shards() {
 				}
 			}
 		}
+	}
+	for _, do := range sortedKeys(unfinished) {
+		t := unfinished[do]
+		x.find(Critical, do, "%s %s offline since the cluster's recovery: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
 	}
 	for _, key := range sortedKeys(offline) {
 		t := offline[key]
@@ -427,6 +443,15 @@ func (x *examiner) shards() {
 		t := under[do]
 		x.find(Warning, do, "%s %s fewer in-sync replicas than wanted: %s", text.Plural(t.count, "shard"), choose(t.count, "has", "have"), t)
 	}
+}
+
+func (x *examiner) fencedNodes() (nodes []string) {
+	for _, b := range x.v.Meta.Brokers {
+		if b.State == pb.BrokerState_BROKER_STATE_FENCED {
+			nodes = append(nodes, b.NodeId)
+		}
+	}
+	return nodes
 }
 
 // downHolders returns the sorted nodes that have a replica of the shard and do not answer.

@@ -25,6 +25,8 @@ type Loss struct {
 	// that only lost disks had.
 	Known uint64 `json:"knownLost"`
 	Most  uint64 `json:"lostAtMost"`
+	// Refounded means that the whole cluster is being recovered. Any broker may then have a copy.
+	Refounded bool `json:"refounded,omitempty"`
 
 	shard *pb.Shard
 }
@@ -41,6 +43,8 @@ type Copy struct {
 	Last      string   `json:"lastArrival,omitempty"`
 	Damaged   []uint64 `json:"damaged,omitempty"` // pairs of start and end
 	Lacks     uint64   `json:"lacks"`             // missing records, up to the highest End of any copy
+	// WasInSync means that the copy had every committed record when the cluster lost its majority.
+	WasInSync bool `json:"wasInSync,omitempty"`
 
 	// Shared is the offset up to which this copy agrees with the copy that has the newest epoch.
 	Shared uint64 `json:"-"`
@@ -69,24 +73,51 @@ func Records(start, end uint64) uint64 {
 // ranges by node. gone names the nodes whose disks will not return.
 func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 	losses := []*Loss{}
+	copies := copiesOf(v, damage)
 	eachShard(v, func(s *pb.Shard) {
 		if s.Leader != 0 || !metadata.IsFormed(s) || s.State == pb.ShardState_SHARD_STATE_EXPIRED {
 			return
 		}
 		l := &Loss{
 			Stream: v.Meta.ByID[s.StreamId].Name, Shard: stream.ShardName(s.Number), Waits: []string{},
-			Copies: copiesOf(v, s, damage), shard: s, Queue: v.Meta.ByID[s.StreamId].Queue.GetName(), Title: v.shardTitle(s),
+			Copies: append([]Copy{}, copies[s]...), Refounded: metadata.AwaitsCopy(s), shard: s, Queue: v.Meta.ByID[s.StreamId].Queue.GetName(), Title: v.shardTitle(s),
 		}
 		for _, r := range s.Replicas {
 			if slices.Contains(s.InSync, r.Id) && r.State == pb.ReplicaState_REPLICA_STATE_CREATED && !slices.Contains(gone, r.NodeId) {
 				l.Waits = append(l.Waits, r.NodeId)
 			}
 		}
+		if l.Refounded {
+			l.Waits = append(l.Waits, absentBrokers(v, gone)...)
+		}
 		l.compare()
 		losses = append(losses, l)
 	})
 	return losses
 }
+
+// absentBrokers returns the fenced brokers that are not among gone.
+func absentBrokers(v *View, gone []string) (nodes []string) {
+	for _, b := range v.Meta.Brokers {
+		if b.State == pb.BrokerState_BROKER_STATE_FENCED && !slices.Contains(gone, b.NodeId) {
+			nodes = append(nodes, b.NodeId)
+		}
+	}
+	return nodes
+}
+
+// AllCopiesKnown reports whether all brokers except gone have joined a recovered cluster, and have
+// created their empty replicas of the offline shards.
+func AllCopiesKnown(v *View, gone []string) bool {
+	known := len(absentBrokers(v, gone)) == 0
+	eachShard(v, func(s *pb.Shard) {
+		known = known && (!metadata.AwaitsCopy(s) || slices.ContainsFunc(s.Replicas, func(r *pb.Replica) bool { return r.State == pb.ReplicaState_REPLICA_STATE_CREATED }))
+	})
+	return known
+}
+
+// Complete reports whether the best copy was in sync and lacks nothing that another copy has.
+func (l *Loss) Complete() bool { return l.Recoverable() && l.Copies[0].WasInSync && l.Most == 0 }
 
 // Recoverable reports whether the shard can continue with its best copy.
 func (l *Loss) Recoverable() bool { return len(l.Waits) == 0 && len(l.Copies) > 0 }
@@ -112,17 +143,25 @@ func (l *Loss) compare() {
 	for i := range l.Copies {
 		l.Copies[i].Shared = l.Copies[i].sharedWith(&newest)
 	}
-	end := l.highest(func(c *Copy) uint64 { return c.End })
+	final := l.shard.GetFinalOffset() // 0 unless the shard is sealed
+	end := max(final, l.highest(func(c *Copy) uint64 { return c.End }))
 	for i := range l.Copies {
 		l.Copies[i].Lacks = l.Copies[i].lacks(newest.Start, end)
 	}
 	slices.SortFunc(l.Copies, func(x, y Copy) int {
 		// In a tie, less damage wins, because followers can't copy a hole.
 		return cmp.Or(cmp.Compare(x.Lacks, y.Lacks), cmp.Compare(x.DamagedRecords(), y.DamagedRecords()),
-			cmp.Compare(x.Node, y.Node), cmp.Compare(x.Replica, y.Replica))
+			cmp.Compare(x.rank(), y.rank()), cmp.Compare(x.Node, y.Node), cmp.Compare(x.Replica, y.Replica))
 	})
 	l.Most = l.Copies[0].Lacks
-	l.Known = l.Copies[0].lacks(newest.Start, l.highest(func(c *Copy) uint64 { return min(c.HW, c.Shared) }))
+	l.Known = l.Copies[0].lacks(newest.Start, max(final, l.highest(func(c *Copy) uint64 { return min(c.HW, c.Shared) })))
+}
+
+func (c *Copy) rank() int {
+	if c.WasInSync {
+		return 0
+	}
+	return 1
 }
 
 // sharedWith returns the offset up to which two copies agree: the lower of the offsets at which
@@ -167,21 +206,27 @@ func (l *Loss) highest(of func(*Copy) uint64) (h uint64) {
 	return h
 }
 
-// copiesOf returns the shard's copies on disks of brokers that are up.
-func copiesOf(v *View, shard *pb.Shard, damage map[string][]*pb.Damage) []Copy {
-	copies := []Copy{}
+// copiesOf returns the offline shards' copies on disks of brokers that are up.
+func copiesOf(v *View, damage map[string][]*pb.Damage) map[*pb.Shard][]Copy {
+	copies := make(map[*pb.Shard][]Copy)
 	for _, b := range v.Meta.Brokers {
 		status := v.Nodes[b.NodeId].Status
 		if status == nil || status.Incarnation != b.Incarnation || b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_GONE {
 			continue
 		}
 		for _, r := range slices.Concat(status.Replicas, status.OnDisk) {
-			if r.GetReplica().GetStreamId() != shard.StreamId || r.GetReplica().GetShard() != shard.Number {
+			of := v.Meta.ByID[r.GetReplica().GetStreamId()]
+			if of == nil {
+				continue
+			}
+			shard := of.Shard(r.Replica.Shard)
+			if shard == nil || shard.Leader != 0 {
 				continue
 			}
 			c := Copy{
 				Node: b.NodeId, Replica: r.Replica.ReplicaId, LastEpoch: r.LastEpoch, Start: r.Start, HW: r.HighWatermark, End: r.DurableEnd,
 				Last: text.Time(r.LastArrivalMs), incarnation: b.Incarnation, epochs: r.Epochs,
+				WasInSync: slices.Contains(shard.LastInSync, r.Replica.ReplicaId),
 			}
 			if len(c.epochs) == 0 && c.LastEpoch != 0 { // an older release sends no epochs
 				c.epochs = []*pb.EpochStart{{Epoch: c.LastEpoch, First: c.Start}}
@@ -197,7 +242,7 @@ func copiesOf(v *View, shard *pb.Shard, damage map[string][]*pb.Damage) []Copy {
 					c.Damaged = append(c.Damaged, d.Start, d.End)
 				}
 			}
-			copies = append(copies, c)
+			copies[shard] = append(copies[shard], c)
 		}
 	}
 	return copies
@@ -209,7 +254,7 @@ func (l *Loss) Command(by, reason string) *pb.Command {
 	c := &pb.RecoverShard{
 		StreamId: l.shard.StreamId, Shard: l.shard.Number, Version: l.shard.Version, ReplicaId: best.Replica, NodeId: best.Node,
 		Incarnation: best.incarnation, By: by, Reason: reason, LostFrom: best.End,
-		LostTo: l.highest(func(c *Copy) uint64 { return c.End }),
+		LostTo: max(l.shard.FinalOffset, l.highest(func(c *Copy) uint64 { return c.End })),
 	}
 	for _, d := range best.damage {
 		c.Damage = append(c.Damage, &pb.LostRange{Replica: d.Replica, Start: d.Start, End: d.End, Reason: d.Reason})

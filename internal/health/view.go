@@ -45,6 +45,9 @@ type View struct {
 	AskedAt string         // address of the broker that sent the metadata
 	Meta    *metadata.View
 	Nodes   map[string]*Node // by node id, all brokers in the metadata
+	// ClockAhead is how far this machine's clock is ahead of the cluster's time; 0 if unknown.
+	ClockAhead time.Duration
+	Lost       *LostMajority // nil unless the caller has found one
 }
 
 type Node struct {
@@ -63,9 +66,9 @@ func (n *Node) Answers() bool { return n.Status != nil || n.Problem == OlderRele
 func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, error) {
 	var errs []error
 	for _, a := range addresses {
-		meta, err := fetchMetadata(ctx, tls, a)
+		meta, ahead, err := fetchMetadata(ctx, tls, a)
 		if err == nil {
-			return &View{TLS: tls, AskedAt: a, Meta: meta}, nil
+			return &View{TLS: tls, AskedAt: a, Meta: meta, ClockAhead: ahead}, nil
 		}
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
@@ -113,23 +116,26 @@ func (c *noSilenceConn) Read(p []byte) (int, error) {
 }
 
 // fetchMetadata opens a watch and reads its first step, which is a complete snapshot.
-func fetchMetadata(ctx context.Context, tls *mtls.Identity, address string) (*metadata.View, error) {
+func fetchMetadata(ctx context.Context, tls *mtls.Identity, address string) (_ *metadata.View, clockAhead time.Duration, _ error) {
 	conn, err := Dial(tls, address, MaxSilence)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer conn.Close() // ends the watch
 	watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{})
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	for step := []*pb.MetadataEvent(nil); ; {
 		e, err := watch.Recv()
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		if step = append(step, e); !e.More {
-			return new(metadata.View).Apply(step), nil
+			if e.ClusterMs != 0 {
+				clockAhead = time.Since(time.UnixMilli(e.ClusterMs))
+			}
+			return new(metadata.View).Apply(step), clockAhead, nil
 		}
 	}
 }
@@ -155,7 +161,7 @@ func (v *View) Loads() (leaders, replicas, inSync map[string]int) {
 
 // AskNodes fills v.Nodes with the status of each broker. It asks the brokers concurrently.
 func (v *View) AskNodes(ctx context.Context, req *pb.NodeStatusRequest) {
-	v.AskNodesWith(func(b *pb.Broker) (*pb.NodeStatusResponse, string) { return v.askNode(ctx, v.address(b), req) })
+	v.AskNodesWith(func(b *pb.Broker) (*pb.NodeStatusResponse, string) { return v.askNode(ctx, v.Address(b), req) })
 }
 
 // AskNodesWith is like AskNodes for a caller that has its own connections.
@@ -174,14 +180,15 @@ func (v *View) AskNodesWith(ask func(*pb.Broker) (_ *pb.NodeStatusResponse, prob
 		asking.Go(func() {
 			defer func() { <-slots }()
 			if n.Status, n.Problem = ask(b); n.Status != nil && n.Status.NodeId != b.NodeId {
-				n.Status, n.Problem = nil, fmt.Sprintf("node %s answers at %s", n.Status.NodeId, v.address(b))
+				n.Status, n.Problem = nil, fmt.Sprintf("node %s answers at %s", n.Status.NodeId, v.Address(b))
 			}
 		})
 	}
 	asking.Wait()
 }
 
-func (v *View) address(b *pb.Broker) string {
+// Address returns the address at which this process reaches a broker.
+func (v *View) Address(b *pb.Broker) string {
 	if len(v.Meta.Brokers) == 1 {
 		return v.AskedAt // a single node may not know the address that others use
 	}
@@ -192,7 +199,7 @@ func (v *View) address(b *pb.Broker) string {
 func (v *View) DataClients() (data func(context.Context, string) (pb.DataClient, error), disconnect func()) {
 	conns := make(map[string]*grpc.ClientConn)
 	for _, b := range v.Meta.Brokers {
-		if conn, err := Dial(v.TLS, v.address(b), MaxSilence); err == nil {
+		if conn, err := Dial(v.TLS, v.Address(b), MaxSilence); err == nil {
 			conns[b.NodeId] = conn
 		}
 	}
@@ -214,7 +221,7 @@ func (v *View) AskBacklog(ctx context.Context, node string, ledger uint64) *pb.B
 	if n := v.Nodes[node]; n == nil || n.Status == nil {
 		return nil
 	}
-	conn, err := Dial(v.TLS, v.address(v.Meta.Broker(node)), MaxSilence)
+	conn, err := Dial(v.TLS, v.Address(v.Meta.Broker(node)), MaxSilence)
 	if err != nil {
 		return nil
 	}
@@ -243,6 +250,9 @@ func (v *View) askNode(ctx context.Context, address string, req *pb.NodeStatusRe
 func BrokerError(address string, err error) error {
 	return fmt.Errorf("broker %s: %s", address, reasonOf(err))
 }
+
+// Denied reports whether a broker has refused a call because of the caller's certificate.
+func Denied(err error) bool { return status.Code(err) == codes.PermissionDenied }
 
 // reasonOf returns the useful part of a gRPC error.
 func reasonOf(err error) string {

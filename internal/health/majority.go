@@ -1,0 +1,222 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"shardstream/mtls"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// DiskState is what a broker's disk has of the cluster.
+type DiskState string
+
+const (
+	DiskSound   DiskState = "sound"
+	DiskOldCopy DiskState = "old copy"
+	DiskRecords DiskState = "no metadata" // it may have records
+	DiskEmpty   DiskState = "empty"
+	DiskSilent  DiskState = "no answer"
+)
+
+// Disk is one broker of a cluster that has no raft leader.
+type Disk struct {
+	Node       string    `json:"node"`
+	State      DiskState `json:"state"`
+	MetadataMs int64     `json:"metadataMs,omitempty"` // the time of the metadata's last change
+	Address    string    `json:"grpcAddress,omitempty"`
+
+	answer *pb.InspectResponse
+}
+
+// LostMajority describes a cluster whose running brokers can't elect a raft leader.
+type LostMajority struct {
+	Disks   []*Disk `json:"disks"`   // by node id
+	Founder string  `json:"founder"` // the broker with the newest metadata
+	// Successor is the id of the recovered cluster. If an earlier recovery was interrupted, it is the
+	// id that some disks have already.
+	Successor string `json:"-"`
+	// Older has the addresses of brokers whose release can't take part in a recovery.
+	Older []string `json:"olderRelease,omitempty"`
+
+	voters, usable int
+	startable      []string // voters that do not answer
+}
+
+// FindLostMajority asks the brokers at the addresses, and those that they know by gossip, about their
+// disks. It returns nil unless their cluster has lost its majority.
+func FindLostMajority(ctx context.Context, tls *mtls.Identity, addresses []string) *LostMajority {
+	var disks []*Disk
+	var older []string
+	asked := make(map[string]bool)
+	for len(addresses) > 0 {
+		answers, errs := make([]*pb.InspectResponse, len(addresses)), make([]error, len(addresses))
+		var asking sync.WaitGroup
+		for i, address := range addresses {
+			if !asked[address] {
+				asked[address] = true
+				asking.Go(func() { answers[i], errs[i] = inspect(ctx, tls, address) })
+			}
+		}
+		asking.Wait()
+		var next []string
+		for i, a := range answers {
+			if a.GetLeaderNode() != "" {
+				return nil
+			}
+			if status.Code(errs[i]) == codes.Unimplemented {
+				older = append(older, addresses[i])
+			}
+			if a != nil && !slices.ContainsFunc(disks, func(d *Disk) bool { return d.Node == a.NodeId }) {
+				disks = append(disks, &Disk{Node: a.NodeId, Address: addresses[i], MetadataMs: a.MetadataMs, answer: a})
+				for _, m := range a.Members {
+					next = append(next, m.GrpcAddress)
+				}
+			}
+		}
+		addresses = next
+	}
+	m := judgeDisks(disks)
+	if m != nil {
+		m.Older = older
+	}
+	return m
+}
+
+func inspect(ctx context.Context, tls *mtls.Identity, address string) (*pb.InspectResponse, error) {
+	conn, err := Dial(tls, address, MaxSilence)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return pb.NewClusterRecoveryClient(conn).Inspect(ctx, &pb.InspectRequest{})
+}
+
+// judgeDisks returns nil if no disk has metadata, or if the disks have a majority of the votes. The
+// first disk with metadata decides which cluster is meant.
+func judgeDisks(disks []*Disk) *LostMajority {
+	var newest *pb.InspectResponse
+	for _, d := range disks {
+		// As in an election, the newest log has every entry that one of the other nodes has applied.
+		if a := d.answer; a.LastIndex > 0 && (newest == nil || a.ClusterId == newest.ClusterId &&
+			cmp.Or(cmp.Compare(a.LastTerm, newest.LastTerm), cmp.Compare(a.LastIndex, newest.LastIndex), cmp.Compare(newest.NodeId, a.NodeId)) > 0) {
+			newest = a
+		}
+	}
+	if newest == nil {
+		return nil
+	}
+	source := newest.ClusterId + newest.DiskId
+	m := &LostMajority{Founder: newest.NodeId, Successor: NewSuccessorID(source), voters: len(newest.Voters)}
+	if i := slices.IndexFunc(disks, func(d *Disk) bool { return d.answer.LastIndex == 0 && IsSuccessorID(d.answer.ClusterId, source) }); i >= 0 {
+		m.Successor = disks[i].answer.ClusterId
+	}
+	for _, d := range disks {
+		switch a := d.answer; {
+		case a.ClusterId == "":
+			d.State = DiskEmpty
+		case a.ClusterId != newest.ClusterId && a.ClusterId != m.Successor:
+			continue
+		case a.LastIndex == 0:
+			d.State = DiskRecords
+		case a.OldCopy:
+			d.State = DiskOldCopy
+		default:
+			if d.State = DiskSound; a.Votes {
+				m.usable++
+			}
+		}
+		m.Disks = append(m.Disks, d)
+	}
+	for _, node := range slices.Concat(newest.Brokers, newest.Voters) {
+		if !slices.ContainsFunc(m.Disks, func(d *Disk) bool { return d.Node == node }) {
+			m.Disks = append(m.Disks, &Disk{Node: node, State: DiskSilent})
+			if slices.Contains(newest.Voters, node) {
+				m.startable = append(m.startable, node)
+			}
+		}
+	}
+	if 2*m.usable > m.voters {
+		return nil
+	}
+	slices.SortFunc(m.Disks, func(a, b *Disk) int { return cmp.Compare(a.Node, b.Node) })
+	slices.Sort(m.startable)
+	return m
+}
+
+// NewSuccessorID returns a random cluster id that ends with a checksum of what the cluster starts from.
+func NewSuccessorID(source string) string { return uuid.NewString()[:28] + sourceSum(source) }
+
+// IsSuccessorID reports whether NewSuccessorID can return the id for this source.
+func IsSuccessorID(id, source string) bool {
+	return uuid.Validate(id) == nil && strings.HasSuffix(id, sourceSum(source))
+}
+
+func sourceSum(source string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(source))) }
+
+// Silent returns the brokers that do not answer.
+func (m *LostMajority) Silent() (nodes []string) {
+	for _, d := range m.Disks {
+		if d.State == DiskSilent {
+			nodes = append(nodes, d.Node)
+		}
+	}
+	return nodes
+}
+
+// needsRecovery reports whether the majority stays lost even if all brokers are started.
+func (m *LostMajority) needsRecovery() bool { return 2*(m.usable+len(m.startable)) <= m.voters }
+
+// Finding names the disks that are missing from a majority, and the remedy.
+func (m *LostMajority) Finding() Finding {
+	phrases := map[DiskState]string{
+		DiskOldCopy: "runs on an old copy of its disk", DiskRecords: "has lost its metadata", DiskEmpty: "has an empty disk", DiskSilent: "does not answer",
+	}
+	var causes []string
+	for _, d := range m.Disks {
+		if d.State != DiskSound {
+			causes = append(causes, d.Node+" "+phrases[d.State])
+		}
+	}
+	do := "continue from the disks that are left: " + RecoverCommand(m.Silent())
+	if !m.needsRecovery() {
+		do = "start " + someOf(m.voters/2+1-m.usable, m.startable) + "; only if the disks are lost for good, " + do
+	}
+	return Finding{Severity: Critical, Do: do, What: fmt.Sprintf(
+		"the metadata has no majority: %d of %d voters answer, %d are needed; %s", m.usable, m.voters, m.voters/2+1, strings.Join(causes, ", "),
+	)}
+}
+
+// RecoverCommand returns the command that recovers a cluster without some brokers.
+func RecoverCommand(gone []string) string {
+	return strings.Join(append([]string{"shardstream cluster recover"}, gone...), " --gone ")
+}
+
+// Refound moves the disks to the successor. The founder is last, because a repeated call needs a
+// cluster that still has no raft leader.
+func (m *LostMajority) Refound(ctx context.Context, tls *mtls.Identity) error {
+	founder := slices.IndexFunc(m.Disks, func(d *Disk) bool { return d.Node == m.Founder })
+	for _, d := range slices.Concat(m.Disks[:founder], m.Disks[founder+1:], m.Disks[founder:founder+1]) {
+		if id := d.answer.GetClusterId(); id == "" || id == m.Successor {
+			continue
+		}
+		conn, err := Dial(tls, d.Address, MaxSilence)
+		if err == nil {
+			_, err = pb.NewClusterRecoveryClient(conn).Refound(ctx, &pb.RefoundRequest{DiskId: d.answer.DiskId, SuccessorId: m.Successor, Founder: d.Node == m.Founder})
+			_ = conn.Close()
+		}
+		if err != nil {
+			return BrokerError(d.Node, err)
+		}
+	}
+	return nil
+}

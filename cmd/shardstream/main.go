@@ -21,6 +21,8 @@ import (
 
 	"github.com/alecthomas/kong"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/broker"
 )
 
 // Exit statuses, part of the command line's contract.
@@ -52,6 +54,8 @@ type cli struct {
 	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`
 	Stream     streamCmd     `cmd:"" help:"List streams, and show where their shards are."`
 	Consumers  consumersCmd  `cmd:"" help:"Show how far consumers are behind, and rewind them."`
+	Backup     backupCmd     `cmd:"" help:"Copy a running cluster to a directory or an S3 bucket."`
+	Restore    restoreCmd    `cmd:"" help:"Create the data directories of a new cluster from a backup."`
 	Certs      certsCmd      `cmd:"" help:"Create and renew the certificates of a cluster."`
 	Keyring    keyringCmd    `cmd:"" help:"Create and change a file of encryption keys."`
 	Log        logCmd        `cmd:"" help:"Check the data directory of a stopped node."`
@@ -137,11 +141,13 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		return failUsage(stderr, err, selectedPath(err))
 	}
 	path := commandPath(command.Selected())
-	life, end := context.WithCancel(ctx)
-	e := &env{ctx: life, stdin: stdin, stdout: stdout, stderr: stderr, log: newLogger(stderr, c.LogFormat, c.LogLevel), metrics: newMetrics()}
-	err = command.Run(e)
-	end()
-	e.running.Wait()
+	for again := true; again; again = errors.Is(err, broker.ErrRestart) {
+		life, end := context.WithCancel(ctx)
+		e := &env{ctx: life, stdin: stdin, stdout: stdout, stderr: stderr, log: newLogger(stderr, c.LogFormat, c.LogLevel), metrics: newMetrics()}
+		err = command.Run(e)
+		end()
+		e.running.Wait()
+	}
 	var usage usageError
 	switch {
 	case err == nil:

@@ -1,0 +1,264 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"shardstream/broker"
+	"shardstream/broker/recordlog"
+	"shardstream/internal/bucket"
+	"shardstream/internal/health"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// Backup is one backup in a bucket. The bucket has all its chunks.
+type Backup struct {
+	bucket bucket.Bucket
+	name   string
+	until  time.Time
+	state  *metadata.State
+	view   *metadata.View
+	parts  []*part
+	chunks map[*part][]chunk
+}
+
+// Open returns a backup. If until is not zero, the backup omits the records that arrived after that
+// time. If name is empty, Open takes the first backup that reaches until, or else the newest.
+//
+// Ledgers are never cut, because a compaction may have removed their state at that time.
+func Open(ctx context.Context, b bucket.Bucket, name string, until time.Time) (*Backup, error) {
+	names, err := Names(ctx, b)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(names) == 0:
+		return nil, errors.New("there is no backup at this location")
+	case name != "" && !slices.Contains(names, name):
+		return nil, fmt.Errorf("there is no backup %s: see 'shardstream restore --list'", name)
+	case name == "":
+		i := slices.IndexFunc(names, func(n string) bool { return !until.IsZero() && !TimeOf(n).Before(until) })
+		name = names[(i+len(names))%len(names)]
+	}
+	if TimeOf(name).Before(until) {
+		return nil, fmt.Errorf("the backup %s is older than --until: leave --until out to restore all of it", name)
+	}
+	m, err := readManifest(ctx, b, name)
+	if err != nil {
+		return nil, err
+	}
+	k := &Backup{bucket: b, name: name, until: until, parts: m.Parts, chunks: make(map[*part][]chunk)}
+	if k.state, err = metadata.ReadSnapshot(bytes.NewReader(m.Metadata)); err != nil {
+		return nil, err
+	}
+	k.view = new(metadata.View).Apply(metadata.Diff(nil, k.state))
+	have, err := listChunks(ctx, b, recordsDir+m.Cluster+"/")
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range k.parts {
+		var reached uint64
+		if k.chunks[p], reached = cover(have[p.dir(m.Cluster)], p.Start, p.End); reached < p.End {
+			return nil, fmt.Errorf("the backup %s lacks the records of %s from offset %d on: an object below %s is missing; try an older backup",
+				name, title(k.view, p.Shard), reached, p.dir(m.Cluster))
+		}
+	}
+	if !until.IsZero() {
+		err = each(ctx, k.parts, k.cut)
+	}
+	return k, err
+}
+
+// cut ends a part before its first record that arrived after k.until.
+func (k *Backup) cut(ctx context.Context, p *part) error {
+	ms := k.until.UnixMilli()
+	i := slices.IndexFunc(k.chunks[p], func(c chunk) bool { return c.lastMs > ms })
+	if i < 0 || metadata.IsLedger(k.state.Stream(uint64(p.Shard.Stream))) {
+		return nil
+	}
+	batches, err := k.chunks[p][i].read(ctx, k.bucket)
+	for _, b := range batches {
+		if b.Arrival() > ms {
+			p.End = max(p.Start, min(p.End, uint64(b.Base())))
+		}
+	}
+	return err
+}
+
+func (k *Backup) Summary() Summary { return summarize(k.name, k.view, k.parts) }
+
+// Encrypted reports whether the restored cluster needs the keys of the previous cluster.
+func (k *Backup) Encrypted() bool { return k.view.HasDataKeys() }
+
+// batches passes the batches of a part to f, in order.
+func (k *Backup) batches(ctx context.Context, p *part, progress *Progress, f func(stream.Batch) error) error {
+	next := p.Start
+	for _, c := range k.chunks[p] {
+		if next >= p.End {
+			break
+		}
+		batches, err := c.read(ctx, k.bucket)
+		if err != nil {
+			return err
+		}
+		for _, b := range batches {
+			if uint64(b.End()) <= next || uint64(b.End()) > p.End {
+				continue
+			}
+			if err := f(b); err != nil {
+				return err
+			}
+			progress.Done.Add(int64(b.Count()))
+			progress.Bytes.Add(int64(len(b)))
+		}
+		next = c.to
+	}
+	return nil
+}
+
+// Verify reads all records of the backup, and checks their checksums.
+func (k *Backup) Verify(ctx context.Context, progress *Progress) error {
+	progress.Total.Store(countRecords(k.parts))
+	return each(ctx, k.parts, func(ctx context.Context, p *part) error {
+		return k.batches(ctx, p, progress, func(stream.Batch) error { return nil })
+	})
+}
+
+func countRecords(parts []*part) (n int64) {
+	for _, p := range parts {
+		n += int64(p.End - p.Start)
+	}
+	return n
+}
+
+// Shares returns the node that restores each shard, and about how many bytes each node gets. Every
+// node computes the same result.
+func (k *Backup) Shares(nodes []string) (homes map[stream.ShardID]string, bytes map[string]int64) {
+	sizes := make(map[*part]int64)
+	for _, p := range k.parts {
+		for _, c := range k.chunks[p] {
+			sizes[p] += c.Size
+		}
+	}
+	// The order uses only the manifest, because the chunks may change between the nodes' restores.
+	parts := slices.SortedStableFunc(slices.Values(k.parts), func(x, y *part) int {
+		return cmp.Or(cmp.Compare(x.Shard.Stream, y.Shard.Stream), cmp.Compare(y.End-y.Start, x.End-x.Start))
+	})
+	homes, bytes = make(map[stream.ShardID]string), make(map[string]int64)
+	for i, p := range parts {
+		homes[p.Shard] = nodes[i%len(nodes)]
+		bytes[homes[p.Shard]] += sizes[p]
+	}
+	return homes, bytes
+}
+
+// ClusterID returns the id of a cluster that these nodes restore. The first node passes "" and gets a
+// new id. The others pass that id, which proves that they restore the same records.
+func (k *Backup) ClusterID(id string, nodes []string) (string, error) {
+	source := fmt.Sprint(k.state.Cluster().GetId(), k.name, k.until.UnixMilli(), nodes)
+	if id == "" {
+		return health.NewSuccessorID(source), nil
+	}
+	if !health.IsSuccessorID(id, source) {
+		return "", fmt.Errorf("--cluster-id %s is of a restore with another --backup, --until or --nodes: use the flags that the first restore printed", id)
+	}
+	return id, nil
+}
+
+// Restore creates the data directory of one of the nodes of a new cluster. nodes must be sorted.
+// Each shard starts on one node, and the brokers then copy the shards from each other.
+func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes []string, progress *Progress) error {
+	homes, _ := k.Shares(nodes)
+	ends := make(map[stream.ShardID]uint64)
+	var mine []*part
+	for _, p := range k.parts {
+		if ends[p.Shard] = p.End; homes[p.Shard] == node {
+			mine = append(mine, p)
+		}
+	}
+	progress.Total.Store(countRecords(mine))
+	r := metadata.Refounding{
+		ClusterID: cluster, Founder: nodes[0], Nodes: nodes, TokenKey: make([]byte, 32),
+		Restored: func(sh *pb.Shard) (string, uint64) { return cmp.Or(homes[idOf(sh)], nodes[0]), ends[idOf(sh)] },
+	}
+	rand.Read(r.TokenKey) // never fails
+	return broker.Restore(dir, node, k.state, r, func(state *metadata.State) error {
+		log, err := recordlog.Open(recordlog.Config{Dir: dir, OnFatal: func(error) {}}) // each later call returns the error
+		if err != nil {
+			return err
+		}
+		replicas, err := createReplicas(log, state, node)
+		if err == nil {
+			err = each(ctx, mine, func(ctx context.Context, p *part) error {
+				return k.write(ctx, log, log.Replica(replicas[p.Shard]), p, progress)
+			})
+		}
+		return cmp.Or(err, log.Close())
+	})
+}
+
+func idOf(sh *pb.Shard) stream.ShardID {
+	return stream.ShardID{Stream: stream.StreamID(sh.StreamId), Number: sh.Number}
+}
+
+// createReplicas creates the replicas that the state expects on a node's disk.
+func createReplicas(log *recordlog.Log, state *metadata.State, node string) (map[stream.ShardID]stream.ReplicaKey, error) {
+	byShard := make(map[stream.ShardID]stream.ReplicaKey)
+	var keys []stream.ReplicaKey
+	var epochs []recordlog.Adoption
+	for _, s := range state.Streams() {
+		for _, sh := range state.Shards(s.Id) {
+			if r := metadata.ReplicaOn(sh, stream.NodeID(node)); r.GetState() == pb.ReplicaState_REPLICA_STATE_CREATED {
+				key := stream.ReplicaKey{Shard: idOf(sh), Replica: stream.ReplicaID(r.Id)}
+				byShard[key.Shard], keys, epochs = key, append(keys, key), append(epochs, recordlog.Adoption{Key: key, Epoch: stream.Epoch(sh.Epoch)})
+			}
+		}
+	}
+	if len(keys) == 0 {
+		return nil, nil
+	}
+	if err := log.Create(keys); err != nil {
+		return nil, err
+	}
+	return byShard, log.Adopt(epochs)
+}
+
+// write appends a part to an empty replica. Closing the log makes the batches durable, or fails.
+func (k *Backup) write(ctx context.Context, log *recordlog.Log, r *recordlog.Replica, p *part, progress *Progress) error {
+	ignore := func(error) {}
+	moveTo := func(o stream.Offset) error {
+		switch {
+		case r.End() == o:
+			return nil
+		case r.Start() == r.End():
+			return r.Restart(o, ignore)
+		}
+		return r.Skip(o)
+	}
+	err := k.batches(ctx, p, progress, func(b stream.Batch) error {
+		if err := moveTo(b.Base()); err != nil {
+			return err
+		}
+		for {
+			err := log.Admit(ctx, len(b))
+			if err == nil {
+				err = r.Append(b, ignore)
+			}
+			if !errors.Is(err, stream.Throttled) || ctx.Err() != nil {
+				return err
+			}
+		}
+	})
+	if err == nil {
+		err = moveTo(stream.Offset(p.End))
+	}
+	r.SetHW(r.End())
+	return err
+}

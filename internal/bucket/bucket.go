@@ -1,0 +1,96 @@
+// Package bucket stores whole objects by key, in a directory or in an S3-compatible bucket.
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"shardstream/internal/durable"
+)
+
+// Bucket is safe for concurrent use. Keys are paths with slashes.
+type Bucket interface {
+	// Put stores an object durably. Readers see either the whole object or nothing.
+	Put(ctx context.Context, key string, content []byte) error
+	Get(ctx context.Context, key string) ([]byte, error)
+	// List returns the objects below a prefix, which must end with a slash.
+	List(ctx context.Context, prefix string) ([]Object, error)
+	// Delete succeeds if the object does not exist.
+	Delete(ctx context.Context, key string) error
+}
+
+type Object struct {
+	Key      string
+	Size     int64
+	Modified time.Time
+}
+
+// Open returns the bucket at a location: a directory, or s3://BUCKET/PREFIX. endpoint is the URL of
+// an S3-compatible server; it is empty for AWS.
+func Open(ctx context.Context, location, endpoint string) (Bucket, error) {
+	if rest, isS3 := strings.CutPrefix(location, "s3://"); isS3 {
+		return openS3(ctx, rest, endpoint)
+	}
+	if location == "" || strings.Contains(location, "://") {
+		return nil, fmt.Errorf("%q is neither a directory nor s3://BUCKET/PREFIX", location)
+	}
+	return Dir(location), nil
+}
+
+// Dir is a directory. Only its owner can read what Put creates there.
+type Dir string
+
+func (d Dir) path(key string) string { return filepath.Join(string(d), filepath.FromSlash(key)) }
+
+func (d Dir) Put(_ context.Context, key string, content []byte) error {
+	if err := makeDir(filepath.Dir(d.path(key))); err != nil {
+		return err
+	}
+	return durable.WriteFile(d.path(key), content)
+}
+
+// makeDir creates a directory and its parents durably.
+func makeDir(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := makeDir(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return durable.SyncDir(filepath.Dir(dir))
+}
+
+func (d Dir) Get(_ context.Context, key string) ([]byte, error) { return os.ReadFile(d.path(key)) }
+
+func (d Dir) List(_ context.Context, prefix string) (objects []Object, err error) {
+	root := d.path(prefix)
+	err = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err == nil && !e.IsDir() {
+			if info, err = e.Info(); err == nil {
+				objects = append(objects, Object{prefix + filepath.ToSlash(strings.TrimPrefix(path, root+"/")), info.Size(), info.ModTime()})
+			}
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+	return objects, err
+}
+
+func (d Dir) Delete(_ context.Context, key string) error {
+	if err := os.Remove(d.path(key)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

@@ -7,6 +7,7 @@ VENV    := $(CACHE)/venv
 BIN     := bin/shardstream
 FUZZTIME ?= 20s
 BENCHTIME ?= 10s
+ROUNDS ?= 5
 
 # All targets use the Go that go.mod names as its toolchain, because the standard library is part of
 # the program and has vulnerabilities too. `make GOTOOLCHAIN=local` uses the installed Go.
@@ -20,7 +21,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-console clean race-note
+.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-console clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -97,6 +98,9 @@ test-long: clients ## The long form of test-e2e: 100 rounds of kill -9, larger i
 
 test-cluster: ## Kill, pause and break clusters of real processes under load, in the short form.
 	$(GO) test -v -count=1 -timeout 20m ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
+
+test-disasters: ## Lose disks, zones and streams under load, recover or restore, and count the records (15 minutes).
+	SHARDSTREAM_ROUNDS=$(ROUNDS) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
 
 # PROGRAM is the absolute path of another binary to measure. RUN selects floods.
 test-floods: ## Flood the API without a key, and print memory and the latency of good clients (two minutes).

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -138,7 +139,9 @@ func (f *fleet) offer(ctx context.Context, perSecond float64, connections int, s
 			err := send(context.WithoutCancel(ctx), c, n)
 			mu.Lock()
 			if err != nil {
-				l.failed++
+				if l.failed++; l.failed == 1 {
+					fmt.Fprintln(os.Stderr, "the first failed call of the next row:", err)
+				}
 			} else {
 				l.ms = append(l.ms, time.Since(due).Seconds()*1000)
 			}

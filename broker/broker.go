@@ -30,6 +30,7 @@ import (
 	"shardstream/broker/member"
 	"shardstream/broker/queues"
 	"shardstream/broker/recordlog"
+	"shardstream/broker/restart"
 	"shardstream/broker/shards"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -730,6 +731,12 @@ func (b *Broker) CaughtUp() error {
 	}
 	b.caughtUp.Store(true)
 	return nil
+}
+
+// RestartFacts returns what this node knows for a restart check.
+func (b *Broker) RestartFacts() restart.Facts {
+	stale := b.session != nil && b.session.SinceAnswered() > link.ReadLease // read first: it vouches only for states read later
+	return restart.Facts{Node: string(b.identity.NodeID), State: b.meta.State(), Servers: b.meta.Servers(), Stale: stale, NowMs: b.clock.ClusterMs()}
 }
 
 // replacesVoter reports whether raft is still replacing the vote of a previous disk of this node.

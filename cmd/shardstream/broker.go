@@ -14,6 +14,7 @@ import (
 
 	"shardstream/broker"
 	"shardstream/broker/member"
+	"shardstream/broker/restart"
 	"shardstream/internal/playground"
 	"shardstream/mtls"
 	"shardstream/ondemand"
@@ -30,7 +31,7 @@ type brokerCmd struct {
 	GRPCListen   string `name:"grpc-listen" default:":7070" placeholder:"HOST:PORT" help:"Port for gateways, other brokers and 'shardstream cluster' (${default})."`
 	RaftListen   string `name:"raft-listen" default:":7071" placeholder:"HOST:PORT" help:"Port for the metadata's raft, between brokers only (${default})."`
 	GossipListen string `name:"gossip-listen" default:":7072" placeholder:"HOST:PORT" help:"Port by which brokers find each other, TCP and UDP (${default})."`
-	HTTPListen   string `name:"http-listen" default:":7073" placeholder:"HOST:PORT" help:"Admin port for health and metrics: /healthz, /readyz, /metrics (${default}). Off when empty."`
+	HTTPListen   string `name:"http-listen" default:":7073" placeholder:"HOST:PORT" help:"Admin port for health and metrics: /healthz, /readyz, /v1/restart-check, /metrics (${default}). Off when empty."`
 	adminFlags
 	Advertise string `placeholder:"HOST" help:"Hostname or address by which other nodes reach this one, without a port (default: the address it listens on, or its private address)."`
 
@@ -116,6 +117,12 @@ func (c *brokerCmd) Run(e *env) (err error) {
 			}
 			return opened.Load().CaughtUp()
 		}))
+		a.mux.Handle("GET /v1/restart-check", &restart.Handler{Stopping: e.ctx.Done(), Facts: func() restart.Facts {
+			if node := opened.Load(); node != nil {
+				return node.RestartFacts()
+			}
+			return restart.Facts{}
+		}})
 	}
 	var p *kinesisPort // nil without --gateway-listen
 	if c.GatewayListen != "" {

@@ -1,0 +1,212 @@
+// Package restart decides whether a broker can restart now without harm to clients, and serves that
+// verdict on the admin port.
+package restart
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"shardstream/internal/text"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/raftfsm"
+	"shardstream/stream"
+)
+
+// Kind names a risk. Scripts depend on the values.
+type Kind string
+
+const (
+	Doubt       Kind = "doubt"       // the broker's metadata may be outdated
+	Majority    Kind = "majority"    // the metadata would lose its majority
+	OnlyCopy    Kind = "only-copy"   // no other disk is known to have all acknowledged records
+	Unavailable Kind = "unavailable" // no running broker could lead the shard
+	Writes      Kind = "writes"      // too few in-sync replicas would run to acknowledge a put
+)
+
+// Risk is one kind of harm that a restart would do.
+type Risk struct {
+	Kind     Kind     `json:"kind"`
+	What     string   `json:"what"`
+	Shards   int      `json:"shards,omitempty"`
+	Examples []string `json:"examples,omitempty"` // names of the first shards
+	WaitsFor []string `json:"waitsFor,omitempty"` // brokers that are not up or not in sync
+}
+
+const maxExamples = 3
+
+// Verdict is the result of a check.
+type Verdict struct {
+	Safe  bool   `json:"safe"` // Risks is empty
+	Risks []Risk `json:"risks"`
+	// Unavoidable has the risks that no wait can remove, for example in a cluster of one broker.
+	Unavoidable []Risk `json:"unavoidable"`
+}
+
+// Facts is what a broker knows when it checks.
+type Facts struct {
+	Node    string
+	State   *metadata.State // nil while the broker starts
+	Servers []raftfsm.Server
+	Stale   bool  // the raft leader has not confirmed State lately
+	NowMs   int64 // the cluster's time
+}
+
+// Check returns what a restart of the broker would break. It ignores problems that the restart would
+// not make worse. Check is pure, and examines each shard once.
+func Check(f Facts) Verdict {
+	v := Verdict{Risks: []Risk{}, Unavoidable: []Risk{}}
+	switch {
+	case f.State == nil: // the broker serves nothing yet
+	case f.Stale:
+		v.Risks = append(v.Risks, Risk{Kind: Doubt, What: "this broker does not hear the metadata's leader, so it can't tell who else is up"})
+	default:
+		others := 0
+		for _, b := range f.State.Brokers() {
+			if b.NodeId != f.Node && b.State != pb.BrokerState_BROKER_STATE_GONE {
+				others++
+			}
+		}
+		v.checkMajority(f, others)
+		v.checkShards(f, others)
+	}
+	v.Safe = len(v.Risks) == 0
+	return v
+}
+
+// staysUp reports whether other brokers can rely on b.
+func staysUp(b *pb.Broker) bool {
+	return b.GetState() == pb.BrokerState_BROKER_STATE_LIVE || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING
+}
+
+func (v *Verdict) checkMajority(f Facts, others int) {
+	voters, left, votes := 0, 0, false
+	var missing []string
+	for _, s := range f.Servers {
+		if !s.Voter {
+			continue
+		}
+		voters++
+		switch b := f.State.Broker(s.NodeID); {
+		case s.ID != raftfsm.ServerID(s.NodeID, b.GetDiskId()): // the vote of a lost disk (I18)
+			missing = append(missing, s.NodeID)
+		case s.NodeID == f.Node:
+			votes = true
+		case staysUp(b):
+			left++
+		default:
+			missing = append(missing, s.NodeID)
+		}
+	}
+	if need := voters/2 + 1; votes && left < need {
+		r := v.risk(Majority, others < 2)
+		r.What = fmt.Sprintf("the metadata would lose its majority: %d of %s would run, and it needs %d", left, text.Plural(voters, "voter"), need)
+		r.waitFor(missing...)
+	}
+}
+
+var shardTexts = map[Kind]string{
+	OnlyCopy:    "this broker has the only complete copy of %s",
+	Unavailable: "%s would have no leader",
+	Writes:      "%s would have too few in-sync replicas to accept puts",
+}
+
+func (v *Verdict) checkShards(f Facts, others int) {
+	if f.State.Broker(f.Node).GetState() == pb.BrokerState_BROKER_STATE_FENCED {
+		return // the shards already do without this broker
+	}
+	for _, s := range f.State.Streams() {
+		if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
+			continue
+		}
+		for _, shard := range f.State.Shards(s.Id) {
+			kind, need := shardRisk(f, shard)
+			if kind == "" {
+				continue
+			}
+			r := v.risk(kind, others < need || f.State.HasHole(shard)) // no replica can copy past a hole
+			if r.Shards++; r.Shards <= maxExamples {
+				r.Examples = append(r.Examples, s.Name+"/"+stream.ShardName(shard.Number))
+			}
+			for _, other := range shard.Replicas {
+				if other.NodeId != f.Node && (!complete(shard, other) || !staysUp(f.State.Broker(other.NodeId))) {
+					r.waitFor(other.NodeId)
+				}
+			}
+		}
+	}
+	for _, risks := range [][]Risk{v.Risks, v.Unavoidable} {
+		for i, r := range risks {
+			if r.Shards > 0 {
+				risks[i].What = fmt.Sprintf(shardTexts[r.Kind], text.Plural(r.Shards, "shard"))
+			}
+		}
+	}
+}
+
+// shardRisk returns the worst risk for a shard, or "". need is how many other brokers it takes to
+// remove that risk.
+func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
+	mine, copies, running := false, 0, 0
+	for _, r := range shard.Replicas {
+		switch {
+		case !complete(shard, r):
+		case r.NodeId == f.Node:
+			mine = true
+		default:
+			copies++
+			if staysUp(f.State.Broker(r.NodeId)) {
+				running++
+			}
+		}
+	}
+	switch {
+	case !mine:
+	case copies == 0:
+		return OnlyCopy, 1
+	case running == 0:
+		return Unavailable, 1
+	case running < int(shard.MinInSync):
+		return Writes, int(shard.MinInSync)
+	}
+	return "", 0
+}
+
+// complete reports whether a replica has all acknowledged records of its shard.
+func complete(shard *pb.Shard, r *pb.Replica) bool {
+	return r.State == pb.ReplicaState_REPLICA_STATE_CREATED && slices.Contains(shard.InSync, r.Id)
+}
+
+// risk finds or adds the entry of a kind. The pointer is valid until the next call.
+func (v *Verdict) risk(kind Kind, unavoidable bool) *Risk {
+	list := &v.Risks
+	if unavoidable {
+		list = &v.Unavoidable
+	}
+	i := slices.IndexFunc(*list, func(r Risk) bool { return r.Kind == kind })
+	if i < 0 {
+		i, *list = len(*list), append(*list, Risk{Kind: kind})
+	}
+	return &(*list)[i]
+}
+
+func (r *Risk) waitFor(nodes ...string) {
+	for _, node := range nodes {
+		if i, found := slices.BinarySearch(r.WaitsFor, node); !found {
+			r.WaitsFor = slices.Insert(r.WaitsFor, i, node)
+		}
+	}
+}
+
+// String returns the risks in one line.
+func (v Verdict) String() string {
+	var parts []string
+	for _, r := range v.Risks {
+		if len(r.WaitsFor) > 0 {
+			r.What += " (waiting for " + strings.Join(r.WaitsFor, ", ") + ")"
+		}
+		parts = append(parts, r.What)
+	}
+	return strings.Join(parts, "; ")
+}

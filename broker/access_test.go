@@ -117,6 +117,8 @@ func TestRoles_I23(t *testing.T) {
 		for _, c := range []*pb.Command{
 			{Op: &pb.Command_DrainBroker{}},
 			{Op: &pb.Command_UndrainBroker{}},
+			{Op: &pb.Command_EnterMaintenance{}},
+			{Op: &pb.Command_LeaveMaintenance{}},
 			{Op: &pb.Command_RemoveBroker{}},
 			{Op: &pb.Command_Rebalance{}},
 			{Op: &pb.Command_RecoverShard{}},

@@ -91,6 +91,10 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.drainBroker(op.DrainBroker)
 	case *pb.Command_UndrainBroker:
 		return d.undrainBroker(op.UndrainBroker)
+	case *pb.Command_EnterMaintenance:
+		return d.setMaintenance(op.EnterMaintenance.GetNodeId(), true)
+	case *pb.Command_LeaveMaintenance:
+		return d.setMaintenance(op.LeaveMaintenance.GetNodeId(), false)
 	case *pb.Command_RemoveBroker:
 		return d.removeBroker(op.RemoveBroker)
 	case *pb.Command_Rebalance:

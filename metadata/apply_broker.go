@@ -105,6 +105,7 @@ func (d *draft) registerBroker(c *pb.RegisterBroker) *pb.CommandResult {
 	}
 	if old.GetState() != pb.BrokerState_BROKER_STATE_GONE {
 		renewed.Draining = old.GetDraining()
+		renewed.Maintenance, renewed.MaintenanceChangedMs = old.GetMaintenance(), old.GetMaintenanceChangedMs()
 	}
 	d.putBroker(renewed)
 	gone := old != nil && !sameDisk(old, c)

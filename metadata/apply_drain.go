@@ -88,6 +88,7 @@ func (d *draft) removeBroker(c *pb.RemoveBroker) *pb.CommandResult {
 	if n := len(d.shardsOn(node)); n > 0 {
 		return figures(refuse(stream.WrongState, "broker %q still holds replicas of %d shards: wait until it is drained", node, n), uint64(n), 0)
 	}
+	d.setMaintenance(node, false)
 	d.setBrokerState(node, pb.BrokerState_BROKER_STATE_GONE, "removed")
 	return &pb.CommandResult{Incarnation: b.GetIncarnation()}
 }

@@ -40,7 +40,7 @@ var arrows = map[string][]string{
 	"broker/replica":       {"broker/recordlog", "proto/shardstream/v1", "stream"},
 	"broker/link":          {"metadata", "proto/shardstream/v1", "raftfsm", "stream"},
 	"broker/restart":       {"internal/text", "metadata", "proto/shardstream/v1", "raftfsm", "stream"},
-	"broker/controller":    {"broker/link", "metadata", "ondemand", "placement", "proto/shardstream/v1", "raftfsm", "stream"},
+	"broker/controller":    {"broker/link", "broker/restart", "metadata", "ondemand", "placement", "proto/shardstream/v1", "raftfsm", "stream"},
 	"broker/founding":      {"broker/link", "broker/member", "internal/durable", "proto/shardstream/v1", "stream"},
 	"broker/shards":        {"broker/link", "broker/recordlog", "broker/replica", "metadata", "proto/shardstream/v1", "stream", "throttle"},
 	"broker/ledgerlog":     {"broker/link", "broker/replica", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},

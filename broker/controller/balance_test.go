@@ -165,6 +165,9 @@ func TestOperatorsMayPropose(t *testing.T) {
 		{Op: &pb.Command_NoteDemand{}}:    false,
 		{}:                                false,
 
+		{Op: &pb.Command_EnterMaintenance{}}: true,
+		{Op: &pb.Command_LeaveMaintenance{}}: true,
+
 		// Only the controller scales on-demand streams.
 		{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{OnDemand: true}}}: false,
 		// Only the controller knows when raft has no server of a broker.

@@ -53,6 +53,8 @@ func ForOperators(c *pb.Command) bool {
 	switch o := c.GetOp().(type) {
 	case *pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance, *pb.Command_RecoverShard:
 		return true
+	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance:
+		return true
 	case *pb.Command_RemoveBroker:
 		return !o.RemoveBroker.GetForget()
 	}

@@ -363,10 +363,10 @@ func (p *planner) moveLeader(shard *pb.Shard) bool {
 }
 
 // unfit reports whether a broker should lead no shards: its disk hangs or is full, it is
-// being drained, or it can't stay up.
+// being drained or in maintenance, or it can't stay up.
 func (p *planner) unfit(node string) bool {
-	h := p.view.health[node]
-	return h.Stalled || h.Full || p.brokers[node].GetState() == pb.BrokerState_BROKER_STATE_DRAINING || p.givenUp[node]
+	h, b := p.view.health[node], p.brokers[node]
+	return h.Stalled || h.Full || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING || b.GetMaintenance() || p.givenUp[node]
 }
 
 // raiseFactor raises the shard's replication factor when brokers have joined: to three, or to the
@@ -406,10 +406,13 @@ func (p *planner) giveUpBrokers() {
 	for node, b := range p.brokers {
 		away := p.view.away[node]
 		switch {
-		case b.State == pb.BrokerState_BROKER_STATE_GONE, b.State == pb.BrokerState_BROKER_STATE_LIVE && away == 0:
+		case b.Maintenance, b.State == pb.BrokerState_BROKER_STATE_GONE, b.State == pb.BrokerState_BROKER_STATE_LIVE && away == 0:
 			continue
 		case b.State != pb.BrokerState_BROKER_STATE_LIVE:
 			away = max(away, unchanged(p.state, b, p.view.nowMs))
+		}
+		if b.MaintenanceChangedMs != 0 { // the time in maintenance does not count
+			away = min(away, metadata.Lived(p.state.Cluster(), b.MaintenanceChangedMs, p.view.nowMs))
 		}
 		// The whole cluster may have been down before this process started. An outage of up to
 		// MaxStep leaves no gap in the metadata, so that much of the earlier time does not count.

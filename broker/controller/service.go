@@ -178,6 +178,14 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 	if cmd.GetCreateStream() != nil || cmd.GetReshard() != nil {
 		return s.proposeShards(ctx, cmd)
 	}
+	if enter := cmd.GetEnterMaintenance(); enter != nil {
+		if _, err := s.leading("broker.EnterMaintenance"); err != nil {
+			return nil, err
+		}
+		if refusal := s.refuseMaintenance(state, enter.NodeId); refusal != nil {
+			return refusal, nil
+		}
+	}
 	stampCommand(state, s.Control.Clock.AgreedMs(), cmd)
 	if r := cmd.GetRemoveBroker(); r == nil || r.Forget {
 		return s.Control.Meta.Propose(ctx, cmd)

@@ -59,6 +59,8 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 	case *pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_AdvanceConsumers, *pb.Command_SetPolicy,
 		*pb.Command_UpdateStream, *pb.Command_EndUpdate, *pb.Command_SetCommitment, *pb.Command_NoteDemand:
 		newer = true
+	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance:
+		newer, level = true, metadata.FeatureRecovery
 	case *pb.Command_SetQuotas:
 		newer, level = true, metadata.FeatureQuotas
 	}

@@ -31,7 +31,7 @@ type Risk struct {
 	What     string   `json:"what"`
 	Shards   int      `json:"shards,omitempty"`
 	Examples []string `json:"examples,omitempty"` // names of the first shards
-	WaitsFor []string `json:"waitsFor,omitempty"` // brokers that are not up or not in sync
+	WaitsFor []string `json:"waitsFor,omitempty"` // brokers that are down, in maintenance or not in sync
 }
 
 const maxExamples = 3
@@ -75,9 +75,9 @@ func Check(f Facts) Verdict {
 	return v
 }
 
-// staysUp reports whether other brokers can rely on b.
+// staysUp reports whether other brokers can rely on b. A broker in maintenance may stop at any time.
 func staysUp(b *pb.Broker) bool {
-	return b.GetState() == pb.BrokerState_BROKER_STATE_LIVE || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING
+	return !b.GetMaintenance() && (b.GetState() == pb.BrokerState_BROKER_STATE_LIVE || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING)
 }
 
 func (v *Verdict) checkMajority(f Facts, others int) {

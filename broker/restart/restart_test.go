@@ -67,6 +67,11 @@ func (w *world) stop(node string) *world {
 	return w
 }
 
+func (w *world) maintain(node string) *world {
+	w.apply(&pb.Command{Op: &pb.Command_EnterMaintenance{EnterMaintenance: &pb.EnterMaintenance{NodeId: node}}})
+	return w
+}
+
 func (w *world) facts(node string) Facts {
 	return Facts{Node: node, State: w.state, Servers: w.servers}
 }
@@ -93,6 +98,8 @@ func TestCheck(t *testing.T) {
 		{"stale", Facts{Node: "a", State: three().state, Stale: true}, "doubt", ""},
 		{"another is down", three().fence("b").facts("a"), "majority:b writes:b", ""},
 		{"another is stopping", three().stop("b").facts("a"), "majority:b writes:b", ""},
+		{"another is in maintenance", three().maintain("b").facts("a"), "majority:b writes:b", ""},
+		{"this broker is in maintenance", three().maintain("b").facts("b"), "", ""},
 		{"another catches up", three().start("b", "disk").facts("a"), "writes:b", ""},
 		{"this broker catches up", three().start("b", "disk").facts("b"), "", ""},
 		{"another has a new disk", three().start("b", "new").facts("a"), "majority:b writes:b", ""},

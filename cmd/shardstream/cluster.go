@@ -23,6 +23,8 @@ type clusterCmd struct {
 	Remove    removeCmd         `cmd:"" help:"Remove a drained broker from the cluster."`
 	Rebalance rebalanceCmd      `cmd:"" help:"Spread replicas and leaderships evenly over the brokers."`
 	Recover   recoverCmd        `cmd:"" help:"Accept the loss of records, so that their shards serve the rest again."`
+
+	Maintenance maintenanceCmd `cmd:"" help:"Take one broker out of service for a restart or a repair, and put it back."`
 }
 
 // brokerFlags name the brokers through which a command finds the cluster.

@@ -17,7 +17,7 @@ import (
 // actTimeout bounds one command to the cluster. It leaves time to elect a new raft leader.
 const actTimeout = 15 * time.Second
 
-// actFlags are the flags that drain, undrain, remove and rebalance share.
+// actFlags are the flags of the commands that change a cluster.
 type actFlags struct {
 	brokerFlags
 	JSON bool `name:"json" help:"Print JSON: one object on a line, with --wait one per check."`

@@ -120,6 +120,9 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 		if !n.Reachable {
 			answers, free, up = "NO", "-", "-"
 		}
+		if n.Maintenance {
+			n.State += ", maintenance"
+		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\t%s\t%s\t%s\n", n.Node, n.State, answers, dash(n.RaftRole),
 			n.Leads, n.InSync, n.Replicas, free, up, dash(n.Zone), dash(n.Address), dash(n.Version))
 	}

@@ -88,6 +88,7 @@ func TestHelpHasExamples(t *testing.T) {
 		{"cluster", "recover", "--help"},
 		{"cluster", "status", "--help"},
 		{"cluster", "members", "--help"},
+		{"cluster", "maintenance", "--help"},
 		{"stream", "list", "--help"},
 		{"stream", "describe", "--help"},
 		{"consumers", "rewind", "--help"},

@@ -176,6 +176,7 @@ func (x *examiner) nodes() {
 		switch {
 		case b.State == pb.BrokerState_BROKER_STATE_GONE:
 			continue
+		case !n.Answers() && b.Maintenance: // reported below
 		case !n.Answers() && b.State == pb.BrokerState_BROKER_STATE_STOPPING:
 			x.find(Warning, "start it again when its maintenance is over", "%s was stopped on purpose", name)
 		case !n.Answers():
@@ -186,6 +187,9 @@ func (x *examiner) nodes() {
 			x.find(Warning, "", "%s is stopping", name)
 		case b.State == pb.BrokerState_BROKER_STATE_DRAINING:
 			x.draining(b.NodeId)
+		}
+		if b.Maintenance {
+			x.maintenance(b)
 		}
 		if n.Problem == OlderRelease {
 			x.find(Note, "finish the upgrade; until then, use 'shardstream cluster status'", "%s runs, but %s", name, n.Problem)
@@ -380,7 +384,10 @@ func (x *examiner) shards() {
 				if x.liveNodes() < int(shard.ReplicationFactor) {
 					do = fmt.Sprintf("start or add brokers: each shard needs %d, and only %d %s up", shard.ReplicationFactor, x.liveNodes(), choose(x.liveNodes(), "is", "are"))
 				} else if down := x.downHolders(shard); len(down) > 0 {
-					do = "start " + someOf(len(down), down) + "; otherwise other brokers copy the missing replicas after --replace-after (default: 10 minutes)"
+					do = "start " + someOf(len(down), down)
+					if !slices.ContainsFunc(down, func(node string) bool { return x.brokers[node].GetMaintenance() }) {
+						do += "; otherwise other brokers copy the missing replicas after --replace-after (default: 10 minutes)"
+					}
 				}
 				if len(p.electable) > 0 { // otherwise there is nothing to copy from
 					under.add(do, name)

@@ -46,6 +46,8 @@ type NodeStatus struct {
 	StartedMs int64  `json:"startedMs"`
 	TLS       string `json:"tlsMode,omitempty"`
 	ExpiryMs  int64  `json:"certificateExpiryMs,omitempty"`
+
+	Maintenance bool `json:"maintenance,omitempty"`
 }
 
 // StatusOf combines a view and its diagnosis.
@@ -76,7 +78,7 @@ func StatusOf(v *View, h *Report) Status {
 			Zone: b.Zone, Address: b.GrpcAddress, RaftRole: raft.Role(b.NodeId),
 			Leads: leads[b.NodeId], Replicas: replicas[b.NodeId], InSync: inSync[b.NodeId],
 			DiskFree: n.Status.GetDiskFree(), Applied: n.Status.GetRaft().GetAppliedIndex(), Version: n.Status.GetVersion(), StartedMs: n.Status.GetStartedMs(),
-			TLS: n.Status.GetTlsMode(), ExpiryMs: n.Status.GetCertificateExpiryMs(),
+			TLS: n.Status.GetTlsMode(), ExpiryMs: n.Status.GetCertificateExpiryMs(), Maintenance: b.Maintenance,
 		})
 	}
 	return r

@@ -243,6 +243,8 @@ type Command struct {
 	//	*Command_SetCommitment
 	//	*Command_NoteDemand
 	//	*Command_SetQuotas
+	//	*Command_EnterMaintenance
+	//	*Command_LeaveMaintenance
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -650,6 +652,24 @@ func (x *Command) GetSetQuotas() *SetQuotas {
 	return nil
 }
 
+func (x *Command) GetEnterMaintenance() *EnterMaintenance {
+	if x != nil {
+		if x, ok := x.Op.(*Command_EnterMaintenance); ok {
+			return x.EnterMaintenance
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetLeaveMaintenance() *LeaveMaintenance {
+	if x != nil {
+		if x, ok := x.Op.(*Command_LeaveMaintenance); ok {
+			return x.LeaveMaintenance
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -810,6 +830,14 @@ type Command_SetQuotas struct {
 	SetQuotas *SetQuotas `protobuf:"bytes,48,opt,name=set_quotas,json=setQuotas,proto3,oneof"`
 }
 
+type Command_EnterMaintenance struct {
+	EnterMaintenance *EnterMaintenance `protobuf:"bytes,49,opt,name=enter_maintenance,json=enterMaintenance,proto3,oneof"`
+}
+
+type Command_LeaveMaintenance struct {
+	LeaveMaintenance *LeaveMaintenance `protobuf:"bytes,50,opt,name=leave_maintenance,json=leaveMaintenance,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -887,6 +915,10 @@ func (*Command_SetCommitment) isCommand_Op() {}
 func (*Command_NoteDemand) isCommand_Op() {}
 
 func (*Command_SetQuotas) isCommand_Op() {}
+
+func (*Command_EnterMaintenance) isCommand_Op() {}
+
+func (*Command_LeaveMaintenance) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -4400,6 +4432,98 @@ func (x *UndrainBroker) GetNodeId() string {
 	return ""
 }
 
+// EnterMaintenance prepares a broker for a stop. Its leaderships move, and its replicas
+// are not replaced while it is down. The command is refused with UNAVAILABLE while another
+// broker is in maintenance. Feature level 9.
+type EnterMaintenance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnterMaintenance) Reset() {
+	*x = EnterMaintenance{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnterMaintenance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnterMaintenance) ProtoMessage() {}
+
+func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnterMaintenance.ProtoReflect.Descriptor instead.
+func (*EnterMaintenance) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *EnterMaintenance) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+// LeaveMaintenance ends a broker's maintenance. Feature level 9.
+type LeaveMaintenance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaveMaintenance) Reset() {
+	*x = LeaveMaintenance{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaveMaintenance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaveMaintenance) ProtoMessage() {}
+
+func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaveMaintenance.ProtoReflect.Descriptor instead.
+func (*LeaveMaintenance) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *LeaveMaintenance) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
 // RemoveBroker makes a broker GONE. It must hold no replicas, and be drained or down.
 type RemoveBroker struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -4413,7 +4537,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4425,7 +4549,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4438,7 +4562,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -4469,7 +4593,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4481,7 +4605,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4494,7 +4618,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -4535,7 +4659,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4547,7 +4671,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4560,7 +4684,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -4662,7 +4786,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4674,7 +4798,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4687,7 +4811,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -4799,7 +4923,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4811,7 +4935,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4824,7 +4948,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -4924,7 +5048,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4936,7 +5060,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4949,7 +5073,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -4984,7 +5108,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4996,7 +5120,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5009,7 +5133,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -5037,7 +5161,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\"\x92\x15\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\"\xb4\x16\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -5090,7 +5214,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\vnote_demand\x18/ \x01(\v2\x1a.shardstream.v1.NoteDemandH\x00R\n" +
 	"noteDemand\x12:\n" +
 	"\n" +
-	"set_quotas\x180 \x01(\v2\x19.shardstream.v1.SetQuotasH\x00R\tsetQuotasB\x04\n" +
+	"set_quotas\x180 \x01(\v2\x19.shardstream.v1.SetQuotasH\x00R\tsetQuotas\x12O\n" +
+	"\x11enter_maintenance\x181 \x01(\v2 .shardstream.v1.EnterMaintenanceH\x00R\x10enterMaintenance\x12O\n" +
+	"\x11leave_maintenance\x182 \x01(\v2 .shardstream.v1.LeaveMaintenanceH\x00R\x10leaveMaintenanceB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -5360,6 +5486,10 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\vDrainBroker\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"(\n" +
 	"\rUndrainBroker\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"+\n" +
+	"\x10EnterMaintenance\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"+\n" +
+	"\x10LeaveMaintenance\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"?\n" +
 	"\fRemoveBroker\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
@@ -5460,7 +5590,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -5520,28 +5650,30 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*ExpireShards)(nil),       // 55: shardstream.v1.ExpireShards
 	(*DrainBroker)(nil),        // 56: shardstream.v1.DrainBroker
 	(*UndrainBroker)(nil),      // 57: shardstream.v1.UndrainBroker
-	(*RemoveBroker)(nil),       // 58: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 59: shardstream.v1.Rebalance
-	(*RecoverShard)(nil),       // 60: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 61: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 62: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 63: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 64: shardstream.v1.SnapshotEnd
-	nil,                        // 65: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 66: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 67: shardstream.v1.RegisterConsumer.TagsEntry
-	(*Limits)(nil),             // 68: shardstream.v1.Limits
-	(*Broker)(nil),             // 69: shardstream.v1.Broker
-	(StreamMode)(0),            // 70: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 71: shardstream.v1.Queue
-	(ShardMetric)(0),           // 72: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 73: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 74: shardstream.v1.DemandPeak
-	(ErrorKind)(0),             // 75: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 76: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 77: shardstream.v1.Stream
-	(*Shard)(nil),              // 78: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 79: shardstream.v1.ClusterInfo
+	(*EnterMaintenance)(nil),   // 58: shardstream.v1.EnterMaintenance
+	(*LeaveMaintenance)(nil),   // 59: shardstream.v1.LeaveMaintenance
+	(*RemoveBroker)(nil),       // 60: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 61: shardstream.v1.Rebalance
+	(*RecoverShard)(nil),       // 62: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 63: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 64: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 65: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 66: shardstream.v1.SnapshotEnd
+	nil,                        // 67: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 68: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 69: shardstream.v1.RegisterConsumer.TagsEntry
+	(*Limits)(nil),             // 70: shardstream.v1.Limits
+	(*Broker)(nil),             // 71: shardstream.v1.Broker
+	(StreamMode)(0),            // 72: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 73: shardstream.v1.Queue
+	(ShardMetric)(0),           // 74: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 75: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 76: shardstream.v1.DemandPeak
+	(ErrorKind)(0),             // 77: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 78: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 79: shardstream.v1.Stream
+	(*Shard)(nil),              // 80: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 81: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -5571,9 +5703,9 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	55, // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
 	56, // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
 	57, // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	58, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	59, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	60, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	60, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	61, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	62, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
 	17, // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
 	18, // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
 	19, // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
@@ -5583,60 +5715,62 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	29, // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
 	50, // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
 	30, // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	68, // 39: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	69, // 40: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,  // 41: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	70, // 42: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	65, // 43: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,  // 44: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	71, // 45: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,  // 46: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	66, // 47: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	16, // 48: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	16, // 49: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	67, // 50: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	16, // 51: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	16, // 52: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	23, // 53: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	22, // 54: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	24, // 55: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	25, // 56: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	26, // 57: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	27, // 58: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	70, // 59: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	72, // 60: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	73, // 61: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,  // 62: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	33, // 63: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,  // 64: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	37, // 65: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	39, // 66: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	41, // 67: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	39, // 68: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	45, // 69: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	47, // 70: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,  // 71: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,  // 72: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	49, // 73: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	51, // 74: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	74, // 75: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	54, // 76: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	33, // 77: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	75, // 78: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	76, // 79: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	75, // 80: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,  // 81: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	63, // 82: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	77, // 83: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	78, // 84: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	69, // 85: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	64, // 86: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	79, // 87: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	88, // [88:88] is the sub-list for method output_type
-	88, // [88:88] is the sub-list for method input_type
-	88, // [88:88] is the sub-list for extension type_name
-	88, // [88:88] is the sub-list for extension extendee
-	0,  // [0:88] is the sub-list for field type_name
+	58, // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
+	59, // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
+	70, // 41: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	71, // 42: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,  // 43: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	72, // 44: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	67, // 45: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,  // 46: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	73, // 47: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,  // 48: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	68, // 49: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	16, // 50: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	16, // 51: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	69, // 52: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	16, // 53: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	16, // 54: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	23, // 55: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	22, // 56: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	24, // 57: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	25, // 58: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	26, // 59: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	27, // 60: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	72, // 61: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	74, // 62: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	75, // 63: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,  // 64: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	33, // 65: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,  // 66: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	37, // 67: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	39, // 68: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	41, // 69: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	39, // 70: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	45, // 71: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	47, // 72: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,  // 73: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,  // 74: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	49, // 75: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	51, // 76: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	76, // 77: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	54, // 78: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	33, // 79: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	77, // 80: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	78, // 81: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	77, // 82: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,  // 83: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	65, // 84: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	79, // 85: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	80, // 86: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	71, // 87: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	66, // 88: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	81, // 89: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	90, // [90:90] is the sub-list for method output_type
+	90, // [90:90] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -5685,6 +5819,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_SetCommitment)(nil),
 		(*Command_NoteDemand)(nil),
 		(*Command_SetQuotas)(nil),
+		(*Command_EnterMaintenance)(nil),
+		(*Command_LeaveMaintenance)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
@@ -5699,7 +5835,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_AutoDistribution)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[21].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[60].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[62].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -5712,7 +5848,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   66,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -867,10 +867,13 @@ type Broker struct {
 	Reason        string                 `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`                              // of the state, as text
 	NotedFrame    uint64                 `protobuf:"varint,13,opt,name=noted_frame,json=notedFrame,proto3" json:"noted_frame,omitempty"`   // its journal is durable at least up to this frame
 	// An operator has drained the broker. While it is up, its state is DRAINING.
-	Draining      bool `protobuf:"varint,14,opt,name=draining,proto3" json:"draining,omitempty"`
-	ShardLimits   bool `protobuf:"varint,15,opt,name=shard_limits,json=shardLimits,proto3" json:"shard_limits,omitempty"` // it enforces Kinesis's limits for the shards that it leads
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Draining    bool `protobuf:"varint,14,opt,name=draining,proto3" json:"draining,omitempty"`
+	ShardLimits bool `protobuf:"varint,15,opt,name=shard_limits,json=shardLimits,proto3" json:"shard_limits,omitempty"` // it enforces Kinesis's limits for the shards that it leads
+	// An operator has put the broker into maintenance. This does not change its state.
+	Maintenance          bool  `protobuf:"varint,16,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
+	MaintenanceChangedMs int64 `protobuf:"varint,17,opt,name=maintenance_changed_ms,json=maintenanceChangedMs,proto3" json:"maintenance_changed_ms,omitempty"` // when its last maintenance began or ended; 0: never
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Broker) Reset() {
@@ -1006,6 +1009,20 @@ func (x *Broker) GetShardLimits() bool {
 		return x.ShardLimits
 	}
 	return false
+}
+
+func (x *Broker) GetMaintenance() bool {
+	if x != nil {
+		return x.Maintenance
+	}
+	return false
+}
+
+func (x *Broker) GetMaintenanceChangedMs() int64 {
+	if x != nil {
+		return x.MaintenanceChangedMs
+	}
+	return 0
 }
 
 type Stream struct {
@@ -2187,7 +2204,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bended_ms\x18\x04 \x01(\x03R\aendedMs\"L\n" +
 	"\x06Limits\x12\x16\n" +
 	"\x06shards\x18\x01 \x01(\rR\x06shards\x12*\n" +
-	"\x11on_demand_streams\x18\x02 \x01(\rR\x0fonDemandStreams\"\xef\x03\n" +
+	"\x11on_demand_streams\x18\x02 \x01(\rR\x0fonDemandStreams\"\xc7\x04\n" +
 	"\x06Broker\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x17\n" +
@@ -2206,7 +2223,9 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\vnoted_frame\x18\r \x01(\x04R\n" +
 	"notedFrame\x12\x1a\n" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
-	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\"\x85\n" +
+	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
+	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\x85\n" +
 	"\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +

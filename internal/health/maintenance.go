@@ -1,0 +1,59 @@
+package health
+
+import (
+	"slices"
+	"time"
+
+	"shardstream/internal/text"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// HandOverLeft returns what a broker in maintenance still has to hand over, or "" if it leads no shard
+// that another broker could lead.
+func HandOverLeft(v *View, node string) string {
+	n := 0
+	eachShard(v, func(shard *pb.Shard) {
+		if metadata.LeaderNode(shard) == node && len(shard.InSync) > 1 {
+			n++
+		}
+	})
+	if n > 0 {
+		return "it still leads " + text.Plural(n, "shard")
+	}
+	return ""
+}
+
+// ReturnLeft returns what keeps a broker from being back in service, or "" if it runs and is in sync.
+// It ignores replicas that can't catch up.
+func ReturnLeft(v *View, node string) string {
+	b := v.Meta.Broker(node)
+	// The metadata may still describe the broker's previous process.
+	if n := v.Nodes[node]; n == nil || n.Status.GetIncarnation() != b.GetIncarnation() ||
+		b.GetState() != pb.BrokerState_BROKER_STATE_LIVE && b.GetState() != pb.BrokerState_BROKER_STATE_DRAINING {
+		return "it is not up: start it, or look at its log"
+	}
+	n := 0
+	eachShard(v, func(shard *pb.Shard) {
+		behind := func(r *pb.Replica) bool { return r.NodeId == node && !slices.Contains(shard.InSync, r.Id) }
+		if shard.Leader != 0 && !metadata.Stranded(shard) && slices.ContainsFunc(shard.Replicas, behind) {
+			n++
+		}
+	})
+	if n > 0 {
+		return text.Plural(n, "replica") + " of it " + choose(n, "is", "are") + " catching up"
+	}
+	return ""
+}
+
+// maintenance reports a broker in maintenance. The finding is a warning while the broker is down,
+// because the cluster never replaces its replicas.
+func (x *examiner) maintenance(b *pb.Broker) {
+	leave := "shardstream cluster maintenance leave " + b.NodeId + " --wait"
+	since := time.UnixMilli(b.MaintenanceChangedMs).UTC().Format(time.RFC3339)
+	if x.answers[b.NodeId] {
+		x.find(Note, "when the work is done: "+leave, "broker %s is in maintenance since %s", b.NodeId, since)
+	} else {
+		x.find(Warning, "start it, and run: "+leave, "broker %s is in maintenance since %s, and is down; no other broker replaces it", b.NodeId, since)
+	}
+}

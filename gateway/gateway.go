@@ -108,6 +108,13 @@ func (g *Gateway) Unready() error {
 	return g.service.Mirror.Unready()
 }
 
+// AnnounceShutdown makes the gateway unready, and asks clients to close their connections. The gateway
+// keeps serving, so that load balancers and clients have time to move to other gateways.
+func (g *Gateway) AnnounceShutdown() {
+	g.stopping.Store(true)
+	g.Server.AnnounceShutdown()
+}
+
 // Shutdown stops accepting connections and waits for running requests until ctx
 // ends. It then writes the rest of the audit log, for up to RequestTimeout, and stops
 // the gateway's goroutines.

@@ -63,7 +63,7 @@ func TestUnsafeStartsAreRefused(t *testing.T) {
 
 func TestProfilesNeedAFlag(t *testing.T) {
 	for flag, want := range map[string]int{"--log-level=info": http.StatusNotFound, "--pprof": http.StatusOK} {
-		g := startCommand(t, "gateway", "--brokers", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", flag)
+		g := startCommand(t, "gateway", "--brokers", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--shutdown-delay", "0", flag)
 		if got, _ := statusOf(t, g.printed(`admin: +(http://\S+)/metrics`)+"/debug/pprof/cmdline"); got != want {
 			t.Errorf("%s: status %d", flag, got)
 		}

@@ -20,6 +20,7 @@ type gatewayCmd struct {
 	HTTPListen string `name:"http-listen" default:":7083" placeholder:"HOST:PORT" help:"Admin port for health and metrics (/healthz, /readyz, /metrics). Off when empty."`
 	adminFlags
 
+	ShutdownDelay   time.Duration `default:"5s" help:"How long the gateway keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Load balancers must drop the gateway in this time (${default})."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight."`
 
 	PlaygroundNodes []string `hidden:"" env:"-" help:"Send the faults of these nodes to the playground that started this process."`
@@ -70,6 +71,11 @@ func (c *gatewayCmd) Run(e *env) (err error) {
 	fmt.Fprint(e.stdout, c.addresses(p.endpoint()))
 	if err := serve(e.ctx, p, nil, func() { fmt.Fprintln(e.stdout, "ready") }); err != nil {
 		return err
+	}
+	p.gateway.AnnounceShutdown()
+	if c.ShutdownDelay > 0 {
+		fmt.Fprintf(e.stdout, "stopping: serving for another %v while clients move to other gateways\n", c.ShutdownDelay)
+		time.Sleep(c.ShutdownDelay) // a second signal ends the process
 	}
 	fmt.Fprintln(e.stdout, "stopping: finishing the requests in flight")
 	return nil

@@ -102,7 +102,7 @@ func TestGatewayCommand(t *testing.T) {
 	must(t, err)
 	grpc := free.Addr().String()
 	free.Close()
-	g := startCommand(t, "gateway", "--brokers", grpc, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--transition-delay", "0")
+	g := startCommand(t, "gateway", "--brokers", grpc, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--transition-delay", "0", "--shutdown-delay", "0")
 	admin := g.printed(`admin: +(http://\S+)/metrics`)
 	endpoint := g.printed(`endpoint: (\S+)`)
 	if code, why := statusOf(t, admin+"/readyz"); code != http.StatusServiceUnavailable {

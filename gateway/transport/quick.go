@@ -371,7 +371,11 @@ func (q *quickConn) serveOne() (err error) {
 		}
 	}
 	defer c.freeAnswer()
-	return q.answer(id, s.serve(c), false)
+	reply := s.serve(c)
+	if s.leaving.Load() {
+		q.state.CompareAndSwap(quickBusy, quickClosing)
+	}
+	return q.answer(id, reply, false)
 }
 
 // smallAnswer is the size in bytes of the largest body that answer copies into the head's buffer.

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"shardstream/gateway/kinesis"
@@ -74,6 +75,8 @@ type Server struct {
 	http   *http.Server
 	quick  quickSet
 
+	leaving atomic.Bool // set by AnnounceShutdown
+
 	// Only a server with authentication uses these fields.
 	guard    *guard
 	unproven *Budget // the part of Memory for unproven bodies, by address
@@ -116,6 +119,11 @@ func New(cfg Config) *Server {
 	}
 	return s
 }
+
+// AnnounceShutdown makes each further HTTP/1.1 answer say "Connection: close". The server keeps serving.
+// HTTP/1.1 has no other way to end a connection safely: a client may be sending a request on an idle
+// connection when Shutdown closes it. HTTP/2 needs no announcement, because Shutdown sends GOAWAY.
+func (s *Server) AnnounceShutdown() { s.leaving.Store(true) }
 
 // Shutdown stops accepting connections and waits for running requests until ctx
 // ends.
@@ -220,6 +228,9 @@ func (s *Server) Handler() http.Handler {
 			// Clear the write deadline that an earlier event stream may have left on
 			// this connection.
 			_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
+			if s.leaving.Load() {
+				w.Header().Set("Connection", "close")
+			}
 		}
 		// An event stream runs for minutes, so it starts after route has released the request's memory.
 		if events := s.route(w, r); events != nil {

@@ -455,6 +455,58 @@ func TestShutdownFinishesAnswers(t *testing.T) {
 	}
 }
 
+// TestShutdownIsAnnounced checks that after AnnounceShutdown, old and new connections get one more
+// answer, which says that the connection ends.
+func TestShutdownIsAnnounced(t *testing.T) {
+	for path, request := range map[string]string{"quick": raw("PutRecord", "{}"), "net/http": raw("PutRecord", "{}", "TE: trailers")} {
+		s, address := start(t, 1<<20, func(*Request) Reply { return Reply{Status: http.StatusOK} })
+		call := func(c net.Conn, closes bool) {
+			t.Helper()
+			_, err := io.WriteString(c, request)
+			must(t, err)
+			if answer, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || answer.StatusCode != http.StatusOK || answer.Close != closes {
+				t.Fatalf("%s: %+v, %v", path, answer, err)
+			}
+		}
+		old := dial(t, address)
+		call(old, false)
+		s.AnnounceShutdown()
+		for _, c := range []net.Conn{old, dial(t, address)} {
+			call(c, true)
+			closedByServer(t, c)
+		}
+	}
+}
+
+// TestShutdownSendsGoAway checks that an idle HTTP/2 connection gets GOAWAY before it ends.
+func TestShutdownSendsGoAway(t *testing.T) {
+	const settings, goAway = 4, 7 // frame types
+	s, address := start(t, 1<<20, nil)
+	c := dial(t, address)
+	await := func(frameType byte) {
+		t.Helper()
+		for {
+			var head [9]byte
+			_, err := io.ReadFull(c, head[:])
+			must(t, err)
+			_, err = io.CopyN(io.Discard, c, int64(head[1])<<8|int64(head[2]))
+			must(t, err)
+			if head[3] == frameType {
+				return
+			}
+		}
+	}
+	_, err := io.WriteString(c, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")
+	must(t, err)
+	await(settings)
+	await(settings) // the acknowledgement: the server now serves the connection
+	ended := make(chan error, 1)
+	go func() { ended <- s.Shutdown(t.Context()) }()
+	await(goAway)
+	c.Close()
+	must(t, <-ended)
+}
+
 func dial(t testing.TB, address string) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", address)

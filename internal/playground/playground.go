@@ -108,7 +108,7 @@ func (c *Config) gateway(program string, nodes []string) *child.Process {
 		Name: gatewayName, Dir: filepath.Join(c.Dir, gatewayName), Program: program,
 		Ready: c.Endpoint + "/_shardstream/readyz",
 		Args: []string{
-			"gateway", "--listen", c.GatewayListen, "--brokers", c.ports(0), "--kms-keyring", c.Keyring,
+			"gateway", "--listen", c.GatewayListen, "--brokers", c.ports(0), "--kms-keyring", c.Keyring, "--shutdown-delay", "0s",
 			"--http-listen", "", "--insecure=" + strconv.FormatBool(c.Insecure), "--certs=", "--shutdown-timeout", "5s",
 			"--allow-faults", "--playground-nodes", strings.Join(nodes, ","),
 		},

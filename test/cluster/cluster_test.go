@@ -31,7 +31,10 @@ import (
 // program is the path of the shardstream program, which TestMain builds.
 var program string
 
-func TestMain(m *testing.M) { os.Exit(proctest.Run(&program, m.Run)) }
+func TestMain(m *testing.M) {
+	os.Setenv("SHARDSTREAM_SHUTDOWN_DELAY", "0s") // not a flag, because the previous release would refuse it
+	os.Exit(proctest.Run(&program, m.Run))
+}
 
 type broker struct {
 	process

@@ -207,7 +207,7 @@ func (l *Lab) addGateway(ctx context.Context, name string) error {
 	}
 	p.env = append(p.env, insecure) // the gateway checks no signatures
 	p.args = []string{
-		"gateway", "--listen", host.Address + ":" + apiPort, "--brokers", l.brokers(), "--http-listen", host.Address + ":" + httpPort,
+		"gateway", "--shutdown-delay", "0s", "--listen", host.Address + ":" + apiPort, "--brokers", l.brokers(), "--http-listen", host.Address + ":" + httpPort,
 		// With a delay of 0, calls would answer after their transitions, and faults would miss those.
 		"--transition-delay", "1ns", "--shutdown-timeout", "5s",
 	}

@@ -20,7 +20,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-console clean race-note
+.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-upgrade test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-console clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -97,6 +97,20 @@ test-long: clients ## The long form of test-e2e: 100 rounds of kill -9, larger i
 
 test-cluster: ## Kill, pause and break clusters of real processes under load, in the short form.
 	$(GO) test -v -count=1 -timeout 20m ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
+
+# The commit of the previous release. Raise it after each release.
+PREVIOUS := 393254d7bbd732f9acea9a97695f357147eace19
+BEFORE    = $(abspath $(CACHE))/release-$(PREVIOUS)
+test-upgrade: ## Run the previous release and this one in one cluster under load, forwards and back.
+	@set -e; if ! test -x $(BEFORE)/shardstream; then \
+	  git cat-file -e '$(PREVIOUS)^{commit}' 2>/dev/null \
+	    || { echo "NOTE: this clone lacks commit $(PREVIOUS) (git fetch --unshallow): the upgrade tests are skipped."; exit 0; }; \
+	  src=$$(mktemp -d); trap 'rm -rf "$$src"' EXIT; \
+	  echo "Building the previous release."; \
+	  git archive $(PREVIOUS) | tar -x -C "$$src"; \
+	  $(GO) build -C "$$src" -buildvcs=false -o $(BEFORE)/shardstream ./cmd/shardstream; \
+	fi; \
+	SHARDSTREAM_BEFORE=$(BEFORE)/shardstream $(GO) test -v -count=1 -timeout 20m -run '^(TestUpdateAndRollback|TestTwoReleases)$$' ./test/cluster
 
 # PROGRAM is the absolute path of another binary to measure. RUN selects floods.
 test-floods: ## Flood the API without a key, and print memory and the latency of good clients (two minutes).

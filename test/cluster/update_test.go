@@ -17,8 +17,7 @@ func previousRelease(t *testing.T) string {
 	t.Helper()
 	binary := os.Getenv("SHARDSTREAM_BEFORE")
 	if binary == "" {
-		t.Skip("set SHARDSTREAM_BEFORE to the full path of a binary of the previous release. To build one: " +
-			"git worktree add ../before TAG && go build -C ../before -o shardstream ./cmd/shardstream")
+		t.Skip("run `make test-upgrade`, or set SHARDSTREAM_BEFORE to the full path of a binary of the previous release")
 	}
 	return binary
 }

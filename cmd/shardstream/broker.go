@@ -49,6 +49,7 @@ type brokerCmd struct {
 	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue."`
 	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
 	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards."`
+	ShutdownDelay   time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Other brokers learn of the stop only afterwards."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown may take to hand over leaderships and finish requests in flight."`
 
 	InPlayground bool `hidden:"" env:"-" help:"Take network faults from the playground that started this process."`
@@ -162,6 +163,9 @@ func (c *brokerCmd) Run(e *env) (err error) {
 		return err
 	}
 	ready.set(errors.New("stopping"))
+	if p != nil {
+		p.announceShutdown(e, c.ShutdownDelay)
+	}
 	fmt.Fprintln(e.stdout, "stopping: handing over and finishing the requests in flight")
 	return nil
 }

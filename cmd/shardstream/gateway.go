@@ -72,11 +72,7 @@ func (c *gatewayCmd) Run(e *env) (err error) {
 	if err := serve(e.ctx, p, nil, func() { fmt.Fprintln(e.stdout, "ready") }); err != nil {
 		return err
 	}
-	p.gateway.AnnounceShutdown()
-	if c.ShutdownDelay > 0 {
-		fmt.Fprintf(e.stdout, "stopping: serving for another %v while clients move to other gateways\n", c.ShutdownDelay)
-		time.Sleep(c.ShutdownDelay) // a second signal ends the process
-	}
+	p.announceShutdown(e, c.ShutdownDelay)
 	fmt.Fprintln(e.stdout, "stopping: finishing the requests in flight")
 	return nil
 }

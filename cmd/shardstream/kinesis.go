@@ -215,6 +215,15 @@ func (p *kinesisPort) endpoint() string {
 	return "http://" + p.listener.Addr().String()
 }
 
+// announceShutdown asks clients to move to other gateways, and keeps serving for delay.
+func (p *kinesisPort) announceShutdown(e *env, delay time.Duration) {
+	p.gateway.AnnounceShutdown()
+	if delay > 0 {
+		fmt.Fprintf(e.stdout, "stopping: serving for another %v while clients move to other gateways\n", delay)
+		time.Sleep(delay) // a second signal ends the process
+	}
+}
+
 // close lets the requests in flight finish and releases everything. A second call
 // does nothing.
 func (p *kinesisPort) close() (err error) {

@@ -14,6 +14,7 @@ import (
 
 	"shardstream/broker"
 	"shardstream/broker/member"
+	"shardstream/broker/restart"
 	"shardstream/internal/playground"
 	"shardstream/mtls"
 	"shardstream/ondemand"
@@ -30,7 +31,7 @@ type brokerCmd struct {
 	GRPCListen   string `name:"grpc-listen" default:":7070" placeholder:"HOST:PORT" help:"Port for gateways, other brokers and 'shardstream cluster' (${default})."`
 	RaftListen   string `name:"raft-listen" default:":7071" placeholder:"HOST:PORT" help:"Port for the metadata's raft, between brokers only (${default})."`
 	GossipListen string `name:"gossip-listen" default:":7072" placeholder:"HOST:PORT" help:"Port by which brokers find each other, TCP and UDP (${default})."`
-	HTTPListen   string `name:"http-listen" default:":7073" placeholder:"HOST:PORT" help:"Admin port for health and metrics: /healthz, /readyz, /metrics (${default}). Off when empty."`
+	HTTPListen   string `name:"http-listen" default:":7073" placeholder:"HOST:PORT" help:"Admin port for health and metrics: /healthz, /readyz, /v1/restart-check, /metrics (${default}). Off when empty."`
 	adminFlags
 	Advertise string `placeholder:"HOST" help:"Hostname or address by which other nodes reach this one, without a port (default: the address it listens on, or its private address)."`
 
@@ -48,6 +49,7 @@ type brokerCmd struct {
 	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue."`
 	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
 	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards."`
+	ShutdownDelay   time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Other brokers learn of the stop only afterwards."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown may take to hand over leaderships and finish requests in flight."`
 
 	InPlayground bool `hidden:"" env:"-" help:"Take network faults from the playground that started this process."`
@@ -116,6 +118,12 @@ func (c *brokerCmd) Run(e *env) (err error) {
 			}
 			return opened.Load().CaughtUp()
 		}))
+		a.mux.Handle("GET /v1/restart-check", &restart.Handler{Stopping: e.ctx.Done(), Facts: func() restart.Facts {
+			if node := opened.Load(); node != nil {
+				return node.RestartFacts()
+			}
+			return restart.Facts{}
+		}})
 	}
 	var p *kinesisPort // nil without --gateway-listen
 	if c.GatewayListen != "" {
@@ -155,6 +163,9 @@ func (c *brokerCmd) Run(e *env) (err error) {
 		return err
 	}
 	ready.set(errors.New("stopping"))
+	if p != nil {
+		p.announceShutdown(e, c.ShutdownDelay)
+	}
 	fmt.Fprintln(e.stdout, "stopping: handing over and finishing the requests in flight")
 	return nil
 }

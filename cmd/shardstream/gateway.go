@@ -20,6 +20,7 @@ type gatewayCmd struct {
 	HTTPListen string `name:"http-listen" default:":7083" placeholder:"HOST:PORT" help:"Admin port for health and metrics (/healthz, /readyz, /metrics). Off when empty."`
 	adminFlags
 
+	ShutdownDelay   time.Duration `default:"5s" help:"How long the gateway keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Load balancers must drop the gateway in this time (${default})."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight."`
 
 	PlaygroundNodes []string `hidden:"" env:"-" help:"Send the faults of these nodes to the playground that started this process."`
@@ -71,6 +72,7 @@ func (c *gatewayCmd) Run(e *env) (err error) {
 	if err := serve(e.ctx, p, nil, func() { fmt.Fprintln(e.stdout, "ready") }); err != nil {
 		return err
 	}
+	p.announceShutdown(e, c.ShutdownDelay)
 	fmt.Fprintln(e.stdout, "stopping: finishing the requests in flight")
 	return nil
 }

@@ -222,6 +222,7 @@ func TestReshardProperties(tb *testing.T) {
 			return res
 		}
 		finish := func() {
+			w.now = max(w.now, w.s.Stream(id).GetTransitionAfterMs()) // a jump may have set the clock back to 1
 			for _, n := range nodes {
 				inc := w.s.Broker(n).GetIncarnation()
 				do(unfence(n, inc))

@@ -38,6 +38,9 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 	if res := d.checkKind(c); res != nil {
 		return res
 	}
+	if res := d.checkDeleted(c); res != nil {
+		return res
+	}
 	switch op := c.GetOp().(type) {
 	case *pb.Command_RegisterBroker:
 		return d.registerBroker(op.RegisterBroker)
@@ -51,6 +54,12 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.deleteStream(op.DeleteStream)
 	case *pb.Command_RemoveStream:
 		return d.removeStream(op.RemoveStream)
+	case *pb.Command_ProtectStream:
+		return d.protectStream(op.ProtectStream)
+	case *pb.Command_UndeleteStream:
+		return d.undeleteStream(op.UndeleteStream)
+	case *pb.Command_PurgeStream:
+		return d.purgeStream(op.PurgeStream)
 	case *pb.Command_SetRetention:
 		return d.setRetention(op.SetRetention)
 	case *pb.Command_AddTags:
@@ -168,8 +177,8 @@ func refuse(kind stream.Kind, format string, args ...any) *pb.CommandResult {
 }
 
 func wrongState(s *pb.Stream) *pb.CommandResult {
-	res := refuse(stream.WrongState, "stream %q is %s", s.GetName(), s.GetStatus())
-	res.Status = s.GetStatus()
+	res := refuse(stream.WrongState, "stream %q is %s", s.GetName(), ClientStatus(s))
+	res.Status = ClientStatus(s)
 	res.StreamId = s.GetId()
 	return res
 }

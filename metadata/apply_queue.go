@@ -29,7 +29,7 @@ func (d *draft) checkQueue(c *pb.CreateStream) *pb.CommandResult {
 	}
 	source := d.Stream(n.GetQueue().GetStreamId())
 	switch {
-	case source == nil || IsLedger(source):
+	case source == nil || IsLedger(source) || isHidden(source):
 		return refuse(stream.NotFound, "no stream %d", n.GetQueue().GetStreamId())
 	case comesOrGoes(source):
 		return wrongState(source)
@@ -47,7 +47,7 @@ func (d *draft) checkQueue(c *pb.CreateStream) *pb.CommandResult {
 }
 
 func comesOrGoes(s *pb.Stream) bool {
-	return s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING || s.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING
+	return s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING || IsDeleted(s)
 }
 
 // checkConsumerLimit refuses another consumer or queue if both together are at the limit.

@@ -47,7 +47,7 @@ func (s *State) QuotaOf(name string) *pb.Quota {
 // reshard, whichever are more. A ledger counts only as one shard of its queue's stream.
 func (s *State) QuotaUse(q *pb.Quota) (streams, shards int) {
 	count := func(_ []byte, id any) bool {
-		if e := s.entry(id.(uint64)); e.stream.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING && !IsLedger(e.stream) {
+		if e := s.entry(id.(uint64)); !IsDeleted(e.stream) && !IsLedger(e.stream) {
 			re := e.stream.GetReshard()
 			streams++
 			shards += e.open + len(e.stream.GetLedgers()) - len(re.GetPassing()) - min(len(re.GetParents()), len(re.GetChildren()))

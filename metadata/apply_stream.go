@@ -3,6 +3,7 @@ package metadata
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -97,12 +98,15 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 	if c.GetName() == "" || c.GetShardCount() == 0 {
 		return refuse(stream.Invalid, "a stream needs a name and at least one shard")
 	}
+	if strings.HasPrefix(c.GetName(), hiddenPrefix) {
+		return refuse(stream.Invalid, "names that begin with %q are for deleted streams", hiddenPrefix)
+	}
 	if hours := retentionOf(c); hours < minRetentionHours || hours > maxRetentionHours {
 		return refuse(stream.Invalid, "retention of %d hours is not between %d and %d", hours, minRetentionHours, maxRetentionHours)
 	}
 	if old := d.StreamByName(c.GetName()); old != nil {
 		res := refuse(stream.AlreadyExists, "stream %q exists", c.GetName())
-		res.StreamId, res.Status = old.GetId(), old.GetStatus()
+		res.StreamId, res.Status = old.GetId(), ClientStatus(old)
 		return res
 	}
 	if limit := c.GetCreatingLimit(); limit > 0 {
@@ -139,7 +143,7 @@ func (d *draft) checkOnDemand() *pb.CommandResult {
 		return nil
 	}
 	current := d.countStreams(func(s *pb.Stream) bool {
-		return s.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND && s.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING
+		return s.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND && !IsDeleted(s)
 	})
 	if current < uint64(limit) {
 		return nil
@@ -227,11 +231,16 @@ func (d *draft) deleteStream(c *pb.DeleteStream) *pb.CommandResult {
 	if c.GetStreamId() == 0 {
 		s = d.StreamByName(c.GetName())
 	}
-	if s == nil {
+	if s == nil || isHidden(s) {
 		return refuse(stream.NotFound, "no stream %q (%d)", c.GetName(), c.GetStreamId())
 	}
-	if s.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
+	if IsDeleted(s) {
 		return wrongState(s)
+	}
+	if s.GetProtected() { // first, so that nobody deletes the stream's queues in vain
+		res := because(pb.Refusal_REFUSAL_PROTECTED, wrongState(s))
+		res.Detail = "the stream is protected"
+		return res
 	}
 	if s.GetLeaseStore() {
 		return refuse(stream.Invalid, "the ledger of the lease store can't be deleted")
@@ -245,10 +254,13 @@ func (d *draft) deleteStream(c *pb.DeleteStream) *pb.CommandResult {
 		return res
 	}
 	s = d.editStream(s.GetId())
-	s.Status, s.TransitionAfterMs = pb.StreamStatus_STREAM_STATUS_DELETING, c.GetTransitionAfterMs()
-	e := d.entry(s.GetId())
-	d.open -= e.open
-	e.open = 0
+	// A CREATING stream has no records, and a deleted queue is not kept.
+	if c.GetKeepMs() > 0 && s.GetStatus() != pb.StreamStatus_STREAM_STATUS_CREATING && !IsLedger(s) {
+		s.Deletion = &pb.Deletion{Name: s.GetName(), AtMs: d.now, KeepMs: c.GetKeepMs(), TransitionAfterMs: c.GetTransitionAfterMs()}
+	} else {
+		s.Status, s.TransitionAfterMs = pb.StreamStatus_STREAM_STATUS_DELETING, c.GetTransitionAfterMs()
+	}
+	d.recount(d.entry(s.GetId()))
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
@@ -256,6 +268,9 @@ func (d *draft) removeStream(c *pb.RemoveStream) *pb.CommandResult {
 	s := d.Stream(c.GetStreamId())
 	if s == nil {
 		return refuse(stream.NotFound, "no stream %d", c.GetStreamId())
+	}
+	if IsKept(s) {
+		return d.hide(s)
 	}
 	if s.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING || d.now < s.GetTransitionAfterMs() {
 		return wrongState(s)

@@ -18,11 +18,18 @@ const eventSize = 256 << 10
 // == new, Diff returns nil. If only the index differs, it returns one event
 // with the index. Diff skips shared parts by comparing pointers, so its cost
 // depends on the size of the change.
-func Diff(old, new *State) []*pb.MetadataEvent {
+func Diff(old, new *State) []*pb.MetadataEvent { return diff(old, new, false) }
+
+// ClientDiff is like Diff, but shows kept streams as the API's clients must see them: DELETING,
+// and then removed. An undeleted stream appears like a new stream. So gateways need not know that
+// the cluster keeps streams, and those of older releases don't.
+func ClientDiff(old, new *State) []*pb.MetadataEvent { return diff(old, new, true) }
+
+func diff(old, new *State, forClients bool) []*pb.MetadataEvent {
 	if old == new {
 		return nil
 	}
-	d := differ{index: new.index}
+	d := differ{index: new.index, forClients: forClients}
 	d.next()
 	if old == nil {
 		d.event().Reset_ = true
@@ -46,9 +53,10 @@ func Diff(old, new *State) []*pb.MetadataEvent {
 }
 
 type differ struct {
-	index  uint64
-	events []*pb.MetadataEvent
-	size   int // estimated bytes in the last event
+	index      uint64
+	forClients bool
+	events     []*pb.MetadataEvent
+	size       int // estimated bytes in the last event
 }
 
 func (d *differ) next() {
@@ -76,8 +84,7 @@ func (d *differ) bucket(old, new bucket) {
 	for len(old) > 0 || len(new) > 0 {
 		switch {
 		case len(new) == 0 || len(old) > 0 && old[0].stream.GetId() < new[0].stream.GetId():
-			e := d.room(10)
-			e.RemovedStreams = append(e.RemovedStreams, old[0].stream.GetId())
+			d.remove(old[0].stream)
 			old = old[1:]
 		case len(old) == 0 || new[0].stream.GetId() < old[0].stream.GetId():
 			d.entry(&entry{}, new[0])
@@ -91,10 +98,31 @@ func (d *differ) bucket(old, new bucket) {
 	}
 }
 
+func (d *differ) remove(s *pb.Stream) {
+	if !d.forClients || !isHidden(s) {
+		e := d.room(10)
+		e.RemovedStreams = append(e.RemovedStreams, s.GetId())
+	}
+}
+
 func (d *differ) entry(old, new *entry) {
-	if old.stream != new.stream {
-		e := d.room(streamSize(new.stream))
-		e.Streams = append(e.Streams, new.stream)
+	if d.forClients && old.stream != nil && old.stream.GetName() != new.stream.GetName() {
+		// Older gateways can't follow a change of the name.
+		if d.remove(old.stream); !isHidden(old.stream) && !isHidden(new.stream) {
+			d.next() // a receiver applies an event's removals last
+		}
+		old = &entry{}
+	}
+	if d.forClients && isHidden(new.stream) {
+		return
+	}
+	if s := new.stream; s != old.stream {
+		if d.forClients && s.GetDeletion() != nil {
+			s = copyStream(s)
+			s.Status, s.Deletion = pb.StreamStatus_STREAM_STATUS_DELETING, nil
+		}
+		e := d.room(streamSize(s))
+		e.Streams = append(e.Streams, s)
 	}
 	for i, sh := range new.shards {
 		if i < len(old.shards) && old.shards[i] == sh {
@@ -113,6 +141,9 @@ func streamSize(s *pb.Stream) int {
 	size += tagsSize(s.GetTags()) + len(s.GetPolicy()) + 8*len(s.GetShardMetrics())
 	size += 10 * (len(s.GetModeChangesMs()) + len(s.GetCountChangesMs()) + len(s.GetEncryptionStartsMs()) + len(s.GetEncryptionStopsMs()))
 	size += 32*len(s.GetDemandPeaks()) + 10*len(s.GetLedgers())
+	if del := s.GetDeletion(); del != nil {
+		size += 48 + len(del.GetName())
+	}
 	if q := s.GetQueue(); q != nil {
 		size += 64 + len(q.GetName()) + 32*len(q.GetStarts())
 	}

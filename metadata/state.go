@@ -143,7 +143,7 @@ func (b bucket) find(id uint64) (int, bool) {
 
 // countOpen returns how many shards of the stream count against the quota.
 func countOpen(stream *pb.Stream, shards []*pb.Shard) int {
-	if stream.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING || IsLedger(stream) {
+	if IsDeleted(stream) || IsLedger(stream) {
 		return 0
 	}
 	n := 0

@@ -35,7 +35,9 @@ func drawCommand(t *rapid.T, s *State) *pb.Command {
 		return s.Broker(node).GetIncarnation()
 	}
 	var c *pb.Command
-	switch rapid.IntRange(0, 43).Draw(t, "op") {
+	switch rapid.IntRange(0, 51).Draw(t, "op") {
+	case 44, 45, 46, 47, 48, 49, 50, 51:
+		c = drawDeletion(t, s, name.Draw(t, "name"), id.Draw(t, "id"))
 	case 38, 39, 40, 41, 42, 43:
 		c = drawSetting(t, s, id.Draw(t, "id"))
 	case 28, 29, 30, 31, 32, 33, 34, 35, 36, 37:
@@ -147,6 +149,8 @@ func TestStateProperties(tb *testing.T) {
 			checkState(t, s)
 			history.check(t, before, s, c)
 			checkDiff(t, before, s)
+			checkClientDiff(t, before, s)
+			checkClientDiff(t, began, s)
 		}
 		checkDiff(t, nil, s)
 		checkDiff(t, began, s)
@@ -335,7 +339,8 @@ func checkDiff(t *rapid.T, old, new *State) {
 	if len(events) > 0 {
 		seen = seen.Apply(events)
 	}
-	same := seen.Index == new.Index() && seen.Cluster == new.Cluster() && slices.Equal(seen.Brokers, new.Brokers()) && len(seen.ByID) == len(new.Streams())
+	same := seen.Index == new.Index() && seen.Cluster == new.Cluster() && slices.Equal(seen.Brokers, new.Brokers()) && len(seen.ByID) == len(new.Streams()) &&
+		len(seen.AllNames()) == len(seen.ByID)
 	for _, s := range new.Streams() {
 		v := seen.ByID[s.GetId()]
 		same = same && v != nil && v == seen.ByName[s.GetName()] && v.Stream == s && slices.Equal(v.Shards, new.Shards(s.GetId()))

@@ -165,6 +165,10 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 	}
 	limit(&s.TransitionAfterMs, to)
 	limit(&s.AutoEndedMs, to)
+	if s.Deletion = proto.CloneOf(s.GetDeletion()); s.Deletion != nil {
+		limit(&s.Deletion.AtMs, to)
+		limit(&s.Deletion.TransitionAfterMs, to)
+	}
 	// Retention is at least a day, so records of the last day must not count as
 	// expired.
 	limit(&s.ExpiredBeforeMs, to-dayMs)

@@ -17,12 +17,14 @@ type View struct {
 	Brokers []*pb.Broker    // sorted by node id
 	ByID    map[uint64]*Stream
 	ByName  map[string]*Stream
-	Names   []string // of all streams except ledgers, sorted
+	Names   []string // of all streams that clients can see, sorted
 	Ledgers []string // the names of all ledgers, sorted
+	hidden  []string // the sorted names of the deleted streams that RemoveStream has renamed
 }
 
-// AllNames returns the names of all streams, and then those of all ledgers.
-func (m *View) AllNames() []string { return slices.Concat(m.Names, m.Ledgers) }
+// AllNames returns the names of all streams, then those of all ledgers, and then those of the kept
+// streams. A gateway's view has no kept streams.
+func (m *View) AllNames() []string { return slices.Concat(m.Names, m.Ledgers, m.hidden) }
 
 func (m *View) Broker(node string) *pb.Broker {
 	i, found := slices.BinarySearchFunc(m.Brokers, node, func(b *pb.Broker, node string) int { return cmp.Compare(b.NodeId, node) })
@@ -93,10 +95,14 @@ func newStreamChanges(m *View) *streamChanges {
 
 func (c *streamChanges) apply(e *pb.MetadataEvent) {
 	for _, s := range e.Streams {
-		if v := c.edit(s.Id); v != nil {
-			v.Stream = s
-		} else {
+		switch old := c.m.ByID[s.Id]; {
+		case old == nil:
 			c.add(&Stream{Stream: s})
+		case old.Name != s.Name:
+			c.remove(s.Id)
+			c.add(&Stream{Stream: s, Shards: slices.Clone(old.Shards)})
+		default:
+			c.edit(s.Id).Stream = s
 		}
 	}
 	for _, s := range e.Shards {
@@ -150,12 +156,15 @@ func (c *streamChanges) finish() {
 		v.index()
 	}
 	if c.names {
-		c.m.Names, c.m.Ledgers = nil, nil
+		c.m.Names, c.m.Ledgers, c.m.hidden = nil, nil, nil
 		for _, name := range slices.Sorted(maps.Keys(c.m.ByName)) {
-			if !IsLedger(c.m.ByName[name].Stream) {
-				c.m.Names = append(c.m.Names, name)
-			} else {
+			switch s := c.m.ByName[name].Stream; {
+			case IsLedger(s):
 				c.m.Ledgers = append(c.m.Ledgers, name)
+			case isHidden(s):
+				c.m.hidden = append(c.m.hidden, name)
+			default:
+				c.m.Names = append(c.m.Names, name)
 			}
 		}
 	}

@@ -161,7 +161,10 @@ func (x *ProposeResponse) GetResult() *CommandResult {
 }
 
 type WatchMetadataRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Also send the deleted streams that the cluster keeps, as they are. Without this
+	// flag, such a stream is DELETING and then removed, like any deleted stream.
+	WithDeleted   bool `protobuf:"varint,1,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -194,6 +197,13 @@ func (x *WatchMetadataRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use WatchMetadataRequest.ProtoReflect.Descriptor instead.
 func (*WatchMetadataRequest) Descriptor() ([]byte, []int) {
 	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *WatchMetadataRequest) GetWithDeleted() bool {
+	if x != nil {
+		return x.WithDeleted
+	}
+	return false
 }
 
 // MetadataEvent is one step of a watch. An event without changes is a heartbeat. The
@@ -1590,8 +1600,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0eProposeRequest\x121\n" +
 	"\acommand\x18\x01 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"H\n" +
 	"\x0fProposeResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\x16\n" +
-	"\x14WatchMetadataRequest\"\x81\x03\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"9\n" +
+	"\x14WatchMetadataRequest\x12!\n" +
+	"\fwith_deleted\x18\x01 \x01(\bR\vwithDeleted\"\x81\x03\n" +
 	"\rMetadataEvent\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x125\n" +

@@ -99,6 +99,7 @@ const (
 	Refusal_REFUSAL_HAS_CONSUMERS     Refusal = 12 // WRONG_STATE: the stream to delete has consumers
 	Refusal_REFUSAL_HAS_QUEUES        Refusal = 23 // WRONG_STATE: the stream to delete or to make provisioned has queues
 	Refusal_REFUSAL_QUEUE_MODE        Refusal = 24 // INVALID: the stream of a new queue is provisioned
+	Refusal_REFUSAL_PROTECTED         Refusal = 25 // WRONG_STATE: the stream to delete is protected
 	Refusal_REFUSAL_CONSUMER_UNKNOWN  Refusal = 13 // NOT_FOUND
 	Refusal_REFUSAL_CONSUMER_STATE    Refusal = 14 // WRONG_STATE: the consumer is not ACTIVE
 	Refusal_REFUSAL_CONSUMER_EXISTS   Refusal = 15 // ALREADY_EXISTS
@@ -128,6 +129,7 @@ var (
 		12: "REFUSAL_HAS_CONSUMERS",
 		23: "REFUSAL_HAS_QUEUES",
 		24: "REFUSAL_QUEUE_MODE",
+		25: "REFUSAL_PROTECTED",
 		13: "REFUSAL_CONSUMER_UNKNOWN",
 		14: "REFUSAL_CONSUMER_STATE",
 		15: "REFUSAL_CONSUMER_EXISTS",
@@ -154,6 +156,7 @@ var (
 		"REFUSAL_HAS_CONSUMERS":     12,
 		"REFUSAL_HAS_QUEUES":        23,
 		"REFUSAL_QUEUE_MODE":        24,
+		"REFUSAL_PROTECTED":         25,
 		"REFUSAL_CONSUMER_UNKNOWN":  13,
 		"REFUSAL_CONSUMER_STATE":    14,
 		"REFUSAL_CONSUMER_EXISTS":   15,
@@ -243,6 +246,9 @@ type Command struct {
 	//	*Command_SetCommitment
 	//	*Command_NoteDemand
 	//	*Command_SetQuotas
+	//	*Command_ProtectStream
+	//	*Command_UndeleteStream
+	//	*Command_PurgeStream
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -650,6 +656,33 @@ func (x *Command) GetSetQuotas() *SetQuotas {
 	return nil
 }
 
+func (x *Command) GetProtectStream() *ProtectStream {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ProtectStream); ok {
+			return x.ProtectStream
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUndeleteStream() *UndeleteStream {
+	if x != nil {
+		if x, ok := x.Op.(*Command_UndeleteStream); ok {
+			return x.UndeleteStream
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPurgeStream() *PurgeStream {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PurgeStream); ok {
+			return x.PurgeStream
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -810,6 +843,18 @@ type Command_SetQuotas struct {
 	SetQuotas *SetQuotas `protobuf:"bytes,48,opt,name=set_quotas,json=setQuotas,proto3,oneof"`
 }
 
+type Command_ProtectStream struct {
+	ProtectStream *ProtectStream `protobuf:"bytes,51,opt,name=protect_stream,json=protectStream,proto3,oneof"`
+}
+
+type Command_UndeleteStream struct {
+	UndeleteStream *UndeleteStream `protobuf:"bytes,52,opt,name=undelete_stream,json=undeleteStream,proto3,oneof"`
+}
+
+type Command_PurgeStream struct {
+	PurgeStream *PurgeStream `protobuf:"bytes,53,opt,name=purge_stream,json=purgeStream,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -887,6 +932,12 @@ func (*Command_SetCommitment) isCommand_Op() {}
 func (*Command_NoteDemand) isCommand_Op() {}
 
 func (*Command_SetQuotas) isCommand_Op() {}
+
+func (*Command_ProtectStream) isCommand_Op() {}
+
+func (*Command_UndeleteStream) isCommand_Op() {}
+
+func (*Command_PurgeStream) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -1476,8 +1527,11 @@ type DeleteStream struct {
 	StreamId          uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"` // used instead of name if it is set
 	TransitionAfterMs int64                  `protobuf:"varint,3,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"`
 	WithConsumers     bool                   `protobuf:"varint,4,opt,name=with_consumers,json=withConsumers,proto3" json:"with_consumers,omitempty"` // without it, a stream that has consumers is not deleted
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set by the raft leader: how long the cluster keeps the stream. 0: brokers delete
+	// its replicas at once. Feature level 9.
+	KeepMs        int64 `protobuf:"varint,5,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteStream) Reset() {
@@ -1538,7 +1592,15 @@ func (x *DeleteStream) GetWithConsumers() bool {
 	return false
 }
 
-// RemoveStream ends DELETING. The stream's name becomes free.
+func (x *DeleteStream) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
+// RemoveStream ends DELETING. The stream's name becomes free. A kept stream stays, under
+// another name.
 type RemoveStream struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
@@ -1583,6 +1645,166 @@ func (x *RemoveStream) GetStreamId() uint64 {
 	return 0
 }
 
+// ProtectStream turns a stream's deletion protection on or off. Feature level 9.
+type ProtectStream struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Protected     bool                   `protobuf:"varint,2,opt,name=protected,proto3" json:"protected,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProtectStream) Reset() {
+	*x = ProtectStream{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProtectStream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProtectStream) ProtoMessage() {}
+
+func (x *ProtectStream) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProtectStream.ProtoReflect.Descriptor instead.
+func (*ProtectStream) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ProtectStream) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ProtectStream) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
+// UndeleteStream brings a kept stream back. Feature level 9.
+type UndeleteStream struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // the stream's previous name, or another free name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndeleteStream) Reset() {
+	*x = UndeleteStream{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndeleteStream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndeleteStream) ProtoMessage() {}
+
+func (x *UndeleteStream) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndeleteStream.ProtoReflect.Descriptor instead.
+func (*UndeleteStream) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *UndeleteStream) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *UndeleteStream) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// PurgeStream makes a kept stream DELETING, so that brokers delete its replicas. Feature
+// level 9.
+type PurgeStream struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	IfDue         bool                   `protobuf:"varint,2,opt,name=if_due,json=ifDue,proto3" json:"if_due,omitempty"` // change nothing unless the stream's keep_ms have passed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeStream) Reset() {
+	*x = PurgeStream{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeStream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeStream) ProtoMessage() {}
+
+func (x *PurgeStream) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeStream.ProtoReflect.Descriptor instead.
+func (*PurgeStream) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *PurgeStream) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *PurgeStream) GetIfDue() bool {
+	if x != nil {
+		return x.IfDue
+	}
+	return false
+}
+
 type SetRetention struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	StreamId          uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
@@ -1595,7 +1817,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	mi := &file_shardstream_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1607,7 +1829,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	mi := &file_shardstream_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1620,7 +1842,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetRetention) GetStreamId() uint64 {
@@ -1663,7 +1885,7 @@ type AddTags struct {
 
 func (x *AddTags) Reset() {
 	*x = AddTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1897,7 @@ func (x *AddTags) String() string {
 func (*AddTags) ProtoMessage() {}
 
 func (x *AddTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1910,7 @@ func (x *AddTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddTags.ProtoReflect.Descriptor instead.
 func (*AddTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AddTags) GetStreamId() uint64 {
@@ -1730,7 +1952,7 @@ type RemoveTags struct {
 
 func (x *RemoveTags) Reset() {
 	*x = RemoveTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1742,7 +1964,7 @@ func (x *RemoveTags) String() string {
 func (*RemoveTags) ProtoMessage() {}
 
 func (x *RemoveTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1755,7 +1977,7 @@ func (x *RemoveTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTags.ProtoReflect.Descriptor instead.
 func (*RemoveTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveTags) GetStreamId() uint64 {
@@ -1790,7 +2012,7 @@ type ConsumerRef struct {
 
 func (x *ConsumerRef) Reset() {
 	*x = ConsumerRef{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[14]
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +2024,7 @@ func (x *ConsumerRef) String() string {
 func (*ConsumerRef) ProtoMessage() {}
 
 func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[14]
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +2037,7 @@ func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerRef.ProtoReflect.Descriptor instead.
 func (*ConsumerRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ConsumerRef) GetName() string {
@@ -1846,7 +2068,7 @@ type RegisterConsumer struct {
 
 func (x *RegisterConsumer) Reset() {
 	*x = RegisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +2080,7 @@ func (x *RegisterConsumer) String() string {
 func (*RegisterConsumer) ProtoMessage() {}
 
 func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +2093,7 @@ func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumer.ProtoReflect.Descriptor instead.
 func (*RegisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RegisterConsumer) GetStreamId() uint64 {
@@ -1927,7 +2149,7 @@ type DeregisterConsumer struct {
 
 func (x *DeregisterConsumer) Reset() {
 	*x = DeregisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2161,7 @@ func (x *DeregisterConsumer) String() string {
 func (*DeregisterConsumer) ProtoMessage() {}
 
 func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2174,7 @@ func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumer.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeregisterConsumer) GetStreamId() uint64 {
@@ -1987,7 +2209,7 @@ type AdvanceConsumers struct {
 
 func (x *AdvanceConsumers) Reset() {
 	*x = AdvanceConsumers{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1999,7 +2221,7 @@ func (x *AdvanceConsumers) String() string {
 func (*AdvanceConsumers) ProtoMessage() {}
 
 func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2012,7 +2234,7 @@ func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceConsumers.ProtoReflect.Descriptor instead.
 func (*AdvanceConsumers) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AdvanceConsumers) GetStreamId() uint64 {
@@ -2034,7 +2256,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2268,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2281,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetPolicy) GetStreamId() uint64 {
@@ -2107,7 +2329,7 @@ type UpdateStream struct {
 
 func (x *UpdateStream) Reset() {
 	*x = UpdateStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2119,7 +2341,7 @@ func (x *UpdateStream) String() string {
 func (*UpdateStream) ProtoMessage() {}
 
 func (x *UpdateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2132,7 +2354,7 @@ func (x *UpdateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStream.ProtoReflect.Descriptor instead.
 func (*UpdateStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *UpdateStream) GetStreamId() uint64 {
@@ -2292,7 +2514,7 @@ type SetMode struct {
 
 func (x *SetMode) Reset() {
 	*x = SetMode{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2304,7 +2526,7 @@ func (x *SetMode) String() string {
 func (*SetMode) ProtoMessage() {}
 
 func (x *SetMode) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2317,7 +2539,7 @@ func (x *SetMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMode.ProtoReflect.Descriptor instead.
 func (*SetMode) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SetMode) GetMode() StreamMode {
@@ -2359,7 +2581,7 @@ type SetQueue struct {
 
 func (x *SetQueue) Reset() {
 	*x = SetQueue{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2593,7 @@ func (x *SetQueue) String() string {
 func (*SetQueue) ProtoMessage() {}
 
 func (x *SetQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2606,7 @@ func (x *SetQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueue.ProtoReflect.Descriptor instead.
 func (*SetQueue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetQueue) GetVisibilityS() uint32 {
@@ -2410,7 +2632,7 @@ type SetWarm struct {
 
 func (x *SetWarm) Reset() {
 	*x = SetWarm{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2644,7 @@ func (x *SetWarm) String() string {
 func (*SetWarm) ProtoMessage() {}
 
 func (x *SetWarm) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2657,7 @@ func (x *SetWarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWarm.ProtoReflect.Descriptor instead.
 func (*SetWarm) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetWarm) GetMibps() uint32 {
@@ -2454,7 +2676,7 @@ type ShardMetrics struct {
 
 func (x *ShardMetrics) Reset() {
 	*x = ShardMetrics{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2688,7 @@ func (x *ShardMetrics) String() string {
 func (*ShardMetrics) ProtoMessage() {}
 
 func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2701,7 @@ func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardMetrics.ProtoReflect.Descriptor instead.
 func (*ShardMetrics) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ShardMetrics) GetMetrics() []ShardMetric {
@@ -2500,7 +2722,7 @@ type StartEncryption struct {
 
 func (x *StartEncryption) Reset() {
 	*x = StartEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2512,7 +2734,7 @@ func (x *StartEncryption) String() string {
 func (*StartEncryption) ProtoMessage() {}
 
 func (x *StartEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2525,7 +2747,7 @@ func (x *StartEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartEncryption.ProtoReflect.Descriptor instead.
 func (*StartEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StartEncryption) GetKeyId() string {
@@ -2558,7 +2780,7 @@ type StopEncryption struct {
 
 func (x *StopEncryption) Reset() {
 	*x = StopEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2570,7 +2792,7 @@ func (x *StopEncryption) String() string {
 func (*StopEncryption) ProtoMessage() {}
 
 func (x *StopEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2583,7 +2805,7 @@ func (x *StopEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopEncryption.ProtoReflect.Descriptor instead.
 func (*StopEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StopEncryption) GetDailyLimit() uint32 {
@@ -2603,7 +2825,7 @@ type EndUpdate struct {
 
 func (x *EndUpdate) Reset() {
 	*x = EndUpdate{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2615,7 +2837,7 @@ func (x *EndUpdate) String() string {
 func (*EndUpdate) ProtoMessage() {}
 
 func (x *EndUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2628,7 +2850,7 @@ func (x *EndUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndUpdate.ProtoReflect.Descriptor instead.
 func (*EndUpdate) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EndUpdate) GetStreamId() uint64 {
@@ -2649,7 +2871,7 @@ type SetCommitment struct {
 
 func (x *SetCommitment) Reset() {
 	*x = SetCommitment{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2661,7 +2883,7 @@ func (x *SetCommitment) String() string {
 func (*SetCommitment) ProtoMessage() {}
 
 func (x *SetCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2674,7 +2896,7 @@ func (x *SetCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCommitment.ProtoReflect.Descriptor instead.
 func (*SetCommitment) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetCommitment) GetEnabled() bool {
@@ -2701,7 +2923,7 @@ type SetQuotas struct {
 
 func (x *SetQuotas) Reset() {
 	*x = SetQuotas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2713,7 +2935,7 @@ func (x *SetQuotas) String() string {
 func (*SetQuotas) ProtoMessage() {}
 
 func (x *SetQuotas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2726,7 +2948,7 @@ func (x *SetQuotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotas.ProtoReflect.Descriptor instead.
 func (*SetQuotas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetQuotas) GetQuotas() []*Quota {
@@ -2749,7 +2971,7 @@ type MarkSuspect struct {
 
 func (x *MarkSuspect) Reset() {
 	*x = MarkSuspect{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2983,7 @@ func (x *MarkSuspect) String() string {
 func (*MarkSuspect) ProtoMessage() {}
 
 func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2996,7 @@ func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkSuspect.ProtoReflect.Descriptor instead.
 func (*MarkSuspect) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MarkSuspect) GetNodeId() string {
@@ -2810,7 +3032,7 @@ type AcceptLoss struct {
 
 func (x *AcceptLoss) Reset() {
 	*x = AcceptLoss{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2822,7 +3044,7 @@ func (x *AcceptLoss) String() string {
 func (*AcceptLoss) ProtoMessage() {}
 
 func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2835,7 +3057,7 @@ func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
 func (*AcceptLoss) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AcceptLoss) GetBy() string {
@@ -2864,7 +3086,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2876,7 +3098,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2889,7 +3111,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LostRange) GetReplica() *ReplicaRef {
@@ -2937,7 +3159,7 @@ type FenceBroker struct {
 
 func (x *FenceBroker) Reset() {
 	*x = FenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2949,7 +3171,7 @@ func (x *FenceBroker) String() string {
 func (*FenceBroker) ProtoMessage() {}
 
 func (x *FenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2962,7 +3184,7 @@ func (x *FenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceBroker.ProtoReflect.Descriptor instead.
 func (*FenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FenceBroker) GetNodeId() string {
@@ -3005,7 +3227,7 @@ type UnfenceBroker struct {
 
 func (x *UnfenceBroker) Reset() {
 	*x = UnfenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3017,7 +3239,7 @@ func (x *UnfenceBroker) String() string {
 func (*UnfenceBroker) ProtoMessage() {}
 
 func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3030,7 +3252,7 @@ func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfenceBroker.ProtoReflect.Descriptor instead.
 func (*UnfenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UnfenceBroker) GetNodeId() string {
@@ -3062,7 +3284,7 @@ type AlterInSync struct {
 
 func (x *AlterInSync) Reset() {
 	*x = AlterInSync{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3074,7 +3296,7 @@ func (x *AlterInSync) String() string {
 func (*AlterInSync) ProtoMessage() {}
 
 func (x *AlterInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3087,7 +3309,7 @@ func (x *AlterInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterInSync.ProtoReflect.Descriptor instead.
 func (*AlterInSync) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AlterInSync) GetNodeId() string {
@@ -3126,7 +3348,7 @@ type InSyncChange struct {
 
 func (x *InSyncChange) Reset() {
 	*x = InSyncChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3138,7 +3360,7 @@ func (x *InSyncChange) String() string {
 func (*InSyncChange) ProtoMessage() {}
 
 func (x *InSyncChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3151,7 +3373,7 @@ func (x *InSyncChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncChange.ProtoReflect.Descriptor instead.
 func (*InSyncChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *InSyncChange) GetStreamId() uint64 {
@@ -3212,7 +3434,7 @@ type MoveLeaders struct {
 
 func (x *MoveLeaders) Reset() {
 	*x = MoveLeaders{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3224,7 +3446,7 @@ func (x *MoveLeaders) String() string {
 func (*MoveLeaders) ProtoMessage() {}
 
 func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3237,7 +3459,7 @@ func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaders.ProtoReflect.Descriptor instead.
 func (*MoveLeaders) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MoveLeaders) GetMoves() []*ReplicaChange {
@@ -3260,7 +3482,7 @@ type ReplicaChange struct {
 
 func (x *ReplicaChange) Reset() {
 	*x = ReplicaChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3272,7 +3494,7 @@ func (x *ReplicaChange) String() string {
 func (*ReplicaChange) ProtoMessage() {}
 
 func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3285,7 +3507,7 @@ func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
 func (*ReplicaChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReplicaChange) GetStreamId() uint64 {
@@ -3325,7 +3547,7 @@ type AddReplicas struct {
 
 func (x *AddReplicas) Reset() {
 	*x = AddReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3337,7 +3559,7 @@ func (x *AddReplicas) String() string {
 func (*AddReplicas) ProtoMessage() {}
 
 func (x *AddReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3350,7 +3572,7 @@ func (x *AddReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplicas.ProtoReflect.Descriptor instead.
 func (*AddReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AddReplicas) GetPlaces() []*ReplicaPlace {
@@ -3372,7 +3594,7 @@ type ReplicaPlace struct {
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3384,7 +3606,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3397,7 +3619,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReplicaPlace) GetStreamId() uint64 {
@@ -3437,7 +3659,7 @@ type DropReplicas struct {
 
 func (x *DropReplicas) Reset() {
 	*x = DropReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3449,7 +3671,7 @@ func (x *DropReplicas) String() string {
 func (*DropReplicas) ProtoMessage() {}
 
 func (x *DropReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3462,7 +3684,7 @@ func (x *DropReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplicas.ProtoReflect.Descriptor instead.
 func (*DropReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DropReplicas) GetReplicas() []*ReplicaChange {
@@ -3484,7 +3706,7 @@ type StopBroker struct {
 
 func (x *StopBroker) Reset() {
 	*x = StopBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3496,7 +3718,7 @@ func (x *StopBroker) String() string {
 func (*StopBroker) ProtoMessage() {}
 
 func (x *StopBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3509,7 +3731,7 @@ func (x *StopBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBroker.ProtoReflect.Descriptor instead.
 func (*StopBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *StopBroker) GetNodeId() string {
@@ -3536,7 +3758,7 @@ type NoteFrames struct {
 
 func (x *NoteFrames) Reset() {
 	*x = NoteFrames{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3548,7 +3770,7 @@ func (x *NoteFrames) String() string {
 func (*NoteFrames) ProtoMessage() {}
 
 func (x *NoteFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3561,7 +3783,7 @@ func (x *NoteFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteFrames.ProtoReflect.Descriptor instead.
 func (*NoteFrames) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NoteFrames) GetNotes() []*FrameNote {
@@ -3582,7 +3804,7 @@ type FrameNote struct {
 
 func (x *FrameNote) Reset() {
 	*x = FrameNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3594,7 +3816,7 @@ func (x *FrameNote) String() string {
 func (*FrameNote) ProtoMessage() {}
 
 func (x *FrameNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3607,7 +3829,7 @@ func (x *FrameNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameNote.ProtoReflect.Descriptor instead.
 func (*FrameNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *FrameNote) GetNodeId() string {
@@ -3640,7 +3862,7 @@ type SetFactors struct {
 
 func (x *SetFactors) Reset() {
 	*x = SetFactors{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3652,7 +3874,7 @@ func (x *SetFactors) String() string {
 func (*SetFactors) ProtoMessage() {}
 
 func (x *SetFactors) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3665,7 +3887,7 @@ func (x *SetFactors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFactors.ProtoReflect.Descriptor instead.
 func (*SetFactors) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SetFactors) GetChanges() []*FactorChange {
@@ -3688,7 +3910,7 @@ type FactorChange struct {
 
 func (x *FactorChange) Reset() {
 	*x = FactorChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3700,7 +3922,7 @@ func (x *FactorChange) String() string {
 func (*FactorChange) ProtoMessage() {}
 
 func (x *FactorChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3713,7 +3935,7 @@ func (x *FactorChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactorChange.ProtoReflect.Descriptor instead.
 func (*FactorChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FactorChange) GetStreamId() uint64 {
@@ -3782,7 +4004,7 @@ type Reshard struct {
 
 func (x *Reshard) Reset() {
 	*x = Reshard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3794,7 +4016,7 @@ func (x *Reshard) String() string {
 func (*Reshard) ProtoMessage() {}
 
 func (x *Reshard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3807,7 +4029,7 @@ func (x *Reshard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reshard.ProtoReflect.Descriptor instead.
 func (*Reshard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Reshard) GetStreamId() uint64 {
@@ -3912,7 +4134,7 @@ type ShardPair struct {
 
 func (x *ShardPair) Reset() {
 	*x = ShardPair{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3924,7 +4146,7 @@ func (x *ShardPair) String() string {
 func (*ShardPair) ProtoMessage() {}
 
 func (x *ShardPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3937,7 +4159,7 @@ func (x *ShardPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardPair.ProtoReflect.Descriptor instead.
 func (*ShardPair) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ShardPair) GetLow() uint32 {
@@ -3965,7 +4187,7 @@ type NoteDemand struct {
 
 func (x *NoteDemand) Reset() {
 	*x = NoteDemand{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3977,7 +4199,7 @@ func (x *NoteDemand) String() string {
 func (*NoteDemand) ProtoMessage() {}
 
 func (x *NoteDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3990,7 +4212,7 @@ func (x *NoteDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteDemand.ProtoReflect.Descriptor instead.
 func (*NoteDemand) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *NoteDemand) GetNotes() []*DemandNote {
@@ -4011,7 +4233,7 @@ type DemandNote struct {
 
 func (x *DemandNote) Reset() {
 	*x = DemandNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4023,7 +4245,7 @@ func (x *DemandNote) String() string {
 func (*DemandNote) ProtoMessage() {}
 
 func (x *DemandNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4036,7 +4258,7 @@ func (x *DemandNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandNote.ProtoReflect.Descriptor instead.
 func (*DemandNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DemandNote) GetStreamId() uint64 {
@@ -4070,7 +4292,7 @@ type SealParents struct {
 
 func (x *SealParents) Reset() {
 	*x = SealParents{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4082,7 +4304,7 @@ func (x *SealParents) String() string {
 func (*SealParents) ProtoMessage() {}
 
 func (x *SealParents) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4095,7 +4317,7 @@ func (x *SealParents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealParents.ProtoReflect.Descriptor instead.
 func (*SealParents) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SealParents) GetStreamId() uint64 {
@@ -4121,7 +4343,7 @@ type SealShards struct {
 
 func (x *SealShards) Reset() {
 	*x = SealShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4133,7 +4355,7 @@ func (x *SealShards) String() string {
 func (*SealShards) ProtoMessage() {}
 
 func (x *SealShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4146,7 +4368,7 @@ func (x *SealShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealShards.ProtoReflect.Descriptor instead.
 func (*SealShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SealShards) GetNodeId() string {
@@ -4184,7 +4406,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4196,7 +4418,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4209,7 +4431,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Seal) GetStreamId() uint64 {
@@ -4267,7 +4489,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4279,7 +4501,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4292,7 +4514,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -4321,7 +4543,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4333,7 +4555,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4346,7 +4568,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -4365,7 +4587,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4377,7 +4599,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4390,7 +4612,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -4413,7 +4635,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4425,7 +4647,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4438,7 +4660,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -4469,7 +4691,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4481,7 +4703,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4494,7 +4716,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -4535,7 +4757,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4547,7 +4769,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4560,7 +4782,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -4662,7 +4884,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4674,7 +4896,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4687,7 +4909,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -4799,7 +5021,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4811,7 +5033,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4824,7 +5046,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -4924,7 +5146,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4936,7 +5158,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4949,7 +5171,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -4984,7 +5206,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4996,7 +5218,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5009,7 +5231,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -5037,7 +5259,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\"\x92\x15\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\"\xe7\x16\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -5090,7 +5312,10 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\vnote_demand\x18/ \x01(\v2\x1a.shardstream.v1.NoteDemandH\x00R\n" +
 	"noteDemand\x12:\n" +
 	"\n" +
-	"set_quotas\x180 \x01(\v2\x19.shardstream.v1.SetQuotasH\x00R\tsetQuotasB\x04\n" +
+	"set_quotas\x180 \x01(\v2\x19.shardstream.v1.SetQuotasH\x00R\tsetQuotas\x12F\n" +
+	"\x0eprotect_stream\x183 \x01(\v2\x1d.shardstream.v1.ProtectStreamH\x00R\rprotectStream\x12I\n" +
+	"\x0fundelete_stream\x184 \x01(\v2\x1e.shardstream.v1.UndeleteStreamH\x00R\x0eundeleteStream\x12@\n" +
+	"\fpurge_stream\x185 \x01(\v2\x1b.shardstream.v1.PurgeStreamH\x00R\vpurgeStreamB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -5148,14 +5373,24 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"recoveries\x88\x01\x01B\r\n" +
 	"\v_recoveries\"-\n" +
 	"\x0eActivateStream\x12\x1b\n" +
-	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\"\x96\x01\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\"\xaf\x01\n" +
 	"\fDeleteStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12.\n" +
 	"\x13transition_after_ms\x18\x03 \x01(\x03R\x11transitionAfterMs\x12%\n" +
-	"\x0ewith_consumers\x18\x04 \x01(\bR\rwithConsumers\"+\n" +
+	"\x0ewith_consumers\x18\x04 \x01(\bR\rwithConsumers\x12\x17\n" +
+	"\akeep_ms\x18\x05 \x01(\x03R\x06keepMs\"+\n" +
 	"\fRemoveStream\x12\x1b\n" +
-	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\"\x8d\x01\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\"A\n" +
+	"\rProtectStream\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\tprotected\x18\x02 \x01(\bR\tprotected\"A\n" +
+	"\x0eUndeleteStream\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"A\n" +
+	"\vPurgeStream\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x15\n" +
+	"\x06if_due\x18\x02 \x01(\bR\x05ifDue\"\x8d\x01\n" +
 	"\fSetRetention\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05hours\x18\x02 \x01(\rR\x05hours\x12\x1a\n" +
@@ -5418,7 +5653,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x12RESHARD_KIND_SPLIT\x10\x01\x12\x16\n" +
 	"\x12RESHARD_KIND_MERGE\x10\x02\x12\x16\n" +
 	"\x12RESHARD_KIND_COUNT\x10\x03\x12\x15\n" +
-	"\x11RESHARD_KIND_LIST\x10\x04*\x85\x05\n" +
+	"\x11RESHARD_KIND_LIST\x10\x04*\x9c\x05\n" +
 	"\aRefusal\x12\x10\n" +
 	"\fREFUSAL_NONE\x10\x00\x12\x19\n" +
 	"\x15REFUSAL_SHARD_UNKNOWN\x10\x01\x12\x1a\n" +
@@ -5435,7 +5670,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x16REFUSAL_CREATING_LIMIT\x10\v\x12\x19\n" +
 	"\x15REFUSAL_HAS_CONSUMERS\x10\f\x12\x16\n" +
 	"\x12REFUSAL_HAS_QUEUES\x10\x17\x12\x16\n" +
-	"\x12REFUSAL_QUEUE_MODE\x10\x18\x12\x1c\n" +
+	"\x12REFUSAL_QUEUE_MODE\x10\x18\x12\x15\n" +
+	"\x11REFUSAL_PROTECTED\x10\x19\x12\x1c\n" +
 	"\x18REFUSAL_CONSUMER_UNKNOWN\x10\r\x12\x1a\n" +
 	"\x16REFUSAL_CONSUMER_STATE\x10\x0e\x12\x1b\n" +
 	"\x17REFUSAL_CONSUMER_EXISTS\x10\x0f\x12\x1a\n" +
@@ -5460,7 +5696,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -5475,73 +5711,76 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*ActivateStream)(nil),     // 10: shardstream.v1.ActivateStream
 	(*DeleteStream)(nil),       // 11: shardstream.v1.DeleteStream
 	(*RemoveStream)(nil),       // 12: shardstream.v1.RemoveStream
-	(*SetRetention)(nil),       // 13: shardstream.v1.SetRetention
-	(*AddTags)(nil),            // 14: shardstream.v1.AddTags
-	(*RemoveTags)(nil),         // 15: shardstream.v1.RemoveTags
-	(*ConsumerRef)(nil),        // 16: shardstream.v1.ConsumerRef
-	(*RegisterConsumer)(nil),   // 17: shardstream.v1.RegisterConsumer
-	(*DeregisterConsumer)(nil), // 18: shardstream.v1.DeregisterConsumer
-	(*AdvanceConsumers)(nil),   // 19: shardstream.v1.AdvanceConsumers
-	(*SetPolicy)(nil),          // 20: shardstream.v1.SetPolicy
-	(*UpdateStream)(nil),       // 21: shardstream.v1.UpdateStream
-	(*SetMode)(nil),            // 22: shardstream.v1.SetMode
-	(*SetQueue)(nil),           // 23: shardstream.v1.SetQueue
-	(*SetWarm)(nil),            // 24: shardstream.v1.SetWarm
-	(*ShardMetrics)(nil),       // 25: shardstream.v1.ShardMetrics
-	(*StartEncryption)(nil),    // 26: shardstream.v1.StartEncryption
-	(*StopEncryption)(nil),     // 27: shardstream.v1.StopEncryption
-	(*EndUpdate)(nil),          // 28: shardstream.v1.EndUpdate
-	(*SetCommitment)(nil),      // 29: shardstream.v1.SetCommitment
-	(*SetQuotas)(nil),          // 30: shardstream.v1.SetQuotas
-	(*MarkSuspect)(nil),        // 31: shardstream.v1.MarkSuspect
-	(*AcceptLoss)(nil),         // 32: shardstream.v1.AcceptLoss
-	(*LostRange)(nil),          // 33: shardstream.v1.LostRange
-	(*FenceBroker)(nil),        // 34: shardstream.v1.FenceBroker
-	(*UnfenceBroker)(nil),      // 35: shardstream.v1.UnfenceBroker
-	(*AlterInSync)(nil),        // 36: shardstream.v1.AlterInSync
-	(*InSyncChange)(nil),       // 37: shardstream.v1.InSyncChange
-	(*MoveLeaders)(nil),        // 38: shardstream.v1.MoveLeaders
-	(*ReplicaChange)(nil),      // 39: shardstream.v1.ReplicaChange
-	(*AddReplicas)(nil),        // 40: shardstream.v1.AddReplicas
-	(*ReplicaPlace)(nil),       // 41: shardstream.v1.ReplicaPlace
-	(*DropReplicas)(nil),       // 42: shardstream.v1.DropReplicas
-	(*StopBroker)(nil),         // 43: shardstream.v1.StopBroker
-	(*NoteFrames)(nil),         // 44: shardstream.v1.NoteFrames
-	(*FrameNote)(nil),          // 45: shardstream.v1.FrameNote
-	(*SetFactors)(nil),         // 46: shardstream.v1.SetFactors
-	(*FactorChange)(nil),       // 47: shardstream.v1.FactorChange
-	(*Reshard)(nil),            // 48: shardstream.v1.Reshard
-	(*ShardPair)(nil),          // 49: shardstream.v1.ShardPair
-	(*NoteDemand)(nil),         // 50: shardstream.v1.NoteDemand
-	(*DemandNote)(nil),         // 51: shardstream.v1.DemandNote
-	(*SealParents)(nil),        // 52: shardstream.v1.SealParents
-	(*SealShards)(nil),         // 53: shardstream.v1.SealShards
-	(*Seal)(nil),               // 54: shardstream.v1.Seal
-	(*ExpireShards)(nil),       // 55: shardstream.v1.ExpireShards
-	(*DrainBroker)(nil),        // 56: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 57: shardstream.v1.UndrainBroker
-	(*RemoveBroker)(nil),       // 58: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 59: shardstream.v1.Rebalance
-	(*RecoverShard)(nil),       // 60: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 61: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 62: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 63: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 64: shardstream.v1.SnapshotEnd
-	nil,                        // 65: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 66: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 67: shardstream.v1.RegisterConsumer.TagsEntry
-	(*Limits)(nil),             // 68: shardstream.v1.Limits
-	(*Broker)(nil),             // 69: shardstream.v1.Broker
-	(StreamMode)(0),            // 70: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 71: shardstream.v1.Queue
-	(ShardMetric)(0),           // 72: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 73: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 74: shardstream.v1.DemandPeak
-	(ErrorKind)(0),             // 75: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 76: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 77: shardstream.v1.Stream
-	(*Shard)(nil),              // 78: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 79: shardstream.v1.ClusterInfo
+	(*ProtectStream)(nil),      // 13: shardstream.v1.ProtectStream
+	(*UndeleteStream)(nil),     // 14: shardstream.v1.UndeleteStream
+	(*PurgeStream)(nil),        // 15: shardstream.v1.PurgeStream
+	(*SetRetention)(nil),       // 16: shardstream.v1.SetRetention
+	(*AddTags)(nil),            // 17: shardstream.v1.AddTags
+	(*RemoveTags)(nil),         // 18: shardstream.v1.RemoveTags
+	(*ConsumerRef)(nil),        // 19: shardstream.v1.ConsumerRef
+	(*RegisterConsumer)(nil),   // 20: shardstream.v1.RegisterConsumer
+	(*DeregisterConsumer)(nil), // 21: shardstream.v1.DeregisterConsumer
+	(*AdvanceConsumers)(nil),   // 22: shardstream.v1.AdvanceConsumers
+	(*SetPolicy)(nil),          // 23: shardstream.v1.SetPolicy
+	(*UpdateStream)(nil),       // 24: shardstream.v1.UpdateStream
+	(*SetMode)(nil),            // 25: shardstream.v1.SetMode
+	(*SetQueue)(nil),           // 26: shardstream.v1.SetQueue
+	(*SetWarm)(nil),            // 27: shardstream.v1.SetWarm
+	(*ShardMetrics)(nil),       // 28: shardstream.v1.ShardMetrics
+	(*StartEncryption)(nil),    // 29: shardstream.v1.StartEncryption
+	(*StopEncryption)(nil),     // 30: shardstream.v1.StopEncryption
+	(*EndUpdate)(nil),          // 31: shardstream.v1.EndUpdate
+	(*SetCommitment)(nil),      // 32: shardstream.v1.SetCommitment
+	(*SetQuotas)(nil),          // 33: shardstream.v1.SetQuotas
+	(*MarkSuspect)(nil),        // 34: shardstream.v1.MarkSuspect
+	(*AcceptLoss)(nil),         // 35: shardstream.v1.AcceptLoss
+	(*LostRange)(nil),          // 36: shardstream.v1.LostRange
+	(*FenceBroker)(nil),        // 37: shardstream.v1.FenceBroker
+	(*UnfenceBroker)(nil),      // 38: shardstream.v1.UnfenceBroker
+	(*AlterInSync)(nil),        // 39: shardstream.v1.AlterInSync
+	(*InSyncChange)(nil),       // 40: shardstream.v1.InSyncChange
+	(*MoveLeaders)(nil),        // 41: shardstream.v1.MoveLeaders
+	(*ReplicaChange)(nil),      // 42: shardstream.v1.ReplicaChange
+	(*AddReplicas)(nil),        // 43: shardstream.v1.AddReplicas
+	(*ReplicaPlace)(nil),       // 44: shardstream.v1.ReplicaPlace
+	(*DropReplicas)(nil),       // 45: shardstream.v1.DropReplicas
+	(*StopBroker)(nil),         // 46: shardstream.v1.StopBroker
+	(*NoteFrames)(nil),         // 47: shardstream.v1.NoteFrames
+	(*FrameNote)(nil),          // 48: shardstream.v1.FrameNote
+	(*SetFactors)(nil),         // 49: shardstream.v1.SetFactors
+	(*FactorChange)(nil),       // 50: shardstream.v1.FactorChange
+	(*Reshard)(nil),            // 51: shardstream.v1.Reshard
+	(*ShardPair)(nil),          // 52: shardstream.v1.ShardPair
+	(*NoteDemand)(nil),         // 53: shardstream.v1.NoteDemand
+	(*DemandNote)(nil),         // 54: shardstream.v1.DemandNote
+	(*SealParents)(nil),        // 55: shardstream.v1.SealParents
+	(*SealShards)(nil),         // 56: shardstream.v1.SealShards
+	(*Seal)(nil),               // 57: shardstream.v1.Seal
+	(*ExpireShards)(nil),       // 58: shardstream.v1.ExpireShards
+	(*DrainBroker)(nil),        // 59: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 60: shardstream.v1.UndrainBroker
+	(*RemoveBroker)(nil),       // 61: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 62: shardstream.v1.Rebalance
+	(*RecoverShard)(nil),       // 63: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 64: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 65: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 66: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 67: shardstream.v1.SnapshotEnd
+	nil,                        // 68: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 69: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 70: shardstream.v1.RegisterConsumer.TagsEntry
+	(*Limits)(nil),             // 71: shardstream.v1.Limits
+	(*Broker)(nil),             // 72: shardstream.v1.Broker
+	(StreamMode)(0),            // 73: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 74: shardstream.v1.Queue
+	(ShardMetric)(0),           // 75: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 76: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 77: shardstream.v1.DemandPeak
+	(ErrorKind)(0),             // 78: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 79: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 80: shardstream.v1.Stream
+	(*Shard)(nil),              // 81: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 82: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -5551,92 +5790,95 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	10, // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
 	11, // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
 	12, // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
-	13, // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
-	14, // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
-	15, // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
-	31, // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
-	32, // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
-	34, // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
-	35, // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
-	36, // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
-	38, // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
-	40, // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
-	42, // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
-	43, // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
-	46, // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
-	44, // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
-	48, // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
-	52, // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
-	53, // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	55, // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	56, // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	57, // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	58, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	59, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	60, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
-	17, // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
-	18, // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
-	19, // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
-	20, // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
-	21, // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
-	28, // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
-	29, // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
-	50, // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
-	30, // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	68, // 39: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	69, // 40: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,  // 41: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	70, // 42: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	65, // 43: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,  // 44: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	71, // 45: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,  // 46: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	66, // 47: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	16, // 48: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	16, // 49: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	67, // 50: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	16, // 51: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	16, // 52: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	23, // 53: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	22, // 54: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	24, // 55: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	25, // 56: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	26, // 57: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	27, // 58: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	70, // 59: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	72, // 60: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	73, // 61: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,  // 62: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	33, // 63: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,  // 64: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	37, // 65: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	39, // 66: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	41, // 67: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	39, // 68: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	45, // 69: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	47, // 70: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,  // 71: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,  // 72: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	49, // 73: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	51, // 74: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	74, // 75: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	54, // 76: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	33, // 77: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	75, // 78: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	76, // 79: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	75, // 80: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,  // 81: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	63, // 82: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	77, // 83: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	78, // 84: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	69, // 85: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	64, // 86: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	79, // 87: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	88, // [88:88] is the sub-list for method output_type
-	88, // [88:88] is the sub-list for method input_type
-	88, // [88:88] is the sub-list for extension type_name
-	88, // [88:88] is the sub-list for extension extendee
-	0,  // [0:88] is the sub-list for field type_name
+	16, // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
+	17, // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
+	18, // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
+	34, // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
+	35, // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
+	37, // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
+	38, // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
+	39, // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
+	41, // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
+	43, // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
+	45, // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
+	46, // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
+	49, // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
+	47, // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
+	51, // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
+	55, // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
+	56, // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
+	58, // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	59, // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	60, // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	61, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	62, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	63, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	20, // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
+	21, // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
+	22, // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
+	23, // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
+	24, // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
+	31, // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
+	32, // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
+	53, // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
+	33, // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
+	13, // 39: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
+	14, // 40: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
+	15, // 41: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
+	71, // 42: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	72, // 43: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,  // 44: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	73, // 45: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	68, // 46: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,  // 47: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	74, // 48: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,  // 49: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	69, // 50: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	19, // 51: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	19, // 52: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	70, // 53: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	19, // 54: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	19, // 55: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	26, // 56: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	25, // 57: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	27, // 58: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	28, // 59: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	29, // 60: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	30, // 61: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	73, // 62: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	75, // 63: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	76, // 64: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,  // 65: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	36, // 66: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,  // 67: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	40, // 68: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	42, // 69: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	44, // 70: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	42, // 71: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	48, // 72: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	50, // 73: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,  // 74: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,  // 75: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	52, // 76: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	54, // 77: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	77, // 78: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	57, // 79: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	36, // 80: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	78, // 81: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	79, // 82: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	78, // 83: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,  // 84: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	66, // 85: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	80, // 86: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	81, // 87: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	72, // 88: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	67, // 89: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	82, // 90: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	91, // [91:91] is the sub-list for method output_type
+	91, // [91:91] is the sub-list for method input_type
+	91, // [91:91] is the sub-list for extension type_name
+	91, // [91:91] is the sub-list for extension extendee
+	0,  // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -5685,10 +5927,13 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_SetCommitment)(nil),
 		(*Command_NoteDemand)(nil),
 		(*Command_SetQuotas)(nil),
+		(*Command_ProtectStream)(nil),
+		(*Command_UndeleteStream)(nil),
+		(*Command_PurgeStream)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[19].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[22].OneofWrappers = []any{
 		(*UpdateStream_SetQueue)(nil),
 		(*UpdateStream_SetMode)(nil),
 		(*UpdateStream_MaxRecordKib)(nil),
@@ -5698,8 +5943,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_StopEncryption)(nil),
 		(*UpdateStream_AutoDistribution)(nil),
 	}
-	file_shardstream_v1_command_proto_msgTypes[21].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[60].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[24].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[63].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -5712,7 +5957,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   66,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1038,12 +1038,14 @@ type Stream struct {
 	DemandPeaks        []*DemandPeak `protobuf:"bytes,23,rep,name=demand_peaks,json=demandPeaks,proto3" json:"demand_peaks,omitempty"` // of an on-demand stream, by time
 	// All records that arrived before this time have expired, Unix ms, even if the
 	// retention was increased later.
-	ExpiredBeforeMs  int64    `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
-	Queue            *Queue   `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                // set if this stream is the ledger of a queue
-	Ledgers          []uint64 `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                    // stream ids of the ledgers of this stream's queues
-	LeaseStore       bool     `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                   // this stream is the ledger of the lease store
-	AutoDistribution bool     `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"` // gateways choose the shards of records, and keys are optional
-	AutoEndedMs      int64    `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`              // when auto_distribution was last switched off, Unix ms; 0: never
+	ExpiredBeforeMs  int64     `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
+	Queue            *Queue    `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                // set if this stream is the ledger of a queue
+	Ledgers          []uint64  `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                    // stream ids of the ledgers of this stream's queues
+	LeaseStore       bool      `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                   // this stream is the ledger of the lease store
+	AutoDistribution bool      `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"` // gateways choose the shards of records, and keys are optional
+	AutoEndedMs      int64     `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`              // when auto_distribution was last switched off, Unix ms; 0: never
+	Protected        bool      `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`                                       // DeleteStream is refused. Feature level 9.
+	Deletion         *Deletion `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                          // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1281,6 +1283,91 @@ func (x *Stream) GetAutoEndedMs() int64 {
 	return 0
 }
 
+func (x *Stream) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
+func (x *Stream) GetDeletion() *Deletion {
+	if x != nil {
+		return x.Deletion
+	}
+	return nil
+}
+
+// Deletion marks a deleted stream that an operator can bring back. The stream's status does not
+// change, so brokers and the controller treat it like any stream. Gateways see it as DELETING
+// until RemoveStream renames it to "deleted/<name>/<id>". Then they no longer see it.
+type Deletion struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // the stream's name before the deletion
+	AtMs              int64                  `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	KeepMs            int64                  `protobuf:"varint,3,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                                    // how long the cluster keeps the stream, not counting gaps
+	TransitionAfterMs int64                  `protobuf:"varint,4,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"` // the stream holds its name at least until this time, Unix ms
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Deletion) Reset() {
+	*x = Deletion{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Deletion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Deletion) ProtoMessage() {}
+
+func (x *Deletion) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
+func (*Deletion) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Deletion) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Deletion) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Deletion) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
+func (x *Deletion) GetTransitionAfterMs() int64 {
+	if x != nil {
+		return x.TransitionAfterMs
+	}
+	return 0
+}
+
 // Queue holds the settings of a queue. It is part of the queue's ledger: an internal stream with
 // one shard and the name "queue/<id>". The ledger's status, creation time, tags and policy are
 // those of the queue.
@@ -1301,7 +1388,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1400,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1413,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Queue) GetName() string {
@@ -1395,7 +1482,7 @@ type QueueStart struct {
 
 func (x *QueueStart) Reset() {
 	*x = QueueStart{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1407,7 +1494,7 @@ func (x *QueueStart) String() string {
 func (*QueueStart) ProtoMessage() {}
 
 func (x *QueueStart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1420,7 +1507,7 @@ func (x *QueueStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStart.ProtoReflect.Descriptor instead.
 func (*QueueStart) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *QueueStart) GetOffset() uint64 {
@@ -1450,7 +1537,7 @@ type DemandPeak struct {
 
 func (x *DemandPeak) Reset() {
 	*x = DemandPeak{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1549,7 @@ func (x *DemandPeak) String() string {
 func (*DemandPeak) ProtoMessage() {}
 
 func (x *DemandPeak) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1562,7 @@ func (x *DemandPeak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandPeak.ProtoReflect.Descriptor instead.
 func (*DemandPeak) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DemandPeak) GetFromMs() int64 {
@@ -1515,7 +1602,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1527,7 +1614,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1540,7 +1627,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Consumer) GetName() string {
@@ -1600,7 +1687,7 @@ type DataKey struct {
 
 func (x *DataKey) Reset() {
 	*x = DataKey{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1612,7 +1699,7 @@ func (x *DataKey) String() string {
 func (*DataKey) ProtoMessage() {}
 
 func (x *DataKey) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1625,7 +1712,7 @@ func (x *DataKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKey.ProtoReflect.Descriptor instead.
 func (*DataKey) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DataKey) GetId() uint32 {
@@ -1679,7 +1766,7 @@ type Resharding struct {
 
 func (x *Resharding) Reset() {
 	*x = Resharding{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1778,7 @@ func (x *Resharding) String() string {
 func (*Resharding) ProtoMessage() {}
 
 func (x *Resharding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1791,7 @@ func (x *Resharding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resharding.ProtoReflect.Descriptor instead.
 func (*Resharding) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Resharding) GetParents() []uint32 {
@@ -1747,7 +1834,7 @@ type HashRange struct {
 
 func (x *HashRange) Reset() {
 	*x = HashRange{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +1846,7 @@ func (x *HashRange) String() string {
 func (*HashRange) ProtoMessage() {}
 
 func (x *HashRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +1859,7 @@ func (x *HashRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRange.ProtoReflect.Descriptor instead.
 func (*HashRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HashRange) GetStartHi() uint64 {
@@ -1814,7 +1901,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1913,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +1926,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -1891,7 +1978,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +1990,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +2003,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Shard) GetStreamId() uint64 {
@@ -2066,7 +2153,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2165,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2178,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Recovery) GetAtMs() int64 {
@@ -2206,7 +2293,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\vnoted_frame\x18\r \x01(\x04R\n" +
 	"notedFrame\x12\x1a\n" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
-	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\"\x85\n" +
+	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\"\xd9\n" +
 	"\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -2241,10 +2328,17 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\vlease_store\x18\x1b \x01(\bR\n" +
 	"leaseStore\x12+\n" +
 	"\x11auto_distribution\x18\x1e \x01(\bR\x10autoDistribution\x12\"\n" +
-	"\rauto_ended_ms\x18\x1f \x01(\x03R\vautoEndedMs\x1a7\n" +
+	"\rauto_ended_ms\x18\x1f \x01(\x03R\vautoEndedMs\x12\x1c\n" +
+	"\tprotected\x18  \x01(\bR\tprotected\x124\n" +
+	"\bdeletion\x18! \x01(\v2\x18.shardstream.v1.DeletionR\bdeletion\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xec\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
+	"\bDeletion\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x13\n" +
+	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x17\n" +
+	"\akeep_ms\x18\x03 \x01(\x03R\x06keepMs\x12.\n" +
+	"\x13transition_after_ms\x18\x04 \x01(\x03R\x11transitionAfterMs\"\xec\x02\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x129\n" +
@@ -2420,7 +2514,7 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ErrorKind)(0),      // 0: shardstream.v1.ErrorKind
 	(StreamStatus)(0),   // 1: shardstream.v1.StreamStatus
@@ -2436,19 +2530,20 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(*Limits)(nil),      // 11: shardstream.v1.Limits
 	(*Broker)(nil),      // 12: shardstream.v1.Broker
 	(*Stream)(nil),      // 13: shardstream.v1.Stream
-	(*Queue)(nil),       // 14: shardstream.v1.Queue
-	(*QueueStart)(nil),  // 15: shardstream.v1.QueueStart
-	(*DemandPeak)(nil),  // 16: shardstream.v1.DemandPeak
-	(*Consumer)(nil),    // 17: shardstream.v1.Consumer
-	(*DataKey)(nil),     // 18: shardstream.v1.DataKey
-	(*Resharding)(nil),  // 19: shardstream.v1.Resharding
-	(*HashRange)(nil),   // 20: shardstream.v1.HashRange
-	(*Replica)(nil),     // 21: shardstream.v1.Replica
-	(*Shard)(nil),       // 22: shardstream.v1.Shard
-	(*Recovery)(nil),    // 23: shardstream.v1.Recovery
-	nil,                 // 24: shardstream.v1.Stream.TagsEntry
-	nil,                 // 25: shardstream.v1.Queue.StartsEntry
-	nil,                 // 26: shardstream.v1.Consumer.TagsEntry
+	(*Deletion)(nil),    // 14: shardstream.v1.Deletion
+	(*Queue)(nil),       // 15: shardstream.v1.Queue
+	(*QueueStart)(nil),  // 16: shardstream.v1.QueueStart
+	(*DemandPeak)(nil),  // 17: shardstream.v1.DemandPeak
+	(*Consumer)(nil),    // 18: shardstream.v1.Consumer
+	(*DataKey)(nil),     // 19: shardstream.v1.DataKey
+	(*Resharding)(nil),  // 20: shardstream.v1.Resharding
+	(*HashRange)(nil),   // 21: shardstream.v1.HashRange
+	(*Replica)(nil),     // 22: shardstream.v1.Replica
+	(*Shard)(nil),       // 23: shardstream.v1.Shard
+	(*Recovery)(nil),    // 24: shardstream.v1.Recovery
+	nil,                 // 25: shardstream.v1.Stream.TagsEntry
+	nil,                 // 26: shardstream.v1.Queue.StartsEntry
+	nil,                 // 27: shardstream.v1.Consumer.TagsEntry
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	11, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
@@ -2457,27 +2552,28 @@ var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	5,  // 3: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
 	1,  // 4: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
 	2,  // 5: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	24, // 6: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	19, // 7: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	17, // 8: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	25, // 6: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	20, // 7: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	18, // 8: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
 	7,  // 9: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	18, // 10: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	16, // 11: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	14, // 12: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
-	25, // 13: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	6,  // 14: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	26, // 15: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 16: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	20, // 17: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 18: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	21, // 19: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	23, // 20: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	15, // 21: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	19, // 10: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	17, // 11: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	15, // 12: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	14, // 13: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
+	26, // 14: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	6,  // 15: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	27, // 16: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 17: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	21, // 18: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 19: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	22, // 20: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	24, // 21: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	16, // 22: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -2491,7 +2587,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

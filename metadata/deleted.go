@@ -1,0 +1,179 @@
+package metadata
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// The cluster can keep a deleted stream for a while. A kept stream has a Deletion, and is otherwise
+// an ordinary stream: its status stays, its shards are repaired, and its records expire. ClientDiff
+// hides it from gateways. DESIGN.md lists the steps.
+
+// hiddenPrefix begins the name of a kept stream that has freed its own name.
+const hiddenPrefix = "deleted/"
+
+// MaxKeep is the longest time for which the cluster can keep a deleted stream. The metadata forgets
+// older gaps.
+const MaxKeep = maxRetentionHours * time.Hour
+
+// These limits apply to the total of all short-lived kept streams; see KeptOverLimit.
+const (
+	maxKeptStreams = 100
+	maxKeptShards  = 5_000
+	maxKeptBytes   = 64 << 20 // of settings, tags and policies
+)
+
+// IsDeleted reports whether a client has deleted s. The cluster may still keep it.
+func IsDeleted(s *pb.Stream) bool {
+	return s.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING || s.GetDeletion() != nil
+}
+
+// IsKept reports whether s is deleted, and an operator can bring it back.
+func IsKept(s *pb.Stream) bool {
+	return s.GetDeletion() != nil && s.GetStatus() != pb.StreamStatus_STREAM_STATUS_DELETING
+}
+
+// HoldsName reports whether s is a kept stream that clients still see as DELETING.
+func HoldsName(s *pb.Stream) bool { return IsKept(s) && !isHidden(s) }
+
+// isHidden reports whether RemoveStream has renamed s. For clients, such a stream does not exist.
+func isHidden(s *pb.Stream) bool {
+	return s.GetDeletion() != nil && s.GetName() != s.GetDeletion().GetName()
+}
+
+// ClientStatus returns the status that the API's clients see.
+func ClientStatus(s *pb.Stream) pb.StreamStatus {
+	if IsDeleted(s) {
+		return pb.StreamStatus_STREAM_STATUS_DELETING
+	}
+	return s.GetStatus()
+}
+
+// KeptUntil returns the time (Unix ms) at which a kept stream is due for its purge, if no gap comes
+// after nowMs.
+func KeptUntil(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
+	return nowMs + s.GetDeletion().GetKeepMs() - Lived(c, s.GetDeletion().GetAtMs(), nowMs).Milliseconds()
+}
+
+// KeptOverLimit returns the kept streams that the controller must purge early, so that a loop of
+// CreateStream and DeleteStream can't fill the cluster.
+//
+// Only streams that lived for less than their keep time count. The others all existed at the same
+// moment, so the quotas have limited them. The streams that lived longest stay, and the first of
+// them always does. So a loop pushes out its own streams, and not a stream that somebody misses.
+func (s *State) KeptOverLimit() (over []*pb.Stream) {
+	lifetime := func(e *entry) int64 {
+		return Lived(s.cluster, e.stream.GetCreatedMs(), e.stream.GetDeletion().GetAtMs()).Milliseconds()
+	}
+	var short []*entry
+	s.each(func(e *entry) {
+		if IsKept(e.stream) && lifetime(e) < e.stream.GetDeletion().GetKeepMs() {
+			short = append(short, e)
+		}
+	})
+	slices.SortFunc(short, func(a, b *entry) int {
+		return cmp.Or(cmp.Compare(lifetime(b), lifetime(a)), cmp.Compare(b.stream.GetId(), a.stream.GetId()))
+	})
+	streams, shards, bytes := 0, 0, 0
+	for _, e := range short {
+		size := streamSize(e.stream)
+		if streams > 0 && (streams == maxKeptStreams || shards+len(e.shards) > maxKeptShards || bytes+size > maxKeptBytes) {
+			over = append(over, e.stream)
+			continue
+		}
+		streams, shards, bytes = streams+1, shards+len(e.shards), bytes+size
+	}
+	return over
+}
+
+// checkDeleted refuses a client's change of a kept stream, as if the stream were DELETING or gone.
+func (d *draft) checkDeleted(c *pb.Command) *pb.CommandResult {
+	s := d.Stream(cmp.Or(
+		c.GetSetRetention().GetStreamId(), c.GetAddTags().GetStreamId(), c.GetRemoveTags().GetStreamId(),
+		c.GetReshard().GetStreamId(), c.GetRegisterConsumer().GetStreamId(), c.GetSetPolicy().GetStreamId(),
+		c.GetUpdateStream().GetStreamId()))
+	switch {
+	case isHidden(s):
+		return refuse(stream.NotFound, "no stream %d", s.GetId())
+	case IsKept(s):
+		return wrongState(s)
+	}
+	return nil
+}
+
+// hide frees the name of a kept stream.
+func (d *draft) hide(s *pb.Stream) *pb.CommandResult {
+	if isHidden(s) || d.now < s.GetDeletion().GetTransitionAfterMs() {
+		return wrongState(s)
+	}
+	d.rename(s.GetId(), fmt.Sprintf("%s%s/%d", hiddenPrefix, s.GetName(), s.GetId()))
+	return &pb.CommandResult{StreamId: s.GetId()}
+}
+
+// rename gives a stream a free name, and returns a copy of the stream that the caller may change.
+func (d *draft) rename(id uint64, name string) *pb.Stream {
+	s := d.editStream(id)
+	d.ownNames().Delete([]byte(s.GetName()))
+	d.ownNames().Insert([]byte(name), id)
+	s.Name = name
+	return s
+}
+
+func (d *draft) protectStream(c *pb.ProtectStream) *pb.CommandResult {
+	s := d.StreamByName(c.GetName())
+	if s == nil || IsLedger(s) || IsDeleted(s) {
+		return refuse(stream.NotFound, "there is no stream %s (see 'shardstream stream list')", c.GetName())
+	}
+	if s.GetProtected() != c.GetProtected() {
+		d.editStream(s.GetId()).Protected = c.GetProtected()
+	}
+	return &pb.CommandResult{StreamId: s.GetId()}
+}
+
+// undeleteStream brings a kept stream back. It checks no quota, because the stream uses its disks
+// already, and an operator must be able to undo a mistake.
+func (d *draft) undeleteStream(c *pb.UndeleteStream) *pb.CommandResult {
+	s, name := d.Stream(c.GetStreamId()), c.GetName()
+	holder, renames := d.StreamByName(name), name != s.GetDeletion().GetName()
+	switch {
+	case s != nil && s == holder && !IsDeleted(s): // the command is a repeat
+		return &pb.CommandResult{StreamId: s.GetId()}
+	case !IsKept(s):
+		return refuse(stream.NotFound, "the cluster keeps no deleted stream with the id %d", c.GetStreamId())
+	case name == "" || strings.Contains(name, "/"):
+		return refuse(stream.Invalid, "%q is not a stream's name", name)
+	case renames && len(s.GetDataKeys()) > 0:
+		return refuse(stream.Invalid, "the stream's data keys work only under the name %s: undelete it without --as", s.GetDeletion().GetName())
+	case renames && hasPolicy(s):
+		return refuse(stream.Invalid, "the stream's resource policies work only under the name %s: undelete it without --as", s.GetDeletion().GetName())
+	case holder != nil && holder != s:
+		return refuse(stream.AlreadyExists, "another stream has the name %s: delete that stream first, or choose a free name with --as", name)
+	}
+	d.rename(s.GetId(), name).Deletion = nil
+	d.recount(d.entry(s.GetId()))
+	return &pb.CommandResult{StreamId: s.GetId()}
+}
+
+func hasPolicy(s *pb.Stream) bool {
+	return s.GetPolicy() != "" || slices.ContainsFunc(s.GetConsumers(), func(c *pb.Consumer) bool { return c.GetPolicy() != "" })
+}
+
+// purgeStream makes a kept stream DELETING. If the stream is not due, the command still succeeds:
+// a refused command would not record the gap that has made the controller think otherwise.
+func (d *draft) purgeStream(c *pb.PurgeStream) *pb.CommandResult {
+	s := d.Stream(c.GetStreamId())
+	if s != nil && !IsDeleted(s) {
+		return refuse(stream.WrongState, "stream %s is not deleted", s.GetName())
+	}
+	if IsKept(s) && (!c.GetIfDue() || KeptUntil(d.cluster, s, d.now) <= d.now) {
+		s = d.editStream(s.GetId())
+		s.Status, s.TransitionAfterMs = pb.StreamStatus_STREAM_STATUS_DELETING, s.GetDeletion().GetTransitionAfterMs()
+	}
+	return &pb.CommandResult{StreamId: c.GetStreamId()}
+}

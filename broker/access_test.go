@@ -120,6 +120,9 @@ func TestRoles_I23(t *testing.T) {
 			{Op: &pb.Command_RemoveBroker{}},
 			{Op: &pb.Command_Rebalance{}},
 			{Op: &pb.Command_RecoverShard{}},
+			{Op: &pb.Command_ProtectStream{}},
+			{Op: &pb.Command_UndeleteStream{}},
+			{Op: &pb.Command_PurgeStream{}},
 		} {
 			check("command "+link.CommandName(c), pb.Cluster_Propose_FullMethodName, &pb.ProposeRequest{Command: c})
 		}

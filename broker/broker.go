@@ -113,7 +113,7 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 		b.clock.Wall = cfg.wall
 	}
 	b.data, b.cluster, b.push = &shards.Data{Stopped: b.stopped}, &clusterService{stopped: b.stopped, tls: cfg.TLS, version: cfg.Version, startedMs: time.Now().UnixMilli()}, &shards.Replication{}
-	b.controller = &controller.Service{Stopped: b.stopped}
+	b.controller = &controller.Service{Stopped: b.stopped, KeepDeleted: cfg.KeepDeleted}
 	defer func() {
 		if err != nil {
 			select {
@@ -544,7 +544,7 @@ func (b *Broker) EnsureStream(ctx context.Context, name string, shards uint32) e
 	for {
 		state, changed := b.meta.Watch()
 		switch s := state.StreamByName(name); {
-		case s == nil || s.Status == pb.StreamStatus_STREAM_STATUS_DELETING:
+		case s == nil || metadata.IsDeleted(s):
 			return stream.Errorf(stream.WrongState, "broker.EnsureStream", "stream %s is being deleted", name)
 		case s.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE:
 			return b.host.AwaitServed(ctx, s.Id)

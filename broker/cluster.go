@@ -85,7 +85,11 @@ const lastEvents = 2
 
 // WatchMetadata sends all metadata, then each change, and heartbeats between them. Each
 // event has the cluster's time, and shows whether this broker may be cut off.
-func (s *clusterService) WatchMetadata(_ *pb.WatchMetadataRequest, out grpc.ServerStreamingServer[pb.MetadataEvent]) error {
+func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.ServerStreamingServer[pb.MetadataEvent]) error {
+	diff := metadata.ClientDiff
+	if req.GetWithDeleted() {
+		diff = metadata.Diff
+	}
 	ctx := out.Context()
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
@@ -99,7 +103,7 @@ func (s *clusterService) WatchMetadata(_ *pb.WatchMetadataRequest, out grpc.Serv
 	for {
 		state, changed := s.meta.Watch()
 		if state != seen {
-			for _, e := range metadata.Diff(seen, state) {
+			for _, e := range diff(seen, state) {
 				select {
 				case <-s.stopped:
 					if left--; left < 0 {

@@ -63,6 +63,9 @@ type Config struct {
 	// ReplaceAfter is how long a broker must be dead before its replicas are copied to
 	// other brokers. It only matters while this node is the controller. Default 10 min.
 	ReplaceAfter time.Duration
+	// KeepDeleted is how long an operator can bring a deleted stream back. The value of the
+	// controller at the time of the deletion counts. With 0, brokers delete the records at once.
+	KeepDeleted time.Duration
 
 	// ShardLimits applies Kinesis's limits to the shards that this node leads. All nodes
 	// should have the same value.

@@ -11,7 +11,7 @@ import (
 // lagCluster returns the cluster as this node sees it now.
 func (b *Broker) lagCluster() lag.Cluster {
 	return lag.Cluster{
-		Meta: new(metadata.View).Apply(metadata.Diff(nil, b.meta.State())),
+		Meta: new(metadata.View).Apply(metadata.ClientDiff(nil, b.meta.State())),
 		Data: func(ctx context.Context, node string) (pb.DataClient, error) {
 			if node == b.control.Node {
 				return b.Data(), nil

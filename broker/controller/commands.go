@@ -18,6 +18,14 @@ func unfenceCommand(d decision) *pb.Command {
 	return &pb.Command{Op: &pb.Command_UnfenceBroker{UnfenceBroker: &pb.UnfenceBroker{NodeId: d.node, Incarnation: d.incarnation}}}
 }
 
+func removeCommand(id uint64) *pb.Command {
+	return &pb.Command{Op: &pb.Command_RemoveStream{RemoveStream: &pb.RemoveStream{StreamId: id}}}
+}
+
+func purgeCommand(id uint64, ifDue bool) *pb.Command {
+	return &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: id, IfDue: ifDue}}}
+}
+
 func moveCommand(moves []*pb.ReplicaChange) *pb.Command {
 	return &pb.Command{Op: &pb.Command_MoveLeaders{MoveLeaders: &pb.MoveLeaders{Moves: moves}}}
 }
@@ -52,6 +60,8 @@ func ForCallers(c *pb.Command) bool {
 func ForOperators(c *pb.Command) bool {
 	switch o := c.GetOp().(type) {
 	case *pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance, *pb.Command_RecoverShard:
+		return true
+	case *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
 		return true
 	case *pb.Command_RemoveBroker:
 		return !o.RemoveBroker.GetForget()

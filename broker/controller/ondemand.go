@@ -68,7 +68,7 @@ func (s *scaler) addReport(state *metadata.State, report *pb.LoadReport, nowMs i
 }
 
 func scalable(s *pb.Stream) bool {
-	return s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND && s.Status != pb.StreamStatus_STREAM_STATUS_DELETING
+	return s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND && !metadata.IsDeleted(s)
 }
 
 func (s *scaler) historyLocked(st *pb.Stream) *ondemand.History {

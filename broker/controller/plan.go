@@ -68,6 +68,7 @@ func fullPlan(state *metadata.State, view planView) planned {
 	p.repair()
 	p.balance()
 	p.spread()
+	p.purge()
 	return planned{commands: p.commands(), next: p.next, balances: len(p.balanceMoves) > 0}
 }
 
@@ -109,6 +110,7 @@ type planner struct {
 	places        []*pb.ReplicaPlace
 	drops         []*pb.ReplicaChange
 	balanceMoves  []*pb.ReplicaChange
+	purges        []*pb.Command
 }
 
 // commands returns the commands of the plan, the most urgent first.
@@ -119,7 +121,8 @@ func (p *planner) commands() []*pb.Command {
 	all = inParts(all, p.factors, factorCommand)
 	all = inParts(all, p.places, addCommand)
 	all = inParts(all, p.drops, dropCommand)
-	return inParts(all, p.balanceMoves, moveCommand)
+	all = inParts(all, p.balanceMoves, moveCommand)
+	return append(all, p.purges...)
 }
 
 // inParts appends the items to all, in commands of at most itemsPerCommand items.
@@ -236,9 +239,12 @@ func (p *planner) stream(s *pb.Stream) {
 		case p.view.holds(s.Id):
 			p.next = min(p.next, retryAfter)
 		default:
-			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_RemoveStream{RemoveStream: &pb.RemoveStream{StreamId: s.Id}}})
+			p.urgent = append(p.urgent, removeCommand(s.Id))
 		}
 		return
+	}
+	if metadata.HoldsName(s) && p.dueOrSchedule(s.Deletion.TransitionAfterMs) {
+		p.urgent = append(p.urgent, removeCommand(s.Id)) // a kept stream only loses its name
 	}
 	if s.Status == pb.StreamStatus_STREAM_STATUS_CREATING && allFormed(p.state.Shards(s.Id)) && p.dueOrSchedule(s.TransitionAfterMs) {
 		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: s.Id}}})
@@ -250,6 +256,19 @@ func (p *planner) stream(s *pb.Stream) {
 	}
 	if !p.reshard(s) {
 		p.changeable = append(p.changeable, s)
+	}
+}
+
+// purge ends the kept streams whose time is over, and those that exceed the limits. The metadata
+// checks the time again, because only a command reveals a jump of the clock as a gap.
+func (p *planner) purge() {
+	for _, s := range p.changeable {
+		if metadata.IsKept(s) && p.dueOrSchedule(metadata.KeptUntil(p.state.Cluster(), s, p.view.nowMs)) {
+			p.purges = append(p.purges, purgeCommand(s.Id, true))
+		}
+	}
+	for _, s := range p.state.KeptOverLimit() {
+		p.purges = append(p.purges, purgeCommand(s.Id, false))
 	}
 }
 

@@ -43,6 +43,9 @@ type Service struct {
 	// this node has no peers.
 	Remembered func(node string) (*pb.RecallResponse, error)
 	Stopped    <-chan struct{} // closed when this node stops
+	// KeepDeleted is how long the cluster keeps the streams that clients delete while this node is
+	// the raft leader.
+	KeepDeleted time.Duration
 
 	current   atomic.Pointer[controller] // nil unless this node is the raft leader
 	receivers sync.WaitGroup
@@ -177,6 +180,9 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 	}
 	if cmd.GetCreateStream() != nil || cmd.GetReshard() != nil {
 		return s.proposeShards(ctx, cmd)
+	}
+	if d := cmd.GetDeleteStream(); d != nil {
+		d.KeepMs = s.KeepDeleted.Milliseconds() // whatever the caller has asked for
 	}
 	stampCommand(state, s.Control.Clock.AgreedMs(), cmd)
 	if r := cmd.GetRemoveBroker(); r == nil || r.Forget {

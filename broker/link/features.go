@@ -59,6 +59,8 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 	case *pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_AdvanceConsumers, *pb.Command_SetPolicy,
 		*pb.Command_UpdateStream, *pb.Command_EndUpdate, *pb.Command_SetCommitment, *pb.Command_NoteDemand:
 		newer = true
+	case *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
+		newer, level = true, metadata.FeatureRecovery
 	case *pb.Command_SetQuotas:
 		newer, level = true, metadata.FeatureQuotas
 	}
@@ -81,6 +83,9 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 func ClearUnknown(state *metadata.State, c *pb.Command) {
 	if r := c.GetRegisterBroker(); r != nil && !AllHave(state, metadata.FeatureExpected) {
 		r.ExpectedIncarnation = nil
+	}
+	if d := c.GetDeleteStream(); d != nil && !AllHave(state, metadata.FeatureRecovery) {
+		d.KeepMs = 0
 	}
 	if !AllHave(state, metadata.FeatureGaps) {
 		if f := c.GetFenceBroker(); f != nil {

@@ -11,6 +11,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/broker/replica"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -153,6 +154,11 @@ func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error)
 	}
 	if h.stream.ledger {
 		return stream.Errorf(stream.Invalid, "broker.Append", "shard %s is a ledger", shard)
+	}
+	// A gateway with old metadata must not store records in a deleted stream. Reads stay possible,
+	// for backups.
+	if metadata.IsKept(s.Host.meta.State().Stream(uint64(shard.Stream))) {
+		return stream.Errorf(stream.NotFound, "broker.Append", "the stream of shard %s is deleted", shard)
 	}
 	if !s.hasDataKey(b) {
 		return stream.Errorf(stream.Stale, "broker.Append", "the metadata of shard %s does not have data key %d", shard, b.DataKey())

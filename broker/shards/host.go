@@ -166,7 +166,8 @@ func (h *Host) shard(id stream.ShardID) *hosted {
 // returns NotFound, NotLeader or Offline. The replica may still be preparing to lead.
 func (h *Host) serving(id stream.ShardID) (*hosted, error) {
 	const op = "broker.serving"
-	shard := h.meta.State().Shard(uint64(id.Stream), id.Number)
+	state := h.meta.State()
+	shard := state.Shard(uint64(id.Stream), id.Number)
 	s := h.shard(id)
 	switch {
 	case shard == nil:
@@ -175,6 +176,8 @@ func (h *Host) serving(id stream.ShardID) (*hosted, error) {
 		return nil, stream.Errorf(stream.Offline, op, "shard %s is offline: no in-sync replica may serve it", id)
 	case s == nil || s.Key().Replica != stream.ReplicaID(shard.Leader):
 		return nil, stream.Errorf(stream.NotLeader, op, "node %s does not lead shard %s", h.node, id)
+	case metadata.HoldsName(state.Stream(shard.StreamId)): // the same answer as for a stream that is not kept
+		return nil, stream.Errorf(stream.NotLeader, op, "the stream of shard %s is being deleted", id)
 	}
 	return s, nil
 }

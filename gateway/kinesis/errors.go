@@ -210,6 +210,13 @@ func StreamHasConsumers(name, account string) *Error {
 		account, name, name)
 }
 
+// StreamIsProtected returns the error for a DeleteStream of a protected stream. AWS has no such
+// protection.
+func StreamIsProtected(name, account string) *Error {
+	return newError(CodeResourceInUse, "Stream %s under account %s is protected from deletion. An operator can remove the protection with: shardstream stream unprotect %s",
+		name, account, name)
+}
+
 // OnDemandStream returns the error for a reshard of an on-demand stream.
 func OnDemandStream(name, account string) *Error {
 	return newError(CodeValidation, "Request is invalid. Stream %s under account %s is in On-Demand mode.", name, account)

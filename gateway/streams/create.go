@@ -93,7 +93,8 @@ func createCommand(c *operation.Call, in *kinesis.CreateStreamInput) (*pb.Create
 // empty answer. The stream is DELETING until the raft leader has deleted its own
 // replicas, and at least for TransitionDelay. Then its name is free. A stream
 // with consumers requires EnforceConsumerDeletion, which deletes them too.
-// Deleting a DELETING stream succeeds and changes nothing.
+// Deleting a DELETING stream succeeds and changes nothing. Unlike AWS, it refuses
+// a stream that an operator has protected.
 
 func deleteStream(c *operation.Call, in *kinesis.DeleteStreamInput) (*operation.Empty, *kinesis.Error) {
 	m, v, failure := c.Locate(in.StreamName, in.StreamARN)
@@ -108,6 +109,9 @@ func deleteStream(c *operation.Call, in *kinesis.DeleteStreamInput) (*operation.
 	}
 	if r.Refusal == pb.Refusal_REFUSAL_HAS_CONSUMERS {
 		return nil, kinesis.StreamHasConsumers(v.Name, m.Cluster.AccountId)
+	}
+	if r.Refusal == pb.Refusal_REFUSAL_PROTECTED {
+		return nil, kinesis.StreamIsProtected(v.Name, m.Cluster.AccountId)
 	}
 	deleting := stream.Kind(r.Error) == stream.WrongState && r.Status == pb.StreamStatus_STREAM_STATUS_DELETING
 	if deleting || r.Error == pb.ErrorKind_ERROR_KIND_NONE {

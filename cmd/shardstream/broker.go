@@ -47,6 +47,7 @@ type brokerCmd struct {
 	JournalBudget   int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much."`
 	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue."`
 	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
+	KeepDeleted     time.Duration `default:"24h" placeholder:"TIME" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
 	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown may take to hand over leaderships and finish requests in flight."`
 
@@ -175,6 +176,10 @@ func (c *brokerCmd) config(logger *slog.Logger) (broker.Config, error) {
 	}
 	if c.ReplaceAfter <= 0 {
 		return cfg, fmt.Errorf("--replace-after %v: want a time above zero, such as 10m", c.ReplaceAfter)
+	}
+	cfg.KeepDeleted = c.KeepDeleted
+	if err := checkKeepDeleted(c.KeepDeleted); err != nil {
+		return cfg, err
 	}
 	if c.BootstrapExpect < 0 {
 		return cfg, fmt.Errorf("--bootstrap-expect %d: want the number of nodes that form the cluster together", c.BootstrapExpect)

@@ -36,6 +36,7 @@ type devCmd struct {
 	storageFlags
 	JournalBudget   int64         `default:"268435456" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default}: 256 MiB)."`
 	DiskReserve     int64         `default:"268435456" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default}: 256 MiB)."`
+	KeepDeleted     time.Duration `default:"0s" placeholder:"TIME" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile (${default})."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight (${default})."`
 }
 
@@ -92,9 +93,10 @@ func (c *devCmd) Run(e *env) (err error) {
 		return usageError{err}
 	}
 	cfg, err := c.storageFlags.config(e.log)
-	if err != nil {
+	if err := cmp.Or(err, checkKeepDeleted(c.KeepDeleted)); err != nil {
 		return usageError{err}
 	}
+	cfg.KeepDeleted = c.KeepDeleted
 	if err := c.checkOpenPort(e, "--grpc-listen", c.GRPCListen, "listen on 127.0.0.1"); err != nil {
 		return err
 	}

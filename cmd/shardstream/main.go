@@ -50,7 +50,7 @@ type cli struct {
 	WorkGuard  workGuardCmd  `cmd:"" hidden:""`
 	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
 	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`
-	Stream     streamCmd     `cmd:"" help:"List streams, and show where their shards are."`
+	Stream     streamCmd     `cmd:"" help:"List, protect and undelete streams, and show where their shards are."`
 	Consumers  consumersCmd  `cmd:"" help:"Show how far consumers are behind, and rewind them."`
 	Certs      certsCmd      `cmd:"" help:"Create and renew the certificates of a cluster."`
 	Keyring    keyringCmd    `cmd:"" help:"Create and change a file of encryption keys."`

@@ -16,19 +16,25 @@ import (
 )
 
 type streamCmd struct {
-	Create   streamCreateCmd   `cmd:"" help:"Create a stream."`
-	List     streamListCmd     `cmd:"" help:"List the streams."`
-	Describe streamDescribeCmd `cmd:"" help:"Show a stream's shards with their brokers and offsets, and its queues."`
+	Create    streamCreateCmd    `cmd:"" help:"Create a stream."`
+	List      streamListCmd      `cmd:"" help:"List the streams."`
+	Describe  streamDescribeCmd  `cmd:"" help:"Show a stream's shards with their brokers and offsets, and its queues."`
+	Protect   streamProtectCmd   `cmd:"" help:"Protect a stream from deletion."`
+	Unprotect streamUnprotectCmd `cmd:"" help:"Let clients delete a protected stream again."`
+	Undelete  streamUndeleteCmd  `cmd:"" help:"Bring a deleted stream back."`
+	Purge     streamPurgeCmd     `cmd:"" help:"Delete the records of a deleted stream now, and free their disk space."`
 }
 
 type streamListCmd struct {
 	brokerFlags
-	JSON bool `name:"json" help:"Print JSON."`
+	Deleted bool `env:"-" help:"List the deleted streams that 'shardstream stream undelete' can bring back."`
+	JSON    bool `name:"json" help:"Print JSON."`
 }
 
 func (streamListCmd) Help() string {
 	return `Examples:
   shardstream stream list
+  shardstream stream list --deleted
   shardstream stream list --broker 10.0.0.1:7070 --json`
 }
 
@@ -43,13 +49,14 @@ type streamRow struct {
 	Retention uint32            `json:"retentionHours"`
 	Created   string            `json:"created"`
 	Tags      map[string]string `json:"tags"`
+	Protected bool              `json:"protected"`
 	Auto      bool              `json:"autoDistribution,omitempty"`
 }
 
 func rowOf(s *metadata.Stream) streamRow {
 	r := streamRow{
-		Name: s.Name, ID: s.Id, Status: strings.TrimPrefix(s.Status.String(), "STREAM_STATUS_"), Shards: len(s.Shards),
-		Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
+		Name: s.Name, ID: s.Id, Status: strings.TrimPrefix(metadata.ClientStatus(s.Stream).String(), "STREAM_STATUS_"), Shards: len(s.Shards),
+		Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution, Protected: s.Protected,
 	}
 	if r.Tags == nil {
 		r.Tags = map[string]string{}
@@ -70,6 +77,9 @@ func (c *streamListCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
+	if c.Deleted {
+		return c.printDeleted(e.stdout, v.Meta)
+	}
 	rows := []streamRow{}
 	for _, name := range v.Meta.Names {
 		rows = append(rows, rowOf(v.Meta.ByName[name]))
@@ -82,9 +92,13 @@ func (c *streamListCmd) Run(e *env) error {
 		return err
 	}
 	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "NAME\tSTATUS\tOPEN SHARDS\tALL SHARDS\tOFFLINE\tRETENTION\tCREATED")
+	fmt.Fprintln(table, "NAME\tSTATUS\tOPEN SHARDS\tALL SHARDS\tOFFLINE\tRETENTION\tCREATED\tPROTECTED")
 	for _, r := range rows {
-		fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%dh\t%s\n", r.Name, r.Status, r.Open, r.Shards, r.Offline, r.Retention, r.Created)
+		protected := "no"
+		if r.Protected {
+			protected = "yes"
+		}
+		fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%dh\t%s\t%s\n", r.Name, r.Status, r.Open, r.Shards, r.Offline, r.Retention, r.Created, protected)
 	}
 	return table.Flush()
 }
@@ -201,6 +215,9 @@ func shardRows(v *health.View, s *metadata.Stream) []shardRow {
 func (c *streamDescribeCmd) print(w io.Writer, s streamRow, keys []dataKeyRow, rows []shardRow) error {
 	fmt.Fprintf(w, "stream %s (id %d): %s, %d of %s open, retention %d h, created %s\n\n", s.Name, s.ID, s.Status,
 		s.Open, text.Plural(s.Shards, "shard"), s.Retention, s.Created)
+	if s.Protected {
+		fmt.Fprintf(w, "protected: DeleteStream fails until you run 'shardstream stream unprotect %s'\n\n", s.Name)
+	}
 	if s.Auto {
 		fmt.Fprint(w, "record distribution AUTO: gateways spread the records evenly, whatever their keys\n\n")
 	}

@@ -201,7 +201,8 @@ func (x *examiner) nodes() {
 			x.find(Warning, "look at its network, and ask another broker with --broker", "%s does not hear the metadata's leader, so this report may be outdated", name)
 		}
 		if n.Status.DiskFull {
-			x.find(Critical, "free disk space, add brokers and rebalance, or shorten the retention of streams; then it accepts puts again", "the disk of %s is almost full (%s free): it accepts no puts", name, text.Bytes(n.Status.DiskFree))
+			x.find(Critical, "free disk space, add brokers and rebalance, shorten the retention of streams, or purge deleted streams "+
+				"(shardstream stream purge); then it accepts puts again", "the disk of %s is almost full (%s free): it accepts no puts", name, text.Bytes(n.Status.DiskFree))
 		}
 		if n.Status.DiskStalled {
 			x.find(Critical, "look at the disk and the kernel's log; the node stops by itself if this lasts", "the disk of %s does not answer", name)

@@ -119,7 +119,7 @@ func fetchMetadata(ctx context.Context, tls *mtls.Identity, address string) (*me
 		return nil, err
 	}
 	defer conn.Close() // ends the watch
-	watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{})
+	watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{WithDeleted: true})
 	if err != nil {
 		return nil, err
 	}

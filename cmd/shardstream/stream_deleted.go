@@ -1,0 +1,192 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"shardstream/internal/text"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+func checkKeepDeleted(keep time.Duration) error {
+	if keep < 0 || keep > metadata.MaxKeep {
+		return fmt.Errorf("--keep-deleted %v: want a time from 0s to %.0fh", keep, metadata.MaxKeep.Hours())
+	}
+	return nil
+}
+
+// protectFlags are the flags that protect and unprotect share.
+type protectFlags struct {
+	actFlags
+	Name string `arg:"" help:"The stream."`
+}
+
+func (f *protectFlags) set(e *env, protected bool, result string) error {
+	cmd := &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: f.Name, Protected: protected}}}
+	return f.simple(e, cmd, "stream "+f.Name+" "+result)
+}
+
+type streamProtectCmd struct{ protectFlags }
+
+func (streamProtectCmd) Help() string {
+	return `DeleteStream fails for a protected stream with ResourceInUseException, and so does 'terraform destroy'. Only an
+operator can remove the protection: no access key can. Clients can still shorten the retention and delete queues.
+
+Examples:
+  shardstream stream protect orders`
+}
+
+func (c *streamProtectCmd) Run(e *env) error { return c.set(e, true, "is protected from deletion") }
+
+type streamUnprotectCmd struct{ protectFlags }
+
+func (streamUnprotectCmd) Help() string {
+	return `Examples:
+  shardstream stream unprotect orders`
+}
+
+func (c *streamUnprotectCmd) Run(e *env) error { return c.set(e, false, "is not protected") }
+
+// keptStreams returns the deleted streams that the cluster keeps, by name and then in the order of
+// their deletion.
+func keptStreams(m *metadata.View) (kept []*metadata.Stream) {
+	for _, s := range m.ByID {
+		if metadata.IsKept(s.Stream) {
+			kept = append(kept, s)
+		}
+	}
+	slices.SortFunc(kept, func(a, b *metadata.Stream) int {
+		return cmp.Or(cmp.Compare(a.Deletion.Name, b.Deletion.Name), cmp.Compare(a.Deletion.AtMs, b.Deletion.AtMs), cmp.Compare(a.Id, b.Id))
+	})
+	return kept
+}
+
+// deletedRow is a kept stream as --json prints it.
+type deletedRow struct {
+	streamRow
+	Deleted   string `json:"deleted"`
+	KeptUntil string `json:"keptUntil"`
+}
+
+func (c *streamListCmd) printDeleted(w io.Writer, m *metadata.View) error {
+	rows := []deletedRow{}
+	for _, s := range keptStreams(m) {
+		r := deletedRow{rowOf(s), text.Time(s.Deletion.AtMs), text.Time(metadata.KeptUntil(m.Cluster, s.Stream, m.Cluster.GetNowMs()))}
+		r.Name, r.Status = s.Deletion.Name, "DELETED"
+		rows = append(rows, r)
+	}
+	if c.JSON {
+		return printJSON(w, map[string]any{"streams": rows})
+	}
+	if len(rows) == 0 {
+		_, err := fmt.Fprintln(w, "no deleted streams (brokers keep them for --keep-deleted)")
+		return err
+	}
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "NAME\tID\tSHARDS\tRETENTION\tCREATED\tDELETED\tKEPT UNTIL")
+	for _, r := range rows {
+		fmt.Fprintf(table, "%s\t%d\t%d\t%dh\t%s\t%s\t%s\n", r.Name, r.ID, r.Open, r.Retention, r.Created, r.Deleted, r.KeptUntil)
+	}
+	return table.Flush()
+}
+
+// keptFlags are the flags that undelete and purge share.
+type keptFlags struct {
+	actFlags
+	ID uint64 `name:"id" env:"-" placeholder:"ID" help:"Which stream, if several deleted streams have the name. 'shardstream stream list --deleted' shows the ids."`
+}
+
+// find returns the kept streams that have the name and the id; an empty name matches all. It fails
+// if there is none, or if there are several and several is false.
+func (f *keptFlags) find(e *env, name string, several bool) ([]*metadata.Stream, error) {
+	v, err := f.look(e.ctx)
+	if err != nil {
+		return nil, err
+	}
+	found := slices.DeleteFunc(keptStreams(v.Meta), func(s *metadata.Stream) bool {
+		return name != "" && s.Deletion.Name != name || f.ID != 0 && s.Id != f.ID
+	})
+	const see = "(see 'shardstream stream list --deleted')"
+	if len(found) > 1 && !several {
+		return nil, fmt.Errorf("%d deleted streams have the name %s: choose one with --id %s", len(found), name, see)
+	}
+	if len(found) > 0 {
+		return found, nil
+	}
+	what := "deleted stream"
+	if name != "" {
+		what += " " + name
+	}
+	if f.ID != 0 {
+		what += fmt.Sprintf(" with the id %d", f.ID)
+	}
+	return nil, fmt.Errorf("the cluster keeps no %s %s", what, see)
+}
+
+type streamUndeleteCmd struct {
+	keptFlags
+	Name string `arg:"" help:"The name that the stream had."`
+	As   string `env:"-" placeholder:"NAME" help:"Bring the stream back under this name. Not possible if it has data keys or resource policies."`
+}
+
+func (streamUndeleteCmd) Help() string {
+	return `Brings a deleted stream back with its records, sequence numbers, consumers, tags and settings. Brokers keep a deleted
+stream for --keep-deleted (24 hours), and its records continue to expire meanwhile. If a new stream has taken the name,
+delete the new stream first, or use --as.
+
+Examples:
+  shardstream stream list --deleted
+  shardstream stream undelete orders
+  shardstream stream undelete orders --id 7 --as orders-old`
+}
+
+func (c *streamUndeleteCmd) Run(e *env) error {
+	name := cmp.Or(c.As, c.Name)
+	if c.Name == "" || !streamName.MatchString(name) {
+		return usagef("%q: a stream's name is 1 to 128 letters, digits, '_', '.' or '-'", name)
+	}
+	found, err := c.find(e, c.Name, false)
+	if err != nil {
+		return err
+	}
+	cmd := &pb.Command{Op: &pb.Command_UndeleteStream{UndeleteStream: &pb.UndeleteStream{StreamId: found[0].Id, Name: name}}}
+	return c.simple(e, cmd, fmt.Sprintf("stream %s is back; to prevent another deletion: shardstream stream protect %s", name, name))
+}
+
+type streamPurgeCmd struct {
+	keptFlags
+	Name string `arg:"" optional:"" help:"The name that the stream had."`
+	All  bool   `env:"-" help:"Purge all deleted streams with this name. Without a name, purge all deleted streams."`
+}
+
+func (streamPurgeCmd) Help() string {
+	return `Brokers keep a deleted stream for --keep-deleted (24 hours). A purge ends that time now, and nobody can undo it. It
+never affects a stream that clients have not deleted.
+
+Examples:
+  shardstream stream list --deleted
+  shardstream stream purge orders
+  shardstream stream purge --all`
+}
+
+func (c *streamPurgeCmd) Run(e *env) error {
+	if c.Name == "" && !c.All {
+		return usagef("name a deleted stream, or add --all (see 'shardstream stream list --deleted')")
+	}
+	found, err := c.find(e, c.Name, c.All)
+	if err != nil {
+		return err
+	}
+	for _, s := range found {
+		cmd := &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: s.Id}}}
+		if err := c.simple(e, cmd, fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now", s.Deletion.Name, s.Id)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

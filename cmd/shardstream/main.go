@@ -52,7 +52,7 @@ type cli struct {
 	WorkGuard  workGuardCmd  `cmd:"" hidden:""`
 	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
 	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`
-	Stream     streamCmd     `cmd:"" help:"List streams, and show where their shards are."`
+	Stream     streamCmd     `cmd:"" help:"List, protect and undelete streams, and show where their shards are."`
 	Consumers  consumersCmd  `cmd:"" help:"Show how far consumers are behind, and rewind them."`
 	Backup     backupCmd     `cmd:"" help:"Copy a running cluster to a directory or an S3 bucket."`
 	Restore    restoreCmd    `cmd:"" help:"Create the data directories of a new cluster from a backup."`

@@ -100,7 +100,7 @@ func (d *draft) refoundBrokers(r Refounding) {
 		}
 		b = proto.CloneOf(b)
 		b.State, b.Reason, b.ChangedMs = pb.BrokerState_BROKER_STATE_FENCED, "it has not joined the recovered cluster yet", d.now
-		b.FeatureLevel, b.Draining = r.FeatureLevel, false
+		b.FeatureLevel, b.Draining, b.Maintenance = r.FeatureLevel, false, false
 		d.putBroker(b)
 	}
 }

@@ -216,7 +216,7 @@ function DeleteCard({ stream }: { stream: Stream }) {
         />
       }
     >
-      <p class="muted">Deleting a stream removes its records permanently.</p>
+      <p class="muted">Only an operator can bring a deleted stream back, and only if the cluster keeps it.</p>
     </Card>
   );
 }

@@ -205,7 +205,7 @@ export const deleteStream = (stream: Stream) =>
     title: `Delete stream ${stream.name}`,
     submit: "Delete",
     explanation:
-      "This deletes all records of the stream. You cannot undo it. If the stream has queues, delete them first.",
+      "This deletes all records of the stream. You cannot undo it here. If the stream has queues, delete them first.",
     destructive: true,
     fields: {
       name: { label: "Type the stream's name" },

@@ -51,6 +51,7 @@ type Broker struct {
 	logger     *slog.Logger
 	identity   identity
 	records    *recordlog.Log
+	syncs      *syncTimes
 	meta       *raftfsm.Node
 	clock      *link.Clock
 	conns      *link.Conns
@@ -108,6 +109,7 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 		cfg: cfg, logger: cfg.Logger, clock: link.NewClock(), conns: link.NewConns(cfg.dial), ready: make(chan struct{}),
 		stop: cancel, stopped: make(chan struct{}), failed: make(chan error, 1),
 	}
+	b.syncs = newSyncTimes()
 	b.clock.Lone = cfg.Lone
 	if cfg.wall != nil {
 		b.clock.Wall = cfg.wall
@@ -166,6 +168,7 @@ func (b *Broker) raftDir() string { return filepath.Join(b.cfg.DataDir, "raft") 
 func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
 	c := raftfsm.Config{
 		Dir: b.raftDir(), NodeID: string(b.identity.NodeID), DiskID: b.identity.DiskID, Logger: b.cfg.Logger, OnFatal: b.fail,
+		OnSync: b.syncs.observeRaft,
 	}
 	if b.cfg.Lone {
 		c.Bootstrap, c.LoneVoter = true, true
@@ -305,6 +308,7 @@ func (b *Broker) openRecords() (err error) {
 	b.records, err = recordlog.Open(recordlog.Config{
 		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
 		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
+		OnSync: b.syncs.observeJournal,
 	})
 	if err != nil {
 		return fmt.Errorf("can't open the record log: %w", err)
@@ -398,6 +402,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	b.leases = leases.New(b.host, b.control, b.logger)
 	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
 	b.cluster.meta, b.cluster.control, b.cluster.records, b.cluster.host = b.meta, b.control, b.records, b.host
+	b.cluster.syncs = b.syncs
 	b.cluster.answered, b.cluster.incarnation, b.cluster.stalled = cfg.Answered, incarnation, b.watchdog.stalled
 	if b.group != nil {
 		b.cluster.votersWait = b.controller.VotersWait
@@ -415,7 +420,7 @@ func (b *Broker) serve(running context.Context) {
 	if b.cfg.Registerer != nil {
 		lags := &b.cluster.lags
 		lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster
-		b.cfg.Registerer.MustRegister(collector{b}, b.queues, b.leases, lags)
+		b.cfg.Registerer.MustRegister(collector{b}, b.queues, b.leases, lags, b.syncs.seconds)
 		b.running.Go(func() { lags.Run(running) })
 	}
 	b.running.Go(func() { b.watchdog.run(running) })

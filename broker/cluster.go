@@ -40,6 +40,7 @@ type clusterService struct {
 	control *link.Control
 	records *recordlog.Log
 	host    *shards.Host
+	syncs   *syncTimes
 	// answered returns how long ago the raft leader answered a beat; nil on a lone node.
 	answered    func() time.Duration
 	incarnation uint64
@@ -298,6 +299,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		Version: s.version, StartedMs: s.startedMs, Raft: s.raftStatus(),
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
+		FsyncNs: s.syncs.median().Nanoseconds(),
 	}
 	if s.tls != nil {
 		response.TlsMode, response.CertificateExpiryMs = string(s.tls.Mode()), s.tls.Expiry().UnixMilli()

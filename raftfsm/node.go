@@ -56,6 +56,9 @@ type Config struct {
 	// write, a bad checksum or an unknown command. The process must then exit.
 	// OnFatal runs on a raft goroutine and must not wait for the node.
 	OnFatal func(error)
+	// OnSync, if set, gets the duration of each sync of the mark, which follows each write to raft's
+	// log. OnSync must not block.
+	OnSync func(time.Duration)
 
 	onStore  func(*store) // lets tests inject disk faults
 	logBytes int          // command bytes between snapshots; defaults to defaultLogBytes
@@ -184,6 +187,7 @@ func Open(cfg Config) (_ *Node, err error) {
 			err = errors.Join(err, logs.Close())
 		}
 	}()
+	logs.onSync = cfg.OnSync
 	if cfg.onStore != nil {
 		cfg.onStore(logs)
 	}

@@ -57,6 +57,8 @@ type store struct {
 	fatal func(error)
 	calls underway
 
+	onSync func(time.Duration) // may be nil
+
 	// writing serializes writes, because raft appends and compacts in different
 	// goroutines.
 	writing sync.Mutex
@@ -472,6 +474,9 @@ func (s *store) setMark(m marks) error {
 	m.stable = s.counts
 	s.mu.Unlock()
 	err := s.step(func() error { return s.mark.set(m, vals) })
+	if err == nil && s.onSync != nil {
+		s.onSync(s.mark.sync)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.syncs[s.synced%recentSyncs] = s.mark.sync

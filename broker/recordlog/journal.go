@@ -355,6 +355,7 @@ func (j *journal) write(b *frameBuf) error {
 	}
 	h := head{uuid: j.uuid, file: j.seq, frame: j.frame + 1, synced: j.synced, prev: j.prev}
 	bytes, crc := b.finish(h)
+	began := time.Now() // with O_DIRECT, the write waits for the disk too
 	if _, err := j.file.WriteAt(bytes, j.pos); err != nil {
 		return err
 	}
@@ -362,6 +363,9 @@ func (j *journal) write(b *frameBuf) error {
 		if err := j.file.Sync(); err != nil {
 			return err
 		}
+	}
+	if observe := j.log.cfg.OnSync; observe != nil {
+		observe(time.Since(began))
 	}
 	j.frame++
 	j.synced, j.prev = j.frame, crc

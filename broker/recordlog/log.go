@@ -65,6 +65,9 @@ type Config struct {
 	// OnFatal runs once, when a disk error stops the log. The log writes nothing after that error,
 	// so the process must exit (I15).
 	OnFatal func(error)
+	// OnSync gets the time that each journal frame took to become durable. It runs on the journal's
+	// writer, so it must not block. It may be nil.
+	OnSync func(time.Duration)
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 

@@ -66,6 +66,17 @@ groups:
           summary: "The disk of {{ $labels.instance }} does not respond. Other brokers take over its leaderships, and the node stops after 10 s."
           runbook_url: docs/alerts.md#shardstreamdiskstalls
 
+      - alert: ShardstreamDiskSlow
+        # The second condition ignores the few syncs of an idle broker.
+        expr: >-
+          histogram_quantile(0.9, rate(shardstream_fsync_seconds_bucket{file="journal"}[2m])) > 0.05
+          and rate(shardstream_fsync_seconds_count{file="journal"}[2m]) > 0.1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow, and puts wait for it: 10 % of its syncs take longer than {{ $value | humanizeDuration }}."
+          runbook_url: docs/alerts.md#shardstreamdiskslow
+
       - alert: ShardstreamElections
         expr: changes(shardstream_raft_term[15m]) > 3
         labels: {severity: ticket}

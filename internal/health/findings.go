@@ -206,6 +206,7 @@ func (x *examiner) nodes() {
 		if n.Status.DiskStalled {
 			x.find(Critical, "look at the disk and the kernel's log; the node stops by itself if this lasts", "the disk of %s does not answer", name)
 		}
+		x.disk(b.NodeId, time.Duration(n.Status.FsyncNs))
 		x.clock(name, time.Duration(n.Status.ClockAheadMs)*time.Millisecond)
 	}
 	for _, m := range x.v.Members() {
@@ -249,6 +250,30 @@ func (x *examiner) expiry(s Severity, holder string, at time.Time) {
 	case left < expiryWarning:
 		x.find(s, do, "the certificate of %s expires at %s", holder, at.UTC().Format(time.RFC3339))
 	}
+}
+
+// slowSync is the median time of a sync at which a disk causes a finding. A spinning disk needs about
+// 10 ms.
+const slowSync = 50 * time.Millisecond
+
+// disk reports a slow disk. The finding is only a note, because no record is at risk, and because
+// rolling updates wait for a healthy cluster: a slow disk must not block them.
+func (x *examiner) disk(node string, sync time.Duration) {
+	if sync < slowSync {
+		return
+	}
+	var others []time.Duration
+	for name, n := range x.v.Nodes {
+		if ns := n.Status.GetFsyncNs(); ns > 0 && name != node {
+			others = append(others, time.Duration(ns))
+		}
+	}
+	comparison := ""
+	if len(others) > 0 {
+		comparison = fmt.Sprintf(" (%v on the fastest other broker)", slices.Min(others).Round(10*time.Microsecond))
+	}
+	x.find(Note, "check the disk with 'iostat -x 1'; then follow ShardstreamDiskSlow in docs/alerts.md",
+		"the disk of broker %s is slow, and puts wait for it: an fsync takes %v%s", node, sync.Round(time.Millisecond), comparison)
 }
 
 // clockLimit is the offset from the cluster's time at which a broker's clock causes a warning.

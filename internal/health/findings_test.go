@@ -53,6 +53,10 @@ func TestFindings(t *testing.T) {
 			}
 			v.Nodes["node-1"].Status.TlsMode = "prefer"
 		}, []string{"critical: node-3 expired|certs renew", "warning: node-2 expires|certs renew", "note: call node-1 without|--tls-mode require"}, health.ShardCounts{Total: 6}},
+		{"a slow disk beside a fast one and an older broker", func(v *health.View) {
+			v.Nodes["node-1"].Status.FsyncNs = int64(49 * time.Millisecond)
+			v.Nodes["node-2"].Status.FsyncNs = int64(200 * time.Millisecond)
+		}, []string{"note: broker node-2 is slow, and puts wait for it: an fsync takes 200ms (49ms on the fastest|ShardstreamDiskSlow"}, health.ShardCounts{Total: 6}},
 		{"wrong clocks", func(v *health.View) {
 			v.Nodes["node-1"].Status.ClockAheadMs = 4999
 			v.Nodes["node-2"].Status.ClockAheadMs = 10 * 24 * 3600 * 1000

@@ -46,6 +46,8 @@ type NodeStatus struct {
 	StartedMs int64  `json:"startedMs"`
 	TLS       string `json:"tlsMode,omitempty"`
 	ExpiryMs  int64  `json:"certificateExpiryMs,omitempty"`
+
+	FsyncMs float64 `json:"fsyncMs,omitempty"` // median of the recent syncs
 }
 
 // StatusOf combines a view and its diagnosis.
@@ -77,6 +79,7 @@ func StatusOf(v *View, h *Report) Status {
 			Leads: leads[b.NodeId], Replicas: replicas[b.NodeId], InSync: inSync[b.NodeId],
 			DiskFree: n.Status.GetDiskFree(), Applied: n.Status.GetRaft().GetAppliedIndex(), Version: n.Status.GetVersion(), StartedMs: n.Status.GetStartedMs(),
 			TLS: n.Status.GetTlsMode(), ExpiryMs: n.Status.GetCertificateExpiryMs(),
+			FsyncMs: float64(n.Status.GetFsyncNs()/1000) / 1000,
 		})
 	}
 	return r

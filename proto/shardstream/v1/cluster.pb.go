@@ -495,8 +495,10 @@ type NodeStatusResponse struct {
 	TlsMode             string           `protobuf:"bytes,15,opt,name=tls_mode,json=tlsMode,proto3" json:"tls_mode,omitempty"`                                        // value of --tls-mode; empty without TLS
 	CertificateExpiryMs int64            `protobuf:"varint,16,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // when the node's certificate or its authority expires; 0 without TLS
 	Lag                 *LagTotals       `protobuf:"bytes,17,opt,name=lag,proto3" json:"lag,omitempty"`                                                               // only from the raft leader, and only if it has measured lately
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Median time of the journal's recent syncs. 0: the node was idle lately, or its release is older.
+	FsyncNs       int64 `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -646,6 +648,13 @@ func (x *NodeStatusResponse) GetLag() *LagTotals {
 		return x.Lag
 	}
 	return nil
+}
+
+func (x *NodeStatusResponse) GetFsyncNs() int64 {
+	if x != nil {
+		return x.FsyncNs
+	}
+	return 0
 }
 
 // LagTotals is the raft leader's latest measurement of all consumers.
@@ -1615,7 +1624,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\x95\x05\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xb0\x05\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1636,7 +1645,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0eclock_ahead_ms\x18\x0e \x01(\x03R\fclockAheadMs\x12\x19\n" +
 	"\btls_mode\x18\x0f \x01(\tR\atlsMode\x122\n" +
 	"\x15certificate_expiry_ms\x18\x10 \x01(\x03R\x13certificateExpiryMs\x12+\n" +
-	"\x03lag\x18\x11 \x01(\v2\x19.shardstream.v1.LagTotalsR\x03lag\"w\n" +
+	"\x03lag\x18\x11 \x01(\v2\x19.shardstream.v1.LagTotalsR\x03lag\x12\x19\n" +
+	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\"w\n" +
 	"\tLagTotals\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +

@@ -1,0 +1,71 @@
+package broker
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+const (
+	recentSyncs = 32
+	// syncMemory is the age at which a sync no longer counts as recent.
+	syncMemory = 5 * time.Minute
+	// fewestSyncs keeps a single slow sync of an idle node from becoming its median.
+	fewestSyncs = 5
+)
+
+// syncTimes records how long the disk takes to make a write durable.
+type syncTimes struct {
+	seconds       *prometheus.HistogramVec
+	journal, raft prometheus.Observer
+
+	mu     sync.Mutex
+	recent [recentSyncs]timedSync // ring buffer of the journal's syncs; protected by mu
+	next   int                    // protected by mu
+}
+
+type timedSync struct {
+	ended time.Time
+	took  time.Duration
+}
+
+func newSyncTimes() *syncTimes {
+	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name:    "shardstream_fsync_seconds",
+		Help:    "Time that the disk takes to make a write durable, by file: journal (records) or raft (metadata).",
+		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10},
+	}, []string{"file"})
+	return &syncTimes{seconds: seconds, journal: seconds.WithLabelValues("journal"), raft: seconds.WithLabelValues("raft")}
+}
+
+func (s *syncTimes) observeRaft(took time.Duration) { s.raft.Observe(took.Seconds()) }
+
+// observeJournal runs on the path of every put, and must not allocate.
+func (s *syncTimes) observeJournal(took time.Duration) {
+	s.journal.Observe(took.Seconds())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recent[s.next] = timedSync{time.Now(), took}
+	s.next = (s.next + 1) % recentSyncs
+}
+
+// median returns the median of the journal's recent syncs, or 0 if there are too few. A pause of the
+// process lengthens one sync, so a mean would blame the disk for the pause.
+func (s *syncTimes) median() time.Duration {
+	s.mu.Lock()
+	recent := s.recent
+	s.mu.Unlock()
+	var times []time.Duration
+	for _, r := range recent {
+		if time.Since(r.ended) < syncMemory {
+			times = append(times, r.took)
+		}
+	}
+	if len(times) < fewestSyncs {
+		return 0
+	}
+	slices.Sort(times)
+	return times[len(times)/2]
+}

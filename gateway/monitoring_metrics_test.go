@@ -202,3 +202,15 @@ func TestStreamMetrics(t *testing.T) {
 	}
 	check(map[string]float64{})
 }
+
+func TestClockSkewIsExported(t *testing.T) {
+	registry := prometheus.NewRegistry()
+	e := newEnv(t, func(c *Config, _ *fakeBroker) {
+		right := c.Now
+		c.Registerer, c.Now = registry, func() time.Time { return right().Add(-time.Minute) }
+	})
+	e.create("s", 1)
+	if got := shown(t, registry, "shardstream_gateway_")["clock_skew_seconds{}"]; got != -60 {
+		t.Errorf("the skew is %v s, want -60", got)
+	}
+}

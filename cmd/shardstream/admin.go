@@ -19,6 +19,11 @@ import (
 func newMetrics() *prometheus.Registry {
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	build := readBuildInfo()
+	metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "shardstream_build_info", Help: "Always 1. The labels name the program's release.",
+		ConstLabels: prometheus.Labels{"version": build.Version, "commit": build.Commit[:min(12, len(build.Commit))], "go_version": build.Go},
+	}, func() float64 { return 1 }))
 	return metrics
 }
 

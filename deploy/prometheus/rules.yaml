@@ -85,7 +85,7 @@ groups:
           runbook_url: docs/alerts.md#shardstreamelections
 
       - alert: ShardstreamClockWrong
-        expr: abs(shardstream_clock_skew_seconds) > 1
+        expr: abs(shardstream_clock_skew_seconds) > 1 or abs(shardstream_gateway_clock_skew_seconds) > 1
         for: 5m
         labels: {severity: ticket}
         annotations:

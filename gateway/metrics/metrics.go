@@ -35,6 +35,7 @@ var (
 	descInFlight    = opts("body_bytes_in_flight", "Bytes reserved for the bodies of requests and answers.")
 	descConnections = opts("connections", "Open client connections.")
 	descEvicted     = opts("evicted_connections_total", "Connections without a valid signature that were closed to make room.")
+	descSkew        = opts("clock_skew_seconds", "By how much this gateway's clock is ahead of the cluster's.")
 	descPaced       = opts("paced_reads_total", "Times that a connection without a valid signature waited for its turn to read.")
 )
 
@@ -46,6 +47,7 @@ type Metrics struct {
 	registerer prometheus.Registerer
 	all        []prometheus.Collector
 	quotas     quotaCollector
+	skew       atomic.Pointer[func() time.Duration] // nil before ExportSkew
 
 	requests    *prometheus.CounterVec
 	seconds     *prometheus.HistogramVec
@@ -136,6 +138,7 @@ func New(r prometheus.Registerer, inFlight func() int64, more ...prometheus.Coll
 		m.requests, m.seconds, m.inRecords, m.inBytes, m.outRecords, m.outBytes, m.age, m.KeyLastUsed, m.AuditDropped,
 		m.Throttled, m.Failed, m.Retries, m.WatchBreaks, m.KeyCalls, m.Connections, m.Evicted, m.Paced,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descInFlight), func() float64 { return float64(inFlight()) }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descSkew), m.skewSeconds),
 	}
 	m.all = append(append(m.all, m.fanout.all()...), more...)
 	m.all = append(append(m.all, m.byStream.collectors()...), newShardCollector(m), &m.quotas)
@@ -150,6 +153,16 @@ func New(r prometheus.Registerer, inFlight func() int64, more ...prometheus.Coll
 		return nil, err
 	}
 	return m, nil
+}
+
+// ExportSkew sets the function that returns the skew of the gateway's clock.
+func (m *Metrics) ExportSkew(skew func() time.Duration) { m.skew.Store(&skew) }
+
+func (m *Metrics) skewSeconds() float64 {
+	if skew := m.skew.Load(); skew != nil {
+		return (*skew)().Seconds()
+	}
+	return 0
 }
 
 func (m *Metrics) Unregister() {

@@ -47,6 +47,15 @@ func (c *Clock) Now() time.Time {
 
 func (r *clockReading) at(own time.Time) time.Time { return r.cluster.Add(own.Sub(r.own)) }
 
+// Skew returns how far this machine's clock is ahead of the cluster's time.
+func (c *Clock) Skew() time.Duration {
+	own := c.own()
+	if r := c.reading.Load(); r != nil {
+		return own.Sub(r.at(own))
+	}
+	return 0
+}
+
 // NowMs returns the cluster's time in Unix ms.
 func (c *Clock) NowMs() int64 { return c.Now().UnixMilli() }
 

@@ -260,6 +260,7 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table,
 		Silence: cfg.WatchSilence, Timeout: cfg.RequestTimeout, Changed: s.Inflight.moved,
 	})
 	s.Clock = &s.Mirror.Clock
+	m.ExportSkew(s.Clock.Skew)
 	if cfg.AuditStream != "" {
 		cfg.Audit = (&auditStream{Service: s}).write
 	}

@@ -313,7 +313,7 @@ func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {
 			}
 		}
 		e.measure(t.Context())
-		expect(4)
+		expect(6)
 		list, _ := w.Measure(t.Context(), Filter{})
 		list[0].Shards = nil
 		if got := FromTotals(e.Totals())[0]; !reflect.DeepEqual(got, list[0]) {
@@ -328,6 +328,41 @@ func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {
 		e.measure(t.Context())
 		expect(2)
 	})
+}
+
+func TestOnlyTheWorstShardsAreExported(t *testing.T) {
+	for consumers, want := range map[int]int{1: maxShardsEach, 2 * maxShards / maxShardsEach: maxShards} {
+		synctest.Test(t, func(t *testing.T) {
+			w, registry := newWorld(t), prometheus.NewPedanticRegistry()
+			s := w.addStream("large", 3, make([][]uint32, 3*maxShardsEach)...)
+			w.subscriptions = make(map[uint32][]uint64)
+			for i := range consumers {
+				s.Consumers = append(s.Consumers, &pb.Consumer{Name: fmt.Sprint("c", i)})
+			}
+			for _, shard := range s.Shards {
+				w.subscriptions[shard.Number] = make([]uint64, consumers)
+			}
+			e := &Exporter{Leads: func() bool { return true }, Cluster: func() Cluster { return w.Cluster }}
+			registry.MustRegister(e)
+			e.measure(t.Context())
+			families, err := registry.Gather()
+			if err != nil {
+				t.Fatal(err)
+			}
+			var shards []string
+			for _, f := range families {
+				if f.GetName() == "shardstream_consumer_shard_lag_seconds" {
+					for _, m := range f.Metric {
+						shards = append(shards, m.Label[2].GetValue())
+					}
+				}
+			}
+			// The shards with the lowest numbers have the oldest records.
+			if len(shards) != want || slices.Max(shards) != shardName(uint32(want/consumers-1)) {
+				t.Errorf("%d consumers have %d series, want %d: %.20q", consumers, len(shards), want, shards)
+			}
+		})
+	}
 }
 
 // BenchmarkMeasure includes the work of the lease store, but not that of the shards' leaders.

@@ -3,12 +3,14 @@ package lag
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 const (
@@ -18,6 +20,9 @@ const (
 	// maxAge limits the age of exported values, from the start of their measurement. It grows with the pause.
 	maxAge      = 30 * time.Second
 	maxExported = 5000 // consumers
+	// These limit the shards that have series of their own: of one consumer, and of all consumers.
+	maxShardsEach = 10
+	maxShards     = 1000
 )
 
 var (
@@ -26,6 +31,10 @@ var (
 	descRecords = prometheus.NewDesc("shardstream_consumer_lag_records", "Records that the consumer has not finished.", labels, nil)
 	descUnknown = prometheus.NewDesc("shardstream_consumer_unknown_shards", "Shards in which the consumer's lag is unknown.", labels, nil)
 	descPartial = prometheus.NewDesc("shardstream_consumer_list_incomplete", "1 if consumers are missing, because the lease store did not answer or because there are too many.", nil, nil)
+
+	shardLabels      = []string{"consumer", "stream", "kind", "shard"}
+	descShardSeconds = prometheus.NewDesc("shardstream_consumer_shard_lag_seconds", "Age of the oldest unfinished record, in the shards in which the consumer is furthest behind.", shardLabels, nil)
+	descShardRecords = prometheus.NewDesc("shardstream_consumer_shard_lag_records", "Unfinished records, in the shards in which the consumer is furthest behind.", shardLabels, nil)
 )
 
 // Exporter is a prometheus.Collector of the lag of all consumers. A scrape makes no calls.
@@ -75,6 +84,7 @@ func (e *Exporter) measure(ctx context.Context) {
 		partial, m.problem = 1, cmp.Or(err, errTooMany).Error()
 	}
 	add(descPartial, partial)
+	var behind []shardLag
 	for i, n := range list[:min(len(list), maxExported)] {
 		m.pause += time.Duration(len(n.Shards)) * pausePerRow
 		if i > 0 && compare(list[i-1], n) == 0 {
@@ -86,10 +96,37 @@ func (e *Exporter) measure(ctx context.Context) {
 		if n.Lag != nil {
 			add(descSeconds, n.Lag.Seconds, labels...)
 			add(descRecords, float64(n.Lag.Records), labels...)
+			behind = append(behind, worst(shardLags(n), maxShardsEach)...)
 		}
+	}
+	for _, s := range worst(behind, maxShards) {
+		labels := []string{s.consumer.Name, s.consumer.Stream, string(s.consumer.Kind), stream.ShardName(s.Number)}
+		add(descShardSeconds, s.Lag.Seconds, labels...)
+		add(descShardRecords, float64(s.Lag.Records), labels...)
 	}
 	m.pause = max(m.pause, minPause)
 	e.last.Store(m)
+}
+
+// shardLag is a shard in which a consumer has unfinished records.
+type shardLag struct {
+	consumer *Consumer
+	*Shard
+}
+
+func shardLags(n *Consumer) (list []shardLag) {
+	for i, s := range n.Shards {
+		if s.Lag != nil && s.Lag.Records > 0 {
+			list = append(list, shardLag{n, &n.Shards[i]})
+		}
+	}
+	return list
+}
+
+// worst sorts list, and returns up to n shards with the oldest unfinished records.
+func worst(list []shardLag, n int) []shardLag {
+	slices.SortFunc(list, func(a, b shardLag) int { return cmp.Compare(b.Lag.Seconds, a.Lag.Seconds) })
+	return list[:min(len(list), n)]
 }
 
 // fresh returns the measurement to export, or nil.
@@ -101,7 +138,7 @@ func (e *Exporter) fresh() *measurement {
 }
 
 func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descSeconds, descRecords, descUnknown, descPartial} {
+	for _, d := range []*prometheus.Desc{descSeconds, descRecords, descUnknown, descPartial, descShardSeconds, descShardRecords} {
 		out <- d
 	}
 }

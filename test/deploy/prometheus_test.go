@@ -34,12 +34,12 @@ var (
 )
 
 // foreign lists metrics of Prometheus and its client library.
-var foreign = []string{"up", "process_start_time_seconds", "process_open_fds", "process_max_fds"}
+var foreign = []string{"up", "process_start_time_seconds", "process_open_fds", "process_max_fds", "process_cpu_seconds_total", "process_resident_memory_bytes"}
 
-// words are the keywords and functions of PromQL that the rules use.
+// words are the keywords and functions of PromQL that the rules and the dashboard use.
 var words = []string{
 	"and", "or", "unless", "by", "on", "changes", "count", "deriv", "histogram_quantile", "max", "min", "predict_linear", "abs", "rate", "sum",
-	"increase", "time", "avg_over_time",
+	"increase", "time", "avg_over_time", "topk",
 }
 
 // metrics reads the names of all metrics from the sources, because a scrape does not show vectors
@@ -47,7 +47,7 @@ var words = []string{
 func metrics(t *testing.T) []string {
 	t.Helper()
 	names := slices.Clone(foreign)
-	for _, dir := range []string{"broker", "gateway", "cmd", "raftfsm"} {
+	for _, dir := range []string{"broker", "gateway", "cmd", "lag", "raftfsm"} {
 		err := filepath.WalkDir(filepath.Join(root, dir), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

@@ -33,6 +33,7 @@ var callers = map[string][]mtls.Role{
 	"/" + pb.Controller_ServiceDesc.ServiceName:   brokers,
 	"/" + healthpb.Health_ServiceDesc.ServiceName: brokers,
 	"/" + pb.Data_ServiceDesc.ServiceName:         gateways,
+	"/" + pb.Support_ServiceDesc.ServiceName:      operators,
 	pb.Data_Backlog_FullMethodName:                mtls.Roles,
 	pb.Data_Progress_FullMethodName:               mtls.Roles,
 	pb.Data_Lease_FullMethodName:                  mtls.Roles, // but see authorize
@@ -80,7 +81,9 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 		}
 		b.logger.Info("an operator writes leases", "from", from.Addr.String(), "certificate", who.name, "items", tables)
 	}
-	if slices.Equal(roles, operators) {
+	if collect, ok := request.(*pb.CollectRequest); ok {
+		b.logger.Info("an operator collects a support bundle", "from", from.Addr.String(), "certificate", who.name, "part", collect.Part)
+	} else if slices.Equal(roles, operators) {
 		b.logger.Info("an operator sends a command", "from", from.Addr.String(), "certificate", who.name, "request", request)
 	}
 	return nil

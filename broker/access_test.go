@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"shardstream/broker/link"
+	"shardstream/internal/support"
 	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/tcp"
@@ -92,7 +93,7 @@ func TestRoles_I23(t *testing.T) {
 	b := openWithTLS(t, a)
 	for role, allowed := range map[mtls.Role]string{
 		mtls.Gateway:  `Data/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus)`,
-		mtls.Operator: `Data/(Backlog|Progress|Lease)|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|^command`,
+		mtls.Operator: `Data/(Backlog|Progress|Lease)|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|Support/|^command`,
 		mtls.Broker:   `(Data|Replication|Controller|Health)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)`,
 	} {
 		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(b.group.Self().GRPC)
@@ -185,4 +186,25 @@ func TestExpiredOperatorIsRefused(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestSupportNeedsACertificateOrLoopback covers brokers that admit callers without a certificate.
+func TestSupportNeedsACertificateOrLoopback(t *testing.T) {
+	s := supportService{source: &support.Source{Log: new(support.Recent)}}
+	for _, c := range []struct {
+		from, certificate string
+		part              support.Part
+		allowed           bool
+	}{
+		{"192.0.2.1", "", support.Log, false},
+		{"192.0.2.1", "", support.Settings, false},
+		{"192.0.2.1", "", support.Version, true},
+		{"192.0.2.1", "operator alice", support.Log, true},
+		{"127.0.0.1", "", support.Log, true},
+	} {
+		ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.ParseIP(c.from)}, AuthInfo: caller{name: c.certificate}})
+		if _, err := s.Collect(ctx, &pb.CollectRequest{Part: string(c.part)}); (err == nil) != c.allowed {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
 }

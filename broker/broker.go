@@ -89,7 +89,7 @@ type Broker struct {
 //
 // Each step needs those before it: the lock and the identity, the record log, the cluster, the
 // metadata, the registration, and the shards. A node with peers finds its cluster by gossip and
-// gRPC. Until Open returns, its gRPC server only answers calls that help other nodes to start.
+// gRPC. Until Open returns, its gRPC server only answers the calls in servedWhileStarting.
 func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, err
@@ -465,7 +465,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			if err := b.authorize(ctx, info.FullMethod, req); err != nil {
 				return nil, err
 			}
-			if info.FullMethod != pb.Controller_Promise_FullMethodName && info.FullMethod != pb.Controller_Recall_FullMethodName {
+			if !servedWhileStarting[info.FullMethod] {
 				if err := b.admit(ctx); err != nil {
 					return nil, link.ToStatus(err)
 				}
@@ -484,6 +484,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 	)
 	pb.RegisterDataServer(b.grpc, b.data)
 	pb.RegisterClusterServer(b.grpc, b.cluster)
+	pb.RegisterSupportServer(b.grpc, supportService{source: b.cfg.Support})
 	b.controller.Register(b.grpc)
 	pb.RegisterReplicationServer(b.grpc, b.push)
 	b.running.Go(func() {
@@ -491,6 +492,12 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			b.fail(fmt.Errorf("gRPC stopped serving: %w", err))
 		}
 	})
+}
+
+var servedWhileStarting = map[string]bool{
+	pb.Controller_Promise_FullMethodName: true,
+	pb.Controller_Recall_FullMethodName:  true,
+	pb.Support_Collect_FullMethodName:    true,
 }
 
 // clusterHeader carries the id of the cluster that a gateway calls. Older gateways do not send it.

@@ -14,6 +14,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/support"
 	"shardstream/mtls"
 	"shardstream/ondemand"
 	"shardstream/stream"
@@ -78,6 +79,7 @@ type Config struct {
 	Version    string // the program's version, for status output
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
+	Support    *support.Source // describes this process for support bundles
 
 	// Only tests set these fields.
 	dial      link.Dialer          // connects gRPC and raft to other brokers

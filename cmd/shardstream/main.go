@@ -21,6 +21,8 @@ import (
 
 	"github.com/alecthomas/kong"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/internal/support"
 )
 
 // Exit statuses, part of the command line's contract.
@@ -56,6 +58,8 @@ type cli struct {
 	Keyring    keyringCmd    `cmd:"" help:"Create and change a file of encryption keys."`
 	Log        logCmd        `cmd:"" help:"Check the data directory of a stopped node."`
 	Version    versionCmd    `cmd:"" help:"Print the version."`
+
+	SupportBundle supportBundleCmd `cmd:"" help:"Collect settings, logs, profiles and metrics of a cluster in one archive."`
 }
 
 const description = `A streaming broker that speaks the API of Amazon Kinesis Data Streams.
@@ -74,6 +78,7 @@ type env struct {
 	log    *slog.Logger
 
 	metrics *prometheus.Registry
+	support *support.Source
 	running sync.WaitGroup
 }
 
@@ -138,7 +143,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	}
 	path := commandPath(command.Selected())
 	life, end := context.WithCancel(ctx)
-	e := &env{ctx: life, stdin: stdin, stdout: stdout, stderr: stderr, log: newLogger(stderr, c.LogFormat, c.LogLevel), metrics: newMetrics()}
+	e := &env{ctx: life, stdin: stdin, stdout: stdout, stderr: stderr, metrics: newMetrics()}
+	e.support = &support.Source{Version: readBuildInfo(), Settings: settingsOf(command), Log: new(support.Recent), Metrics: e.metrics}
+	e.log = newLogger(io.MultiWriter(e.support.Log, stderr), c.LogFormat, c.LogLevel)
 	err = command.Run(e)
 	end()
 	e.running.Wait()

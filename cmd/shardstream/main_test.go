@@ -96,6 +96,7 @@ func TestHelpHasExamples(t *testing.T) {
 		{"gateway", "--help"},
 		{"playground", "--help"},
 		{"fault", "--help"},
+		{"support-bundle", "--help"},
 	} {
 		status, stdout, stderr := runCLI(t, "", args...)
 		if status != exitOK || stderr != "" || !strings.Contains(stdout, "Usage: shardstream") {

@@ -20,6 +20,7 @@ import (
 	"shardstream/gateway/mirror"
 	"shardstream/gateway/quota"
 	"shardstream/gateway/transport"
+	"shardstream/internal/support"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -112,6 +113,8 @@ type Config struct {
 	ConsoleHosts []string
 	// Faults holds the faults that users inject. If it is nil, the gateway allows none.
 	Faults *faults.Set
+	// Support describes this process for support bundles. It may be nil.
+	Support *support.Source
 	// WatchSilence is how long the metadata watch may be silent before the
 	// gateway reopens it. The limit doubles if reopening does not help. Default
 	// 300 ms.

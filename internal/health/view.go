@@ -181,6 +181,9 @@ func (v *View) AskNodesWith(ask func(*pb.Broker) (_ *pb.NodeStatusResponse, prob
 	asking.Wait()
 }
 
+// Address returns the gRPC address at which this process can call a broker.
+func (v *View) Address(b *pb.Broker) string { return v.address(b) }
+
 func (v *View) address(b *pb.Broker) string {
 	if len(v.Meta.Brokers) == 1 {
 		return v.AskedAt // a single node may not know the address that others use

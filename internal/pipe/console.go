@@ -19,7 +19,7 @@ import (
 
 const (
 	consoleTimeout   = 15 * time.Second
-	maxConsoleAnswer = 1 << 20
+	maxConsoleAnswer = 64 << 20 // a support bundle's metrics are the largest answer
 )
 
 // CallConsole calls the console's API with the client's endpoint, credentials and trusted

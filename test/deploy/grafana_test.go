@@ -9,8 +9,10 @@ import (
 )
 
 type dashboard struct {
-	Templating struct{ List []struct{ Name, Query string } }
-	Panels     []struct {
+	Templating struct {
+		List []struct{ Name, Query string }
+	}
+	Panels []struct {
 		ID                       int
 		Type, Title, Description string
 		Datasource               struct{ UID string }

@@ -470,6 +470,9 @@ func (b *Broker) serveGRPC(l net.Listener) {
 					return nil, link.ToStatus(err)
 				}
 			}
+			if t := b.cfg.Tracer; t != nil {
+				return link.Answer(t.Serve(ctx, info.FullMethod, req, handler))
+			}
 			return link.Answer(handler(ctx, req))
 		}),
 		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {

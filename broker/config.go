@@ -15,6 +15,7 @@ import (
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/internal/support"
+	"shardstream/internal/tracing"
 	"shardstream/mtls"
 	"shardstream/ondemand"
 	"shardstream/stream"
@@ -80,6 +81,7 @@ type Config struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 	Support    *support.Source // describes this process for support bundles
+	Tracer     *tracing.Tracer // nil if traces are off
 
 	// Only tests set these fields.
 	dial      link.Dialer          // connects gRPC and raft to other brokers

@@ -102,7 +102,7 @@ func (c *brokerCmd) Run(e *env) (err error) {
 	var ready readiness
 	var opened atomic.Pointer[broker.Broker] // not nil once ready.get returns nil
 	ready.set(errors.New("starting: reading the disk and finding the cluster"))
-	cfg.Registerer, cfg.Support = e.metrics, e.support
+	cfg.Registerer, cfg.Support, cfg.Tracer = e.metrics, e.support, e.tracer
 	a, err := c.openAdmin(e, c.HTTPListen, ready.get)
 	if err != nil {
 		return err

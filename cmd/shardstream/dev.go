@@ -128,7 +128,7 @@ func (c *devCmd) Run(e *env) (err error) {
 
 	cfg.DataDir, cfg.NodeID, cfg.Lone, cfg.GRPCListener = c.DataDir, stream.NodeID(c.NodeID), true, grpcListener
 	cfg.JournalBudget, cfg.DiskReserve, cfg.Registerer = c.JournalBudget, c.DiskReserve, e.metrics
-	cfg.Support = e.support
+	cfg.Support, cfg.Tracer = e.support, e.tracer
 	node, err := broker.Open(e.ctx, cfg)
 	if err != nil {
 		return err

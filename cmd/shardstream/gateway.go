@@ -27,7 +27,7 @@ type gatewayCmd struct {
 
 func (gatewayCmd) Help() string {
 	return `A gateway serves the Kinesis API and stores nothing. Any number of gateways can run in front of the same brokers,
-and each can be stopped or started at any time.
+and each can be stopped or started at any time. OTEL_EXPORTER_OTLP_ENDPOINT in the environment turns on traces.
 
 Examples:
   shardstream gateway --brokers brokers.example.org:7070 --certs certs/gateway-1 --auth sigv4 --credentials keys.yaml

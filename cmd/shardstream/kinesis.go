@@ -166,7 +166,7 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.log,
 	}
 	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, readBuildInfo().short()
-	p.config.Support = e.support
+	p.config.Support, p.config.Tracer = e.support, e.tracer
 	if f.AllowFaults != nil && *f.AllowFaults {
 		p.config.Faults = faults.NewSet(p.nodes, e.log)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/internal/support"
+	"shardstream/internal/tracing"
 )
 
 // Exit statuses, part of the command line's contract.
@@ -79,6 +80,7 @@ type env struct {
 
 	metrics *prometheus.Registry
 	support *support.Source
+	tracer  *tracing.Tracer // nil if traces are off
 	running sync.WaitGroup
 }
 
@@ -146,6 +148,13 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	e := &env{ctx: life, stdin: stdin, stdout: stdout, stderr: stderr, metrics: newMetrics()}
 	e.support = &support.Source{Version: readBuildInfo(), Settings: settingsOf(command), Log: new(support.Recent), Metrics: e.metrics}
 	e.log = newLogger(io.MultiWriter(e.support.Log, stderr), c.LogFormat, c.LogLevel)
+	if path == "dev" || path == "broker" || path == "gateway" {
+		// A platform may set the variables for all its programs, so a mistake must not stop a node.
+		if e.tracer, err = tracing.Open(ctx, "shardstream-"+path, readBuildInfo().short(), e.log); err != nil {
+			e.log.Warn("traces are off", "error", err)
+		}
+		defer e.tracer.Close()
+	}
 	err = command.Run(e)
 	end()
 	e.running.Wait()

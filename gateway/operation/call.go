@@ -17,6 +17,7 @@ import (
 	"shardstream/gateway/credentials"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"
+	"shardstream/internal/tracing"
 	"shardstream/metadata"
 )
 
@@ -67,6 +68,8 @@ type Call struct {
 	// repeats the operation, because a new stream may have the same name.
 	Missing *metadata.Stream
 	charged bool // ChargePut has charged this call
+
+	spanEnd func(tracing.Outcome) // nil if the call has no span
 }
 
 // Context returns a context that ends at the call's deadline, or with c.Client.
@@ -165,12 +168,18 @@ func (c *Call) run(serve Handler) (failure *kinesis.Error) {
 			c.Log.Error("panic in an operation", "operation", c.Op, "request", c.RequestID(), "panic", p, "stack", string(debug.Stack()))
 			failure = kinesis.InternalFailure()
 		}
+		if c.spanEnd != nil {
+			c.endSpan(failure)
+		}
 	}()
 	if failure := c.authenticate(); failure != nil {
 		if c.api == nil && !c.ForSite && c.isMalformed(c.Format) {
 			return kinesis.MalformedBody() // AWS checks the syntax before the signature
 		}
 		return failure
+	}
+	if c.Config.Tracer != nil {
+		c.beginSpan()
 	}
 	if c.DroppedHash != nil {
 		return transport.Busy() // the retry will get memory from its key's share

@@ -21,6 +21,7 @@ import (
 	"shardstream/gateway/quota"
 	"shardstream/gateway/transport"
 	"shardstream/internal/support"
+	"shardstream/internal/tracing"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -115,6 +116,7 @@ type Config struct {
 	Faults *faults.Set
 	// Support describes this process for support bundles. It may be nil.
 	Support *support.Source
+	Tracer  *tracing.Tracer // nil if traces are off
 	// WatchSilence is how long the metadata watch may be silent before the
 	// gateway reopens it. The limit doubles if reopening does not help. Default
 	// 300 ms.
@@ -241,6 +243,7 @@ type Service struct {
 // New returns a service for the given operations. The caller must close its
 // Audit, Mirror and Keys.
 func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table, apis ...*API) *Service {
+	cfg = cfg.withTracedClients()
 	s := &Service{
 		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served, apis: apis,
 		Reads: transport.NewBudget(max(10<<20, cfg.MaxInFlight/2)), SmallEvents: transport.NewBudget(cfg.MaxEventBytes / 2), LargeEvents: transport.NewBudget(cfg.MaxEventBytes / 2),

@@ -14,13 +14,13 @@ func (c *Request) BeginLongPoll() (client context.Context, end func()) {
 	if c.quick == nil {
 		return c.Client, func() {}
 	}
-	return c.quick.watch()
+	return c.quick.watch(c.Client)
 }
 
 // watch reads ahead until stop, to notice a disconnect. It notices nothing after pipelined requests
 // have filled the buffer.
-func (q *quickConn) watch() (client context.Context, stop func()) {
-	client, cancel := context.WithCancel(context.Background())
+func (q *quickConn) watch(parent context.Context) (client context.Context, stop func()) {
+	client, cancel := context.WithCancel(parent)
 	_ = q.Conn.SetReadDeadline(time.Time{})
 	q.readBy = time.Time{}
 	if q.to == len(q.buf) { // the request's head still points into this buffer, so make room in a new one

@@ -66,7 +66,8 @@ func TestUnprovenMemoryFollowsBytesReceived(t *testing.T) {
 	const declared = 1 << 20
 	e.as("UNKNOWN").send(e.dial(), e.listing(declared), 1)
 	e.forger().send(e.dial(), e.listing(declared), declared-100)
-	e.forger().send(e.dial(), e.listing(declared), declared-49_000)
+	// Earlier tests leave grown buffers in the pool. This size fills each buffer below 64 KiB.
+	e.forger().send(e.dial(), e.listing(declared), declared-(64<<10-1))
 	e.expect(e.dial(), e.listing(declared), 200)
 	eventually(t, "only the last forged body has memory", func() bool { return e.g.memory.InUse() == 64<<10 })
 }

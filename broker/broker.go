@@ -52,6 +52,7 @@ type Broker struct {
 	logger     *slog.Logger
 	identity   identity
 	records    *recordlog.Log
+	syncs      *syncTimes
 	meta       *raftfsm.Node
 	clock      *link.Clock
 	conns      *link.Conns
@@ -90,7 +91,7 @@ type Broker struct {
 //
 // Each step needs those before it: the lock and the identity, the record log, the cluster, the
 // metadata, the registration, and the shards. A node with peers finds its cluster by gossip and
-// gRPC. Until Open returns, its gRPC server only answers servedWhileStarting.
+// gRPC. Until Open returns, its gRPC server only answers the calls in servedWhileStarting.
 func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, err
@@ -110,6 +111,7 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 		cfg: cfg, logger: cfg.Logger, clock: link.NewClock(), conns: link.NewConns(cfg.dial), ready: make(chan struct{}),
 		stop: cancel, stopped: make(chan struct{}), failed: make(chan error, 1),
 	}
+	b.syncs = newSyncTimes()
 	b.clock.Lone = cfg.Lone
 	if cfg.wall != nil {
 		b.clock.Wall = cfg.wall
@@ -172,6 +174,7 @@ func (b *Broker) raftDir() string { return filepath.Join(b.cfg.DataDir, "raft") 
 func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
 	c := raftfsm.Config{
 		Dir: b.raftDir(), NodeID: string(b.identity.NodeID), DiskID: b.identity.DiskID, Logger: b.cfg.Logger, OnFatal: b.fail,
+		OnSync: b.syncs.observeRaft,
 	}
 	if b.cfg.Lone {
 		c.Bootstrap, c.LoneVoter = true, true
@@ -318,6 +321,7 @@ func (b *Broker) openRecords() (err error) {
 	b.records, err = recordlog.Open(recordlog.Config{
 		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
 		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
+		OnSync: b.syncs.observeJournal,
 	})
 	if err != nil {
 		return fmt.Errorf("can't open the record log: %w", err)
@@ -412,6 +416,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	b.leases = leases.New(b.host, b.control, b.logger)
 	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
 	b.cluster.meta, b.cluster.control, b.cluster.records, b.cluster.host = b.meta, b.control, b.records, b.host
+	b.cluster.syncs = b.syncs
 	b.cluster.answered, b.cluster.incarnation, b.cluster.stalled = cfg.Answered, incarnation, b.watchdog.stalled
 	if b.group != nil {
 		b.cluster.votersWait = b.controller.VotersWait
@@ -429,7 +434,7 @@ func (b *Broker) serve(running context.Context) {
 	if b.cfg.Registerer != nil {
 		lags := &b.cluster.lags
 		lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster
-		b.cfg.Registerer.MustRegister(collector{b}, b.queues, b.leases, lags)
+		b.cfg.Registerer.MustRegister(collector{b}, b.queues, b.leases, lags, b.syncs.seconds)
 		b.running.Go(func() { lags.Run(running) })
 	}
 	b.running.Go(func() { b.watchdog.run(running) })
@@ -461,10 +466,6 @@ func (b *Broker) reportRecovery() {
 	}
 }
 
-var servedWhileStarting = []string{
-	pb.Controller_Promise_FullMethodName, pb.Controller_Recall_FullMethodName, pb.ClusterRecovery_Inspect_FullMethodName, pb.ClusterRecovery_Refound_FullMethodName,
-}
-
 func (b *Broker) serveGRPC(l net.Listener) {
 	b.grpc = grpc.NewServer(
 		grpc.Creds(serverTLS{insecure.NewCredentials(), b.cfg.TLS}),
@@ -478,10 +479,13 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			if err := b.authorize(ctx, info.FullMethod, req); err != nil {
 				return nil, err
 			}
-			if !slices.Contains(servedWhileStarting, info.FullMethod) {
+			if !servedWhileStarting[info.FullMethod] {
 				if err := b.admit(ctx); err != nil {
 					return nil, link.ToStatus(err)
 				}
+			}
+			if t := b.cfg.Tracer; t != nil {
+				return link.Answer(t.Serve(ctx, info.FullMethod, req, handler))
 			}
 			return link.Answer(handler(ctx, req))
 		}),
@@ -497,6 +501,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 	)
 	pb.RegisterDataServer(b.grpc, b.data)
 	pb.RegisterClusterServer(b.grpc, b.cluster)
+	pb.RegisterSupportServer(b.grpc, supportService{source: b.cfg.Support})
 	b.controller.Register(b.grpc)
 	pb.RegisterReplicationServer(b.grpc, b.push)
 	pb.RegisterClusterRecoveryServer(b.grpc, b.recovery)
@@ -505,6 +510,13 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			b.fail(fmt.Errorf("gRPC stopped serving: %w", err))
 		}
 	})
+}
+
+var servedWhileStarting = map[string]bool{
+	pb.ClusterRecovery_Inspect_FullMethodName: true, pb.ClusterRecovery_Refound_FullMethodName: true,
+	pb.Controller_Promise_FullMethodName: true,
+	pb.Controller_Recall_FullMethodName:  true,
+	pb.Support_Collect_FullMethodName:    true,
 }
 
 // clusterHeader carries the id of the cluster that a gateway calls. Older gateways do not send it.

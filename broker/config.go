@@ -14,6 +14,8 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/support"
+	"shardstream/internal/tracing"
 	"shardstream/mtls"
 	"shardstream/ondemand"
 	"shardstream/stream"
@@ -81,6 +83,8 @@ type Config struct {
 	Version    string // the program's version, for status output
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
+	Support    *support.Source // describes this process for support bundles
+	Tracer     *tracing.Tracer // nil if traces are off
 
 	// Only tests set these fields.
 	dial      link.Dialer          // connects gRPC and raft to other brokers

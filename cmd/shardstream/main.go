@@ -23,6 +23,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/broker"
+	"shardstream/internal/support"
+	"shardstream/internal/tracing"
 )
 
 // Exit statuses, part of the command line's contract.
@@ -60,6 +62,8 @@ type cli struct {
 	Keyring    keyringCmd    `cmd:"" help:"Create and change a file of encryption keys."`
 	Log        logCmd        `cmd:"" help:"Check the data directory of a stopped node."`
 	Version    versionCmd    `cmd:"" help:"Print the version."`
+
+	SupportBundle supportBundleCmd `cmd:"" help:"Collect settings, logs, profiles and metrics of a cluster in one archive."`
 }
 
 const description = `A streaming broker that speaks the API of Amazon Kinesis Data Streams.
@@ -78,6 +82,8 @@ type env struct {
 	log    *slog.Logger
 
 	metrics *prometheus.Registry
+	support *support.Source
+	tracer  *tracing.Tracer // nil if traces are off
 	running sync.WaitGroup
 }
 
@@ -141,9 +147,20 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		return failUsage(stderr, err, selectedPath(err))
 	}
 	path := commandPath(command.Selected())
+	recent := new(support.Recent)
+	logger := newLogger(io.MultiWriter(recent, stderr), c.LogFormat, c.LogLevel)
+	var tracer *tracing.Tracer
+	if path == "dev" || path == "broker" || path == "gateway" {
+		// A platform may set the variables for all its programs, so a mistake must not stop a node.
+		if tracer, err = tracing.Open(ctx, "shardstream-"+path, readBuildInfo().short(), logger); err != nil {
+			logger.Warn("traces are off", "error", err)
+		}
+		defer tracer.Close()
+	}
 	for again := true; again; again = errors.Is(err, broker.ErrRestart) {
 		life, end := context.WithCancel(ctx)
-		e := &env{ctx: life, stdin: stdin, stdout: stdout, stderr: stderr, log: newLogger(stderr, c.LogFormat, c.LogLevel), metrics: newMetrics()}
+		e := &env{ctx: life, stdin: stdin, stdout: stdout, stderr: stderr, log: logger, metrics: newMetrics(), tracer: tracer}
+		e.support = &support.Source{Version: readBuildInfo(), Settings: settingsOf(command), Log: recent, Metrics: e.metrics}
 		err = command.Run(e)
 		end()
 		e.running.Wait()

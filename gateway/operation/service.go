@@ -20,6 +20,8 @@ import (
 	"shardstream/gateway/mirror"
 	"shardstream/gateway/quota"
 	"shardstream/gateway/transport"
+	"shardstream/internal/support"
+	"shardstream/internal/tracing"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -112,6 +114,9 @@ type Config struct {
 	ConsoleHosts []string
 	// Faults holds the faults that users inject. If it is nil, the gateway allows none.
 	Faults *faults.Set
+	// Support describes this process for support bundles. It may be nil.
+	Support *support.Source
+	Tracer  *tracing.Tracer // nil if traces are off
 	// WatchSilence is how long the metadata watch may be silent before the
 	// gateway reopens it. The limit doubles if reopening does not help. Default
 	// 300 ms.
@@ -238,6 +243,7 @@ type Service struct {
 // New returns a service for the given operations. The caller must close its
 // Audit, Mirror and Keys.
 func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table, apis ...*API) *Service {
+	cfg = cfg.withTracedClients()
 	s := &Service{
 		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served, apis: apis,
 		Reads: transport.NewBudget(max(10<<20, cfg.MaxInFlight/2)), SmallEvents: transport.NewBudget(cfg.MaxEventBytes / 2), LargeEvents: transport.NewBudget(cfg.MaxEventBytes / 2),
@@ -260,6 +266,7 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table,
 		Silence: cfg.WatchSilence, Timeout: cfg.RequestTimeout, Changed: s.Inflight.moved,
 	})
 	s.Clock = &s.Mirror.Clock
+	m.ExportSkew(s.Clock.Skew)
 	if cfg.AuditStream != "" {
 		cfg.Audit = (&auditStream{Service: s}).write
 	}

@@ -22,8 +22,8 @@ const successorTimeout = 5 * time.Minute
 // forceMajority is the first step of `cluster recover` if the metadata has lost its majority. It
 // returns when the surviving brokers serve in the recovered cluster.
 func (c *recoverCmd) forceMajority(e *env, id *mtls.Identity, m *health.LostMajority) error {
-	if len(m.Older) > 0 {
-		return fmt.Errorf("the metadata has no leader, and the broker at %s runs an older release: start it with this release, and run this command again", m.Older[0])
+	if len(m.Obstacles) > 0 {
+		return fmt.Errorf("nothing was changed: %s; then run this command again", strings.Join(m.Obstacles, "; "))
 	}
 	silent := m.Silent()
 	for _, node := range c.Gone {

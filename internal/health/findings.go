@@ -65,6 +65,7 @@ func Examine(v *View) *Report {
 		x.answers[b.NodeId] = v.Nodes[b.NodeId].Answers()
 		x.live[b.NodeId] = x.answers[b.NodeId] && b.State != pb.BrokerState_BROKER_STATE_FENCED
 	}
+	x.expiredPeers()
 	x.raft()
 	x.nodes()
 	x.certificates()
@@ -183,6 +184,7 @@ func (x *examiner) nodes() {
 		case !n.Answers() && b.Maintenance: // reported below
 		case !n.Answers() && b.State == pb.BrokerState_BROKER_STATE_STOPPING:
 			x.find(Warning, "start it again when its maintenance is over", "%s was stopped on purpose", name)
+		case hasExpired(n.Problem): // see expiredPeers
 		case !n.Answers():
 			x.find(Warning, "start it, or look at its log and its network", "%s at %s does not answer: %s%s", name, at, n.Problem, fenced(b))
 		case b.State == pb.BrokerState_BROKER_STATE_FENCED:
@@ -221,6 +223,20 @@ func (x *examiner) nodes() {
 	for _, m := range x.v.Members() {
 		if x.brokers[m.NodeId] == nil && m.State == "alive" {
 			x.find(Warning, "look at its log", "broker %s is up (gossip at %s), but has not joined the cluster yet", m.NodeId, m.Address)
+		}
+	}
+}
+
+// hasExpired reports whether a call to a broker has failed because of that broker's certificate.
+func hasExpired(problem string) bool { return strings.Contains(problem, " expired at ") }
+
+// expiredPeers reports brokers that run, but can't be asked. This finding comes first, because the
+// later ones take these brokers for dead.
+func (x *examiner) expiredPeers() {
+	for _, node := range sortedKeys(x.v.Nodes) {
+		if problem := x.v.Nodes[node].Problem; hasExpired(problem) {
+			x.find(Critical, "renew it, and do not restart the broker; then run this command again, because the findings below take the broker for dead",
+				"broker %s runs, but refuses new connections: %s", node, problem)
 		}
 	}
 }
@@ -421,6 +437,8 @@ func (x *examiner) shards() {
 				do := "nothing: the cluster repairs it by itself, see who is catching up"
 				if x.liveNodes() < int(shard.ReplicationFactor) {
 					do = fmt.Sprintf("start or add brokers: each shard needs %d, and only %d %s up", shard.ReplicationFactor, x.liveNodes(), choose(x.liveNodes(), "is", "are"))
+				} else if i := slices.IndexFunc(shard.Replicas, func(r *pb.Replica) bool { return x.v.Nodes[r.NodeId].isFull() }); i >= 0 {
+					do = "free disk space on broker " + shard.Replicas[i].NodeId + "; then its replicas catch up"
 				} else if down := x.downHolders(shard); len(down) > 0 {
 					do = "start " + someOf(len(down), down)
 					if !slices.ContainsFunc(down, func(node string) bool { return x.brokers[node].GetMaintenance() }) {

@@ -137,6 +137,10 @@ func TestFindings(t *testing.T) {
 			"critical: 1 shard is offline|start broker node-2: only its disk has all of its records",
 			"warning: voter node-2", "warning: broker node-2", "warning: 1 shard has",
 		}, health.ShardCounts{Total: 1, Offline: 1, UnderReplicated: 1}},
+		{"an expired certificate", func(v *health.View) {
+			v.Meta.ByID[1].Shards = nil
+			v.Nodes["node-3"] = &health.Node{Problem: `TLS handshake: the certificate of "node-3" expired at 2026-01-01T00:00:00Z`}
+		}, []string{"critical: broker node-3 runs, but|do not restart", "warning: voter node-3"}, health.ShardCounts{}},
 		{"no sound copy", func(v *health.View) {
 			v.Meta.ByID[1].Shards = v.Meta.ByID[1].Shards[:1]
 			s := v.Meta.ByID[1].Shards[0]

@@ -45,8 +45,8 @@ type LostMajority struct {
 	// Successor is the id of the recovered cluster. If an earlier recovery was interrupted, it is the
 	// id that some disks have already.
 	Successor string `json:"-"`
-	// Older has the addresses of brokers whose release can't take part in a recovery.
-	Older []string `json:"olderRelease,omitempty"`
+	// Obstacles describes brokers that run, but can't be asked. An operator must not declare them gone.
+	Obstacles []string `json:"obstacles,omitempty"`
 
 	voters, usable int
 	startable      []string // voters that do not answer
@@ -56,7 +56,7 @@ type LostMajority struct {
 // disks. It returns nil unless their cluster has lost its majority.
 func FindLostMajority(ctx context.Context, tls *mtls.Identity, addresses []string) *LostMajority {
 	var disks []*Disk
-	var older []string
+	var obstacles []string
 	asked := make(map[string]bool)
 	for len(addresses) > 0 {
 		answers, errs := make([]*pb.InspectResponse, len(addresses)), make([]error, len(addresses))
@@ -74,7 +74,9 @@ func FindLostMajority(ctx context.Context, tls *mtls.Identity, addresses []strin
 				return nil
 			}
 			if status.Code(errs[i]) == codes.Unimplemented {
-				older = append(older, addresses[i])
+				obstacles = append(obstacles, "the broker at "+addresses[i]+" runs an older release: start it with this release")
+			} else if errs[i] != nil && hasExpired(errs[i].Error()) {
+				obstacles = append(obstacles, BrokerError(addresses[i], errs[i]).Error())
 			}
 			if a != nil && !slices.ContainsFunc(disks, func(d *Disk) bool { return d.Node == a.NodeId }) {
 				disks = append(disks, &Disk{Node: a.NodeId, Address: addresses[i], MetadataMs: a.MetadataMs, answer: a})
@@ -87,7 +89,7 @@ func FindLostMajority(ctx context.Context, tls *mtls.Identity, addresses []strin
 	}
 	m := judgeDisks(disks)
 	if m != nil {
-		m.Older = older
+		m.Obstacles = obstacles
 	}
 	return m
 }

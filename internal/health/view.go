@@ -61,6 +61,8 @@ const OlderRelease = "its older release does not report to gateways"
 // Answers reports whether the node has answered, with its status or with a refusal.
 func (n *Node) Answers() bool { return n.Status != nil || n.Problem == OlderRelease }
 
+func (n *Node) isFull() bool { return n != nil && n.Status.GetDiskFull() }
+
 // Look reads the metadata from the first address that answers. View.Nodes stays nil until AskNodes
 // is called.
 func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, error) {

@@ -99,6 +99,9 @@ func (n *node) has(want string) {
 	n.t.Helper()
 	var shards []string
 	for _, shard := range n.view().ByName["s"].Shards {
+		if !metadata.IsFormed(shard) { // a passing shard
+			continue
+		}
 		var records []string
 		for next := uint64(0); ; {
 			r, err := n.Read(n.t.Context(), idOf(shard), next)
@@ -187,7 +190,7 @@ func TestBackupsAreIncrementalAndRestoreToAnyTime_I24(t *testing.T) {
 
 	// The restored cluster continues in a child shard, and in the same bucket.
 	next := restore(t, b, "", time.Time{})
-	next.put(stream.ShardID{Stream: 1, Number: 1}, "x")
+	next.put(stream.ShardID{Stream: 1, Number: 3}, "x")
 	if was, is := n.view().Cluster, next.view().Cluster; is.Id == was.Id || metadata.OriginID(is) != was.Id || bytes.Equal(is.TokenKey, was.TokenKey) {
 		t.Errorf("%v after %v", is, was)
 	}

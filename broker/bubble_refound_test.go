@@ -88,7 +88,7 @@ func TestBubbleKilledWhileRefounding(t *testing.T) {
 				t.Errorf("the move has only %d steps", last-1)
 			}
 			state := n.broker().meta.State()
-			if shards := state.Shards(state.StreamByName("s").GetId()); state.Cluster().Id != request.SuccessorId || len(shards) != 2 || !metadata.AwaitsCopy(shards[0]) {
+			if shards := state.Shards(state.StreamByName("s").GetId()); state.Cluster().Id != request.SuccessorId || len(shards) != 4 || !metadata.AwaitsCopy(shards[0]) {
 				t.Fatalf("killed at step %d: %v with %v", last, state.Cluster(), shards)
 			}
 			n.killAndWait()

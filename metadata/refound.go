@@ -36,7 +36,7 @@ type Refounding struct {
 // they register.
 //
 // Clients may have seen records that the successor lacks. So each open shard is closed where its
-// copy ends, and a child with the same hash keys takes the new records (I24). A restore knows each
+// copy ends, and a descendant with the same hash keys takes the new records (I24). A restore knows each
 // shard's copy. Otherwise all shards are offline until RecoverShard chooses their copies.
 func (s *State) Refound(r Refounding) *State {
 	d := newDraft(s, s.index+1, &pb.Command{TimeMs: r.NowMs, TimeMayJump: true})
@@ -114,7 +114,7 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 	if s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING {
 		s.CreatedMs = d.now
 	}
-	re := &pb.Resharding{StartedMs: d.now}
+	re, plan := &pb.Resharding{StartedMs: d.now}, rescaling{next: uint32(len(e.shards))}
 	for n := range uint32(len(e.shards)) {
 		if finished(e.shards[n]) {
 			continue
@@ -128,16 +128,23 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 		}
 		if sh.GetState() != pb.ShardState_SHARD_STATE_CLOSED && !IsLedger(s) {
 			sh.State, sh.Sealed, sh.FinalOffset, sh.LastArrivalMs = pb.ShardState_SHARD_STATE_SEALING, false, 0, 0
-			child := &pb.Shard{
-				StreamId: id, Number: uint32(len(e.shards)), State: pb.ShardState_SHARD_STATE_CREATING, CreatedMs: d.now,
-				Range: sh.GetRange(), Parents: []uint32{n},
-				// A queue's ledger may be newer than this metadata, and know a lost shard with this number.
-				Recoveries: []*pb.Recovery{{AtMs: d.now, Reason: "the cluster was recovered", BehindEnd: true}},
-			}
-			re.Parents, re.Children = append(re.Parents, n), append(re.Children, child.GetNumber())
-			e.shards, empty = append(e.shards, child), append(empty, child)
+			re.Parents = append(re.Parents, n)
+			plan.renew(pieceOf(sh))
 		}
 		d.refoundShard(sh, IsLedger(s), r)
+	}
+	for _, p := range plan.made {
+		sh := &pb.Shard{
+			StreamId: id, Number: p.number, State: pb.ShardState_SHARD_STATE_CREATING, CreatedMs: d.now,
+			Range: NewHashRange(p.keys), Parents: p.parents, Version: 1,
+			// A queue's ledger may be newer than this metadata, and know a lost shard with this number.
+			Recoveries: []*pb.Recovery{{AtMs: d.now, Reason: "the cluster was recovered", BehindEnd: true}},
+		}
+		if e.shards = append(e.shards, sh); p.passing {
+			re.Passing = append(re.Passing, p.number)
+		} else {
+			re.Children, empty = append(re.Children, p.number), append(empty, sh)
+		}
 	}
 	if len(re.GetParents()) > 0 {
 		s.Status, s.Reshard = pb.StreamStatus_STREAM_STATUS_UPDATING, re
@@ -145,6 +152,17 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 	s.TransitionAfterMs, s.NextShardNumber = 0, uint32(len(e.shards))
 	d.recount(e)
 	return empty
+}
+
+// renew plans a new shard with the hash keys of p. It splits p and merges the halves, because the KCL
+// stops at a shard whose only child has no second parent.
+func (r *rescaling) renew(p *piece) {
+	if p.keys.Start == p.keys.End {
+		r.add(p.keys, p)
+		return
+	}
+	halves := r.split(p)
+	r.merge(halves[0], halves[1])
 }
 
 // refoundShard replaces the replicas of a shard that may have records.

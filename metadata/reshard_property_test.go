@@ -97,7 +97,7 @@ func checkDescent(t *rapid.T, shards []*pb.Shard, sh *pb.Shard) {
 	mine, low, high := pieceOf(sh).keys, pieceOf(shards[parents[0]]).keys, pieceOf(shards[parents[len(parents)-1]]).keys
 	switch len(parents) {
 	case 1:
-		if mine.Start.Less(low.Start) || low.End.Less(mine.End) || mine == low && len(shards[parents[0]].GetRecoveries()) == 0 { // see Refound
+		if mine.Start.Less(low.Start) || low.End.Less(mine.End) || mine == low {
 			t.Fatalf("a split child is not within its parent: %v", sh)
 		}
 	case 2:

@@ -141,7 +141,7 @@ func (restoreCmd) Help() string {
 for the other machines. Then start the brokers as usual. Each broker restores its share of the shards, and copies the other shards
 from its peers. The names need not be those of the previous brokers.
 
-Each shard that was open is closed where the backup ends, and a child shard takes its new records. So no sequence number
+Each shard that was open is closed where the backup ends, and a new shard takes its new records. So no sequence number
 is used twice, and consumers continue as after a reshard.
 
 Examples:

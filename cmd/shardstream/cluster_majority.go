@@ -88,7 +88,7 @@ func printDisks(w io.Writer, m *health.LostMajority) error {
 If newer disks exist, put them back and start their brokers: then nothing is lost.
 Otherwise the cluster can continue with the metadata of %s, and with the records on these disks:
   - Streams, reshards and settings that are newer than that metadata are lost.
-  - Each open shard is closed, and a child shard takes its new records.
+  - Each open shard is closed, and a new shard takes its hash keys.
   - The other disks must never run again, because they could form a second cluster. Stop their brokers first.
 `, m.Founder)
 	return err

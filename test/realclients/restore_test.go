@@ -1,0 +1,77 @@
+package realclients
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/proctest"
+)
+
+// TestRestore restores a node with an application's checkpoints. The next worker must process the
+// rest of the closed shard, and then the shard that replaces it (I24).
+func TestRestore(t *testing.T) {
+	for _, c := range []struct{ version, retrieval string }{{"1", "polling"}, {"2", "fanout"}, {"3", "polling"}} {
+		t.Run(c.version, func(t *testing.T) {
+			module := "kcl" + c.version
+			r := trial(t, "KCL "+c.version+" (Java)", "CBOR", retrievals[c.retrieval]+": continues from its checkpoints after `shardstream restore`")
+			r.needs(t, module)
+			r.version = jarVersion(t, module, "amazon-kinesis-client")
+			runRestore(t, module, c.retrieval)
+		})
+	}
+}
+
+func runRestore(t *testing.T, module, retrieval string) {
+	var s *server
+	var broker string
+	start := func(dir string) {
+		node := launch(t, "shardstream", clientEnv(), nil, program, "dev", "--data-dir", dir, "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0",
+			"--auth", "sigv4", "--credentials", writeKeys(t))
+		s, broker = &server{endpoint: node.Banner(t, "endpoint")}, node.Banner(t, "operator")
+	}
+	await := func(want string, args ...string) {
+		t.Helper()
+		proctest.Eventually(t, func() error {
+			if out, _ := exec.Command(program, args...).CombinedOutput(); !strings.Contains(strings.Join(strings.Fields(string(out)), " "), want) {
+				time.Sleep(500 * time.Millisecond) // each attempt starts a process
+				return fmt.Errorf("%v: want %q in:\n%s", args, want, out)
+			}
+			return nil
+		})
+	}
+	put := func(value string) {
+		if _, err := s.client(t).PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String("orders"), PartitionKey: aws.String("k"), Data: []byte(value)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	work := func(worker, want string) {
+		a := newApplication()
+		a.startWorker(t, worker, module, clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+s.endpoint, "STREAM=orders", "RETRIEVAL="+retrieval))
+		await("kcl orders 1 0 0s", "consumers", "describe", a.name, "--broker", broker)
+		a.workers[worker].finish(t)
+		var got []string
+		for _, r := range a.processed() {
+			got = append(got, r.Value)
+		}
+		if strings.Join(got, " ") != want {
+			t.Fatalf("%s processed %v, want %s", worker, got, want)
+		}
+	}
+	start(t.TempDir())
+	proctest.CreateStream(t, s.client(t), "orders", 1)
+	put("done")
+	work("w1", "done")
+	put("waiting")
+	backups, dir := t.TempDir(), t.TempDir()
+	await("2 records", "backup", backups, "--broker", broker)
+	await("restored", "restore", backups, "--data-dir", dir)
+	start(dir)
+	put("new")
+	work("w2", "waiting new")
+}

@@ -82,6 +82,7 @@ var arrows = map[string][]string{
 	"internal/text":              {},
 	"internal/wait":              {},
 	"internal/child":             {},
+	"internal/kubernetes":        {"mtls", "mtls/authority"},
 	"internal/playground":        {"gateway/faults", "internal/child", "internal/text", "internal/wait", "tcp"},
 	"internal/pipe":              {"internal/text", "internal/wait"},
 	"internal/queue":             {"internal/pipe", "internal/text", "internal/wait", "proto/shardstream/v1"},
@@ -90,7 +91,7 @@ var arrows = map[string][]string{
 	"internal/health/healthtest": {"internal/health", "metadata", "proto/shardstream/v1"},
 	"internal/bench":             {"internal/bench/client", "internal/text", "internal/wait"},
 	"internal/bench/client":      {},
-	"cmd/shardstream":            {"broker", "broker/member", "broker/recordlog", "broker/restart", "gateway", "gateway/audit", "gateway/brokers", "gateway/console", "gateway/credentials", "gateway/faults", "gateway/kms", "internal/bench", "internal/bench/client", "internal/health", "internal/pipe", "internal/playground", "internal/queue", "internal/reload", "internal/text", "internal/wait", "internal/work", "lag", "metadata", "mtls", "mtls/authority", "ondemand", "proto/shardstream/v1", "stream", "tcp"},
+	"cmd/shardstream":            {"broker", "broker/member", "broker/recordlog", "broker/restart", "gateway", "gateway/audit", "gateway/brokers", "gateway/console", "gateway/credentials", "gateway/faults", "gateway/kms", "internal/bench", "internal/bench/client", "internal/health", "internal/kubernetes", "internal/pipe", "internal/playground", "internal/queue", "internal/reload", "internal/text", "internal/wait", "internal/work", "lag", "metadata", "mtls", "mtls/authority", "ondemand", "proto/shardstream/v1", "stream", "tcp"},
 	// Tests, and the programs that they run.
 	"test":                             {},
 	"test/certs":                       {"mtls", "mtls/authority"},

@@ -128,6 +128,9 @@ const removeEvery = 500 * time.Millisecond
 // notYet is the refusal of a command that may succeed later.
 type notYet struct{ error }
 
+// notFound is the refusal of a command that names something that the cluster does not have.
+type notFound struct{ error }
+
 type rebalanceCmd struct {
 	actFlags
 	waitFlags
@@ -188,6 +191,8 @@ func (f *actFlags) act(ctx context.Context, cmd *pb.Command) (index uint64, err 
 		switch {
 		case err == nil && result.GetError() == pb.ErrorKind_ERROR_KIND_UNAVAILABLE:
 			return 0, notYet{fmt.Errorf("%s; nothing was changed yet", result.GetDetail())}
+		case err == nil && result.GetError() == pb.ErrorKind_ERROR_KIND_NOT_FOUND:
+			return 0, notFound{fmt.Errorf("%s; nothing was changed", result.GetDetail())}
 		case err == nil && result.GetError() != pb.ErrorKind_ERROR_KIND_NONE:
 			return 0, fmt.Errorf("%s; nothing was changed", result.GetDetail())
 		case err == nil:

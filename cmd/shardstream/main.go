@@ -55,6 +55,7 @@ type cli struct {
 	Certs      certsCmd      `cmd:"" help:"Create and renew the certificates of a cluster."`
 	Keyring    keyringCmd    `cmd:"" help:"Create and change a file of encryption keys."`
 	Log        logCmd        `cmd:"" help:"Check the data directory of a stopped node."`
+	Kubernetes kubernetesCmd `cmd:"" hidden:"" help:"Run a job of the Helm chart."`
 	Version    versionCmd    `cmd:"" help:"Print the version."`
 }
 

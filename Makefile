@@ -20,7 +20,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-console clean race-note
+.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-floods test-chaos test-kubernetes manifests test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-console clean race-note
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -121,6 +121,22 @@ test-soak: build ## The long form of the cluster tests and simulations: 20 round
 # Needs root, because it makes network namespaces. They end with the test.
 test-statefulset: ## Replay the life of the Kubernetes pods in network namespaces (root; a few minutes).
 	SHARDSTREAM_NETNS=1 $(GO) test -v -count=1 -timeout 20m ./test/statefulset
+
+# The programs of Kubernetes come from conda-forge, with micromamba. To use others, name their folder
+# in KUBERNETES_BIN. RUN selects scenarios.
+KUBERNETES     := 1.34.3
+KUBERNETES_BIN ?= $(CACHE)/kubernetes-$(KUBERNETES)/bin
+WITH_KUBERNETES = PATH="$(abspath $(KUBERNETES_BIN)):$$PATH"
+
+$(CACHE)/kubernetes-$(KUBERNETES)/bin/helm:
+	micromamba create --yes --quiet --prefix $(abspath $(@D)/..) --override-channels --channel conda-forge \
+	  kubernetes-server=$(KUBERNETES) kubernetes-node=$(KUBERNETES) kubernetes-client=$(KUBERNETES) kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
+
+manifests: $(KUBERNETES_BIN)/helm ## Render deploy/kubernetes and deploy/cert-manager from the Helm chart. Commit them.
+	$(WITH_KUBERNETES) deploy/helm/render.sh
+
+test-kubernetes: $(KUBERNETES_BIN)/helm ## Install the chart in a real Kubernetes, and update, break and scale it under load (root; up to 20 minutes).
+	$(WITH_KUBERNETES) SHARDSTREAM_KUBERNETES=1 $(GO) test -C test/kubernetes -v -count=1 -timeout 60m -run '/$(RUN)'
 
 # Everything is installed below .cache/ and test/clients. Clients that can't be installed
 # are named and skipped. RUN selects tests.

@@ -1,15 +1,4 @@
-# With this file, cert-manager creates and renews the certificates that deploy/kubernetes mounts.
-# docs/install.md has the steps.
-#
-# Each cluster needs its own authority. Do not use a shared ClusterIssuer: anyone who can get a
-# certificate from the issuer can join the cluster.
-apiVersion: cert-manager.io/v1
-kind: Issuer
-metadata:
-  name: shardstream-self-signed
-spec:
-  selfSigned: {}
----
+# `make manifests` renders this file from deploy/helm/shardstream. Do not edit it.
 # No pod mounts this Secret.
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -23,13 +12,6 @@ spec:
   duration: 87600h # 10 years
   # Keep the key at a renewal. With a new key, renewed and other pods would refuse each other.
   privateKey: {algorithm: ECDSA, rotationPolicy: Never}
----
-apiVersion: cert-manager.io/v1
-kind: Issuer
-metadata:
-  name: shardstream
-spec:
-  ca: {secretName: shardstream-authority}
 ---
 # By default, a certificate lasts 90 days, and cert-manager renews it 30 days before its end.
 apiVersion: cert-manager.io/v1
@@ -57,7 +39,11 @@ spec:
   usages: [digital signature, client auth, server auth]
   # The names by which clients reach the gateways. The second name is SERVICE.NAMESPACE.svc, and
   # localhost is for "kubectl port-forward".
-  dnsNames: [shardstream, shardstream.shardstream.svc, localhost]
+  dnsNames:
+    - shardstream
+    - shardstream.shardstream.svc
+    - shardstream.shardstream.svc.cluster.local
+    - localhost
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -70,3 +56,22 @@ spec:
   subject: {organizationalUnits: [shardstream-operator]}
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}
   usages: [digital signature, client auth]
+---
+# With these objects, cert-manager creates and renews the certificates that the pods mount.
+# docs/install.md has the steps.
+#
+# Each cluster needs its own authority. Do not use a shared ClusterIssuer: anyone who can get a
+# certificate from the issuer can join the cluster.
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata:
+  name: shardstream-self-signed
+spec:
+  selfSigned: {}
+---
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata:
+  name: shardstream
+spec:
+  ca: {secretName: shardstream-authority}

@@ -1,4 +1,19 @@
-# Three brokers, which have the data. Each has its own disk.
+# `make manifests` renders this file from deploy/helm/shardstream. Do not edit it.
+# When nodes are drained, Kubernetes evicts one broker at a time, and waits until the previous
+# one is ready again. If two of three brokers were down, all writes would stop.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: shardstream-broker
+  labels: &labels
+    app.kubernetes.io/name: shardstream
+    app.kubernetes.io/component: broker
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: *labels
+---
+# The brokers, which have the data. Each has its own disk.
 #
 # A pod may restart with another address or on another machine. Its disk has the node's name
 # and data, and the other brokers learn the new address by gossip.
@@ -22,20 +37,6 @@ spec:
     - {name: gossip, port: 7072, targetPort: gossip}
     - {name: gossip-udp, port: 7072, targetPort: gossip-udp, protocol: UDP}
     - {name: admin, port: 7073, targetPort: admin}
----
-# When nodes are drained, Kubernetes evicts one broker at a time, and waits until the previous
-# one is ready again. If two of three brokers were down, all writes would stop.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: shardstream-broker
-  labels: &labels
-    app.kubernetes.io/name: shardstream
-    app.kubernetes.io/component: broker
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: *labels
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -70,10 +71,9 @@ spec:
         prometheus.io/port: "7073"
         prometheus.io/path: /metrics
     spec:
-      # After SIGTERM, a broker hands over its shards within --shutdown-timeout. Then it
-      # finishes running calls and syncs its disk. Nothing must happen before the signal, so
-      # there is no preStop hook.
-      terminationGracePeriodSeconds: 45
+      # The time for preStop and --shutdown-timeout, and a margin. After SIGTERM, a broker hands
+      # over its shards, finishes running calls and syncs its disk.
+      terminationGracePeriodSeconds: 345
       automountServiceAccountToken: false
       # Without this, Kubernetes sets environment variables named after Services. The broker
       # would read SHARDSTREAM_... as its own settings.
@@ -104,7 +104,7 @@ spec:
             matchLabels: *labels
       containers:
         - name: broker
-          image: shardstream
+          image: shardstream:dev
           args:
             - broker
             - --node-id=$(POD_NAME)
@@ -115,7 +115,7 @@ spec:
             - --advertise=$(POD_IP)
             - --join=shardstream-broker:7072
             # The number of brokers that form the cluster at the first start. It has no effect
-            # later. If you increase replicas above, the new brokers join the existing cluster.
+            # later. It is more than half of the replicas, so that they can't form two clusters.
             - --bootstrap-expect=3
             - --certs=/etc/shardstream/broker
             - --shutdown-timeout=30s
@@ -140,6 +140,11 @@ spec:
             - {name: gossip, containerPort: 7072}
             - {name: gossip-udp, containerPort: 7072, protocol: UDP}
             - {name: admin, containerPort: 7073}
+          lifecycle:
+            # Kubernetes sends SIGTERM after this call. The broker answers when its stop would
+            # neither lose records nor block a shard, or when the wait has ended.
+            preStop:
+              httpGet: {path: "/v1/restart-check?wait=300s", port: admin}
           # The probes need no certificate, because the admin port serves plain HTTP.
           #
           # This probe succeeds as long as the process runs, even during a long recovery. It
@@ -189,8 +194,8 @@ spec:
       spec:
         # Use ReadWriteOncePod if your storage driver supports it.
         accessModes: [ReadWriteOnce]
-        # This uses the default storage class. Each put waits for a sync of the disk, which is
-        # much faster on a local SSD than on a network disk.
+        # Each put waits for a sync of the disk, which is much faster on a local SSD than on a
+        # network disk.
         resources:
           requests:
             storage: 100Gi

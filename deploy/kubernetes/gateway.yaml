@@ -1,19 +1,4 @@
-# The gateways, which serve the Kinesis API. They are stateless; run as many as the load needs.
-#
-# Clients in the Kubernetes cluster use https://shardstream.NAMESPACE.svc:4567. They need the
-# authority's ca.crt, and an access key from the Secret shardstream-keys.
-apiVersion: v1
-kind: Service
-metadata:
-  name: shardstream
-  labels: &labels
-    app.kubernetes.io/name: shardstream
-    app.kubernetes.io/component: gateway
-spec:
-  selector: *labels
-  ports:
-    - {name: kinesis, port: 4567, targetPort: kinesis}
----
+# `make manifests` renders this file from deploy/helm/shardstream. Do not edit it.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -27,6 +12,23 @@ spec:
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: *labels
+---
+# The gateways, which serve the Kinesis API. They are stateless; run as many as the load needs.
+#
+# Clients in the Kubernetes cluster use https://shardstream.NAMESPACE.svc:4567. They need the
+# authority's ca.crt, and an access key from the Secret shardstream-keys.
+apiVersion: v1
+kind: Service
+metadata:
+  name: shardstream
+  labels: &labels
+    app.kubernetes.io/name: shardstream
+    app.kubernetes.io/component: gateway
+spec:
+  type: ClusterIP
+  selector: *labels
+  ports:
+    - {name: kinesis, port: 4567, targetPort: kinesis}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -50,7 +52,7 @@ spec:
         prometheus.io/port: "7083"
         prometheus.io/path: /metrics
     spec:
-      # The time for preStop and --shutdown-timeout, and a margin.
+      # The time for preStop, --shutdown-delay (5 s) and --shutdown-timeout, and a margin.
       terminationGracePeriodSeconds: 45
       automountServiceAccountToken: false
       enableServiceLinks: false # see broker.yaml
@@ -67,9 +69,14 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: *labels
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: *labels
       containers:
         - name: gateway
-          image: shardstream
+          image: shardstream:dev
           args:
             - gateway
             - --brokers=shardstream-broker:7070
@@ -89,9 +96,8 @@ spec:
             - {name: kinesis, containerPort: 4567}
             - {name: admin, containerPort: 7083}
           lifecycle:
-            # After SIGTERM, a gateway accepts no new connections. But the nodes may send
-            # some until they know that the pod is no longer part of the Service. So wait
-            # before the signal.
+            # The nodes send new connections until they know that the pod is no longer part of
+            # the Service. So wait before the signal.
             preStop:
               sleep: {seconds: 5}
           livenessProbe:

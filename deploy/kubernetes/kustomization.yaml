@@ -1,8 +1,8 @@
 # The pods need Secrets with certificates and access keys. docs/install.md has the steps. If your
 # cluster runs without TLS, follow "Moving an installation to TLS" in docs/operations.md instead.
 #
-# Set the name and tag of your image below. To try this on a single node (kind, minikube),
-# remove the podAntiAffinity from broker.yaml, so that all three brokers can run there.
+# Set the name and tag of your image below. The other files come from the Helm chart: change them
+# with kustomize's patches, or use the chart.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -13,4 +13,4 @@ resources:
 images:
   - name: shardstream
     newName: shardstream
-    newTag: latest
+    newTag: dev

@@ -1,3 +1,4 @@
+# `make manifests` renders this file from deploy/helm/shardstream. Do not edit it.
 # A pod in which people run "shardstream cluster" and "shardstream stream":
 #
 #   kubectl exec deploy/shardstream-operator -- /shardstream cluster drain shardstream-broker-3 --wait
@@ -33,7 +34,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: shardstream
+          image: shardstream:dev
           # The image has no "sleep". This command keeps running even if no broker answers.
           args: [cluster, status, --watch=true, --interval=5m, --json=true]
           # The commands of "kubectl exec" get these variables too.

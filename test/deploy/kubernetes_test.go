@@ -2,8 +2,10 @@ package deploy
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -84,7 +86,10 @@ type container struct {
 		ContainerPort  int
 	}
 	Lifecycle struct {
-		PreStop struct{ Sleep struct{ Seconds int } }
+		PreStop struct {
+			Sleep   struct{ Seconds int }
+			HTTPGet struct{ Path, Port string }
+		}
 	}
 	LivenessProbe, ReadinessProbe *struct {
 		HTTPGet                         struct{ Path, Port string }
@@ -243,7 +248,14 @@ func checkWorkload(t *testing.T, w object, all []object) (problems []string) {
 	}
 
 	preStop := time.Duration(c.Lifecycle.PreStop.Sleep.Seconds) * time.Second
-	if least := preStop + cmd.shutdownTimeout(t) + 5*time.Second; time.Duration(pod.TerminationGracePeriodSeconds)*time.Second < least {
+	if cmd.name == "broker" {
+		hook := c.Lifecycle.PreStop.HTTPGet
+		if preStop, err = time.ParseDuration(strings.TrimPrefix(hook.Path, "/v1/restart-check?wait=")); err != nil || hook.Port != "admin" {
+			bad("stops without the restart check of the admin port")
+		}
+	}
+	delay, _ := time.ParseDuration(flagsOf(t, cmd.name)["shutdown-delay"]) // 0 for a broker
+	if least := preStop + delay + cmd.shutdownTimeout(t) + 5*time.Second; time.Duration(pod.TerminationGracePeriodSeconds)*time.Second < least {
 		bad("is killed after %d s, preStop, --shutdown-timeout and a margin need %s", pod.TerminationGracePeriodSeconds, least)
 	}
 	problems = append(problems, checkPorts(t, w, c, cmd, all)...)
@@ -490,6 +502,24 @@ func manifests(t *testing.T) string {
 	return strings.Join(texts, "---\n")
 }
 
+// TestRenderedFilesAreFresh compares the sums that `make manifests` has written with the chart and
+// with the rendered files. It needs no Helm.
+func TestRenderedFilesAreFresh(t *testing.T) {
+	sums := read(t, "deploy/helm/rendered.sum")
+	for _, pattern := range []string{"helm/render.sh", "helm/*/values.yaml", "helm/*/templates/*", "cert-manager/*", "kubernetes/*"} {
+		names, _ := fs.Glob(os.DirFS(root+"/deploy"), pattern)
+		if len(names) == 0 {
+			t.Errorf("deploy/%s matches no file", pattern)
+		}
+		for _, name := range names {
+			line := fmt.Sprintf("%x  %s\n", sha256.Sum256([]byte(read(t, "deploy/"+name))), name)
+			if !strings.Contains(sums, line) && name != "kubernetes/kustomization.yaml" {
+				t.Errorf("deploy/%s has changed: edit only the chart, and run make manifests", name)
+			}
+		}
+	}
+}
+
 func TestKubernetes(t *testing.T) {
 	s := kubernetesSchemas(t)
 	breakIt(t, manifests(t), func(text string) []string { return checkManifests(t, s, text) }, append([]mistake{
@@ -525,6 +555,8 @@ func TestKubernetes(t *testing.T) {
 		{"a port that the network policy blocks", "        - {port: raft}\n", "", "opens"},
 		{"killed during the shutdown", "terminationGracePeriodSeconds: 45", "terminationGracePeriodSeconds: 30", "is killed after 30 s"},
 		{"a shutdown longer than the grace period", "--shutdown-timeout=30s", "--shutdown-timeout=60s", "is killed after 45 s"},
+		{"killed during the restart check", "wait=300s", "wait=330s", "is killed after 345 s"},
+		{"no restart check", "/v1/restart-check?wait=300s", "/healthz", "without the restart check"},
 		{"liveness that depends on the cluster", "path: /healthz", "path: /readyz", "liveness"},
 		{"impatient", "failureThreshold: 6", "failureThreshold: 1", "is killed after 10 s"},
 		{"no readiness", "readinessProbe:", "startupProbe:", "readiness"},

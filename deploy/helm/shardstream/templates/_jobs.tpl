@@ -1,0 +1,88 @@
+{{- define "shardstream.jobLabels" -}}
+{app.kubernetes.io/name: shardstream, app.kubernetes.io/component: job}
+{{- end }}
+
+{{/* Takes a dict with "name", and with "hook" if the object is a hook. Helm creates lower weights first. */}}
+{{- define "shardstream.jobMetadata" -}}
+metadata:
+  name: {{ .name }}
+  labels: {{ include "shardstream.jobLabels" . }}
+  {{- if .hook }}
+  annotations:
+    helm.sh/hook: {{ .hook }}
+    helm.sh/hook-weight: {{ .weight | default 0 | quote }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+  {{- end }}
+{{- end }}
+
+{{/* Takes a dict with "root", "name", "hook" and "rules", and returns a service account with those rights. */}}
+{{- define "shardstream.jobAccount" -}}
+apiVersion: v1
+kind: ServiceAccount
+{{ include "shardstream.jobMetadata" (pick . "name" "hook") }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+{{ include "shardstream.jobMetadata" (pick . "name" "hook") }}
+rules: {{ .rules | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+{{ include "shardstream.jobMetadata" (pick . "name" "hook") }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ .name }}, namespace: {{ quote .root.Release.Namespace }}}
+{{- end }}
+
+{{/*
+Takes a dict with "root", "args" and optionally "account", "env" and "operator", and returns the spec
+of a pod that runs one command. With "operator", the pod gets the operator's certificate.
+*/}}
+{{- define "shardstream.jobPod" -}}
+restartPolicy: Never
+{{- with include "shardstream.placement" (list .root .root.Values.gateway) | fromYaml }}
+{{ toYaml . }}
+{{- end }}
+{{- if .account }}
+serviceAccountName: {{ .account }}
+{{- else }}
+automountServiceAccountToken: false
+{{- end }}
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  seccompProfile: {type: RuntimeDefault}
+containers:
+  - name: job
+    {{- include "shardstream.image" .root | nindent 4 }}
+    args: {{ toJson .args }}
+    {{- with .env }}
+    env: {{ toJson . }}
+    {{- end }}
+    resources:
+      requests: {cpu: 10m, memory: 64Mi}
+      limits: {memory: 512Mi}
+    terminationMessagePolicy: FallbackToLogsOnError
+    securityContext:
+      allowPrivilegeEscalation: false
+      readOnlyRootFilesystem: true
+      capabilities: {drop: [ALL]}
+    volumeMounts:
+      - {name: tmp, mountPath: /tmp}
+      {{- if .operator }}
+      - {name: certs, mountPath: /etc/shardstream/operator, readOnly: true}
+      {{- end }}
+volumes:
+  # In memory, because a job may put keys there.
+  - name: tmp
+    emptyDir: {medium: Memory, sizeLimit: 8Mi}
+  {{- if .operator }}
+  # Optional, so that a missing certificate does not block the upgrade that repairs it.
+  - name: certs
+    secret: {secretName: {{ .root.Values.secrets.operator }}, defaultMode: 0440, optional: true}
+  {{- end }}
+{{- end }}

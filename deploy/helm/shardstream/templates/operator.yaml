@@ -1,0 +1,59 @@
+{{- include "shardstream.patched" (list . "shardstream.operator") }}
+{{- define "shardstream.operator" }}
+# A pod in which people run "shardstream cluster" and "shardstream stream":
+#
+#   kubectl exec deploy/shardstream-operator -- /shardstream cluster drain shardstream-broker-3 --wait
+#
+# A broker's pod can't run a drain, because its certificate has another role. "kubectl port-forward"
+# is not enough either, because the commands call each broker at the address of its pod.
+#
+# Anyone who may exec into this pod is an operator. Brokers and gateways work without this pod, so
+# you can scale it to 0 between uses.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: shardstream-operator
+  labels: &labels
+    app.kubernetes.io/name: shardstream
+    app.kubernetes.io/component: operator
+spec:
+  replicas: {{ .Values.operator.replicas }}
+  selector:
+    matchLabels: *labels
+  template:
+    metadata:
+      labels: *labels
+    spec:
+      {{- include "shardstream.placement" (list . .Values.gateway) }}
+      automountServiceAccountToken: false
+      enableServiceLinks: false # see broker.yaml
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532 # lets the process read the Secret
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: operator
+          {{- include "shardstream.image" . | nindent 10 }}
+          # The image has no "sleep". This command keeps running even if no broker answers.
+          args: [cluster, status, --watch=true, --interval=5m, --json=true]
+          # The commands of "kubectl exec" get these variables too.
+          env:
+            - {name: SHARDSTREAM_BROKER, value: "shardstream-broker:7070"}
+            - {name: SHARDSTREAM_CERTS, value: /etc/shardstream/operator}
+          resources:
+            requests: {cpu: 10m, memory: 64Mi}
+            limits: {memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: certs, mountPath: /etc/shardstream/operator, readOnly: true}
+      volumes:
+        - name: certs
+          secret: {secretName: {{ .Values.secrets.operator }}, defaultMode: 0440}
+{{- end }}

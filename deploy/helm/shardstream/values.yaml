@@ -1,0 +1,127 @@
+# The objects have fixed names, so install each cluster in its own namespace.
+# docs/install.md has the steps.
+
+image:
+  repository: shardstream
+  tag: dev
+  # If set, such as sha256:0123..., the digest replaces the tag.
+  digest: ""
+  # Always, IfNotPresent or Never. By default, Kubernetes chooses by the tag.
+  pullPolicy: ""
+  # The names of Secrets for a private registry.
+  pullSecrets: []
+
+broker:
+  # If you lower this number, a job first drains and removes the surplus brokers, and deletes
+  # their volume claims.
+  replicas: 3
+  # A request. Brokers have no CPU limit.
+  cpu: "1"
+  # The request and the limit, in Mi or Gi. GOMEMLIMIT is 85 % of it.
+  memory: 4Gi
+  # Kubernetes does not let you change these three values after the installation.
+  storage:
+    size: 100Gi
+    # Each put waits for a sync of the disk, which is much faster on a local SSD than on a
+    # network disk. Empty means the default storage class.
+    className: ""
+    # Use ReadWriteOncePod if your storage driver supports it.
+    accessMode: ReadWriteOnce
+  # "required" needs a Kubernetes node for each broker. "preferred" is for trials on kind or minikube.
+  separateNodes: required
+  # "required" leaves a broker pending if it would make the zones uneven, or if the nodes have no
+  # label topology.kubernetes.io/zone.
+  spreadZones: preferred
+  # Before a broker stops, it waits this long at most for a moment in which its stop harms no shard.
+  restartCheckSeconds: 300
+  # More flags of "shardstream broker", such as [--replace-after=30m].
+  extraArgs: []
+  nodeSelector: {}
+  tolerations: []
+
+gateway:
+  replicas: 2
+  cpu: "1"
+  memory: 1Gi
+  service:
+    type: ClusterIP
+    annotations: {}
+  # More flags of "shardstream gateway".
+  extraArgs: []
+  nodeSelector: {}
+  tolerations: []
+
+operator:
+  # The pod in which people run "shardstream cluster". Brokers and gateways work without it.
+  replicas: 1
+
+tls:
+  # Who issues the certificates:
+  #   job           a job of this chart, which also renews them
+  #   cert-manager  cert-manager, with an authority for this cluster alone
+  #   existing      you, in the Secrets that "secrets" names
+  issuer: job
+  # More DNS names or IPv4 addresses by which clients reach the gateways. The Service's names and
+  # localhost are always included.
+  hosts: []
+  job:
+    # How long certificates last.
+    days: 365
+    # When the job renews them. Each "helm upgrade" renews them too.
+    schedule: "17 3 * * 1"
+    # To replace the authority and all keys, upgrade three times: with add, use and retire.
+    rotate: ""
+
+auth:
+  # If the Secret of secrets.keys does not exist, a job creates it with one key that has full
+  # access. It also stores that key in the Secret of secrets.admin.
+  createAdminKey: true
+
+# The names of the Secrets. To use your own, set tls.issuer to existing, or auth.createAdminKey to false.
+secrets:
+  # ca.crt, tls.crt and tls.key, for each role.
+  broker: shardstream-broker
+  gateway: shardstream-gateway
+  operator: shardstream-operator
+  # gossip.key, unless the brokers' Secret has that file.
+  gossip: shardstream-gossip
+  # The authority's key. No broker or gateway mounts it.
+  authority: shardstream-authority
+  # keys.yaml, as in docs/access.md.
+  keys: shardstream-keys
+  # AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, with which "helm test" puts records.
+  admin: shardstream-admin
+
+networkPolicy:
+  enabled: true
+
+# The first two need the Prometheus operator. Add the labels by which your Prometheus selects objects.
+monitoring:
+  serviceMonitor:
+    enabled: false
+    interval: 30s
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+  # A ConfigMap for Grafana's sidecar.
+  dashboard:
+    enabled: false
+    labels: {grafana_dashboard: "1"}
+  # The jobs are PREFIX-broker and PREFIX-gateway, in the ServiceMonitor and in the alerts. If one
+  # Prometheus scrapes several clusters, give each its own prefix, such as shardstream-eu.
+  jobPrefix: shardstream
+
+# Changes to any object, by KIND/NAME. Maps are merged, and null deletes a key. Lists whose items
+# all have a name are merged by name. Other lists are replaced. For example:
+#
+#   patches:
+#     StatefulSet/shardstream-broker:
+#       spec:
+#         template:
+#           spec:
+#             priorityClassName: important
+#             containers:
+#               - name: broker
+#                 env: [{name: SHARDSTREAM_LOG_LEVEL, value: debug}]
+patches: {}

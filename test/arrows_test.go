@@ -120,6 +120,7 @@ var arrows = map[string][]string{
 	"test/e2e":                         {},
 	"test/cluster":                     {},
 	"test/deploy":                      {},
+	"test/kubernetes":                  {},
 	"test/oracles":                     {},
 	"test/realclients":                 {},
 	"test/statefulset":                 {},

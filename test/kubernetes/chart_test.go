@@ -1,0 +1,100 @@
+//go:build linux
+
+package kubernetes
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// render returns the chart's objects by KIND/NAME, each as one line of JSON.
+func render(t *testing.T, values string) (map[string]string, error) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "values.yaml")
+	must(t, os.WriteFile(file, []byte(values), 0o600))
+	out, err := try("helm", "template", "shardstream", chart, "--kube-version=1.30.0", "--namespace=eu", "--values", file)
+	objects := map[string]string{}
+	for d := yaml.NewDecoder(strings.NewReader(out)); err == nil; {
+		var o map[string]any
+		if err := d.Decode(&o); errors.Is(err, io.EOF) {
+			break
+		} else {
+			must(t, err)
+		}
+		text, err := json.Marshal(o)
+		must(t, err)
+		objects[fmt.Sprint(o["kind"], "/", o["metadata"].(map[string]any)["name"])] = string(text)
+	}
+	return objects, err
+}
+
+// TestValues covers the values that the scenarios do not use.
+func TestValues(t *testing.T) {
+	needsKubernetes(t)
+	const broker, gateway, job = "StatefulSet/shardstream-broker", "Deployment/shardstream-gateway", "Job/shardstream-secrets"
+	digest := "sha256:" + strings.Repeat("0", 64)
+	for _, tt := range []struct{ values, object, want, unwanted string }{
+		{"image: {digest: '" + digest + "'}", job, `"shardstream@` + digest, ":dev"},
+		{"image: {pullSecrets: [registry]}", job, `"imagePullSecrets":[{"name":"registry"}]`, ""},
+		{"broker: {memory: 8Gi, nodeSelector: {disk: ssd}}", broker, `"6960MiB"`, "4Gi"},
+		{"broker: {replicas: 6}", broker, "--bootstrap-expect=4", ""},
+		{"broker: {restartCheckSeconds: 600}", broker, `"terminationGracePeriodSeconds":645`, "300s"},
+		{"broker: {spreadZones: required}", broker, "DoNotSchedule", ""},
+		{"tls: {hosts: [a.example]}", job, "shardstream.eu.svc.cluster.local,localhost,a.example", ""},
+		{"tls: {issuer: cert-manager}", job, "--gossip=shardstream-gossip", "authority"},
+		{"tls: {issuer: cert-manager, hosts: [10.0.0.1]}", "Certificate/shardstream-gateway", `"localhost"],"ipAddresses":["10.0.0.1"]`, ""},
+		{"{tls: {issuer: existing}, auth: {createAdminKey: false}}", job, "", "Job"},
+		{"secrets: {keys: mine}", gateway, `"secretName":"mine"`, "shardstream-keys"},
+		{"monitoring: {jobPrefix: shardstream-eu, serviceMonitor: {enabled: true}}", "ServiceMonitor/shardstream", `"shardstream-eu-$1"`, ""},
+		{"monitoring: {jobPrefix: shardstream-eu, prometheusRule: {enabled: true}}", "PrometheusRule/shardstream", `job=\"shardstream-eu-broker\"`, `"shardstream-.+`},
+		{"monitoring: {dashboard: {enabled: true}}", "ConfigMap/shardstream-dashboard", `\"panels\"`, ""},
+		{
+			"patches: {" + gateway + ": {spec: {template: {spec: {containers: [{name: gateway, lifecycle: null, env: [{name: A, value: b}]}]}}}}}",
+			gateway, `"value":"870MiB"},{"name":"A","value":"b"}]`, "preStop",
+		},
+		{"patches: {" + gateway + ": {metadata: {labels: {team: a}}}}", gateway, `"team":"a"`, `"team":"a"}},"strategy"`},
+	} {
+		objects, err := render(t, tt.values)
+		must(t, err)
+		if got := objects[tt.object]; !strings.Contains(got, tt.want) || tt.unwanted != "" && strings.Contains(got, tt.unwanted) {
+			t.Errorf("%s: want %s and not %s in %s", tt.values, tt.want, tt.unwanted, got)
+		}
+	}
+	for values, want := range map[string]string{
+		"broker: {replicas: 2}":                  "replicas",
+		"broker: {replica: 5}":                   "replica",
+		"patches: {Service/gateway: {spec: {}}}": "there is no object Service/gateway",
+	} {
+		if _, err := render(t, values); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", values, err, want)
+		}
+	}
+}
+
+func TestEveryObjectTakesPatches(t *testing.T) {
+	needsKubernetes(t)
+	const monitoring = "monitoring: {serviceMonitor: {enabled: true}, prometheusRule: {enabled: true}, dashboard: {enabled: true}}\n"
+	for _, values := range []string{monitoring, "tls: {issuer: cert-manager}\n"} {
+		objects, err := render(t, values)
+		must(t, err)
+		values += "patches:\n"
+		for name := range objects {
+			values += "  " + name + ": {metadata: {annotations: {patched: here}}}\n"
+		}
+		patched, err := render(t, values)
+		must(t, err)
+		for name := range objects {
+			if !strings.Contains(patched[name], `"patched":"here"`) {
+				t.Errorf("%s ignores its patch", name)
+			}
+		}
+	}
+}

@@ -136,7 +136,7 @@ manifests: $(KUBERNETES_BIN)/helm ## Render deploy/kubernetes and deploy/cert-ma
 	$(WITH_KUBERNETES) deploy/helm/render.sh
 
 test-kubernetes: $(KUBERNETES_BIN)/helm ## Install the chart in a real Kubernetes, and update, break and scale it under load (root; up to 20 minutes).
-	$(WITH_KUBERNETES) SHARDSTREAM_KUBERNETES=1 $(GO) test -C test/kubernetes -v -count=1 -timeout 60m -run '/$(RUN)'
+	$(WITH_KUBERNETES) SHARDSTREAM_KUBERNETES=1 $(GO) test -C test/kubernetes -v -count=1 -timeout 60m -run '/($(RUN))'
 
 # Everything is installed below .cache/ and test/clients. Clients that can't be installed
 # are named and skipped. RUN selects tests.

@@ -206,8 +206,10 @@ func (l *Lab) addGateway(ctx context.Context, name string) error {
 		return err
 	}
 	p.env = append(p.env, insecure) // the gateway checks no signatures
+	// This is no flag, because the previous release would refuse it.
+	p.env = append(p.env, "SHARDSTREAM_SHUTDOWN_DELAY=0s")
 	p.args = []string{
-		"gateway", "--shutdown-delay", "0s", "--listen", host.Address + ":" + apiPort, "--brokers", l.brokers(), "--http-listen", host.Address + ":" + httpPort,
+		"gateway", "--listen", host.Address + ":" + apiPort, "--brokers", l.brokers(), "--http-listen", host.Address + ":" + httpPort,
 		// With a delay of 0, calls would answer after their transitions, and faults would miss those.
 		"--transition-delay", "1ns", "--shutdown-timeout", "5s",
 	}

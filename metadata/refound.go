@@ -12,7 +12,7 @@ import (
 )
 
 // The previous cluster may have continued after the state that a successor starts from. The
-// successor skips these many replica ids and epochs, so that it uses none of them twice (I4, I8).
+// successor skips this many replica ids and epochs, to use none of them twice (I4, I8).
 const (
 	replicaIDsSkipped = 1 << 24
 	epochsSkipped     = 1 << 16

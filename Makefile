@@ -99,7 +99,7 @@ test-long: clients ## The long form of test-e2e: 100 rounds of kill -9, larger i
 test-cluster: ## Kill, pause and break clusters of real processes under load, in the short form.
 	$(GO) test -v -count=1 -timeout 20m ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
 
-test-disasters: ## Lose disks, zones and streams under load, recover or restore, and count the records (15 minutes).
+test-disasters: ## Lose disks, zones and streams under load, recover or restore, and count the records (five minutes).
 	SHARDSTREAM_ROUNDS=$(ROUNDS) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
 
 # The commit of the previous release. Raise it after each release.

@@ -140,7 +140,7 @@ func (f *fleet) offer(ctx context.Context, perSecond float64, connections int, s
 			mu.Lock()
 			if err != nil {
 				if l.failed++; l.failed == 1 {
-					fmt.Fprintln(os.Stderr, "the first failed call of the next row:", err)
+					fmt.Fprintln(os.Stderr, "the first failed call of a load:", err)
 				}
 			} else {
 				l.ms = append(l.ms, time.Since(due).Seconds()*1000)

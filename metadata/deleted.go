@@ -116,7 +116,7 @@ func (d *draft) hide(s *pb.Stream) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
-// rename gives a stream a free name, and returns a copy of the stream that the caller may change.
+// rename changes a stream's name to a free one, and returns a copy of the stream that the caller may change.
 func (d *draft) rename(id uint64, name string) *pb.Stream {
 	s := d.editStream(id)
 	d.ownNames().Delete([]byte(s.GetName()))

@@ -76,7 +76,7 @@ func checkClientDiff(t *rapid.T, old, new *State) {
 	}
 }
 
-// TestClientsCannotTellThatStreamsAreKept gives the same commands to a cluster that keeps deleted
+// TestClientsCannotTellThatStreamsAreKept applies the same commands to a cluster that keeps deleted
 // streams and to a cluster that does not. Clients must get the same results and see the same streams.
 func TestClientsCannotTellThatStreamsAreKept(tb *testing.T) {
 	seenBy := func(w *world) (all []string) {

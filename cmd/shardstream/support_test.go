@@ -65,7 +65,7 @@ func hangUp(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// TestSupportBundleHasNoSecrets gives a cluster every kind of secret, uses them, and searches the bundle
+// TestSupportBundleHasNoSecrets uses every kind of secret in a cluster, and searches the bundle
 // for each.
 func TestSupportBundleHasNoSecrets(t *testing.T) {
 	expect := inEmptyDir(t)

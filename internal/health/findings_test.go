@@ -231,6 +231,13 @@ func TestFindings(t *testing.T) {
 			"warning: 1 shard has fewer in-sync replicas|",
 			"warning: puts had to wait for broker node-3: leaders keep 1 replica of it out of the in-sync sets until |its disk",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 1}},
+		{"a full disk keeps a replica behind", func(v *health.View) {
+			v.Nodes["node-3"].Status.DiskFull = true
+			v.Meta.ByID[1].Shards[0].InSync = []uint64{1, 2}
+		}, []string{
+			"critical: the disk of broker node-3 is almost full|",
+			"warning: 1 shard has fewer in-sync replicas|free disk space on broker node-3",
+		}, health.ShardCounts{Total: 6, UnderReplicated: 1}},
 		{"disks", func(v *health.View) {
 			v.Nodes["node-1"].Status.DiskFull, v.Nodes["node-1"].Status.DiskFree = true, 100<<20
 			v.Nodes["node-2"].Status.DiskStalled = true

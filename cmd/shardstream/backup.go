@@ -7,8 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"shardstream/backup"
 	"shardstream/internal/bucket"
+	"shardstream/internal/health"
 	"shardstream/internal/text"
 	"shardstream/mtls"
 )
@@ -134,6 +137,8 @@ type restoreCmd struct {
 	ClusterID string   `env:"-" placeholder:"ID" help:"The id that the restore of the first broker printed (default: a new id)."`
 	List      bool     `env:"-" help:"Only list the backups."`
 	DryRun    bool     `env:"-" help:"Only read the backup, check its checksums, and show what each broker would get."`
+	// The Helm chart restores all brokers at once, so no broker can print the id for the others.
+	Seed uuid.UUID `hidden:"" env:"-" help:"Derive the cluster's id from this random UUID."`
 }
 
 func (restoreCmd) Help() string {
@@ -189,6 +194,9 @@ func (c *restoreCmd) Run(e *env) error {
 	if report.ClusterID, err = k.ClusterID(c.ClusterID, nodes); err != nil {
 		return usageError{err}
 	}
+	if c.Seed != uuid.Nil {
+		report.ClusterID = health.SeedSuccessorID(report.ClusterID, c.Seed)
+	}
 	_, report.Bytes = k.Shares(nodes)
 	done, err := c.withProgress(e, "read", func(p *backup.Progress) error {
 		if c.DryRun {
@@ -207,7 +215,7 @@ func (c *restoreCmd) Run(e *env) error {
 		}
 	} else {
 		lines = append(lines, fmt.Sprintf("restored %s for broker %s in %s", text.Bytes(done.Bytes.Load()), c.NodeID, c.DataDir))
-		if len(nodes) > 1 && c.ClusterID == "" {
+		if len(nodes) > 1 && c.ClusterID == "" && c.Seed == uuid.Nil {
 			lines = append(lines, fmt.Sprintf("For the other brokers, change --node-id and add: --backup %s --cluster-id %s", report.Name, report.ClusterID))
 		}
 	}

@@ -158,6 +158,9 @@ func judgeDisks(disks []*Disk) *LostMajority {
 // NewSuccessorID returns a random cluster id that ends with a checksum of what the cluster starts from.
 func NewSuccessorID(source string) string { return uuid.NewString()[:28] + sourceSum(source) }
 
+// SeedSuccessorID replaces the random part of a successor's id with the seed, and keeps the checksum.
+func SeedSuccessorID(id string, seed uuid.UUID) string { return seed.String()[:28] + id[28:] }
+
 // IsSuccessorID reports whether NewSuccessorID can return the id for this source.
 func IsSuccessorID(id, source string) bool {
 	return uuid.Validate(id) == nil && strings.HasSuffix(id, sourceSum(source))

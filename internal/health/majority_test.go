@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
+
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -39,5 +41,16 @@ func TestLostMajority(t *testing.T) {
 		} else if m != nil && (m.Founder != c.founder || !strings.Contains(m.Finding().What+" / "+m.Finding().Do, c.want)) {
 			t.Errorf("%s: founder %s, %+v", c.name, m.Founder, m.Finding())
 		}
+	}
+}
+
+func TestOneSeedGivesOneSuccessorID(t *testing.T) {
+	seed := uuid.New()
+	id := SeedSuccessorID(NewSuccessorID("a"), seed)
+	if again := SeedSuccessorID(NewSuccessorID("a"), seed); again != id || !IsSuccessorID(id, "a") {
+		t.Errorf("want the same valid id twice, got %s and %s", id, again)
+	}
+	if id == SeedSuccessorID(NewSuccessorID("b"), seed) || id == SeedSuccessorID(NewSuccessorID("a"), uuid.New()) {
+		t.Error("another source or another seed must change the id")
 	}
 }

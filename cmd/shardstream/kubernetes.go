@@ -36,6 +36,7 @@ type kubernetesSecretsCmd struct {
 	Broker    string         `and:"certs" env:"-" placeholder:"SECRET" help:"The brokers' certificate."`
 	Gateway   string         `and:"certs" env:"-" placeholder:"SECRET" help:"The gateways' certificate."`
 	Operator  string         `and:"certs" env:"-" placeholder:"SECRET" help:"The operators' certificate."`
+	Backup    string         `and:"certs" env:"-" placeholder:"SECRET" help:"The certificate for backups."`
 	Hosts     []string       `env:"-" placeholder:"HOST" help:"DNS names or IP addresses by which clients reach the gateways."`
 	Rotate    authority.Step `enum:",add,use,retire" default:"" env:"-" placeholder:"STEP" help:"Take this step of 'shardstream certs rotate' first."`
 	validityFlags
@@ -49,7 +50,7 @@ func (c *kubernetesSecretsCmd) Run(e *env) error {
 		if c.Authority != "" {
 			err = k.Issue(e.ctx, kubernetes.Certificates{
 				Authority: c.Authority, Hosts: c.Hosts, Expiry: c.expiry(), Rotate: c.Rotate,
-				Roles: map[mtls.Role]string{mtls.Broker: c.Broker, mtls.Gateway: c.Gateway, mtls.Operator: c.Operator},
+				Roles: map[mtls.Role]string{mtls.Broker: c.Broker, mtls.Gateway: c.Gateway, mtls.Operator: c.Operator, mtls.Backup: c.Backup},
 			})
 		}
 		if err == nil && c.Gossip != "" {

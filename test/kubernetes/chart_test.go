@@ -40,6 +40,7 @@ func render(t *testing.T, values string) (map[string]string, error) {
 func TestValues(t *testing.T) {
 	needsKubernetes(t)
 	const broker, gateway, job = "StatefulSet/shardstream-broker", "Deployment/shardstream-gateway", "Job/shardstream-secrets"
+	const backup, s3 = "CronJob/shardstream-backup", "backup: {enabled: true, s3: {url: 's3://b/p', endpoint: 'https://s3.example', secret: bucket}}"
 	digest := "sha256:" + strings.Repeat("0", 64)
 	for _, tt := range []struct{ values, object, want, unwanted string }{
 		{"image: {digest: '" + digest + "'}", job, `"shardstream@` + digest, ":dev"},
@@ -52,6 +53,12 @@ func TestValues(t *testing.T) {
 		{"tls: {issuer: cert-manager}", job, "--gossip=shardstream-gossip", "authority"},
 		{"tls: {issuer: cert-manager, hosts: [10.0.0.1]}", "Certificate/shardstream-gateway", `"localhost"],"ipAddresses":["10.0.0.1"]`, ""},
 		{"{tls: {issuer: existing}, auth: {createAdminKey: false}}", job, "", "Job"},
+		{"{}", backup, "", "CronJob"},
+		{"{" + s3 + "}", backup, `"s3://b/p","--s3-endpoint=https://s3.example","--keep=168h"],"envFrom":[{"secretRef":{"name":"bucket"}}]`, "/backups"},
+		{"{" + s3 + ", tls: {issuer: cert-manager}}", "Certificate/shardstream-backup", `"organizationalUnits":["shardstream-backup"]`, ""},
+		{"{" + s3 + ", restore: {enabled: true}}", broker, `"--s3-endpoint=https://s3.example"]`, "--join"},
+		{"{" + s3 + ", restore: {enabled: true}}", broker, `"envFrom":[{"secretRef":{"name":"bucket"}}]`, "/backups"},
+		{"{" + s3 + ", restore: {enabled: true}}", backup, "", "CronJob"},
 		{"secrets: {keys: mine}", gateway, `"secretName":"mine"`, "shardstream-keys"},
 		{"monitoring: {jobPrefix: shardstream-eu, serviceMonitor: {enabled: true}}", "ServiceMonitor/shardstream", `"shardstream-eu-$1"`, ""},
 		{"monitoring: {jobPrefix: shardstream-eu, prometheusRule: {enabled: true}}", "PrometheusRule/shardstream", `job=\"shardstream-eu-broker\"`, `"shardstream-.+`},
@@ -71,6 +78,8 @@ func TestValues(t *testing.T) {
 	for values, want := range map[string]string{
 		"broker: {replicas: 2}":                  "replicas",
 		"broker: {replica: 5}":                   "replica",
+		"backup: {enabled: true}":                "either backup.s3.url or backup.claim",
+		"restore: {enabled: true}":               "either backup.s3.url or backup.claim",
 		"patches: {Service/gateway: {spec: {}}}": "there is no object Service/gateway",
 	} {
 		if _, err := render(t, values); err == nil || !strings.Contains(err.Error(), want) {
@@ -82,7 +91,7 @@ func TestValues(t *testing.T) {
 func TestEveryObjectTakesPatches(t *testing.T) {
 	needsKubernetes(t)
 	const monitoring = "monitoring: {serviceMonitor: {enabled: true}, prometheusRule: {enabled: true}, dashboard: {enabled: true}}\n"
-	for _, values := range []string{monitoring, "tls: {issuer: cert-manager}\n"} {
+	for _, values := range []string{monitoring, "tls: {issuer: cert-manager}\nbackup: {enabled: true, claim: c}\n"} {
 		objects, err := render(t, values)
 		must(t, err)
 		values += "patches:\n"

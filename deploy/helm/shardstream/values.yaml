@@ -77,12 +77,37 @@ auth:
   # access. It also stores that key in the Secret of secrets.admin.
   createAdminKey: true
 
+# A CronJob that runs "shardstream backup". Set either s3.url or claim. docs/backup.md has the steps.
+backup:
+  enabled: false
+  # A restore loses everything after the last backup.
+  schedule: "*/15 * * * *"
+  # The job deletes older backups. Empty keeps all.
+  keep: 168h
+  s3:
+    # Such as s3://backups/shardstream.
+    url: ""
+    # The address of an S3-compatible server. Empty means AWS.
+    endpoint: ""
+    # Your Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
+    secret: ""
+  # Your PersistentVolumeClaim. Use ReadWriteMany, because all brokers mount it for a restore.
+  claim: ""
+
+# If enabled, the brokers' pods restore a backup to their empty volumes, and start no broker.
+# Set these values only on the command line, as docs/backup.md shows.
+restore:
+  enabled: false
+  # More flags of "shardstream restore", such as [--list] or [--backup=NAME].
+  extraArgs: []
+
 # The names of the Secrets. To use your own, set tls.issuer to existing, or auth.createAdminKey to false.
 secrets:
   # ca.crt, tls.crt and tls.key, for each role.
   broker: shardstream-broker
   gateway: shardstream-gateway
   operator: shardstream-operator
+  backup: shardstream-backup
   # gossip.key, unless the brokers' Secret has that file.
   gossip: shardstream-gossip
   # The authority's key. No broker or gateway mounts it.

@@ -36,8 +36,9 @@ subjects:
 {{- end }}
 
 {{/*
-Takes a dict with "root", "args" and optionally "account", "env" and "operator", and returns the spec
-of a pod that runs one command. With "operator", the pod gets the operator's certificate.
+Takes a dict with "root", "args" and optionally "account", "env", "envFrom", "role" and "claim", and
+returns the spec of a pod that runs one command. The pod gets the certificate of "role", and mounts
+"claim" at /backups.
 */}}
 {{- define "shardstream.jobPod" -}}
 restartPolicy: Never
@@ -55,6 +56,7 @@ securityContext:
   runAsUser: 65532
   runAsGroup: 65532
   fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 containers:
   - name: job
@@ -62,6 +64,9 @@ containers:
     args: {{ toJson .args }}
     {{- with .env }}
     env: {{ toJson . }}
+    {{- end }}
+    {{- with .envFrom }}
+    envFrom: [secretRef: {name: {{ quote . }}}]
     {{- end }}
     resources:
       requests: {cpu: 10m, memory: 64Mi}
@@ -73,16 +78,23 @@ containers:
       capabilities: {drop: [ALL]}
     volumeMounts:
       - {name: tmp, mountPath: /tmp}
-      {{- if .operator }}
-      - {name: certs, mountPath: /etc/shardstream/operator, readOnly: true}
+      {{- if .claim }}
+      - {name: backups, mountPath: /backups}
+      {{- end }}
+      {{- with .role }}
+      - {name: certs, mountPath: /etc/shardstream/{{ . }}, readOnly: true}
       {{- end }}
 volumes:
   # In memory, because a job may put keys there.
   - name: tmp
     emptyDir: {medium: Memory, sizeLimit: 8Mi}
-  {{- if .operator }}
+  {{- with .claim }}
+  - name: backups
+    persistentVolumeClaim: {claimName: {{ quote . }}}
+  {{- end }}
+  {{- if .role }}
   # Optional, so that a missing certificate does not block the upgrade that repairs it.
   - name: certs
-    secret: {secretName: {{ .root.Values.secrets.operator }}, defaultMode: 0440, optional: true}
+    secret: {secretName: {{ get .root.Values.secrets .role }}, defaultMode: 0440, optional: true}
   {{- end }}
 {{- end }}

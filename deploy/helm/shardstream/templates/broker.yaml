@@ -113,6 +113,9 @@ spec:
           whenUnsatisfiable: {{ eq .Values.broker.spreadZones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
           labelSelector:
             matchLabels: *labels
+      {{- if .Values.restore.enabled }}
+      {{- include "shardstream.restorePod" . | nindent 6 }}
+      {{- else }}
       containers:
         - name: broker
           {{- include "shardstream.image" . | nindent 10 }}
@@ -202,6 +205,7 @@ spec:
               # cert-manager can't add gossip.key to the first Secret. A broker does not start
               # unless one of the two Secrets has that file.
               - secret: {name: {{ .Values.secrets.gossip }}, optional: true}
+      {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -82,5 +82,19 @@ spec:
   subject: {organizationalUnits: [shardstream-operator]}
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}
   usages: [digital signature, client auth]
+{{- if .Values.backup.enabled }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: shardstream-backup
+spec:
+  secretName: {{ .Values.secrets.backup }}
+  issuerRef: {name: shardstream}
+  commonName: backup
+  subject: {organizationalUnits: [shardstream-backup]}
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always}
+  usages: [digital signature, client auth]
+{{- end }}
 {{- end }}
 {{- end }}

@@ -1,6 +1,6 @@
 {{- include "shardstream.patched" (list . "shardstream.scaledown") }}
 {{- define "shardstream.scaledown" }}
-{{- $job := dict "root" . "name" "shardstream-scale-down" "account" "shardstream-scale-down" "hook" "pre-upgrade,pre-rollback" "weight" 2 "operator" true "rules" (include "shardstream.scaleDownRules" .) }}
+{{- $job := dict "root" . "name" "shardstream-scale-down" "account" "shardstream-scale-down" "hook" "pre-upgrade,pre-rollback" "weight" 2 "role" "operator" "rules" (include "shardstream.scaleDownRules" .) }}
 {{- $_ := set $job "args" (list "kubernetes" "scale-down" (print "--replicas=" .Values.broker.replicas) "--certs=/etc/shardstream/operator") }}
 {{ include "shardstream.jobAccount" $job }}
 ---

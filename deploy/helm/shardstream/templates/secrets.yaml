@@ -5,7 +5,7 @@
 {{- $names := list }}
 {{- if eq .Values.tls.issuer "job" }}
   {{- $args = list (print "--hosts=" (include "shardstream.hosts" .)) (print "--days=" .Values.tls.job.days) }}
-  {{- range list "authority" "broker" "gateway" "operator" }}
+  {{- range list "authority" "broker" "gateway" "operator" "backup" }}
     {{- $args = append $args (printf "--%s=%s" . (get $s .)) }}
     {{- $names = append $names (get $s .) }}
   {{- end }}

@@ -19,6 +19,6 @@ metadata:
     helm.sh/hook: test
     helm.sh/hook-weight: {{ quote $weight }}
 spec:
-  {{- include "shardstream.jobPod" (dict "root" $ "operator" true "args" .args "env" .env) | nindent 2 }}
+  {{- include "shardstream.jobPod" (dict "root" $ "role" "operator" "args" .args "env" .env) | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -37,8 +37,9 @@ func TestScenarios(t *testing.T) {
 	needsKubernetes(t)
 	in := &installation{table: tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)}
 	defer in.table.Flush()
-	fmt.Fprintln(in.table, "\nSCENARIO\tTIME\tPUTS\tCLIENT ERRORS\tSLOWEST PUT\tLOST OR MISPLACED\tRESULT")
+	fmt.Fprintln(in.table, "\nSCENARIO\tTIME\tPUTS\tCLIENT ERRORS\tRETRIES\tSLOWEST PUT\tLOST OR MISPLACED\tRESULT")
 	in.timed(t, "start Kubernetes", func() { in.nodes = startKubernetes(t) })
+	t.Log(run(t, "kubectl version"))
 	in.timed(t, "install", func() {
 		run(t, "helm install shardstream "+chart+" --wait "+small)
 		in.awaitHealthy(t, 3)
@@ -56,11 +57,13 @@ func TestScenarios(t *testing.T) {
 		{name: "pod loss", play: in.losePod},
 		{name: "node drain", play: in.drainNode},
 		{name: "node loss with a broker", play: func(t *testing.T) { in.loseNode(t, false) }},
-		{name: "node loss with a gateway too", play: func(t *testing.T) { in.loseNode(t, true) }, breaksConnections: true},
+		{name: "node loss with a gateway too", play: func(t *testing.T) { in.loseNode(t, true) }, retries: true},
 		{name: "scale up", play: in.scaleUp},
 		{name: "scale down", play: in.scaleDown},
 		{name: "scale up and roll back", play: in.scaleBack},
 		{name: "lost volume", play: in.loseVolume},
+		{name: "two lost volumes", play: in.loseTwoVolumes, outage: true},
+		{name: "backup, lose all volumes, restore", play: in.restore},
 		{name: "certificate renewal", play: in.renew},
 		{name: "key rotation", play: in.rotate},
 		{name: "plain manifests to chart", before: in.usePlainManifests, play: in.adopt},
@@ -77,27 +80,29 @@ type scenario struct {
 	name   string
 	before func(*testing.T) // runs without load; may be nil
 	play   func(*testing.T)
-	// breaksConnections allows errors without an answer. A gateway that dies can't finish its requests.
-	breaksConnections bool
+	// retries turns on the SDK's retries. A gateway that dies can't finish its requests.
+	retries bool
+	// outage allows client errors, because the cluster takes no puts until an operator acts.
+	outage bool
 }
 
 func (in *installation) timed(t *testing.T, name string, f func()) {
 	started := time.Now()
 	f()
-	fmt.Fprintf(in.table, "%s\t%s\t-\t-\t-\t-\tok\n", name, time.Since(started).Round(time.Second))
+	fmt.Fprintf(in.table, "%s\t%s\t-\t-\t-\t-\t-\tok\n", name, time.Since(started).Round(time.Second))
 }
 
 // play runs a scenario under load. Then it reads the whole stream, and compares the records with the
 // puts of all scenarios so far.
 func (in *installation) play(t *testing.T, s scenario) {
-	row := "-\t-\t-\t-\t-"
+	row := "-\t-\t-\t-\t-\t-"
 	defer func() {
 		fmt.Fprintf(in.table, "%s\t%s\t%s\n", s.name, row, map[bool]string{false: "ok", true: "FAILED"}[t.Failed()])
 	}()
 	if s.before != nil {
 		s.before(t)
 	}
-	l := in.startLoad(t)
+	l := in.startLoad(t, s.retries)
 	in.history.AwaitMore(t, 100)
 	started := time.Now()
 	s.play(t)
@@ -105,16 +110,27 @@ func (in *installation) play(t *testing.T, s scenario) {
 	in.history.AwaitMore(t, 100)
 	l.stop()
 	for i, err := range l.errs {
-		if !s.breaksConnections || proctest.Code(err) != "" {
+		if !s.outage {
 			t.Fail()
 		}
 		if i < 10 {
 			t.Log(err)
 		}
 	}
+	errs, retries := strconv.Itoa(len(l.errs)), "off"
+	if s.outage {
+		errs += " (outage)"
+	}
+	if s.retries {
+		retries = fmt.Sprintf("%d (up to %d per put)", l.retries, l.mostRetries)
+		if l.retries == 0 {
+			t.Error("no put was retried, so the scenario has not hit a client")
+		}
+	}
+	// The history counts a put with all its retries as one attempt, so a second copy is a violation.
 	violations := in.history.Check(history.MustReadAll(t, in.connect(t, "h2"), stream))
 	history.Report(t, stream, violations)
-	row = fmt.Sprintf("%s\t%d\t%d\t%s\t%d", took.Round(time.Second), l.puts, len(l.errs), l.slowest.Round(time.Millisecond), len(violations))
+	row = fmt.Sprintf("%s\t%d\t%s\t%s\t%s\t%d", took.Round(time.Second), l.puts, errs, retries, l.slowest.Round(time.Millisecond), len(violations))
 	t.Log(row)
 }
 

@@ -21,7 +21,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-console clean race-note test-upgrade test-kubernetes manifests
+.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-failover bench-console clean race-note test-upgrade test-kubernetes manifests
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -244,6 +244,13 @@ bench-queues: build ## Measure queues with busy and idle workers on one node, th
 
 bench-leases: build ## Measure the lease store with 50,000 leases on one node and on three, and puts and failovers beside it (four minutes).
 	$(GO) run ./test/queuebench -shardstream $(BIN) -leases -duration 15s
+
+# PROGRAM is the absolute path of another binary to measure. RUN selects Failover, Busy or Idle.
+FAILOVERS ?= 100
+BUSY_SECONDS ?= 600
+bench-failover: ## Measure failovers of the raft leader, a cluster on starved cores, and an idle cluster (20 minutes).
+	SHARDSTREAM_MEASURE=1 SHARDSTREAM_PROGRAM=$(PROGRAM) SHARDSTREAM_ROUNDS=$(FAILOVERS) SHARDSTREAM_SECONDS=$(BUSY_SECONDS) \
+	  $(GO) test -v -count=1 -timeout 0 -run '^TestMeasure$(RUN)' ./test/cluster
 
 bench-console: build $(WEB)/node_modules/installed ## Measure what each view of the console costs with 2,000 shards and 100 consumers (six minutes).
 	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/cost.mjs

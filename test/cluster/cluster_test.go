@@ -161,8 +161,11 @@ func (c *cluster) brokers() string {
 // status has the fields of `cluster status --json` that the tests use.
 type status struct {
 	Healthy bool
-	Raft    struct{ Leader string }
-	Nodes   []struct {
+	Raft    struct {
+		Leader string
+		Term   uint64
+	}
+	Nodes []struct {
 		Node, State, GRPCAddress, RaftRole string
 		TLSMode                            string
 		CertificateExpiryMs                int64

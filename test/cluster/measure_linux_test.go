@@ -1,0 +1,172 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"shardstream/test/proctest"
+)
+
+// startMeasured starts three brokers and a gateway for a measurement of `make bench-failover`.
+// SHARDSTREAM_PROGRAM names another binary to measure.
+func startMeasured(t *testing.T) *cluster {
+	t.Helper()
+	if os.Getenv("SHARDSTREAM_MEASURE") == "" {
+		t.Skip("run make bench-failover")
+	}
+	return startClusterFrom(t, cmp.Or(os.Getenv("SHARDSTREAM_PROGRAM"), program), 3, nil, patientGateway...)
+}
+
+// gaps measures, for each shard, the longest time between two acknowledged puts.
+type gaps struct {
+	mu      sync.Mutex
+	sent    []time.Time // when the last acknowledged put began
+	acked   []time.Time
+	longest []time.Duration
+}
+
+// watchGaps starts one writer per shard, which puts every 10 ms.
+func watchGaps(l load) *gaps {
+	n := len(l.shards)
+	g := &gaps{sent: make([]time.Time, n), acked: slices.Repeat([]time.Time{time.Now()}, n), longest: make([]time.Duration, n)}
+	for i, shard := range l.shards {
+		l.Every(10*time.Millisecond, func(n int) {
+			sent := time.Now()
+			if l.putTo(shard, fmt.Sprint("gap ", i, " ", n)) != nil {
+				return
+			}
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			g.longest[i] = max(g.longest[i], time.Since(g.acked[i]))
+			g.sent[i], g.acked[i] = sent, time.Now()
+		})
+	}
+	return g
+}
+
+// take waits until each shard has acknowledged a new put. It returns each shard's longest gap since
+// the previous call.
+func (g *gaps) take(t *testing.T) (longest []time.Duration) {
+	t.Helper()
+	began := time.Now()
+	proctest.Eventually(t, func() error {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if i := slices.IndexFunc(g.sent, began.After); i >= 0 {
+			return fmt.Errorf("shard %d accepts no records", i)
+		}
+		longest = slices.Clone(g.longest)
+		clear(g.longest)
+		return nil
+	})
+	return longest
+}
+
+// TestMeasureFailover kills or pauses the raft leader SHARDSTREAM_ROUNDS times each. It prints the
+// longest gap of puts in each round, over all shards and for the shard that recovers first.
+func TestMeasureFailover(t *testing.T) {
+	for _, f := range []struct {
+		name   string
+		signal syscall.Signal
+	}{{"killed", syscall.SIGKILL}, {"silent", syscall.SIGSTOP}} {
+		t.Run(f.name, func(t *testing.T) {
+			c := startMeasured(t)
+			l := c.createWithLoad(t, shards, 0)
+			g, found := watchGaps(l), make(samples)
+			for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 100) {
+				before := c.awaitHealthy(t)
+				victim := c.nodes[slices.IndexFunc(c.nodes, func(n *broker) bool { return n.name == before.Raft.Leader })]
+				g.take(t)
+				at := time.Now()
+				victim.Signal(t, f.signal)
+				early := g.take(t) // puts may still succeed until the signal takes effect
+				longest := g.take(t)
+				for i := range longest {
+					longest[i] = max(longest[i], early[i]).Round(time.Millisecond)
+				}
+				t.Logf("round %d at %s: %s, %v", round+1, at.Format("15:04:05.000"), victim.name, longest)
+				found["slowest shard"] = append(found["slowest shard"], slices.Max(longest))
+				found["fastest shard"] = append(found["fastest shard"], slices.Min(longest))
+				// A paused broker restarts too. Otherwise it would report its pauses as scheduling
+				// lag, which extends the timeouts of the next rounds.
+				_ = victim.Cmd.Process.Kill()
+				<-victim.Exited
+				victim.startAndWait(t)
+			}
+			t.Logf("longest gap of puts, raft leader %s:%s", f.name, found)
+			c.verify(t, l)
+		})
+	}
+}
+
+// TestMeasureBusy runs 16 busy processes beside a cluster under load for SHARDSTREAM_SECONDS. It
+// prints the numbers of elections and of fenced brokers.
+func TestMeasureBusy(t *testing.T) {
+	c := startMeasured(t)
+	l := c.createWithLoad(t, shards, writers)
+	before := c.awaitHealthy(t)
+	var busy []*proctest.Process
+	for range 16 {
+		busy = append(busy, proctest.Start(t, "busy", filepath.Join(c.dir, "busy.log"), exec.Command("sh", "-c", "while :; do :; done")))
+	}
+	period := time.Duration(proctest.Count(t, "SHARDSTREAM_SECONDS", 600)) * time.Second
+	time.Sleep(period) // the measured period
+	for _, p := range busy {
+		p.Kill(t)
+	}
+	after, fenced := c.awaitHealthy(t), 0
+	for _, n := range c.nodes {
+		fenced += strings.Count(n.Output(), "fencing a broker")
+		for line := range strings.Lines(n.Output()) {
+			if strings.Contains(line, "WARN") {
+				t.Log(n.name, strings.TrimSpace(line))
+			}
+		}
+	}
+	t.Logf("%s beside %d busy processes: %d elections, %d brokers fenced", period, len(busy), after.Raft.Term-before.Raft.Term, fenced)
+	c.verify(t, l)
+}
+
+// TestMeasureIdle prints the processor time that the brokers of an idle cluster with 100 shards use.
+func TestMeasureIdle(t *testing.T) {
+	const period = 30 * time.Second
+	c := startMeasured(t)
+	c.createWithLoad(t, 100, 0).writable(t, "first")
+	leader := c.awaitHealthy(t).Raft.Leader
+	var before []time.Duration
+	for _, n := range c.nodes {
+		before = append(before, n.processorTime(t))
+	}
+	time.Sleep(period) // the measured period
+	for i, n := range c.nodes {
+		t.Logf("%s (raft leader: %v): %.2f %% of a core", n.name, n.name == leader, 100*float64(n.processorTime(t)-before[i])/float64(period))
+	}
+}
+
+// processorTime returns the user and system time that the process has used.
+func (p *process) processorTime(t *testing.T) (sum time.Duration) {
+	t.Helper()
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Cmd.Process.Pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, afterName, _ := strings.Cut(string(stat), ") ")
+	for _, field := range strings.Fields(afterName)[11:13] { // utime and stime, in units of 10 ms
+		ticks, err := strconv.Atoi(field)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sum += time.Duration(ticks) * 10 * time.Millisecond
+	}
+	return sum
+}

@@ -42,7 +42,8 @@ type Mirror struct {
 	restored atomic.Pointer[metadata.View]
 	indexes  indexReader
 
-	pending    step // the events received since the last complete step
+	pending    step          // the events received since the last complete step
+	silence    time.Duration // how long the watched broker may send nothing; at least cfg.Silence
 	watching   watching
 	confirming atomic.Bool // confirm is running
 

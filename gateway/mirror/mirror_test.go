@@ -124,7 +124,8 @@ func TestUnready(t *testing.T) {
 	if r.Unready() == nil {
 		t.Error("ready without metadata")
 	}
-	if received, err := r.watchOnce(t.Context(), time.Hour, func() {}); !received || err != io.EOF {
+	r.silence = time.Hour
+	if received, err := r.watchOnce(t.Context(), func() {}); !received || err != io.EOF {
 		t.Fatal(received, err)
 	}
 	if err := r.Unready(); err != nil {
@@ -133,6 +134,29 @@ func TestUnready(t *testing.T) {
 	r.watching.lost = r.watching.lost.Add(-readyGrace)
 	if r.Unready() == nil {
 		t.Error("ready without a broker")
+	}
+}
+
+// TestFencedBrokerResetsTheSilence checks that a mirror becomes impatient again once the cluster has
+// confirmed a failure. Otherwise each silent broker would double the time of the next failover.
+func TestFencedBrokerResetsTheSilence(t *testing.T) {
+	broker := &dyingBroker{}
+	r := emptyMirror(t, broker)
+	r.cfg.Silence = time.Minute
+	for i, c := range []struct {
+		state pb.BrokerState
+		want  time.Duration
+	}{
+		{pb.BrokerState_BROKER_STATE_LIVE, time.Hour},
+		{pb.BrokerState_BROKER_STATE_FENCED, time.Minute},
+		{pb.BrokerState_BROKER_STATE_FENCED, time.Hour}, // an old failure explains no new silence
+	} {
+		r.silence, broker.event = time.Hour, whole(uint64(i+1), "c")
+		broker.event.Brokers = []*pb.Broker{{NodeId: "a", State: c.state}}
+		_, _ = r.watchOnce(t.Context(), func() {})
+		if r.silence != c.want {
+			t.Errorf("watch %d: the limit is %v, want %v", i, r.silence, c.want)
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,11 +42,12 @@ type watching struct {
 
 // watch keeps the mirror up to date until ctx ends. It replaces a watch that breaks or falls silent.
 func (r *Mirror) watch(ctx context.Context) {
-	pause, silence, broken := minWatchPause, r.cfg.Silence, false
+	pause, broken := minWatchPause, false
+	r.silence = r.cfg.Silence
 	var warned time.Time
 	for {
 		started := time.Now()
-		received, cause := r.watchOnce(ctx, silence, func() {
+		received, cause := r.watchOnce(ctx, func() {
 			if broken {
 				r.cfg.Log.Info("metadata watch is back")
 				broken = false
@@ -56,10 +58,10 @@ func (r *Mirror) watch(ctx context.Context) {
 		}
 		switch {
 		case time.Since(started) > 10*time.Second: // the watch worked
-			silence = r.cfg.Silence
+			r.silence = r.cfg.Silence
 		case stream.KindOf(cause) == stream.Timeout:
 			// The silence may only mean that this machine is busy, so wait longer next time.
-			silence = min(2*silence, 10*time.Second)
+			r.silence = min(2*r.silence, 10*time.Second)
 		}
 		if received {
 			pause = minWatchPause
@@ -82,13 +84,12 @@ func (r *Mirror) watch(ctx context.Context) {
 
 // watchOnce follows one watch until it ends. At the first message it calls opened, and received
 // becomes true.
-func (r *Mirror) watchOnce(ctx context.Context, silence time.Duration, opened func()) (received bool, err error) {
+func (r *Mirror) watchOnce(ctx context.Context, opened func()) (received bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r.watching.begin(cancel)
 	defer r.watching.end()
-	quiet := stream.Errorf(stream.Timeout, "gateway.watch", "silent for %v", silence)
-	watchdog := time.AfterFunc(silence, func() { cancel(quiet) })
+	watchdog := time.AfterFunc(r.silence, func() { cancel(errSilent) })
 	defer watchdog.Stop()
 
 	reason := func(err error) error {
@@ -107,7 +108,7 @@ func (r *Mirror) watchOnce(ctx context.Context, silence time.Duration, opened fu
 		if err != nil {
 			return received, reason(err)
 		}
-		watchdog.Reset(silence)
+		watchdog.Reset(r.silence)
 		if !received {
 			received = true
 			r.watching.markStarted()
@@ -116,14 +117,28 @@ func (r *Mirror) watchOnce(ctx context.Context, silence time.Duration, opened fu
 		if e.ClusterMs != 0 {
 			r.Clock.set(e.ClusterMs, e.Leaderless)
 		}
+		before := r.Load()
 		if m := r.apply(e); m != nil {
 			r.cfg.Changed(m)
+			if fencedSince(before, m) { // a broker was really silent, so this machine was not too busy
+				r.silence = r.cfg.Silence
+			}
 		}
 		if r.pending.behind != nil {
 			r.confirm(ctx)
 		}
 		r.watching.leaveIfLeaderless(e.Leaderless)
 	}
+}
+
+var errSilent = stream.Errorf(stream.Timeout, "gateway.watch", "the broker is silent")
+
+// fencedSince reports whether the cluster has fenced a broker between two views.
+func fencedSince(before, after *metadata.View) bool {
+	const fenced = pb.BrokerState_BROKER_STATE_FENCED
+	return slices.ContainsFunc(after.Brokers, func(b *pb.Broker) bool {
+		return b.State == fenced && before.Broker(b.NodeId).GetState() != fenced
+	})
 }
 
 // confirm asks the raft leader for its index if the watched broker's metadata is older than the

@@ -25,6 +25,7 @@ type memNet struct {
 	listeners map[string]*memListener
 	moved     map[string]string // current address of each server id
 	silent    map[string]bool   // addresses whose traffic is dropped in both directions
+	cut       [2]string         // two addresses whose traffic with each other is dropped
 	noVotes   bool              // drops all vote requests
 	freeze    bool              // silences the next address that begins to send a snapshot
 	noAnswer  bool              // drops the reply to the next snapshot
@@ -129,7 +130,8 @@ func (c *memConn) Read(p []byte) (int, error) {
 func (c *memConn) Write(p []byte) (int, error) {
 	c.net.mu.Lock()
 	const requestVote, installSnapshot = 1, 2 // message types in the first byte of raft's requests
-	lost := c.net.silent[c.from] || c.net.silent[c.to] || c.net.noVotes && p[0] == requestVote
+	lost := c.net.cut == [2]string{c.from, c.to} || c.net.cut == [2]string{c.to, c.from} ||
+		c.net.silent[c.from] || c.net.silent[c.to] || c.net.noVotes && p[0] == requestVote
 	if c.net.freeze && p[0] == installSnapshot {
 		c.net.freeze, c.net.silent[c.from] = false, true
 	}

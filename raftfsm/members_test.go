@@ -363,11 +363,6 @@ func TestSuspectedLeader(t *testing.T) {
 			if lead.Status().Term != term || !lead.IsLeader() {
 				t.Fatal("a healthy leader was replaced")
 			}
-			for _, n := range c.nodes {
-				if r := n.raft.ReloadableConfig(); r.HeartbeatTimeout != raftTimeout || r.ElectionTimeout != raftTimeout {
-					t.Fatalf("timers %v and %v stay low", r.HeartbeatTimeout, r.ElectionTimeout)
-				}
-			}
 			gone := c.index(lead)
 			c.stop(gone)
 			began := time.Now()
@@ -381,8 +376,61 @@ func TestSuspectedLeader(t *testing.T) {
 			c.reach(c.nodes[gone], mustPropose(t, lead, register("x", "d")).GetIndex())
 		}
 		// Without LeaderSuspect, an election takes 1 to 2 s.
-		if worst > 700*time.Millisecond {
+		if worst > leaderQuiet+2*pollEvery {
 			t.Errorf("the slowest election took %v", worst)
+		}
+	})
+}
+
+// TestOneVoterCannotDeposeTheLeader cuts one follower off from the leader only. Both followers suspect
+// the leader all the time, but the other follower still hears it.
+func TestOneVoterCannotDeposeTheLeader(t *testing.T) {
+	for away := range 2 { // the better and the worse candidate
+		synctest.Test(t, func(t *testing.T) {
+			c, lead := initTrio(t, 3)
+			term, followers := lead.Status().Term, c.followers(lead)
+			for _, i := range followers {
+				c.reach(c.nodes[i], lead.State().Index())
+			}
+			time.Sleep(time.Second) // simulated time; the logs become equal
+			c.net.mu.Lock()
+			c.net.cut = [2]string{c.addrs[c.index(lead)], c.addrs[followers[away]]}
+			c.net.mu.Unlock()
+			for range 100 {
+				for _, i := range followers {
+					c.nodes[i].LeaderSuspect()
+				}
+				time.Sleep(50 * time.Millisecond)
+			}
+			for _, n := range c.nodes {
+				if n.Status().Term != term {
+					t.Errorf("%s has begun an election", n.ID())
+				}
+			}
+		})
+	}
+}
+
+// TestSuspectedLeaderIsReplacedByTheLongerLog checks that the voters agree on the candidate at once,
+// even if the voter with the lower id lacks an entry. The election must not begin before leaderQuiet.
+func TestSuspectedLeaderIsReplacedByTheLongerLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, lead := initTrio(t, 3)
+		followers := c.followers(lead)
+		time.Sleep(time.Second) // simulated time; both followers know the leader
+		c.net.mu.Lock()
+		c.net.cut = [2]string{c.addrs[c.index(lead)], c.addrs[followers[0]]}
+		c.net.mu.Unlock()
+		mustPropose(t, lead, register("x", "d"))
+		synctest.Wait()
+		c.net.silence(c.addrs[c.index(lead)], true)
+		began := time.Now()
+		for _, i := range followers {
+			c.nodes[i].LeaderSuspect()
+		}
+		next := c.otherThan(lead)
+		if took := time.Since(began); next != c.nodes[followers[1]] || took < leaderQuiet || took > leaderQuiet+2*pollEvery {
+			t.Errorf("%s leads after %v", next.ID(), took)
 		}
 	})
 }

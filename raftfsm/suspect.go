@@ -1,24 +1,24 @@
 package raftfsm
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
 // Raft's timeouts are long, because short timeouts cause endless elections on overloaded machines.
-// LeaderSuspect shortens them if there is evidence that the leader has died.
+// LeaderSuspect starts an election sooner if a majority has evidence that the leader has died.
 const (
 	raftTimeout = time.Second
 	leaderLease = 500 * time.Millisecond
 
-	// While a follower suspects the leader, it lowers its heartbeat timeout in
-	// steps from suspectFrom to the lease, which is raft's minimum. Each step
-	// makes raft check the timeout again.
-	suspectFrom  = leaderLease + 40*time.Millisecond
-	suspectStep  = 2 * time.Millisecond
-	suspectEvery = 25 * time.Millisecond
-	suspectFor   = 4 * time.Second // the suspicion ends after this time, even without an election
+	// leaderQuiet is how long a follower must be without a message from the leader before a
+	// suspicion counts. It exceeds the longest pause between heartbeats, raftTimeout/5. The read
+	// lease also depends on it; see DESIGN.md.
+	leaderQuiet = 300 * time.Millisecond
+	pollEvery   = 25 * time.Millisecond
+	pollTimeout = 100 * time.Millisecond // how long a poll waits for voters that do not answer
 
 	// A candidate syncs its own vote and then waits for voters that may have to sync an entry first,
 	// so the election timeout covers electionSyncs syncs, up to longestElection. The heartbeat
@@ -28,82 +28,131 @@ const (
 	followDiskEvery = time.Second
 )
 
-// LeaderSuspect temporarily lowers the heartbeat timeout to about the leader's lease. Call it on
-// evidence that the raft leader has died, such as a refused connection. A false alarm is harmless
-// while the leader's heartbeats arrive.
+// LeaderSuspect reports evidence that the raft leader has died, such as a refused connection. The next
+// message from a leader cancels the suspicion, so a false alarm is harmless.
 func (n *Node) LeaderSuspect() {
+	if n.trans == nil {
+		return
+	}
+	n.trans.suspected.Store(new(time.Now()))
 	select {
 	case n.suspects <- struct{}{}:
 	default:
 	}
 }
 
+// suspectsLeader reports whether this node follows a leader and has suspected it since its last
+// message.
+func (t *transport) suspectsLeader(r *raft.Raft) bool {
+	suspected := t.suspected.Load()
+	leader, _ := r.LeaderWithID()
+	return suspected != nil && !suspected.Before(r.LastContact()) && leader != "" && r.State() == raft.Follower
+}
+
+// lostLeader reports whether this node suspects its leader and has not heard it for leaderQuiet.
+func (t *transport) lostLeader(r *raft.Raft) bool {
+	return t.suspectsLeader(r) && time.Since(r.LastContact()) >= leaderQuiet
+}
+
+// admitPreVote reports whether raft may answer a pre-vote. A node that has lost the leader yields
+// only to a candidate with a longer log, or with an equal log and a lower id. A node that has just
+// started an election yields to none. Otherwise two voters could start at once and split the vote.
+//
+// While raft knows a leader, it grants a pre-vote only to that leader. So admitPreVote puts the
+// leader's address in a request to which this node yields.
+func (t *transport) admitPreVote(r *raft.Raft, c *raft.RequestPreVoteRequest) bool {
+	if leader, _ := r.LeaderWithID(); t.lostLeader(r) {
+		c.Addr = []byte(leader)
+		last := r.LastIndex()
+		return c.LastLogIndex > last || c.LastLogIndex == last && raft.ServerID(c.ID) < t.id
+	}
+	stood := t.stood.Load()
+	return stood == nil || time.Since(*stood) > leaderQuiet
+}
+
 func (n *Node) suspectLoop() {
 	ticker := time.NewTicker(followDiskEvery)
 	defer ticker.Stop()
+	var again <-chan time.Time
 	for {
 		select {
 		case <-n.suspects:
+		case <-again:
 		case <-ticker.C:
-			n.setTimers(raftTimeout, raftTimeout)
+			n.setTimers(raftTimeout)
 			continue
 		case <-n.done:
 			return
 		}
-		n.hurry()
+		if n.trans.suspectsLeader(n.raft) {
+			n.electEarly()
+			again = time.After(pollEvery)
+		}
 	}
 }
 
-// hurry lowers raft's timeouts until this node leads, a new term has a leader, or suspectFor has
-// passed.
-func (n *Node) hurry() {
+// electEarly starts an election if this node and a majority have lost the leader. Raft has no timeout
+// below its lease, so electEarly sends raft the message that begins a leadership transfer. That
+// election has no pre-vote, so poll takes its place.
+func (n *Node) electEarly() {
 	term := n.raft.CurrentTerm()
-	defer n.setTimers(raftTimeout, raftTimeout)
-	began := time.Now()
-	// Stagger the voters, because simultaneous candidates split the vote.
-	select {
-	case <-time.After(n.turn()):
-	case <-n.done:
+	lost := func() bool { return n.trans.lostLeader(n.raft) && n.raft.CurrentTerm() == term }
+	if !lost() || !n.poll(term+1) || !lost() {
 		return
 	}
-	ticker := time.NewTicker(suspectEvery)
-	defer ticker.Stop()
-	patience := suspectFrom
-	for time.Since(began) < suspectFor {
-		if r, _ := n.role.load(); r.leading || r.known && n.raft.CurrentTerm() > term {
-			return
+	n.trans.stood.Store(new(time.Now()))
+	select {
+	case n.trans.received <- raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: n.header()}, RespChan: make(chan raft.RPCResponse, 1)}:
+		n.failure.cfg.Logger.Info("a majority of the voters has lost the raft leader; starting an election", "term", term+1)
+	case <-time.After(pollTimeout): // raft is busy, and the poll is outdated
+	}
+}
+
+// poll asks all voters but the leader for a pre-vote. It reports whether a majority agrees and no
+// voter refuses. A voter refuses if it still hears the leader or is the better candidate.
+func (n *Node) poll(term uint64) bool {
+	voters := slices.DeleteFunc(slices.Clone(n.configuration().Servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+	var last raft.Log
+	if !slices.ContainsFunc(voters, func(s raft.Server) bool { return s.ID == n.id }) || n.store.GetLog(n.raft.LastIndex(), &last) != nil {
+		return false
+	}
+	request := &raft.RequestPreVoteRequest{RPCHeader: n.header(), Term: term, LastLogIndex: last.Index, LastLogTerm: last.Term}
+	type answer struct{ granted, reached bool }
+	answers, asked, granted := make(chan answer, len(voters)), 0, 1
+	_, leader := n.raft.LeaderWithID()
+	for _, s := range voters {
+		if s.ID != n.id && s.ID != leader {
+			asked++
+			n.wg.Go(func() {
+				var response raft.RequestPreVoteResponse
+				err := n.trans.RequestPreVote(s.ID, s.Address, request, &response)
+				answers <- answer{err == nil && response.Granted, err == nil}
+			})
 		}
-		// Lower the election timeout too, so that raft retries a failed election
-		// sooner.
-		n.setTimers(patience, suspectFrom)
-		patience = max(patience-suspectStep, leaderLease)
+	}
+	for timeout := time.After(pollTimeout); asked > 0; asked-- {
 		select {
-		case <-ticker.C:
-		case <-n.done:
-			return
-		}
-	}
-}
-
-// turn returns this voter's delay within suspectEvery, based on the order of the
-// voters' ids.
-func (n *Node) turn() time.Duration {
-	before, voters := 0, 1
-	for _, s := range n.configuration().Servers {
-		if s.Suffrage == raft.Voter && s.ID != n.id {
-			voters++
-			if s.ID < n.id {
-				before++
+		case a := <-answers:
+			if a.granted {
+				granted++
+			} else if a.reached {
+				return false
 			}
+		case <-timeout:
+			return granted > len(voters)/2
 		}
 	}
-	return suspectEvery * time.Duration(before) / time.Duration(voters)
+	return granted > len(voters)/2
 }
 
-// setTimers sets raft's timeouts. A shorter heartbeat timeout takes effect at
-// once. On a slow disk, setTimers extends the election timeout.
-func (n *Node) setTimers(heartbeat, election time.Duration) {
-	election = max(election, min(electionSyncs*n.store.syncTime(), longestElection))
+func (n *Node) header() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.id), Addr: []byte(n.trans.LocalAddr())}
+}
+
+// setTimers sets raft's heartbeat timeout; a shorter one takes effect at once. On a slow disk,
+// setTimers extends the election timeout.
+func (n *Node) setTimers(heartbeat time.Duration) {
+	election := max(raftTimeout, min(electionSyncs*n.store.syncTime(), longestElection))
 	n.reload(func(r *raft.ReloadableConfig) { r.HeartbeatTimeout, r.ElectionTimeout = heartbeat, election })
 }
 
@@ -111,7 +160,7 @@ func (n *Node) setTimers(heartbeat, election time.Duration) {
 // the heartbeat timeout makes raft check it immediately.
 func (n *Node) electNow() {
 	if n.raft.State() == raft.Follower && n.soleVoter() {
-		n.setTimers(raftTimeout-time.Millisecond, raftTimeout)
-		n.setTimers(raftTimeout, raftTimeout)
+		n.setTimers(raftTimeout - time.Millisecond)
+		n.setTimers(raftTimeout)
 	}
 }

@@ -282,11 +282,15 @@ func (b addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 // See receive, forgetLeader, retryBroken, AppendEntries and newTransport for the other defects.
 type transport struct {
 	*raft.NetworkTransport
+	id       raft.ServerID
 	raft     atomic.Pointer[raft.Raft] // nil until raft starts
 	logs     raft.LogStore             // set before raft
 	received chan raft.RPC
 	closed   chan struct{}
 	close    func() error // runs at most once
+
+	suspected atomic.Pointer[time.Time] // time of the last call of LeaderSuspect
+	stood     atomic.Pointer[time.Time] // when electEarly last started an election
 
 	begun    atomic.Uint64 // number of AppendEntries calls started
 	mu       sync.Mutex
@@ -314,6 +318,9 @@ func (t *transport) Close() error { return t.close() }
 // candidate. Only followers forget a silent leader, so the candidate would refuse
 // all votes after the leader's death. So receive first delivers a heartbeat, which
 // makes the node a follower.
+//
+// Raft also refuses votes while it knows a leader, except in a leadership transfer. If this node has
+// lost the leader, receive marks the request as part of a transfer.
 func (t *transport) receive() {
 	for {
 		var rpc raft.RPC
@@ -326,7 +333,12 @@ func (t *transport) receive() {
 			switch c := rpc.Command.(type) {
 			case *raft.RequestVoteRequest:
 				c.ID = anyVoter(r, c.ID)
+				c.LeadershipTransfer = c.LeadershipTransfer || t.lostLeader(r)
 			case *raft.RequestPreVoteRequest:
+				if !t.admitPreVote(r, c) {
+					rpc.Respond(&raft.RequestPreVoteResponse{Term: r.CurrentTerm()}, nil)
+					continue
+				}
 				c.ID = anyVoter(r, c.ID)
 				t.forgetLeader(r)
 			case *raft.InstallSnapshotRequest:
@@ -476,7 +488,7 @@ func newTransport(cfg Config, l *layer) *transport {
 		lookup = func(string) (string, bool) { return "", false }
 	}
 	t := &transport{
-		received: make(chan raft.RPC), closed: make(chan struct{}), answered: make(map[raft.ServerID]answeredCall),
+		id: l.id, received: make(chan raft.RPC), closed: make(chan struct{}), answered: make(map[raft.ServerID]answeredCall),
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: l, MaxPool: connPool, Timeout: rpcTimeout,
 			// Disable pipelining. In raft 1.7.3, a pipeline hangs if the follower refuses an entry

@@ -90,6 +90,24 @@ func TestKilledRaftLeaderIsFencedByTheNext(t *testing.T) {
 	})
 }
 
+func TestRaftLeaderThatAnswersNoBeatsIsSuspected(t *testing.T) {
+	inControlWorld(t, func(w *controlWorld) {
+		pass(3 * time.Second)
+		w.nodes["b"].freeze(true) // its own pause is no evidence against the raft leader
+		pass(time.Second)
+		w.nodes["b"].freeze(false)
+		pass(3 * time.Second)
+		if w.nodes["b"].suspects.Load() {
+			t.Fatal("a raft leader that answers is suspected")
+		}
+		w.nodes["a"].mute.Store(true)
+		defer w.nodes["a"].mute.Store(false)
+		if took := w.await("b suspects a", w.nodes["b"].suspects.Load); took < 500*time.Millisecond || took > silenceLimit+link.BeatEvery {
+			t.Fatalf("suspected after %v", took)
+		}
+	})
+}
+
 func TestFrozenRaftLeaderIsFencedAfterOneProbe(t *testing.T) {
 	inControlWorld(t, func(w *controlWorld) {
 		pass(3 * time.Second)

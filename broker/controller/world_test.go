@@ -190,8 +190,22 @@ type controlNode struct {
 
 	health     atomic.Pointer[link.Health]
 	frozen     atomic.Bool
+	mute       atomic.Bool // the node drops its answers to beats
 	suspects   atomic.Bool // the node has reported that the raft leader seems dead
 	superseded atomic.Pointer[error]
+}
+
+// mutable is a stream that drops its messages while mute is set.
+type mutable struct {
+	grpc.ServerStream
+	mute *atomic.Bool
+}
+
+func (s mutable) SendMsg(m any) error {
+	if s.mute.Load() {
+		return nil
+	}
+	return s.ServerStream.SendMsg(m)
 }
 
 // freeze simulates SIGSTOP or SIGCONT. A frozen node sends no beats and does not answer on new
@@ -257,7 +271,7 @@ func (w *controlWorld) start(name string) *controlNode {
 			return link.Answer(handler(ctx, req))
 		}),
 		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			return link.ToStatus(handler(srv, ss))
+			return link.ToStatus(handler(srv, mutable{ss, &n.mute}))
 		}))
 	n.service.Register(n.server)
 	pb.RegisterClusterServer(n.server, indexService{control: n.control})

@@ -25,6 +25,9 @@ const (
 	// suspectAfter is the number of refused dials in a row after which a node considers the
 	// raft leader dead.
 	suspectAfter = 2
+	// suspectBeats is the number of unanswered beats in a row after which a node considers the raft
+	// leader dead. A count of beats, unlike a timeout, ignores pauses of this process.
+	suspectBeats = int(600 * time.Millisecond / BeatEvery)
 	// maxAhead limits the answers that wait for this node's metadata to catch up. That many beats
 	// span one read lease.
 	maxAhead = int(ReadLease / BeatEvery)
@@ -51,7 +54,8 @@ type SessionConfig struct {
 	Health      func() Health
 	// Frame returns the journal's last durable frame. The field may be nil.
 	Frame func() uint64
-	// LeaderSuspect is called when nothing listens at the raft leader's address.
+	// LeaderSuspect is called while nothing listens at the raft leader's address, or the leader
+	// answers no beats.
 	LeaderSuspect func()
 	// Superseded is called when another process has registered as this node. This process
 	// must then end.
@@ -212,7 +216,7 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 		cancel()
 		<-broken
 	}()
-	lastHeard := time.Now()
+	lastHeard, unanswered := time.Now(), 0
 	for number := uint64(1); ; number++ {
 		if s.control.leader() != leader {
 			return nil
@@ -233,8 +237,11 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 		}
 		select {
 		case <-heard:
-			lastHeard = time.Now()
+			lastHeard, unanswered = time.Now(), 0
 		default:
+			if unanswered++; unanswered >= suspectBeats {
+				s.cfg.LeaderSuspect()
+			}
 			if time.Since(lastHeard) > answerTimeout+s.Lag() {
 				return stream.Errorf(stream.Timeout, "broker.session", "no answer for %v", answerTimeout)
 			}

@@ -26,7 +26,7 @@ const (
 	// After a broker has returned, no leaderships move back to it for returnDelay. The
 	// delay doubles with each further return, up to returnDelayMax. Once the broker has
 	// been up for forgetAfter, the delay starts again at returnDelay.
-	returnDelay    = 10 * time.Second
+	returnDelay    = 3 * time.Second
 	returnDelayMax = 5 * time.Minute
 	forgetAfter    = 10 * time.Minute
 	// returnBeats is how many beats a fenced broker must send before it is readmitted.

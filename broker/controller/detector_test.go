@@ -317,7 +317,7 @@ func TestLeadershipsMoveBackLaterEachTime(t *testing.T) {
 	if !w.d.eligibleForLeaderships("b", w.now) {
 		t.Fatal("a node that was always well is not eligible")
 	}
-	for i, want := range []time.Duration{10 * time.Second, 20 * time.Second, 40 * time.Second, 80 * time.Second, 160 * time.Second, 5 * time.Minute, 5 * time.Minute} {
+	for i, want := range []time.Duration{3 * time.Second, 6 * time.Second, 12 * time.Second, 24 * time.Second, 48 * time.Second, 96 * time.Second, 192 * time.Second, 5 * time.Minute, 5 * time.Minute} {
 		w.set("b", stateFenced, 1)
 		if w.d.eligibleForLeaderships("b", w.now) {
 			t.Fatal("a fenced node is eligible")

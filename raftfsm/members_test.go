@@ -240,16 +240,17 @@ func TestLoneNodeGetsPeers(t *testing.T) {
 	})
 }
 
-// TestFollowersAreNudged checks that followers apply an urgent command without waiting for raft's
+// TestFollowersAreNudged checks that followers apply a command without waiting for raft's
 // CommitTimeout.
 func TestFollowersAreNudged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, lead := initTrio(t, 3)
-		mustPropose(t, lead, register("a", "disk-a"))
 		for range 20 {
 			time.Sleep(300 * time.Millisecond) // lets the cluster become idle
 			began := time.Now()
-			at := mustPropose(t, lead, fence("a", 1)).GetIndex()
+			result, err := lead.Propose(t.Context(), activate(99)) // a refused command is applied too
+			must(t, err)
+			at := result.GetIndex()
 			for _, i := range c.followers(lead) {
 				c.reach(c.nodes[i], at)
 			}
@@ -431,6 +432,18 @@ func TestSuspectedLeaderIsReplacedByTheLongerLog(t *testing.T) {
 		next := c.otherThan(lead)
 		if took := time.Since(began); next != c.nodes[followers[1]] || took < leaderQuiet || took > leaderQuiet+2*pollEvery {
 			t.Errorf("%s leads after %v", next.ID(), took)
+		}
+	})
+}
+
+// TestIdleLeaderCallsRarely limits the calls of an idle leader, because each call wakes two nodes.
+func TestIdleLeaderCallsRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, lead := initTrio(t, 3)
+		before := lead.trans.begun.Load()
+		time.Sleep(time.Minute) // simulated time
+		if calls := lead.trans.begun.Load() - before; calls > 2*10*60 {
+			t.Errorf("%d calls to two followers in a minute", calls)
 		}
 	})
 }

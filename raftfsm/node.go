@@ -116,7 +116,7 @@ func (c Config) raftConfig(notify chan<- bool) *raft.Config {
 	r.TrailingLogs, r.SnapshotThreshold = trailingLogs, snapshotThreshold
 	r.SnapshotInterval = 30 * time.Second
 	r.HeartbeatTimeout, r.ElectionTimeout, r.LeaderLeaseTimeout = raftTimeout, raftTimeout, leaderLease
-	r.CommitTimeout = 20 * time.Millisecond
+	r.CommitTimeout = commitTimeout
 	r.ShutdownOnRemove = false // a node that was removed may be added again
 	r.NoLegacyTelemetry = true
 	return r
@@ -370,6 +370,12 @@ func (n *Node) IsLeader() bool {
 	return r.leading && r.ready
 }
 
+// LeaderChanged returns a channel that closes when the result of Leader or IsLeader may have changed.
+func (n *Node) LeaderChanged() <-chan struct{} {
+	_, changed := n.role.load()
+	return changed
+}
+
 // WaitLeader waits until another node leads or IsLeader is true. It fails with
 // Kind Unavailable if the context ends or the node closes first.
 func (n *Node) WaitLeader(ctx context.Context) error {
@@ -459,6 +465,7 @@ func (n *Node) becomeReady(generation uint64) {
 		r.ready = r.ready || r.leading && r.generation == generation
 		return r
 	})
+	n.nudge() // the barrier may have committed commands of earlier terms
 	n.noteOwnAddress()
 }
 
@@ -499,9 +506,7 @@ func (n *Node) Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, e
 		switch r := future.Response().(type) {
 		case *pb.CommandResult:
 			answered <- answer{result: r}
-			if urgent(c) {
-				n.nudge()
-			}
+			n.nudge()
 		case error:
 			answered <- answer{err: stream.Errorf(stream.Internal, op, "%w", r)}
 		default:

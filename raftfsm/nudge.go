@@ -1,22 +1,17 @@
 package raftfsm
 
 import (
-	"github.com/hashicorp/raft"
+	"time"
 
-	pb "shardstream/proto/shardstream/v1"
+	"github.com/hashicorp/raft"
 )
 
-// urgent reports whether followers must learn at once that a command is
-// committed. An idle leader may otherwise wait two CommitTimeouts before it
-// sends them the commit index.
-func urgent(c *pb.Command) bool {
-	switch c.GetOp().(type) {
-	case *pb.Command_FenceBroker, *pb.Command_UnfenceBroker, *pb.Command_StopBroker, *pb.Command_RegisterBroker,
-		*pb.Command_AlterInSync, *pb.Command_MoveLeaders, *pb.Command_MarkSuspect:
-		return true
-	}
-	return false
-}
+// commitTimeout is the shortest pause after which an idle leader repeats its commit index. It is
+// long, because each repeat wakes all nodes. After a command, nudge sends the index at once.
+//
+// The longest pause, twice commitTimeout, must stay below raftTimeout. A follower that has timed out
+// refuses heartbeats, so a repeat must already be waiting for it.
+const commitTimeout = 400 * time.Millisecond
 
 // nudge asks nudgeLoop to send the commit index to the followers.
 func (n *Node) nudge() {

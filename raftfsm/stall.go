@@ -11,7 +11,7 @@ import (
 const (
 	stallLimit = time.Second
 	stallSyncs = 6
-	stallTick  = 50 * time.Millisecond
+	stallTick  = 200 * time.Millisecond
 )
 
 // underway tracks the start times of running calls.
@@ -54,12 +54,10 @@ func (n *Node) StoreStalled() time.Duration { return n.store.calls.longest() }
 // stallLoop mutes a leader whose disk hangs. Raft's heartbeats do not use the
 // disk, so the followers would otherwise never replace that leader.
 func (n *Node) stallLoop() {
-	ticker := time.NewTicker(stallTick)
-	defer ticker.Stop()
 	muted := false
 	for {
 		select {
-		case <-ticker.C:
+		case <-time.After(time.Until(time.Now().Truncate(stallTick).Add(stallTick))): // together with the broker's beats
 		case <-n.stopped:
 			return
 		}

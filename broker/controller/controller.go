@@ -200,12 +200,15 @@ func (c *controller) run(ctx context.Context) {
 // untilNextLook returns how long run may wait if nothing happens. Without other brokers,
 // the detector has nothing to do, so run waits longer and an idle node uses little CPU.
 func (c *controller) untilNextLook(now time.Time, state *metadata.State) time.Duration {
-	if len(state.Brokers()) > 1 || c.servers != nil && len(c.servers.Servers()) > 1 {
-		return tickEvery
-	}
 	next := time.Second
+	if len(state.Brokers()) > 1 || c.servers != nil && len(c.servers.Servers()) > 1 {
+		c.mu.Lock()
+		next = min(c.detector.pause, link.UntilBeat())
+		c.mu.Unlock()
+	}
 	for _, s := range []*schedule{&c.urgent, &c.full} {
-		if s.planning == nil { // the end of a running plan wakes run
+		// The end of a running plan wakes run. The full plan also waits for the urgent plan.
+		if s.planning == nil && c.urgent.planning == nil {
 			next = min(next, s.dueAt(state).Sub(now))
 		}
 	}

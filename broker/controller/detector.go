@@ -15,7 +15,7 @@ import (
 // So a broker that reports a high scheduling lag may be silent for longer, and the detector
 // subtracts its own lag from each silence.
 const (
-	tickEvery    = 25 * time.Millisecond
+	tickEvery    = 25 * time.Millisecond   // while a broker is late; otherwise once per beat
 	silenceLimit = 600 * time.Millisecond  // longest silence of a broker that reports no lag
 	lagFactor    = 4                       // the limit grows by this multiple of the reported lag
 	silenceMax   = 2500 * time.Millisecond // upper bound of the limit
@@ -58,6 +58,7 @@ type detector struct {
 	// beats while it is delayed, so it subtracts the growth of lag from each silence.
 	lag      time.Duration
 	lastTick time.Time
+	pause    time.Duration // longest planned time from lastTick to the next tick
 }
 
 // watched is what the detector knows about one broker.
@@ -120,15 +121,15 @@ type verdict struct {
 }
 
 // newDetector returns the detector of a controller on the node self. The controller must
-// pass it the brokers with update, and call tick every tickEvery.
+// pass it the brokers with update, and call tick at least as often as pause says.
 func newDetector(self string, now time.Time) *detector {
-	return &detector{self: self, nodes: make(map[string]*watched), lastTick: now}
+	return &detector{self: self, nodes: make(map[string]*watched), lastTick: now, pause: tickEvery}
 }
 
 // totalLag returns the sum of all delays of ticks so far, including the current delay of an overdue
 // tick.
 func (d *detector) totalLag(now time.Time) time.Duration {
-	return d.lag + max(0, now.Sub(d.lastTick)-tickEvery)
+	return d.lag + max(0, now.Sub(d.lastTick)-d.pause)
 }
 
 // update takes the brokers from the metadata. A new broker has the full limit to send its
@@ -249,7 +250,7 @@ func (d *detector) retry(node string) {
 
 // tick decides about all brokers. It may be called early.
 func (d *detector) tick(now time.Time) verdict {
-	d.lag, d.lastTick = d.totalLag(now), now
+	d.lag, d.lastTick, d.pause = d.totalLag(now), now, link.BeatEvery
 	var v verdict
 	var dead []decision
 	for _, node := range slices.Sorted(maps.Keys(d.nodes)) {
@@ -264,6 +265,9 @@ func (d *detector) tick(now time.Time) verdict {
 			}
 		case node == d.self:
 		case w.alive():
+			if d.silence(w, now) > 2*link.BeatEvery {
+				d.pause = tickEvery
+			}
 			if reason := d.judge(w, now); reason != "" && !w.pending {
 				dead = append(dead, decision{node, w.incarnation, reason})
 			}

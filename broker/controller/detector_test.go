@@ -85,7 +85,7 @@ func (w *detectorWorld) tick() verdict {
 }
 
 // run lets time pass, with a tick every 25 ms. All brokers that are not silent send a
-// beat every 50 ms.
+// beat every 100 ms.
 func (w *detectorWorld) run(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(tickEvery)
@@ -308,6 +308,25 @@ func TestFencedNodeWithAStalledDiskStaysFenced(t *testing.T) {
 	}
 	if len(w.readmitted) != 0 {
 		t.Fatal("readmitted")
+	}
+}
+
+// TestDetectorTicksOftenOnlyWhileABrokerIsLate also checks that the long pauses don't count as the
+// detector's own delay.
+func TestDetectorTicksOftenOnlyWhileABrokerIsLate(t *testing.T) {
+	w := newDetectorWorld(t, 3, "")
+	w.run(time.Second)
+	if w.d.pause != link.BeatEvery {
+		t.Errorf("the detector pauses for %v although no broker is late", w.d.pause)
+	}
+	from := w.now
+	for len(w.fenced) == 0 {
+		w.now = w.now.Add(w.d.pause)
+		w.beat("c", 0)
+		w.tick()
+	}
+	if took := w.now.Sub(from); took > silenceLimit+2*tickEvery {
+		t.Errorf("b is fenced after %v", took)
 	}
 }
 

@@ -310,11 +310,15 @@ func (s *Service) Lead(ctx context.Context, cfg Config) {
 	cfg.started = time.Now()
 	previousLeader := ""
 	for ctx.Err() == nil {
+		changed := s.Control.Meta.LeaderChanged()
 		if !s.Control.Meta.IsLeader() {
 			if leader, _ := s.Control.Meta.Leader(); leader != "" && leader != s.Control.Node {
 				previousLeader = leader
 			}
-			link.Pause(ctx, tickEvery)
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
 			continue
 		}
 		c := newController(s.Control, s.Servers, cfg, previousLeader)

@@ -31,6 +31,8 @@ type fakeRaft struct {
 	leader  string
 	ready   time.Time // when the new leader has applied all earlier commits
 	term    uint64
+	// appointed is closed when leader changes, and when the leader becomes ready.
+	appointed chan struct{}
 	// before and after are called before and after a command is applied, if they are set.
 	// An error fails the proposal.
 	before, after atomic.Pointer[func(node string, c *pb.Command) error]
@@ -38,7 +40,7 @@ type fakeRaft struct {
 }
 
 func newFakeRaft() *fakeRaft {
-	return &fakeRaft{state: metadata.NewState(), changed: make(chan struct{}), commands: map[string]int{}}
+	return &fakeRaft{state: metadata.NewState(), changed: make(chan struct{}), appointed: make(chan struct{}), commands: map[string]int{}}
 }
 
 // becomesReady is how long a newly appointed leader takes to become ready.
@@ -50,6 +52,14 @@ func (r *fakeRaft) appoint(node string) {
 	r.leader = node
 	r.term++
 	r.ready = time.Now().Add(becomesReady)
+	for _, after := range []time.Duration{0, becomesReady} {
+		time.AfterFunc(after, func() {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			close(r.appointed)
+			r.appointed = make(chan struct{})
+		})
+	}
 }
 
 func (r *fakeRaft) apply(c *pb.Command) *pb.CommandResult {
@@ -93,6 +103,12 @@ func (m *fakeMeta) IsLeader() bool {
 	m.raft.mu.Lock()
 	defer m.raft.mu.Unlock()
 	return m.raft.leader == m.node && !time.Now().Before(m.raft.ready)
+}
+
+func (m *fakeMeta) LeaderChanged() <-chan struct{} {
+	m.raft.mu.Lock()
+	defer m.raft.mu.Unlock()
+	return m.raft.appointed
 }
 
 func (m *fakeMeta) Status() raftfsm.Status {

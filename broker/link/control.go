@@ -24,6 +24,7 @@ type Metadata interface {
 	Watch() (*metadata.State, <-chan struct{})
 	IsLeader() bool
 	Leader() (node, address string)
+	LeaderChanged() <-chan struct{}
 	Status() raftfsm.Status
 	Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, error)
 	ReadIndex(ctx context.Context) (uint64, error)

@@ -18,7 +18,7 @@ import (
 
 const (
 	// BeatEvery is how often a node sends a beat to the raft leader.
-	BeatEvery = 50 * time.Millisecond
+	BeatEvery = 100 * time.Millisecond
 	// answerTimeout is how long a session continues without an answer. The timeout is long, so that
 	// a slow raft leader keeps its sessions.
 	answerTimeout = 2 * time.Second
@@ -63,7 +63,7 @@ type SessionConfig struct {
 	Logger     *slog.Logger
 }
 
-// Session shows the raft leader that this node is alive. It sends a beat every 50 ms, on
+// Session shows the raft leader that this node is alive. It sends a beat every 100 ms, on
 // its own connection and goroutines. From the answers, the node learns the cluster's time,
 // whether it is fenced, and that the raft leader still hears it.
 type Session struct {
@@ -307,8 +307,8 @@ const (
 
 // wait returns when the next beat is due, ctx ends, or broken is closed.
 func (p *pulse) wait(ctx context.Context, broken <-chan struct{}) pulseEnd {
-	due := time.Now().Add(BeatEvery)
-	timer := time.NewTimer(BeatEvery)
+	due := time.Now().Add(UntilBeat())
+	timer := time.NewTimer(time.Until(due))
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
@@ -322,6 +322,13 @@ func (p *pulse) wait(ctx context.Context, broken <-chan struct{}) pulseEnd {
 	}
 }
 
+// UntilBeat returns the time until the clock's next multiple of BeatEvery. Periodic work waits for
+// that moment, because an idle process spends most of its processor time on waking up.
+func UntilBeat() time.Duration {
+	now := time.Now()
+	return now.Truncate(BeatEvery).Add(BeatEvery).Sub(now)
+}
+
 // Pause waits for d or until ctx ends. It reports whether ctx is still active.
 func Pause(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
@@ -333,7 +340,7 @@ func Pause(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// lagWindow is the number of beats over which the lag is measured. These beats span 5 s.
+// lagWindow is the number of beats over which the lag is measured. These beats span 10 s.
 const lagWindow = 100
 
 // lagMeter measures how late a goroutine wakes up. It is not safe for concurrent use.

@@ -3,6 +3,7 @@ package link
 import (
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"shardstream/metadata"
@@ -79,4 +80,16 @@ func TestLagIs99thPercentileOfLastBeats(t *testing.T) {
 	if m.p99() != time.Second {
 		t.Fatal(m.p99())
 	}
+}
+
+// TestBeatsKeepInStep checks that goroutines which start at different times wake up together.
+func TestBeatsKeepInStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now() // a multiple of BeatEvery
+		time.Sleep(BeatEvery / 3)
+		new(pulse).wait(t.Context(), nil)
+		if at := time.Since(began); at != BeatEvery {
+			t.Errorf("the beat is due at %v", at)
+		}
+	})
 }

@@ -28,10 +28,7 @@ const (
 	// maxCredit limits the deferred bytes that catch-up may save up (see peer.deferred).
 	maxCredit = 64 << 20
 	// markDelay is how long a high watermark waits for a batch to carry it.
-	markDelay = 5 * time.Millisecond
-	// pingEvery is how often the Tail stream pings the other node. The answer comes after all
-	// answers that were pending on that node.
-	pingEvery   = 100 * time.Millisecond
+	markDelay   = 5 * time.Millisecond
 	openTimeout = 2 * time.Second
 
 	reconnectFirst = 20 * time.Millisecond
@@ -247,8 +244,8 @@ func (p *peers) openStream(ctx context.Context, cancel context.CancelCauseFunc, 
 
 // push sends the local leaders' messages on one lane to a peer.
 func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]) error {
-	ticker := time.NewTicker(pingEvery)
-	defer ticker.Stop()
+	pinging := time.NewTimer(link.UntilBeat())
+	defer pinging.Stop()
 	queue, marks := q.pushes[lane], q.marks[lane]
 	marking := time.NewTimer(time.Hour)
 	defer marking.Stop()
@@ -271,10 +268,12 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 				queue.add(marks.take())
 			}
 		case <-queue.wake:
-		case <-ticker.C:
-			if lane == replica.Tail {
-				f.Ping = uint64(p.elapsed())
+		case <-pinging.C:
+			pinging.Reset(link.UntilBeat())
+			if lane != replica.Tail || !p.needsPings() {
+				continue
 			}
+			f.Ping = uint64(p.elapsed())
 		}
 		runtime.Gosched() // let other goroutines add messages that can share this frame
 		budget := pushFrame
@@ -324,6 +323,13 @@ func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingCli
 			q.confirmed.Store(int64(f.Pong))
 		}
 	}
+}
+
+// needsPings reports whether the read lease from the raft leader may end soon. Only then do reads
+// depend on pings; see Host.reading. A ping's answer comes after all answers that were pending on
+// the other node.
+func (p *peers) needsPings() bool {
+	return p.host.answered == nil || p.host.answered() > link.ReadLease/2
 }
 
 // confirmed reports whether a node has answered a ping that was sent within the given time.

@@ -256,6 +256,35 @@ func (s *busyLink) Send(f *pb.PushFrame) error {
 	return s.ctx.Err()
 }
 
+// pingCounter is a stream that counts its pings.
+type pingCounter struct {
+	grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]
+	pings int
+}
+
+func (s *pingCounter) Send(*pb.PushFrame) error {
+	s.pings++
+	return nil
+}
+
+// TestPingsBeginBeforeTheReadLeaseEnds checks that an idle stream is silent while the raft leader
+// answers, and has a ping on its way before reads depend on one.
+func TestPingsBeginBeforeTheReadLeaseEnds(t *testing.T) {
+	for answered, want := range map[time.Duration]bool{link.BeatEvery: false, link.ReadLease - link.BeatEvery: true} {
+		synctest.Test(t, func(t *testing.T) {
+			e := newEnv("n1", 1, link.NewClock(), nil, slog.New(slog.DiscardHandler))
+			p := newPeers(t.Context(), "n1", "c", 1, &Host{answered: func() time.Duration { return answered }}, nil, e.Elapsed, 1, e.logger)
+			ctx, cancel := context.WithTimeout(t.Context(), link.BeatEvery+time.Millisecond)
+			defer cancel()
+			s := &pingCounter{}
+			_ = p.push(ctx, p.peer("n2"), replica.Tail, s)
+			if (s.pings > 0) != want {
+				t.Errorf("%d pings, %v after the raft leader's answer", s.pings, answered)
+			}
+		})
+	}
+}
+
 // TestBusyStreamPings_I12 checks that a stream that always has messages still sends pings. Without
 // a raft leader, a node may answer reads only if its peers answer pings.
 func TestBusyStreamPings_I12(t *testing.T) {

@@ -103,6 +103,16 @@ func TestMeasureFailover(t *testing.T) {
 				<-victim.Exited
 				victim.startAndWait(t)
 			}
+			restarted := time.Now()
+			c.awaitStatus(t, func(s status) error {
+				for _, n := range s.Nodes {
+					if n.Leads != shards/len(s.Nodes) {
+						return fmt.Errorf("%s leads %d shards", n.Node, n.Leads)
+					}
+				}
+				return nil
+			})
+			t.Logf("leaderships are even %s after the last restart", time.Since(restarted).Round(100*time.Millisecond))
 			t.Logf("longest gap of puts, raft leader %s:%s", f.name, found)
 			c.verify(t, l)
 		})

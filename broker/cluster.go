@@ -29,7 +29,7 @@ const (
 	// leaderlessAfter is how long the raft leader may be silent before watchers learn that this
 	// broker may be cut off. Most elections of a raft leader take less time. Watchers then switch
 	// to another broker and reread all metadata.
-	leaderlessAfter = 2 * time.Second
+	leaderlessAfter = 1200 * time.Millisecond
 )
 
 // clusterService serves gateways and operators. It applies commands, and returns the

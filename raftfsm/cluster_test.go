@@ -160,6 +160,16 @@ func (c *memConn) Close() error {
 	return c.Conn.Close()
 }
 
+// SetDeadline fails on a closed connection, as TCP does. A new deadline would undo a silent Close.
+func (c *memConn) SetDeadline(at time.Time) error {
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	if c.closed {
+		return net.ErrClosed
+	}
+	return c.Conn.SetDeadline(at)
+}
+
 func (c *memConn) SetReadDeadline(at time.Time) error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()

@@ -21,7 +21,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-peers bench-queues bench-leases bench-failover bench-console clean race-note test-upgrade test-kubernetes manifests
+.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-queues bench-leases bench-failover bench-console clean race-note test-upgrade test-kubernetes manifests
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -234,13 +234,29 @@ fuzz: ## Run each fuzz target for FUZZTIME (20s).
 bench: build ## Measure put, get and end-to-end on this machine, with a temporary data directory.
 	@./test/bench.sh $(BIN) $(BENCHTIME)
 
-bench-peers: build ## Measure the same puts on other Kinesis servers too.
-	@./test/bench_peers.sh $(BIN) $(BENCHTIME) $(CACHE)/peers
+# The servers that the benchmarks compare with. PEERS is the folder of their installations.
+PEERS        ?= $(CACHE)/peers
+NATS         := $(PEERS)/nats-v2.15.4/nats-server
+KINESALITE   := $(PEERS)/kinesalite-3.3.3/node_modules/.bin/kinesalite
+FERROKINESIS := $(PEERS)/ferrokinesis-0.7.0/bin/ferrokinesis
 
-NATS := v2.15.4
-bench-queues: build ## Measure queues with busy and idle workers on one node, three nodes and NATS JetStream (five minutes).
-	@test -x $(CACHE)/nats-$(NATS)/nats-server || GOBIN=$(abspath $(CACHE))/nats-$(NATS) $(GO) install github.com/nats-io/nats-server/v2@$(NATS)
-	$(GO) run ./test/queuebench -shardstream $(BIN) -nats-server $(CACHE)/nats-$(NATS)/nats-server
+$(PEERS)/nats-%/nats-server:
+	GOBIN=$(abspath $(@D)) $(GO) install github.com/nats-io/nats-server/v2@$*
+
+$(PEERS)/kinesalite-%/node_modules/.bin/kinesalite:
+	npm install --silent --no-audit --no-fund --prefix $(PEERS)/kinesalite-$* kinesalite@$*
+
+$(PEERS)/ferrokinesis-%/bin/ferrokinesis:
+	cargo install --quiet --locked --root $(PEERS)/ferrokinesis-$* --bin ferrokinesis ferrokinesis@$*
+
+# COMPARE passes flags, such as COMPARE='-tables cluster -before old/shardstream'. The program names
+# the peers that could not be installed, and leaves them out.
+bench-compare: build ## Measure puts, reads and a stalling disk beside NATS JetStream, kinesalite and ferrokinesis (five minutes).
+	-@$(MAKE) -k -s --no-print-directory $(NATS) $(KINESALITE) $(FERROKINESIS)
+	@$(GO) run ./test/compare -shardstream $(BIN) -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) $(COMPARE)
+
+bench-queues: build $(NATS) ## Measure queues with busy and idle workers on one node, three nodes and NATS JetStream (five minutes).
+	$(GO) run ./test/queuebench -shardstream $(BIN) -nats-server $(NATS)
 
 bench-leases: build ## Measure the lease store with 50,000 leases on one node and on three, and puts and failovers beside it (four minutes).
 	$(GO) run ./test/queuebench -shardstream $(BIN) -leases -duration 15s

@@ -1,9 +1,11 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/maphash"
+	"iter"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,6 +38,66 @@ func (s *Stream) Put(ctx context.Context, l Load, batch int) (*Result, error) {
 	p := s.newPuts(l, batch)
 	p.run(ctx, mode)
 	return p.result(ctx, mode)
+}
+
+// Call measures a system that has another API, with the pace and the statistics of Put. It calls
+// each function repeatedly in its own goroutine. A call must store the given number of records.
+func (l Load) Call(ctx context.Context, records int, connections []func() error) (*Result, error) {
+	l.Connections = len(connections)
+	began := time.Now()
+	ctx, cancel := context.WithDeadline(ctx, began.Add(l.Duration))
+	defer cancel()
+	var (
+		wg      sync.WaitGroup
+		mu      sync.Mutex // guards latency
+		latency = newLatency()
+		errs    = make([]error, len(connections))
+	)
+	for i, call := range connections {
+		wg.Go(func() {
+			for start := range l.starts(ctx, began, i, records) {
+				if errs[i] = call(); errs[i] != nil {
+					return
+				}
+				took := time.Since(start)
+				mu.Lock()
+				_ = latency.RecordValue(max(1, took.Microseconds())) // fails only above the timeout
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
+	r := &Result{Seconds: time.Since(began).Seconds(), Requests: latency.TotalCount()}
+	r.Records = r.Requests * int64(records)
+	r.finish(latency)
+	return r, cmp.Or(errs...)
+}
+
+// starts paces the requests of one connection until ctx ends. For each request it yields the time at
+// which its latency begins. If the previous answer was late, that is the time when the request was due.
+func (l Load) starts(ctx context.Context, began time.Time, connection, records int) iter.Seq[time.Time] {
+	var interval time.Duration // between two requests of this connection
+	if l.Rate > 0 {
+		interval = time.Duration(float64(records*l.Connections) / l.Rate * float64(time.Second))
+	}
+	return func(yield func(time.Time) bool) {
+		// The connections' requests are spread over the interval.
+		due := began.Add(interval * time.Duration(connection) / time.Duration(l.Connections))
+		for ; ctx.Err() == nil; due = due.Add(interval) {
+			start := time.Now()
+			if due.After(start) {
+				if wait.For(ctx, due.Sub(start)) != nil {
+					return
+				}
+				start = time.Now()
+			} else if interval > 0 {
+				start = due
+			}
+			if !yield(start) {
+				return
+			}
+		}
+	}
 }
 
 // puts is a running load, with one writer per connection.
@@ -113,27 +175,15 @@ func (p *puts) run(ctx context.Context, mode string) {
 
 func (w *writer) run(ctx context.Context, number int) {
 	p := w.puts
-	conn := p.stream.Target.NewConn()
-	defer conn.Close()
-	var interval time.Duration // between two requests of this connection
-	if p.Rate > 0 {
-		perRequest := float64(w.put.Count()*p.Connections) / p.Rate
-		interval = time.Duration(perRequest * float64(time.Second))
+	target := p.stream.Target
+	if gateways := p.stream.Gateways; len(gateways) > 0 {
+		target = gateways[number%len(gateways)]
 	}
-	// The connections' requests are spread over the interval.
-	due := p.began.Add(interval * time.Duration(number) / time.Duration(p.Connections))
-	for ctx.Err() == nil && (p.most == 0 || p.acknowledged.Load() < p.most) {
-		start := time.Now()
-		if interval > 0 {
-			if d := due.Sub(start); d > 0 {
-				if wait.For(ctx, d) != nil {
-					return
-				}
-				start = time.Now()
-			} else {
-				start = due // the previous answer was late, so this request's latency includes the delay
-			}
-			due = due.Add(interval)
+	conn := target.NewConn()
+	defer conn.Close()
+	for start := range p.starts(ctx, p.began, number, w.put.Count()) {
+		if p.most > 0 && p.acknowledged.Load() >= p.most {
+			return
 		}
 		first := w.put.Next(int64(time.Since(p.began)))
 		// Once a request is sent, ctx does not cancel it: its outcome would be unknown.

@@ -21,20 +21,20 @@ import (
 // renewalRates are per second. The last is the default pace of KCL 3.
 var renewalRates = []int{0, 3000, 15_000}
 
-func leaseRows(ctx context.Context, name string, s *servers, _ bench.Queue) error {
+func leaseRows(ctx context.Context, name string, s *deployment, _ bench.Queue) error {
 	f := &fleet{kinesis: s.target, dynamo: s.target.DynamoDB()}
 	if err := f.create(ctx); err != nil {
 		return err
 	}
 	for _, rate := range renewalRates {
-		_, before, err := s.usage()
+		_, before, err := s.Usage()
 		if err != nil {
 			return err
 		}
 		began := time.Now()
 		renewals, scans, puts := f.load(ctx, float64(rate), func() { _ = wait.For(ctx, *duration) })
 		seconds := time.Since(began).Seconds()
-		memory, after, err := s.usage()
+		memory, after, err := s.Usage()
 		if err != nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func leaseRows(ctx context.Context, name string, s *servers, _ bench.Queue) erro
 
 // failover kills the leader of the store or of a shard under load. It returns the milliseconds until
 // a write succeeded there, once the cluster is healthy again.
-func (f *fleet) failover(ctx context.Context, s *servers, rate int, ofStore bool) (ms string, err error) {
+func (f *fleet) failover(ctx context.Context, s *deployment, rate int, ofStore bool) (ms string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 45*time.Second)
 	defer cancel()
 	f.load(ctx, float64(rate), func() {
@@ -67,7 +67,7 @@ func (f *fleet) failover(ctx context.Context, s *servers, rate int, ofStore bool
 	return ms, retry(ctx, 500*time.Millisecond, func() error { _, err := operate(ctx, "cluster", "status"); return err })
 }
 
-func (f *fleet) killLeader(ctx context.Context, s *servers, ofStore bool) (ms string, err error) {
+func (f *fleet) killLeader(ctx context.Context, s *deployment, ofStore bool) (ms string, err error) {
 	store, err := leaders(ctx, "leases/store")
 	if err != nil {
 		return "", err
@@ -82,7 +82,7 @@ func (f *fleet) killLeader(ctx context.Context, s *servers, ofStore bool) (ms st
 		shard = max(0, slices.IndexFunc(nodes, func(node string) bool { return node != store[0] }))
 		victim, write = nodes[shard], f.put
 	}
-	content, err := os.ReadFile(filepath.Join(s.dir, "playground", victim, "pid"))
+	content, err := os.ReadFile(filepath.Join(s.Dir, "playground", victim, "pid"))
 	if err != nil {
 		return "", err
 	}

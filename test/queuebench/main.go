@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"shardstream/internal/bench"
-	"shardstream/internal/child"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
+	"shardstream/test/servers"
 )
 
 var (
@@ -41,7 +41,7 @@ const (
 
 type system struct {
 	name  string
-	start func(context.Context, *servers) (bench.Queue, error)
+	start func(context.Context, *deployment) (bench.Queue, error)
 }
 
 var systems = []system{
@@ -51,7 +51,7 @@ var systems = []system{
 }
 
 // A measurement prints the rows of one system.
-type measurement func(ctx context.Context, name string, s *servers, q bench.Queue) error
+type measurement func(ctx context.Context, name string, s *deployment, q bench.Queue) error
 
 func main() {
 	flag.Parse()
@@ -91,17 +91,12 @@ func main() {
 
 // run measures new servers with empty data directories.
 func (sys system) run(ctx context.Context, m measurement) error {
-	dir, err := os.MkdirTemp("", "queuebench")
+	g, err := servers.NewGroup()
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	s := &servers{dir: dir, spawner: child.NewSpawner(), disconnect: func() {}}
-	defer func() {
-		s.stop()
-		s.disconnect()
-		s.spawner.Close()
-	}()
+	defer g.Close()
+	s := &deployment{Group: g}
 	q, err := sys.start(ctx, s)
 	if err != nil {
 		return err
@@ -109,7 +104,7 @@ func (sys system) run(ctx context.Context, m measurement) error {
 	return m(ctx, sys.name, s, q)
 }
 
-func busy(ctx context.Context, name string, _ *servers, q bench.Queue) error {
+func busy(ctx context.Context, name string, _ *deployment, q bench.Queue) error {
 	for _, batch := range []int{1, 10} {
 		for _, workers := range []int{1, 16, 256} {
 			r, err := bench.Work{Workers: workers, Batch: batch, Duration: *duration}.Measure(ctx, q)
@@ -125,8 +120,8 @@ func busy(ctx context.Context, name string, _ *servers, q bench.Queue) error {
 }
 
 // idle measures for the length of one long poll, so that each worker renews its poll once.
-func idle(ctx context.Context, name string, s *servers, q bench.Queue) error {
-	before, _, err := s.usage()
+func idle(ctx context.Context, name string, s *deployment, q bench.Queue) error {
+	before, _, err := s.Usage()
 	if err != nil {
 		return err
 	}
@@ -134,7 +129,7 @@ func idle(ctx context.Context, name string, s *servers, q bench.Queue) error {
 	p := &pollers{arrived: make(chan time.Time)}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer s.stop() // ends the long polls
+	defer s.Stop() // ends the long polls
 	defer fail(nil)
 	for i := range *idlers {
 		w, err := q.NewWorker(ctx)
@@ -147,14 +142,14 @@ func idle(ctx context.Context, name string, s *servers, q bench.Queue) error {
 		}
 	}
 	_ = wait.For(ctx, 2*time.Second)
-	_, began, err := s.usage()
+	_, began, err := s.Usage()
 	if err != nil {
 		return err
 	}
 	if wait.For(ctx, longPoll) != nil {
 		return context.Cause(ctx)
 	}
-	memory, ended, err := s.usage()
+	memory, ended, err := s.Usage()
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,177 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"shardstream/internal/bench"
+	"shardstream/internal/bench/client"
+	"shardstream/internal/text"
+	"shardstream/internal/wait"
+	"shardstream/test/servers"
+)
+
+type system struct {
+	name, program string
+	peer          bool // the system is another product
+	start         func(context.Context, *servers.Group) (stream, error)
+}
+
+// A stream takes a load. It is a *bench.Stream for every system with the Kinesis API.
+type stream interface {
+	Put(ctx context.Context, l bench.Load, batch int) (*bench.Result, error)
+}
+
+// address returns a port of a server. Brokers have the numbers 1 to 3, and any other server has 0.
+func address(server, port int) string { return fmt.Sprint("127.0.0.1:", *basePort+10*server+port) }
+
+const (
+	grpcPort = iota
+	raftPort
+	gossipPort
+	adminPort
+	kinesisPort
+)
+
+func brokerAddresses(port int) []string {
+	return []string{address(1, port), address(2, port), address(3, port)}
+}
+
+func readyURL(gateway string) string { return "http://" + gateway + "/_shardstream/readyz" }
+
+// A layout starts Shardstream's processes, and returns the addresses of their Kinesis API.
+type layout func(g *servers.Group, program string, brokerFlags []string) ([]string, error)
+
+// builds returns one system for each Shardstream program.
+func builds(name string, l layout) []system {
+	build := func(name, program, flags string) system {
+		return system{name: name, program: program, start: func(ctx context.Context, g *servers.Group) (stream, error) {
+			gateways, err := l(g, program, strings.Fields(flags))
+			if err == nil {
+				err = g.Await(ctx)
+			}
+			if err != nil {
+				return nil, err
+			}
+			return open(ctx, g, gateways...)
+		}}
+	}
+	if *before == "" {
+		return []system{build(name, *program, *brokerFlags)}
+	}
+	return []system{build(name+", before", *before, ""), build(name, *program, *brokerFlags)}
+}
+
+func oneNode(g *servers.Group, program string, _ []string) ([]string, error) {
+	api := address(0, kinesisPort)
+	return []string{api}, g.Start(readyURL(api), program, "dev", "--data-dir", g.DataDir(1), "--listen", api,
+		"--grpc-listen", address(0, grpcPort), "--http-listen", address(0, adminPort), "--pprof", "--transition-delay", "0s")
+}
+
+func startBroker(g *servers.Group, n int, ready, program string, flags []string) error {
+	return g.Start(ready, program, append([]string{
+		"broker", "--node-id", fmt.Sprint("node-", n), "--data-dir", g.DataDir(n), "--advertise", "127.0.0.1",
+		"--grpc-listen", address(n, grpcPort), "--raft-listen", address(n, raftPort), "--gossip-listen", address(n, gossipPort),
+		"--http-listen", address(n, adminPort), "--pprof", "--shutdown-timeout", "1s",
+		"--join", strings.Join(brokerAddresses(gossipPort), ","), "--bootstrap-expect", "3",
+	}, flags...)...)
+}
+
+func separateGateway(g *servers.Group, program string, flags []string) ([]string, error) {
+	for n := 1; n <= 3; n++ {
+		if err := startBroker(g, n, "http://"+address(n, adminPort)+"/readyz", program, flags); err != nil {
+			return nil, err
+		}
+	}
+	api := address(0, kinesisPort)
+	return []string{api}, g.Start(readyURL(api), program, "gateway", "--listen", api, "--brokers", strings.Join(brokerAddresses(grpcPort), ","),
+		"--http-listen", address(0, adminPort), "--pprof", "--transition-delay", "0s", "--shutdown-delay", "0s")
+}
+
+func builtInGateways(g *servers.Group, program string, flags []string) ([]string, error) {
+	apis := brokerAddresses(kinesisPort)
+	for i, api := range apis {
+		if err := startBroker(g, i+1, readyURL(api), program, append(flags, "--gateway-listen", api, "--transition-delay", "0s")); err != nil {
+			return nil, err
+		}
+	}
+	return apis, nil
+}
+
+// open creates the stream. Puts spread their connections over the gateways.
+func open(ctx context.Context, g *servers.Group, gateways ...string) (stream, error) {
+	cfg := bench.Config{Name: "compare", Shards: *shards, Keep: true}
+	for _, gateway := range gateways {
+		target, err := client.NewTarget("http://" + gateway)
+		if err != nil {
+			return nil, err
+		}
+		cfg.Gateways = append(cfg.Gateways, target)
+	}
+	var s *bench.Stream
+	for _, cfg.Target = range cfg.Gateways { // every gateway must know the stream
+		var err error
+		if s, err = bench.Open(ctx, cfg); err != nil {
+			return nil, err
+		}
+		opened := s
+		g.Cleanup(func() { opened.Close(ctx) })
+	}
+	return s, nil
+}
+
+func emulator(name, program string) system {
+	return system{name: name, program: program, peer: true, start: func(ctx context.Context, g *servers.Group) (stream, error) {
+		if err := g.Start("", program, "--port", strconv.Itoa(*basePort+kinesisPort)); err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+		defer cancel()
+		for { // kinesalite has no URL that reports readiness
+			if s, err := open(ctx, g, address(0, kinesisPort)); err == nil || wait.For(ctx, 100*time.Millisecond) != nil {
+				return s, err
+			}
+		}
+	}}
+}
+
+func jetStream(streams int) system {
+	start := func(ctx context.Context, g *servers.Group) (stream, error) {
+		c, err := g.StartNATS(ctx, *natsServer, *basePort)
+		leaders := make(natsStreams, streams)
+		for i := 0; i < streams && err == nil; i++ {
+			leaders[i], err = c.Create(ctx, fmt.Sprint("STREAM.CREATE.s", i), fmt.Sprintf(`{"name":"s%d","storage":"file","num_replicas":3}`, i))
+		}
+		return leaders, err
+	}
+	return system{name: "JetStream R3, " + text.Plural(streams, "stream"), program: *natsServer, peer: true, start: start}
+}
+
+// natsStreams holds the address of each stream's leader.
+type natsStreams []string
+
+// Put binds each connection to one stream and its leader. That saves NATS a hop, and keeps its batches whole.
+func (leaders natsStreams) Put(ctx context.Context, l bench.Load, batch int) (*bench.Result, error) {
+	data, records := make([]byte, l.Size), max(batch, 1)
+	rand.Read(data)
+	var connections []func() error
+	for i := range l.Connections {
+		c, err := servers.DialNATS(leaders[i%len(leaders)])
+		if err != nil {
+			return nil, err
+		}
+		defer c.Close()
+		subject := fmt.Sprint("s", i%len(leaders))
+		connections = append(connections, func() error {
+			for range records {
+				c.Publish(subject, data)
+			}
+			return c.Confirm(records)
+		})
+	}
+	return l.Call(ctx, records, connections)
+}

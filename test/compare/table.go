@@ -1,0 +1,87 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"shardstream/internal/text"
+)
+
+// A figure is one measured value for a row of a table.
+type figure struct {
+	row   string // ends with "/s" if more is better
+	value float64
+}
+
+// A column holds the figures of one system from all rounds.
+type column struct {
+	name    string
+	peer    bool // the system is another product
+	figures []figure
+}
+
+// median returns the median of a row's figures, or 0 if the column has none.
+func (c column) median(row string) float64 {
+	var values []float64
+	for _, f := range c.figures {
+		if f.row == row {
+			values = append(values, f.value)
+		}
+	}
+	if len(values) == 0 {
+		return 0
+	}
+	slices.Sort(values)
+	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+}
+
+// table formats the medians as Markdown. Shardstream's cells also show their ratio to the best peer.
+func table(columns []column) string {
+	var b strings.Builder
+	var rows []string
+	b.WriteString("| |")
+	for _, c := range columns {
+		fmt.Fprintf(&b, " %s |", c.name)
+		for _, f := range c.figures {
+			if !slices.Contains(rows, f.row) {
+				rows = append(rows, f.row)
+			}
+		}
+	}
+	fmt.Fprintf(&b, "\n| --- |%s\n", strings.Repeat(" ---: |", len(columns)))
+	for _, row := range rows {
+		fmt.Fprintf(&b, "| %s |", row)
+		best := bestPeer(columns, row)
+		for _, c := range columns {
+			switch v := c.median(row); {
+			case v == 0:
+				b.WriteString(" - |")
+			case c.peer || best == 0:
+				fmt.Fprintf(&b, " %s |", number(v))
+			default:
+				fmt.Fprintf(&b, " %s (%.2f ×) |", number(v), v/best)
+			}
+		}
+		b.WriteString("\n")
+	}
+	return b.String()
+}
+
+// bestPeer returns the best median of a row among the peers, or 0 if no peer has one.
+func bestPeer(columns []column, row string) (best float64) {
+	for _, c := range columns {
+		if v := c.median(row); c.peer && v > 0 && (best == 0 || (v > best) == strings.HasSuffix(row, "/s")) {
+			best = v
+		}
+	}
+	return best
+}
+
+func number(v float64) string {
+	if v < 100 {
+		return fmt.Sprintf("%.2f", v)
+	}
+	return text.Count(int(math.Round(v)))
+}

@@ -1,0 +1,153 @@
+package servers
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"shardstream/internal/bench/client"
+	"shardstream/internal/wait"
+)
+
+// natsConfig names each server after its address, so that the name of a leader is enough to dial it.
+//
+// With sync_interval always, NATS 2.15 also syncs each write to a consumer's raft log. It sends a
+// message, and confirms an acknowledgement, only after that log has committed the event. Both
+// systems therefore promise the same.
+const natsConfig = `server_name: "localhost:%[1]d"
+listen: 127.0.0.1:%[1]d
+http: 127.0.0.1:%[2]d
+jetstream { store_dir: %[4]q, sync_interval: always }
+cluster { name: bench, listen: 127.0.0.1:%[3]d, routes: [%[5]s] }
+`
+
+// StartNATS starts three servers on ports from basePort+10 to basePort+32, and returns a connection
+// to the first. The group closes the connection.
+func (g *Group) StartNATS(ctx context.Context, program string, basePort int) (*NATSConn, error) {
+	ports := []int{basePort + 10, basePort + 20, basePort + 30}
+	routes := ""
+	for _, port := range ports {
+		routes += fmt.Sprintf("nats://127.0.0.1:%d\n", port+2)
+	}
+	for i, port := range ports {
+		dir := g.DataDir(i + 1)
+		if err := os.WriteFile(dir+".conf", fmt.Appendf(nil, natsConfig, port, port+1, port+2, dir, routes), 0o600); err != nil {
+			return nil, err
+		}
+		if err := g.Start(fmt.Sprintf("http://127.0.0.1:%d/healthz", port+1), program, "-c", dir+".conf"); err != nil {
+			return nil, err
+		}
+	}
+	if err := g.Await(ctx); err != nil {
+		return nil, err
+	}
+	c, err := DialNATS(fmt.Sprint("127.0.0.1:", ports[0]))
+	if err == nil {
+		g.Cleanup(c.Close)
+	}
+	return c, err
+}
+
+// NATSConn speaks the NATS protocol directly. Like package client, it leaves most of the processor
+// time to the servers. All answers arrive at one inbox.
+type NATSConn struct {
+	Body  []byte // of the message that Next read last
+	conn  net.Conn
+	in    *bufio.Reader
+	out   []byte
+	inbox string
+}
+
+func DialNATS(address string) (*NATSConn, error) {
+	conn, err := net.DialTimeout("tcp4", address, client.Timeout)
+	if err != nil {
+		return nil, err
+	}
+	c := &NATSConn{conn: conn, in: bufio.NewReaderSize(conn, 16<<10), inbox: fmt.Sprintf("_INBOX.%x", rand.Uint64())}
+	c.out = fmt.Appendf(nil, "CONNECT %s\r\nSUB %s 1\r\n", `{"verbose":false,"pedantic":false,"headers":true,"no_responders":true}`, c.inbox)
+	return c, nil
+}
+
+func (c *NATSConn) Close() { _ = c.conn.Close() }
+
+// Publish buffers a message, which Next sends.
+func (c *NATSConn) Publish(subject string, data []byte) {
+	c.out = fmt.Appendf(c.out, "PUB %s %s %d\r\n", subject, c.inbox, len(data))
+	c.out = append(append(c.out, data...), "\r\n"...)
+}
+
+var ErrPullExpired = errors.New("NATS: the pull has expired")
+
+// Next sends what was published, reads one message into c.Body, and returns its reply subject.
+func (c *NATSConn) Next() (reply string, err error) {
+	for {
+		if len(c.out) > 0 {
+			_ = c.conn.SetDeadline(time.Now().Add(client.Timeout)) // if this fails, the write fails too
+			if _, err := c.conn.Write(c.out); err != nil {
+				return "", err
+			}
+			c.out = c.out[:0]
+		}
+		line, err := c.in.ReadString('\n')
+		if err != nil {
+			return "", err
+		}
+		switch f := strings.Fields(line); f[0] {
+		case "PING":
+			c.out = append(c.out, "PONG\r\n"...)
+		case "-ERR":
+			return "", fmt.Errorf("NATS: %q", line)
+		case "MSG", "HMSG": // subject, subscription, [reply], [header size], size
+			size, _ := strconv.Atoi(f[len(f)-1])
+			c.Body = append(c.Body[:0], make([]byte, size+len("\r\n"))...)
+			if _, err := io.ReadFull(c.in, c.Body); err != nil || f[0] == "MSG" {
+				return f[3], err
+			}
+			// Only status messages have headers here.
+			if strings.HasPrefix(string(c.Body), "NATS/1.0 408") {
+				return "", ErrPullExpired
+			}
+			return "", fmt.Errorf("NATS: %q", c.Body)
+		}
+	}
+}
+
+// Confirm waits for n answers that report no error.
+func (c *NATSConn) Confirm(n int) error {
+	for range n {
+		if _, err := c.Next(); err != nil {
+			return err
+		}
+		if bytes.Contains(c.Body, []byte(`"error":`)) {
+			return fmt.Errorf("NATS: %s", c.Body)
+		}
+	}
+	return nil
+}
+
+// Create makes a stream or a consumer, and returns its leader. It retries, because a new cluster
+// does not know all its servers at once.
+func (c *NATSConn) Create(ctx context.Context, api, request string) (leader string, err error) {
+	for range 50 {
+		c.Publish("$JS.API."+api, []byte(request))
+		if err = c.Confirm(1); err == nil {
+			var out struct{ Cluster struct{ Leader string } }
+			err = json.Unmarshal(c.Body, &out)
+			return out.Cluster.Leader, err
+		}
+		if errors.Is(err, os.ErrDeadlineExceeded) || wait.For(ctx, 200*time.Millisecond) != nil {
+			break
+		}
+	}
+	return "", err
+}

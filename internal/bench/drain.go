@@ -18,9 +18,10 @@ import (
 type Drain struct {
 	Connections int // each reads a share of the shards
 	Duration    time.Duration
-	Limit       int // maximum number of records in one GetRecords
-	Records     int // number of records to put first if Open created the stream
-	Size        int // bytes of data in each of those records
+	Limit       int  // maximum number of records in one GetRecords
+	Records     int  // number of records to put first if Open created the stream
+	Size        int  // bytes of data in each of those records
+	Repeat      bool // at the end of the stream, start again until Duration is over
 }
 
 // Get measures GetRecords. It reads from the stream's beginning to its end, for at most d.Duration.
@@ -50,7 +51,13 @@ func (s *Stream) Get(ctx context.Context, d Drain) (*Result, error) {
 	began := time.Now()
 	var wg sync.WaitGroup
 	for _, r := range readers {
-		wg.Go(func() { r.failed = r.read(ctx, s, d.Limit, &records, &bytes) })
+		wg.Go(func() {
+			conn := s.Target.NewConn()
+			defer conn.Close()
+			for again := true; again; again = d.Repeat && r.failed == nil && ctx.Err() == nil {
+				r.failed = r.read(ctx, s, conn, d.Limit, &records, &bytes)
+			}
+		})
 	}
 	wg.Wait()
 	result := s.result("get", len(readers), time.Since(began))
@@ -81,9 +88,7 @@ type drainReader struct {
 	failed   error
 }
 
-func (r *drainReader) read(ctx context.Context, s *Stream, limit int, records, bytes *atomic.Int64) error {
-	conn := s.Target.NewConn()
-	defer conn.Close()
+func (r *drainReader) read(ctx context.Context, s *Stream, conn *client.Conn, limit int, records, bytes *atomic.Int64) error {
 	for _, shard := range r.shards {
 		cursor, err := s.cursor(ctx, conn, shard, "TRIM_HORIZON", limit)
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/internal/bench"
+	"shardstream/internal/text"
 	"shardstream/test/chaos/powerfs"
 	"shardstream/test/servers"
 )
@@ -79,7 +80,7 @@ func puts(ctx context.Context, g *servers.Group, sys system) (figures []figure, 
 	return figures, nil
 }
 
-func drain(ctx context.Context, g *servers.Group, sys system) ([]figure, error) {
+func drain(ctx context.Context, g *servers.Group, sys system) (figures []figure, err error) {
 	started, err := sys.start(ctx, g)
 	if err != nil {
 		return nil, err
@@ -89,25 +90,22 @@ func drain(ctx context.Context, g *servers.Group, sys system) ([]figure, error) 
 	if _, err := s.Get(ctx, d); err != nil { // fills the stream
 		return nil, err
 	}
-	d.Records = 0
-	var megabytes, seconds float64
-	used, err := processorTime(g, func() error {
-		for seconds < duration.Seconds() {
-			r, err := s.Get(ctx, d)
-			if err != nil {
+	d.Records, d.Duration, d.Repeat = 0, *duration, true
+	for _, d.Limit = range []int{10_000, 1000} {
+		var r *bench.Result
+		used, err := processorTime(g, func() (err error) {
+			if r, err = s.Get(ctx, d); err != nil {
 				return err
 			}
-			if r.Records < drainRecords {
-				return fmt.Errorf("read only %d of %d records", r.Records, drainRecords)
-			}
-			megabytes, seconds = megabytes+float64(r.Bytes)/1e6, seconds+r.Seconds
+			return r.Err()
+		})
+		if err != nil {
+			return figures, err
 		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
+		name := text.Count(d.Limit) + " records a call"
+		figures = append(figures, figure{name + ": MB/s", r.MBPerSecond}, figure{name + ": processor µs per MB", used / float64(r.Bytes) * 1e6})
 	}
-	return []figure{{"MB/s", megabytes / seconds}, {"processor µs per MB", used / megabytes}}, nil
+	return figures, nil
 }
 
 // stall measures one period, with the stall in its middle.

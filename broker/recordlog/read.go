@@ -163,6 +163,13 @@ func (l *Log) readSegment(key stream.ReplicaKey, s segment, from, limit stream.O
 	f.seek(sc, from)
 	size := 0
 	for {
+		if len(batches) > 0 {
+			// Read no further chunk for a batch that the caller has no room for.
+			sc.chunk = max(min(sc.chunk, maxBytes-size), 0)
+			if sc.next >= limit || size+sc.peekLength() > maxBytes {
+				return batches, damage, nil
+			}
+		}
 		step := sc.step()
 		if step.lost.Start < step.lost.End {
 			if len(batches) > 0 {

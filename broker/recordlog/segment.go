@@ -210,6 +210,12 @@ func (s *scanner) load(pos int64, n int) []byte {
 	return s.buf[at : at+int64(n) : at+int64(n)]
 }
 
+// peekLength returns the unverified length of the next batch, or 0 if no header is there.
+func (s *scanner) peekLength() int {
+	n, _ := stream.PeekBatch(s.load(s.pos, stream.BatchHeaderSize))
+	return n
+}
+
 // at returns the verified batch at pos.
 func (s *scanner) at(pos int64) (stream.Batch, error) {
 	n, err := stream.PeekBatch(s.load(pos, stream.BatchHeaderSize))

@@ -115,8 +115,8 @@ type ReadResult struct {
 	Settling bool
 }
 
-// readStep limits one read from the log, so that a request for a few records does not read
-// megabytes.
+// readStep is about the most bytes of one read from the log. Read asks for less if it expects that the
+// missing records are smaller.
 const readStep = 1 << 20
 
 // Read returns whole batches from an offset up to the high watermark (I12). It returns at least one
@@ -130,8 +130,9 @@ func (r *Replica) Read(from stream.Offset, cutoff int64, maxRecords, maxBytes in
 	}
 	res := ReadResult{Start: r.firstVisible(cutoff, hw), HighWatermark: hw, LastArrival: r.log.LastArrival(), Settling: !settled}
 	from = max(from, res.Start)
+	recordSize := 1 << 10 // a guess until the first batch is read
 	for from < hw && maxRecords > 0 && (maxBytes > 0 || len(res.Batches) == 0) {
-		batches, err := r.log.Read(from, hw, min(maxBytes, readStep))
+		batches, err := r.log.Read(from, hw, min(maxBytes, min(maxRecords, readStep/recordSize+1)*recordSize))
 		if err != nil {
 			return ReadResult{}, err
 		}
@@ -150,7 +151,7 @@ func (r *Replica) Read(from stream.Offset, cutoff int64, maxRecords, maxBytes in
 			res.Batches = append(res.Batches, b)
 			maxBytes -= len(b)
 			maxRecords -= int(b.End() - max(from, b.Base()))
-			from = b.End()
+			from, recordSize = b.End(), len(b)/b.Count()+1
 		}
 	}
 	return res, nil

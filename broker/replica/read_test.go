@@ -1,0 +1,40 @@
+package replica
+
+import (
+	"testing"
+
+	"shardstream/stream"
+)
+
+// meteredLog counts the batches that Read returns.
+type meteredLog struct {
+	fullLog
+	read *int
+}
+
+func (meteredLog) LastArrival() int64 { return 0 }
+
+func (l meteredLog) Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
+	batches := l.batches[from:min(limit, from+stream.Offset(max(1, maxBytes/len(l.batches[0]))))]
+	*l.read += len(batches)
+	return batches, nil
+}
+
+func TestReadTakesFewMoreRecordsThanItReturns(t *testing.T) {
+	log := meteredLog{read: new(int)}
+	for i := range 3000 {
+		b := stream.NewBatch(nil, stream.ShardID{}, [16]byte{}, [16]byte{}, 0).AppendRecord(stream.Record{Data: make([]byte, 1024)})
+		stream.FinishBatch(b, 1)
+		b.Stamp(1, stream.Offset(i), 0)
+		log.batches = append(log.batches, b)
+	}
+	r := New(stream.ReplicaKey{Replica: 1}, "n", 1, log, &stillEnv{}, &Memory{})
+	r.role, r.lead, r.hw = leading, &leadership{}, log.End()
+	for _, limit := range []int{1, 100, 1000, 2500} {
+		*log.read = 0
+		res, err := r.Read(0, 0, limit, 10<<20)
+		if err != nil || len(res.Batches) != limit || *log.read > limit+limit/10 {
+			t.Errorf("limit %d: returned %d records and read %d; error: %v", limit, len(res.Batches), *log.read, err)
+		}
+	}
+}

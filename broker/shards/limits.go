@@ -140,6 +140,10 @@ func bytesRead(batches []stream.Batch, from stream.Offset, maxRecords, maxBytes 
 	records := 0
 	for _, b := range batches {
 		at := b.Base()
+		if at >= from && b.Count() <= maxRecords-records && dataBytes(b) <= maxBytes-bytes {
+			records, bytes = records+b.Count(), bytes+dataBytes(b) // avoids a cache miss for each record
+			continue
+		}
 		for size := range sizesOf(b) {
 			if at++; at <= from {
 				continue

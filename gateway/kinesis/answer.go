@@ -199,12 +199,20 @@ func (a *RecordRun) records(each func(o stream.Offset, b stream.Batch, r stream.
 	}
 }
 
-// size returns the number of records, and the bytes of their data and keys.
+// size returns the number of records, and the bytes of their data and keys. It reads only the header of
+// a batch that belongs to the run as a whole, because each record would cost a cache miss.
 func (a *RecordRun) size() (count, size int) {
-	a.records(func(_ stream.Offset, _ stream.Batch, r stream.Record) {
-		count++
-		size += len(r.Data) + len(r.PartitionKey)
-	})
+	for _, b := range a.Batches {
+		if a.From <= b.Base() && b.End() <= a.To {
+			count, size = count+b.Count(), size+b.RecordBytes()-b.Count()*stream.RecordHeaderSize
+			continue
+		}
+		for o, r := range b.Records() {
+			if o >= a.From && o < a.To {
+				count, size = count+1, size+len(r.Data)+len(r.PartitionKey)
+			}
+		}
+	}
 	return count, size
 }
 

@@ -4,6 +4,7 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"testing"
 
@@ -178,5 +179,45 @@ func TestAnswersWithOtherDecoders(t *testing.T) {
 	if r := fromCBOR.Records[0]; string(r.Data) != "\xfb" || r.PartitionKey != "k<" || r.SequenceNumber != want ||
 		r.ApproximateArrivalTimestamp.Number != 1 || r.ApproximateArrivalTimestamp.Content != uint64(1777320018250) || fromCBOR.NextShardIterator != "i" {
 		t.Errorf("%+v", fromCBOR)
+	}
+}
+
+// BenchmarkDrain measures the passes over the records of one GetRecords, in bytes of data per second.
+// One batch of 125 KiB stays in the processor's cache. 320 batches, or four answers of 10 MiB, do not.
+func BenchmarkDrain(b *testing.B) {
+	const records, size = 125, 1024
+	for _, batches := range []int{1, 320} {
+		a := GetRecordsAnswer{RecordRun: RecordRun{To: stream.Offset(batches * records)}}
+		for i := range batches {
+			batch := stream.NewBatch(nil, stream.ShardID{}, [16]byte{}, [16]byte{}, 0)
+			for range records {
+				batch = batch.AppendRecord(stream.Record{PartitionKey: []byte("w00001-k000001"), Data: make([]byte, size)})
+			}
+			stream.FinishBatch(batch, records)
+			batch.Stamp(1, stream.Offset(i*records), 1_800_000_000_000)
+			a.Batches = append(a.Batches, batch)
+		}
+		out := AppendGetRecordsOutput(nil, JSON, &a)
+		run := func(name string, pass func()) {
+			b.Run(fmt.Sprintf("%s/batches=%d", name, batches), func(b *testing.B) {
+				b.SetBytes(int64(batches * records * size))
+				for b.Loop() {
+					out = out[:0]
+					pass()
+				}
+			})
+		}
+		each := func(f func(stream.Batch)) func() {
+			return func() {
+				for _, batch := range a.Batches {
+					f(batch)
+				}
+			}
+		}
+		run("copy", each(func(batch stream.Batch) { out = append(out, batch...) }))
+		run("checksum", each(func(batch stream.Batch) { _, _ = stream.CheckBatch(batch) }))
+		run("base64", each(func(batch stream.Batch) { out = appendBase64(out, batch) }))
+		run("JSON", func() { out = AppendGetRecordsOutput(out, JSON, &a) })
+		run("CBOR", func() { out = AppendGetRecordsOutput(out, CBOR, &a) })
 	}
 }

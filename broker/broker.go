@@ -32,6 +32,7 @@ import (
 	"shardstream/broker/recordlog"
 	"shardstream/broker/restart"
 	"shardstream/broker/shards"
+	"shardstream/internal/codec"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -467,7 +468,7 @@ func (b *Broker) reportRecovery() {
 }
 
 func (b *Broker) serveGRPC(l net.Listener) {
-	b.grpc = grpc.NewServer(
+	b.grpc = grpc.NewServer(codec.ServerOptions(
 		grpc.Creds(serverTLS{insecure.NewCredentials(), b.cfg.TLS}),
 		grpc.MaxRecvMsgSize(link.MaxMessage), grpc.MaxSendMsgSize(link.MaxMessage),
 		grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),
@@ -498,7 +499,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			}
 			return link.ToStatus(handler(srv, ss))
 		}),
-	)
+	)...)
 	pb.RegisterDataServer(b.grpc, b.data)
 	pb.RegisterClusterServer(b.grpc, b.cluster)
 	pb.RegisterSupportServer(b.grpc, supportService{source: b.cfg.Support})

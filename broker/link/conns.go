@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"shardstream/internal/codec"
 	"shardstream/stream"
 )
 
@@ -115,7 +116,7 @@ func (c *Conns) Close() {
 // Open sets both window sizes, because gRPC would leave an unset window at 64 KiB. The connection
 // redials quickly, because a broker that restarts is back within a second.
 func (c *Conns) Open(address string) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+address,
+	return grpc.NewClient("passthrough:///"+address, codec.DialOptions(
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer adds TLS
 		grpc.WithContextDialer(c.dial),
 		grpc.WithConnectParams(grpc.ConnectParams{
@@ -124,7 +125,7 @@ func (c *Conns) Open(address string) (*grpc.ClientConn, error) {
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage)),
 		grpc.WithInitialWindowSize(4<<20), grpc.WithInitialConnWindowSize(16<<20),
-	)
+	)...)
 }
 
 // DialOnce connects once. The connection never redials, so the caller learns the result of this

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"shardstream/internal/codec"
 	"shardstream/mtls"
 	"shardstream/stream"
 	"shardstream/tcp"
@@ -32,7 +33,7 @@ const (
 )
 
 func dialOptions(tls *mtls.Identity) []grpc.DialOption {
-	return []grpc.DialOption{
+	return codec.DialOptions(
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer adds TLS
 		grpc.WithContextDialer(tls.Dialer(tcp.Dial)),
 		grpc.WithNoProxy(),
@@ -46,5 +47,5 @@ func dialOptions(tls *mtls.Identity) []grpc.DialOption {
 			Backoff:           backoff.Config{BaseDelay: minRedial, Multiplier: 1.6, Jitter: 0.2, MaxDelay: maxRedial},
 			MinConnectTimeout: dialTimeout,
 		}),
-	}
+	)
 }

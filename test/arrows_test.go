@@ -70,7 +70,7 @@ var arrows = map[string][]string{
 	"gateway/resources":    {"gateway/kinesis", "gateway/operation", "gateway/policy", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/streams":      {"gateway/kinesis", "gateway/kms", "gateway/operation", "gateway/resources", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/queues":       {"gateway/consumers", "gateway/kinesis", "gateway/operation", "gateway/records", "gateway/resources", "metadata", "proto/shardstream/v1", "stream"},
-	"gateway/records":      {"gateway/faults", "gateway/kinesis", "gateway/kms", "gateway/metrics", "gateway/operation", "gateway/transport", "metadata", "proto/shardstream/v1", "stream", "throttle"},
+	"gateway/records":      {"gateway/faults", "gateway/kinesis", "gateway/kms", "gateway/metrics", "gateway/operation", "gateway/transport", "internal/codec", "metadata", "proto/shardstream/v1", "stream", "throttle"},
 	"gateway/consumers":    {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/tail":         {"gateway/kinesis", "gateway/operation", "gateway/records", "metadata", "proto/shardstream/v1", "stream", "throttle"},
 	"gateway/deliveries":   {"gateway/kinesis", "gateway/kms", "gateway/operation", "gateway/records", "gateway/transport", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},

@@ -8,6 +8,7 @@ import (
 	"shardstream/gateway/kms"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
+	"shardstream/internal/codec"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -128,11 +129,13 @@ func read(c *operation.Call, t operation.Target, i operation.Iterator, limit int
 }
 
 // answerRead reads from the shard's leader and writes the answer to c.Out. It
-// returns the answer's records and MillisBehindLatest for the metrics.
+// returns the answer's records and MillisBehindLatest for the metrics. The caller must not use run.Batches.
 func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, limit int) (run ReadRun, behindMs int64, failure *kinesis.Error) {
 	if failure := readFault(c, t); failure != nil {
 		return run, 0, failure
 	}
+	var loan codec.Loan // holds the batches until the answer is written
+	defer loan.Return()
 	response := &pb.ReadResponse{}
 	held, about := 0, t.Subject()
 	defer func() { c.Reads.For(c.Owner).Release(int64(held)) }()
@@ -147,7 +150,7 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 			response, err = data.Read(ctx, &pb.ReadRequest{
 				Shard:  &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number},
 				Offset: uint64(i.Offset), MaxRecords: uint32(limit), MaxBytes: uint32(c.ReadLimit(held)),
-			})
+			}, loan.Option())
 			if err != nil || response.Error != pb.ErrorKind_ERROR_KIND_NONE {
 				c.Reads.For(c.Owner).Release(int64(held)) // hold no memory while waiting for a leader
 				held = 0

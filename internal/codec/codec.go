@@ -37,7 +37,9 @@ func DialOptions(more ...grpc.DialOption) []grpc.DialOption {
 		grpc.WithReadBufferSize(socketBuffer), grpc.WithWriteBufferSize(socketBuffer))
 }
 
-type codec struct{}
+type codec struct {
+	loan *Loan // nil unless a call has asked for one
+}
 
 func (codec) Name() string { return "proto" }
 

@@ -2,12 +2,17 @@ package codec
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"net"
 	"slices"
 	"testing"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -72,13 +77,19 @@ func TestProtoDecodesWhatMarshalEncodes(t *testing.T) {
 
 // checkUnmarshal compares the codec with package proto. It overwrites the frames, as gRPC's pool does.
 func checkUnmarshal(t rapid.TB, wire []byte, frameSize int, like proto.Message) {
-	want, got, data := like.ProtoReflect().New().Interface(), proto.Clone(like), frames(wire, frameSize)
-	wantErr, err := proto.Unmarshal(wire, want), codec{}.Unmarshal(data, got)
-	for _, frame := range data {
-		clear(frame.ReadOnlyData())
-	}
-	if (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(got, want) {
-		t.Fatalf("the %T differs; error: %v, want %v", like, err, wantErr)
+	want := like.ProtoReflect().New().Interface()
+	wantErr := proto.Unmarshal(wire, want)
+	var loan Loan
+	defer loan.Return()
+	for _, c := range []codec{{}, {&loan}} {
+		got, data := proto.Clone(like), frames(wire, frameSize)
+		err := c.Unmarshal(data, got)
+		for _, frame := range data {
+			clear(frame.ReadOnlyData())
+		}
+		if (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(got, want) {
+			t.Fatalf("the %T differs; loan: %v; error: %v, want %v", like, c.loan != nil, err, wantErr)
+		}
 	}
 }
 
@@ -132,6 +143,58 @@ func TestMarshalSharesOnlyStoredBatches(t *testing.T) {
 		copy(batch, "changed")
 		if shared := bytes.Contains(data.Materialize(), []byte("changed")); err != nil || shared != want {
 			t.Errorf("%T: shared is %v, want %v; error: %v", m, shared, want, err)
+		}
+	}
+}
+
+// reader answers a Read with three batches that are filled with the request's offset.
+type reader struct{ pb.UnimplementedDataServer }
+
+func (reader) Read(_ context.Context, in *pb.ReadRequest) (*pb.ReadResponse, error) {
+	batch := bytes.Repeat([]byte{byte(in.Offset)}, 100_000)
+	return &pb.ReadResponse{Batches: [][]byte{batch, batch[:10], batch}, HighWatermark: in.Offset}, nil
+}
+
+// TestCallsBetweenBothCodecs also checks that later calls do not change a response.
+func TestCallsBetweenBothCodecs(t *testing.T) {
+	for _, ours := range []struct{ server, client bool }{{true, true}, {true, false}, {false, true}} {
+		listener := bufconn.Listen(1 << 20)
+		server := grpc.NewServer()
+		if ours.server {
+			server = grpc.NewServer(ServerOptions()...)
+		}
+		pb.RegisterDataServer(server, reader{})
+		go func() { _ = server.Serve(listener) }()
+		defer server.Stop()
+		options := []grpc.DialOption{
+			grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }),
+		}
+		if ours.client {
+			options = DialOptions(options...)
+		}
+		conn, err := grpc.NewClient("passthrough:///broker", options...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		for i := range uint64(6) {
+			var loan Loan
+			var lend []grpc.CallOption
+			if ours.client && i%2 == 0 {
+				lend = append(lend, loan.Option())
+			}
+			in := &pb.ReadRequest{Offset: i}
+			got, err := pb.NewDataClient(conn).Read(t.Context(), in, lend...)
+			if err != nil || (loan.buffer != nil) != (lend != nil) {
+				t.Fatalf("%+v, call %d: loan used: %v; error: %v", ours, i, loan.buffer != nil, err)
+			}
+			defer func() {
+				if want, _ := (reader{}).Read(t.Context(), in); !proto.Equal(got, want) {
+					t.Errorf("%+v, call %d: the response differs", ours, i)
+				}
+				loan.Return()
+			}()
 		}
 	}
 }

@@ -5,15 +5,31 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Unmarshal copies each large bytes field once, from gRPC's frames into memory of its own. The receiver
-// may therefore keep and change a batch, and a batch never pins its neighbours.
-func (codec) Unmarshal(data mem.BufferSlice, v any) error {
+// A Loan provides reused memory for the large fields of a unary call's response. The zero value is
+// ready for use. A response is valid until Return, or until the next call with the same loan.
+type Loan struct{ buffer *[]byte }
+
+// Option returns the option that makes a call use the loan.
+func (l *Loan) Option() grpc.CallOption { return grpc.ForceCodecV2(codec{l}) }
+
+// Return gives the memory back.
+func (l *Loan) Return() {
+	if l.buffer != nil {
+		buffers.Put(l.buffer)
+		l.buffer = nil
+	}
+}
+
+// Unmarshal copies each large bytes field once, out of gRPC's frames. Without a loan each field gets
+// memory of its own. The receiver may then keep and change a batch, and a batch never pins its neighbours.
+func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	m, ok := v.(proto.Message)
 	if !ok {
 		return fmt.Errorf("codec: %T is not a protobuf message", v)
@@ -24,6 +40,11 @@ func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 	proto.Reset(m)
 	d := decoder{Reader: data.Reader()}
 	defer d.Close()
+	if c.loan != nil {
+		c.loan.Return()
+		c.loan.buffer = buffers.Get(d.Remaining())
+		d.lent = *c.loan.buffer
+	}
 	return d.merge(m.ProtoReflect(), d.Remaining(), 0)
 }
 
@@ -39,6 +60,7 @@ const (
 type decoder struct {
 	*mem.Reader
 	views [][]byte // reused by peek
+	lent  []byte   // the unused part of the loan; nil without a loan
 }
 
 // peek returns the next n bytes, which must exist. The result is valid until the decoder's next call.
@@ -54,6 +76,17 @@ func (d *decoder) appendNext(b []byte, n int) []byte {
 	for _, view := range d.peek(n) {
 		b = append(b, view...)
 	}
+	return b
+}
+
+// take consumes the next n bytes and returns a copy.
+func (d *decoder) take(n int) []byte {
+	defer d.skip(n)
+	if d.lent == nil {
+		return bytes.Join(d.peek(n), nil) // unlike make, Join does not clear the memory first
+	}
+	b := d.appendNext(d.lent[:0:n], n)
+	d.lent = d.lent[n:]
 	return b
 }
 
@@ -91,8 +124,7 @@ func (d *decoder) merge(m protoreflect.Message, size, depth int) error {
 			}
 			continue
 		}
-		value := protoreflect.ValueOfBytes(bytes.Join(d.peek(length), nil)) // Join does not clear the memory first
-		d.skip(length)
+		value := protoreflect.ValueOfBytes(d.take(length))
 		if field.IsList() {
 			m.Mutable(field).List().Append(value)
 		} else {

@@ -19,7 +19,7 @@ const (
 	recordSize   = 1024
 	drainRecords = 300_000 // more than the tail caches of three brokers hold
 
-	stallRate   = 1000 // puts per second
+	stallRate   = 300 // puts per second; low enough that a busy machine recovers from the stall
 	stallLength = 300 * time.Millisecond
 	stallPeriod = 10 * time.Second
 )

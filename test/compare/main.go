@@ -71,7 +71,7 @@ func comparisons() []comparison {
 		{
 			name: "stall", systems: slices.Concat(separate, jetStreams[:1]), measure: stall, unavailable: powerfs.Available(),
 			caption: fmt.Sprintf("%s puts a second on 16 connections, while the disk of one of three servers stalls for %s in %s. "+
-				"That disk is a FUSE file system. A latency begins when its put is due.", text.Count(stallRate), stallLength, stallPeriod),
+				"That disk is a FUSE file system, and its server may lead shards or streams. A latency begins when its put is due.", text.Count(stallRate), stallLength, stallPeriod),
 		},
 	}
 }

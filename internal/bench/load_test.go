@@ -1,0 +1,83 @@
+package bench
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"shardstream/internal/bench/client"
+)
+
+func TestStallDelaysAllRequestsThatWereDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		calls := 0
+		stallOnce := func() error {
+			if calls++; calls == 10 {
+				time.Sleep(300 * time.Millisecond)
+			}
+			return nil
+		}
+		r, err := Load{Duration: 995 * time.Millisecond, Rate: 500}.Call(t.Context(), 5, []func() error{stallOnce})
+		// The calls are 10 ms apart, so ten of the hundred waited for more than 200 ms.
+		if err != nil || r.Records != 500 || int(r.Latency.P50) != 0 || int(r.Latency.P90) != 200 || int(r.Latency.Max) != 300 {
+			t.Errorf("%d records, %s; error: %v", r.Records, r.Latency, err)
+		}
+	})
+}
+
+// countingTarget answers every request with an empty shard, and counts the calls of one operation.
+func countingTarget(t *testing.T, op string, count func()) *client.Target {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.Header.Get("X-Amz-Target"), op) {
+			count()
+		}
+		_, _ = io.WriteString(w, `{"Records":[]}`)
+	}))
+	t.Cleanup(server.Close)
+	target, err := client.NewTarget(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return target
+}
+
+func TestPutsUseAllGateways(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var used atomic.Int32 // one bit per gateway
+	s := &Stream{}
+	for i := range 3 {
+		s.Gateways = append(s.Gateways, countingTarget(t, "PutRecord", func() {
+			if used.Or(1<<i)|1<<i == 0b111 {
+				cancel()
+			}
+		}))
+	}
+	s.Target = s.Gateways[0]
+	if _, err := s.Put(ctx, Load{Connections: 3, Duration: time.Hour, Size: MinSize}, 0); err != nil || used.Load() != 0b111 {
+		t.Errorf("used gateways %03b; error: %v", used.Load(), err)
+	}
+}
+
+func TestDrainRepeatsOnlyIfAsked(t *testing.T) {
+	for repeat, want := range map[bool]int32{false: 1, true: 3} {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var passes atomic.Int32
+		s := &Stream{shards: []string{"shard"}}
+		s.Target = countingTarget(t, "GetShardIterator", func() {
+			if passes.Add(1) == 3 {
+				cancel()
+			}
+		})
+		if _, err := s.Get(ctx, Drain{Connections: 1, Duration: time.Hour, Repeat: repeat}); err != nil || passes.Load() != want {
+			t.Errorf("repeat %v: %d passes; error: %v", repeat, passes.Load(), err)
+		}
+	}
+}

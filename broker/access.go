@@ -35,6 +35,7 @@ var callers = map[string][]mtls.Role{
 	"/" + pb.Controller_ServiceDesc.ServiceName:   brokers,
 	"/" + healthpb.Health_ServiceDesc.ServiceName: brokers,
 	"/" + pb.Data_ServiceDesc.ServiceName:         gateways,
+	"/" + pb.Appends_ServiceDesc.ServiceName:      gateways,
 	"/" + pb.Support_ServiceDesc.ServiceName:      operators,
 	pb.Data_Read_FullMethodName:                   readers,
 	pb.Data_Locate_FullMethodName:                 readers,

@@ -501,6 +501,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 		}),
 	)...)
 	pb.RegisterDataServer(b.grpc, b.data)
+	pb.RegisterAppendsServer(b.grpc, shards.Appends{Data: b.data})
 	pb.RegisterClusterServer(b.grpc, b.cluster)
 	pb.RegisterSupportServer(b.grpc, supportService{source: b.cfg.Support})
 	b.controller.Register(b.grpc)

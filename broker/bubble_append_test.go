@@ -3,13 +3,25 @@ package broker
 import (
 	"context"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
+	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
+
+func batchFor(s *pb.Shard, request byte, value string) *pb.ShardBatch {
+	return &pb.ShardBatch{
+		Shard: &pb.ShardRef{StreamId: s.StreamId, Shard: s.Number},
+		Batch: newBubbleBatch(stream.ShardID{Stream: stream.StreamID(s.StreamId), Number: s.Number}, [16]byte{request}, value),
+	}
+}
 
 // appendTo sends one record of a request to each of the shards in one call, and returns the
 // kinds of the results.
@@ -19,10 +31,7 @@ func (n *bubbleNode) appendTo(request byte, shards ...*pb.Shard) (kinds []stream
 	defer cancel()
 	call := &pb.AppendRequest{}
 	for _, s := range shards {
-		call.Batches = append(call.Batches, &pb.ShardBatch{
-			Shard: &pb.ShardRef{StreamId: s.StreamId, Shard: s.Number},
-			Batch: newBubbleBatch(stream.ShardID{Stream: stream.StreamID(s.StreamId), Number: s.Number}, [16]byte{request}, "a record"),
-		})
+		call.Batches = append(call.Batches, batchFor(s, request, "a record"))
 	}
 	response, err := n.broker().Data().Append(ctx, call)
 	must(n.cluster.t, err)
@@ -75,5 +84,123 @@ func TestBubbleAppendBesideAStalledShard(t *testing.T) {
 		if got := c.node("n4").appendTo(1, shards...); !slices.Equal(got, want) {
 			t.Errorf("%v, want %v", got, want)
 		}
+	})
+}
+
+// bubbleExchange is a gateway's stream of small batches.
+type bubbleExchange struct {
+	grpc.BidiStreamingClient[pb.AppendFrame, pb.ResultFrame]
+	t *testing.T
+}
+
+// inExchange runs f with a stream to the only node of a cluster, whose only shard has one record.
+func inExchange(t *testing.T, f func(n *bubbleNode, shard *pb.Shard, x bubbleExchange)) {
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		c.ensureStream("s", 1)
+		n, shard := c.nodes[0], c.state().Shard(1, 0)
+		c.await("the record is stored", func() bool { return n.appendTo(1, shard)[0] == 0 })
+		conn, err := link.NewConns(c.net.dialer(bubbleClientMachine)).Open(n.machine + ":7070")
+		must(c.t, err)
+		defer conn.Close()
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		calls, err := pb.NewAppendsClient(conn).Exchange(ctx)
+		must(c.t, err)
+		_, err = calls.Recv()
+		must(c.t, err)
+		f(n, shard, bubbleExchange{calls, c.t})
+	})
+}
+
+func (x bubbleExchange) send(batches ...*pb.ShardBatch) {
+	x.t.Helper()
+	must(x.t, x.Send(&pb.AppendFrame{Batches: batches}))
+}
+
+// results waits for at least n results, and returns them by their numbers.
+func (x bubbleExchange) results(n int) map[uint64]*pb.AppendResult {
+	x.t.Helper()
+	results := map[uint64]*pb.AppendResult{}
+	for len(results) < n {
+		f, err := x.Recv()
+		must(x.t, err)
+		for i, number := range f.Numbers {
+			results[number] = f.Results[i]
+		}
+	}
+	return results
+}
+
+// hangDisk makes the node's syncs wait until the caller calls resume.
+func (n *bubbleNode) hangDisk() (resume func()) {
+	hang := make(chan struct{})
+	n.disk.OnSync(func() { <-hang })
+	return sync.OnceFunc(func() { close(hang) })
+}
+
+// TestBubbleExchange_I19 checks that each batch of a frame gets its own result, and that no result
+// waits for another batch or comes before the sync.
+func TestBubbleExchange_I19(t *testing.T) {
+	inExchange(t, func(n *bubbleNode, shard *pb.Shard, x bubbleExchange) {
+		resume := n.hangDisk()
+		defer resume()
+		x.send(batchFor(shard, 2, "new"), &pb.ShardBatch{Batch: []byte("rubbish")})
+		x.send(batchFor(shard, 1, "a record"), batchFor(shard, 3, "newer"))
+		if r := x.results(2); len(r) != 2 || r[1].GetError() == 0 || r[2] == nil || r[2].Error != 0 || r[2].BaseOffset != 0 {
+			t.Fatalf("want only the results of the rubbish and the repeat: %v", r)
+		}
+		resume()
+		if r := x.results(2); r[0].GetBaseOffset() != 1 || r[3].GetBaseOffset() != 2 || r[0].Error != 0 || r[3].Error != 0 {
+			t.Errorf("want the offsets 1 and 2: %v", r)
+		}
+	})
+}
+
+// TestBubbleExchangeOnABusyDisk checks that frames wait for the disk at the same time, not one after
+// the other.
+func TestBubbleExchangeOnABusyDisk(t *testing.T) {
+	inExchange(t, func(n *bubbleNode, shard *pb.Shard, x bubbleExchange) {
+		n.expectErrors()
+		defer n.hangDisk()()
+		x.send(batchFor(shard, 2, "hangs"))
+		time.Sleep(10 * time.Millisecond)
+		if !n.broker().records.TryAdmit(64<<20 - 200) {
+			t.Fatal("the test can't fill the journal's queue")
+		}
+		began := time.Now()
+		for request := range byte(3) {
+			x.send(batchFor(shard, 3+request, strings.Repeat("x", 1000)))
+		}
+		for number, r := range x.results(3) {
+			if r.Error != pb.ErrorKind_ERROR_KIND_THROTTLED {
+				t.Errorf("batch %d: %v", number, r)
+			}
+		}
+		if took := time.Since(began); took >= 2*time.Second {
+			t.Errorf("the refusals took %v", took)
+		}
+	})
+}
+
+// TestBubbleExchangeAnswersBeforeAStop checks that a broker that stops answers the batches that it
+// has accepted, and then ends the stream.
+func TestBubbleExchangeAnswersBeforeAStop(t *testing.T) {
+	inExchange(t, func(n *bubbleNode, shard *pb.Shard, x bubbleExchange) {
+		resume := n.hangDisk()
+		defer resume()
+		x.send(batchFor(shard, 2, "accepted"))
+		time.Sleep(10 * time.Millisecond)
+		b, closed := n.broker(), make(chan error, 1)
+		go func() { closed <- b.Close(context.Background()) }()
+		<-b.stopped
+		time.Sleep(10 * time.Millisecond)
+		resume()
+		if r := x.results(1); r[0].GetBaseOffset() != 1 || r[0].Error != 0 {
+			t.Errorf("want offset 1: %v", r)
+		}
+		if _, err := x.Recv(); err == nil || !strings.Contains(err.Error(), "stopping") {
+			t.Errorf("the stream ends with %v", err)
+		}
+		must(t, <-closed)
 	})
 }

@@ -215,6 +215,9 @@ func (n *bubbleNode) start() {
 		n.setRunning(b, nil)
 		select {
 		case <-ctx.Done():
+		case <-b.stopped: // the test has called Close
+			n.setRunning(nil, nil)
+			return
 		case err := <-b.Failed():
 			n.setRunning(nil, err)
 			n.cluster.net.endProcess(n.machine)

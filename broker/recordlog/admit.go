@@ -40,8 +40,7 @@ func (l *Log) Admit(ctx context.Context, bytes int) error {
 		j.mu.Unlock()
 		return err
 	}
-	if len(j.gate.queue) == 0 && j.fitsLocked(int64(bytes)) {
-		j.gate.admitted += int64(bytes)
+	if j.admitNowLocked(int64(bytes)) {
 		j.mu.Unlock()
 		return nil
 	}
@@ -73,6 +72,25 @@ func (l *Log) Admit(ctx context.Context, bytes int) error {
 		return stream.Errorf(stream.Throttled, where, "%d bytes wait for the disk: %s", j.pendingBytes, cause)
 	}
 	return j.refusalLocked()
+}
+
+// TryAdmit is like Admit, but never waits. If it returns false, call Admit.
+func (l *Log) TryAdmit(bytes int) bool {
+	if l.DiskFull() {
+		return false
+	}
+	j := l.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.refusalLocked() == nil && j.admitNowLocked(int64(bytes))
+}
+
+func (j *journal) admitNowLocked(bytes int64) bool {
+	if len(j.gate.queue) > 0 || !j.fitsLocked(bytes) {
+		return false
+	}
+	j.gate.admitted += bytes
+	return true
 }
 
 func (j *journal) admitted() error {

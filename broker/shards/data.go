@@ -65,19 +65,21 @@ func shardOf(ref *pb.ShardRef) stream.ShardID {
 // that they share the journal's next frame. It never reports a batch as stored if the batch
 // failed or its outcome is unknown (I19).
 func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendResponse, error) {
-	a := &appendCall{results: make([]appendResult, len(req.Batches)), done: make(chan struct{}), began: time.Now()}
-	a.pending.Store(int32(len(req.Batches)) + 1)
-	size := 0
-	for _, b := range req.Batches {
-		size += len(b.Batch)
-	}
-	refusal := s.Host.records.Admit(ctx, size) // the only call here that blocks on a busy disk
-	for i, b := range req.Batches {
-		if err := s.appendOne(a, i, b, refusal); err != nil {
-			a.end(i, err)
+	results, done := make([]appendResult, len(req.Batches)), make(chan struct{})
+	var pending atomic.Int32 // batches without an outcome, plus 1 until all are submitted
+	pending.Store(int32(len(req.Batches)) + 1)
+	finish := func(*appendResult) {
+		if pending.Add(-1) == 0 {
+			close(done)
 		}
 	}
-	a.finish()
+	began := time.Now()
+	refusal := s.Host.records.Admit(ctx, sizeOf(req.Batches)) // the only call here that blocks on a busy disk
+	for i, b := range req.Batches {
+		results[i].began = began
+		s.submit(b, refusal, &results[i], finish)
+	}
+	finish(nil)
 	// A shard that can't commit must not hide the outcomes of the others, or the client would put
 	// their records again. So the answer leaves shortly before the caller gives up.
 	var late <-chan time.Time
@@ -85,14 +87,14 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 		late = time.After(time.Until(deadline) / 10 * 9)
 	}
 	select {
-	case <-a.done:
+	case <-done:
 	case <-late:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	response := &pb.AppendResponse{Results: make([]*pb.AppendResult, len(a.results))}
-	for i := range a.results {
-		if r := &a.results[i]; r.ended.Load() {
+	response := &pb.AppendResponse{Results: make([]*pb.AppendResult, len(results))}
+	for i := range results {
+		if r := &results[i]; r.ended() {
 			response.Results[i] = &r.AppendResult
 			r.count()
 		} else {
@@ -102,44 +104,54 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 	return response, nil
 }
 
-// appendCall collects the outcomes of one Append.
-type appendCall struct {
-	results []appendResult
-	pending atomic.Int32 // batches without an outcome, plus 1 until Append has submitted them all
-	done    chan struct{}
-	began   time.Time
+func sizeOf(batches []*pb.ShardBatch) (bytes int) {
+	for _, b := range batches {
+		bytes += len(b.Batch)
+	}
+	return bytes
 }
 
+// appendResult is the outcome of one batch. Read it only after it has ended.
 type appendResult struct {
-	pb.AppendResult // read only after ended is set
-	ended           atomic.Bool
-	took            time.Duration // read only after ended is set
+	pb.AppendResult
+	// steps reaches 2 when the batch has its place and its outcome. A commit can come before the
+	// replica's Append has returned the place.
+	steps  atomic.Int32
+	number uint64 // on a stream of Appends
+	began  time.Time
+	took   time.Duration
 
 	traffic        *traffic // nil if the batch is a repeat or did not reach its shard
 	bytes, records int
 }
 
-func (a *appendCall) finish() {
-	if a.pending.Add(-1) == 0 {
-		close(a.done)
-	}
-}
+func (r *appendResult) ended() bool { return r.steps.Load() == 2 }
 
-// end sets the outcome of a batch. err is nil if the batch is committed.
-func (a *appendCall) end(i int, err error) {
-	r := &a.results[i]
-	if err != nil {
-		r.Error, r.Detail = pb.ErrorKind(stream.KindOf(err)), err.Error()
-		if n := replica.Admitted(0); errors.As(err, &n) {
-			r.Admitted = uint32(n)
+// submit passes a batch to its shard's leader. It calls ended once, when r is complete. ended must
+// not block.
+func (s *Data) submit(b *pb.ShardBatch, refusal error, r *appendResult, ended func(*appendResult)) {
+	step := func() {
+		if r.steps.Add(1) == 2 {
+			ended(r)
 		}
 	}
-	r.took = time.Since(a.began)
-	r.ended.Store(true)
-	a.finish()
+	done := func(err error) {
+		if err != nil {
+			r.Error, r.Detail = pb.ErrorKind(stream.KindOf(err)), err.Error()
+			if n, ok := errors.AsType[replica.Admitted](err); ok {
+				r.Admitted = uint32(n)
+			}
+		}
+		r.took = time.Since(r.began)
+		step()
+	}
+	if err := s.appendOne(b, refusal, r, done); err != nil {
+		done(err)
+	}
+	step()
 }
 
-func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error) error {
+func (s *Data) appendOne(sb *pb.ShardBatch, refusal error, r *appendResult, done func(error)) error {
 	b, err := stream.CheckUnstamped(sb.Batch)
 	if err != nil {
 		return err
@@ -172,15 +184,15 @@ func (s *Data) appendOne(a *appendCall, i int, sb *pb.ShardBatch, refusal error)
 		options.Admit = func(b stream.Batch) int { return s.Host.Limits.admit(b.Shard(), sizes) }
 	}
 	size, records := dataBytes(b), b.Count()
-	base, arrival, err := h.Append(b, options, func(err error) { a.end(i, err) })
-	if r := &a.results[i]; err != nil || b.Epoch() != 0 {
+	base, arrival, err := h.Append(b, options, done)
+	if err != nil || b.Epoch() != 0 {
 		r.traffic, r.bytes, r.records = &h.traffic, size, records
 	}
 	if err != nil {
 		return err
 	}
 	// These writes do not race with the callback, which writes other fields.
-	a.results[i].BaseOffset, a.results[i].ArrivalMs = uint64(base), arrival
+	r.BaseOffset, r.ArrivalMs = uint64(base), arrival
 	if h.stream.onDemand.Load() && b.Epoch() != 0 { // a repeat has no epoch, and does not count
 		h.written.add(size, records)
 	}

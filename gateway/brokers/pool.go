@@ -44,6 +44,8 @@ type Pool struct {
 	lookup    func(ctx context.Context, host string) ([]string, error)
 	log       *slog.Logger
 
+	running sync.WaitGroup // goroutines of the appenders; they end with their connections
+
 	mu      sync.Mutex // protects all below
 	closed  bool
 	cluster string // id of the cluster whose metadata the gateway has; "" if none
@@ -73,7 +75,8 @@ type dataConn struct {
 // records wait in the gateway for slow consumers.
 type dataClient struct {
 	pb.DataClient
-	tails pb.DataClient
+	tails   pb.DataClient
+	appends *appender
 }
 
 func (c dataClient) Tail(ctx context.Context, in *pb.TailRequest, o ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
@@ -130,7 +133,7 @@ func (p *Pool) Data(_, address string) (pb.DataClient, error) {
 			_ = calls.Close()
 			return nil, err
 		}
-		c = &dataConn{calls, tails, dataClient{pb.NewDataClient(calls), pb.NewDataClient(tails)}}
+		c = &dataConn{calls, tails, dataClient{pb.NewDataClient(calls), pb.NewDataClient(tails), &appender{pool: p, conn: calls}}}
 		p.data[address] = c
 	}
 	return c.client, nil
@@ -225,6 +228,7 @@ func (p *Pool) Close() {
 	clear(p.control)
 	p.mu.Unlock()
 	closeAll(all)
+	p.running.Wait()
 }
 
 func closeAll(conns []*grpc.ClientConn) {

@@ -78,6 +78,103 @@ func (Position) EnumDescriptor() ([]byte, []int) {
 	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{0}
 }
 
+// AppendFrame has independent batches. The batches of a stream have the numbers 0, 1, 2 and so on.
+type AppendFrame struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Batches       []*ShardBatch          `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendFrame) Reset() {
+	*x = AppendFrame{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendFrame) ProtoMessage() {}
+
+func (x *AppendFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendFrame.ProtoReflect.Descriptor instead.
+func (*AppendFrame) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *AppendFrame) GetBatches() []*ShardBatch {
+	if x != nil {
+		return x.Batches
+	}
+	return nil
+}
+
+type ResultFrame struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Numbers       []uint64               `protobuf:"varint,1,rep,packed,name=numbers,proto3" json:"numbers,omitempty"` // of the batches, in any order
+	Results       []*AppendResult        `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`         // in the order of numbers
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResultFrame) Reset() {
+	*x = ResultFrame{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResultFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResultFrame) ProtoMessage() {}
+
+func (x *ResultFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResultFrame.ProtoReflect.Descriptor instead.
+func (*ResultFrame) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ResultFrame) GetNumbers() []uint64 {
+	if x != nil {
+		return x.Numbers
+	}
+	return nil
+}
+
+func (x *ResultFrame) GetResults() []*AppendResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 type TrafficRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -86,7 +183,7 @@ type TrafficRequest struct {
 
 func (x *TrafficRequest) Reset() {
 	*x = TrafficRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	mi := &file_shardstream_v1_data_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -98,7 +195,7 @@ func (x *TrafficRequest) String() string {
 func (*TrafficRequest) ProtoMessage() {}
 
 func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[0]
+	mi := &file_shardstream_v1_data_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -111,7 +208,7 @@ func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
 func (*TrafficRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{0}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{2}
 }
 
 // TrafficResponse is a table with one row for each replica that has served clients. A replica's
@@ -131,7 +228,7 @@ type TrafficResponse struct {
 
 func (x *TrafficResponse) Reset() {
 	*x = TrafficResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	mi := &file_shardstream_v1_data_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -143,7 +240,7 @@ func (x *TrafficResponse) String() string {
 func (*TrafficResponse) ProtoMessage() {}
 
 func (x *TrafficResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[1]
+	mi := &file_shardstream_v1_data_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -156,7 +253,7 @@ func (x *TrafficResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficResponse.ProtoReflect.Descriptor instead.
 func (*TrafficResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{1}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TrafficResponse) GetIncarnation() uint64 {
@@ -203,7 +300,7 @@ type StoredRequest struct {
 
 func (x *StoredRequest) Reset() {
 	*x = StoredRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[2]
+	mi := &file_shardstream_v1_data_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -215,7 +312,7 @@ func (x *StoredRequest) String() string {
 func (*StoredRequest) ProtoMessage() {}
 
 func (x *StoredRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[2]
+	mi := &file_shardstream_v1_data_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -228,7 +325,7 @@ func (x *StoredRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredRequest.ProtoReflect.Descriptor instead.
 func (*StoredRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StoredRequest) GetStreamIds() []uint64 {
@@ -247,7 +344,7 @@ type StoredResponse struct {
 
 func (x *StoredResponse) Reset() {
 	*x = StoredResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[3]
+	mi := &file_shardstream_v1_data_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -259,7 +356,7 @@ func (x *StoredResponse) String() string {
 func (*StoredResponse) ProtoMessage() {}
 
 func (x *StoredResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[3]
+	mi := &file_shardstream_v1_data_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -272,7 +369,7 @@ func (x *StoredResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResponse.ProtoReflect.Descriptor instead.
 func (*StoredResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StoredResponse) GetBytes() map[uint64]uint64 {
@@ -301,7 +398,7 @@ type FindRepeatRequest struct {
 
 func (x *FindRepeatRequest) Reset() {
 	*x = FindRepeatRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[4]
+	mi := &file_shardstream_v1_data_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -313,7 +410,7 @@ func (x *FindRepeatRequest) String() string {
 func (*FindRepeatRequest) ProtoMessage() {}
 
 func (x *FindRepeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[4]
+	mi := &file_shardstream_v1_data_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -326,7 +423,7 @@ func (x *FindRepeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRepeatRequest.ProtoReflect.Descriptor instead.
 func (*FindRepeatRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *FindRepeatRequest) GetShard() *ShardRef {
@@ -393,7 +490,7 @@ type FindRepeatResponse struct {
 
 func (x *FindRepeatResponse) Reset() {
 	*x = FindRepeatResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[5]
+	mi := &file_shardstream_v1_data_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -405,7 +502,7 @@ func (x *FindRepeatResponse) String() string {
 func (*FindRepeatResponse) ProtoMessage() {}
 
 func (x *FindRepeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[5]
+	mi := &file_shardstream_v1_data_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -418,7 +515,7 @@ func (x *FindRepeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRepeatResponse.ProtoReflect.Descriptor instead.
 func (*FindRepeatResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FindRepeatResponse) GetError() ErrorKind {
@@ -473,7 +570,7 @@ type ShardRef struct {
 
 func (x *ShardRef) Reset() {
 	*x = ShardRef{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[6]
+	mi := &file_shardstream_v1_data_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -485,7 +582,7 @@ func (x *ShardRef) String() string {
 func (*ShardRef) ProtoMessage() {}
 
 func (x *ShardRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[6]
+	mi := &file_shardstream_v1_data_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -498,7 +595,7 @@ func (x *ShardRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRef.ProtoReflect.Descriptor instead.
 func (*ShardRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ShardRef) GetStreamId() uint64 {
@@ -534,7 +631,7 @@ type ShardBatch struct {
 
 func (x *ShardBatch) Reset() {
 	*x = ShardBatch{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[7]
+	mi := &file_shardstream_v1_data_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -546,7 +643,7 @@ func (x *ShardBatch) String() string {
 func (*ShardBatch) ProtoMessage() {}
 
 func (x *ShardBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[7]
+	mi := &file_shardstream_v1_data_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -559,7 +656,7 @@ func (x *ShardBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardBatch.ProtoReflect.Descriptor instead.
 func (*ShardBatch) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ShardBatch) GetShard() *ShardRef {
@@ -606,7 +703,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	mi := &file_shardstream_v1_data_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +715,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[8]
+	mi := &file_shardstream_v1_data_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +728,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AppendRequest) GetBatches() []*ShardBatch {
@@ -650,7 +747,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[9]
+	mi := &file_shardstream_v1_data_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +759,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[9]
+	mi := &file_shardstream_v1_data_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +772,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -700,7 +797,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[10]
+	mi := &file_shardstream_v1_data_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +809,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[10]
+	mi := &file_shardstream_v1_data_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +822,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AppendResult) GetError() ErrorKind {
@@ -776,7 +873,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[11]
+	mi := &file_shardstream_v1_data_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -788,7 +885,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[11]
+	mi := &file_shardstream_v1_data_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -801,7 +898,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReadRequest) GetShard() *ShardRef {
@@ -858,7 +955,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[12]
+	mi := &file_shardstream_v1_data_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +967,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[12]
+	mi := &file_shardstream_v1_data_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +980,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadResponse) GetError() ErrorKind {
@@ -948,7 +1045,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[13]
+	mi := &file_shardstream_v1_data_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1057,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[13]
+	mi := &file_shardstream_v1_data_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1070,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TailRequest) GetShard() *ShardRef {
@@ -1024,7 +1121,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[14]
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1133,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[14]
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1146,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Subscription) GetConsumer() string {
@@ -1104,7 +1201,7 @@ type TailEvent struct {
 
 func (x *TailEvent) Reset() {
 	*x = TailEvent{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[15]
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1116,7 +1213,7 @@ func (x *TailEvent) String() string {
 func (*TailEvent) ProtoMessage() {}
 
 func (x *TailEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[15]
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1129,7 +1226,7 @@ func (x *TailEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEvent.ProtoReflect.Descriptor instead.
 func (*TailEvent) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TailEvent) GetBatches() [][]byte {
@@ -1186,7 +1283,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1295,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1308,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LocateRequest) GetShard() *ShardRef {
@@ -1253,7 +1350,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1362,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1375,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LocateResponse) GetError() ErrorKind {
@@ -1312,7 +1409,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1421,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1434,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ProgressRequest) GetShards() []*ProgressQuery {
@@ -1366,7 +1463,7 @@ type ProgressQuery struct {
 
 func (x *ProgressQuery) Reset() {
 	*x = ProgressQuery{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	mi := &file_shardstream_v1_data_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1475,7 @@ func (x *ProgressQuery) String() string {
 func (*ProgressQuery) ProtoMessage() {}
 
 func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	mi := &file_shardstream_v1_data_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1488,7 @@ func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressQuery.ProtoReflect.Descriptor instead.
 func (*ProgressQuery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ProgressQuery) GetShard() *ShardRef {
@@ -1432,7 +1529,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	mi := &file_shardstream_v1_data_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1541,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	mi := &file_shardstream_v1_data_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1554,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ProgressResponse) GetShards() []*ShardProgress {
@@ -1487,7 +1584,7 @@ type ShardProgress struct {
 
 func (x *ShardProgress) Reset() {
 	*x = ShardProgress{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[21]
+	mi := &file_shardstream_v1_data_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1596,7 @@ func (x *ShardProgress) String() string {
 func (*ShardProgress) ProtoMessage() {}
 
 func (x *ShardProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[21]
+	mi := &file_shardstream_v1_data_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1609,7 @@ func (x *ShardProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardProgress.ProtoReflect.Descriptor instead.
 func (*ShardProgress) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ShardProgress) GetProblem() string {
@@ -1565,7 +1662,7 @@ type ReaderProgress struct {
 
 func (x *ReaderProgress) Reset() {
 	*x = ReaderProgress{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[22]
+	mi := &file_shardstream_v1_data_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1674,7 @@ func (x *ReaderProgress) String() string {
 func (*ReaderProgress) ProtoMessage() {}
 
 func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[22]
+	mi := &file_shardstream_v1_data_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1687,7 @@ func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaderProgress.ProtoReflect.Descriptor instead.
 func (*ReaderProgress) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReaderProgress) GetOffset() uint64 {
@@ -1639,7 +1736,12 @@ var File_shardstream_v1_data_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\n" +
-	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1ashardstream/v1/lease.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"\x10\n" +
+	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1ashardstream/v1/lease.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"C\n" +
+	"\vAppendFrame\x124\n" +
+	"\abatches\x18\x01 \x03(\v2\x1a.shardstream.v1.ShardBatchR\abatches\"_\n" +
+	"\vResultFrame\x12\x18\n" +
+	"\anumbers\x18\x01 \x03(\x04R\anumbers\x126\n" +
+	"\aresults\x18\x02 \x03(\v2\x1c.shardstream.v1.AppendResultR\aresults\"\x10\n" +
 	"\x0eTrafficRequest\"\xa5\x01\n" +
 	"\x0fTrafficResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1d\n" +
@@ -1784,7 +1886,9 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\aBacklog\x12\x1e.shardstream.v1.BacklogRequest\x1a\x1f.shardstream.v1.BacklogResponse\x12D\n" +
 	"\x05Lease\x12\x1c.shardstream.v1.LeaseRequest\x1a\x1d.shardstream.v1.LeaseResponse\x12M\n" +
 	"\bProgress\x12\x1f.shardstream.v1.ProgressRequest\x1a .shardstream.v1.ProgressResponse\x12J\n" +
-	"\aTraffic\x12\x1e.shardstream.v1.TrafficRequest\x1a\x1f.shardstream.v1.TrafficResponseB\xa8\x01\n" +
+	"\aTraffic\x12\x1e.shardstream.v1.TrafficRequest\x1a\x1f.shardstream.v1.TrafficResponse2S\n" +
+	"\aAppends\x12H\n" +
+	"\bExchange\x12\x1b.shardstream.v1.AppendFrame\x1a\x1b.shardstream.v1.ResultFrame(\x010\x01B\xa8\x01\n" +
 	"\x12com.shardstream.v1B\tDataProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -1800,92 +1904,98 @@ func file_shardstream_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_shardstream_v1_data_proto_goTypes = []any{
 	(Position)(0),              // 0: shardstream.v1.Position
-	(*TrafficRequest)(nil),     // 1: shardstream.v1.TrafficRequest
-	(*TrafficResponse)(nil),    // 2: shardstream.v1.TrafficResponse
-	(*StoredRequest)(nil),      // 3: shardstream.v1.StoredRequest
-	(*StoredResponse)(nil),     // 4: shardstream.v1.StoredResponse
-	(*FindRepeatRequest)(nil),  // 5: shardstream.v1.FindRepeatRequest
-	(*FindRepeatResponse)(nil), // 6: shardstream.v1.FindRepeatResponse
-	(*ShardRef)(nil),           // 7: shardstream.v1.ShardRef
-	(*ShardBatch)(nil),         // 8: shardstream.v1.ShardBatch
-	(*AppendRequest)(nil),      // 9: shardstream.v1.AppendRequest
-	(*AppendResponse)(nil),     // 10: shardstream.v1.AppendResponse
-	(*AppendResult)(nil),       // 11: shardstream.v1.AppendResult
-	(*ReadRequest)(nil),        // 12: shardstream.v1.ReadRequest
-	(*ReadResponse)(nil),       // 13: shardstream.v1.ReadResponse
-	(*TailRequest)(nil),        // 14: shardstream.v1.TailRequest
-	(*Subscription)(nil),       // 15: shardstream.v1.Subscription
-	(*TailEvent)(nil),          // 16: shardstream.v1.TailEvent
-	(*LocateRequest)(nil),      // 17: shardstream.v1.LocateRequest
-	(*LocateResponse)(nil),     // 18: shardstream.v1.LocateResponse
-	(*ProgressRequest)(nil),    // 19: shardstream.v1.ProgressRequest
-	(*ProgressQuery)(nil),      // 20: shardstream.v1.ProgressQuery
-	(*ProgressResponse)(nil),   // 21: shardstream.v1.ProgressResponse
-	(*ShardProgress)(nil),      // 22: shardstream.v1.ShardProgress
-	(*ReaderProgress)(nil),     // 23: shardstream.v1.ReaderProgress
-	nil,                        // 24: shardstream.v1.StoredResponse.BytesEntry
-	(ErrorKind)(0),             // 25: shardstream.v1.ErrorKind
-	(*ReceiveRequest)(nil),     // 26: shardstream.v1.ReceiveRequest
-	(*SettleRequest)(nil),      // 27: shardstream.v1.SettleRequest
-	(*BacklogRequest)(nil),     // 28: shardstream.v1.BacklogRequest
-	(*LeaseRequest)(nil),       // 29: shardstream.v1.LeaseRequest
-	(*ReceiveResponse)(nil),    // 30: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),     // 31: shardstream.v1.SettleResponse
-	(*BacklogResponse)(nil),    // 32: shardstream.v1.BacklogResponse
-	(*LeaseResponse)(nil),      // 33: shardstream.v1.LeaseResponse
+	(*AppendFrame)(nil),        // 1: shardstream.v1.AppendFrame
+	(*ResultFrame)(nil),        // 2: shardstream.v1.ResultFrame
+	(*TrafficRequest)(nil),     // 3: shardstream.v1.TrafficRequest
+	(*TrafficResponse)(nil),    // 4: shardstream.v1.TrafficResponse
+	(*StoredRequest)(nil),      // 5: shardstream.v1.StoredRequest
+	(*StoredResponse)(nil),     // 6: shardstream.v1.StoredResponse
+	(*FindRepeatRequest)(nil),  // 7: shardstream.v1.FindRepeatRequest
+	(*FindRepeatResponse)(nil), // 8: shardstream.v1.FindRepeatResponse
+	(*ShardRef)(nil),           // 9: shardstream.v1.ShardRef
+	(*ShardBatch)(nil),         // 10: shardstream.v1.ShardBatch
+	(*AppendRequest)(nil),      // 11: shardstream.v1.AppendRequest
+	(*AppendResponse)(nil),     // 12: shardstream.v1.AppendResponse
+	(*AppendResult)(nil),       // 13: shardstream.v1.AppendResult
+	(*ReadRequest)(nil),        // 14: shardstream.v1.ReadRequest
+	(*ReadResponse)(nil),       // 15: shardstream.v1.ReadResponse
+	(*TailRequest)(nil),        // 16: shardstream.v1.TailRequest
+	(*Subscription)(nil),       // 17: shardstream.v1.Subscription
+	(*TailEvent)(nil),          // 18: shardstream.v1.TailEvent
+	(*LocateRequest)(nil),      // 19: shardstream.v1.LocateRequest
+	(*LocateResponse)(nil),     // 20: shardstream.v1.LocateResponse
+	(*ProgressRequest)(nil),    // 21: shardstream.v1.ProgressRequest
+	(*ProgressQuery)(nil),      // 22: shardstream.v1.ProgressQuery
+	(*ProgressResponse)(nil),   // 23: shardstream.v1.ProgressResponse
+	(*ShardProgress)(nil),      // 24: shardstream.v1.ShardProgress
+	(*ReaderProgress)(nil),     // 25: shardstream.v1.ReaderProgress
+	nil,                        // 26: shardstream.v1.StoredResponse.BytesEntry
+	(ErrorKind)(0),             // 27: shardstream.v1.ErrorKind
+	(*ReceiveRequest)(nil),     // 28: shardstream.v1.ReceiveRequest
+	(*SettleRequest)(nil),      // 29: shardstream.v1.SettleRequest
+	(*BacklogRequest)(nil),     // 30: shardstream.v1.BacklogRequest
+	(*LeaseRequest)(nil),       // 31: shardstream.v1.LeaseRequest
+	(*ReceiveResponse)(nil),    // 32: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),     // 33: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),    // 34: shardstream.v1.BacklogResponse
+	(*LeaseResponse)(nil),      // 35: shardstream.v1.LeaseResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
-	24, // 0: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
-	7,  // 1: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
-	25, // 2: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
-	7,  // 3: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
-	8,  // 4: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
-	11, // 5: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
-	25, // 6: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
-	7,  // 7: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
-	25, // 8: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
-	7,  // 9: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
-	15, // 10: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
-	7,  // 11: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
-	0,  // 12: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
-	25, // 13: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
-	20, // 14: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
-	7,  // 15: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
-	22, // 16: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
-	23, // 17: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
-	23, // 18: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
-	9,  // 19: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
-	12, // 20: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
-	14, // 21: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
-	17, // 22: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
-	5,  // 23: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
-	3,  // 24: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
-	26, // 25: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
-	27, // 26: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
-	28, // 27: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
-	29, // 28: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
-	19, // 29: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
-	1,  // 30: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
-	10, // 31: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	13, // 32: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	16, // 33: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	18, // 34: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	6,  // 35: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	4,  // 36: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	30, // 37: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	31, // 38: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	32, // 39: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	33, // 40: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
-	21, // 41: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
-	2,  // 42: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
-	31, // [31:43] is the sub-list for method output_type
-	19, // [19:31] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	10, // 0: shardstream.v1.AppendFrame.batches:type_name -> shardstream.v1.ShardBatch
+	13, // 1: shardstream.v1.ResultFrame.results:type_name -> shardstream.v1.AppendResult
+	26, // 2: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
+	9,  // 3: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
+	27, // 4: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
+	9,  // 5: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
+	10, // 6: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
+	13, // 7: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
+	27, // 8: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
+	9,  // 9: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
+	27, // 10: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
+	9,  // 11: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
+	17, // 12: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
+	9,  // 13: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
+	0,  // 14: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
+	27, // 15: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
+	22, // 16: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
+	9,  // 17: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
+	24, // 18: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
+	25, // 19: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
+	25, // 20: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
+	11, // 21: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
+	14, // 22: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
+	16, // 23: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
+	19, // 24: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
+	7,  // 25: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
+	5,  // 26: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
+	28, // 27: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
+	29, // 28: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
+	30, // 29: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
+	31, // 30: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
+	21, // 31: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
+	3,  // 32: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
+	1,  // 33: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
+	12, // 34: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	15, // 35: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	18, // 36: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
+	20, // 37: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	8,  // 38: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	6,  // 39: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	32, // 40: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	33, // 41: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	34, // 42: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	35, // 43: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	23, // 44: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
+	4,  // 45: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
+	2,  // 46: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
+	34, // [34:47] is the sub-list for method output_type
+	21, // [21:34] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_data_proto_init() }
@@ -1902,9 +2012,9 @@ func file_shardstream_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_data_proto_rawDesc), len(file_shardstream_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_shardstream_v1_data_proto_goTypes,
 		DependencyIndexes: file_shardstream_v1_data_proto_depIdxs,

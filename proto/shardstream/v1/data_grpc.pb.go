@@ -589,3 +589,109 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "shardstream/v1/data.proto",
 }
+
+const (
+	Appends_Exchange_FullMethodName = "/shardstream.v1.Appends/Exchange"
+)
+
+// AppendsClient is the client API for Appends service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Appends carries the small Append calls of a gateway over one stream, so that calls that arrive
+// together share their messages. Older brokers lack this service.
+type AppendsClient interface {
+	// Exchange answers each batch once, when it is committed or has failed. The broker's first
+	// message is empty, and means that it accepts batches.
+	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendFrame, ResultFrame], error)
+}
+
+type appendsClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewAppendsClient(cc grpc.ClientConnInterface) AppendsClient {
+	return &appendsClient{cc}
+}
+
+func (c *appendsClient) Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendFrame, ResultFrame], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Appends_ServiceDesc.Streams[0], Appends_Exchange_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AppendFrame, ResultFrame]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Appends_ExchangeClient = grpc.BidiStreamingClient[AppendFrame, ResultFrame]
+
+// AppendsServer is the server API for Appends service.
+// All implementations must embed UnimplementedAppendsServer
+// for forward compatibility.
+//
+// Appends carries the small Append calls of a gateway over one stream, so that calls that arrive
+// together share their messages. Older brokers lack this service.
+type AppendsServer interface {
+	// Exchange answers each batch once, when it is committed or has failed. The broker's first
+	// message is empty, and means that it accepts batches.
+	Exchange(grpc.BidiStreamingServer[AppendFrame, ResultFrame]) error
+	mustEmbedUnimplementedAppendsServer()
+}
+
+// UnimplementedAppendsServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedAppendsServer struct{}
+
+func (UnimplementedAppendsServer) Exchange(grpc.BidiStreamingServer[AppendFrame, ResultFrame]) error {
+	return status.Error(codes.Unimplemented, "method Exchange not implemented")
+}
+func (UnimplementedAppendsServer) mustEmbedUnimplementedAppendsServer() {}
+func (UnimplementedAppendsServer) testEmbeddedByValue()                 {}
+
+// UnsafeAppendsServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to AppendsServer will
+// result in compilation errors.
+type UnsafeAppendsServer interface {
+	mustEmbedUnimplementedAppendsServer()
+}
+
+func RegisterAppendsServer(s grpc.ServiceRegistrar, srv AppendsServer) {
+	// If the following call panics, it indicates UnimplementedAppendsServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Appends_ServiceDesc, srv)
+}
+
+func _Appends_Exchange_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(AppendsServer).Exchange(&grpc.GenericServerStream[AppendFrame, ResultFrame]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Appends_ExchangeServer = grpc.BidiStreamingServer[AppendFrame, ResultFrame]
+
+// Appends_ServiceDesc is the grpc.ServiceDesc for Appends service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Appends_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "shardstream.v1.Appends",
+	HandlerType: (*AppendsServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Exchange",
+			Handler:       _Appends_Exchange_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
+	Metadata: "shardstream/v1/data.proto",
+}

@@ -28,7 +28,7 @@ const (
 	// maxCredit limits the deferred bytes that catch-up may save up (see peer.deferred).
 	maxCredit = 64 << 20
 	// markDelay is how long a high watermark waits for a batch to carry it.
-	markDelay   = 5 * time.Millisecond
+	markDelay   = 25 * time.Millisecond
 	openTimeout = 2 * time.Second
 
 	reconnectFirst = 20 * time.Millisecond
@@ -249,21 +249,19 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 	queue, marks := q.pushes[lane], q.marks[lane]
 	marking := time.NewTimer(time.Hour)
 	defer marking.Stop()
-	armed := false
-	var credit int64 // deferred bytes that catch-up has not used yet
+	marked := marks.wake // nil while marking runs
+	var credit int64     // deferred bytes that catch-up has not used yet
 	for {
 		f := &pb.PushFrame{}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-marks.wake:
-			if !armed {
-				armed = true
-				marking.Reset(markDelay)
-			}
+		case <-marked:
+			marked = nil
+			marking.Reset(markDelay)
 			continue
 		case <-marking.C:
-			armed = false
+			marked = marks.wake
 			for n := marks.len(); n > 0; n-- {
 				queue.add(marks.take())
 			}

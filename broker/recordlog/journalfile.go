@@ -215,7 +215,8 @@ func (j *journal) prepareSpares(stop <-chan struct{}) {
 }
 
 // retire frees the journal files before first, after a checkpoint. It moves damaged files to trash/,
-// keeps a few files as spares, and deletes the rest.
+// and keeps as many spares as the journal will fill before its next checkpoint. If the disk is almost
+// full, it keeps only a few. It deletes the rest.
 func (j *journal) retire(first uint64) error {
 	j.mu.Lock()
 	n := 0
@@ -225,7 +226,10 @@ func (j *journal) retire(first uint64) error {
 	old := append([]journalFile(nil), j.files[:n]...)
 	j.files = append([]journalFile(nil), j.files[n:]...)
 	j.mu.Unlock()
-	dir := j.log.journalDir()
+	dir, keep := j.log.journalDir(), sparesWanted+1
+	if cfg := j.log.cfg; j.log.spaceLeft() > cfg.JournalBudget {
+		keep += int(max(0, cfg.JournalBudget/2-j.liveBytes())/cfg.JournalFileSize) + 1
+	}
 	for _, f := range old {
 		name := path.Join(dir, journalName(f.seq))
 		if j.keep[f.seq] {
@@ -237,7 +241,7 @@ func (j *journal) retire(first uint64) error {
 			continue
 		}
 		j.mu.Lock()
-		enough := f.size != j.log.cfg.JournalFileSize || len(j.spares) > sparesWanted
+		enough := f.size != j.log.cfg.JournalFileSize || len(j.spares) >= keep
 		j.mu.Unlock()
 		if enough {
 			if err := j.log.fs.Remove(name); err != nil {

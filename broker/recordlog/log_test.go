@@ -87,3 +87,39 @@ func TestSmallerJournalBudget(t *testing.T) {
 		t.Errorf("%d checkpoints, and nothing was written", n)
 	}
 }
+
+// TestJournalReusesItsFiles checks that a journal that has reached its size fills no more files with
+// zeros, which would double its writes.
+func TestJournalReusesItsFiles(t *testing.T) {
+	const fileSize = 128 << 10
+	l := open(t, Config{Dir: "/data", FS: vfs.NewMem(), JournalBudget: 16 * fileSize, JournalFileSize: fileSize})
+	defer l.Close()
+	r, j := create(t, l, key(0)), l.journal
+	files := map[uint64]bool{} // the numbers of the files that this test has written to
+	fill := func(more int) {
+		for want := len(files) + more; len(files) < want; files[j.active()] = true {
+			add(t, r, 1, 16<<10)
+			l.flush()
+			waitFor(t, func() bool {
+				j.mu.Lock()
+				defer j.mu.Unlock()
+				return len(j.spares) >= sparesWanted
+			})
+		}
+	}
+	count := func() int {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		return len(j.files) + len(j.spares)
+	}
+	fill(30)
+	for range 30 {
+		before := count()
+		if fill(1); count() < before {
+			t.Fatalf("the journal has deleted a file that it will need again: %d files, then %d", before, count())
+		}
+	}
+	if size := int64(count()) * fileSize; size > l.cfg.JournalBudget {
+		t.Errorf("the journal has %d bytes", size)
+	}
+}

@@ -41,7 +41,7 @@ func put(ctx context.Context, s stream, l bench.Load, batch int) (*bench.Result,
 func warmUp(ctx context.Context, g *servers.Group, sys system) (stream, error) {
 	s, err := sys.start(ctx, g)
 	if err == nil {
-		_, err = put(ctx, s, bench.Load{Connections: 16, Duration: 500 * time.Millisecond}, 0)
+		_, err = put(ctx, s, bench.Load{Connections: 16, Duration: 2 * time.Second}, 0)
 	}
 	return s, err
 }

@@ -138,6 +138,18 @@ func (n *bubbleNode) hangDisk() (resume func()) {
 	return sync.OnceFunc(func() { close(hang) })
 }
 
+// jamDisk is like hangDisk, but also sends batch 0 and leaves no room for large batches.
+func (n *bubbleNode) jamDisk(shard *pb.Shard, x bubbleExchange) (resume func()) {
+	n.expectErrors()
+	resume = n.hangDisk()
+	x.send(batchFor(shard, 2, "hangs"))
+	time.Sleep(10 * time.Millisecond)
+	if !n.broker().records.TryAdmit(64<<20 - 200) {
+		x.t.Error("the test can't fill the journal's queue")
+	}
+	return resume
+}
+
 // TestBubbleExchange_I19 checks that each batch of a frame gets its own result, and that no result
 // waits for another batch or comes before the sync.
 func TestBubbleExchange_I19(t *testing.T) {
@@ -160,13 +172,7 @@ func TestBubbleExchange_I19(t *testing.T) {
 // the other.
 func TestBubbleExchangeOnABusyDisk(t *testing.T) {
 	inExchange(t, func(n *bubbleNode, shard *pb.Shard, x bubbleExchange) {
-		n.expectErrors()
-		defer n.hangDisk()()
-		x.send(batchFor(shard, 2, "hangs"))
-		time.Sleep(10 * time.Millisecond)
-		if !n.broker().records.TryAdmit(64<<20 - 200) {
-			t.Fatal("the test can't fill the journal's queue")
-		}
+		defer n.jamDisk(shard, x)()
 		began := time.Now()
 		for request := range byte(3) {
 			x.send(batchFor(shard, 3+request, strings.Repeat("x", 1000)))
@@ -182,8 +188,29 @@ func TestBubbleExchangeOnABusyDisk(t *testing.T) {
 	})
 }
 
+// TestBubbleExchangeEndsAtOnce checks that a broker does not keep a stream open that it no longer
+// reads, and stores no batch of that stream that still waits for the disk.
+func TestBubbleExchangeEndsAtOnce(t *testing.T) {
+	inExchange(t, func(n *bubbleNode, shard *pb.Shard, x bubbleExchange) {
+		resume := n.jamDisk(shard, x)
+		defer resume()
+		x.send(batchFor(shard, 3, strings.Repeat("x", 1000)))
+		x.send(slices.Repeat([]*pb.ShardBatch{{}}, 2000)...)
+		if f, err := x.Recv(); err == nil || !strings.Contains(err.Error(), "2000 batches") {
+			t.Fatalf("%v, %v", f, err)
+		}
+		time.Sleep(10 * time.Millisecond)
+		resume()
+		time.Sleep(time.Second)
+		r, err := n.broker().Data().Read(t.Context(), &pb.ReadRequest{Shard: &pb.ShardRef{StreamId: 1}})
+		if must(t, err); r.HighWatermark != 2 {
+			t.Errorf("want 2 records: %v", r)
+		}
+	})
+}
+
 // TestBubbleExchangeAnswersBeforeAStop checks that a broker that stops answers the batches that it
-// has accepted, and then ends the stream.
+// has accepted, refuses later ones, and then ends the stream.
 func TestBubbleExchangeAnswersBeforeAStop(t *testing.T) {
 	inExchange(t, func(n *bubbleNode, shard *pb.Shard, x bubbleExchange) {
 		resume := n.hangDisk()
@@ -193,7 +220,10 @@ func TestBubbleExchangeAnswersBeforeAStop(t *testing.T) {
 		b, closed := n.broker(), make(chan error, 1)
 		go func() { closed <- b.Close(context.Background()) }()
 		<-b.stopped
-		time.Sleep(10 * time.Millisecond)
+		x.send(batchFor(shard, 3, "late"))
+		if r := x.results(1); r[1].GetError() != pb.ErrorKind_ERROR_KIND_UNAVAILABLE {
+			t.Errorf("want the refusal of the late batch: %v", r)
+		}
 		resume()
 		if r := x.results(1); r[0].GetBaseOffset() != 1 || r[0].Error != 0 {
 			t.Errorf("want offset 1: %v", r)

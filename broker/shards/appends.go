@@ -1,7 +1,6 @@
 package shards
 
 import (
-	"context"
 	"runtime"
 	"sync"
 	"time"
@@ -12,8 +11,12 @@ import (
 	"shardstream/stream"
 )
 
-// maxUnsent limits the results that wait for a gateway that does not read them.
-const maxUnsent = 1 << 15
+const (
+	// maxFrameBatches limits the batches of one message. Gateways send far fewer.
+	maxFrameBatches = 1 << 10
+	// maxUnsent limits the results that wait for a gateway that does not read them.
+	maxUnsent = 1 << 15
+)
 
 // Appends serves the small puts of gateways, many in one message. Unlike Data.Append, it needs no
 // goroutine for a put.
@@ -25,49 +28,50 @@ type Appends struct {
 // exchange is the stream of one gateway.
 type exchange struct {
 	data *Data
-	wake chan struct{} // capacity 1; has a value if the fields below have changed
+	wake chan struct{} // capacity 1; has a value if a result was added
 
 	mu      sync.Mutex
 	open    int             // batches whose results are not taken yet
-	results []*appendResult // ended, but not taken yet
-	end     error           // once it is set, the exchange accepts no batches
+	results []*appendResult // complete, but not taken yet
 }
 
 // Exchange sends the results of a gateway's batches until the stream breaks. If the broker stops,
-// Exchange first answers the batches that it has accepted.
+// Exchange refuses new batches, and returns when it has answered all others.
 func (s Appends) Exchange(calls grpc.BidiStreamingServer[pb.AppendFrame, pb.ResultFrame]) error {
 	if err := calls.Send(&pb.ResultFrame{}); err != nil {
 		return err
 	}
-	x := &exchange{data: s.Data, wake: make(chan struct{}, 1)}
+	x, broken := &exchange{data: s.Data, wake: make(chan struct{}, 1)}, make(chan error, 1)
 	// Don't wait for this goroutine here, because Recv only ends when Exchange has returned.
-	s.Data.Host.env.peers.running.Go(func() { x.refuse(x.receive(calls)) })
+	s.Data.Host.env.peers.running.Go(func() {
+		var waiting sync.WaitGroup
+		broken <- x.receive(calls, &waiting)
+		waiting.Wait()
+	})
 	for stopped := s.Data.Stopped; ; {
 		select {
-		case <-calls.Context().Done():
-			return calls.Context().Err()
+		case err := <-broken:
+			return err
 		case <-stopped:
 			stopped = nil
-			x.refuse(stream.Errorf(stream.Unavailable, "broker.Exchange", "the broker is stopping"))
 		case <-x.wake:
 		}
 		runtime.Gosched() // let other shards add results that can share this frame
-		f, end := x.take()
+		f, open := x.take()
 		if len(f.Results) > 0 {
 			if err := calls.Send(f); err != nil {
 				return err
 			}
 		}
-		if end != nil {
-			return end
+		if stopped == nil && open == 0 {
+			return errStopping
 		}
 	}
 }
 
-// receive passes the batches of the stream to their leaders.
-func (x *exchange) receive(calls grpc.BidiStreamingServer[pb.AppendFrame, pb.ResultFrame]) error {
-	var waiting sync.WaitGroup
-	defer waiting.Wait()
+// receive passes the batches of the stream to their leaders. Frames that must wait for the disk get
+// a goroutine in waiting.
+func (x *exchange) receive(calls grpc.BidiStreamingServer[pb.AppendFrame, pb.ResultFrame], waiting *sync.WaitGroup) error {
 	records, next := x.data.Host.records, uint64(0)
 	for {
 		f, err := calls.Recv()
@@ -79,14 +83,40 @@ func (x *exchange) receive(calls grpc.BidiStreamingServer[pb.AppendFrame, pb.Res
 		}
 		first, size, began := next, sizeOf(f.Batches), time.Now()
 		next += uint64(len(f.Batches))
-		if records.TryAdmit(size) {
+		switch {
+		case x.stopping():
+			x.submit(f, first, began, errStopping)
+		case records.TryAdmit(size):
 			x.submit(f, first, began, nil)
-			continue
+		default:
+			// If frames waited for a busy disk one after the other, the last ones would be stored long
+			// after their clients have given up. Admit returns within a second.
+			waiting.Go(func() { x.submit(f, first, began, records.Admit(calls.Context(), size)) })
 		}
-		// If frames waited for a busy disk one after the other, the last ones would be stored long
-		// after their clients have given up. Admit returns within a second.
-		waiting.Go(func() { x.submit(f, first, began, records.Admit(context.Background(), size)) })
 	}
+}
+
+func (x *exchange) stopping() bool {
+	select {
+	case <-x.data.Stopped:
+		return true
+	default:
+		return false
+	}
+}
+
+func (x *exchange) accept(batches int) error {
+	const op = "broker.Exchange"
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	switch {
+	case batches > maxFrameBatches:
+		return stream.Errorf(stream.Invalid, op, "a message has %d batches", batches)
+	case len(x.results) > maxUnsent:
+		return stream.Errorf(stream.Unavailable, op, "the gateway does not read its results")
+	}
+	x.open += batches
+	return nil
 }
 
 func (x *exchange) submit(f *pb.AppendFrame, first uint64, began time.Time, refusal error) {
@@ -96,29 +126,6 @@ func (x *exchange) submit(f *pb.AppendFrame, first uint64, began time.Time, refu
 	}
 }
 
-func (x *exchange) accept(batches int) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.end != nil {
-		return x.end
-	}
-	if len(x.results) > maxUnsent {
-		return stream.Errorf(stream.Unavailable, "broker.Exchange", "the gateway does not read its results")
-	}
-	x.open += batches
-	return nil
-}
-
-// refuse makes the exchange end as soon as it has answered the accepted batches.
-func (x *exchange) refuse(why error) {
-	x.mu.Lock()
-	if x.end == nil {
-		x.end = why
-	}
-	x.mu.Unlock()
-	wake(x.wake)
-}
-
 func (x *exchange) ended(r *appendResult) {
 	x.mu.Lock()
 	x.results = append(x.results, r)
@@ -126,8 +133,8 @@ func (x *exchange) ended(r *appendResult) {
 	wake(x.wake)
 }
 
-// take returns the results that have ended. If no other results will follow, it also returns why.
-func (x *exchange) take() (f *pb.ResultFrame, end error) {
+// take returns the complete results, and the number of batches that have no result yet.
+func (x *exchange) take() (f *pb.ResultFrame, open int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	f = &pb.ResultFrame{Numbers: make([]uint64, len(x.results)), Results: make([]*pb.AppendResult, len(x.results))}
@@ -138,8 +145,5 @@ func (x *exchange) take() (f *pb.ResultFrame, end error) {
 	x.open -= len(x.results)
 	clear(x.results)
 	x.results = x.results[:0]
-	if x.open > 0 {
-		return f, nil
-	}
-	return f, x.end
+	return f, x.open
 }

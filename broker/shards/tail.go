@@ -143,7 +143,7 @@ func (t *tailReader) next(ctx context.Context) (*pb.TailEvent, error) {
 	}
 }
 
-var errStopping = stream.Errorf(stream.Unavailable, "broker.Tail", "this broker is stopping")
+var errStopping = stream.Errorf(stream.Unavailable, "broker", "this broker is stopping")
 
 func (t *tailReader) sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {

@@ -1,9 +1,9 @@
 package brokers
 
 import (
+	"container/list"
 	"context"
 	"runtime"
-	"slices"
 	"sync"
 	"time"
 
@@ -105,7 +105,7 @@ type exchange struct {
 
 	// Each call in queue and sent has a caller that waits, so the gateway's limits bound both.
 	mu     sync.Mutex
-	queue  []*appendCall
+	queue  list.List              // of *appendCall
 	sent   map[uint64]*appendCall // by number
 	next   uint64                 // number of the next batch
 	failed error
@@ -113,11 +113,13 @@ type exchange struct {
 
 type appendCall struct {
 	batch  *pb.ShardBatch // nil once it is sent
+	queued *list.Element
 	number uint64
 	result chan *pb.AppendResult // capacity 1; closed if the stream has ended
 }
 
-// call sends a batch and waits for its result. After an error, the batch may be stored.
+// call sends a batch and waits for its result. After an error, the batch may be stored. The caller
+// must not change the batch afterwards, because send may still read it.
 func (x *exchange) call(ctx context.Context, batch *pb.ShardBatch) (*pb.AppendResponse, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -128,8 +130,7 @@ func (x *exchange) call(ctx context.Context, batch *pb.ShardBatch) (*pb.AppendRe
 		x.mu.Unlock()
 		return nil, x.failed
 	}
-	x.queue = append(x.queue, c)
-	if len(x.queue) == 1 {
+	if c.queued = x.queue.PushBack(c); x.queue.Len() == 1 {
 		x.signal()
 	}
 	x.mu.Unlock()
@@ -159,7 +160,7 @@ func (x *exchange) forget(c *appendCall) {
 	if c.batch == nil {
 		delete(x.sent, c.number)
 	} else {
-		x.queue = slices.DeleteFunc(x.queue, func(other *appendCall) bool { return other == c })
+		x.queue.Remove(c.queued)
 	}
 }
 
@@ -182,13 +183,14 @@ func (x *exchange) send(ctx context.Context) {
 func (x *exchange) take() *pb.AppendFrame {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	f := &pb.AppendFrame{Batches: make([]*pb.ShardBatch, min(len(x.queue), maxFrame))}
-	for i, c := range x.queue[:len(f.Batches)] {
+	f := &pb.AppendFrame{Batches: make([]*pb.ShardBatch, min(x.queue.Len(), maxFrame))}
+	for i := range f.Batches {
+		c := x.queue.Remove(x.queue.Front()).(*appendCall)
 		f.Batches[i], c.batch, c.number = c.batch, nil, x.next
 		x.sent[x.next] = c
 		x.next++
 	}
-	if x.queue = slices.Delete(x.queue, 0, len(f.Batches)); len(x.queue) > 0 {
+	if x.queue.Len() > 0 {
 		x.signal()
 	}
 	return f
@@ -220,8 +222,8 @@ func (x *exchange) fail(err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.failed = err
-	for _, c := range x.queue {
-		close(c.result)
+	for e := x.queue.Front(); e != nil; e = e.Next() {
+		close(e.Value.(*appendCall).result)
 	}
 	for _, c := range x.sent {
 		close(c.result)

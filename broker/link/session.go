@@ -28,6 +28,8 @@ const (
 	// suspectBeats is the number of unanswered beats in a row after which a node considers the raft
 	// leader dead. A count of beats, unlike a timeout, ignores pauses of this process.
 	suspectBeats = int(600 * time.Millisecond / BeatEvery)
+	// lagFactor times this process's lag extends that limit, because the leader may be just as busy.
+	lagFactor = 4
 	// maxAhead limits the answers that wait for this node's metadata to catch up. That many beats
 	// span one read lease.
 	maxAhead = int(ReadLease / BeatEvery)
@@ -239,7 +241,7 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 		case <-heard:
 			lastHeard, unanswered = time.Now(), 0
 		default:
-			if unanswered++; unanswered >= suspectBeats {
+			if unanswered++; unanswered >= suspectBeats+int(lagFactor*s.Lag()/BeatEvery) {
 				s.cfg.LeaderSuspect()
 			}
 			if time.Since(lastHeard) > answerTimeout+s.Lag() {

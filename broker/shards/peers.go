@@ -327,7 +327,7 @@ func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingCli
 // depend on pings; see Host.reading. A ping's answer comes after all answers that were pending on
 // the other node.
 func (p *peers) needsPings() bool {
-	return p.host.answered == nil || p.host.answered() > link.ReadLease/2
+	return p.host.answered == nil || p.host.answered() > link.BeatEvery*3/2
 }
 
 // confirmed reports whether a node has answered a ping that was sent within the given time.

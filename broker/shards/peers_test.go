@@ -270,7 +270,7 @@ func (s *pingCounter) Send(*pb.PushFrame) error {
 // TestPingsBeginBeforeTheReadLeaseEnds checks that an idle stream is silent while the raft leader
 // answers, and has a ping on its way before reads depend on one.
 func TestPingsBeginBeforeTheReadLeaseEnds(t *testing.T) {
-	for answered, want := range map[time.Duration]bool{link.BeatEvery: false, link.ReadLease - link.BeatEvery: true} {
+	for answered, want := range map[time.Duration]bool{link.BeatEvery: false, 2 * link.BeatEvery: true} {
 		synctest.Test(t, func(t *testing.T) {
 			e := newEnv("n1", 1, link.NewClock(), nil, slog.New(slog.DiscardHandler))
 			p := newPeers(t.Context(), "n1", "c", 1, &Host{answered: func() time.Duration { return answered }}, nil, e.Elapsed, 1, e.logger)

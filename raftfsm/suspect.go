@@ -54,20 +54,20 @@ func (t *transport) lostLeader(r *raft.Raft) bool {
 	return t.suspectsLeader(r) && time.Since(r.LastContact()) >= leaderQuiet
 }
 
-// admitPreVote reports whether raft may answer a pre-vote. A node that has lost the leader yields
+// admitPreVote reports whether raft may answer a pre-vote. A node that has lost the leader grants it
 // only to a candidate with a longer log, or with an equal log and a lower id. A node that has just
-// started an election yields to none. Otherwise two voters could start at once and split the vote.
+// started an election grants none. Otherwise two voters could start at once and split the vote.
 //
 // While raft knows a leader, it grants a pre-vote only to that leader. So admitPreVote puts the
-// leader's address in a request to which this node yields.
+// leader's address in a request that this node wants to grant.
 func (t *transport) admitPreVote(r *raft.Raft, c *raft.RequestPreVoteRequest) bool {
 	if leader, _ := r.LeaderWithID(); t.lostLeader(r) {
 		c.Addr = []byte(leader)
 		last := r.LastIndex()
 		return c.LastLogIndex > last || c.LastLogIndex == last && raft.ServerID(c.ID) < t.id
 	}
-	stood := t.stood.Load()
-	return stood == nil || time.Since(*stood) > leaderQuiet
+	electionBegan := t.electionBegan.Load()
+	return electionBegan == nil || time.Since(*electionBegan) > leaderQuiet
 }
 
 func (n *Node) suspectLoop() {
@@ -100,7 +100,7 @@ func (n *Node) electEarly() {
 	if !lost() || !n.poll(term+1) || !lost() {
 		return
 	}
-	n.trans.stood.Store(new(time.Now()))
+	n.trans.electionBegan.Store(new(time.Now()))
 	select {
 	case n.trans.received <- raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: n.header()}, RespChan: make(chan raft.RPCResponse, 1)}:
 		n.failure.cfg.Logger.Info("a majority of the voters has lost the raft leader; starting an election", "term", term+1)

@@ -289,8 +289,8 @@ type transport struct {
 	closed   chan struct{}
 	close    func() error // runs at most once
 
-	suspected atomic.Pointer[time.Time] // time of the last call of LeaderSuspect
-	stood     atomic.Pointer[time.Time] // when electEarly last started an election
+	suspected     atomic.Pointer[time.Time] // time of the last call of LeaderSuspect
+	electionBegan atomic.Pointer[time.Time] // when electEarly last started an election
 
 	begun    atomic.Uint64 // number of AppendEntries calls started
 	mu       sync.Mutex

@@ -121,7 +121,7 @@ type verdict struct {
 }
 
 // newDetector returns the detector of a controller on the node self. The controller must
-// pass it the brokers with update, and call tick at least as often as pause says.
+// pass it the brokers with update, and call tick again within pause.
 func newDetector(self string, now time.Time) *detector {
 	return &detector{self: self, nodes: make(map[string]*watched), lastTick: now, pause: tickEvery}
 }

@@ -44,8 +44,8 @@ type codec struct {
 func (codec) Name() string { return "proto" }
 
 // Marshal copies every message except a ReadResponse with large batches. gRPC may read the result after
-// the call has returned. That is safe for stored batches, which never change, but a gateway reuses the
-// memory of a put.
+// the call has returned. That is safe for stored batches, which never change, but callers may change
+// other messages.
 func (codec) Marshal(v any) (mem.BufferSlice, error) {
 	m, ok := v.(proto.Message)
 	if !ok {

@@ -19,7 +19,7 @@ type Loan struct{ buffer *[]byte }
 // Option returns the option that makes a call use the loan.
 func (l *Loan) Option() grpc.CallOption { return grpc.ForceCodecV2(codec{l}) }
 
-// Return gives the memory back.
+// Return returns the memory to the pool.
 func (l *Loan) Return() {
 	if l.buffer != nil {
 		buffers.Put(l.buffer)

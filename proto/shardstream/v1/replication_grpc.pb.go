@@ -187,7 +187,7 @@ type ControllerClient interface {
 	// Submit applies a command that only brokers may send.
 	Submit(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*SubmitResponse, error)
 	// Session connects a broker with the raft leader. The broker sends a beat every
-	// 50 ms, and the leader answers each.
+	// 100 ms, and the leader answers each.
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Beat, BeatAnswer], error)
 	// Join adds the calling node to raft. The leader decides whether it becomes a voter.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
@@ -283,7 +283,7 @@ type ControllerServer interface {
 	// Submit applies a command that only brokers may send.
 	Submit(context.Context, *SubmitRequest) (*SubmitResponse, error)
 	// Session connects a broker with the raft leader. The broker sends a beat every
-	// 50 ms, and the leader answers each.
+	// 100 ms, and the leader answers each.
 	Session(grpc.BidiStreamingServer[Beat, BeatAnswer]) error
 	// Join adds the calling node to raft. The leader decides whether it becomes a voter.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)

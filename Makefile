@@ -251,7 +251,7 @@ $(PEERS)/ferrokinesis-%/bin/ferrokinesis:
 
 # COMPARE passes flags, such as COMPARE='-tables cluster -before old/shardstream'. The program names
 # the peers that could not be installed, and leaves them out.
-bench-compare: build ## Measure puts, reads and a stalling disk beside NATS JetStream, kinesalite and ferrokinesis (five minutes).
+bench-compare: build ## Measure puts, reads and a stalling disk beside NATS JetStream, kinesalite and ferrokinesis (about ten minutes).
 	-@$(MAKE) -k -s --no-print-directory $(NATS) $(KINESALITE) $(FERROKINESIS)
 	@$(GO) run ./test/compare -shardstream $(BIN) -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) $(COMPARE)
 

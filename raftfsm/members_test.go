@@ -292,6 +292,7 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 		}
 		lead := c.leader()
 		mustPropose(t, lead, initCmd())
+		synctest.Wait() // the nudge must not be the entry that hangs
 		h := disks[c.index(lead)]
 		hang, release := context.WithCancel(t.Context())
 		h.mu.Lock()

@@ -104,3 +104,37 @@ func TestBubbleCatchUpUnderLoad(t *testing.T) {
 		}
 	}, func(c *bubbleCluster) { c.catchUpRate = rate })
 }
+
+// TestBubbleLateRepliesExtendNoReadLease_I12 cuts the raft leader and a shard's leader off from the
+// other three voters. Their last replies arrive one at a time, and each extends raft's own lease. The
+// load checks that the shard's leader stops answering reads before its successor acknowledges puts.
+func TestBubbleLateRepliesExtendNoReadLease_I12(t *testing.T) {
+	inLoadedCluster(t, 5, func(c *bubbleCluster, l *bubbleLoad) {
+		l.slow.Store(true)
+		time.Sleep(12 * time.Second) // all five nodes become voters
+		l.slow.Store(false)
+		time.Sleep(300 * time.Millisecond)
+		lead, followers := c.raftLeader(), c.followers()
+		beside, majority := followers[0], followers[1:]
+		for _, n := range majority {
+			c.net.setCut(n.machine, lead.machine, true)
+		}
+		time.Sleep(200 * time.Millisecond)
+		for _, n := range majority {
+			c.net.setCut(lead.machine, n.machine, true)
+			c.net.setCut(beside.machine, n.machine, true)
+			c.net.setCut(n.machine, beside.machine, true)
+		}
+		time.Sleep(90 * time.Millisecond)
+		for _, n := range majority {
+			c.net.setCut(n.machine, lead.machine, false)
+			time.Sleep(time.Millisecond)
+			c.net.setCut(n.machine, lead.machine, true)
+			time.Sleep(480 * time.Millisecond)
+		}
+		time.Sleep(3 * time.Second)
+		for _, n := range c.nodes {
+			n.stall(false)
+		}
+	})
+}

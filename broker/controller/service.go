@@ -49,6 +49,9 @@ type Service struct {
 
 	current   atomic.Pointer[controller] // nil unless this node is the raft leader
 	receivers sync.WaitGroup
+
+	// confirmed is when this node last began a ReadIndex for its own beat that succeeded.
+	confirmed atomic.Pointer[time.Time]
 }
 
 // Register registers the service on a gRPC server, and gRPC's health service, which
@@ -76,7 +79,8 @@ func (s *Service) sameCluster(op, theirs string) error {
 	return nil
 }
 
-// Session receives the beats of one broker and answers each.
+// Session receives the beats of one broker. It answers them while a majority confirms that this node
+// leads.
 func (s *Service) Session(calls grpc.BidiStreamingServer[pb.Beat, pb.BeatAnswer]) error {
 	const op = "broker.Session"
 	// Recv blocks, so it has its own goroutine. The session can then also end because this
@@ -129,6 +133,11 @@ func (s *Service) Session(calls grpc.BidiStreamingServer[pb.Beat, pb.BeatAnswer]
 			if err != nil {
 				return err
 			}
+			// An answer renews the broker's read lease, so it needs a recent proof that this node leads
+			// (I12). Raft's own lease is no proof, because late replies extend it.
+			if at := s.confirmed.Load(); at == nil || time.Since(*at) > link.VerifyTimeout {
+				continue
+			}
 			if err := calls.Send(answer); err != nil {
 				held.ended()
 				return nil
@@ -140,9 +149,11 @@ func (s *Service) Session(calls grpc.BidiStreamingServer[pb.Beat, pb.BeatAnswer]
 // Beat answers the raft leader's own beat. It first lets raft confirm that this node still leads,
 // because the node may have been frozen.
 func (s *Service) Beat(ctx context.Context, b *pb.Beat) (*pb.BeatAnswer, error) {
+	began := time.Now()
 	if _, err := s.Control.Meta.ReadIndex(ctx); err != nil {
 		return nil, err
 	}
+	s.confirmed.Store(&began)
 	c, err := s.leading("broker.Session")
 	if err != nil {
 		return nil, err

@@ -33,6 +33,7 @@ var arrows = map[string][]string{
 	"raftfsm":              {"internal/durable", "metadata", "proto/shardstream/v1", "stream"},
 	"placement":            {"stream"},
 	"ondemand":             {"stream"},
+	"channel":              {"proto/shardstream/v1"},
 	"lease":                {"proto/shardstream/v1"},
 	"lag":                  {"lease", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/recordlog":     {"broker/recordlog/vfs", "stream"},

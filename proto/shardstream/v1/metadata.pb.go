@@ -1072,14 +1072,15 @@ type Stream struct {
 	DemandPeaks        []*DemandPeak `protobuf:"bytes,23,rep,name=demand_peaks,json=demandPeaks,proto3" json:"demand_peaks,omitempty"` // of an on-demand stream, by time
 	// All records that arrived before this time have expired, Unix ms, even if the
 	// retention was increased later.
-	ExpiredBeforeMs  int64     `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
-	Queue            *Queue    `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                // set if this stream is the ledger of a queue
-	Ledgers          []uint64  `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                    // stream ids of the ledgers of this stream's queues
-	LeaseStore       bool      `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                   // this stream is the ledger of the lease store
-	AutoDistribution bool      `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"` // gateways choose the shards of records, and keys are optional
-	AutoEndedMs      int64     `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`              // when auto_distribution was last switched off, Unix ms; 0: never
-	Protected        bool      `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`                                       // DeleteStream is refused. Feature level 9.
-	Deletion         *Deletion `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                          // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
+	ExpiredBeforeMs  int64      `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
+	Queue            *Queue     `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                // set if this stream is the ledger of a queue
+	Ledgers          []uint64   `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                    // stream ids of the ledgers of this stream's queues
+	LeaseStore       bool       `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                   // this stream is the ledger of the lease store
+	AutoDistribution bool       `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"` // gateways choose the shards of records, and keys are optional
+	AutoEndedMs      int64      `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`              // when auto_distribution was last switched off, Unix ms; 0: never
+	Protected        bool       `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`                                       // DeleteStream is refused. Feature level 9.
+	Deletion         *Deletion  `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                          // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
+	Channels         []*Channel `protobuf:"bytes,34,rep,name=channels,proto3" json:"channels,omitempty"`                                          // in the order of their creation. Feature level 10.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1327,6 +1328,13 @@ func (x *Stream) GetProtected() bool {
 func (x *Stream) GetDeletion() *Deletion {
 	if x != nil {
 		return x.Deletion
+	}
+	return nil
+}
+
+func (x *Stream) GetChannels() []*Channel {
+	if x != nil {
+		return x.Channels
 	}
 	return nil
 }
@@ -2285,7 +2293,7 @@ var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\"\xa8\x04\n" +
+	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\"\xa8\x04\n" +
 	"\vClusterInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\rR\rformatVersion\x12\x1b\n" +
@@ -2341,8 +2349,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
 	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
 	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
-	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xd9\n" +
-	"\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\x8e\v\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -2378,7 +2385,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x11auto_distribution\x18\x1e \x01(\bR\x10autoDistribution\x12\"\n" +
 	"\rauto_ended_ms\x18\x1f \x01(\x03R\vautoEndedMs\x12\x1c\n" +
 	"\tprotected\x18  \x01(\bR\tprotected\x124\n" +
-	"\bdeletion\x18! \x01(\v2\x18.shardstream.v1.DeletionR\bdeletion\x1a7\n" +
+	"\bdeletion\x18! \x01(\v2\x18.shardstream.v1.DeletionR\bdeletion\x123\n" +
+	"\bchannels\x18\" \x03(\v2\x17.shardstream.v1.ChannelR\bchannels\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
@@ -2594,6 +2602,7 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	nil,                 // 25: shardstream.v1.Stream.TagsEntry
 	nil,                 // 26: shardstream.v1.Queue.StartsEntry
 	nil,                 // 27: shardstream.v1.Consumer.TagsEntry
+	(*Channel)(nil),     // 28: shardstream.v1.Channel
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	11, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
@@ -2610,20 +2619,21 @@ var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	17, // 11: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
 	15, // 12: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
 	14, // 13: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	26, // 14: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	6,  // 15: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	27, // 16: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 17: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	21, // 18: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 19: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	22, // 20: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	24, // 21: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	16, // 22: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	28, // 14: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	26, // 15: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	6,  // 16: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	27, // 17: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 18: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	21, // 19: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 20: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	22, // 21: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	24, // 22: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	16, // 23: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -2631,6 +2641,7 @@ func file_shardstream_v1_metadata_proto_init() {
 	if File_shardstream_v1_metadata_proto != nil {
 		return
 	}
+	file_shardstream_v1_channel_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

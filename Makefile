@@ -21,7 +21,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-queues bench-leases bench-failover bench-console clean race-note test-upgrade test-kubernetes manifests
+.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-queues bench-leases bench-failover bench-console clean race-note test-upgrade test-kubernetes test-lake manifests
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -101,6 +101,28 @@ test-cluster: ## Kill, pause and break clusters of real processes under load, in
 
 test-disasters: ## Lose disks, zones and streams under load, recover or restore, and count the records (five minutes).
 	SHARDSTREAM_ROUNDS=$(ROUNDS) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
+
+# The servers and readers of package test/lake. RUN selects tests.
+LAKE       := $(CACHE)/lake
+LAKE_TOOLS := $(LAKE)/versitygw $(LAKE)/iceberg-open-api-1.10.1.jar $(LAKE)/venv/installed
+RECORDS    ?= 10000000
+# The catalog listens on all interfaces, so the tests get a network of their own if Linux allows it.
+OWN_NETWORK = $(shell unshare -rn ip link set lo up 2>/dev/null && echo "unshare -rn sh -c 'ip link set lo up && exec \"\$$@\"' sh")
+
+$(LAKE)/versitygw:
+	GOBIN=$(abspath $(@D)) $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.8.0
+
+$(LAKE)/iceberg-open-api-%.jar:
+	mvn --quiet dependency:copy -Dartifact=org.apache.iceberg:iceberg-open-api:$* -DoutputDirectory=$(abspath $(@D))
+
+$(LAKE)/venv/installed: test/lake/requirements.txt
+	python3 -m venv $(@D) && $(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
+	touch $@
+
+test-lake: build $(LAKE_TOOLS) ## Test channels and the archive with a real S3 server and Iceberg catalog, and RECORDS under faults (needs Java, Maven and Python).
+	$(GO) vet ./channel/... ./internal/bucket ./test/cluster # downloads the modules
+	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./channel/... ./internal/bucket
+	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '^TestLake.*$(RUN)' ./test/cluster
 
 # The commit of the previous release. Raise it after each release.
 PREVIOUS := 393254d7bbd732f9acea9a97695f357147eace19

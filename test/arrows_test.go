@@ -106,6 +106,7 @@ var arrows = map[string][]string{
 	"test/queuebench":                  {"internal/bench", "internal/bench/client", "internal/text", "internal/wait", "test/servers"},
 	"test/compare":                     {"internal/bench", "internal/bench/client", "internal/text", "internal/wait", "test/chaos/powerfs", "test/servers"},
 	"test/servers":                     {"internal/bench/client", "internal/child", "internal/wait"},
+	"test/lake":                        {"test/proctest"},
 	"test/history":                     {"test/proctest"},
 	"test/proctest":                    {"test/plainbody"},
 	"test/sim":                         {"broker/ledger", "broker/recordlog", "broker/replica", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},

@@ -82,6 +82,8 @@ var arrows = map[string][]string{
 	"internal/memo":        {},
 	"gateway/console":      {"gateway/faults", "gateway/kinesis", "gateway/operation", "gateway/survey", "gateway/tail", "gateway/traffic", "gateway/transport", "internal/support", "lag", "metadata", "proto/shardstream/v1", "throttle"},
 	"gateway":              {"gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
+	// Iceberg tables.
+	"channel/iceberg/columns": {},
 	// The command and its helpers.
 	"internal/text":              {},
 	"internal/wait":              {},

@@ -1,0 +1,337 @@
+// Package columns compiles a JSON Schema into the columns of an Iceberg table.
+package columns
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	maxDepth  = 16
+	maxFields = 2000 // also bounds what references can expand to
+	// Precision is the number of digits of every decimal column.
+	Precision = 38
+)
+
+// Kind is the name of an Iceberg type.
+type Kind string
+
+const (
+	String    Kind = "string"
+	Timestamp Kind = "timestamptz"
+	Date      Kind = "date"
+	Time      Kind = "time"
+	UUID      Kind = "uuid"
+	Binary    Kind = "binary"
+	Int       Kind = "int"
+	Long      Kind = "long"
+	Double    Kind = "double"
+	Decimal   Kind = "decimal"
+	Boolean   Kind = "boolean"
+	Struct    Kind = "struct"
+	List      Kind = "list"
+	Map       Kind = "map"
+)
+
+// Field is a column, or a part of one.
+type Field struct {
+	ID       int
+	Name     string
+	Path     string // the names from the top, with periods between them
+	Kind     Kind
+	Required bool
+	Scale    int      // of a Decimal
+	Fields   []*Field // a Struct's members, a List's element, or a Map's key and value
+	// A String with AnyJSON also takes values that are not strings, and holds their JSON text.
+	AnyJSON bool
+	Enum    map[string]bool // the allowed values of a String; nil allows all
+}
+
+// Schema is the columns of a table.
+type Schema struct {
+	Root      *Field // a Struct
+	Partition *Field // a required Timestamp among Root's fields
+}
+
+// Compile returns the columns for a JSON Schema (draft-04 or draft-07). Each error is one line for
+// the schema's author.
+func Compile(jsonSchema, partitionColumn string) (*Schema, error) {
+	c := compiler{paths: make(map[string]bool), targets: make(map[string]*node)}
+	if err := json.Unmarshal([]byte(jsonSchema), &c.document); err != nil {
+		return nil, fmt.Errorf("the schema is not JSON: %w", err)
+	}
+	root, err := c.field("", "", c.document, 0)
+	if err != nil {
+		return nil, err
+	}
+	if root.Kind != Struct {
+		return nil, errors.New("the schema must describe an object with properties")
+	}
+	i := slices.IndexFunc(root.Fields, func(f *Field) bool { return f.Name == partitionColumn })
+	if i < 0 {
+		return nil, fmt.Errorf("the partition column %q is not a top-level property of the schema", partitionColumn)
+	}
+	partition := root.Fields[i]
+	if partition.Kind != Timestamp {
+		return nil, fmt.Errorf(`the partition column %q must have the type "string" and the format "date-time"`, partitionColumn)
+	}
+	root.Required, partition.Required = true, true
+	number(root, 0)
+	return &Schema{root, partition}, nil
+}
+
+// number assigns ids in the order in which catalogs assign them to a new table, and returns the last.
+func number(f *Field, last int) int {
+	for _, child := range f.Fields {
+		last++
+		child.ID = last
+	}
+	for _, child := range f.Fields {
+		last = number(child, last)
+	}
+	return last
+}
+
+// node holds the keywords of a JSON Schema that decide a column's type.
+type node struct {
+	Ref                                     string `json:"$ref"`
+	Type                                    typeNames
+	Format, ContentEncoding, Encoding       string
+	Media                                   struct{ BinaryEncoding string }
+	Enum, OneOf, AnyOf, AllOf               []json.RawMessage
+	Minimum, Maximum                        *float64
+	MultipleOf                              *float64
+	Properties, AdditionalProperties, Items json.RawMessage
+	Required                                []string
+}
+
+type typeNames []string
+
+func (t *typeNames) UnmarshalJSON(text []byte) error {
+	if text[0] == '"' {
+		text = slices.Concat([]byte("["), text, []byte("]"))
+	}
+	return json.Unmarshal(text, (*[]string)(t))
+}
+
+type compiler struct {
+	document json.RawMessage
+	paths    map[string]bool  // in lower case
+	targets  map[string]*node // by reference
+}
+
+func problem(path string, err error) error {
+	if path == "" {
+		return fmt.Errorf("the schema %w", err)
+	}
+	return fmt.Errorf("the schema's field %q %w", path, err)
+}
+
+func (c *compiler) field(parent, name string, text json.RawMessage, depth int) (*Field, error) {
+	f := &Field{Name: name, Path: name}
+	if parent != "" {
+		f.Path = parent + "." + name
+	}
+	switch lower := strings.ToLower(f.Path); {
+	case depth > maxDepth:
+		return nil, problem(f.Path, fmt.Errorf("is nested deeper than %d levels", maxDepth))
+	case len(c.paths) > maxFields:
+		return nil, fmt.Errorf("the schema has more than %d fields", maxFields)
+	case depth > 0 && (name == "" || len(name) > 255):
+		return nil, problem(parent, errors.New("has a property whose name does not have 1 to 255 bytes"))
+	case c.paths[lower]:
+		return nil, problem(f.Path, errors.New("occurs twice; query engines ignore the case of names"))
+	default:
+		c.paths[lower] = true
+	}
+	n, nullable, err := c.resolve(text)
+	if err == nil {
+		f.Required = !nullable
+		err = f.setType(n)
+	}
+	if err != nil {
+		return nil, problem(f.Path, err)
+	}
+	add := func(name string, text json.RawMessage, mayBeRequired bool) error {
+		child, err := c.field(f.Path, name, text, depth+1)
+		if err == nil {
+			child.Required = child.Required && mayBeRequired
+			f.Fields = append(f.Fields, child)
+		}
+		return err
+	}
+	switch f.Kind {
+	case Struct:
+		err = eachMember(n.Properties, func(name string, text json.RawMessage) error {
+			return add(name, text, slices.Contains(n.Required, name))
+		})
+	case List:
+		err = add("element", n.Items, true)
+	case Map:
+		if err = add("key", []byte(`{"type":"string"}`), true); err == nil {
+			err = add("value", n.AdditionalProperties, true)
+		}
+	}
+	return f, err
+}
+
+// eachMember visits the members of a valid JSON object in the order of its text.
+func eachMember(object json.RawMessage, visit func(string, json.RawMessage) error) error {
+	d := json.NewDecoder(bytes.NewReader(object))
+	_, err := d.Token()
+	for err == nil && d.More() {
+		var value json.RawMessage
+		name, _ := d.Token()
+		if err = d.Decode(&value); err == nil {
+			err = visit(name.(string), value)
+		}
+	}
+	return err
+}
+
+func parse(text json.RawMessage) (*node, error) {
+	n := new(node)
+	if text == nil || string(text) == "true" {
+		return n, nil
+	}
+	if text[0] != '{' {
+		return nil, errors.New("must be described by one JSON object")
+	}
+	err := json.Unmarshal(text, n)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		err = fmt.Errorf("has an invalid value for the keyword %q", wrong.Field)
+	}
+	return n, err
+}
+
+// resolve follows references, and choices between null and one other type.
+func (c *compiler) resolve(text json.RawMessage) (n *node, nullable bool, err error) {
+	n, err = parse(text)
+	for range maxDepth {
+		if err != nil {
+			return nil, false, err
+		}
+		choices := slices.Concat(n.OneOf, n.AnyOf, n.AllOf)
+		switch {
+		case n.Ref != "":
+			n, err = c.target(n.Ref)
+		case len(choices) > 0 && n.Type == nil && n.Properties == nil:
+			others := slices.DeleteFunc(slices.Clone(choices), func(text json.RawMessage) bool {
+				n, err := parse(text)
+				return err == nil && slices.Equal(n.Type, typeNames{"null"})
+			})
+			if len(others) != 1 {
+				return nil, false, errors.New("combines several schemas; a column has one type, and may allow null")
+			}
+			nullable = nullable || len(choices) > 1
+			n, err = parse(others[0])
+		default:
+			isNull := func(v json.RawMessage) bool { return string(v) == "null" }
+			return n, nullable || slices.Contains(n.Type, "null") || slices.ContainsFunc(n.Enum, isNull) || n.Type == nil && n.Enum == nil, nil
+		}
+	}
+	return nil, false, errors.New("has references that do not end")
+}
+
+func (c *compiler) target(ref string) (n *node, err error) {
+	if n = c.targets[ref]; n != nil {
+		return n, nil
+	}
+	steps := strings.Split(ref, "/")
+	if steps[0] != "#" {
+		return nil, fmt.Errorf("refers to %q; only references that begin with #/ are supported", ref)
+	}
+	text := c.document
+	for _, step := range steps[1:] {
+		var members map[string]json.RawMessage
+		_ = json.Unmarshal(text, &members) // other values have no members
+		if text = members[strings.NewReplacer("~1", "/", "~0", "~").Replace(step)]; text == nil {
+			return nil, fmt.Errorf("refers to %q, which does not exist", ref)
+		}
+	}
+	n, err = parse(text)
+	c.targets[ref] = n
+	return n, err
+}
+
+func (f *Field) setType(n *node) error {
+	types := slices.DeleteFunc(slices.Clone(n.Type), func(t string) bool { return t == "null" })
+	switch {
+	case n.Enum != nil:
+		f.Kind, f.Enum = String, make(map[string]bool)
+		for _, text := range n.Enum {
+			value := string(text)
+			if text[0] == '"' {
+				_ = json.Unmarshal(text, &value) // the text is valid
+			} else if value != "null" {
+				f.AnyJSON = true
+			}
+			f.Enum[value] = true
+		}
+		return nil
+	case n.Type == nil && n.Properties != nil:
+		types = typeNames{"object"}
+	case n.Type == nil:
+		f.Kind, f.AnyJSON = String, true
+		return nil
+	case len(types) != 1:
+		return errors.New("must have exactly one type other than null")
+	}
+	switch types[0] {
+	case "string":
+		f.Kind = stringKind(n)
+	case "integer":
+		f.Kind = Long
+		if n.Maximum != nil && *n.Maximum <= 1<<31 && (n.Minimum == nil || *n.Minimum >= math.MinInt32) {
+			f.Kind = Int
+		}
+	case "number":
+		f.Kind = Double
+		if n.MultipleOf != nil {
+			_, fraction, _ := strings.Cut(strconv.FormatFloat(*n.MultipleOf, 'f', -1, 64), ".")
+			if f.Kind, f.Scale = Decimal, len(fraction); *n.MultipleOf <= 0 || f.Scale > Precision {
+				return fmt.Errorf("needs a positive multipleOf with at most %d decimal places", Precision)
+			}
+		}
+	case "boolean":
+		f.Kind = Boolean
+	case "array":
+		f.Kind = List
+	case "object":
+		var members map[string]json.RawMessage
+		switch {
+		case n.Properties != nil && json.Unmarshal(n.Properties, &members) != nil:
+			return errors.New(`has an invalid value for the keyword "properties"`)
+		case len(members) > 0:
+			f.Kind = Struct
+		case string(n.AdditionalProperties) == "false":
+			return errors.New("is an object that allows no properties")
+		default:
+			f.Kind = Map
+		}
+	default:
+		return fmt.Errorf("has the unknown type %q", types[0])
+	}
+	return nil
+}
+
+func stringKind(n *node) Kind {
+	switch n.Format {
+	case "date-time":
+		return Timestamp
+	case "date", "time", "uuid":
+		return Kind(n.Format)
+	}
+	for _, encoding := range []string{n.Format, n.ContentEncoding, n.Encoding, n.Media.BinaryEncoding} {
+		if encoding == "byte" || encoding == "base64" {
+			return Binary
+		}
+	}
+	return String
+}

@@ -112,7 +112,7 @@ func (c *devCmd) Run(e *env) (err error) {
 	}
 	defer grpcListener.Close()
 	p := &kinesisPort{
-		flag: "--listen", listen: c.Listen, ownKeyring: filepath.Join(c.DataDir, "keyring.yaml"),
+		flag: "--listen", listen: c.Listen, ownKeyring: filepath.Join(c.DataDir, "keyring.yaml"), ownBuckets: filepath.Join(c.DataDir, "buckets"),
 		brokers: []string{reachable(grpcListener.Addr().String())}, shutdownTimeout: c.ShutdownTimeout,
 	}
 	certificate := ""

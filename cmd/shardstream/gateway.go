@@ -23,7 +23,8 @@ type gatewayCmd struct {
 	ShutdownDelay   time.Duration `default:"5s" help:"How long the gateway keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Load balancers must drop the gateway in this time (${default})."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight."`
 
-	PlaygroundNodes []string `hidden:"" env:"-" help:"Send the faults of these nodes to the playground that started this process."`
+	PlaygroundNodes   []string `hidden:"" env:"-" help:"Send the faults of these nodes to the playground that started this process."`
+	PlaygroundBuckets string   `hidden:"" env:"-" help:"Directory for the buckets of channels, unless other flags name destinations."`
 }
 
 func (gatewayCmd) Help() string {
@@ -38,7 +39,7 @@ Examples:
 // Run serves until e.ctx ends. A request that arrives before the gateway knows the cluster
 // waits. The admin port closes last, so that /readyz reports the shutdown.
 func (c *gatewayCmd) Run(e *env) (err error) {
-	p := &kinesisPort{flag: "--listen", listen: c.Listen, brokers: c.Brokers, shutdownTimeout: c.ShutdownTimeout}
+	p := &kinesisPort{flag: "--listen", listen: c.Listen, brokers: c.Brokers, ownBuckets: c.PlaygroundBuckets, shutdownTimeout: c.ShutdownTimeout}
 	if p.identity, err = c.identity(e, mtls.Gateway, mtls.Require); err != nil {
 		return err
 	}

@@ -30,6 +30,7 @@ import (
 // gatewayFlags are the flags that dev, gateway and broker share for their gateway.
 type gatewayFlags struct {
 	authFlags
+	deliveryFlags
 	AuditLog        string        `placeholder:"FILE|-|stream:NAME" help:"Write a JSON line for each control operation and each refused request: to a file, to standard output (-), or to a stream of this cluster."`
 	KMSKeyring      string        `name:"kms-keyring" placeholder:"FILE" help:"Keys for StartStreamEncryption, in a file made by 'shardstream keyring'. Changes take effect within a second. All gateways need the same keys."`
 	KMSEndpoint     string        `name:"kms-endpoint" placeholder:"URL" help:"Use the keys of AWS KMS ('aws') or of a service with the same API at this URL, with the usual AWS credentials."`
@@ -114,6 +115,7 @@ type kinesisPort struct {
 	brokers         []string       // gRPC addresses
 	identity        *mtls.Identity // for calls to brokers; nil: no TLS
 	ownKeyring      string         // see gatewayFlags.keyProvider
+	ownBuckets      string         // see deliveryFlags.destinations
 	shutdownTimeout time.Duration
 	nodes           faults.Nodes // zero outside the playground
 
@@ -149,6 +151,10 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 	if err != nil {
 		return err
 	}
+	destinations, err := f.destinations(e, p.ownBuckets)
+	if err != nil {
+		return err
+	}
 	sink, auditStream, err := f.auditLog(e)
 	if err != nil {
 		return err
@@ -167,6 +173,10 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 	}
 	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, readBuildInfo().short()
 	p.config.Support, p.config.Tracer = e.support, e.tracer
+	p.config.Destinations = destinations
+	if f.Deliver {
+		p.config.DeliverJobs = f.DeliverJobs
+	}
 	if f.AllowFaults != nil && *f.AllowFaults {
 		p.config.Faults = faults.NewSet(p.nodes, e.log)
 	}

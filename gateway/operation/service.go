@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
+	"shardstream/channel/destination"
 	"shardstream/gateway/audit"
 	"shardstream/gateway/credentials"
 	"shardstream/gateway/faults"
@@ -93,6 +94,11 @@ type Config struct {
 	AccountLimits bool
 	// QueuesOnProvisioned allows queues on provisioned streams, which AWS refuses.
 	QueuesOnProvisioned bool
+	// Destinations returns the current destinations of channels (D9). By default there are none.
+	Destinations func() *destination.Set
+	// DeliverJobs is how many objects or files the gateway writes for channels at a time. With 0, it
+	// delivers nothing.
+	DeliverJobs int
 	// Credentials returns the current access keys. Every request must be signed
 	// with one of them. If Credentials is nil, requests are not authenticated.
 	Credentials func() *credentials.Set
@@ -145,6 +151,9 @@ func (c Config) WithDefaults() Config {
 	setDefault(&c.QuotaInterval, 2*time.Second)
 	if c.Node == nil {
 		c.Node = func(string, string) (pb.ClusterClient, error) { return c.Cluster, nil }
+	}
+	if c.Destinations == nil {
+		c.Destinations = func() *destination.Set { return &destination.Set{} }
 	}
 	if c.Now == nil {
 		c.Now = time.Now

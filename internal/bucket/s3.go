@@ -9,18 +9,24 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 )
 
 const (
 	attemptTimeout = 5 * time.Minute
+	answerTimeout  = time.Minute // from the end of a request to the start of its answer
 	attempts       = 6
 )
 
@@ -34,19 +40,73 @@ func openS3(ctx context.Context, location, endpoint string) (Bucket, error) {
 	if name == "" {
 		return nil, errors.New("s3:// needs the name of a bucket")
 	}
-	cfg, err := config.LoadDefaultConfig(ctx, config.WithRetryMaxAttempts(attempts), config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(attemptTimeout)))
+	client, err := newClient(ctx, S3Config{Endpoint: endpoint}, attempts)
+	if err != nil {
+		return nil, err
+	}
+	return &s3Bucket{name: name, prefix: prefix, client: client}, nil
+}
+
+// S3Config names an S3-compatible server. Empty fields come from AWS's variables and profiles.
+type S3Config struct {
+	Endpoint, Region     string
+	AccessKey, SecretKey string
+}
+
+// NewS3 returns a server for callers that have their own backoff. It makes three attempts per request.
+func NewS3(ctx context.Context, c S3Config) (Server, error) {
+	client, err := newClient(ctx, c, 3)
+	return s3Server{client}, err
+}
+
+type s3Server struct{ client *s3.Client }
+
+func (s s3Server) Open(name, owner string) Store {
+	if owner == "" {
+		return &s3Bucket{client: s.client, name: name}
+	}
+	return &s3Bucket{name: name, client: s3.New(s.client.Options(), s3.WithAPIOptions(smithyhttp.SetHeaderValue("X-Amz-Expected-Bucket-Owner", owner)))}
+}
+
+func newClient(ctx context.Context, c S3Config, maxAttempts int) (*s3.Client, error) {
+	client := awshttp.NewBuildableClient().WithTimeout(attemptTimeout).WithTransportOptions(func(t *http.Transport) { t.ResponseHeaderTimeout = answerTimeout })
+	options := []func(*config.LoadOptions) error{config.WithRetryMaxAttempts(maxAttempts), config.WithHTTPClient(client), config.WithRegion(c.Region)}
+	if c.AccessKey != "" {
+		options = append(options, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(c.AccessKey, c.SecretKey, "")))
+	}
+	cfg, err := config.LoadDefaultConfig(ctx, options...)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the AWS configuration: %w", err)
 	}
 	cfg.Region = cmp.Or(cfg.Region, "us-east-1") // the SDK needs a region for signing
-	return &s3Bucket{name: name, prefix: prefix, client: s3.NewFromConfig(cfg, func(o *s3.Options) {
-		if endpoint != "" {
-			o.BaseEndpoint = &endpoint
+	return s3.NewFromConfig(cfg, func(o *s3.Options) {
+		if c.Endpoint != "" {
+			o.BaseEndpoint = &c.Endpoint
 		}
 		o.UsePathStyle = o.BaseEndpoint != nil
 		// Many S3-compatible servers refuse the SDK's checksum trailers. All of them verify Content-MD5.
 		o.RequestChecksumCalculation, o.ResponseChecksumValidation = aws.RequestChecksumCalculationWhenRequired, aws.ResponseChecksumValidationWhenRequired
-	})}, nil
+	}), nil
+}
+
+// refusal is an error that a server has answered.
+type refusal struct {
+	status        int
+	code, message string
+}
+
+func (r *refusal) Error() string { return r.code + ": " + r.message }
+
+func (r *refusal) Is(target error) bool {
+	switch r.status {
+	case http.StatusNotFound:
+		return target == fs.ErrNotExist
+	case http.StatusUnauthorized, http.StatusForbidden:
+		return target == fs.ErrPermission && r.code != "RequestTimeTooSkewed"
+	case http.StatusPreconditionFailed:
+		return target == fs.ErrExist
+	}
+	return false
 }
 
 // explain shortens the SDK's error to one line for an operator.
@@ -55,16 +115,24 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 		return nil
 	}
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
-		err = fmt.Errorf("%s: %s", api.ErrorCode(), api.ErrorMessage())
+		r := &refusal{code: api.ErrorCode(), message: api.ErrorMessage()}
+		if answer, ok := errors.AsType[*awshttp.ResponseError](err); ok {
+			r.status = answer.HTTPStatusCode()
+		}
+		err = r
+	} else if call, ok := errors.AsType[*url.Error](err); ok {
+		err = call.Err
 	}
 	return fmt.Errorf("can't %s s3://%s/%s%s: %w", action, b.name, b.prefix, key, err)
 }
 
-func (b *s3Bucket) Put(ctx context.Context, key string, content []byte) error {
+func contentMD5(content []byte) *string {
 	sum := md5.Sum(content)
-	_, err := b.client.PutObject(ctx, &s3.PutObjectInput{
-		Bucket: &b.name, Key: new(b.prefix + key), Body: bytes.NewReader(content), ContentMD5: new(base64.StdEncoding.EncodeToString(sum[:])),
-	})
+	return new(base64.StdEncoding.EncodeToString(sum[:]))
+}
+
+func (b *s3Bucket) Put(ctx context.Context, key string, content []byte) error {
+	_, err := b.client.PutObject(ctx, &s3.PutObjectInput{Bucket: &b.name, Key: new(b.prefix + key), Body: bytes.NewReader(content), ContentMD5: contentMD5(content)})
 	return b.explain("write", key, err)
 }
 

@@ -110,7 +110,7 @@ func (c *Config) gateway(program string, nodes []string) *child.Process {
 		Args: []string{
 			"gateway", "--listen", c.GatewayListen, "--brokers", c.ports(0), "--kms-keyring", c.Keyring, "--shutdown-delay", "0s",
 			"--http-listen", "", "--insecure=" + strconv.FormatBool(c.Insecure), "--certs=", "--shutdown-timeout", "5s",
-			"--allow-faults", "--playground-nodes", strings.Join(nodes, ","),
+			"--allow-faults", "--playground-nodes", strings.Join(nodes, ","), "--playground-buckets", filepath.Join(c.Dir, "buckets"),
 		},
 	}
 }

@@ -1,0 +1,131 @@
+// Package destination holds the servers and credentials that the operator allows channels to use.
+// A request only chooses among them, and never names an address (D9).
+package destination
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"shardstream/internal/bucket"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// ErrRole matches the errors for a role that the operator has not named.
+var ErrRole = errors.New("the gateway does not know the role")
+
+// Set is an immutable set of roles. The zero value has none.
+type Set struct {
+	roles   map[string]*Role // by ARN
+	anyRole *Role            // serves all ARNs; nil with a roles file
+	schemas string           // a directory; empty: none
+}
+
+// Role is one server with its credentials, and optionally a catalog.
+type Role struct {
+	server     bucket.Server
+	buckets    []string // patterns of the allowed names
+	checkOwner bool
+	catalog    Catalog
+}
+
+// Catalog is an Iceberg REST catalog.
+type Catalog struct {
+	URL       string `yaml:"url"`
+	Token     string `yaml:"token"` // a secret
+	Warehouse string `yaml:"warehouse"`
+}
+
+// Directory returns a set in which each bucket of each role is a subdirectory of dir.
+func Directory(dir string) *Set { return OfServer(bucket.Directory(dir)) }
+
+// OfServer returns a set in which every role may use every bucket of a server.
+func OfServer(s bucket.Server) *Set { return &Set{anyRole: &Role{server: s, buckets: []string{"*"}}} }
+
+// Role returns the role of a channel, if that role may use the channel's destinations. It makes no
+// call. The error is one line without secrets. It matches ErrRole if the role is unknown.
+func (s *Set) Role(c *pb.ChannelSettings) (*Role, error) {
+	r := cmp.Or(s.roles[c.RoleArn], s.anyRole)
+	switch {
+	case r == nil && s.roles == nil:
+		return nil, fmt.Errorf("%w: start it with --s3-endpoint or --delivery-roles", ErrRole)
+	case r == nil:
+		return nil, fmt.Errorf("%w: add it to the file of --delivery-roles", ErrRole)
+	case c.GetTable() != nil && r.catalog.URL == "":
+		return nil, errors.New("the role has no Iceberg catalog: start the gateway with --iceberg-catalog, or add a catalog to the role")
+	}
+	for _, b := range []*pb.ChannelBucket{c.GetObjects().GetBucket(), c.DeadLetters} {
+		if b != nil {
+			if err := r.allows(b.Name); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return r, nil
+}
+
+// plainName excludes paths, and the ARNs and host names from which the SDK would make addresses.
+var plainName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,254}$`)
+
+func (r *Role) allows(name string) error {
+	matches := func(pattern string) bool {
+		ok, _ := path.Match(pattern, name)
+		return ok
+	}
+	if !plainName.MatchString(name) || !slices.ContainsFunc(r.buckets, matches) {
+		return fmt.Errorf("the role may not use the bucket %q", name)
+	}
+	return nil
+}
+
+// Bucket returns a bucket that the role may use. owner is the expected account, or empty.
+func (r *Role) Bucket(name, owner string) (bucket.Store, error) {
+	if err := r.allows(name); err != nil {
+		return nil, err
+	}
+	if !r.checkOwner {
+		owner = ""
+	}
+	return r.server.Open(name, owner), nil
+}
+
+// Catalog returns the role's catalog. Its default warehouse is the name of the table's bucket.
+func (r *Role) Catalog(t *pb.ChannelTable) Catalog {
+	c := r.catalog
+	c.Warehouse = cmp.Or(c.Warehouse, path.Base(t.BucketArn))
+	return c
+}
+
+// maxSchema is the size limit of AWS Glue. A schema becomes part of the metadata.
+const maxSchema = 170_000
+
+// Schema returns the text of the schema arn:aws:glue:REGION:ACCOUNT:schema/REGISTRY/NAME.
+func (s *Set) Schema(arn string) (string, error) {
+	_, name, _ := strings.Cut(arn, ":schema/")
+	switch {
+	case s.schemas == "":
+		return "", errors.New("the gateway has no schemas: start it with --schemas DIR")
+	case strings.Count(name, "/") != 1 || !fs.ValidPath(name):
+		return "", errors.New("the ARN of a schema must end with :schema/REGISTRY/NAME")
+	}
+	var text []byte
+	f, err := os.DirFS(s.schemas).Open(name + ".json")
+	if err == nil {
+		defer f.Close()
+		text, err = io.ReadAll(io.LimitReader(f, maxSchema+1))
+	}
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("the gateway can't read %s.json in the directory of --schemas: %w", name, cmp.Or(errors.Unwrap(err), err))
+	case len(text) > maxSchema:
+		return "", fmt.Errorf("the schema %s has more than %d bytes", name, maxSchema)
+	}
+	return string(text), nil
+}

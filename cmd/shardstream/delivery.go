@@ -1,0 +1,56 @@
+package main
+
+import (
+	"context"
+	"os"
+
+	"shardstream/channel/destination"
+	"shardstream/internal/reload"
+)
+
+// deliveryFlags name the destinations of channels.
+type deliveryFlags struct {
+	S3Endpoint       string `name:"s3-endpoint" placeholder:"URL" help:"Let channels of any role write to any bucket at AWS ('aws') or at this S3-compatible server, with the usual AWS credentials. file:///DIR makes each bucket a directory (default: no channels, but DIR/buckets in dev)."`
+	IcebergCatalog   string `placeholder:"URL" help:"Iceberg REST catalog for channels to tables. Needs --s3-endpoint."`
+	IcebergWarehouse string `placeholder:"NAME" help:"Warehouse of --iceberg-catalog (default: the name of a channel's table bucket)."`
+	DeliveryRoles    string `placeholder:"FILE" help:"YAML file with the roles that channels may name, each with its server, keys, buckets and catalog. Changes take effect within seconds."`
+	Schemas          string `placeholder:"DIR" help:"JSON Schemas for channels to tables, as DIR/REGISTRY/NAME.json."`
+	Deliver          bool   `default:"true" negatable:"" help:"Deliver the records of channels. With --no-deliver, other gateways must do it."`
+	DeliverJobs      int    `default:"4" placeholder:"N" help:"How many objects this gateway writes for channels at a time. Each needs about 20 MiB of memory (${default})."`
+}
+
+// destinations returns a function for the current destinations. If no flag names one, the buckets
+// are subdirectories of ownBuckets. If that is empty too, there are no destinations.
+func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destination.Set, error) {
+	switch {
+	case f.DeliverJobs < 1:
+		return nil, usagef("--deliver-jobs %d: want at least 1, or give --no-deliver", f.DeliverJobs)
+	case f.DeliveryRoles != "" && f.S3Endpoint+f.IcebergCatalog != "":
+		return nil, usagef("--delivery-roles can't be used with --s3-endpoint or --iceberg-catalog: name the servers in the file")
+	case f.IcebergCatalog != "" && f.S3Endpoint == "":
+		return nil, usagef("--iceberg-catalog needs --s3-endpoint, for the files of the tables")
+	case f.IcebergWarehouse != "" && f.IcebergCatalog == "":
+		return nil, usagef("--iceberg-warehouse goes with --iceberg-catalog")
+	}
+	if info, err := os.Stat(f.Schemas); f.Schemas != "" && (err != nil || !info.IsDir()) {
+		return nil, usagef("--schemas %s: there is no such directory", f.Schemas)
+	}
+	set := &destination.Set{}
+	switch {
+	case f.DeliveryRoles != "":
+		file, err := reload.Open(func(c [][]byte) (*destination.Set, error) { return destination.Parse(e.ctx, c[0], f.Schemas) }, f.DeliveryRoles)
+		if err != nil {
+			return nil, usagef("--delivery-roles %s: %w", f.DeliveryRoles, err)
+		}
+		e.background(func(ctx context.Context) { file.Watch(ctx, e.log, nil) })
+		return file.Current, nil
+	case f.S3Endpoint != "":
+		var err error
+		if set, err = destination.ForAllRoles(e.ctx, f.S3Endpoint, destination.Catalog{URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse}, f.Schemas); err != nil {
+			return nil, usagef("--s3-endpoint or --iceberg-catalog: %w", err)
+		}
+	case ownBuckets != "":
+		set = destination.Directory(ownBuckets)
+	}
+	return func() *destination.Set { return set }, nil
+}

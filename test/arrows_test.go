@@ -35,6 +35,7 @@ var arrows = map[string][]string{
 	"ondemand":             {"stream"},
 	"channel":              {"proto/shardstream/v1"},
 	"channel/destination":  {"internal/bucket", "proto/shardstream/v1"},
+	"channel/keys":         {"proto/shardstream/v1"},
 	"lease":                {"proto/shardstream/v1"},
 	"lag":                  {"lease", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/recordlog":     {"broker/recordlog/vfs", "stream"},

@@ -128,6 +128,10 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.noteDemand(op.NoteDemand)
 	case *pb.Command_SetQuotas:
 		return d.setQuotas(op.SetQuotas)
+	case *pb.Command_CreateChannel:
+		return d.createChannel(op.CreateChannel)
+	case *pb.Command_ChangeChannel:
+		return d.changeChannel(op.ChangeChannel)
 	}
 	panic(fmt.Sprintf("metadata: command at index %d has no known op", d.index))
 }

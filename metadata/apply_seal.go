@@ -189,9 +189,15 @@ func (d *draft) expireShards(c *pb.ExpireShards) *pb.CommandResult {
 		return wrongState(e.stream)
 	}
 	items := make([]pb.ErrorKind, len(c.GetShards()))
+	var expired []*pb.Shard
 	for i, n := range c.GetShards() {
+		old := d.Shard(c.GetStreamId(), n)
 		items[i] = pb.ErrorKind(d.expireShard(e.stream, n))
+		if d.Shard(c.GetStreamId(), n) != old {
+			expired = append(expired, old)
+		}
 	}
+	d.expireCursors(c.GetStreamId(), expired)
 	return &pb.CommandResult{Items: items}
 }
 

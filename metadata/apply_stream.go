@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -245,6 +247,11 @@ func (d *draft) deleteStream(c *pb.DeleteStream) *pb.CommandResult {
 	if s.GetLeaseStore() {
 		return refuse(stream.Invalid, "the ledger of the lease store can't be deleted")
 	}
+	if len(s.GetChannels()) > 0 {
+		res := because(pb.Refusal_REFUSAL_HAS_CHANNELS, wrongState(s))
+		res.Detail = "the stream has channels"
+		return res
+	}
 	if len(s.GetLedgers()) > 0 {
 		return hasQueues(s)
 	}
@@ -311,7 +318,7 @@ func (d *draft) setRetention(c *pb.SetRetention) *pb.CommandResult {
 }
 
 func (d *draft) addTags(c *pb.AddTags) *pb.CommandResult {
-	old, res := d.tagsOf(c.GetStreamId(), c.GetConsumer())
+	old, res := d.tagsOf(c)
 	if res != nil {
 		return res
 	}
@@ -326,13 +333,13 @@ func (d *draft) addTags(c *pb.AddTags) *pb.CommandResult {
 		return res
 	}
 	if !maps.Equal(tags, old) {
-		d.setTags(c.GetStreamId(), c.GetConsumer(), tags)
+		d.setTags(c, tags)
 	}
 	return &pb.CommandResult{StreamId: c.GetStreamId()}
 }
 
 func (d *draft) removeTags(c *pb.RemoveTags) *pb.CommandResult {
-	old, res := d.tagsOf(c.GetStreamId(), c.GetConsumer())
+	old, res := d.tagsOf(c)
 	if res != nil {
 		return res
 	}
@@ -341,34 +348,52 @@ func (d *draft) removeTags(c *pb.RemoveTags) *pb.CommandResult {
 		delete(tags, key)
 	}
 	if len(tags) != len(old) {
-		d.setTags(c.GetStreamId(), c.GetConsumer(), tags)
+		d.setTags(c, tags)
 	}
 	return &pb.CommandResult{StreamId: c.GetStreamId()}
 }
 
-// tagsOf returns the tags of a stream or of one of its consumers. It refuses
-// unless the stream is ACTIVE or UPDATING, because tags can change only then.
-func (d *draft) tagsOf(id uint64, consumer *pb.ConsumerRef) (map[string]string, *pb.CommandResult) {
-	s := d.Stream(id)
+// tagged names a stream, or one of its consumers or channels.
+type tagged interface {
+	GetStreamId() uint64
+	GetConsumer() *pb.ConsumerRef
+	GetChannelId() string
+}
+
+// tagsOf returns the tags of a resource. It refuses unless the stream is ACTIVE or UPDATING, because
+// tags can change only then.
+func (d *draft) tagsOf(t tagged) (map[string]string, *pb.CommandResult) {
+	s := d.Stream(t.GetStreamId())
 	if s == nil {
-		return nil, refuse(stream.NotFound, "no stream %d", id)
+		return nil, refuse(stream.NotFound, "no stream %d", t.GetStreamId())
 	}
 	switch s.GetStatus() {
 	case pb.StreamStatus_STREAM_STATUS_ACTIVE, pb.StreamStatus_STREAM_STATUS_UPDATING:
 	default:
 		return nil, wrongState(s)
 	}
-	if consumer == nil {
-		return s.GetTags(), nil
+	switch {
+	case t.GetChannelId() != "":
+		if c := ChannelByID(s, t.GetChannelId()); c != nil {
+			return c.GetTags(), nil
+		}
+		return nil, noChannel(t.GetChannelId())
+	case t.GetConsumer() != nil:
+		c, res := findConsumer(s, t.GetConsumer())
+		return c.GetTags(), res
 	}
-	c, res := findConsumer(s, consumer)
-	return c.GetTags(), res
+	return s.GetTags(), nil
 }
 
-func (d *draft) setTags(id uint64, consumer *pb.ConsumerRef, tags map[string]string) {
-	if consumer == nil {
+func (d *draft) setTags(t tagged, tags map[string]string) {
+	switch id := t.GetStreamId(); {
+	case t.GetChannelId() != "":
+		c := proto.CloneOf(ChannelByID(d.Stream(id), t.GetChannelId()))
+		c.Tags = tags
+		d.putChannel(id, c)
+	case t.GetConsumer() != nil:
+		d.editConsumer(id, t.GetConsumer(), func(c *pb.Consumer) { c.Tags = tags })
+	default:
 		d.editStream(id).Tags = tags
-		return
 	}
-	d.editConsumer(id, consumer, func(c *pb.Consumer) { c.Tags = tags })
 }

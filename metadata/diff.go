@@ -3,6 +3,8 @@ package metadata
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -153,7 +155,16 @@ func streamSize(s *pb.Stream) int {
 	for _, k := range s.GetDataKeys() {
 		size += dataKeySize(k)
 	}
+	for _, c := range s.GetChannels() {
+		size += channelSize(c)
+	}
 	return size
+}
+
+func channelSize(c *pb.Channel) int {
+	size := 256 + len(c.GetId()) + len(c.GetName()) + len(c.GetReason()) + len(c.GetLastObject()) + len(c.GetError().GetText())
+	size += tagsSize(c.GetTags()) + proto.Size(c.GetSettings()) + len(c.GetRound().GetWorker())
+	return size + 32*len(c.GetCursors()) + 48*len(c.GetRound().GetRanges())
 }
 
 func consumerSize(c *pb.Consumer) int {

@@ -144,7 +144,7 @@ func copyStream(s *pb.Stream) *pb.Stream {
 		ModeChangesMs: s.GetModeChangesMs(), CountChangesMs: s.GetCountChangesMs(),
 		EncryptionStartsMs: s.GetEncryptionStartsMs(), EncryptionStopsMs: s.GetEncryptionStopsMs(),
 		DemandPeaks: s.GetDemandPeaks(), ExpiredBeforeMs: s.GetExpiredBeforeMs(),
-		Protected: s.GetProtected(), Deletion: s.GetDeletion(),
+		Protected: s.GetProtected(), Deletion: s.GetDeletion(), Channels: s.GetChannels(),
 	}
 }
 

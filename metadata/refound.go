@@ -150,6 +150,7 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 		s.Status, s.Reshard = pb.StreamStatus_STREAM_STATUS_UPDATING, re
 	}
 	s.TransitionAfterMs, s.NextShardNumber = 0, uint32(len(e.shards))
+	s.Channels = refoundChannels(s.GetChannels())
 	d.recount(e)
 	return empty
 }

@@ -191,5 +191,18 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 			limit(&s.Consumers[i].TransitionAfterMs, to)
 		}
 	}
+	s.Channels = slices.Clone(s.GetChannels())
+	for i, c := range s.Channels {
+		c = proto.CloneOf(c)
+		s.Channels[i] = c
+		limit(&c.TransitionAfterMs, to)
+		limit(&c.DeliveredMs, to)
+		if c.Round != nil {
+			limit(&c.Round.ClaimedUntilMs, to)
+		}
+		if c.Error != nil {
+			limit(&c.Error.AtMs, to)
+		}
+	}
 	return changed
 }

@@ -251,6 +251,7 @@ func (p *planner) stream(s *pb.Stream) {
 		return // the command changes the stream's shards
 	}
 	p.consumers(s)
+	p.channels(s)
 	if s.Status == pb.StreamStatus_STREAM_STATUS_UPDATING && s.Reshard == nil && p.dueOrSchedule(s.TransitionAfterMs) {
 		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_EndUpdate{EndUpdate: &pb.EndUpdate{StreamId: s.Id}}})
 	}
@@ -283,6 +284,22 @@ func (p *planner) consumers(s *pb.Stream) {
 	if due {
 		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_AdvanceConsumers{AdvanceConsumers: &pb.AdvanceConsumers{StreamId: s.Id}}})
 	}
+}
+
+// channels ends the states UPDATING and DELETING of a stream's channels.
+func (p *planner) channels(s *pb.Stream) {
+	for _, c := range s.Channels {
+		if inTransition(c) && p.dueOrSchedule(c.TransitionAfterMs) {
+			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: &pb.ChangeChannel{
+				StreamId: s.Id, ChannelId: c.Id, Change: &pb.ChangeChannel_EndTransition{EndTransition: &pb.ChannelEndTransition{From: c.Status}},
+			}}})
+		}
+	}
+}
+
+// inTransition reports whether the controller must end a channel's status. A gateway ends CREATING.
+func inTransition(c *pb.Channel) bool {
+	return c.Status == pb.ChannelStatus_CHANNEL_STATUS_UPDATING || c.Status == pb.ChannelStatus_CHANNEL_STATUS_DELETING
 }
 
 // canCatchUp reports whether a new replica of a shard can become in sync. The replica needs a

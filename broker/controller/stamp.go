@@ -16,6 +16,8 @@ const (
 	// maxTransitionDelay is the longest time for which a caller can keep a stream in
 	// CREATING, UPDATING or DELETING.
 	maxTransitionDelay = time.Minute
+	// maxClaim is the longest time for which a gateway can claim a channel's round.
+	maxClaim = 10 * time.Minute
 )
 
 // stampCommand adds what only the raft leader can decide: the time, and the brokers of new shards.
@@ -45,6 +47,28 @@ func stampCommand(state *metadata.State, nowMs int64, c *pb.Command) {
 		op.RegisterConsumer.TransitionAfterMs = min(op.RegisterConsumer.TransitionAfterMs, latest)
 	case *pb.Command_DeregisterConsumer:
 		op.DeregisterConsumer.TransitionAfterMs = min(op.DeregisterConsumer.TransitionAfterMs, latest)
+	case *pb.Command_CreateChannel:
+		if ch := op.CreateChannel.GetChannel(); ch != nil {
+			ch.TransitionAfterMs = min(ch.TransitionAfterMs, latest)
+		}
+	case *pb.Command_ChangeChannel:
+		stampChannel(op.ChangeChannel, latest, nowMs+maxClaim.Milliseconds())
+	}
+}
+
+// stampChannel limits the times in a change, so that a gateway with a wrong clock can't stop a channel for long.
+func stampChannel(c *pb.ChangeChannel, latestTransition, latestClaim int64) {
+	if u := c.GetUpdate(); u != nil {
+		u.TransitionAfterMs = min(u.TransitionAfterMs, latestTransition)
+	}
+	if d := c.GetDelete(); d != nil {
+		d.TransitionAfterMs = min(d.TransitionAfterMs, latestTransition)
+	}
+	if r := c.GetPlan().GetRound(); r != nil {
+		r.ClaimedUntilMs = min(r.ClaimedUntilMs, latestClaim)
+	}
+	if claim := c.GetClaim(); claim != nil {
+		claim.ClaimedUntilMs = min(claim.ClaimedUntilMs, latestClaim)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // proposes such a command until all brokers have registered with the feature level that it needs.
 
 // FeatureLevel is the feature level of this release. Package metadata lists the levels.
-const FeatureLevel = metadata.FeatureRecovery
+const FeatureLevel = metadata.FeatureChannels
 
 // CommandName returns a command's name for logs and errors.
 func CommandName(c *pb.Command) string {
@@ -72,6 +72,9 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 	}
 	if c.GetCreateStream().GetLeaseStore() {
 		newer, level = true, metadata.FeatureLeases
+	}
+	if c.GetCreateChannel() != nil || c.GetChangeChannel() != nil || c.GetAddTags().GetChannelId() != "" || c.GetRemoveTags().GetChannelId() != "" {
+		newer, level = true, metadata.FeatureChannels
 	}
 	if !newer || AllHave(state, level) {
 		return nil

@@ -94,9 +94,10 @@ type Channel struct {
 	TransitionAfterMs int64             `protobuf:"varint,6,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"`
 	Tags              map[string]string `protobuf:"bytes,7,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Settings          *ChannelSettings  `protobuf:"bytes,8,opt,name=settings,proto3" json:"settings,omitempty"`
-	// By shard. A shard without a cursor has delivered nothing, and begins at offset 0.
+	// By shard. A shard without a cursor has delivered nothing, and begins at offset 0. An expired
+	// shard has no cursor. Use metadata.ChannelStart.
 	Cursors       map[uint32]*ChannelCursor `protobuf:"bytes,9,rep,name=cursors,proto3" json:"cursors,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Rounds        uint64                    `protobuf:"varint,10,opt,name=rounds,proto3" json:"rounds,omitempty"`                              // how many rounds have finished
+	Rounds        uint64                    `protobuf:"varint,10,opt,name=rounds,proto3" json:"rounds,omitempty"`                              // the number of the last finished round; a successor skips 2^32
 	Round         *ChannelRound             `protobuf:"bytes,11,opt,name=round,proto3" json:"round,omitempty"`                                 // the planned round, whose number is rounds + 1; absent: none
 	Totals        *ChannelTotals            `protobuf:"bytes,12,opt,name=totals,proto3" json:"totals,omitempty"`                               // of all finished rounds
 	DeliveredMs   int64                     `protobuf:"varint,13,opt,name=delivered_ms,json=deliveredMs,proto3" json:"delivered_ms,omitempty"` // when the last round finished
@@ -1014,7 +1015,8 @@ func (x *CreateChannel) GetLikeAws() bool {
 	return false
 }
 
-// ChangeChannel changes one channel.
+// ChangeChannel changes one channel. The result's field current is the planned round's attempt.
+// A repeat after a lost answer does no harm.
 type ChangeChannel struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	StreamId  uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
@@ -1315,6 +1317,8 @@ func (x *ChannelDelete) GetTransitionAfterMs() int64 {
 }
 
 // ChannelEndTransition makes a CREATING or UPDATING channel ACTIVE, and removes a DELETING one.
+// It is refused before transition_after_ms. The controller ends UPDATING and DELETING. A gateway
+// ends CREATING, after it has checked the destination.
 type ChannelEndTransition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	From          ChannelStatus          `protobuf:"varint,1,opt,name=from,proto3,enum=shardstream.v1.ChannelStatus" json:"from,omitempty"` // refused if the channel has another status
@@ -1404,7 +1408,8 @@ func (x *ChannelFail) GetReason() string {
 	return ""
 }
 
-// ChannelPlan plans the next round, and claims it. It is refused if a round is planned already.
+// ChannelPlan plans the next round, and claims it. It is refused if another round is planned
+// already, or unless each range begins at metadata.ChannelStart. The ranges are sorted by shard.
 type ChannelPlan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
@@ -1458,7 +1463,8 @@ func (x *ChannelPlan) GetRound() *ChannelRound {
 }
 
 // ChannelClaim renews or takes over the claim of the planned round. After a failure, the worker
-// sets error, and holds the claim until the next attempt is due.
+// sets error, and holds the claim until the next attempt is due. If no round is planned, a claim
+// with attempt 0 only records its error. The raft leader shortens a claim to 10 minutes.
 type ChannelClaim struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Number         uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`

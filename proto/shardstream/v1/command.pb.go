@@ -108,6 +108,12 @@ const (
 	Refusal_REFUSAL_ON_DEMAND_LIMIT   Refusal = 18 // LIMIT_EXCEEDED; limit: of on-demand streams
 	Refusal_REFUSAL_TENANT_STREAMS    Refusal = 19 // LIMIT_EXCEEDED; tenant, current, limit, additional
 	Refusal_REFUSAL_TENANT_SHARDS     Refusal = 20 // LIMIT_EXCEEDED; tenant, current, limit, additional
+	Refusal_REFUSAL_HAS_CHANNELS      Refusal = 26 // WRONG_STATE: the stream to delete has channels
+	Refusal_REFUSAL_CHANNEL_MODE      Refusal = 27 // INVALID: the stream of a new channel is provisioned
+	Refusal_REFUSAL_CHANNEL_UNKNOWN   Refusal = 28 // NOT_FOUND
+	Refusal_REFUSAL_CHANNEL_STATE     Refusal = 29 // WRONG_STATE; current: the channel's status
+	Refusal_REFUSAL_CHANNEL_LIMIT     Refusal = 30 // LIMIT_EXCEEDED; limit: of the account's channels
+	Refusal_REFUSAL_STREAM_CHANNELS   Refusal = 31 // LIMIT_EXCEEDED; limit: of a stream's channels, or of those of one kind
 	Refusal_REFUSAL_AUTO_DISTRIBUTION Refusal = 70 // INVALID: the stream would be provisioned and have auto_distribution
 )
 
@@ -138,6 +144,12 @@ var (
 		18: "REFUSAL_ON_DEMAND_LIMIT",
 		19: "REFUSAL_TENANT_STREAMS",
 		20: "REFUSAL_TENANT_SHARDS",
+		26: "REFUSAL_HAS_CHANNELS",
+		27: "REFUSAL_CHANNEL_MODE",
+		28: "REFUSAL_CHANNEL_UNKNOWN",
+		29: "REFUSAL_CHANNEL_STATE",
+		30: "REFUSAL_CHANNEL_LIMIT",
+		31: "REFUSAL_STREAM_CHANNELS",
 		70: "REFUSAL_AUTO_DISTRIBUTION",
 	}
 	Refusal_value = map[string]int32{
@@ -165,6 +177,12 @@ var (
 		"REFUSAL_ON_DEMAND_LIMIT":   18,
 		"REFUSAL_TENANT_STREAMS":    19,
 		"REFUSAL_TENANT_SHARDS":     20,
+		"REFUSAL_HAS_CHANNELS":      26,
+		"REFUSAL_CHANNEL_MODE":      27,
+		"REFUSAL_CHANNEL_UNKNOWN":   28,
+		"REFUSAL_CHANNEL_STATE":     29,
+		"REFUSAL_CHANNEL_LIMIT":     30,
+		"REFUSAL_STREAM_CHANNELS":   31,
 		"REFUSAL_AUTO_DISTRIBUTION": 70,
 	}
 )
@@ -251,6 +269,8 @@ type Command struct {
 	//	*Command_ProtectStream
 	//	*Command_UndeleteStream
 	//	*Command_PurgeStream
+	//	*Command_CreateChannel
+	//	*Command_ChangeChannel
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -703,6 +723,24 @@ func (x *Command) GetPurgeStream() *PurgeStream {
 	return nil
 }
 
+func (x *Command) GetCreateChannel() *CreateChannel {
+	if x != nil {
+		if x, ok := x.Op.(*Command_CreateChannel); ok {
+			return x.CreateChannel
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetChangeChannel() *ChangeChannel {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ChangeChannel); ok {
+			return x.ChangeChannel
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -883,6 +921,14 @@ type Command_PurgeStream struct {
 	PurgeStream *PurgeStream `protobuf:"bytes,53,opt,name=purge_stream,json=purgeStream,proto3,oneof"`
 }
 
+type Command_CreateChannel struct {
+	CreateChannel *CreateChannel `protobuf:"bytes,54,opt,name=create_channel,json=createChannel,proto3,oneof"`
+}
+
+type Command_ChangeChannel struct {
+	ChangeChannel *ChangeChannel `protobuf:"bytes,55,opt,name=change_channel,json=changeChannel,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -970,6 +1016,10 @@ func (*Command_ProtectStream) isCommand_Op() {}
 func (*Command_UndeleteStream) isCommand_Op() {}
 
 func (*Command_PurgeStream) isCommand_Op() {}
+
+func (*Command_CreateChannel) isCommand_Op() {}
+
+func (*Command_ChangeChannel) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -1909,8 +1959,9 @@ type AddTags struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
 	Tags          map[string]string      `protobuf:"bytes,2,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`      // maximum number of tags of the stream or consumer
-	Consumer      *ConsumerRef           `protobuf:"bytes,4,opt,name=consumer,proto3" json:"consumer,omitempty"` // absent: the tags are the stream's
+	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`                         // maximum number of tags of the stream or consumer
+	Consumer      *ConsumerRef           `protobuf:"bytes,4,opt,name=consumer,proto3" json:"consumer,omitempty"`                    // absent: the tags are the stream's
+	ChannelId     string                 `protobuf:"bytes,5,opt,name=channel_id,json=channelId,proto3" json:"channel_id,omitempty"` // if set, the tags are this channel's. Feature level 10.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1973,11 +2024,19 @@ func (x *AddTags) GetConsumer() *ConsumerRef {
 	return nil
 }
 
+func (x *AddTags) GetChannelId() string {
+	if x != nil {
+		return x.ChannelId
+	}
+	return ""
+}
+
 type RemoveTags struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
 	Keys          []string               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	Consumer      *ConsumerRef           `protobuf:"bytes,3,opt,name=consumer,proto3" json:"consumer,omitempty"` // absent: the tags are the stream's
+	Consumer      *ConsumerRef           `protobuf:"bytes,3,opt,name=consumer,proto3" json:"consumer,omitempty"`                    // absent: the tags are the stream's
+	ChannelId     string                 `protobuf:"bytes,4,opt,name=channel_id,json=channelId,proto3" json:"channel_id,omitempty"` // if set, the tags are this channel's. Feature level 10.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2031,6 +2090,13 @@ func (x *RemoveTags) GetConsumer() *ConsumerRef {
 		return x.Consumer
 	}
 	return nil
+}
+
+func (x *RemoveTags) GetChannelId() string {
+	if x != nil {
+		return x.ChannelId
+	}
+	return ""
 }
 
 // ConsumerRef identifies a consumer of a stream in the same way as its ARN.
@@ -5383,7 +5449,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\"\x89\x18\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\x99\x19\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -5441,7 +5507,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x11leave_maintenance\x182 \x01(\v2 .shardstream.v1.LeaveMaintenanceH\x00R\x10leaveMaintenance\x12F\n" +
 	"\x0eprotect_stream\x183 \x01(\v2\x1d.shardstream.v1.ProtectStreamH\x00R\rprotectStream\x12I\n" +
 	"\x0fundelete_stream\x184 \x01(\v2\x1e.shardstream.v1.UndeleteStreamH\x00R\x0eundeleteStream\x12@\n" +
-	"\fpurge_stream\x185 \x01(\v2\x1b.shardstream.v1.PurgeStreamH\x00R\vpurgeStreamB\x04\n" +
+	"\fpurge_stream\x185 \x01(\v2\x1b.shardstream.v1.PurgeStreamH\x00R\vpurgeStream\x12F\n" +
+	"\x0ecreate_channel\x186 \x01(\v2\x1d.shardstream.v1.CreateChannelH\x00R\rcreateChannel\x12F\n" +
+	"\x0echange_channel\x187 \x01(\v2\x1d.shardstream.v1.ChangeChannelH\x00R\rchangeChannelB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -5521,20 +5589,24 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05hours\x18\x02 \x01(\rR\x05hours\x12\x1a\n" +
 	"\bincrease\x18\x03 \x01(\bR\bincrease\x12.\n" +
-	"\x13transition_after_ms\x18\x04 \x01(\x03R\x11transitionAfterMs\"\xe5\x01\n" +
+	"\x13transition_after_ms\x18\x04 \x01(\x03R\x11transitionAfterMs\"\x84\x02\n" +
 	"\aAddTags\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x125\n" +
 	"\x04tags\x18\x02 \x03(\v2!.shardstream.v1.AddTags.TagsEntryR\x04tags\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x127\n" +
-	"\bconsumer\x18\x04 \x01(\v2\x1b.shardstream.v1.ConsumerRefR\bconsumer\x1a7\n" +
+	"\bconsumer\x18\x04 \x01(\v2\x1b.shardstream.v1.ConsumerRefR\bconsumer\x12\x1d\n" +
+	"\n" +
+	"channel_id\x18\x05 \x01(\tR\tchannelId\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"v\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x95\x01\n" +
 	"\n" +
 	"RemoveTags\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\tR\x04keys\x127\n" +
-	"\bconsumer\x18\x03 \x01(\v2\x1b.shardstream.v1.ConsumerRefR\bconsumer\">\n" +
+	"\bconsumer\x18\x03 \x01(\v2\x1b.shardstream.v1.ConsumerRefR\bconsumer\x12\x1d\n" +
+	"\n" +
+	"channel_id\x18\x04 \x01(\tR\tchannelId\">\n" +
 	"\vConsumerRef\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tcreated_s\x18\x02 \x01(\x03R\bcreatedS\"\xa9\x02\n" +
@@ -5783,7 +5855,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x12RESHARD_KIND_SPLIT\x10\x01\x12\x16\n" +
 	"\x12RESHARD_KIND_MERGE\x10\x02\x12\x16\n" +
 	"\x12RESHARD_KIND_COUNT\x10\x03\x12\x15\n" +
-	"\x11RESHARD_KIND_LIST\x10\x04*\x9c\x05\n" +
+	"\x11RESHARD_KIND_LIST\x10\x04*\xc0\x06\n" +
 	"\aRefusal\x12\x10\n" +
 	"\fREFUSAL_NONE\x10\x00\x12\x19\n" +
 	"\x15REFUSAL_SHARD_UNKNOWN\x10\x01\x12\x1a\n" +
@@ -5809,7 +5881,13 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x17REFUSAL_WARM_THROUGHPUT\x10\x11\x12\x1b\n" +
 	"\x17REFUSAL_ON_DEMAND_LIMIT\x10\x12\x12\x1a\n" +
 	"\x16REFUSAL_TENANT_STREAMS\x10\x13\x12\x19\n" +
-	"\x15REFUSAL_TENANT_SHARDS\x10\x14\x12\x1d\n" +
+	"\x15REFUSAL_TENANT_SHARDS\x10\x14\x12\x18\n" +
+	"\x14REFUSAL_HAS_CHANNELS\x10\x1a\x12\x18\n" +
+	"\x14REFUSAL_CHANNEL_MODE\x10\x1b\x12\x1b\n" +
+	"\x17REFUSAL_CHANNEL_UNKNOWN\x10\x1c\x12\x19\n" +
+	"\x15REFUSAL_CHANNEL_STATE\x10\x1d\x12\x19\n" +
+	"\x15REFUSAL_CHANNEL_LIMIT\x10\x1e\x12\x1b\n" +
+	"\x17REFUSAL_STREAM_CHANNELS\x10\x1f\x12\x1d\n" +
 	"\x19REFUSAL_AUTO_DISTRIBUTION\x10FB\xab\x01\n" +
 	"\x12com.shardstream.v1B\fCommandProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
@@ -5901,18 +5979,20 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	nil,                        // 70: shardstream.v1.CreateStream.TagsEntry
 	nil,                        // 71: shardstream.v1.AddTags.TagsEntry
 	nil,                        // 72: shardstream.v1.RegisterConsumer.TagsEntry
-	(*Limits)(nil),             // 73: shardstream.v1.Limits
-	(*Broker)(nil),             // 74: shardstream.v1.Broker
-	(StreamMode)(0),            // 75: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 76: shardstream.v1.Queue
-	(ShardMetric)(0),           // 77: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 78: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 79: shardstream.v1.DemandPeak
-	(ErrorKind)(0),             // 80: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 81: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 82: shardstream.v1.Stream
-	(*Shard)(nil),              // 83: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 84: shardstream.v1.ClusterInfo
+	(*CreateChannel)(nil),      // 73: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 74: shardstream.v1.ChangeChannel
+	(*Limits)(nil),             // 75: shardstream.v1.Limits
+	(*Broker)(nil),             // 76: shardstream.v1.Broker
+	(StreamMode)(0),            // 77: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 78: shardstream.v1.Queue
+	(ShardMetric)(0),           // 79: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 80: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 81: shardstream.v1.DemandPeak
+	(ErrorKind)(0),             // 82: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 83: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 84: shardstream.v1.Stream
+	(*Shard)(nil),              // 85: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 86: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -5959,60 +6039,62 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	13, // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
 	14, // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
 	15, // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	73, // 44: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	74, // 45: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,  // 46: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	75, // 47: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	70, // 48: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,  // 49: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	76, // 50: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,  // 51: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	71, // 52: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	19, // 53: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	19, // 54: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	72, // 55: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	19, // 56: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	19, // 57: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	26, // 58: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	25, // 59: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	27, // 60: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	28, // 61: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	29, // 62: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	30, // 63: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	75, // 64: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	77, // 65: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	78, // 66: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,  // 67: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	36, // 68: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,  // 69: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	40, // 70: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	42, // 71: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	44, // 72: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	42, // 73: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	48, // 74: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	50, // 75: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,  // 76: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,  // 77: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	52, // 78: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	54, // 79: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	79, // 80: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	57, // 81: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	36, // 82: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	80, // 83: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	81, // 84: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	80, // 85: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,  // 86: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	68, // 87: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	82, // 88: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	83, // 89: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	74, // 90: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	69, // 91: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	84, // 92: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	93, // [93:93] is the sub-list for method output_type
-	93, // [93:93] is the sub-list for method input_type
-	93, // [93:93] is the sub-list for extension type_name
-	93, // [93:93] is the sub-list for extension extendee
-	0,  // [0:93] is the sub-list for field type_name
+	73, // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	74, // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	75, // 46: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	76, // 47: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,  // 48: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	77, // 49: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	70, // 50: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,  // 51: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	78, // 52: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,  // 53: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	71, // 54: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	19, // 55: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	19, // 56: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	72, // 57: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	19, // 58: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	19, // 59: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	26, // 60: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	25, // 61: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	27, // 62: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	28, // 63: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	29, // 64: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	30, // 65: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	77, // 66: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	79, // 67: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	80, // 68: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,  // 69: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	36, // 70: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,  // 71: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	40, // 72: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	42, // 73: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	44, // 74: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	42, // 75: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	48, // 76: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	50, // 77: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,  // 78: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,  // 79: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	52, // 80: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	54, // 81: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	81, // 82: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	57, // 83: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	36, // 84: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	82, // 85: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	83, // 86: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	82, // 87: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,  // 88: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	68, // 89: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	84, // 90: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	85, // 91: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	76, // 92: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	69, // 93: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	86, // 94: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	95, // [95:95] is the sub-list for method output_type
+	95, // [95:95] is the sub-list for method input_type
+	95, // [95:95] is the sub-list for extension type_name
+	95, // [95:95] is the sub-list for extension extendee
+	0,  // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -6020,6 +6102,7 @@ func file_shardstream_v1_command_proto_init() {
 	if File_shardstream_v1_command_proto != nil {
 		return
 	}
+	file_shardstream_v1_channel_proto_init()
 	file_shardstream_v1_metadata_proto_init()
 	file_shardstream_v1_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_InitCluster)(nil),
@@ -6066,6 +6149,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_ProtectStream)(nil),
 		(*Command_UndeleteStream)(nil),
 		(*Command_PurgeStream)(nil),
+		(*Command_CreateChannel)(nil),
+		(*Command_ChangeChannel)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}

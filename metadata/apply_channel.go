@@ -1,0 +1,311 @@
+package metadata
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// maxChannelText limits a channel's error, reason and last object, in bytes.
+	maxChannelText = 2048
+	// roundsSkipped is how many round numbers a successor skips. The previous cluster may have used them,
+	// and a worker may still report one of its rounds as finished.
+	roundsSkipped = 1 << 32
+)
+
+// createChannel returns the channel's creation time in the result's field current.
+func (d *draft) createChannel(c *pb.CreateChannel) *pb.CommandResult {
+	s, asked := d.Stream(c.GetStreamId()), c.GetChannel()
+	if old := ChannelByID(s, asked.GetId()); old != nil {
+		return &pb.CommandResult{StreamId: s.GetId(), Current: uint64(old.GetCreatedMs())}
+	}
+	if res := d.checkChannel(s, c); res != nil {
+		return res
+	}
+	made := &pb.Channel{
+		Id: asked.GetId(), Name: asked.GetName(), Status: pb.ChannelStatus_CHANNEL_STATUS_CREATING, CreatedMs: d.now,
+		TransitionAfterMs: asked.GetTransitionAfterMs(), Tags: asked.GetTags(), Settings: asked.GetSettings(),
+		Cursors: maps.Clone(asked.GetCursors()),
+	}
+	maps.DeleteFunc(made.Cursors, func(n uint32, cursor *pb.ChannelCursor) bool {
+		sh := d.Shard(s.GetId(), n)
+		return sh == nil || !IsListed(sh) || cursor.GetOffset() == 0
+	})
+	for n, cursor := range made.Cursors {
+		// The gateway has located the cursor in a previous cluster.
+		if int(cursor.GetRecoveries()) > len(d.Shard(s.GetId(), n).GetRecoveries()) {
+			return refuse(stream.Stale, "a cursor names a recovery that its shard did not have")
+		}
+	}
+	if res := mayGrow(s, channelSize(made)); res != nil {
+		return res
+	}
+	s = d.editStream(s.GetId())
+	s.Channels = append(slices.Clip(s.GetChannels()), made)
+	return &pb.CommandResult{StreamId: s.GetId(), Current: uint64(d.now)}
+}
+
+func (d *draft) checkChannel(s *pb.Stream, c *pb.CreateChannel) *pb.CommandResult {
+	asked := c.GetChannel()
+	var count uint64
+	taken := false
+	d.each(func(e *entry) {
+		for _, other := range e.stream.GetChannels() {
+			count++
+			taken = taken || other.GetName() == asked.GetName() || other.GetId() == asked.GetId()
+		}
+	})
+	sameKind := func(other *pb.Channel) bool {
+		return (other.GetSettings().GetTable() == nil) == (asked.GetSettings().GetTable() == nil)
+	}
+	switch {
+	case asked.GetId() == "" || asked.GetName() == "" || asked.GetSettings().GetDestination() == nil:
+		return refuse(stream.Invalid, "a channel needs an id, a name and a destination")
+	case s == nil || IsLedger(s) || isHidden(s):
+		return refuse(stream.NotFound, "no stream %d", c.GetStreamId())
+	case comesOrGoes(s):
+		return wrongState(s)
+	case c.GetLikeAws() && s.GetMode() != pb.StreamMode_STREAM_MODE_ON_DEMAND:
+		return because(pb.Refusal_REFUSAL_CHANNEL_MODE, refuse(stream.Invalid, "stream %q is provisioned", s.GetName()))
+	case taken:
+		return refuse(stream.AlreadyExists, "channel %q exists", asked.GetName())
+	case c.GetLikeAws() && slices.ContainsFunc(s.GetChannels(), sameKind):
+		return limited(pb.Refusal_REFUSAL_STREAM_CHANNELS, 1, 1, "channel of this kind")
+	case len(s.GetChannels()) >= MaxStreamChannels:
+		return limited(pb.Refusal_REFUSAL_STREAM_CHANNELS, uint64(len(s.GetChannels())), MaxStreamChannels, "channels of the stream")
+	case c.GetLimit() > 0 && count >= uint64(c.GetLimit()):
+		return limited(pb.Refusal_REFUSAL_CHANNEL_LIMIT, count, c.GetLimit(), "channels")
+	}
+	return nil
+}
+
+// changeChannel returns the planned round's attempt in the result's field current.
+func (d *draft) changeChannel(c *pb.ChangeChannel) *pb.CommandResult {
+	s := d.Stream(c.GetStreamId())
+	ch := proto.CloneOf(ChannelByID(s, c.GetChannelId()))
+	if ch == nil {
+		return noChannel(c.GetChannelId())
+	}
+	var res *pb.CommandResult
+	switch change := c.GetChange().(type) {
+	case *pb.ChangeChannel_Update:
+		res = updateChannel(ch, change.Update)
+	case *pb.ChangeChannel_Delete:
+		if ch.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_DELETING {
+			ch.Status, ch.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_DELETING, change.Delete.GetTransitionAfterMs()
+		}
+	case *pb.ChangeChannel_EndTransition:
+		switch from := change.EndTransition.GetFrom(); {
+		case from != ch.GetStatus() || from == pb.ChannelStatus_CHANNEL_STATUS_FAILED || d.now < ch.GetTransitionAfterMs():
+			return channelState(ch)
+		case from == pb.ChannelStatus_CHANNEL_STATUS_CREATING:
+			ch.Status, ch.TransitionAfterMs, ch.Error = pb.ChannelStatus_CHANNEL_STATUS_ACTIVE, 0, mended(ch.GetError())
+		}
+	case *pb.ChangeChannel_Fail:
+		if ch.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_DELETING {
+			return channelState(ch)
+		}
+		if ch.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_FAILED {
+			ch.Status, ch.Reason, ch.TransitionAfterMs, ch.Round = pb.ChannelStatus_CHANNEL_STATUS_FAILED, clip(change.Fail.GetReason()), 0, nil
+		}
+	case *pb.ChangeChannel_Plan:
+		res = d.planRound(s, ch, change.Plan)
+	case *pb.ChangeChannel_Claim:
+		res = d.claimRound(ch, change.Claim)
+	case *pb.ChangeChannel_Finish:
+		res = d.finishRound(s, ch, change.Finish)
+	default:
+		return refuse(stream.Invalid, "the command names no change of channel %q", ch.GetName())
+	}
+	if res != nil {
+		return res
+	}
+	d.putChannel(s.GetId(), ch)
+	return &pb.CommandResult{StreamId: s.GetId(), Current: uint64(ch.GetRound().GetAttempt())}
+}
+
+// putChannel replaces a channel with ch, which no state may refer to. It ends the statuses UPDATING
+// and DELETING if they are due.
+func (d *draft) putChannel(id uint64, ch *pb.Channel) {
+	s := d.editStream(id)
+	i, due := channelIndex(s, ch.GetId()), d.now >= ch.GetTransitionAfterMs()
+	s.Channels = slices.Clone(s.GetChannels())
+	s.Channels[i] = ch
+	switch {
+	case due && ch.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_UPDATING:
+		ch.Status, ch.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_ACTIVE, 0
+	case due && ch.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_DELETING:
+		s.Channels = slices.Delete(s.Channels, i, i+1)
+	}
+}
+
+func updateChannel(ch *pb.Channel, c *pb.ChannelUpdate) *pb.CommandResult {
+	old := proto.CloneOf(ch)
+	ch.Status, ch.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_UPDATING, c.GetTransitionAfterMs()
+	s := ch.GetSettings()
+	s.FreshnessS, s.Logging, s.LogGroup, s.LogStream = c.GetFreshnessS(), c.GetLogging(), c.GetLogGroup(), c.GetLogStream()
+	if repeat := proto.Equal(old, ch); !repeat && old.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_ACTIVE {
+		return channelState(old)
+	}
+	return nil
+}
+
+// planRound accepts only ranges that continue exactly at the cursors (D2).
+func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.CommandResult {
+	round, old := c.GetRound(), ch.GetRound()
+	switch {
+	case !Delivers(ch):
+		return channelState(ch)
+	case c.GetNumber() != ch.GetRounds()+1:
+		return wrongRound(ch, c.GetNumber())
+	case old != nil && old.GetWorker() == round.GetWorker() && old.GetKeyVersion() == round.GetKeyVersion() &&
+		slices.EqualFunc(old.GetRanges(), round.GetRanges(), func(a, b *pb.ChannelRange) bool { return proto.Equal(a, b) }):
+		return nil // the command is a repeat
+	case old != nil:
+		return refuse(stream.Stale, "round %d of channel %q is planned already", c.GetNumber(), ch.GetName())
+	case len(round.GetRanges()) == 0:
+		return refuse(stream.Invalid, "a round needs a range")
+	}
+	for i, r := range round.GetRanges() {
+		sh := d.Shard(s.GetId(), r.GetShard())
+		switch {
+		case r.GetStart() >= r.GetEnd() || i > 0 && r.GetShard() <= round.GetRanges()[i-1].GetShard():
+			return refuse(stream.Invalid, "the range of shard %d is empty or out of order", r.GetShard())
+		case sh == nil || !IsListed(sh):
+			return refuse(stream.Stale, "shard %d has no records", r.GetShard())
+		case int(r.GetRecoveries()) != len(sh.GetRecoveries()) || AwaitsCopy(sh):
+			return refuse(stream.Stale, "shard %d had a recovery, or waits for one", r.GetShard())
+		case r.GetStart() != ChannelStart(ch, sh):
+			return refuse(stream.Stale, "the range of shard %d begins at %d instead of %d", r.GetShard(), r.GetStart(), ChannelStart(ch, sh))
+		case hasEnd(sh) && r.GetEnd() > sh.GetFinalOffset():
+			return refuse(stream.Stale, "the range of shard %d passes the final offset %d", r.GetShard(), sh.GetFinalOffset())
+		}
+	}
+	ch.Round = proto.CloneOf(round)
+	ch.Round.Attempt = 1
+	return nil
+}
+
+func (d *draft) claimRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResult {
+	round := ch.GetRound()
+	holds := round != nil && round.GetWorker() == c.GetWorker()
+	switch {
+	case !Delivers(ch) && ch.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_CREATING:
+		return channelState(ch)
+	case c.GetNumber() != ch.GetRounds()+1:
+		return wrongRound(ch, c.GetNumber())
+	case holds && round.GetClaimedUntilMs() == c.GetClaimedUntilMs() && (c.GetError() == "" || clip(c.GetError()) == ch.GetError().GetText()):
+		return nil // the command is a repeat
+	case c.GetAttempt() != round.GetAttempt() && (!holds || c.GetAttempt()+1 != round.GetAttempt()): // the worker may not know that its takeover succeeded
+		return refuse(stream.Stale, "round %d of channel %q is in attempt %d", c.GetNumber(), ch.GetName(), round.GetAttempt())
+	}
+	if round != nil {
+		if !holds {
+			round.Attempt++
+		}
+		round.Worker, round.ClaimedUntilMs = c.GetWorker(), c.GetClaimedUntilMs()
+	}
+	if c.GetError() != "" {
+		ch.Error = &pb.ChannelError{AtMs: d.now, Text: clip(c.GetError()), Failures: ch.GetError().GetFailures() + 1}
+	}
+	return nil
+}
+
+func (d *draft) finishRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelFinish) *pb.CommandResult {
+	switch {
+	case c.GetNumber() <= ch.GetRounds():
+		return nil // the command is a repeat, or another attempt was faster
+	case c.GetNumber() != ch.GetRounds()+1 || ch.GetRound() == nil:
+		return wrongRound(ch, c.GetNumber())
+	}
+	for _, r := range ch.GetRound().GetRanges() {
+		if IsListed(d.Shard(s.GetId(), r.GetShard())) {
+			moveCursor(ch, r)
+		}
+	}
+	addTotals(ch, c.GetTotals())
+	ch.Rounds, ch.Round, ch.DeliveredMs, ch.Error = c.GetNumber(), nil, d.now, mended(ch.GetError())
+	if c.GetLastObject() != "" {
+		ch.LastObject = clip(c.GetLastObject())
+	}
+	return nil
+}
+
+// expireCursors drops the cursors of shards that have just expired. It counts their undelivered
+// records as expired (D1), except for those of a planned round, which its worker counts.
+func (d *draft) expireCursors(id uint64, expired []*pb.Shard) {
+	for _, ch := range d.Stream(id).GetChannels() {
+		ch = proto.CloneOf(ch)
+		for _, r := range ch.GetRound().GetRanges() {
+			if slices.ContainsFunc(expired, func(sh *pb.Shard) bool { return sh.GetNumber() == r.GetShard() }) {
+				moveCursor(ch, r)
+			}
+		}
+		for _, sh := range expired {
+			cursor := ch.GetCursors()[sh.GetNumber()]
+			if start := surviving(sh, cursor.GetOffset(), cursor.GetRecoveries()); start < sh.GetFinalOffset() {
+				addTotals(ch, &pb.ChannelTotals{Expired: sh.GetFinalOffset() - start})
+			}
+			delete(ch.Cursors, sh.GetNumber())
+		}
+		d.putChannel(id, ch)
+	}
+}
+
+// refoundChannels returns the channels of a successor's stream. It drops planned rounds, whose records
+// may be lost. The cursors stay: each shard gets a recovery, which ChannelStart takes into account.
+func refoundChannels(old []*pb.Channel) (channels []*pb.Channel) {
+	for _, ch := range old {
+		ch = proto.CloneOf(ch)
+		ch.Rounds, ch.Round, ch.TransitionAfterMs = ch.GetRounds()+roundsSkipped, nil, 0
+		channels = append(channels, ch)
+	}
+	return channels
+}
+
+// moveCursor sets a shard's cursor to the end of a range.
+func moveCursor(ch *pb.Channel, r *pb.ChannelRange) {
+	if ch.Cursors == nil {
+		ch.Cursors = make(map[uint32]*pb.ChannelCursor)
+	}
+	ch.Cursors[r.GetShard()] = &pb.ChannelCursor{Offset: r.GetEnd(), Recoveries: r.GetRecoveries()}
+}
+
+func addTotals(ch *pb.Channel, t *pb.ChannelTotals) {
+	old := ch.GetTotals()
+	ch.Totals = &pb.ChannelTotals{
+		Records: old.GetRecords() + t.GetRecords(), BytesIn: old.GetBytesIn() + t.GetBytesIn(), BytesOut: old.GetBytesOut() + t.GetBytesOut(),
+		DeadLetters: old.GetDeadLetters() + t.GetDeadLetters(), Expired: old.GetExpired() + t.GetExpired(),
+	}
+}
+
+// mended returns the last error without its failures in a row.
+func mended(e *pb.ChannelError) *pb.ChannelError {
+	if e == nil {
+		return nil
+	}
+	return &pb.ChannelError{AtMs: e.GetAtMs(), Text: e.GetText()}
+}
+
+func clip(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxChannelText)], "")
+}
+
+func noChannel(id string) *pb.CommandResult {
+	return because(pb.Refusal_REFUSAL_CHANNEL_UNKNOWN, refuse(stream.NotFound, "no channel %s", id))
+}
+
+func channelState(ch *pb.Channel) *pb.CommandResult {
+	res := refuse(stream.WrongState, "channel %q is %s", ch.GetName(), ch.GetStatus())
+	return figures(because(pb.Refusal_REFUSAL_CHANNEL_STATE, res), uint64(ch.GetStatus()), 0)
+}
+
+func wrongRound(ch *pb.Channel, number uint64) *pb.CommandResult {
+	return refuse(stream.Stale, "round %d of channel %q is not the current one", number, ch.GetName())
+}

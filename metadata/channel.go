@@ -1,0 +1,84 @@
+package metadata
+
+import (
+	"slices"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// FeatureChannels is the feature level that adds channels and the archive.
+const FeatureChannels = 10
+
+// MaxStreamChannels limits the channels of one stream, because each has a cursor for every shard.
+const MaxStreamChannels = 20
+
+// ChannelByID returns a stream's channel, or nil.
+func ChannelByID(s *pb.Stream, id string) *pb.Channel {
+	if i := channelIndex(s, id); i >= 0 {
+		return s.GetChannels()[i]
+	}
+	return nil
+}
+
+func channelIndex(s *pb.Stream, id string) int {
+	return slices.IndexFunc(s.GetChannels(), func(c *pb.Channel) bool { return c.GetId() == id })
+}
+
+// Channels iterates over all channels with their streams, in no particular order.
+func (m *View) Channels(yield func(*Stream, *pb.Channel) bool) {
+	for _, v := range m.ByID {
+		for _, c := range v.GetChannels() {
+			if !yield(v, c) {
+				return
+			}
+		}
+	}
+}
+
+// Channel returns the channel with this id and its stream, or nil twice.
+func (m *View) Channel(id string) (*Stream, *pb.Channel) {
+	for v, c := range m.Channels {
+		if c.GetId() == id {
+			return v, c
+		}
+	}
+	return nil, nil
+}
+
+// Delivers reports whether a channel's status allows rounds.
+func Delivers(c *pb.Channel) bool {
+	return c.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_ACTIVE || c.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_UPDATING
+}
+
+// ChannelStart returns the offset at which a channel's next range of a shard must begin. That is
+// below the cursor if a recovery has since given delivered offsets to new records.
+func ChannelStart(c *pb.Channel, sh *pb.Shard) uint64 {
+	if sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED {
+		return sh.GetFinalOffset()
+	}
+	cursor := c.GetCursors()[sh.GetNumber()]
+	return surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())
+}
+
+// ChannelDone reports whether a shard has ended, and a channel has nothing left to deliver from it.
+func ChannelDone(c *pb.Channel, sh *pb.Shard) bool {
+	return hasEnd(sh) && ChannelStart(c, sh) >= sh.GetFinalOffset() || sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED
+}
+
+// RangeEnd returns the offset at which a reader of a planned range must stop. That is below the
+// range's end, and maybe below its start, if a recovery came after the plan. The offsets from there on
+// belong to new records, which a later round delivers.
+func RangeEnd(r *pb.ChannelRange, sh *pb.Shard) uint64 {
+	return surviving(sh, r.GetEnd(), r.GetRecoveries())
+}
+
+// surviving lowers end to the first offset that a recovery has freed for new records. It ignores the
+// first known recoveries.
+func surviving(sh *pb.Shard, end uint64, known uint32) uint64 {
+	for i, r := range sh.GetRecoveries() {
+		if uint32(i) >= known && r.GetBehindEnd() {
+			end = min(end, r.GetStart())
+		}
+	}
+	return end
+}

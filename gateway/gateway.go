@@ -23,6 +23,7 @@ import (
 	"shardstream/gateway/queues"
 	"shardstream/gateway/records"
 	"shardstream/gateway/resources"
+	"shardstream/gateway/rounds"
 	"shardstream/gateway/streams"
 	"shardstream/gateway/sts"
 	"shardstream/gateway/transport"
@@ -85,6 +86,9 @@ func New(cfg Config) (*Gateway, error) {
 		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout, CORSOrigins: cfg.CORSOrigins, Screen: screen, Site: site,
 	})
 	g.tasks.Go(func() { g.service.FollowTenants(draining) })
+	if cfg.DeliverJobs > 0 {
+		g.tasks.Go(func() { rounds.Run(draining, g.service) })
+	}
 	if cfg.Faults != nil {
 		g.tasks.Go(func() { cfg.Faults.Run(draining) })
 	}

@@ -108,7 +108,9 @@ func (d *draft) changeChannel(c *pb.ChangeChannel) *pb.CommandResult {
 			ch.Status, ch.TransitionAfterMs, ch.Error = pb.ChannelStatus_CHANNEL_STATUS_ACTIVE, 0, mended(ch.GetError())
 		}
 	case *pb.ChangeChannel_Fail:
-		if ch.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_DELETING {
+		from := change.Fail.GetFrom()
+		overtaken := from != pb.ChannelStatus_CHANNEL_STATUS_UNKNOWN && (from != ch.GetStatus() || change.Fail.GetRounds() != ch.GetRounds())
+		if overtaken || ch.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_DELETING {
 			return channelState(ch)
 		}
 		if ch.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_FAILED {

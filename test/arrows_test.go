@@ -36,6 +36,7 @@ var arrows = map[string][]string{
 	"channel":              {"proto/shardstream/v1"},
 	"channel/destination":  {"internal/bucket", "proto/shardstream/v1"},
 	"channel/keys":         {"proto/shardstream/v1"},
+	"channel/objects":      {"channel", "channel/keys", "internal/bucket", "proto/shardstream/v1", "stream"},
 	"lease":                {"proto/shardstream/v1"},
 	"lag":                  {"lease", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/recordlog":     {"broker/recordlog/vfs", "stream"},
@@ -77,13 +78,14 @@ var arrows = map[string][]string{
 	"gateway/consumers":    {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/tail":         {"gateway/kinesis", "gateway/operation", "gateway/records", "metadata", "proto/shardstream/v1", "stream", "throttle"},
 	"gateway/deliveries":   {"gateway/kinesis", "gateway/kms", "gateway/operation", "gateway/records", "gateway/transport", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
+	"gateway/rounds":       {"channel", "channel/destination", "channel/iceberg", "channel/iceberg/catalog", "channel/keys", "channel/objects", "gateway/operation", "gateway/records", "internal/bucket", "internal/codec", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/leases":       {"gateway/dynamodb", "gateway/kinesis", "gateway/operation", "gateway/transport", "lease", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/awsquery":     {"gateway/kinesis", "gateway/transport"},
 	"gateway/cloudwatch":   {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"gateway/sts":          {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"internal/memo":        {},
 	"gateway/console":      {"gateway/faults", "gateway/kinesis", "gateway/operation", "gateway/survey", "gateway/tail", "gateway/traffic", "gateway/transport", "internal/support", "lag", "metadata", "proto/shardstream/v1", "throttle"},
-	"gateway":              {"gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
+	"gateway":              {"gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/rounds", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	// Iceberg tables.
 	"channel/iceberg/columns": {},
 	// The command and its helpers.

@@ -75,6 +75,10 @@ func (c *progressCall) shard(q *pb.ProgressQuery, nowMs int64) (*pb.ShardProgres
 		if o >= end {
 			continue
 		}
+		if q.SpanBytes > 0 {
+			spanEnd, bytes := log.Span(o, end, int64(min(q.SpanBytes, 1<<40)))
+			r.SpanEnd, r.SpanBytes = uint64(spanEnd), uint64(bytes)
+		}
 		ms, exact := log.Arrival(o)
 		if !exact && read[o] == 0 && c.reads < maxProgressReads && time.Since(c.began) < maxProgressTime {
 			c.reads++

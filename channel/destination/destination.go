@@ -41,6 +41,10 @@ type Catalog struct {
 	URL       string `yaml:"url"`
 	Token     string `yaml:"token"` // a secret
 	Warehouse string `yaml:"warehouse"`
+	// Credential is CLIENT_ID:SECRET, with which the gateway gets its tokens by OAuth2.
+	Credential string `yaml:"credential"`
+	TokenURL   string `yaml:"token-url"`
+	Scope      string `yaml:"scope"`
 }
 
 // Directory returns a set in which each bucket of each role is a subdirectory of dir.

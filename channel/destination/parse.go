@@ -27,6 +27,8 @@ import (
 //	    buckets: [lake, team-a-*]            # also those that hold the files of tables
 //	    check-owner: true                    # send ExpectedBucketOwner; default: only to aws
 //	    catalog: {url: "https://catalog.example.org", token: ..., warehouse: lake}  # default: none
+//
+// For OAuth2, a catalog has credential, and optionally token-url and scope, in place of token.
 type file struct {
 	Roles *[]entry `yaml:"roles"`
 }
@@ -97,8 +99,8 @@ func (e entry) role(ctx context.Context) (_ *Role, err error) {
 		return nil, errors.New("give either access-key and secret-key, or aws-credentials: true")
 	case len(e.Buckets) == 0:
 		return nil, errors.New(`list the allowed buckets, or give buckets: ["*"]`)
-	case e.Catalog != Catalog{} && !isServer(e.Catalog.URL):
-		return nil, errors.New("the catalog's URL must be http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH]")
+	case e.Catalog != Catalog{} && !isServer(e.Catalog.URL) || e.Catalog.TokenURL != "" && !isServer(e.Catalog.TokenURL):
+		return nil, errors.New("the catalog's URLs must be http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH]")
 	}
 	for _, pattern := range e.Buckets {
 		if !plainName.MatchString(strings.ReplaceAll(pattern, "*", "x")) {

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -122,6 +123,7 @@ func (d dirStore) Upload(_ context.Context, key string, _ Options) Upload {
 	if u.err == nil {
 		d.removeAbandoned()
 		u.file, u.err = os.CreateTemp(d.uploads, "")
+		u.buffer = bufio.NewWriterSize(u.file, 64<<10)
 	}
 	return u
 }
@@ -137,14 +139,15 @@ func (d dirStore) removeAbandoned() {
 }
 
 type dirUpload struct {
-	path string
-	file *os.File
-	err  error // the first failure
+	path   string
+	file   *os.File
+	buffer *bufio.Writer
+	err    error // the first failure
 }
 
 func (u *dirUpload) Write(p []byte) (n int, _ error) {
 	if u.err == nil {
-		n, u.err = u.file.Write(p)
+		n, u.err = u.buffer.Write(p)
 	}
 	return n, u.err
 }
@@ -154,7 +157,7 @@ func (u *dirUpload) Commit(replace bool) error {
 		return u.err
 	}
 	dir := filepath.Dir(u.path)
-	if err := errors.Join(u.file.Sync(), makeDir(dir)); err != nil {
+	if err := errors.Join(u.buffer.Flush(), u.file.Sync(), makeDir(dir)); err != nil {
 		return err
 	}
 	publish := os.Link

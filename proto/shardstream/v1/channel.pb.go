@@ -1365,8 +1365,12 @@ func (x *ChannelEndTransition) GetFrom() ChannelStatus {
 
 // ChannelFail makes a channel FAILED, which is final.
 type ChannelFail struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// If from is set, the command is refused unless the channel still has this status and this number
+	// of rounds. Another gateway may have succeeded meanwhile.
+	From          ChannelStatus `protobuf:"varint,2,opt,name=from,proto3,enum=shardstream.v1.ChannelStatus" json:"from,omitempty"`
+	Rounds        uint64        `protobuf:"varint,3,opt,name=rounds,proto3" json:"rounds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1406,6 +1410,20 @@ func (x *ChannelFail) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *ChannelFail) GetFrom() ChannelStatus {
+	if x != nil {
+		return x.From
+	}
+	return ChannelStatus_CHANNEL_STATUS_UNKNOWN
+}
+
+func (x *ChannelFail) GetRounds() uint64 {
+	if x != nil {
+		return x.Rounds
+	}
+	return 0
 }
 
 // ChannelPlan plans the next round, and claims it. It is refused if another round is planned
@@ -1724,9 +1742,11 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\rChannelDelete\x12.\n" +
 	"\x13transition_after_ms\x18\x01 \x01(\x03R\x11transitionAfterMs\"I\n" +
 	"\x14ChannelEndTransition\x121\n" +
-	"\x04from\x18\x01 \x01(\x0e2\x1d.shardstream.v1.ChannelStatusR\x04from\"%\n" +
+	"\x04from\x18\x01 \x01(\x0e2\x1d.shardstream.v1.ChannelStatusR\x04from\"p\n" +
 	"\vChannelFail\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"Y\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x121\n" +
+	"\x04from\x18\x02 \x01(\x0e2\x1d.shardstream.v1.ChannelStatusR\x04from\x12\x16\n" +
+	"\x06rounds\x18\x03 \x01(\x04R\x06rounds\"Y\n" +
 	"\vChannelPlan\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x122\n" +
 	"\x05round\x18\x02 \x01(\v2\x1c.shardstream.v1.ChannelRoundR\x05round\"\x98\x01\n" +
@@ -1810,14 +1830,15 @@ var file_shardstream_v1_channel_proto_depIdxs = []int32{
 	18, // 18: shardstream.v1.ChangeChannel.claim:type_name -> shardstream.v1.ChannelClaim
 	19, // 19: shardstream.v1.ChangeChannel.finish:type_name -> shardstream.v1.ChannelFinish
 	0,  // 20: shardstream.v1.ChannelEndTransition.from:type_name -> shardstream.v1.ChannelStatus
-	7,  // 21: shardstream.v1.ChannelPlan.round:type_name -> shardstream.v1.ChannelRound
-	9,  // 22: shardstream.v1.ChannelFinish.totals:type_name -> shardstream.v1.ChannelTotals
-	6,  // 23: shardstream.v1.Channel.CursorsEntry.value:type_name -> shardstream.v1.ChannelCursor
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	0,  // 21: shardstream.v1.ChannelFail.from:type_name -> shardstream.v1.ChannelStatus
+	7,  // 22: shardstream.v1.ChannelPlan.round:type_name -> shardstream.v1.ChannelRound
+	9,  // 23: shardstream.v1.ChannelFinish.totals:type_name -> shardstream.v1.ChannelTotals
+	6,  // 24: shardstream.v1.Channel.CursorsEntry.value:type_name -> shardstream.v1.ChannelCursor
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_channel_proto_init() }

@@ -1456,7 +1456,8 @@ type ProgressQuery struct {
 	Shard         *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
 	Offsets       []uint64               `protobuf:"varint,2,rep,packed,name=offsets,proto3" json:"offsets,omitempty"` // the next offset of each reader
 	Subscriptions bool                   `protobuf:"varint,3,opt,name=subscriptions,proto3" json:"subscriptions,omitempty"`
-	FromMs        int64                  `protobuf:"varint,4,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"` // if set, ignore records that arrived before this time, Unix ms
+	FromMs        int64                  `protobuf:"varint,4,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`          // if set, ignore records that arrived before this time, Unix ms
+	SpanBytes     uint64                 `protobuf:"varint,5,opt,name=span_bytes,json=spanBytes,proto3" json:"span_bytes,omitempty"` // if set, measure a span of about this size for each reader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1515,6 +1516,13 @@ func (x *ProgressQuery) GetSubscriptions() bool {
 func (x *ProgressQuery) GetFromMs() int64 {
 	if x != nil {
 		return x.FromMs
+	}
+	return 0
+}
+
+func (x *ProgressQuery) GetSpanBytes() uint64 {
+	if x != nil {
+		return x.SpanBytes
 	}
 	return 0
 }
@@ -1652,6 +1660,10 @@ type ReaderProgress struct {
 	Offset    uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
 	ArrivalMs int64                  `protobuf:"varint,2,opt,name=arrival_ms,json=arrivalMs,proto3" json:"arrival_ms,omitempty"` // of the first visible record from the offset on; 0 if there is none
 	Estimated bool                   `protobuf:"varint,3,opt,name=estimated,proto3" json:"estimated,omitempty"`                  // arrival_ms is only a lower bound
+	// The span begins at the first visible record from the offset on, and ends at the high watermark
+	// at the latest. Its size is an estimate. Feature level 10.
+	SpanEnd   uint64 `protobuf:"varint,7,opt,name=span_end,json=spanEnd,proto3" json:"span_end,omitempty"`
+	SpanBytes uint64 `protobuf:"varint,8,opt,name=span_bytes,json=spanBytes,proto3" json:"span_bytes,omitempty"`
 	// Only subscriptions have the other fields.
 	Consumer      string `protobuf:"bytes,4,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	Running       bool   `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`
@@ -1709,6 +1721,20 @@ func (x *ReaderProgress) GetEstimated() bool {
 		return x.Estimated
 	}
 	return false
+}
+
+func (x *ReaderProgress) GetSpanEnd() uint64 {
+	if x != nil {
+		return x.SpanEnd
+	}
+	return 0
+}
+
+func (x *ReaderProgress) GetSpanBytes() uint64 {
+	if x != nil {
+		return x.SpanBytes
+	}
+	return 0
 }
 
 func (x *ReaderProgress) GetConsumer() string {
@@ -1844,12 +1870,14 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x06offset\x18\x03 \x01(\x04R\x06offset\"d\n" +
 	"\x0fProgressRequest\x125\n" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ProgressQueryR\x06shards\x12\x1a\n" +
-	"\bconsumer\x18\x02 \x01(\tR\bconsumer\"\x98\x01\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\"\xb7\x01\n" +
 	"\rProgressQuery\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x18\n" +
 	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12$\n" +
 	"\rsubscriptions\x18\x03 \x01(\bR\rsubscriptions\x12\x17\n" +
-	"\afrom_ms\x18\x04 \x01(\x03R\x06fromMs\"`\n" +
+	"\afrom_ms\x18\x04 \x01(\x03R\x06fromMs\x12\x1d\n" +
+	"\n" +
+	"span_bytes\x18\x05 \x01(\x04R\tspanBytes\"`\n" +
 	"\x10ProgressResponse\x125\n" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ShardProgressR\x06shards\x12\x15\n" +
 	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\xe6\x01\n" +
@@ -1858,12 +1886,15 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12%\n" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x04R\rhighWatermark\x128\n" +
 	"\areaders\x18\x04 \x03(\v2\x1e.shardstream.v1.ReaderProgressR\areaders\x12D\n" +
-	"\rsubscriptions\x18\x05 \x03(\v2\x1e.shardstream.v1.ReaderProgressR\rsubscriptions\"\xc0\x01\n" +
+	"\rsubscriptions\x18\x05 \x03(\v2\x1e.shardstream.v1.ReaderProgressR\rsubscriptions\"\xfa\x01\n" +
 	"\x0eReaderProgress\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1d\n" +
 	"\n" +
 	"arrival_ms\x18\x02 \x01(\x03R\tarrivalMs\x12\x1c\n" +
-	"\testimated\x18\x03 \x01(\bR\testimated\x12\x1a\n" +
+	"\testimated\x18\x03 \x01(\bR\testimated\x12\x19\n" +
+	"\bspan_end\x18\a \x01(\x04R\aspanEnd\x12\x1d\n" +
+	"\n" +
+	"span_bytes\x18\b \x01(\x04R\tspanBytes\x12\x1a\n" +
 	"\bconsumer\x18\x04 \x01(\tR\bconsumer\x12\x18\n" +
 	"\arunning\x18\x05 \x01(\bR\arunning\x12#\n" +
 	"\rsubscribed_ms\x18\x06 \x01(\x03R\fsubscribedMs*y\n" +

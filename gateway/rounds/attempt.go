@@ -1,0 +1,160 @@
+package rounds
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"shardstream/channel"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	renewEvery = claimTime / 3
+	// maxStall is how long an attempt may go without reading records.
+	maxStall = 5 * time.Minute
+	// releaseTimeout limits how long a shutdown waits for the raft leader.
+	releaseTimeout = time.Second
+)
+
+var (
+	errLost    = errors.New("the round is finished, or another gateway has claimed it")
+	errStalled = fmt.Errorf("the delivery has made no progress for %v", maxStall)
+)
+
+// attempt is one run of a planned round. Its stream and channel are as they were at its claim.
+type attempt struct {
+	*follower
+	cluster string
+	stream  *metadata.Stream
+	channel *pb.Channel
+	reads   atomic.Uint64
+}
+
+// run delivers the round and records the outcome. It returns the time until the follower's next step.
+func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Duration {
+	c, began := a.channel, time.Now()
+	result, err := a.deliverClaimed(ctx, m, jobs)
+	fatal, isFatal := errors.AsType[*channel.Fatal](err)
+	switch {
+	case err == nil:
+		a.report(result, time.Since(began))
+		return 0
+	case errors.Is(err, errLost):
+		return maxJitter
+	case ctx.Err() != nil:
+		if _, now := a.find(a.Metadata.Load()); a.holds(now, c.Rounds+1) {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+			defer cancel()
+			_ = a.hold(ctx, 0, "") // otherwise the claim lapses
+		}
+		return 0
+	case isFatal && c.DeliveredMs == 0:
+		// If the channel has delivered before, this gateway's configuration may be the cause.
+		return a.fail(ctx, c, fatal)
+	}
+	failures := c.Error.GetFailures() + 1
+	a.Log.Warn("a channel can't deliver; trying again", "channel", c.Name, "round", c.Rounds+1, "failures", failures, "pause", backoff(failures), "error", err)
+	_ = a.hold(ctx, backoff(failures), describe(err)) // otherwise the claim lapses
+	return maxJitter
+}
+
+// deliverClaimed gives the round to the sink, and then finishes it (D3). It renews the claim meanwhile.
+func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int) (channel.Result, error) {
+	sink, _, err := a.sink(m, a.stream, a.channel)
+	if err != nil {
+		return channel.Result{}, err
+	}
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
+	work, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	renewing.Go(func() { stop(a.renew(work)) })
+	result, err := sink.Deliver(work, channel.Round{Cluster: a.cluster, Number: a.channel.Rounds + 1, Plan: a.channel.Round, Jobs: jobs, Read: a.records})
+	if err == nil {
+		err = a.finish(ctx, work, result)
+	}
+	if err != nil && work.Err() != nil {
+		err = context.Cause(work)
+	}
+	return result, err
+}
+
+// finish tries to move the cursors until work ends. Its proposals use ctx, because their success ends work.
+func (a *attempt) finish(ctx, work context.Context, result channel.Result) error {
+	for {
+		finish := &pb.ChannelFinish{Number: a.channel.Rounds + 1, Totals: result.Totals, LastObject: strings.ToValidUTF8(result.LastObject, "")}
+		err := a.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Finish{Finish: finish}})
+		if errors.Is(err, errRefused) {
+			return errLost
+		}
+		if err == nil || wait.For(work, retryAfter(err)) != nil {
+			return err
+		}
+	}
+}
+
+// renew keeps the claim, and returns why the attempt must stop. If a renewal fails, the attempt goes
+// on, because a second attempt does no harm.
+func (a *attempt) renew(ctx context.Context) error {
+	reads, progressed := a.reads.Load(), time.Now()
+	for {
+		soon, cancel := context.WithTimeout(ctx, renewEvery)
+		_, err := a.Metadata.Await(soon, func(m *metadata.View) bool {
+			_, c := a.find(m)
+			return !a.holds(c, a.channel.Rounds+1)
+		})
+		cancel()
+		if n := a.reads.Load(); n != reads {
+			reads, progressed = n, time.Now()
+		}
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err == nil:
+			return errLost
+		case time.Since(progressed) > maxStall:
+			return errStalled
+		}
+		_ = a.hold(ctx, claimTime, "")
+	}
+}
+
+// hold keeps all gateways away from the round for d, and records a failure unless it is empty.
+func (a *attempt) hold(ctx context.Context, d time.Duration, failure string) error {
+	return a.propose(ctx, a.claim(a.channel.Rounds+1, a.channel.Round.Attempt, a.NowMs()+d.Milliseconds(), failure))
+}
+
+func (a *attempt) report(result channel.Result, took time.Duration) {
+	c, t := a.channel, result.Totals
+	log := a.Log.With("channel", c.Name, "round", c.Rounds+1)
+	if c.Error.GetFailures() > 0 {
+		log.Info("a channel delivers again", "failures", c.Error.Failures)
+	}
+	if t.GetExpired() > 0 {
+		log.Error("records expired or were lost before a channel delivered them", "records", t.Expired, "ranges", offsets(c.Round.Ranges))
+	}
+	if c.Settings.Logging {
+		log.Info("a channel has delivered a round", "log_group", c.Settings.LogGroup, "log_stream", c.Settings.LogStream, "records", t.GetRecords(),
+			"bytes", t.GetBytesOut(), "dead_letters", t.GetDeadLetters(), "last_object", result.LastObject, "took", took)
+	}
+}
+
+// offsets describes the first ranges of a round.
+func offsets(ranges []*pb.ChannelRange) (list []string) {
+	for _, r := range ranges[:min(len(ranges), 20)] {
+		list = append(list, fmt.Sprintf("%d:[%d,%d)", r.Shard, r.Start, r.End))
+	}
+	return list
+}
+
+// describe returns an error as one line of valid UTF-8, which a command needs.
+func describe(err error) string {
+	return strings.Join(strings.Fields(strings.ToValidUTF8(err.Error(), "?")), " ")
+}

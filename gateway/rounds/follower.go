@@ -1,0 +1,193 @@
+package rounds
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"shardstream/channel"
+	"shardstream/channel/keys"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	// maxJitter spreads the gateways, so that the later ones see the first one's plan and propose none.
+	maxJitter = 100 * time.Millisecond
+	// maxPause limits a wait for another worker, which may finish or release its round early.
+	maxPause     = time.Second
+	checkTimeout = 30 * time.Second
+	// lastResort is how long a gateway that can't serve a channel leaves due work to the others. It then
+	// makes an attempt, so that the channel's status shows the reason.
+	lastResort = 30 * time.Second
+)
+
+// follower does a worker's part for one channel.
+type follower struct {
+	*worker
+	streamID uint64
+	id       string
+
+	// These fields describe the due work that this gateway has left to the others.
+	leftWork  [2]uint64 // the channel's rounds and failures
+	leftSince time.Time
+}
+
+func (f *follower) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		if d := f.step(ctx); d > 0 {
+			_ = wait.For(ctx, d+rand.N(maxJitter))
+		}
+	}
+}
+
+// find returns nil for the channel if it is gone.
+func (f *follower) find(m *metadata.View) (*metadata.Stream, *pb.Channel) {
+	v := m.ByID[f.streamID]
+	if v == nil {
+		return nil, nil
+	}
+	return v, metadata.ChannelByID(v.Stream, f.id)
+}
+
+// step does what is due, and returns the time until the next step.
+func (f *follower) step(ctx context.Context) time.Duration {
+	m := f.Metadata.Load()
+	v, c := f.find(m)
+	creating := c.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_CREATING
+	if !creating && !metadata.Delivers(c) {
+		return maxPause
+	}
+	if d := pause(c, f.Name, f.NowMs()); d > 0 {
+		return min(d, maxPause)
+	}
+	ranges := c.Round.GetRanges()
+	if !creating && c.Round == nil {
+		var look time.Duration
+		backlogs := f.look(ctx, m, v, c)
+		if ranges, look = plan(backlogs, time.Duration(max(1, c.Settings.FreshnessS))*time.Second, f.NowMs()); ranges == nil {
+			return look
+		}
+	}
+	switch {
+	case f.leavesToOthers(c):
+		return maxLook
+	case creating:
+		return f.check(ctx, m, v, c)
+	}
+	return f.deliver(ctx, c, ranges)
+}
+
+// leavesToOthers reports whether the gateway must leave due work alone, because its configuration
+// lacks the channel's role. That is normal during a rolling change.
+func (f *follower) leavesToOthers(c *pb.Channel) bool {
+	if _, err := f.Destinations().Role(c.Settings); err == nil {
+		return false
+	}
+	if work := [2]uint64{c.Rounds, uint64(c.Error.GetFailures())}; work != f.leftWork || f.leftSince.IsZero() {
+		f.leftWork, f.leftSince = work, time.Now()
+	}
+	return time.Since(f.leftSince) < lastResort
+}
+
+// check ends the status CREATING. Only a definite refusal by the destination makes the channel FAILED.
+func (f *follower) check(ctx context.Context, m *metadata.View, v *metadata.Stream, c *pb.Channel) time.Duration {
+	sink, letters, err := f.sink(m, v, c)
+	if err == nil {
+		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+		defer cancel()
+		if err = sink.Check(ctx); err == nil {
+			err = letters.Check(ctx)
+		}
+	}
+	if fatal, ok := errors.AsType[*channel.Fatal](err); ok {
+		return f.fail(ctx, c, fatal)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return 0
+	case err != nil:
+		f.Log.Warn("can't check a new channel's destination; trying again", "channel", c.Name, "error", err)
+		_ = f.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Claim{Claim: &pb.ChannelClaim{Number: c.Rounds + 1, Error: describe(err)}}})
+		return minBackoff
+	}
+	return retryAfter(f.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_EndTransition{EndTransition: &pb.ChannelEndTransition{From: c.Status}}}))
+}
+
+func (f *follower) fail(ctx context.Context, c *pb.Channel, fatal *channel.Fatal) time.Duration {
+	err := f.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Fail{Fail: &pb.ChannelFail{Reason: describe(fatal), From: c.Status, Rounds: c.Rounds}}})
+	if err == nil {
+		f.Log.Error("a channel is FAILED; delete it and create it again", "channel", c.Name, "reason", fatal.Reason)
+	}
+	return retryAfter(err)
+}
+
+// deliver claims the planned round, or plans one with the ranges, and then runs it.
+func (f *follower) deliver(ctx context.Context, c *pb.Channel, ranges []*pb.ChannelRange) time.Duration {
+	want := min(len(ranges), cap(f.slots.all))
+	if f.channels.Load() > 1 {
+		want = min(want, (cap(f.slots.all)+1)/2) // a slow store must not get all slots
+	}
+	jobs, release := f.slots.take(ctx, want, c.Error.GetFailures() > 0)
+	defer release()
+	_, now := f.find(f.Metadata.Load())
+	if jobs == 0 || now == nil || now.Rounds != c.Rounds || now.Round.GetAttempt() != c.Round.GetAttempt() || pause(now, f.Name, f.NowMs()) > 0 {
+		return 0 // another gateway was faster
+	}
+	number, claimedUntil := c.Rounds+1, f.NowMs()+claimTime.Milliseconds()
+	change := f.claim(number, c.Round.GetAttempt(), claimedUntil, "")
+	if c.Round == nil {
+		round := &pb.ChannelRound{Ranges: ranges, KeyVersion: keys.Version, Worker: f.Name, ClaimedUntilMs: claimedUntil}
+		change.Change = &pb.ChangeChannel_Plan{Plan: &pb.ChannelPlan{Number: number, Round: round}}
+	}
+	if err := f.propose(ctx, change); err != nil {
+		return retryAfter(err)
+	}
+	// The attempt takes its plan from the committed metadata (D2).
+	m := f.Metadata.Load()
+	v, c := f.find(m)
+	if !f.holds(c, number) {
+		return maxJitter
+	}
+	return (&attempt{follower: f, cluster: m.Cluster.GetId(), stream: v, channel: c}).run(ctx, m, jobs)
+}
+
+// holds reports whether this worker has the claim of a round.
+func (f *follower) holds(c *pb.Channel, number uint64) bool {
+	return metadata.Delivers(c) && c.Rounds+1 == number && c.Round.GetWorker() == f.Name
+}
+
+func (f *follower) claim(number uint64, attempt uint32, untilMs int64, failure string) *pb.ChangeChannel {
+	return &pb.ChangeChannel{Change: &pb.ChangeChannel_Claim{Claim: &pb.ChannelClaim{
+		Number: number, Attempt: attempt, Worker: f.Name, ClaimedUntilMs: untilMs, Error: failure,
+	}}}
+}
+
+// errRefused means that the metadata has changed since the worker looked at it.
+var errRefused = errors.New("the cluster refused the change")
+
+// propose changes the channel. After an error other than errRefused, the change may still take effect.
+func (f *follower) propose(ctx context.Context, change *pb.ChangeChannel) error {
+	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
+	defer cancel()
+	change.StreamId, change.ChannelId = f.streamID, f.id
+	result, err := f.Metadata.Propose(ctx, &pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: change}})
+	if err == nil && result.Error != pb.ErrorKind_ERROR_KIND_NONE {
+		err = fmt.Errorf("%w: %s", errRefused, result.Detail)
+	}
+	if err != nil {
+		f.Log.Debug("a change of a channel failed", "channel", f.id, "error", err)
+	}
+	return err
+}
+
+// retryAfter returns the time from a proposal to the next step.
+func retryAfter(err error) time.Duration {
+	if err != nil {
+		return maxPause / 4
+	}
+	return 0
+}

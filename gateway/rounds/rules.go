@@ -1,0 +1,81 @@
+package rounds
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// The rules in this file are pure. Their times are the cluster's, in Unix ms.
+
+const (
+	// rangeBytes is about the size of a range that is due before its freshness, and of the largest range.
+	rangeBytes = 64 << 20
+	// roundBytes limits the work that a failure repeats. roundRanges limits the size of a plan.
+	roundBytes  = 512 << 20
+	roundRanges = 1000
+	// maxLook is the longest time between two looks at a channel's shards.
+	maxLook = 5 * time.Second
+
+	claimTime = 10 * time.Second
+	// yieldTime is how long a worker leaves a failed round to the others, whose settings or network may be better.
+	yieldTime  = 2 * maxJitter
+	minBackoff = time.Second
+	maxBackoff = time.Minute
+)
+
+// backlog is the beginning of what a channel has not delivered from one shard.
+type backlog struct {
+	next   *pb.ChannelRange // not empty
+	bytes  uint64           // of next, estimated
+	urgent bool             // the range is full, or its shard is closed
+}
+
+// plan returns the ranges of the next round. If no round is due, it returns when to look again.
+//
+// A round that the freshness causes takes all shards, so that their next rounds coincide. Any other
+// round takes only the urgent shards, so that a hot shard causes no small objects of the others.
+func plan(backlogs []backlog, freshness time.Duration, nowMs int64) (ranges []*pb.ChannelRange, look time.Duration) {
+	backlogs = slices.SortedFunc(slices.Values(backlogs), func(a, b backlog) int {
+		return cmp.Or(cmp.Compare(a.next.FirstMs, b.next.FirstMs), cmp.Compare(a.next.Shard, b.next.Shard))
+	})
+	left := freshness
+	if len(backlogs) > 0 {
+		left = min(left, freshness+until(backlogs[0].next.FirstMs, nowMs))
+	}
+	var bytes uint64
+	for _, b := range backlogs {
+		if (left <= 0 || b.urgent) && bytes < roundBytes && len(ranges) < roundRanges {
+			ranges, bytes = append(ranges, b.next), bytes+b.bytes
+		}
+	}
+	if len(ranges) == 0 {
+		return nil, min(left, maxLook)
+	}
+	slices.SortFunc(ranges, func(a, b *pb.ChannelRange) int { return cmp.Compare(a.Shard, b.Shard) })
+	return ranges, 0
+}
+
+// pause returns how long a worker must leave a channel alone. It is not positive if the worker may
+// check the destination, claim the planned round, or plan a round.
+func pause(c *pb.Channel, worker string, nowMs int64) time.Duration {
+	failures := c.Error.GetFailures()
+	switch {
+	case c.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING && failures > 0:
+		return until(c.Error.AtMs, nowMs) + backoff(failures)
+	case c.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING:
+		return until(c.TransitionAfterMs, nowMs)
+	case c.Round == nil:
+		return 0
+	case c.Round.Worker == worker && failures > 0:
+		return until(c.Round.ClaimedUntilMs, nowMs) + yieldTime
+	}
+	return until(c.Round.ClaimedUntilMs, nowMs)
+}
+
+// backoff returns the pause after a number of failures in a row, which is at least 1.
+func backoff(failures uint32) time.Duration { return min(minBackoff<<min(failures-1, 10), maxBackoff) }
+
+func until(ms, nowMs int64) time.Duration { return time.Duration(ms-nowMs) * time.Millisecond }

@@ -1,0 +1,185 @@
+package rounds
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"shardstream/channel"
+	"shardstream/gateway/operation"
+	"shardstream/internal/codec"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// lookTimeout limits how long a silent broker delays the shards of the other brokers.
+	lookTimeout = 2 * time.Second
+	// shardsPerLook is below the number of arrival times that a broker reads from its disk for one call.
+	shardsPerLook = 500
+
+	readBytes   = 1 << 20
+	readRecords = 10_000
+	// readPatience is how long an attempt waits for a failover.
+	readPatience = 30 * time.Second
+	readPause    = 100 * time.Millisecond
+)
+
+// look asks the leaders for a channel's backlogs. It omits the shards whose leaders do not answer,
+// or do not know their high watermark for certain yet (D7).
+func (w *worker) look(ctx context.Context, m *metadata.View, v *metadata.Stream, c *pb.Channel) (backlogs []backlog) {
+	byNode := make(map[string][]*pb.ProgressQuery)
+	for _, sh := range v.Shards {
+		if node := metadata.LeaderNode(sh); node != "" && metadata.IsListed(sh) && !metadata.ChannelDone(c, sh) {
+			byNode[node] = append(byNode[node], &pb.ProgressQuery{
+				Shard: &pb.ShardRef{StreamId: v.Id, Shard: sh.Number}, Offsets: []uint64{metadata.ChannelStart(c, sh)}, SpanBytes: rangeBytes,
+			})
+		}
+	}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for node, all := range byNode {
+		asking.Go(func() {
+			for queries := range slices.Chunk(all, shardsPerLook) {
+				response, err := w.progress(ctx, m, node, queries)
+				if err != nil || len(response.Shards) != len(queries) {
+					w.Log.Debug("a broker did not report the ends of its shards", "channel", c.Name, "node", node, "error", err)
+					return
+				}
+				mu.Lock()
+				for i, p := range response.Shards {
+					if b, ok := backlogOf(v.Shard(queries[i].Shard.Shard), p, response.NowMs); ok {
+						backlogs = append(backlogs, b)
+					}
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	asking.Wait()
+	return backlogs
+}
+
+func (w *worker) progress(ctx context.Context, m *metadata.View, node string, queries []*pb.ProgressQuery) (*pb.ProgressResponse, error) {
+	data, err := w.Broker(m, node)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	return data.Progress(ctx, &pb.ProgressRequest{Shards: queries})
+}
+
+// backlogOf returns false if the shard has no backlog, or if its leader has a problem.
+func backlogOf(sh *pb.Shard, p *pb.ShardProgress, nowMs int64) (backlog, bool) {
+	if len(p.Readers) != 1 || p.Readers[0].Offset >= p.HighWatermark {
+		return backlog{}, false
+	}
+	r := p.Readers[0]
+	next := &pb.ChannelRange{Shard: sh.Number, Start: r.Offset, End: min(r.SpanEnd, p.HighWatermark), FirstMs: r.ArrivalMs, Recoveries: uint32(len(sh.Recoveries))}
+	expired := p.Start >= p.HighWatermark
+	if expired {
+		next.End, next.FirstMs = p.HighWatermark, nowMs
+	}
+	return backlog{next, r.SpanBytes, expired || sh.Sealed || next.End < p.HighWatermark || r.SpanBytes >= rangeBytes}, next.Start < next.End
+}
+
+// records returns the records of a range. It omits a record only if a leader or the metadata says that
+// the record is gone (D1).
+func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[channel.Record, error] {
+	return func(yield func(channel.Record, error) bool) {
+		var loan codec.Loan
+		defer loan.Return()
+		for next := r.Start; next < r.End; {
+			p, err := a.readPatiently(ctx, r, next, &loan)
+			if err != nil {
+				yield(channel.Record{}, fmt.Errorf("can't read %s: %w", stream.ShardName(r.Shard), err))
+				return
+			}
+			a.reads.Add(1)
+			for _, b := range p.batches {
+				arrival := b.Arrival()
+				for o, record := range b.Records() {
+					if o := uint64(o); o >= next && o < p.end && !yield(channel.Record{Offset: o, ArrivalMs: arrival, Data: record.Data}, nil) {
+						return
+					}
+				}
+			}
+			next = p.end
+		}
+	}
+}
+
+// page has all existing records from the wanted offset up to end. Its batches may have others too.
+type page struct {
+	batches []stream.Batch
+	end     uint64
+}
+
+func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from uint64, loan *codec.Loan) (page, error) {
+	for began := time.Now(); ctx.Err() == nil; _ = wait.For(ctx, readPause) {
+		p, err := a.read(ctx, r, from, loan)
+		// Only the metadata decides that a shard has expired (I17), so a leader's NotFound means that it lags.
+		if kind := operation.KindOf(err); err == nil || !operation.MayRetry(kind) && kind != stream.NotFound || time.Since(began) > readPatience {
+			return p, err
+		}
+	}
+	return page{}, context.Cause(ctx)
+}
+
+func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loan *codec.Loan) (page, error) {
+	const op = "gateway.rounds"
+	m := a.Metadata.Load()
+	v := m.ByID[a.stream.Id]
+	if !a.stream.IsSame(v) || m.Cluster.GetId() != a.cluster || v.Shard(r.Shard) == nil {
+		return page{}, errLost
+	}
+	sh := v.Shard(r.Shard)
+	end := metadata.RangeEnd(r, sh)
+	if from >= end || sh.State == pb.ShardState_SHARD_STATE_EXPIRED {
+		return page{end: r.End}, nil
+	}
+	node := metadata.LeaderNode(sh)
+	if node == "" {
+		return page{}, stream.Errorf(stream.Offline, op, "the shard has no leader")
+	}
+	data, err := a.Broker(m, node)
+	if err != nil {
+		return page{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	response, err := data.Read(ctx, &pb.ReadRequest{
+		Shard: &pb.ShardRef{StreamId: v.Id, Shard: r.Shard}, Offset: from, MaxRecords: uint32(min(end-from, readRecords)), MaxBytes: readBytes, ForQueue: true,
+	}, loan.Option())
+	if err != nil {
+		return page{}, err
+	}
+	if response.Error != pb.ErrorKind_ERROR_KIND_NONE {
+		return page{}, stream.Errorf(stream.Kind(response.Error), op, "%s", response.Detail)
+	}
+	p := page{end: response.LogStart}
+	for _, raw := range response.Batches {
+		b, err := stream.CheckBatch(raw) // I14
+		if err == nil && uint32(b.Epoch()) > sh.Epoch {
+			// A recovery that this gateway does not know yet may have given the offsets to new records.
+			err = stream.Errorf(stream.Stale, op, "the leader has a newer epoch than this gateway")
+		}
+		if err == nil && b.Encrypted() {
+			b, err = a.Decrypt(ctx, m, v, b)
+		}
+		if err != nil {
+			return page{}, err
+		}
+		p.batches, p.end = append(p.batches, b), uint64(b.End())
+	}
+	if p.end = min(p.end, end); p.end <= from { // a new leader's high watermark can be below the plan's end
+		return page{}, stream.Errorf(stream.Stale, op, "the leader does not serve offset %d yet", from)
+	}
+	return p, nil
+}

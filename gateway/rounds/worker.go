@@ -1,0 +1,97 @@
+// Package rounds plans and runs the rounds of all channels, in competition with the other gateways.
+// channel/DESIGN.md explains why each record is delivered once.
+package rounds
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"shardstream/channel/destination"
+	"shardstream/gateway/operation"
+	"shardstream/gateway/records"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// scanPause is the shortest time between two searches for new channels, which visit all streams.
+const scanPause = 100 * time.Millisecond
+
+// mirror is the part of the gateway's mirror that a worker uses.
+type mirror interface {
+	Load() *metadata.View
+	Await(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error)
+	Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, error)
+}
+
+// worker delivers for one gateway.
+type worker struct {
+	Name         string // differs from that of each other process
+	Region       string // for the ARNs in dead letters
+	Timeout      time.Duration
+	Log          *slog.Logger
+	Metadata     mirror
+	NowMs        func() int64
+	Broker       func(m *metadata.View, node string) (pb.DataClient, error)
+	Decrypt      func(context.Context, *metadata.View, *metadata.Stream, stream.Batch) (stream.Batch, error)
+	Destinations func() *destination.Set
+
+	slots    slots
+	channels atomic.Int32 // how many channels the worker follows
+}
+
+// Run delivers until ctx ends, and then releases its claims.
+func Run(ctx context.Context, s *operation.Service) {
+	w := &worker{
+		Name: s.Config.Name + "/" + rand.Text()[:8], Region: cmp.Or(s.Config.SigningRegion, "us-east-1"), Timeout: s.Config.RequestTimeout,
+		Log: s.Log, Metadata: s.Mirror, NowMs: s.Clock.NowMs, Broker: s.Broker, Destinations: s.Config.Destinations, slots: newSlots(s.Config.DeliverJobs),
+		Decrypt: func(ctx context.Context, m *metadata.View, v *metadata.Stream, b stream.Batch) (stream.Batch, error) {
+			return records.Decrypt(&operation.Call{Service: s}, ctx, m, v, b)
+		},
+	}
+	w.run(ctx)
+}
+
+// run keeps one goroutine for each channel that needs a gateway.
+func (w *worker) run(ctx context.Context) {
+	var followers sync.WaitGroup
+	defer followers.Wait()
+	type key struct {
+		stream  uint64
+		channel string
+	}
+	var stops map[key]context.CancelFunc
+	for m := w.Metadata.Load(); ; {
+		previous := stops
+		stops = make(map[key]context.CancelFunc, len(previous))
+		for v, c := range m.Channels {
+			if !metadata.Delivers(c) && c.Status != pb.ChannelStatus_CHANNEL_STATUS_CREATING {
+				continue
+			}
+			k := key{v.Id, c.Id}
+			if stops[k] = previous[k]; stops[k] == nil {
+				ctx, stop := context.WithCancel(ctx)
+				stops[k] = stop
+				followers.Go(func() { (&follower{worker: w, streamID: k.stream, id: k.channel}).run(ctx) })
+			}
+			delete(previous, k)
+		}
+		for _, stop := range previous {
+			stop()
+		}
+		w.channels.Store(int32(len(stops)))
+		err := wait.For(ctx, scanPause)
+		if seen := m; err == nil {
+			m, err = w.Metadata.Await(ctx, func(now *metadata.View) bool { return now != seen })
+		}
+		if err != nil {
+			return
+		}
+	}
+}

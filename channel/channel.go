@@ -9,6 +9,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// FromTag is the tag with which CreateChannel asks for older records. Its value is trim-horizon, latest,
+// or a time as RFC 3339. Later changes of the tag have no effect.
+const FromTag = "shardstream:from"
+
 // Sink writes the rounds of one channel to its destination.
 type Sink interface {
 	// Check returns an error if the channel can't deliver to the destination.

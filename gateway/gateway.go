@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"shardstream/gateway/channels"
 	"shardstream/gateway/cloudwatch"
 	"shardstream/gateway/console"
 	"shardstream/gateway/consumers"
@@ -36,7 +37,7 @@ type Config = operation.Config
 // families returns the operations that a gateway serves. To add a family of
 // operations, create a package and list it here.
 func families() []operation.Table {
-	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), records.Operations(), consumers.Operations(), deliveries.Operations()}
+	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), channels.Operations(), records.Operations(), consumers.Operations(), deliveries.Operations()}
 }
 
 // Gateway serves the Kinesis API.

@@ -235,7 +235,7 @@ func TestDescribeLimits(t *testing.T) {
 	want := map[string]any{
 		"ShardLimit": json.Number("200"), "OpenShardCount": json.Number("7"),
 		"OnDemandStreamCount": json.Number("1"), "OnDemandStreamCountLimit": json.Number("3"),
-		"ChannelCount": json.Number("0"), "ChannelCountLimit": json.Number("0"),
+		"ChannelCount": json.Number("0"), "ChannelCountLimit": json.Number("10000"),
 	}
 	if out := e.ok("DescribeLimits", m{}); !maps.Equal(out, want) {
 		t.Errorf("%v, want %v", out, want)

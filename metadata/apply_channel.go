@@ -33,6 +33,9 @@ func (d *draft) createChannel(c *pb.CreateChannel) *pb.CommandResult {
 		TransitionAfterMs: asked.GetTransitionAfterMs(), Tags: asked.GetTags(), Settings: asked.GetSettings(),
 		Cursors: maps.Clone(asked.GetCursors()),
 	}
+	if asked.GetReason() != "" {
+		made.Status, made.Reason, made.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_FAILED, clip(asked.GetReason()), 0
+	}
 	maps.DeleteFunc(made.Cursors, func(n uint32, cursor *pb.ChannelCursor) bool {
 		sh := d.Shard(s.GetId(), n)
 		return sh == nil || !IsListed(sh) || cursor.GetOffset() == 0
@@ -149,9 +152,7 @@ func (d *draft) putChannel(id uint64, ch *pb.Channel) {
 
 func updateChannel(ch *pb.Channel, c *pb.ChannelUpdate) *pb.CommandResult {
 	old := proto.CloneOf(ch)
-	ch.Status, ch.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_UPDATING, c.GetTransitionAfterMs()
-	s := ch.GetSettings()
-	s.FreshnessS, s.Logging, s.LogGroup, s.LogStream = c.GetFreshnessS(), c.GetLogging(), c.GetLogGroup(), c.GetLogStream()
+	UpdateChannel(ch, c)
 	if repeat := proto.Equal(old, ch); !repeat && old.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_ACTIVE {
 		return channelState(old)
 	}

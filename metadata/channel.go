@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"slices"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -43,6 +44,16 @@ func (m *View) Channel(id string) (*Stream, *pb.Channel) {
 		}
 	}
 	return nil, nil
+}
+
+// UpdateChannel applies an update to ch, which no state may refer to.
+func UpdateChannel(ch *pb.Channel, u *pb.ChannelUpdate) {
+	ch.Status, ch.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_UPDATING, u.GetTransitionAfterMs()
+	s := ch.GetSettings()
+	s.FreshnessS = cmp.Or(u.GetFreshnessS(), s.GetFreshnessS())
+	if u != nil && u.Logging != nil {
+		s.Logging, s.LogGroup, s.LogStream = u.GetLogging(), u.GetLogGroup(), u.GetLogStream()
+	}
 }
 
 // Delivers reports whether a channel's status allows rounds.

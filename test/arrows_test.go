@@ -73,6 +73,7 @@ var arrows = map[string][]string{
 	"gateway/operation":    {"channel/destination", "gateway/audit", "gateway/brokers", "gateway/credentials", "gateway/faults", "gateway/kinesis", "gateway/kms", "gateway/metrics", "gateway/mirror", "gateway/policy", "gateway/quota", "gateway/sigv4", "gateway/transport", "internal/support", "internal/tracing", "internal/wait", "metadata", "proto/shardstream/v1", "stream", "throttle"},
 	"gateway/resources":    {"gateway/kinesis", "gateway/operation", "gateway/policy", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/streams":      {"gateway/kinesis", "gateway/kms", "gateway/operation", "gateway/resources", "metadata", "proto/shardstream/v1", "stream"},
+	"gateway/channels":     {"channel", "channel/destination", "channel/iceberg/columns", "channel/keys", "gateway/kinesis", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "lag", "metadata", "proto/shardstream/v1"},
 	"gateway/queues":       {"gateway/consumers", "gateway/kinesis", "gateway/operation", "gateway/records", "gateway/resources", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/records":      {"gateway/faults", "gateway/kinesis", "gateway/kms", "gateway/metrics", "gateway/operation", "gateway/transport", "internal/codec", "metadata", "proto/shardstream/v1", "stream", "throttle"},
 	"gateway/consumers":    {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
@@ -85,7 +86,7 @@ var arrows = map[string][]string{
 	"gateway/sts":          {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"internal/memo":        {},
 	"gateway/console":      {"gateway/faults", "gateway/kinesis", "gateway/operation", "gateway/survey", "gateway/tail", "gateway/traffic", "gateway/transport", "internal/support", "lag", "metadata", "proto/shardstream/v1", "throttle"},
-	"gateway":              {"gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/rounds", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
+	"gateway":              {"gateway/channels", "gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/rounds", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	// Iceberg tables.
 	"channel/iceberg/columns": {},
 	// The command and its helpers.

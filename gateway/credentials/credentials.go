@@ -31,12 +31,13 @@ type Credential struct {
 	actions []string // SERVICE:PATTERN; nil allows all
 	streams []string // patterns of names or ARNs; nil allows all
 	leases  []string // patterns of applications' names; see HasLeases
+	roles   []string // patterns of roles' names or ARNs; see MayPassRole
 }
 
-// Resource is the target of a call: a stream, a consumer, a queue, or the whole account.
+// Resource is the target of a call: a stream, a consumer, a queue, a channel, or the whole account.
 type Resource struct {
 	Name   string // the stream's name; "" if unknown
-	ARN    string // of the stream, the consumer or the queue
+	ARN    string // of the stream, the consumer, the queue or the channel
 	Stream string // ARN of the stream
 	// Account means that the operation is about the whole account, as ListStreams is.
 	Account bool
@@ -65,9 +66,9 @@ func (c *Credential) IsFree(account string) bool {
 	return of == account
 }
 
-// IsUnrestricted is like IsFree, but also requires that the credential has no tenant and no list of leases.
+// IsUnrestricted is like IsFree, but also requires that the credential has no tenant and no list of leases or roles.
 func (c *Credential) IsUnrestricted(account string) bool {
-	return c.IsFree(account) && c.Tenant == "" && c.leases == nil
+	return c.IsFree(account) && c.Tenant == "" && c.leases == nil && c.roles == nil
 }
 
 // AllowsAction reports whether the credential's list of actions allows an action.
@@ -105,4 +106,25 @@ func (c *Credential) HasLeases(application, account string) bool {
 		return c.streams == nil && of == account
 	}
 	return slices.ContainsFunc(c.leases, func(p string) bool { return policy.Match(p, application) })
+}
+
+// passRole is the action that lets a caller give a role to a channel.
+const passRole = "iam:PassRole"
+
+// MayPassRole reports whether the credential may give a role to a channel. A role can write to buckets.
+// So without a list of roles, only a key that may use all streams of the cluster's account has any.
+func (c *Credential) MayPassRole(arn, account string) bool {
+	if !c.AllowsAction(passRole) {
+		return false
+	}
+	if c.roles == nil {
+		_, of := c.Principal(account)
+		return c.streams == nil && of == account
+	}
+	return slices.ContainsFunc(c.roles, func(p string) bool {
+		if !strings.HasPrefix(p, "arn:") {
+			p = "arn:aws:iam::" + account + ":role/" + p
+		}
+		return policy.Match(p, arn)
+	})
 }

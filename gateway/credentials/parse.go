@@ -30,6 +30,7 @@ import (
 //	    actions: [Put*, kinesis:ListShards]                          # default: all
 //	    streams: [orders, team-a-*, "arn:aws:kinesis:*:*:stream/x"]  # default: the tenant's, or all
 //	    leases: [team-a-*]               # default: none if streams are limited, else all
+//	    roles: [team-a-lake]             # for channels; names or ARNs; default: as for leases
 //	    tenant: team-a                   # default: none
 //	tenants:
 //	  - {name: team-a, streams: [team-a-*], quotas: {shards: 100}}
@@ -48,6 +49,7 @@ type entry struct {
 	Actions      *[]string `yaml:"actions"`
 	Streams      *[]string `yaml:"streams"`
 	Leases       *[]string `yaml:"leases"`
+	Roles        *[]string `yaml:"roles"`
 }
 
 const actionPrefix = "kinesis:"
@@ -58,6 +60,7 @@ var (
 	userARNForm   = regexp.MustCompile(`^arn:[a-z-]+:(iam|sts)::[0-9]{12}:[A-Za-z0-9_+=,.@/-]{1,512}$`)
 	streamForm    = regexp.MustCompile(`^[A-Za-z0-9_.*?-]{1,128}$`)
 	leaseForm     = regexp.MustCompile(`^[A-Za-z0-9_.*?-]{1,255}$`)
+	roleForm      = regexp.MustCompile(`^(arn:[^:]+:iam::[^:]+:role/)?[A-Za-z0-9_+=,.@/*?-]{1,512}$`)
 	streamARNForm = regexp.MustCompile(`^arn:[^:]+:[^:]+:[^:]*:[^:]*:.+$`)
 )
 
@@ -150,7 +153,23 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 			c.streams = append(c.streams, p)
 		}
 	}
-	return c, e.setLeases(c)
+	return c, cmp.Or(e.setLeases(c), e.setRoles(c))
+}
+
+func (e *entry) setRoles(c *Credential) error {
+	if e.Roles == nil {
+		return nil
+	}
+	c.roles = append([]string{}, *e.Roles...)
+	for _, p := range c.roles {
+		if !roleForm.MatchString(p) {
+			return fmt.Errorf("role %q of %s must be the name or the ARN of a role; it may contain the wildcards * and ?", p, e.AccessKey)
+		}
+	}
+	if len(c.roles) > 0 && !c.AllowsAction(passRole) {
+		return fmt.Errorf("%s has roles but no action for them; add %s to its actions", e.AccessKey, passRole)
+	}
+	return nil
 }
 
 func (e *entry) setLeases(c *Credential) error {
@@ -180,10 +199,10 @@ var leaseActions = func() []string {
 
 // isAction reports whether a pattern matches at least one action. Any other pattern is a typo.
 func isAction(pattern string) bool {
-	if slices.ContainsFunc(leaseActions, func(action string) bool { return policy.MatchAction(pattern, action) }) {
+	if policy.MatchAction(pattern, passRole) || slices.ContainsFunc(leaseActions, func(action string) bool { return policy.MatchAction(pattern, action) }) {
 		return true
 	}
-	return slices.ContainsFunc(append(kinesis.Ops(), kinesis.AssociateStreamsWithQueue), func(op kinesis.Op) bool {
+	return slices.ContainsFunc(append(kinesis.Ops(), kinesis.AssociateStreamsWithQueue, kinesis.AssociateStreamsWithChannel), func(op kinesis.Op) bool {
 		return policy.MatchAction(pattern, actionPrefix+string(op))
 	})
 }

@@ -275,7 +275,7 @@ func TestHalfFloats(t *testing.T) {
 }
 
 func TestOps(t *testing.T) {
-	if n := len(Ops()); n != 52 {
+	if n := len(Ops()); n != 57 {
 		t.Errorf("%d operations", n)
 	}
 	for _, op := range Ops() {

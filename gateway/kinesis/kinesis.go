@@ -21,6 +21,9 @@ type Op string
 // AssociateStreamsWithQueue is an action without an operation. CreateQueue needs it on the stream.
 const AssociateStreamsWithQueue Op = "AssociateStreamsWithQueue"
 
+// AssociateStreamsWithChannel is the same for CreateChannel.
+const AssociateStreamsWithChannel Op = "AssociateStreamsWithChannel"
+
 // IsDelivery reports whether op is one of the seven record operations of queues.
 func (op Op) IsDelivery() bool { return strings.Contains(string(op), "QueueRecords") }
 

@@ -64,11 +64,6 @@ func TooManyQueueTags(name, account string, limit int) *Error {
 	return newError(CodeInvalidArgument, "Queue %s under account %s cannot have more than %d tags.", name, account, limit)
 }
 
-// ChannelNotFound returns the error for the ARN of a channel. Shardstream has no channels.
-func ChannelNotFound(id, account string) *Error {
-	return newError(CodeResourceNotFound, "Channel %s under account %s not found.", id, account)
-}
-
 // QueuesNeedUpdate returns the error for a CreateQueue during a rolling update.
 func QueuesNeedUpdate() *Error {
 	return &Error{Status: 503, Code: CodeServiceUnavailable, Message: "A broker runs a release without queues. Update all brokers and gateways first."}

@@ -57,14 +57,85 @@ var (
 	}}
 	shapeApproximateArrivalTimestamp = &shape{name: "ApproximateArrivalTimestamp", kind: kindTimestamp}
 	shapeBooleanObject               = &shape{name: "BooleanObject", kind: kindBoolean}
+	shapeBucketARN                   = &shape{name: "BucketARN", kind: kindString, min: at(1), max: at(2048), pattern: newPattern(`arn:aws[-a-z0-9]*:s3:::[a-z0-9._-]{3,63}`)}
+	shapeChannelARN                  = &shape{name: "ChannelARN", kind: kindString, min: at(1), max: at(2048), pattern: newPattern(`arn:aws.*:kinesis:.*:\d{12}:channel/\S+`)}
 	shapeChannelCountObject          = &shape{name: "ChannelCountObject", kind: kindInteger, min: at(0), max: at(1000000)}
-	shapeChildShard                  = &shape{name: "ChildShard", kind: kindStructure, goType: reflect.TypeFor[ChildShard](), members: []member{
+	shapeChannelDescription          = &shape{name: "ChannelDescription", kind: kindStructure, goType: reflect.TypeFor[ChannelDescription](), members: []member{
+		{name: "ChannelName", path: "channelName", field: 0, shape: shapeChannelName, required: true},
+		{name: "ChannelARN", path: "channelARN", field: 1, shape: shapeChannelARN, required: true},
+		{name: "ChannelId", path: "channelId", field: 2, shape: shapeChannelId, required: true},
+		{name: "ChannelStatus", path: "channelStatus", field: 3, shape: shapeChannelStatus, required: true},
+		{name: "ChannelStatusReason", path: "channelStatusReason", field: 4, shape: shapeChannelStatusReason},
+		{name: "ChannelCreationTimestamp", path: "channelCreationTimestamp", field: 5, shape: shapeTimestamp, required: true},
+		{name: "ServiceExecutionRoleARN", path: "serviceExecutionRoleARN", field: 6, shape: shapeRoleARN, required: true},
+		{name: "StreamConfigurationList", path: "streamConfigurationList", field: 7, shape: shapeChannelStreamDescriptionList, required: true},
+		{name: "S3DestinationConfiguration", path: "s3DestinationConfiguration", field: 8, shape: shapeS3DestinationDescription},
+		{name: "S3TablesDestinationConfiguration", path: "s3TablesDestinationConfiguration", field: 9, shape: shapeS3TablesDestinationDescription},
+		{name: "EncryptionConfiguration", path: "encryptionConfiguration", field: 10, shape: shapeChannelEncryptionConfiguration},
+		{name: "LoggingConfiguration", path: "loggingConfiguration", field: 11, shape: shapeChannelLoggingConfiguration, required: true},
+	}}
+	shapeChannelDestinationType         = &shape{name: "ChannelDestinationType", kind: kindString, enum: []string{"S3", "S3_TABLES"}}
+	shapeChannelEncryptionConfiguration = &shape{name: "ChannelEncryptionConfiguration", kind: kindStructure, goType: reflect.TypeFor[ChannelEncryptionConfiguration](), members: []member{
+		{name: "EncryptionType", path: "encryptionType", field: 0, shape: shapeChannelEncryptionType, required: true},
+		{name: "KeyId", path: "keyId", field: 1, shape: shapeKeyId, required: true},
+	}}
+	shapeChannelEncryptionType       = &shape{name: "ChannelEncryptionType", kind: kindString, enum: []string{"KMS"}}
+	shapeChannelId                   = &shape{name: "ChannelId", kind: kindString, min: at(1), max: at(64)}
+	shapeChannelLoggingConfiguration = &shape{name: "ChannelLoggingConfiguration", kind: kindStructure, goType: reflect.TypeFor[ChannelLoggingConfiguration](), members: []member{
+		{name: "CloudWatchLogs", path: "cloudWatchLogs", field: 0, shape: shapeCloudWatchLogs, required: true},
+	}}
+	shapeChannelLoggingUpdateInput = &shape{name: "ChannelLoggingUpdateInput", kind: kindStructure, goType: reflect.TypeFor[ChannelLoggingUpdateInput](), members: []member{
+		{name: "CloudWatchLogs", path: "cloudWatchLogs", field: 0, shape: shapeCloudWatchLogsUpdateInput, required: true},
+	}}
+	shapeChannelName                = &shape{name: "ChannelName", kind: kindString, min: at(1), max: at(128), pattern: newPattern(`[a-zA-Z0-9_.-]+`)}
+	shapeChannelStatus              = &shape{name: "ChannelStatus", kind: kindString, enum: []string{"CREATING", "ACTIVE", "UPDATING", "DELETING", "FAILED"}}
+	shapeChannelStatusReason        = &shape{name: "ChannelStatusReason", kind: kindString, min: at(1), max: at(2048)}
+	shapeChannelStreamConfiguration = &shape{name: "ChannelStreamConfiguration", kind: kindStructure, goType: reflect.TypeFor[ChannelStreamConfiguration](), members: []member{
+		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN, required: true},
+		{name: "RecordConfiguration", path: "recordConfiguration", field: 1, shape: shapeRecordConfiguration, required: true},
+	}}
+	shapeChannelStreamConfigurationList = &shape{name: "ChannelStreamConfigurationList", kind: kindList, min: at(1), max: at(10000), elem: shapeChannelStreamConfiguration}
+	shapeChannelStreamDescription       = &shape{name: "ChannelStreamDescription", kind: kindStructure, goType: reflect.TypeFor[ChannelStreamDescription](), members: []member{
+		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN, required: true},
+		{name: "StreamCreationTimestamp", path: "streamCreationTimestamp", field: 1, shape: shapeTimestamp, required: true},
+		{name: "RecordConfiguration", path: "recordConfiguration", field: 2, shape: shapeRecordConfiguration, required: true},
+	}}
+	shapeChannelStreamDescriptionList = &shape{name: "ChannelStreamDescriptionList", kind: kindList, min: at(1), max: at(10000), elem: shapeChannelStreamDescription}
+	shapeChannelStreamIdentifier      = &shape{name: "ChannelStreamIdentifier", kind: kindStructure, goType: reflect.TypeFor[ChannelStreamIdentifier](), members: []member{
+		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN, required: true},
+		{name: "StreamCreationTimestamp", path: "streamCreationTimestamp", field: 1, shape: shapeTimestamp, required: true},
+	}}
+	shapeChannelStreamIdentifierList = &shape{name: "ChannelStreamIdentifierList", kind: kindList, min: at(1), max: at(10000), elem: shapeChannelStreamIdentifier}
+	shapeChannelSummary              = &shape{name: "ChannelSummary", kind: kindStructure, goType: reflect.TypeFor[ChannelSummary](), members: []member{
+		{name: "ChannelName", path: "channelName", field: 0, shape: shapeChannelName, required: true},
+		{name: "ChannelARN", path: "channelARN", field: 1, shape: shapeChannelARN, required: true},
+		{name: "ChannelId", path: "channelId", field: 2, shape: shapeChannelId, required: true},
+		{name: "ChannelStatus", path: "channelStatus", field: 3, shape: shapeChannelStatus, required: true},
+		{name: "ChannelStatusReason", path: "channelStatusReason", field: 4, shape: shapeChannelStatusReason},
+		{name: "ChannelCreationTimestamp", path: "channelCreationTimestamp", field: 5, shape: shapeTimestamp, required: true},
+		{name: "ChannelDestinationType", path: "channelDestinationType", field: 6, shape: shapeChannelDestinationType, required: true},
+		{name: "Streams", path: "streams", field: 7, shape: shapeChannelStreamIdentifierList, required: true},
+	}}
+	shapeChannelSummaryList = &shape{name: "ChannelSummaryList", kind: kindList, elem: shapeChannelSummary}
+	shapeChildShard         = &shape{name: "ChildShard", kind: kindStructure, goType: reflect.TypeFor[ChildShard](), members: []member{
 		{name: "ShardId", path: "shardId", field: 0, shape: shapeShardId, required: true},
 		{name: "ParentShards", path: "parentShards", field: 1, shape: shapeShardIdList, required: true},
 		{name: "HashKeyRange", path: "hashKeyRange", field: 2, shape: shapeHashKeyRange, required: true},
 	}}
-	shapeChildShardList = &shape{name: "ChildShardList", kind: kindList, elem: shapeChildShard}
-	shapeConsumer       = &shape{name: "Consumer", kind: kindStructure, goType: reflect.TypeFor[Consumer](), members: []member{
+	shapeChildShardList          = &shape{name: "ChildShardList", kind: kindList, elem: shapeChildShard}
+	shapeCloudWatchLogGroupName  = &shape{name: "CloudWatchLogGroupName", kind: kindString, min: at(1), max: at(512), pattern: newPattern(`[\.\-_/#A-Za-z0-9]+`)}
+	shapeCloudWatchLogStreamName = &shape{name: "CloudWatchLogStreamName", kind: kindString, min: at(1), max: at(512), pattern: newPattern(`[^:*]*`)}
+	shapeCloudWatchLogs          = &shape{name: "CloudWatchLogs", kind: kindStructure, goType: reflect.TypeFor[CloudWatchLogs](), members: []member{
+		{name: "Enabled", path: "enabled", field: 0, shape: shapeBooleanObject, required: true},
+		{name: "LogGroupName", path: "logGroupName", field: 1, shape: shapeCloudWatchLogGroupName},
+		{name: "LogStreamName", path: "logStreamName", field: 2, shape: shapeCloudWatchLogStreamName},
+	}}
+	shapeCloudWatchLogsUpdateInput = &shape{name: "CloudWatchLogsUpdateInput", kind: kindStructure, goType: reflect.TypeFor[CloudWatchLogsUpdateInput](), members: []member{
+		{name: "Enabled", path: "enabled", field: 0, shape: shapeBooleanObject, required: true},
+		{name: "LogGroupName", path: "logGroupName", field: 1, shape: shapeCloudWatchLogGroupName},
+		{name: "LogStreamName", path: "logStreamName", field: 2, shape: shapeCloudWatchLogStreamName},
+	}}
+	shapeConsumer = &shape{name: "Consumer", kind: kindStructure, goType: reflect.TypeFor[Consumer](), members: []member{
 		{name: "ConsumerName", path: "consumerName", field: 0, shape: shapeConsumerName, required: true},
 		{name: "ConsumerARN", path: "consumerARN", field: 1, shape: shapeConsumerARN, required: true},
 		{name: "ConsumerStatus", path: "consumerStatus", field: 2, shape: shapeConsumerStatus, required: true},
@@ -79,9 +150,22 @@ var (
 		{name: "ConsumerCreationTimestamp", path: "consumerCreationTimestamp", field: 3, shape: shapeTimestamp, required: true},
 		{name: "StreamARN", path: "streamARN", field: 4, shape: shapeStreamARN, required: true},
 	}}
-	shapeConsumerList     = &shape{name: "ConsumerList", kind: kindList, elem: shapeConsumer}
-	shapeConsumerName     = &shape{name: "ConsumerName", kind: kindString, min: at(1), max: at(128), pattern: newPattern(`[a-zA-Z0-9_.-]+`)}
-	shapeConsumerStatus   = &shape{name: "ConsumerStatus", kind: kindString, enum: []string{"CREATING", "DELETING", "ACTIVE"}}
+	shapeConsumerList       = &shape{name: "ConsumerList", kind: kindList, elem: shapeConsumer}
+	shapeConsumerName       = &shape{name: "ConsumerName", kind: kindString, min: at(1), max: at(128), pattern: newPattern(`[a-zA-Z0-9_.-]+`)}
+	shapeConsumerStatus     = &shape{name: "ConsumerStatus", kind: kindString, enum: []string{"CREATING", "DELETING", "ACTIVE"}}
+	shapeCreateChannelInput = &shape{name: "CreateChannelInput", kind: kindStructure, goType: reflect.TypeFor[CreateChannelInput](), members: []member{
+		{name: "ChannelName", path: "channelName", field: 0, shape: shapeChannelName, required: true},
+		{name: "ServiceExecutionRoleARN", path: "serviceExecutionRoleARN", field: 1, shape: shapeRoleARN, required: true},
+		{name: "StreamConfigurationList", path: "streamConfigurationList", field: 2, shape: shapeChannelStreamConfigurationList, required: true},
+		{name: "S3DestinationConfiguration", path: "s3DestinationConfiguration", field: 3, shape: shapeS3DestinationConfiguration},
+		{name: "S3TablesDestinationConfiguration", path: "s3TablesDestinationConfiguration", field: 4, shape: shapeS3TablesDestinationConfiguration},
+		{name: "EncryptionConfiguration", path: "encryptionConfiguration", field: 5, shape: shapeChannelEncryptionConfiguration},
+		{name: "Tags", path: "tags", field: 6, shape: shapeTagMap},
+		{name: "LoggingConfiguration", path: "loggingConfiguration", field: 7, shape: shapeChannelLoggingConfiguration},
+	}}
+	shapeCreateChannelOutput = &shape{name: "CreateChannelOutput", kind: kindStructure, goType: reflect.TypeFor[CreateChannelOutput](), members: []member{
+		{name: "ChannelDescription", path: "channelDescription", field: 0, shape: shapeChannelDescription, required: true},
+	}}
 	shapeCreateQueueInput = &shape{name: "CreateQueueInput", kind: kindStructure, goType: reflect.TypeFor[CreateQueueInput](), members: []member{
 		{name: "QueueName", path: "queueName", field: 0, shape: shapeQueueName, required: true},
 		{name: "StreamConfigurationList", path: "streamConfigurationList", field: 1, shape: shapeQueueStreamConfigurationList, required: true},
@@ -101,15 +185,24 @@ var (
 		{name: "RecordDistributionStrategy", path: "recordDistributionStrategy", field: 6, shape: shapeRecordDistributionStrategy},
 	}, order: []int{1, 0, 2, 3, 4, 5, 6}}
 	shapeData                    = &shape{name: "Data", kind: kindBlob, min: at(0), max: at(10485760)}
+	shapeDataFreshnessInSeconds  = &shape{name: "DataFreshnessInSeconds", kind: kindInteger}
 	shapeDeadLetterConfiguration = &shape{name: "DeadLetterConfiguration", kind: kindStructure, goType: reflect.TypeFor[DeadLetterConfiguration](), members: []member{
 		{name: "TargetType", path: "targetType", field: 0, shape: shapeTargetType, required: true},
 		{name: "MaxReceiveCount", path: "maxReceiveCount", field: 1, shape: shapeMaxReceiveCount},
+	}}
+	shapeDeadLetterQueueS3Configuration = &shape{name: "DeadLetterQueueS3Configuration", kind: kindStructure, goType: reflect.TypeFor[DeadLetterQueueS3Configuration](), members: []member{
+		{name: "BucketARN", path: "bucketARN", field: 0, shape: shapeBucketARN, required: true},
+		{name: "ExpectedBucketOwner", path: "expectedBucketOwner", field: 1, shape: shapeExpectedBucketOwner, required: true},
+		{name: "ErrorOutputPrefix", path: "errorOutputPrefix", field: 2, shape: shapeS3ErrorOutputPrefix},
 	}}
 	shapeDecreaseStreamRetentionPeriodInput = &shape{name: "DecreaseStreamRetentionPeriodInput", kind: kindStructure, goType: reflect.TypeFor[DecreaseStreamRetentionPeriodInput](), members: []member{
 		{name: "StreamName", path: "streamName", field: 0, shape: shapeStreamName},
 		{name: "RetentionPeriodHours", path: "retentionPeriodHours", field: 1, shape: shapeRetentionPeriodHours, required: true},
 		{name: "StreamARN", path: "streamARN", field: 2, shape: shapeStreamARN},
 		{name: "StreamId", path: "streamId", field: 3, shape: shapeStreamId},
+	}}
+	shapeDeleteChannelInput = &shape{name: "DeleteChannelInput", kind: kindStructure, goType: reflect.TypeFor[DeleteChannelInput](), members: []member{
+		{name: "ChannelARN", path: "channelARN", field: 0, shape: shapeChannelARN, required: true},
 	}}
 	shapeDeleteQueueInput = &shape{name: "DeleteQueueInput", kind: kindStructure, goType: reflect.TypeFor[DeleteQueueInput](), members: []member{
 		{name: "QueueARN", path: "queueARN", field: 0, shape: shapeQueueARN, required: true},
@@ -133,6 +226,12 @@ var (
 	shapeDescribeAccountSettingsInput  = &shape{name: "DescribeAccountSettingsInput", kind: kindStructure, goType: reflect.TypeFor[DescribeAccountSettingsInput](), members: []member{}}
 	shapeDescribeAccountSettingsOutput = &shape{name: "DescribeAccountSettingsOutput", kind: kindStructure, goType: reflect.TypeFor[DescribeAccountSettingsOutput](), members: []member{
 		{name: "MinimumThroughputBillingCommitment", path: "minimumThroughputBillingCommitment", field: 0, shape: shapeMinimumThroughputBillingCommitmentOutput},
+	}}
+	shapeDescribeChannelInput = &shape{name: "DescribeChannelInput", kind: kindStructure, goType: reflect.TypeFor[DescribeChannelInput](), members: []member{
+		{name: "ChannelARN", path: "channelARN", field: 0, shape: shapeChannelARN, required: true},
+	}}
+	shapeDescribeChannelOutput = &shape{name: "DescribeChannelOutput", kind: kindStructure, goType: reflect.TypeFor[DescribeChannelOutput](), members: []member{
+		{name: "ChannelDescription", path: "channelDescription", field: 0, shape: shapeChannelDescription, required: true},
 	}}
 	shapeDescribeLimitsInput  = &shape{name: "DescribeLimitsInput", kind: kindStructure, goType: reflect.TypeFor[DescribeLimitsInput](), members: []member{}}
 	shapeDescribeLimitsOutput = &shape{name: "DescribeLimitsOutput", kind: kindStructure, goType: reflect.TypeFor[DescribeLimitsOutput](), members: []member{
@@ -202,7 +301,9 @@ var (
 	}}
 	shapeErrorCode             = &shape{name: "ErrorCode", kind: kindString}
 	shapeErrorMessage          = &shape{name: "ErrorMessage", kind: kindString}
+	shapeExpectedBucketOwner   = &shape{name: "ExpectedBucketOwner", kind: kindString, min: at(12), max: at(12), pattern: newPattern(`\d{12}`)}
 	shapeFirstReceiveTimestamp = &shape{name: "FirstReceiveTimestamp", kind: kindTimestamp}
+	shapeGSRSchemaARN          = &shape{name: "GSRSchemaARN", kind: kindString, min: at(1), max: at(512), pattern: newPattern(`arn:aws[-a-z0-9]*:glue:[-a-z0-9]+:\d{12}:schema/[-a-zA-Z0-9_$#.]+/[-a-zA-Z0-9_$#.]+`)}
 	shapeGetRecordsInput       = &shape{name: "GetRecordsInput", kind: kindStructure, goType: reflect.TypeFor[GetRecordsInput](), members: []member{
 		{name: "ShardIterator", path: "shardIterator", field: 0, shape: shapeShardIterator, required: true},
 		{name: "Limit", path: "limit", field: 1, shape: shapeGetRecordsInputLimit},
@@ -248,7 +349,17 @@ var (
 		{name: "StreamARN", path: "streamARN", field: 2, shape: shapeStreamARN},
 		{name: "StreamId", path: "streamId", field: 3, shape: shapeStreamId},
 	}}
-	shapeKeyId           = &shape{name: "KeyId", kind: kindString, min: at(1), max: at(2048)}
+	shapeKeyId             = &shape{name: "KeyId", kind: kindString, min: at(1), max: at(2048)}
+	shapeListChannelsInput = &shape{name: "ListChannelsInput", kind: kindStructure, goType: reflect.TypeFor[ListChannelsInput](), members: []member{
+		{name: "StreamFilter", path: "streamFilter", field: 0, shape: shapeStreamFilterList},
+		{name: "MaxResults", path: "maxResults", field: 1, shape: shapeListChannelsInputLimit},
+		{name: "NextToken", path: "nextToken", field: 2, shape: shapeNextToken},
+	}}
+	shapeListChannelsInputLimit = &shape{name: "ListChannelsInputLimit", kind: kindInteger, min: at(1), max: at(10000)}
+	shapeListChannelsOutput     = &shape{name: "ListChannelsOutput", kind: kindStructure, goType: reflect.TypeFor[ListChannelsOutput](), members: []member{
+		{name: "ChannelSummaries", path: "channelSummaries", field: 0, shape: shapeChannelSummaryList, required: true},
+		{name: "NextToken", path: "nextToken", field: 1, shape: shapeNextToken},
+	}}
 	shapeListQueuesInput = &shape{name: "ListQueuesInput", kind: kindStructure, goType: reflect.TypeFor[ListQueuesInput](), members: []member{
 		{name: "MaxResults", path: "maxResults", field: 0, shape: shapeListQueuesInputLimit},
 		{name: "NextToken", path: "nextToken", field: 1, shape: shapeNextToken},
@@ -344,10 +455,20 @@ var (
 	shapeNextToken                                      = &shape{name: "NextToken", kind: kindString, min: at(1), max: at(1048576)}
 	shapeOnDemandStreamCountLimitObject                 = &shape{name: "OnDemandStreamCountLimitObject", kind: kindInteger, min: at(0), max: at(1000000)}
 	shapeOnDemandStreamCountObject                      = &shape{name: "OnDemandStreamCountObject", kind: kindInteger, min: at(0), max: at(1000000)}
-	shapePartitionKey                                   = &shape{name: "PartitionKey", kind: kindString, min: at(1), max: at(256)}
-	shapePolicy                                         = &shape{name: "Policy", kind: kindString}
-	shapePositiveIntegerObject                          = &shape{name: "PositiveIntegerObject", kind: kindInteger, min: at(1)}
-	shapePutRecordInput                                 = &shape{name: "PutRecordInput", kind: kindStructure, goType: reflect.TypeFor[PutRecordInput](), members: []member{
+	shapePartitionField                                 = &shape{name: "PartitionField", kind: kindStructure, goType: reflect.TypeFor[PartitionField](), members: []member{
+		{name: "Transform", path: "transform", field: 0, shape: shapePartitionTransform, required: true},
+		{name: "SourceName", path: "sourceName", field: 1, shape: shapePartitionSourceName, required: true},
+	}}
+	shapePartitionFieldList  = &shape{name: "PartitionFieldList", kind: kindList, min: at(1), max: at(10), elem: shapePartitionField}
+	shapePartitionKey        = &shape{name: "PartitionKey", kind: kindString, min: at(1), max: at(256)}
+	shapePartitionSourceName = &shape{name: "PartitionSourceName", kind: kindString, min: at(1), max: at(255), pattern: newPattern(`[a-zA-Z0-9\.\_]+`)}
+	shapePartitionSpec       = &shape{name: "PartitionSpec", kind: kindStructure, goType: reflect.TypeFor[PartitionSpec](), members: []member{
+		{name: "PartitionFields", path: "partitionFields", field: 0, shape: shapePartitionFieldList, required: true},
+	}}
+	shapePartitionTransform    = &shape{name: "PartitionTransform", kind: kindString, enum: []string{"TIME_HOUR"}}
+	shapePolicy                = &shape{name: "Policy", kind: kindString}
+	shapePositiveIntegerObject = &shape{name: "PositiveIntegerObject", kind: kindInteger, min: at(1)}
+	shapePutRecordInput        = &shape{name: "PutRecordInput", kind: kindStructure, goType: reflect.TypeFor[PutRecordInput](), members: []member{
 		{name: "StreamName", path: "streamName", field: 0, shape: shapeStreamName},
 		{name: "Data", path: "data", field: 1, shape: shapeData, required: true},
 		{name: "PartitionKey", path: "partitionKey", field: 2, shape: shapePartitionKey, required: true},
@@ -475,7 +596,12 @@ var (
 		{name: "PartitionKey", path: "partitionKey", field: 3, shape: shapePartitionKey},
 		{name: "EncryptionType", path: "encryptionType", field: 4, shape: shapeEncryptionType},
 	}}
+	shapeRecordConfiguration = &shape{name: "RecordConfiguration", kind: kindStructure, goType: reflect.TypeFor[RecordConfiguration](), members: []member{
+		{name: "RecordFormatType", path: "recordFormatType", field: 0, shape: shapeRecordFormatType, required: true},
+		{name: "GSRSchemaARN", path: "gSRSchemaARN", field: 1, shape: shapeGSRSchemaARN},
+	}}
 	shapeRecordDistributionStrategy  = &shape{name: "RecordDistributionStrategy", kind: kindString, enum: []string{"AUTO", "USER_PARTITION_KEY"}}
+	shapeRecordFormatType            = &shape{name: "RecordFormatType", kind: kindString, enum: []string{"GSR_JSON", "JSON", "STRING", "BYTE_ARRAY"}}
 	shapeRecordId                    = &shape{name: "RecordId", kind: kindString, min: at(1), max: at(64), pattern: newPattern(`^[a-z0-9]+$`)}
 	shapeRecordList                  = &shape{name: "RecordList", kind: kindList, elem: shapeRecord}
 	shapeRegisterStreamConsumerInput = &shape{name: "RegisterStreamConsumerInput", kind: kindStructure, goType: reflect.TypeFor[RegisterStreamConsumerInput](), members: []member{
@@ -517,9 +643,58 @@ var (
 	}}
 	shapeRestoreDeadLetterQueueRecordsResultEntryList = &shape{name: "RestoreDeadLetterQueueRecordsResultEntryList", kind: kindList, elem: shapeRestoreDeadLetterQueueRecordsResultEntry}
 	shapeRetentionPeriodHours                         = &shape{name: "RetentionPeriodHours", kind: kindInteger}
-	shapeScalingType                                  = &shape{name: "ScalingType", kind: kindString, enum: []string{"UNIFORM_SCALING"}}
-	shapeSequenceNumber                               = &shape{name: "SequenceNumber", kind: kindString, pattern: newPattern(`0|([1-9]\d{0,128})`)}
-	shapeSequenceNumberRange                          = &shape{name: "SequenceNumberRange", kind: kindStructure, goType: reflect.TypeFor[SequenceNumberRange](), members: []member{
+	shapeRoleARN                                      = &shape{name: "RoleARN", kind: kindString, min: at(1), max: at(512), pattern: newPattern(`arn:aws[-a-z0-9]*:iam::\d{12}:role/[a-zA-Z_0-9+=,.@\-_/]+`)}
+	shapeS3CompressionType                            = &shape{name: "S3CompressionType", kind: kindString, enum: []string{"NONE", "GZIP", "ZSTD"}}
+	shapeS3DestinationConfiguration                   = &shape{name: "S3DestinationConfiguration", kind: kindStructure, goType: reflect.TypeFor[S3DestinationConfiguration](), members: []member{
+		{name: "DataFreshnessInSeconds", path: "dataFreshnessInSeconds", field: 0, shape: shapeDataFreshnessInSeconds},
+		{name: "DeadLetterQueueS3Configuration", path: "deadLetterQueueS3Configuration", field: 1, shape: shapeDeadLetterQueueS3Configuration},
+		{name: "StorageConfiguration", path: "storageConfiguration", field: 2, shape: shapeS3StorageConfiguration, required: true},
+	}}
+	shapeS3DestinationDescription = &shape{name: "S3DestinationDescription", kind: kindStructure, goType: reflect.TypeFor[S3DestinationDescription](), members: []member{
+		{name: "DataFreshnessInSeconds", path: "dataFreshnessInSeconds", field: 0, shape: shapeDataFreshnessInSeconds, required: true},
+		{name: "DeadLetterQueueS3Configuration", path: "deadLetterQueueS3Configuration", field: 1, shape: shapeDeadLetterQueueS3Configuration, required: true},
+		{name: "StorageConfiguration", path: "storageConfiguration", field: 2, shape: shapeS3StorageConfiguration, required: true},
+	}}
+	shapeS3DestinationUpdateInput = &shape{name: "S3DestinationUpdateInput", kind: kindStructure, goType: reflect.TypeFor[S3DestinationUpdateInput](), members: []member{
+		{name: "DataFreshnessInSeconds", path: "dataFreshnessInSeconds", field: 0, shape: shapeDataFreshnessInSeconds, required: true},
+	}}
+	shapeS3ErrorOutputPrefix    = &shape{name: "S3ErrorOutputPrefix", kind: kindString, min: at(1), max: at(512), pattern: newPattern(`[0-9A-Za-z!\-_'.*()\/]+`)}
+	shapeS3OutputKeyTemplate    = &shape{name: "S3OutputKeyTemplate", kind: kindString, min: at(1), max: at(1024), pattern: newPattern(`[0-9A-Za-z!\-_'.*()\/=:{}]+`)}
+	shapeS3StorageClass         = &shape{name: "S3StorageClass", kind: kindString, enum: []string{"STANDARD", "INTELLIGENT_TIERING", "GLACIER_IR"}}
+	shapeS3StorageConfiguration = &shape{name: "S3StorageConfiguration", kind: kindStructure, goType: reflect.TypeFor[S3StorageConfiguration](), members: []member{
+		{name: "BucketARN", path: "bucketARN", field: 0, shape: shapeBucketARN, required: true},
+		{name: "ExpectedBucketOwner", path: "expectedBucketOwner", field: 1, shape: shapeExpectedBucketOwner, required: true},
+		{name: "OutputKeyTemplate", path: "outputKeyTemplate", field: 2, shape: shapeS3OutputKeyTemplate},
+		{name: "StorageClass", path: "storageClass", field: 3, shape: shapeS3StorageClass},
+		{name: "CompressionType", path: "compressionType", field: 4, shape: shapeS3CompressionType, required: true},
+	}}
+	shapeS3TablesCompressionType = &shape{name: "S3TablesCompressionType", kind: kindString, enum: []string{"NONE", "ZSTD", "SNAPPY"}}
+	shapeS3TablesConfiguration   = &shape{name: "S3TablesConfiguration", kind: kindStructure, goType: reflect.TypeFor[S3TablesConfiguration](), members: []member{
+		{name: "TableBucketARN", path: "tableBucketARN", field: 0, shape: shapeTableBucketARN, required: true},
+		{name: "Namespace", path: "namespace", field: 1, shape: shapeS3TablesNamespace, required: true},
+		{name: "TableName", path: "tableName", field: 2, shape: shapeS3TablesTableName, required: true},
+		{name: "CompressionType", path: "compressionType", field: 3, shape: shapeS3TablesCompressionType, required: true},
+		{name: "PartitionSpec", path: "partitionSpec", field: 4, shape: shapePartitionSpec},
+	}}
+	shapeS3TablesConfigurationList        = &shape{name: "S3TablesConfigurationList", kind: kindList, min: at(1), max: at(10000), elem: shapeS3TablesConfiguration}
+	shapeS3TablesDestinationConfiguration = &shape{name: "S3TablesDestinationConfiguration", kind: kindStructure, goType: reflect.TypeFor[S3TablesDestinationConfiguration](), members: []member{
+		{name: "DataFreshnessInSeconds", path: "dataFreshnessInSeconds", field: 0, shape: shapeDataFreshnessInSeconds},
+		{name: "DeadLetterQueueS3Configuration", path: "deadLetterQueueS3Configuration", field: 1, shape: shapeDeadLetterQueueS3Configuration, required: true},
+		{name: "S3TablesConfigurationList", path: "s3TablesConfigurationList", field: 2, shape: shapeS3TablesConfigurationList, required: true},
+	}}
+	shapeS3TablesDestinationDescription = &shape{name: "S3TablesDestinationDescription", kind: kindStructure, goType: reflect.TypeFor[S3TablesDestinationDescription](), members: []member{
+		{name: "DataFreshnessInSeconds", path: "dataFreshnessInSeconds", field: 0, shape: shapeDataFreshnessInSeconds, required: true},
+		{name: "DeadLetterQueueS3Configuration", path: "deadLetterQueueS3Configuration", field: 1, shape: shapeDeadLetterQueueS3Configuration, required: true},
+		{name: "S3TablesConfigurationList", path: "s3TablesConfigurationList", field: 2, shape: shapeS3TablesConfigurationList, required: true},
+	}}
+	shapeS3TablesDestinationUpdateInput = &shape{name: "S3TablesDestinationUpdateInput", kind: kindStructure, goType: reflect.TypeFor[S3TablesDestinationUpdateInput](), members: []member{
+		{name: "DataFreshnessInSeconds", path: "dataFreshnessInSeconds", field: 0, shape: shapeDataFreshnessInSeconds, required: true},
+	}}
+	shapeS3TablesNamespace   = &shape{name: "S3TablesNamespace", kind: kindString, min: at(1), max: at(255), pattern: newPattern(`[0-9a-z_]+`)}
+	shapeS3TablesTableName   = &shape{name: "S3TablesTableName", kind: kindString, min: at(1), max: at(255), pattern: newPattern(`[0-9a-z_]+`)}
+	shapeScalingType         = &shape{name: "ScalingType", kind: kindString, enum: []string{"UNIFORM_SCALING"}}
+	shapeSequenceNumber      = &shape{name: "SequenceNumber", kind: kindString, pattern: newPattern(`0|([1-9]\d{0,128})`)}
+	shapeSequenceNumberRange = &shape{name: "SequenceNumberRange", kind: kindStructure, goType: reflect.TypeFor[SequenceNumberRange](), members: []member{
 		{name: "StartingSequenceNumber", path: "startingSequenceNumber", field: 0, shape: shapeSequenceNumber, required: true},
 		{name: "EndingSequenceNumber", path: "endingSequenceNumber", field: 1, shape: shapeSequenceNumber},
 	}}
@@ -602,6 +777,11 @@ var (
 		{name: "RecordDistributionStrategy", path: "recordDistributionStrategy", field: 15, shape: shapeRecordDistributionStrategy},
 		{name: "QueueCount", path: "queueCount", field: 16, shape: shapeQueueCountObject},
 	}}
+	shapeStreamFilter = &shape{name: "StreamFilter", kind: kindStructure, goType: reflect.TypeFor[StreamFilter](), members: []member{
+		{name: "StreamARN", path: "streamARN", field: 0, shape: shapeStreamARN, required: true},
+		{name: "StreamCreationTimestamp", path: "streamCreationTimestamp", field: 1, shape: shapeTimestamp},
+	}}
+	shapeStreamFilterList  = &shape{name: "StreamFilterList", kind: kindList, min: at(1), max: at(10000), elem: shapeStreamFilter}
 	shapeStreamId          = &shape{name: "StreamId", kind: kindString, min: at(1), max: at(24), pattern: newPattern(`[a-z0-9]{20}-[a-z0-9]{3}`)}
 	shapeStreamMode        = &shape{name: "StreamMode", kind: kindString, enum: []string{"PROVISIONED", "ON_DEMAND"}}
 	shapeStreamModeDetails = &shape{name: "StreamModeDetails", kind: kindStructure, goType: reflect.TypeFor[StreamModeDetails](), members: []member{
@@ -632,6 +812,7 @@ var (
 		{name: "DryRun", path: "dryRun", field: 4, shape: shapeBooleanObject},
 	}}
 	shapeSubscribeToShardOutput = &shape{name: "SubscribeToShardOutput", kind: kindStructure, goType: reflect.TypeFor[SubscribeToShardOutput](), members: []member{}}
+	shapeTableBucketARN         = &shape{name: "TableBucketARN", kind: kindString, min: at(1), max: at(2048), pattern: newPattern(`arn:aws[-a-z0-9]*:s3tables:[-a-z0-9]+:\d{12}:bucket/[a-z0-9_-]{3,63}`)}
 	shapeTag                    = &shape{name: "Tag", kind: kindStructure, goType: reflect.TypeFor[Tag](), members: []member{
 		{name: "Key", path: "key", field: 0, shape: shapeTagKey, required: true},
 		{name: "Value", path: "value", field: 1, shape: shapeTagValue},
@@ -658,6 +839,15 @@ var (
 	}}
 	shapeUpdateAccountSettingsOutput = &shape{name: "UpdateAccountSettingsOutput", kind: kindStructure, goType: reflect.TypeFor[UpdateAccountSettingsOutput](), members: []member{
 		{name: "MinimumThroughputBillingCommitment", path: "minimumThroughputBillingCommitment", field: 0, shape: shapeMinimumThroughputBillingCommitmentOutput},
+	}}
+	shapeUpdateChannelInput = &shape{name: "UpdateChannelInput", kind: kindStructure, goType: reflect.TypeFor[UpdateChannelInput](), members: []member{
+		{name: "ChannelARN", path: "channelARN", field: 0, shape: shapeChannelARN, required: true},
+		{name: "S3DestinationConfiguration", path: "s3DestinationConfiguration", field: 1, shape: shapeS3DestinationUpdateInput},
+		{name: "S3TablesDestinationConfiguration", path: "s3TablesDestinationConfiguration", field: 2, shape: shapeS3TablesDestinationUpdateInput},
+		{name: "LoggingConfiguration", path: "loggingConfiguration", field: 3, shape: shapeChannelLoggingUpdateInput},
+	}}
+	shapeUpdateChannelOutput = &shape{name: "UpdateChannelOutput", kind: kindStructure, goType: reflect.TypeFor[UpdateChannelOutput](), members: []member{
+		{name: "ChannelDescription", path: "channelDescription", field: 0, shape: shapeChannelDescription, required: true},
 	}}
 	shapeUpdateDeadLetterQueueRecordsVisibilityErrorEntry = &shape{name: "UpdateDeadLetterQueueRecordsVisibilityErrorEntry", kind: kindStructure, goType: reflect.TypeFor[UpdateDeadLetterQueueRecordsVisibilityErrorEntry](), members: []member{
 		{name: "ReceiptHandle", path: "receiptHandle", field: 0, shape: shapeReceiptHandle, required: true},
@@ -763,14 +953,17 @@ var operations = []operation{
 	{op: AcknowledgeDeadLetterQueueRecords, input: shapeAcknowledgeDeadLetterQueueRecordsInput, output: shapeAcknowledgeDeadLetterQueueRecordsOutput},
 	{op: AcknowledgeQueueRecords, input: shapeAcknowledgeQueueRecordsInput, output: shapeAcknowledgeQueueRecordsOutput},
 	{op: AddTagsToStream, input: shapeAddTagsToStreamInput},
+	{op: CreateChannel, input: shapeCreateChannelInput, output: shapeCreateChannelOutput},
 	{op: CreateQueue, input: shapeCreateQueueInput, output: shapeCreateQueueOutput},
 	{op: CreateStream, input: shapeCreateStreamInput},
 	{op: DecreaseStreamRetentionPeriod, input: shapeDecreaseStreamRetentionPeriodInput},
+	{op: DeleteChannel, input: shapeDeleteChannelInput},
 	{op: DeleteQueue, input: shapeDeleteQueueInput},
 	{op: DeleteResourcePolicy, input: shapeDeleteResourcePolicyInput},
 	{op: DeleteStream, input: shapeDeleteStreamInput},
 	{op: DeregisterStreamConsumer, input: shapeDeregisterStreamConsumerInput},
 	{op: DescribeAccountSettings, input: shapeDescribeAccountSettingsInput, output: shapeDescribeAccountSettingsOutput},
+	{op: DescribeChannel, input: shapeDescribeChannelInput, output: shapeDescribeChannelOutput},
 	{op: DescribeLimits, input: shapeDescribeLimitsInput, output: shapeDescribeLimitsOutput},
 	{op: DescribeQueue, input: shapeDescribeQueueInput, output: shapeDescribeQueueOutput},
 	{op: DescribeStream, input: shapeDescribeStreamInput, output: shapeDescribeStreamOutput},
@@ -782,6 +975,7 @@ var operations = []operation{
 	{op: GetResourcePolicy, input: shapeGetResourcePolicyInput, output: shapeGetResourcePolicyOutput},
 	{op: GetShardIterator, input: shapeGetShardIteratorInput, output: shapeGetShardIteratorOutput},
 	{op: IncreaseStreamRetentionPeriod, input: shapeIncreaseStreamRetentionPeriodInput},
+	{op: ListChannels, input: shapeListChannelsInput, output: shapeListChannelsOutput},
 	{op: ListQueues, input: shapeListQueuesInput, output: shapeListQueuesOutput},
 	{op: ListShards, input: shapeListShardsInput, output: shapeListShardsOutput},
 	{op: ListStreamConsumers, input: shapeListStreamConsumersInput, output: shapeListStreamConsumersOutput},
@@ -804,6 +998,7 @@ var operations = []operation{
 	{op: TagResource, input: shapeTagResourceInput},
 	{op: UntagResource, input: shapeUntagResourceInput},
 	{op: UpdateAccountSettings, input: shapeUpdateAccountSettingsInput, output: shapeUpdateAccountSettingsOutput},
+	{op: UpdateChannel, input: shapeUpdateChannelInput, output: shapeUpdateChannelOutput},
 	{op: UpdateDeadLetterQueueRecordsVisibility, input: shapeUpdateDeadLetterQueueRecordsVisibilityInput, output: shapeUpdateDeadLetterQueueRecordsVisibilityOutput},
 	{op: UpdateMaxRecordSize, input: shapeUpdateMaxRecordSizeInput},
 	{op: UpdateQueue, input: shapeUpdateQueueInput, output: shapeUpdateQueueOutput},
@@ -826,20 +1021,36 @@ var structures = []*shape{
 	shapeAcknowledgeQueueRecordsRequestEntry,
 	shapeAcknowledgeQueueRecordsResultEntry,
 	shapeAddTagsToStreamInput,
+	shapeChannelDescription,
+	shapeChannelEncryptionConfiguration,
+	shapeChannelLoggingConfiguration,
+	shapeChannelLoggingUpdateInput,
+	shapeChannelStreamConfiguration,
+	shapeChannelStreamDescription,
+	shapeChannelStreamIdentifier,
+	shapeChannelSummary,
 	shapeChildShard,
+	shapeCloudWatchLogs,
+	shapeCloudWatchLogsUpdateInput,
 	shapeConsumer,
 	shapeConsumerDescription,
+	shapeCreateChannelInput,
+	shapeCreateChannelOutput,
 	shapeCreateQueueInput,
 	shapeCreateQueueOutput,
 	shapeCreateStreamInput,
 	shapeDeadLetterConfiguration,
+	shapeDeadLetterQueueS3Configuration,
 	shapeDecreaseStreamRetentionPeriodInput,
+	shapeDeleteChannelInput,
 	shapeDeleteQueueInput,
 	shapeDeleteResourcePolicyInput,
 	shapeDeleteStreamInput,
 	shapeDeregisterStreamConsumerInput,
 	shapeDescribeAccountSettingsInput,
 	shapeDescribeAccountSettingsOutput,
+	shapeDescribeChannelInput,
+	shapeDescribeChannelOutput,
 	shapeDescribeLimitsInput,
 	shapeDescribeLimitsOutput,
 	shapeDescribeQueueInput,
@@ -862,6 +1073,8 @@ var structures = []*shape{
 	shapeGetShardIteratorOutput,
 	shapeHashKeyRange,
 	shapeIncreaseStreamRetentionPeriodInput,
+	shapeListChannelsInput,
+	shapeListChannelsOutput,
 	shapeListQueuesInput,
 	shapeListQueuesOutput,
 	shapeListShardsInput,
@@ -877,6 +1090,8 @@ var structures = []*shape{
 	shapeMergeShardsInput,
 	shapeMinimumThroughputBillingCommitmentInput,
 	shapeMinimumThroughputBillingCommitmentOutput,
+	shapePartitionField,
+	shapePartitionSpec,
 	shapePutRecordInput,
 	shapePutRecordOutput,
 	shapePutRecordsInput,
@@ -897,6 +1112,7 @@ var structures = []*shape{
 	shapeReceiveQueueRecordsInput,
 	shapeReceiveQueueRecordsOutput,
 	shapeRecord,
+	shapeRecordConfiguration,
 	shapeRegisterStreamConsumerInput,
 	shapeRegisterStreamConsumerOutput,
 	shapeRemoveTagsFromStreamInput,
@@ -905,6 +1121,14 @@ var structures = []*shape{
 	shapeRestoreDeadLetterQueueRecordsOutput,
 	shapeRestoreDeadLetterQueueRecordsRequestEntry,
 	shapeRestoreDeadLetterQueueRecordsResultEntry,
+	shapeS3DestinationConfiguration,
+	shapeS3DestinationDescription,
+	shapeS3DestinationUpdateInput,
+	shapeS3StorageConfiguration,
+	shapeS3TablesConfiguration,
+	shapeS3TablesDestinationConfiguration,
+	shapeS3TablesDestinationDescription,
+	shapeS3TablesDestinationUpdateInput,
 	shapeSequenceNumberRange,
 	shapeShard,
 	shapeShardFilter,
@@ -914,6 +1138,7 @@ var structures = []*shape{
 	shapeStopStreamEncryptionInput,
 	shapeStreamDescription,
 	shapeStreamDescriptionSummary,
+	shapeStreamFilter,
 	shapeStreamModeDetails,
 	shapeStreamSummary,
 	shapeSubscribeToShardEvent,
@@ -924,6 +1149,8 @@ var structures = []*shape{
 	shapeUntagResourceInput,
 	shapeUpdateAccountSettingsInput,
 	shapeUpdateAccountSettingsOutput,
+	shapeUpdateChannelInput,
+	shapeUpdateChannelOutput,
 	shapeUpdateDeadLetterQueueRecordsVisibilityErrorEntry,
 	shapeUpdateDeadLetterQueueRecordsVisibilityInput,
 	shapeUpdateDeadLetterQueueRecordsVisibilityOutput,

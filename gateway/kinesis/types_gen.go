@@ -7,14 +7,17 @@ const (
 	AcknowledgeDeadLetterQueueRecords      Op = "AcknowledgeDeadLetterQueueRecords"
 	AcknowledgeQueueRecords                Op = "AcknowledgeQueueRecords"
 	AddTagsToStream                        Op = "AddTagsToStream"
+	CreateChannel                          Op = "CreateChannel"
 	CreateQueue                            Op = "CreateQueue"
 	CreateStream                           Op = "CreateStream"
 	DecreaseStreamRetentionPeriod          Op = "DecreaseStreamRetentionPeriod"
+	DeleteChannel                          Op = "DeleteChannel"
 	DeleteQueue                            Op = "DeleteQueue"
 	DeleteResourcePolicy                   Op = "DeleteResourcePolicy"
 	DeleteStream                           Op = "DeleteStream"
 	DeregisterStreamConsumer               Op = "DeregisterStreamConsumer"
 	DescribeAccountSettings                Op = "DescribeAccountSettings"
+	DescribeChannel                        Op = "DescribeChannel"
 	DescribeLimits                         Op = "DescribeLimits"
 	DescribeQueue                          Op = "DescribeQueue"
 	DescribeStream                         Op = "DescribeStream"
@@ -26,6 +29,7 @@ const (
 	GetResourcePolicy                      Op = "GetResourcePolicy"
 	GetShardIterator                       Op = "GetShardIterator"
 	IncreaseStreamRetentionPeriod          Op = "IncreaseStreamRetentionPeriod"
+	ListChannels                           Op = "ListChannels"
 	ListQueues                             Op = "ListQueues"
 	ListShards                             Op = "ListShards"
 	ListStreamConsumers                    Op = "ListStreamConsumers"
@@ -48,6 +52,7 @@ const (
 	TagResource                            Op = "TagResource"
 	UntagResource                          Op = "UntagResource"
 	UpdateAccountSettings                  Op = "UpdateAccountSettings"
+	UpdateChannel                          Op = "UpdateChannel"
 	UpdateDeadLetterQueueRecordsVisibility Op = "UpdateDeadLetterQueueRecordsVisibility"
 	UpdateMaxRecordSize                    Op = "UpdateMaxRecordSize"
 	UpdateQueue                            Op = "UpdateQueue"
@@ -56,6 +61,26 @@ const (
 	UpdateStreamMode                       Op = "UpdateStreamMode"
 	UpdateStreamRecordDistributionStrategy Op = "UpdateStreamRecordDistributionStrategy"
 	UpdateStreamWarmThroughput             Op = "UpdateStreamWarmThroughput"
+)
+
+// The values of ChannelDestinationType.
+const (
+	ChannelDestinationTypeS3       = "S3"
+	ChannelDestinationTypeS3Tables = "S3_TABLES"
+)
+
+// The values of ChannelEncryptionType.
+const (
+	ChannelEncryptionTypeKMS = "KMS"
+)
+
+// The values of ChannelStatus.
+const (
+	ChannelStatusCreating = "CREATING"
+	ChannelStatusActive   = "ACTIVE"
+	ChannelStatusUpdating = "UPDATING"
+	ChannelStatusDeleting = "DELETING"
+	ChannelStatusFailed   = "FAILED"
 )
 
 // The values of ConsumerStatus.
@@ -96,6 +121,11 @@ const (
 	MinimumThroughputBillingCommitmentOutputStatusEnabledUntilEarliestAllowedEnd = "ENABLED_UNTIL_EARLIEST_ALLOWED_END"
 )
 
+// The values of PartitionTransform.
+const (
+	PartitionTransformTimeHour = "TIME_HOUR"
+)
+
 // The values of QueueStartingPositionType.
 const (
 	QueueStartingPositionTypeTrimHorizon = "TRIM_HORIZON"
@@ -115,6 +145,35 @@ const (
 const (
 	RecordDistributionStrategyAuto             = "AUTO"
 	RecordDistributionStrategyUserPartitionKey = "USER_PARTITION_KEY"
+)
+
+// The values of RecordFormatType.
+const (
+	RecordFormatTypeGsrJson   = "GSR_JSON"
+	RecordFormatTypeJson      = "JSON"
+	RecordFormatTypeString    = "STRING"
+	RecordFormatTypeByteArray = "BYTE_ARRAY"
+)
+
+// The values of S3CompressionType.
+const (
+	S3CompressionTypeNone = "NONE"
+	S3CompressionTypeGzip = "GZIP"
+	S3CompressionTypeZstd = "ZSTD"
+)
+
+// The values of S3StorageClass.
+const (
+	S3StorageClassStandard           = "STANDARD"
+	S3StorageClassIntelligentTiering = "INTELLIGENT_TIERING"
+	S3StorageClassGlacierIr          = "GLACIER_IR"
+)
+
+// The values of S3TablesCompressionType.
+const (
+	S3TablesCompressionTypeNone   = "NONE"
+	S3TablesCompressionTypeZstd   = "ZSTD"
+	S3TablesCompressionTypeSnappy = "SNAPPY"
 )
 
 // The values of ScalingType.
@@ -227,11 +286,88 @@ type AddTagsToStreamInput struct {
 	StreamId   *string
 }
 
+// ChannelDescription is the shape of that name.
+type ChannelDescription struct {
+	ChannelName                      string // required
+	ChannelARN                       string // required
+	ChannelId                        string // required
+	ChannelStatus                    string // required
+	ChannelStatusReason              *string
+	ChannelCreationTimestamp         Timestamp                  // required
+	ServiceExecutionRoleARN          string                     // required
+	StreamConfigurationList          []ChannelStreamDescription // required
+	S3DestinationConfiguration       *S3DestinationDescription
+	S3TablesDestinationConfiguration *S3TablesDestinationDescription
+	EncryptionConfiguration          *ChannelEncryptionConfiguration
+	LoggingConfiguration             *ChannelLoggingConfiguration // required
+}
+
+// ChannelEncryptionConfiguration is the shape of that name.
+type ChannelEncryptionConfiguration struct {
+	EncryptionType *string // required
+	KeyId          *string // required
+}
+
+// ChannelLoggingConfiguration is the shape of that name.
+type ChannelLoggingConfiguration struct {
+	CloudWatchLogs *CloudWatchLogs // required
+}
+
+// ChannelLoggingUpdateInput is the shape of that name.
+type ChannelLoggingUpdateInput struct {
+	CloudWatchLogs *CloudWatchLogsUpdateInput // required
+}
+
+// ChannelStreamConfiguration is the shape of that name.
+type ChannelStreamConfiguration struct {
+	StreamARN           *string              // required
+	RecordConfiguration *RecordConfiguration // required
+}
+
+// ChannelStreamDescription is the shape of that name.
+type ChannelStreamDescription struct {
+	StreamARN               string               // required
+	StreamCreationTimestamp Timestamp            // required
+	RecordConfiguration     *RecordConfiguration // required
+}
+
+// ChannelStreamIdentifier is the shape of that name.
+type ChannelStreamIdentifier struct {
+	StreamARN               string    // required
+	StreamCreationTimestamp Timestamp // required
+}
+
+// ChannelSummary is the shape of that name.
+type ChannelSummary struct {
+	ChannelName              string // required
+	ChannelARN               string // required
+	ChannelId                string // required
+	ChannelStatus            string // required
+	ChannelStatusReason      *string
+	ChannelCreationTimestamp Timestamp                 // required
+	ChannelDestinationType   string                    // required
+	Streams                  []ChannelStreamIdentifier // required
+}
+
 // ChildShard is the shape of that name.
 type ChildShard struct {
 	ShardId      string        // required
 	ParentShards []string      // required
 	HashKeyRange *HashKeyRange // required
+}
+
+// CloudWatchLogs is the shape of that name.
+type CloudWatchLogs struct {
+	Enabled       *bool // required
+	LogGroupName  *string
+	LogStreamName *string
+}
+
+// CloudWatchLogsUpdateInput is the shape of that name.
+type CloudWatchLogsUpdateInput struct {
+	Enabled       *bool // required
+	LogGroupName  *string
+	LogStreamName *string
 }
 
 // Consumer is the shape of that name.
@@ -249,6 +385,23 @@ type ConsumerDescription struct {
 	ConsumerStatus            string    // required
 	ConsumerCreationTimestamp Timestamp // required
 	StreamARN                 string    // required
+}
+
+// CreateChannelInput is the shape of that name.
+type CreateChannelInput struct {
+	ChannelName                      *string                      // required
+	ServiceExecutionRoleARN          *string                      // required
+	StreamConfigurationList          []ChannelStreamConfiguration // required
+	S3DestinationConfiguration       *S3DestinationConfiguration
+	S3TablesDestinationConfiguration *S3TablesDestinationConfiguration
+	EncryptionConfiguration          *ChannelEncryptionConfiguration
+	Tags                             map[string]string
+	LoggingConfiguration             *ChannelLoggingConfiguration
+}
+
+// CreateChannelOutput is the shape of that name.
+type CreateChannelOutput struct {
+	ChannelDescription *ChannelDescription // required
 }
 
 // CreateQueueInput is the shape of that name.
@@ -281,12 +434,24 @@ type DeadLetterConfiguration struct {
 	MaxReceiveCount *int32
 }
 
+// DeadLetterQueueS3Configuration is the shape of that name.
+type DeadLetterQueueS3Configuration struct {
+	BucketARN           *string // required
+	ExpectedBucketOwner *string // required
+	ErrorOutputPrefix   *string
+}
+
 // DecreaseStreamRetentionPeriodInput is the shape of that name.
 type DecreaseStreamRetentionPeriodInput struct {
 	StreamName           *string
 	RetentionPeriodHours *int32 // required
 	StreamARN            *string
 	StreamId             *string
+}
+
+// DeleteChannelInput is the shape of that name.
+type DeleteChannelInput struct {
+	ChannelARN *string // required
 }
 
 // DeleteQueueInput is the shape of that name.
@@ -322,6 +487,16 @@ type DescribeAccountSettingsInput struct{}
 // DescribeAccountSettingsOutput is the shape of that name.
 type DescribeAccountSettingsOutput struct {
 	MinimumThroughputBillingCommitment *MinimumThroughputBillingCommitmentOutput
+}
+
+// DescribeChannelInput is the shape of that name.
+type DescribeChannelInput struct {
+	ChannelARN *string // required
+}
+
+// DescribeChannelOutput is the shape of that name.
+type DescribeChannelOutput struct {
+	ChannelDescription *ChannelDescription // required
 }
 
 // DescribeLimitsInput is the shape of that name.
@@ -474,6 +649,19 @@ type IncreaseStreamRetentionPeriodInput struct {
 	StreamId             *string
 }
 
+// ListChannelsInput is the shape of that name.
+type ListChannelsInput struct {
+	StreamFilter []StreamFilter
+	MaxResults   *int32
+	NextToken    *string
+}
+
+// ListChannelsOutput is the shape of that name.
+type ListChannelsOutput struct {
+	ChannelSummaries []ChannelSummary // required
+	NextToken        *string
+}
+
 // ListQueuesInput is the shape of that name.
 type ListQueuesInput struct {
 	MaxResults   *int32
@@ -581,6 +769,17 @@ type MinimumThroughputBillingCommitmentOutput struct {
 	StartedAt            *Timestamp
 	EndedAt              *Timestamp
 	EarliestAllowedEndAt *Timestamp
+}
+
+// PartitionField is the shape of that name.
+type PartitionField struct {
+	Transform  *string // required
+	SourceName *string // required
+}
+
+// PartitionSpec is the shape of that name.
+type PartitionSpec struct {
+	PartitionFields []PartitionField // required
 }
 
 // PutRecordInput is the shape of that name.
@@ -735,6 +934,12 @@ type Record struct {
 	EncryptionType              *string
 }
 
+// RecordConfiguration is the shape of that name.
+type RecordConfiguration struct {
+	RecordFormatType *string // required
+	GSRSchemaARN     *string
+}
+
 // RegisterStreamConsumerInput is the shape of that name.
 type RegisterStreamConsumerInput struct {
 	StreamARN    *string // required
@@ -783,6 +988,62 @@ type RestoreDeadLetterQueueRecordsRequestEntry struct {
 // RestoreDeadLetterQueueRecordsResultEntry is the shape of that name.
 type RestoreDeadLetterQueueRecordsResultEntry struct {
 	ReceiptHandle string // required
+}
+
+// S3DestinationConfiguration is the shape of that name.
+type S3DestinationConfiguration struct {
+	DataFreshnessInSeconds         *int32
+	DeadLetterQueueS3Configuration *DeadLetterQueueS3Configuration
+	StorageConfiguration           *S3StorageConfiguration // required
+}
+
+// S3DestinationDescription is the shape of that name.
+type S3DestinationDescription struct {
+	DataFreshnessInSeconds         int32                           // required
+	DeadLetterQueueS3Configuration *DeadLetterQueueS3Configuration // required
+	StorageConfiguration           *S3StorageConfiguration         // required
+}
+
+// S3DestinationUpdateInput is the shape of that name.
+type S3DestinationUpdateInput struct {
+	DataFreshnessInSeconds *int32 // required
+}
+
+// S3StorageConfiguration is the shape of that name.
+type S3StorageConfiguration struct {
+	BucketARN           *string // required
+	ExpectedBucketOwner *string // required
+	OutputKeyTemplate   *string
+	StorageClass        *string
+	CompressionType     *string // required
+}
+
+// S3TablesConfiguration is the shape of that name.
+type S3TablesConfiguration struct {
+	TableBucketARN  *string // required
+	Namespace       *string // required
+	TableName       *string // required
+	CompressionType *string // required
+	PartitionSpec   *PartitionSpec
+}
+
+// S3TablesDestinationConfiguration is the shape of that name.
+type S3TablesDestinationConfiguration struct {
+	DataFreshnessInSeconds         *int32
+	DeadLetterQueueS3Configuration *DeadLetterQueueS3Configuration // required
+	S3TablesConfigurationList      []S3TablesConfiguration         // required
+}
+
+// S3TablesDestinationDescription is the shape of that name.
+type S3TablesDestinationDescription struct {
+	DataFreshnessInSeconds         int32                           // required
+	DeadLetterQueueS3Configuration *DeadLetterQueueS3Configuration // required
+	S3TablesConfigurationList      []S3TablesConfiguration         // required
+}
+
+// S3TablesDestinationUpdateInput is the shape of that name.
+type S3TablesDestinationUpdateInput struct {
+	DataFreshnessInSeconds *int32 // required
 }
 
 // SequenceNumberRange is the shape of that name.
@@ -877,6 +1138,12 @@ type StreamDescriptionSummary struct {
 	QueueCount                 *int32
 }
 
+// StreamFilter is the shape of that name.
+type StreamFilter struct {
+	StreamARN               *string // required
+	StreamCreationTimestamp *Timestamp
+}
+
 // StreamModeDetails is the shape of that name.
 type StreamModeDetails struct {
 	StreamMode *string // required
@@ -939,6 +1206,19 @@ type UpdateAccountSettingsInput struct {
 // UpdateAccountSettingsOutput is the shape of that name.
 type UpdateAccountSettingsOutput struct {
 	MinimumThroughputBillingCommitment *MinimumThroughputBillingCommitmentOutput
+}
+
+// UpdateChannelInput is the shape of that name.
+type UpdateChannelInput struct {
+	ChannelARN                       *string // required
+	S3DestinationConfiguration       *S3DestinationUpdateInput
+	S3TablesDestinationConfiguration *S3TablesDestinationUpdateInput
+	LoggingConfiguration             *ChannelLoggingUpdateInput
+}
+
+// UpdateChannelOutput is the shape of that name.
+type UpdateChannelOutput struct {
+	ChannelDescription *ChannelDescription // required
 }
 
 // UpdateDeadLetterQueueRecordsVisibilityErrorEntry is the shape of that name.

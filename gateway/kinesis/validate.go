@@ -87,7 +87,7 @@ func (vs *violations) value(s *shape, v reflect.Value, path string) {
 	case kindString:
 		text := v.String()
 		for _, c := range s.stringViolations(text, true) {
-			if s == shapeQueueName { // AWS omits a channel's name, so it probably omits a queue's name too
+			if s == shapeChannelName || s == shapeQueueName { // AWS omits a channel's name, so it probably omits a queue's name too
 				vs.add("", path, c)
 			} else {
 				vs.add("'"+text+"'", path, c)

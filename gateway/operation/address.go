@@ -231,16 +231,31 @@ func (c *Call) TransitionEnd() int64 {
 //
 // Changes of settings and consumers need no wait: without a delay, their commands complete them.
 func (c *Call) AwaitTransition(streamID uint64) {
+	c.AwaitView(func(m *metadata.View) bool {
+		v := m.ByID[streamID]
+		return v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE
+	})
+}
+
+// AwaitView is like AwaitTransition, but waits until done accepts the metadata.
+func (c *Call) AwaitView(done func(*metadata.View) bool) {
 	if !c.Config.AwaitTransitions {
 		return
 	}
 	ctx, cancel := context.WithCancel(c.Context())
 	defer cancel()
 	defer context.AfterFunc(c.Draining, cancel)()
-	_, _ = c.Mirror.Await(ctx, func(m *metadata.View) bool {
-		v := m.ByID[streamID]
-		return v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE
-	})
+	_, _ = c.Mirror.Await(ctx, done)
+}
+
+// Filtered returns the stream that an entry of a StreamFilter matches, or nil. It compares creation times
+// by their seconds, because some clients drop the fraction.
+func Filtered(m *metadata.View, arn string, created *kinesis.Timestamp) *metadata.Stream {
+	a, _ := ParseARN(arn) // the zero address matches no stream
+	if v, _ := a.Find(m); v != nil && (created == nil || int64(*created)/1000 == v.CreatedMs/1000) {
+		return v
+	}
+	return nil
 }
 
 // ShardNotFound returns the error for a malformed shard id.

@@ -71,12 +71,16 @@ func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
 			name = "queue/" + cmp.Or(c.newQueueID, n.queue)
 		} else if n.queue != "" {
 			name = "queue/" + n.queue
+		} else if n.channel != "" {
+			name = "channel/" + n.channel
 		} else if n.consumer != nil {
 			name += "/consumer/" + n.consumer.Name
 		} else if in, ok := c.input.(*kinesis.RegisterStreamConsumerInput); ok {
 			name += "/consumer/" + Deref(in.ConsumerName)
 		}
-		names = append(names, name)
+		if n.association != kinesis.AssociateStreamsWithChannel { // the previous mention has this stream
+			names = append(names, name)
+		}
 	}
 	for _, name := range c.resources {
 		names = append(names, c.resourceKind+"/"+name)

@@ -28,8 +28,8 @@ import (
 //   - A key of the cluster's account needs permission from its lists or from
 //     the policy.
 //   - A key of another account needs permission from both.
-//   - A list of streams covers their queues. A stream's policy does not, but
-//     it can deny new queues.
+//   - A list of streams covers their queues and channels. A stream's policy
+//     does not, but it can deny new ones.
 //
 // The gateway checks every resource that a request names, even if the operation
 // ignores it: by name, by ARN, in an iterator or in a page token. A request
@@ -41,20 +41,24 @@ var ofAccount = map[kinesis.Op]bool{
 	kinesis.DescribeAccountSettings: true, kinesis.UpdateAccountSettings: true,
 }
 
-// mention is a stream, a consumer or a queue that a request names.
+// mention is a stream, a consumer, a queue or a channel that a request names.
 type mention struct {
 	Address
 	id       uint64          // the stream id from an iterator or page token, otherwise 0
 	consumer *pb.ConsumerRef // nil if the request names the stream itself
 	// queue is a queue's id. Address is then that of the queue's stream, and has no name if the queue
 	// does not exist.
-	queue string
+	queue   string
+	channel string // a channel's id; Address is as for a queue
+	// association is set if the request gives the stream a queue or a channel. It is the action that this needs.
+	association kinesis.Op
 }
 
 // anyQueue stands for the id of the queue in a CreateQueue.
 const anyQueue = "*"
 
-func (n mention) isUnknownQueue() bool { return n.queue != "" && n.Name == "" }
+// isUnknown reports whether the mention is of a queue or a channel that does not exist.
+func (n mention) isUnknown() bool { return n.Name == "" && (n.queue != "" || n.channel != "") }
 
 // policy returns the resource's policy, or "" if the resource has none or does
 // not exist.
@@ -70,7 +74,7 @@ func (n mention) policy(m *metadata.View) string {
 		v = m.ByID[n.id]
 	}
 	switch {
-	case v == nil:
+	case v == nil || n.channel != "":
 		return ""
 	case n.consumer == nil:
 		return v.Policy
@@ -80,7 +84,7 @@ func (n mention) policy(m *metadata.View) string {
 
 // resource converts the mention to the form that an access key's lists match.
 func (n mention) resource(region, ours string) credentials.Resource {
-	if n.Name == "" && n.queue == "" {
+	if n.Name == "" && !n.isUnknown() {
 		return credentials.Resource{ARN: "*", Stream: "*"}
 	}
 	account := n.Account
@@ -91,6 +95,9 @@ func (n mention) resource(region, ours string) credentials.Resource {
 	r.ARN = r.Stream
 	if n.queue != "" {
 		r.ARN = QueueAddress{ID: n.queue, Account: account}.ARN(region)
+	}
+	if n.channel != "" {
+		r.ARN = ChannelARN(region, account, n.channel)
 	}
 	if n.consumer != nil {
 		r.ARN += "/consumer/" + n.consumer.Name
@@ -127,8 +134,8 @@ func (c *Call) permit(in any, failure *kinesis.Error) *kinesis.Error {
 		return unready
 	}
 	all := c.mentions(m, in)
-	if slices.ContainsFunc(all, mention.isUnknownQueue) {
-		// The queue may be newer than the cached metadata, and the operation would then find it.
+	if slices.ContainsFunc(all, mention.isUnknown) {
+		// The resource may be newer than the cached metadata, and the operation would then find it.
 		if m, unready = c.Linearizable(); unready != nil {
 			return unready
 		}
@@ -160,26 +167,24 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 	about := n.resource(c.Region(), ours)
 	about.Account = ofAccount[c.Op]
 	user, account := c.who.Principal(ours)
-	action := "kinesis:" + string(c.Op)
-	associates := c.Op == kinesis.CreateQueue && n.queue == "" && n.Name != ""
-	if associates {
-		action = "kinesis:" + string(kinesis.AssociateStreamsWithQueue)
-	}
+	action := "kinesis:" + string(cmp.Or(n.association, c.Op))
 	decision := policy.None
 	if text != "" {
 		decision = c.policies.of(text).Evaluate(policy.Request{Principal: user, Account: account, Action: action, Resource: about.ARN})
 	}
 	own, same := c.who.Allows(action, about), account == ours
-	if c.Op == kinesis.ListQueues || n.isUnknownQueue() {
-		// ListQueues filters its answer by MayList. A deleted queue has no stream, and its clients must
-		// learn that it is gone. Nobody can guess the id of a future queue.
+	if c.Op == kinesis.ListQueues || c.Op == kinesis.ListChannels || n.isUnknown() {
+		// These lists filter their answers by mayList. A deleted queue or channel has no stream, and its
+		// clients must learn that it is gone. Nobody can guess a future id.
 		own = c.who.AllowsAction(action)
 	}
 	switch {
-	case associates && (!own || decision == policy.Deny):
+	case n.association == kinesis.AssociateStreamsWithQueue && (!own || decision == policy.Deny):
 		return kinesis.AssociationDenied(user, about.ARN)
 	case decision == policy.Deny:
-		return kinesis.AccessForbidden(user, c.Op, about.ARN)
+		return kinesis.AccessForbidden(user, cmp.Or(n.association, c.Op), about.ARN)
+	case n.association != "" && !own:
+		return kinesis.AccessDenied(user, n.association, about.ARN)
 	case same && (own || decision == policy.Allow):
 		return nil
 	case same || !own:
@@ -210,8 +215,11 @@ func (c *Call) Reauthorize(q Queue) *kinesis.Error {
 
 // MayList reports whether the caller's list of streams covers a queue.
 func (c *Call) MayList(q Queue) bool {
-	n := mention{Address: Address{Name: q.Source.Name}, queue: q.ID}
-	return c.who == nil || c.who.Allows("kinesis:"+string(c.Op), n.resource(c.Region(), q.Account))
+	return c.mayList(mention{Address: Address{Name: q.Source.Name}, queue: q.ID}, q.Account)
+}
+
+func (c *Call) mayList(n mention, account string) bool {
+	return c.who == nil || c.who.Allows("kinesis:"+string(c.Op), n.resource(c.Region(), account))
 }
 
 // mentions returns the resources that a decoded input names. in is nil if a
@@ -219,7 +227,7 @@ func (c *Call) MayList(q Queue) bool {
 // resources.
 func (c *Call) mentions(m *metadata.View, in any) (all []mention) {
 	if in == nil {
-		for _, op := range []kinesis.Op{kinesis.DescribeStreamSummary, kinesis.DescribeStreamConsumer, kinesis.GetResourcePolicy, kinesis.DescribeQueue} {
+		for _, op := range []kinesis.Op{kinesis.DescribeStreamSummary, kinesis.DescribeStreamConsumer, kinesis.GetResourcePolicy, kinesis.DescribeQueue, kinesis.DescribeChannel} {
 			if in, failure := kinesis.Decode(op, c.Format, c.Body); failure == nil {
 				all = append(all, c.mentions(m, in)...)
 			}
@@ -228,13 +236,18 @@ func (c *Call) mentions(m *metadata.View, in any) (all []mention) {
 	}
 	v := reflect.ValueOf(in).Elem()
 	all = appendStreams(all, member(v, "StreamName"), member(v, "StreamARN"))
-	if arn := cmp.Or(member(v, "ResourceARN"), member(v, "QueueARN")); arn != "" {
+	if arn := cmp.Or(member(v, "ResourceARN"), member(v, "QueueARN"), member(v, "ChannelARN")); arn != "" {
 		all = append(all, resourceMention(m, arn))
 	}
 	if in, ok := in.(*kinesis.CreateQueueInput); ok && len(in.StreamConfigurationList) > 0 {
 		// The operation refuses more than one stream.
 		if a, ok := ParseARN(Deref(in.StreamConfigurationList[0].StreamARN)); ok {
-			all = append(all, mention{Address: a, queue: anyQueue}, mention{Address: a})
+			all = append(all, mention{Address: a, queue: anyQueue}, mention{Address: a, association: kinesis.AssociateStreamsWithQueue})
+		}
+	}
+	if in, ok := in.(*kinesis.CreateChannelInput); ok && len(in.StreamConfigurationList) > 0 {
+		if a, ok := ParseARN(Deref(in.StreamConfigurationList[0].StreamARN)); ok {
+			all = append(all, mention{Address: a}, mention{Address: a, association: kinesis.AssociateStreamsWithChannel})
 		}
 	}
 	if arn := member(v, "ConsumerARN"); arn != "" {
@@ -313,8 +326,15 @@ func mentionOf(arn string) mention {
 	return mention{Address: a}
 }
 
-// resourceMention is like mentionOf, but also accepts the ARN of a queue.
+// resourceMention is like mentionOf, but also accepts the ARN of a queue or a channel.
 func resourceMention(m *metadata.View, arn string) mention {
+	if id, account, ok := CutARN(arn, "channel/"); ok {
+		n := mention{Address: Address{Account: account}, channel: id}
+		if v, _ := m.Channel(id); v != nil && account == m.Cluster.GetAccountId() {
+			n.Name = v.Name
+		}
+		return n
+	}
 	a, ok := ParseQueueARN(arn)
 	if !ok {
 		return mentionOf(arn)

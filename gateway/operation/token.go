@@ -25,6 +25,7 @@ const (
 	TokenShards  = "ListShards token"
 	TokenStreams = "ListStreams token"
 
+	TokenChannels  = "ListChannels token"
 	TokenConsumers = "ListStreamConsumers token"
 )
 

@@ -3,7 +3,6 @@ package queues
 import (
 	"cmp"
 	"slices"
-	"sync"
 
 	"shardstream/gateway/consumers"
 	"shardstream/gateway/kinesis"
@@ -24,8 +23,7 @@ import (
 const (
 	defaultVisibilityS = 30
 	defaultMaxReceives = 6
-	awsChangingQueues  = 5  // may be CREATING or DELETING at once, with Config.AccountLimits
-	locators           = 16 // concurrent calls to shard leaders of one CreateQueue
+	awsChangingQueues  = 5 // may be CREATING or DELETING at once, with Config.AccountLimits
 )
 
 func createQueue(c *operation.Call, in *kinesis.CreateQueueInput) (*kinesis.CreateQueueOutput, *kinesis.Error) {
@@ -93,36 +91,17 @@ func newQueue(in *kinesis.CreateQueueInput) (*pb.Queue, *kinesis.Error) {
 // of a concurrent reshard start at 0, and the queue leader notices a concurrent recovery, which can
 // give new records offsets below the start.
 func locateStarts(c *operation.Call, m *metadata.View, v *metadata.Stream, q *pb.Queue) (map[uint32]*pb.QueueStart, *kinesis.Error) {
-	offsets := make([]stream.Offset, len(v.Shards))
-	var failures [locators]*kinesis.Error
-	var wg sync.WaitGroup
-	for first := range min(locators, len(v.Shards)) {
-		c := c.Fork()
-		wg.Go(func() {
-			for i := first; i < len(v.Shards) && failures[first] == nil; i += locators {
-				offsets[i], failures[first] = locate(c, operation.Target{Metadata: m, Stream: v, Shard: v.Shards[i], Account: m.Cluster.AccountId}, q)
-			}
-		})
+	if q.Position == kinesis.QueueStartingPositionTypeTrimHorizon {
+		return nil, nil
 	}
-	wg.Wait()
+	offsets, failure := records.Positions(c, m, v, q.Position, kinesis.Timestamp(q.PositionMs))
 	starts := make(map[uint32]*pb.QueueStart)
 	for i, s := range v.Shards {
 		if offsets[i] > 0 {
 			starts[s.Number] = &pb.QueueStart{Offset: uint64(offsets[i]), Recoveries: uint32(len(s.Recoveries))}
 		}
 	}
-	return starts, cmp.Or(failures[:]...)
-}
-
-func locate(c *operation.Call, t operation.Target, q *pb.Queue) (stream.Offset, *kinesis.Error) {
-	if !metadata.IsListed(t.Shard) || q.Position == kinesis.QueueStartingPositionTypeTrimHorizon {
-		return 0, nil
-	}
-	offset, failure := records.Position(c, t, q.Position, nil, new(kinesis.Timestamp(q.PositionMs)))
-	if failure != nil && failure.Code == kinesis.CodeResourceNotFound {
-		return 0, nil // the shard has just expired, or the stream is gone and the command will fail
-	}
-	return offset, failure
+	return starts, failure
 }
 
 // proposeLedger proposes a queue's ledger, and converts a refusal to AWS's error. s is the queue's

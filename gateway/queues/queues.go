@@ -142,11 +142,14 @@ func listQueues(c *operation.Call, in *kinesis.ListQueuesInput) (*kinesis.ListQu
 			return nil, failure
 		}
 	}
-	wanted := filtered(m, in.StreamFilter)
+	wanted := make(map[*metadata.Stream]bool)
+	for _, f := range in.StreamFilter {
+		wanted[operation.Filtered(m, *f.StreamARN, f.StreamCreationTimestamp)] = true
+	}
 	var queues []operation.Queue
 	for _, name := range m.Ledgers {
 		q, ok := operation.QueueAddress{ID: metadata.QueueID(m.ByName[name].Stream), Account: m.Cluster.AccountId}.Find(m)
-		if ok && q.Ledger.Queue.Name > after && (len(in.StreamFilter) == 0 || wanted[q.Source.Id]) && c.MayList(q) {
+		if ok && q.Ledger.Queue.Name > after && (len(in.StreamFilter) == 0 || wanted[q.Source]) && c.MayList(q) {
 			queues = append(queues, q)
 		}
 	}
@@ -168,17 +171,4 @@ func listQueues(c *operation.Call, in *kinesis.ListQueuesInput) (*kinesis.ListQu
 		})
 	}
 	return out, nil
-}
-
-// filtered returns the ids of the streams that a filter matches. It compares creation times by
-// their seconds, because some clients drop the fraction.
-func filtered(m *metadata.View, filter []kinesis.QueueStreamFilter) map[uint64]bool {
-	ids := make(map[uint64]bool)
-	for _, f := range filter {
-		a, _ := operation.ParseARN(*f.StreamARN) // the zero address matches no stream
-		if v, _ := a.Find(m); v != nil && (f.StreamCreationTimestamp == nil || int64(*f.StreamCreationTimestamp)/1000 == v.CreatedMs/1000) {
-			ids[v.Id] = true
-		}
-	}
-	return ids
 }

@@ -1,5 +1,5 @@
 // Package resources implements the operations on tags and policies, for
-// streams, consumers and queues.
+// streams, consumers, queues and channels.
 package resources
 
 import (
@@ -16,7 +16,7 @@ import (
 	"shardstream/stream"
 )
 
-// resource is the stream, consumer or queue that a ResourceARN names.
+// resource is the stream, consumer, queue or channel that a ResourceARN names.
 type resource struct {
 	arn     string
 	v       *metadata.Stream
@@ -24,14 +24,16 @@ type resource struct {
 
 	consumer *pb.Consumer // nil if the resource is the stream itself
 	ref      *pb.ConsumerRef
-	queue    *operation.Queue // if set, v is the queue's ledger
+	queue    *operation.Queue  // if set, v is the queue's ledger
+	channel  operation.Channel // its Channel is nil unless the resource is a channel of v
 }
 
 // locateResource returns the resource that an ARN names, from up-to-date
 // metadata.
 func locateResource(c *operation.Call, arn string) (resource, *kinesis.Error) {
-	if id, account, ok := operation.CutARN(arn, "channel/"); ok {
-		return resource{}, kinesis.ChannelNotFound(id, account)
+	if _, account, ok := operation.CutARN(arn, "channel/"); ok {
+		ch, failure := c.LocateChannel(arn)
+		return resource{arn: arn, v: ch.Source, account: account, channel: ch}, failure
 	}
 	if _, ok := operation.ParseQueueARN(arn); ok {
 		q, failure := c.LocateQueue(arn)
@@ -65,6 +67,9 @@ func (r resource) streamName() string {
 }
 
 func (r resource) tags() map[string]string {
+	if r.channel.Channel != nil {
+		return r.channel.Tags
+	}
 	if r.consumer != nil {
 		return r.consumer.Tags
 	}
@@ -72,6 +77,9 @@ func (r resource) tags() map[string]string {
 }
 
 func (r resource) policy() string {
+	if r.channel.Channel != nil {
+		return ""
+	}
 	if r.consumer != nil {
 		return r.consumer.Policy
 	}
@@ -83,6 +91,9 @@ func (r resource) policy() string {
 func resourceRefused(c *operation.Call, r resource, result *pb.CommandResult) *kinesis.Error {
 	if r.queue != nil {
 		return c.QueueRefused(*r.queue, result)
+	}
+	if r.channel.Channel != nil {
+		return c.ChannelRefused(r.channel, result)
 	}
 	switch result.Refusal {
 	case pb.Refusal_REFUSAL_CONSUMER_UNKNOWN: // a concurrent call removed the consumer
@@ -103,6 +114,9 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 	r, failure := locateResource(c, *in.ResourceARN)
 	if failure != nil {
 		return nil, failure
+	}
+	if r.channel.Channel != nil {
+		return nil, kinesis.Validation("A channel cannot have a resource policy.")
 	}
 	if n := len(*in.Policy); n > kinesis.MaxPolicySize {
 		return nil, kinesis.PolicyTooLarge(n)
@@ -177,7 +191,7 @@ func Operations() operation.Table {
 // Behaviour: AddTagsToStream and TagResource add or overwrite tags.
 // RemoveTagsFromStream and UntagResource remove tags and ignore unknown keys.
 // ListTagsForStream pages by key; ListTagsForResource returns all tags. The
-// Resource operations also accept consumers and queues.
+// Resource operations also accept consumers, queues and channels.
 //   - A resource can have 50 tags. Keys have 1 to 128 characters, and
 //     values 0 to 256.
 //   - Valid characters are letters, digits, the space, _ . / = + - @ and ":",
@@ -269,7 +283,7 @@ func addTags(c *operation.Call, r resource, tags map[string]string) *kinesis.Err
 		return failure
 	}
 	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{
-		StreamId: r.v.Id, Consumer: r.ref, Tags: tags, Limit: MaxTags,
+		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Tags: tags, Limit: MaxTags,
 	}}})
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})
@@ -277,6 +291,9 @@ func addTags(c *operation.Call, r resource, tags map[string]string) *kinesis.Err
 	if stream.Kind(result.Error) == stream.LimitExceeded && result.Limit == MaxTags {
 		if r.queue != nil {
 			return kinesis.TooManyQueueTags(r.v.Queue.Name, r.account, MaxTags)
+		}
+		if r.channel.Channel != nil {
+			return kinesis.TooManyChannelTags(r.channel.Name, r.account, MaxTags)
 		}
 		return kinesis.TooManyTags(r.v.Name, r.account)
 	}
@@ -294,7 +311,7 @@ func removeTags(c *operation.Call, r resource, keys []string) *kinesis.Error {
 		return kinesis.IllegalTagsRemoved(r.streamName(), r.account)
 	}
 	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_RemoveTags{RemoveTags: &pb.RemoveTags{
-		StreamId: r.v.Id, Consumer: r.ref, Keys: keys,
+		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Keys: keys,
 	}}})
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: r.v.Name, Account: r.account})

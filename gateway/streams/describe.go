@@ -62,7 +62,7 @@ func describeStreamSummary(c *operation.Call, in *kinesis.DescribeStreamSummaryI
 		StreamModeDetails: operation.ModeDetails(v.Mode), RetentionPeriodHours: int32(v.RetentionHours),
 		StreamCreationTimestamp: kinesis.Timestamp(v.CreatedMs), EnhancedMonitoring: monitoring(v),
 		EncryptionType: new(encryptionType(v)), KeyId: encryptionKey(v), OpenShardCount: int32(v.OpenShards()),
-		ConsumerCount: new(int32(len(v.Consumers))), QueueCount: new(int32(len(v.Ledgers))), ChannelCount: new(int32(0)),
+		ConsumerCount: new(int32(len(v.Consumers))), QueueCount: new(int32(len(v.Ledgers))), ChannelCount: new(int32(len(v.Channels))),
 		MaxRecordSizeInKiB: new(int32(v.MaxRecordKib)),
 		WarmThroughput:     warmThroughput(m, v, c.Clock.NowMs()), RecordDistributionStrategy: distribution(v),
 	}}, nil

@@ -371,8 +371,7 @@ func commitment(c *operation.Call, m *metadata.View) *kinesis.MinimumThroughputB
 }
 
 // Behaviour: DescribeLimits returns the account's quotas and usage for open
-// shards and on-demand streams. DELETING streams and ledgers do not count. There
-// are no channels, so their limit is 0.
+// shards, on-demand streams and channels. DELETING streams and ledgers do not count.
 
 func describeLimits(c *operation.Call, _ *kinesis.DescribeLimitsInput) (*kinesis.DescribeLimitsOutput, *kinesis.Error) {
 	m, failure := c.Linearizable()
@@ -383,9 +382,10 @@ func describeLimits(c *operation.Call, _ *kinesis.DescribeLimitsInput) (*kinesis
 		ShardLimit:               int32(m.Cluster.GetLimits().GetShards()),
 		OnDemandStreamCountLimit: int32(m.Cluster.GetLimits().GetOnDemandStreams()),
 		ChannelCount:             new(int32(0)),
-		ChannelCountLimit:        new(int32(0)),
+		ChannelCountLimit:        new(int32(c.ChannelLimit())),
 	}
 	for _, v := range m.ByID {
+		*out.ChannelCount += int32(len(v.Channels))
 		if v.Status == pb.StreamStatus_STREAM_STATUS_DELETING || metadata.IsLedger(v.Stream) {
 			continue
 		}

@@ -168,12 +168,6 @@ var queueRows = []row{
 		c.gives("GetResourcePolicy", m{"ResourceARN": "<ARN>"}, m{"Policy": "{}"})
 		c.empty("DeleteResourcePolicy", q.in())
 	}},
-	{"8 channels/do not exist", func(c *caller) {
-		c.refused("ListTagsForResource", m{"ResourceARN": "arn:aws:kinesis:<R>:<A>:channel/c"}, notFound, "Channel c under account <A> not found.")
-		for _, op := range []string{"CreateChannel", "DescribeChannel", "UpdateChannel", "DeleteChannel", "ListChannels"} {
-			c.want(op, m{"__type": "UnknownOperationException"}, c.call(op, m{}).body)
-		}
-	}},
 }
 
 var slowQueueRows = []row{

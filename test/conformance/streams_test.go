@@ -226,7 +226,7 @@ var accountRows = []row{
 	}},
 	{"3.3 DescribeLimits/shape", func(c *caller) {
 		c.clean()
-		before := m{"ShardLimit": atLeast(200), "OpenShardCount": 0, "OnDemandStreamCount": 0, "OnDemandStreamCountLimit": atLeast(50), "ChannelCount": 0, "ChannelCountLimit": 0}
+		before := m{"ShardLimit": atLeast(200), "OpenShardCount": 0, "OnDemandStreamCount": 0, "OnDemandStreamCountLimit": atLeast(50), "ChannelCount": 0, "ChannelCountLimit": atLeast(100)}
 		c.gives("DescribeLimits", m{}, before)
 		c.create(3)
 		c.s += "-b"

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -31,13 +30,13 @@ var printedOrders = map[string][]string{
 	"SplitShardInput":        {"NewStartingHashKey", "StreamName", "ShardToSplit"},
 }
 
-// leftOut matches the names of the operations and members that Shardstream does not serve yet.
-var leftOut = regexp.MustCompile(`^(Create|Describe|Update|Delete|List)Channels?$`)
+// leftOut lists the operations and members that Shardstream does not serve yet.
+var leftOut []string
 
 func (m *model) leaveOut() {
-	maps.DeleteFunc(m.Operations, func(name string, _ operation) bool { return leftOut.MatchString(name) })
+	maps.DeleteFunc(m.Operations, func(name string, _ operation) bool { return slices.Contains(leftOut, name) })
 	for _, s := range m.Shapes {
-		s.Members = slices.DeleteFunc(s.Members, func(mem member) bool { return leftOut.MatchString(mem.name) })
+		s.Members = slices.DeleteFunc(s.Members, func(mem member) bool { return slices.Contains(leftOut, mem.name) })
 	}
 	// The partition key is optional only on AUTO streams; see kinesis.ValidateKeyless.
 	for _, name := range []string{"PutRecordInput", "PutRecordsRequestEntry"} {

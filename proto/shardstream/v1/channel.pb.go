@@ -948,11 +948,12 @@ func (x *ChannelError) GetFailures() uint32 {
 
 // CreateChannel adds a channel in the status CREATING. A repeat with the same id changes nothing.
 type CreateChannel struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
-	Channel       *Channel               `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`                 // with id, name, transition_after_ms, tags, settings and cursors
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`                    // maximum number of channels in the account; 0: no limit
-	LikeAws       bool                   `protobuf:"varint,4,opt,name=like_aws,json=likeAws,proto3" json:"like_aws,omitempty"` // the stream must be on demand, and have no channel of this kind
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	StreamId uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Channel  *Channel               `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"` // with id, name, transition_after_ms, tags, settings and cursors;
+	// with a reason, the channel is FAILED at once
+	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`                    // maximum number of channels in the account; 0: no limit
+	LikeAws       bool   `protobuf:"varint,4,opt,name=like_aws,json=likeAws,proto3" json:"like_aws,omitempty"` // the stream must be on demand, and have no channel of this kind
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1198,8 +1199,8 @@ func (*ChangeChannel_Finish) isChangeChannel_Change() {}
 // ChannelUpdate sets the settings that can change, and makes an ACTIVE channel UPDATING.
 type ChannelUpdate struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
-	FreshnessS        uint32                 `protobuf:"varint,1,opt,name=freshness_s,json=freshnessS,proto3" json:"freshness_s,omitempty"`
-	Logging           bool                   `protobuf:"varint,2,opt,name=logging,proto3" json:"logging,omitempty"`
+	FreshnessS        uint32                 `protobuf:"varint,1,opt,name=freshness_s,json=freshnessS,proto3" json:"freshness_s,omitempty"` // 0: no change
+	Logging           *bool                  `protobuf:"varint,2,opt,name=logging,proto3,oneof" json:"logging,omitempty"`                   // absent: no change, also of the group and the stream
 	LogGroup          string                 `protobuf:"bytes,3,opt,name=log_group,json=logGroup,proto3" json:"log_group,omitempty"`
 	LogStream         string                 `protobuf:"bytes,4,opt,name=log_stream,json=logStream,proto3" json:"log_stream,omitempty"`
 	TransitionAfterMs int64                  `protobuf:"varint,5,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"`
@@ -1245,8 +1246,8 @@ func (x *ChannelUpdate) GetFreshnessS() uint32 {
 }
 
 func (x *ChannelUpdate) GetLogging() bool {
-	if x != nil {
-		return x.Logging
+	if x != nil && x.Logging != nil {
+		return *x.Logging
 	}
 	return false
 }
@@ -1730,15 +1731,17 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x04plan\x18\a \x01(\v2\x1b.shardstream.v1.ChannelPlanH\x00R\x04plan\x124\n" +
 	"\x05claim\x18\b \x01(\v2\x1c.shardstream.v1.ChannelClaimH\x00R\x05claim\x127\n" +
 	"\x06finish\x18\t \x01(\v2\x1d.shardstream.v1.ChannelFinishH\x00R\x06finishB\b\n" +
-	"\x06change\"\xb6\x01\n" +
+	"\x06change\"\xc7\x01\n" +
 	"\rChannelUpdate\x12\x1f\n" +
 	"\vfreshness_s\x18\x01 \x01(\rR\n" +
-	"freshnessS\x12\x18\n" +
-	"\alogging\x18\x02 \x01(\bR\alogging\x12\x1b\n" +
+	"freshnessS\x12\x1d\n" +
+	"\alogging\x18\x02 \x01(\bH\x00R\alogging\x88\x01\x01\x12\x1b\n" +
 	"\tlog_group\x18\x03 \x01(\tR\blogGroup\x12\x1d\n" +
 	"\n" +
 	"log_stream\x18\x04 \x01(\tR\tlogStream\x12.\n" +
-	"\x13transition_after_ms\x18\x05 \x01(\x03R\x11transitionAfterMs\"?\n" +
+	"\x13transition_after_ms\x18\x05 \x01(\x03R\x11transitionAfterMsB\n" +
+	"\n" +
+	"\b_logging\"?\n" +
 	"\rChannelDelete\x12.\n" +
 	"\x13transition_after_ms\x18\x01 \x01(\x03R\x11transitionAfterMs\"I\n" +
 	"\x14ChannelEndTransition\x121\n" +
@@ -1859,6 +1862,7 @@ func file_shardstream_v1_channel_proto_init() {
 		(*ChangeChannel_Claim)(nil),
 		(*ChangeChannel_Finish)(nil),
 	}
+	file_shardstream_v1_channel_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

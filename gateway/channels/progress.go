@@ -1,0 +1,34 @@
+package channels
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/lag"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Behaviour: AWS reports a channel's progress only to CloudWatch. If a DescribeChannel in JSON has the
+// header "Shardstream-Progress: true", our answer has the additional member ShardstreamProgress, a
+// lag.Channel.
+
+func wantsProgress(c *operation.Call) bool {
+	return c.Format == kinesis.JSON && c.Header.Get("Shardstream-Progress") == "true"
+}
+
+func answerWithProgress(c *operation.Call, ch operation.Channel, out *kinesis.DescribeChannelOutput) *kinesis.Error {
+	cluster := lag.Cluster{Meta: ch.Metadata, Data: func(_ context.Context, node string) (pb.DataClient, error) { return c.Broker(ch.Metadata, node) }}
+	progress, err := json.Marshal(cluster.MeasureChannel(c.Context(), ch.Source, ch.Channel, c.Clock.NowMs()))
+	if err != nil {
+		return c.Fail(err, operation.Subject{})
+	}
+	if failure := c.Reserve(len(progress)); failure != nil {
+		return failure
+	}
+	object := kinesis.AppendOutput(c.Out[:0], kinesis.JSON, out)
+	c.Out = fmt.Appendf(object[:len(object)-1], `,"ShardstreamProgress":%s}`, progress)
+	return nil
+}

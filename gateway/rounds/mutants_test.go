@@ -1,0 +1,54 @@
+package rounds
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"shardstream/test/mutants"
+)
+
+// The rule of each mutant is the invariant that TestEachRecordOnce must report.
+var allMutants = []mutants.Mutant{
+	{Name: "upload-before-plan", Rule: "D2", Edits: []mutants.Edit{{
+		"gateway/rounds/follower.go", "Number: number, Round: round}}\n", `Number: number, Round: round}}
+		m := f.Metadata.Load()
+		v, _ := f.find(m)
+		sink, _, _ := f.sink(m, v, c)
+		_, _ = sink.Deliver(ctx, channel.Round{Plan: round, Read: (&attempt{follower: f, cluster: m.Cluster.Id, stream: v}).records})
+`}}},
+	{Name: "cursor-before-upload", Rule: "D3", Edits: []mutants.Edit{{
+		"gateway/rounds/attempt.go", "	result, err := sink.Deliver(work,", "	_ = a.finish(ctx, work, channel.Result{})\n	result, err := sink.Deliver(ctx,",
+	}}},
+	{Name: "incomplete-range-replaces", Rule: "D5", Edits: []mutants.Edit{{"channel/objects/sink.go", "complete := t.Expired == 0", "complete := true"}}},
+	{Name: "settling-is-expiry", Rule: "D3", Edits: []mutants.Edit{{
+		"gateway/rounds/shards.go", "	p := page{end: response.LogStart}\n", "	p := page{end: end}\n",
+	}}},
+	{Name: "reads-past-recovery", Rule: "D1", Edits: []mutants.Edit{{"gateway/rounds/shards.go", "end := metadata.RangeEnd(r, sh)", "end := r.End"}}},
+	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/rounds/shards.go", "uint32(b.Epoch()) > sh.Epoch", "false"}}},
+}
+
+// TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
+func TestMutants(t *testing.T) {
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range allMutants {
+		t.Run(m.Name, func(t *testing.T) {
+			overlay, err := m.Overlay(root, t.TempDir())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if os.Getenv("SHARDSTREAM_LONG") == "" {
+				return
+			}
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-run=^TestEachRecordOnce$", ".", "-runs=2000").CombinedOutput()
+			if !strings.Contains(string(out), m.Rule+": ") {
+				t.Errorf("the simulation reports no violation of %s:\n%s", m.Rule, out)
+			}
+		})
+	}
+}

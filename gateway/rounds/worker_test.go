@@ -1,0 +1,234 @@
+package rounds
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"shardstream/channel/destination"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+var runs = flag.Int("runs", 60, "how many random schedules TestEachRecordOnce runs")
+
+// TestEachRecordOnce runs three gateways whose calls fail, lose their answers, pause and kill them, while
+// shards split, records expire, and recoveries reuse offsets. The world checks D1, D2, D3 and D5.
+func TestEachRecordOnce(t *testing.T) {
+	for seed := range uint64(*runs) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runSchedule(t, seed) }) })
+		if t.Failed() {
+			return
+		}
+	}
+}
+
+func runSchedule(t *testing.T, seed uint64) {
+	w := newWorld(t, seed)
+	w.create("lake", 1)
+	w.faults = 1 + w.rng.IntN(6)
+	gateways := make([]*process, 3)
+	for range 300 {
+		for i, p := range gateways {
+			var dead bool
+			w.do(func() {
+				if dead = p == nil || p.dead; dead {
+					gateways[i] = w.start()
+				}
+			})
+			if dead && p != nil {
+				go p.stop() // the world's cleanup waits for it
+			}
+		}
+		w.do(func() {
+			sh := w.openShard()
+			for range w.rng.IntN(4) {
+				w.put(sh, w.chance(95))
+			}
+			l, cursor := w.logs[sh.Number], w.channel("lake").Cursors[sh.Number].GetOffset()
+			switch end := uint64(len(l.records)); {
+			case w.chance(1):
+				w.split(sh)
+			case seed%3 > 0 && w.chance(5):
+				w.expire(sh.Number, min(end, cursor+w.rng.Uint64N(4)))
+			case seed%3 > 1 && w.chance(4):
+				w.recover(sh, end-min(end, w.rng.Uint64N(8)))
+			}
+		})
+		time.Sleep(time.Second / 2)
+	}
+	w.do(func() {
+		w.faults = 0
+		w.start()
+	})
+	w.after(3*time.Minute, func() { w.checkDelivered("lake") })
+}
+
+// after lets simulated time pass, and then runs f under the world's lock.
+func (w *world) after(d time.Duration, f func()) {
+	time.Sleep(d)
+	w.do(f)
+}
+
+// scenario runs f in a world with one gateway, an ACTIVE channel "lake", and no random faults.
+func scenario(t *testing.T, freshness uint32, f func(*world, *process)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		w.create("lake", freshness)
+		var p *process
+		w.do(func() { p = w.start() })
+		w.after(time.Second, func() { w.expectStatus("lake", pb.ChannelStatus_CHANNEL_STATUS_ACTIVE) })
+		f(w, p)
+	})
+}
+
+func (w *world) expectStatus(name string, want pb.ChannelStatus) {
+	w.t.Helper()
+	if c := w.channel(name); c.Status != want {
+		w.t.Errorf("want %v, got %v", want, c)
+	}
+}
+
+func TestFreshnessAndIdleChannel(t *testing.T) {
+	scenario(t, 300, func(w *world, _ *process) {
+		w.do(func() {
+			w.commands = 0
+			w.start()
+			w.put(w.openShard(), true)
+		})
+		w.after(299*time.Second, func() {
+			if len(w.objects) > 0 {
+				w.t.Error("a record was delivered before its freshness")
+			}
+		})
+		w.after(2*time.Second, func() { w.checkDelivered("lake") })
+		w.after(time.Hour, func() {
+			if w.commands > 3 { // the second gateway may propose a plan too
+				w.t.Errorf("one round and an idle hour took %d commands", w.commands)
+			}
+		})
+	})
+}
+
+func TestBackfillDoesNotWaitForFreshness(t *testing.T) {
+	scenario(t, 900, func(w *world, _ *process) {
+		w.do(func() {
+			sh := w.openShard()
+			for range 10 * 16 {
+				w.put(sh, true)
+			}
+		})
+		w.after(maxLook+5*time.Second, func() { w.checkDelivered("lake") })
+	})
+}
+
+func TestRefusingStoreGetsOneCallPerMinute(t *testing.T) {
+	scenario(t, 1, func(w *world, _ *process) {
+		w.do(func() {
+			w.refusal = fs.ErrPermission
+			w.start()
+			w.put(w.openShard(), true)
+		})
+		w.after(2*time.Minute, func() { w.calls = 0 })
+		w.after(10*time.Minute, func() {
+			if e := w.channel("lake").Error; w.calls < 9 || w.calls > 10 || e.GetText() != "permission denied" {
+				w.t.Errorf("got %d calls in 10 minutes, and the error %v", w.calls, e)
+			}
+			w.refusal = nil
+		})
+		w.after(maxBackoff+time.Second, func() { w.checkDelivered("lake") })
+	})
+}
+
+func TestOnlyDefiniteRefusalFailsNewChannel(t *testing.T) {
+	scenario(t, 1, func(w *world, _ *process) {
+		w.do(func() {
+			w.refusal = errors.New("connection refused")
+			w.create("new", 1)
+		})
+		w.after(time.Hour, func() {
+			w.expectStatus("new", pb.ChannelStatus_CHANNEL_STATUS_CREATING)
+			if e := w.channel("new").Error; e.GetText() != "connection refused" || e.Failures > 70 {
+				w.t.Errorf("got the error %v", e)
+			}
+			w.refusal = fs.ErrNotExist
+		})
+		w.after(maxBackoff+time.Second, func() {
+			w.expectStatus("new", pb.ChannelStatus_CHANNEL_STATUS_FAILED)
+			late := &pb.ChannelFail{From: pb.ChannelStatus_CHANNEL_STATUS_CREATING}
+			w.apply(&pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: &pb.ChangeChannel{StreamId: w.id, ChannelId: "lake", Change: &pb.ChangeChannel_Fail{Fail: late}}}})
+			w.expectStatus("lake", pb.ChannelStatus_CHANNEL_STATUS_ACTIVE)
+		})
+	})
+}
+
+func TestGatewayWithoutRoleIsLastResort(t *testing.T) {
+	scenario(t, 1, func(w *world, good *process) {
+		w.do(func() {
+			w.start(func(w *worker) { w.Destinations = func() *destination.Set { return &destination.Set{} } })
+		})
+		for range 100 {
+			w.after(time.Second, func() { w.put(w.openShard(), true) })
+		}
+		good.stop()
+		w.do(func() {
+			if e := w.channel("lake").Error; e != nil {
+				w.t.Errorf("the gateway without the role has disturbed the other one: %v", e)
+			}
+			w.put(w.openShard(), true)
+		})
+		w.after(time.Minute, func() {
+			if e := w.channel("lake").Error; !strings.Contains(e.GetText(), "does not know the role") {
+				w.t.Errorf("got the error %v", e)
+			}
+			w.start()
+		})
+		w.after(10*time.Second, func() { w.checkDelivered("lake") })
+	})
+}
+
+func TestHangingStoresDoNotStarveOtherChannels(t *testing.T) {
+	scenario(t, 1, func(w *world, _ *process) {
+		w.do(func() {
+			for i := range 4 {
+				w.create(fmt.Sprint("hung", i), 1)
+			}
+		})
+		w.after(time.Second, func() {
+			w.hanging = "hung"
+			w.put(w.openShard(), true)
+		})
+		time.Sleep(maxStall + time.Minute) // the first attempts take all slots
+		for range 20 {
+			w.after(time.Minute, func() { w.put(w.openShard(), true) })
+			w.after(3*time.Second, func() { w.checkDelivered("lake") })
+		}
+		w.do(func() {
+			if e := w.channel("hung0").Error; e.GetText() != errStalled.Error() {
+				w.t.Errorf("got the error %v", e)
+			}
+		})
+	})
+}
+
+func TestSlowAttemptKeepsItsClaimUntilShutdown(t *testing.T) {
+	scenario(t, 1, func(w *world, first *process) {
+		w.do(func() {
+			w.hanging = "lake"
+			w.put(w.openShard(), true)
+		})
+		w.after(2*time.Second, func() { w.start() })
+		w.after(time.Minute, func() {
+			if r := w.channel("lake").Round; r.GetAttempt() != 1 {
+				w.t.Errorf("got the round %v", r)
+			}
+			w.hanging = ""
+		})
+		first.stop()
+		w.after(2*maxPause, func() { w.checkDelivered("lake") })
+	})
+}

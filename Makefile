@@ -154,6 +154,7 @@ test-saboteurs: ## Check that test-chaos detects builds that lack one protection
 test-soak: build ## The long form of the cluster tests and simulations: 20 rounds per fault, 20,000 schedules, all mutants (two hours).
 	SHARDSTREAM_LONG=1 SHARDSTREAM_ROUNDS=20 $(GO) test -v -count=1 -timeout 120m ./test/cluster
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 180m ./test/sim
+	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/rounds -runs=2000
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e
 	$(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./broker/recordlog ./raftfsm ./test/conformance

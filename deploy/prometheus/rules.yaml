@@ -268,6 +268,46 @@ groups:
           summary: "The lease store uses more than 80% of its limit of {{ $labels.resource }}."
           runbook_url: docs/alerts.md#shardstreamleasestorenearlyfull
 
+  # "max by" merges the series of all brokers.
+  - name: shardstream-channels
+    rules:
+      - alert: ShardstreamChannelFailing
+        expr: max by (job, stream, channel) (shardstream_channel_failures) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Channel {{ $labels.channel }} has failed {{ $value }} times in a row."
+          runbook_url: docs/alerts.md#shardstreamchannelfailing
+
+      - alert: ShardstreamChannelFailed
+        expr: max by (job, stream, channel) (shardstream_channel_status{status="FAILED"}) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Channel {{ $labels.channel }} is FAILED and delivers nothing."
+          runbook_url: docs/alerts.md#shardstreamchannelfailed
+
+      - alert: ShardstreamChannelBehind
+        expr: max by (job, stream, channel) (shardstream_channel_oldest_record_seconds / shardstream_channel_retention_seconds) > 0.5
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "The oldest undelivered record of channel {{ $labels.channel }} has reached {{ $value | humanizePercentage }} of its retention."
+          runbook_url: docs/alerts.md#shardstreamchannelbehind
+
+      - alert: ShardstreamChannelRecordsExpired
+        expr: max by (job, stream, channel) (increase(shardstream_channel_expired_records_total[1h])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "Records expired or were lost before channel {{ $labels.channel }} delivered them."
+          runbook_url: docs/alerts.md#shardstreamchannelrecordsexpired
+
+      - alert: ShardstreamChannelDeadLetters
+        expr: max by (job, stream, channel) (increase(shardstream_channel_dead_letters_total[1h])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Channel {{ $labels.channel }} has refused about {{ $value | humanize }} records in the last hour."
+          runbook_url: docs/alerts.md#shardstreamchanneldeadletters
+
   - name: shardstream-security
     rules:
       - alert: ShardstreamCertificateExpires

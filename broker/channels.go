@@ -1,0 +1,91 @@
+package broker
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// channelScrapeTimeout limits the time to measure the lag of all channels.
+const channelScrapeTimeout = 3 * time.Second
+
+func channelDesc(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc(name, help, append([]string{"stream", "channel"}, labels...), nil)
+}
+
+var (
+	descChannelStatus      = channelDesc("shardstream_channel_status", "1 for the channel's current status.", "status")
+	descChannelFailures    = channelDesc("shardstream_channel_failures", "Failed attempts in a row; 0 after a success.")
+	descChannelRecords     = channelDesc("shardstream_channel_delivered_records_total", "Records that the channel has delivered.")
+	descChannelBytesIn     = channelDesc("shardstream_channel_read_bytes_total", "Data of the records that finished rounds have read.")
+	descChannelBytesOut    = channelDesc("shardstream_channel_written_bytes_total", "Bytes that finished rounds have written, after compression.")
+	descChannelDeadLetters = channelDesc("shardstream_channel_dead_letters_total", "Records that did not have the channel's format.")
+	descChannelExpired     = channelDesc("shardstream_channel_expired_records_total", "Records that expired or were lost before the channel delivered them.")
+	descChannelRetention   = channelDesc("shardstream_channel_retention_seconds", "Age at which the records of the channel's stream expire.")
+	descChannelOldest      = channelDesc("shardstream_channel_oldest_record_seconds", "Age of the oldest undelivered record in the shards that this node leads; 0 if there is none.")
+	descChannelPending     = channelDesc("shardstream_channel_pending_records", "Undelivered records in the shards that this node leads.")
+)
+
+// channelCollector exports the metrics of channels. Brokers do that, so that the lag is also visible
+// while no gateway delivers.
+type channelCollector struct{ b *Broker }
+
+func (channelCollector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{
+		descChannelStatus, descChannelFailures, descChannelRecords, descChannelBytesIn, descChannelBytesOut,
+		descChannelDeadLetters, descChannelExpired, descChannelRetention, descChannelOldest, descChannelPending,
+	} {
+		out <- d
+	}
+}
+
+func (cc channelCollector) Collect(out chan<- prometheus.Metric) {
+	const counter, gauge = prometheus.CounterValue, prometheus.GaugeValue
+	ctx, cancel := context.WithTimeout(context.Background(), channelScrapeTimeout)
+	defer cancel()
+	state := cc.b.meta.State()
+	for _, s := range state.Streams() {
+		for _, c := range s.Channels {
+			send := func(d *prometheus.Desc, kind prometheus.ValueType, n uint64, labels ...string) {
+				out <- prometheus.MustNewConstMetric(d, kind, float64(n), append([]string{s.Name, c.Name}, labels...)...)
+			}
+			send(descChannelStatus, gauge, 1, strings.TrimPrefix(c.Status.String(), "CHANNEL_STATUS_"))
+			send(descChannelFailures, gauge, uint64(c.Error.GetFailures()))
+			send(descChannelRecords, counter, c.Totals.GetRecords())
+			send(descChannelBytesIn, counter, c.Totals.GetBytesIn())
+			send(descChannelBytesOut, counter, c.Totals.GetBytesOut())
+			send(descChannelDeadLetters, counter, c.Totals.GetDeadLetters())
+			send(descChannelExpired, counter, c.Totals.GetExpired())
+			send(descChannelRetention, gauge, uint64(s.RetentionHours)*3600)
+			if pending, oldestMs, known := cc.lag(ctx, c, state.Shards(s.Id)); known {
+				send(descChannelPending, gauge, pending)
+				send(descChannelOldest, gauge, uint64(oldestMs/1000))
+			}
+		}
+	}
+}
+
+// lag measures a channel in the shards that this node leads. known is false if no such shard is readable.
+func (cc channelCollector) lag(ctx context.Context, c *pb.Channel, shards []*pb.Shard) (pending uint64, oldestMs int64, known bool) {
+	request := &pb.ProgressRequest{}
+	for _, sh := range shards {
+		if metadata.LeaderNode(sh) == string(cc.b.NodeID()) && metadata.IsListed(sh) && !metadata.ChannelDone(c, sh) {
+			request.Shards = append(request.Shards, &pb.ProgressQuery{Shard: &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number}, Offsets: []uint64{metadata.ChannelStart(c, sh)}})
+		}
+	}
+	response, _ := cc.b.data.Progress(ctx, request) // after an error, the lag is unknown
+	for _, p := range response.GetShards() {
+		for _, r := range p.Readers {
+			known = true
+			if next := max(r.Offset, p.Start); next < p.HighWatermark {
+				pending, oldestMs = pending+p.HighWatermark-next, max(oldestMs, response.NowMs-r.ArrivalMs)
+			}
+		}
+	}
+	return pending, oldestMs, known
+}

@@ -1,0 +1,86 @@
+package destination
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	lake  = "arn:aws:iam::000000000000:role/lake"
+	role  = `  - {arn: "` + lake + `", endpoint: "http://s3", access-key: a, secret-key: hush, buckets: [lake, team-*]}` + "\n"
+	roles = "roles:\n" + role
+)
+
+func TestMistakesGetOneLineWithoutSecrets(t *testing.T) {
+	for _, c := range [][3]string{
+		{roles, "", `no list "roles"`},
+		{roles, roles + "---\n" + roles, "more than one document"},
+		{role, role + role, "role 2: " + lake + " occurs twice"},
+		{"secret-key", "secret", "line 2: field secret not found"},
+		{"[lake, team-*]", "hush", "cannot unmarshal"},
+		{":role/", ":user/", "role 1: arn must"},
+		{"http://s3", "s3", "the endpoint must"},
+		{"http://s3", "http://a:hush@s3", "the endpoint must"},
+		{"access-key: a, ", "", "give either"},
+		{"access-key: a, secret-key: hush, ", "", "give either"},
+		{"access-key", "aws-credentials: true, access-key", "give either"},
+		{"[lake, team-*]", "[]", "list the allowed buckets"},
+		{"team-*", "s3://team", "not a bucket's name"},
+		{"buckets", "catalog: {token: hush}, buckets", "the catalog's URLs"},
+	} {
+		_, err := Parse(t.Context(), []byte(strings.Replace(roles, c[0], c[1], 1)), "")
+		if err == nil || !strings.Contains(err.Error(), c[2]) || strings.Contains(err.Error(), "hush") || strings.Contains(err.Error(), "\n") {
+			t.Errorf("with %q: got %v, want %q", c[1], err, c[2])
+		}
+	}
+}
+
+func TestRequestsOnlyChoose_D9(t *testing.T) {
+	file, err := Parse(t.Context(), []byte(roles), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := Directory(t.TempDir())
+	for _, c := range []struct {
+		set                *Set
+		role, bucket, dead string
+		want               string // "": allowed
+	}{
+		{file, lake, "lake", "team-a", ""},
+		{file, lake, "other", "lake", "may not use"},
+		{file, lake, "lake", "other", "may not use"},
+		{file, lake + "2", "lake", "lake", "add it to the file"},
+		{&Set{}, lake, "lake", "lake", "start it with"},
+		{dir, "any", "any", "any", ""},
+		{dir, "any", "..", "any", "may not use"},
+		{dir, "any", "a/../..", "any", "may not use"},
+		{dir, "any", "arn:aws:s3:us-east-1:000000000000:accesspoint:x", "any", "may not use"},
+	} {
+		_, err := c.set.Role(&pb.ChannelSettings{
+			RoleArn: c.role, DeadLetters: &pb.ChannelBucket{Name: c.dead},
+			Destination: &pb.ChannelSettings_Objects{Objects: &pb.ChannelObjects{Bucket: &pb.ChannelBucket{Name: c.bucket}}},
+		})
+		if (err == nil) != (c.want == "") || err != nil && (!strings.Contains(err.Error(), c.want) || errors.Is(err, ErrRole) == (c.want == "may not use")) {
+			t.Errorf("%s, %s, %s: got %v, want %q", c.role, c.bucket, c.dead, err, c.want)
+		}
+	}
+}
+
+func TestSchemasStayInTheirDirectory(t *testing.T) {
+	dir := t.TempDir()
+	schemas := filepath.Join(dir, "schemas")
+	if err := errors.Join(os.MkdirAll(schemas+"/shop", 0o700), os.WriteFile(schemas+"/shop/order.json", []byte("{}"), 0o600), os.WriteFile(dir+"/keys.json", []byte("hush"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]string{"shop/order": "{}", "shop/none": "", "../keys": "", "shop/../../keys": ""} {
+		got, err := (&Set{schemas: schemas}).Schema("arn:aws:glue:r:000000000000:schema/" + name)
+		if got != want || (err == nil) != (want != "") || err != nil && strings.Contains(err.Error(), dir) {
+			t.Errorf("%s: got %q, %v", name, got, err)
+		}
+	}
+}

@@ -88,7 +88,12 @@ var arrows = map[string][]string{
 	"gateway/console":      {"gateway/faults", "gateway/kinesis", "gateway/operation", "gateway/survey", "gateway/tail", "gateway/traffic", "gateway/transport", "internal/support", "lag", "metadata", "proto/shardstream/v1", "throttle"},
 	"gateway":              {"gateway/channels", "gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/deliveries", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/rounds", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	// Iceberg tables.
-	"channel/iceberg/columns": {},
+	"channel/iceberg/columns":  {},
+	"channel/iceberg/rows":     {"channel/iceberg/columns"},
+	"channel/iceberg/avro":     {},
+	"channel/iceberg/manifest": {"channel/iceberg/avro"},
+	"channel/iceberg/catalog":  {},
+	"channel/iceberg":          {"channel", "channel/iceberg/catalog", "channel/iceberg/columns", "channel/iceberg/manifest", "channel/iceberg/rows", "internal/bucket", "proto/shardstream/v1"},
 	// The command and its helpers.
 	"internal/text":              {},
 	"internal/wait":              {},

@@ -1,0 +1,69 @@
+package iceberg
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"strings"
+
+	"shardstream/channel/iceberg/manifest"
+	"shardstream/internal/bucket"
+)
+
+// store reads and writes the files of a table by their URLs.
+type store struct {
+	open    func(context.Context, string) (bucket.Bucket, error)
+	buckets map[string]bucket.Bucket
+}
+
+func (s store) locate(ctx context.Context, url string) (b bucket.Bucket, key string, err error) {
+	scheme, rest, _ := strings.Cut(url, "://")
+	name, key, _ := strings.Cut(rest, "/")
+	if scheme != "s3" && scheme != "s3a" && scheme != "s3n" || !fs.ValidPath(rest) {
+		return nil, "", fmt.Errorf("the catalog names the file %q, but channels support only s3://BUCKET/KEY", url)
+	}
+	if s.buckets[name] == nil {
+		if b, err = s.open(ctx, name); err != nil {
+			return nil, "", err
+		}
+		s.buckets[name] = b
+	}
+	return s.buckets[name], key, nil
+}
+
+func (s store) put(ctx context.Context, url string, content []byte) error {
+	b, key, err := s.locate(ctx, url)
+	if err != nil {
+		return err
+	}
+	return b.Put(ctx, key, content)
+}
+
+// read gets a file and decodes it.
+func read[T any](ctx context.Context, s store, url string, decode func([]byte) (T, error)) (value T, err error) {
+	b, key, err := s.locate(ctx, url)
+	if err != nil {
+		return value, err
+	}
+	content, err := b.Get(ctx, key)
+	if err != nil {
+		return value, err
+	}
+	if value, err = decode(content); err != nil {
+		err = fmt.Errorf("can't read %s: %w", url, err)
+	}
+	return value, err
+}
+
+func (s store) list(ctx context.Context, url string) ([]manifest.Manifest, error) {
+	return read(ctx, s, url, manifest.ReadList)
+}
+
+// delete stops at the first failure. The remaining files are orphans, which do no harm.
+func (s store) delete(ctx context.Context, urls []string) {
+	for _, url := range urls {
+		if b, key, err := s.locate(ctx, url); err != nil || b.Delete(ctx, key) != nil {
+			return
+		}
+	}
+}

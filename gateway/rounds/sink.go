@@ -2,11 +2,15 @@ package rounds
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"shardstream/channel"
+	"shardstream/channel/iceberg"
+	"shardstream/channel/iceberg/catalog"
 	"shardstream/channel/keys"
 	"shardstream/channel/objects"
+	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -28,7 +32,13 @@ func (w *worker) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ ch
 		return nil, letters, err
 	}
 	if target == nil {
-		return nil, letters, fmt.Errorf("this release can't deliver to the table %s", c.Settings.GetTable().GetName())
+		cat := role.Catalog(c.Settings.GetTable())
+		s, err := iceberg.New(iceberg.Config{
+			Channel: c, Stream: v.Name, DeadLetters: letters.Write,
+			Catalog: catalog.Config{URL: cat.URL, Warehouse: cat.Warehouse, Token: cat.Token, Credential: cat.Credential, TokenURL: cat.TokenURL, Scope: cat.Scope},
+			Bucket:  func(_ context.Context, name string) (bucket.Bucket, error) { return role.Bucket(name, "") },
+		})
+		return s, letters, err
 	}
 	store, err := role.Bucket(target.GetName(), target.GetOwner())
 	return objects.Sink{Keys: letters.Keys, Bucket: store, DeadLetters: letters.Write}, letters, err

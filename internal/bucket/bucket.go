@@ -21,6 +21,8 @@ type Bucket interface {
 	Get(ctx context.Context, key string) ([]byte, error)
 	// List returns the objects below a prefix, which must end with a slash.
 	List(ctx context.Context, prefix string) ([]Object, error)
+	// ListAfter returns the first PageSize keys below a prefix that are greater than after, sorted.
+	ListAfter(ctx context.Context, prefix, after string) ([]string, error)
 	// Delete succeeds if the object does not exist.
 	Delete(ctx context.Context, key string) error
 }

@@ -1,0 +1,68 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+)
+
+// PageSize is the most keys that ListAfter returns. It is S3's limit.
+const PageSize = 1000
+
+func (d Dir) ListAfter(_ context.Context, prefix, after string) ([]string, error) {
+	return d.appendKeys(nil, prefix, after)
+}
+
+// appendKeys reads only the directories that can have keys of the page.
+func (d Dir) appendKeys(keys []string, prefix, after string) ([]string, error) {
+	entries, err := os.ReadDir(d.path(prefix))
+	if errors.Is(err, fs.ErrNotExist) {
+		return keys, nil
+	}
+	var names []string
+	for _, e := range entries {
+		name := prefix + e.Name()
+		if e.IsDir() {
+			name += "/"
+		}
+		if name > after || e.IsDir() && strings.HasPrefix(after, name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		switch {
+		case err != nil || len(keys) == PageSize:
+			return keys, err
+		case strings.HasSuffix(name, "/"):
+			keys, err = d.appendKeys(keys, name, after)
+		default:
+			keys = append(keys, name)
+		}
+	}
+	return keys, err
+}
+
+func (b *s3Bucket) ListAfter(ctx context.Context, prefix, after string) (keys []string, err error) {
+	in := &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: new(b.prefix + prefix), MaxKeys: new(int32(PageSize))}
+	if after != "" {
+		in.StartAfter = new(b.prefix + after)
+	}
+	// A server may return a short or empty page although it has more keys.
+	for pages := s3.NewListObjectsV2Paginator(b.client, in); pages.HasMorePages() && len(keys) < PageSize; {
+		page, err := pages.NextPage(ctx)
+		if err != nil {
+			return nil, b.explain("list", prefix, err)
+		}
+		for _, o := range page.Contents {
+			keys = append(keys, strings.TrimPrefix(aws.ToString(o.Key), b.prefix))
+		}
+	}
+	return keys[:min(len(keys), PageSize)], nil
+}

@@ -96,6 +96,10 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.sealShards(op.SealShards)
 	case *pb.Command_ExpireShards:
 		return d.expireShards(op.ExpireShards)
+	case *pb.Command_JoinArchive:
+		return d.joinArchive(op.JoinArchive)
+	case *pb.Command_ArchiveShards:
+		return d.archiveShards(op.ArchiveShards)
 	case *pb.Command_DrainBroker:
 		return d.drainBroker(op.DrainBroker)
 	case *pb.Command_UndrainBroker:

@@ -35,8 +35,10 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 		return res
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
+	// Archived records are not lost. If the chosen replica ends before them, its broker restarts it after them.
+	lostFrom := max(c.GetLostFrom(), ArchivedEnd(sh))
 	recovery := &pb.Recovery{
-		AtMs: d.now, By: c.GetBy(), ReplicaId: c.GetReplicaId(), Start: c.GetLostFrom(), End: c.GetLostTo(), Reason: c.GetReason(), BehindEnd: true,
+		AtMs: d.now, By: c.GetBy(), ReplicaId: c.GetReplicaId(), Start: lostFrom, End: max(lostFrom, c.GetLostTo()), Reason: c.GetReason(), BehindEnd: true,
 	}
 	chosen := &pb.Replica{Id: c.GetReplicaId(), NodeId: c.GetNodeId(), State: pb.ReplicaState_REPLICA_STATE_CREATED}
 	replicas := []*pb.Replica{chosen}
@@ -63,10 +65,10 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 			AtMs: d.now, By: c.GetBy(), ReplicaId: c.GetReplicaId(), Start: lost.GetStart(), End: lost.GetEnd(), Reason: lost.GetReason(),
 		})
 	}
-	if sh.GetFinalOffset() > c.GetLostFrom() && hasEnd(sh) {
+	if sh.GetFinalOffset() > lostFrom && hasEnd(sh) {
 		// End the shard where the chosen replica ends. Readers must reach the final
 		// offset before they can continue with the children.
-		sh.FinalOffset = c.GetLostFrom()
+		sh.FinalOffset = lostFrom
 	}
 	d.elect(sh)
 	return &pb.CommandResult{}

@@ -183,6 +183,9 @@ func tagsSize(tags map[string]string) int {
 
 func shardSize(s *pb.Shard) int {
 	size := 160 + 16*len(s.GetParents())
+	if a := s.GetArchive(); a != nil {
+		size += 32 + 80*len(a.GetSpans())
+	}
 	for _, r := range s.GetReplicas() {
 		size += 32 + len(r.GetNodeId())
 	}

@@ -54,7 +54,7 @@ func (d *draft) editCluster() *pb.ClusterInfo {
 		NextStreamId: c.GetNextStreamId(), NextReplicaId: c.GetNextReplicaId(),
 		AccountId: c.GetAccountId(), Limits: c.GetLimits(), RebalancingSinceMs: c.GetRebalancingSinceMs(),
 		Commitment: c.GetCommitment(), GapsMs: c.GetGapsMs(), LatestMs: c.GetLatestMs(), Quotas: c.GetQuotas(),
-		OriginId: c.GetOriginId(), RefoundedMs: c.GetRefoundedMs(),
+		OriginId: c.GetOriginId(), RefoundedMs: c.GetRefoundedMs(), Archive: c.GetArchive(),
 	}
 	return d.cluster
 }
@@ -157,6 +157,7 @@ func copyShard(s *pb.Shard) *pb.Shard {
 		ReplicationFactor: s.GetReplicationFactor(), MinInSync: s.GetMinInSync(), Replicas: s.GetReplicas(),
 		Leader: s.GetLeader(), Epoch: s.GetEpoch(), InSync: s.GetInSync(), Version: s.GetVersion(),
 		Recoveries: s.GetRecoveries(), Sealed: s.GetSealed(), LastArrivalMs: s.GetLastArrivalMs(), LastInSync: s.GetLastInSync(),
+		Archive: s.GetArchive(),
 	}
 }
 

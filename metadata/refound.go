@@ -47,6 +47,9 @@ func (s *State) Refound(r Refounding) *State {
 	if r.TokenKey != nil {
 		c.TokenKey = r.TokenKey
 	}
+	if r.Restored != nil || s.ArchiveIsFree("") {
+		c.Archive = nil // a backup has all records, and the previous cluster may still delete its chunks
+	}
 	d.refoundBrokers(r)
 
 	var empty []*pb.Shard                         // the shards that have no records yet
@@ -131,6 +134,7 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 			re.Parents = append(re.Parents, n)
 			plan.renew(pieceOf(sh))
 		}
+		d.refoundArchive(sh, IsLedger(s))
 		d.refoundShard(sh, IsLedger(s), r)
 	}
 	for _, p := range plan.made {

@@ -89,6 +89,10 @@ func (c *controller) checkProposal(node string, cmd *pb.Command) error {
 		about = o.AlterInSync.GetNodeId()
 	case *pb.Command_SealShards:
 		about = o.SealShards.GetNodeId()
+	case *pb.Command_JoinArchive:
+		about = o.JoinArchive.GetNodeId()
+	case *pb.Command_ArchiveShards:
+		about = o.ArchiveShards.GetNodeId()
 	case *pb.Command_StopBroker:
 		about = o.StopBroker.GetNodeId()
 	case *pb.Command_AcceptLoss: // an operator accepts damage on the broker's disk

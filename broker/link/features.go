@@ -61,6 +61,8 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 		newer = true
 	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
 		newer, level = true, metadata.FeatureRecovery
+	case *pb.Command_JoinArchive, *pb.Command_ArchiveShards:
+		newer, level = true, metadata.FeatureChannels
 	case *pb.Command_SetQuotas:
 		newer, level = true, metadata.FeatureQuotas
 	}

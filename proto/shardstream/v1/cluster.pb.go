@@ -506,7 +506,8 @@ type NodeStatusResponse struct {
 	CertificateExpiryMs int64            `protobuf:"varint,16,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // when the node's certificate or its authority expires; 0 without TLS
 	Lag                 *LagTotals       `protobuf:"bytes,17,opt,name=lag,proto3" json:"lag,omitempty"`                                                               // only from the raft leader, and only if it has measured lately
 	// Median time of the journal's recent syncs. 0: the node was idle lately, or its release is older.
-	FsyncNs       int64 `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
+	FsyncNs       int64          `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
+	Archive       *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"` // absent if neither the node nor the cluster has an archive
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -667,6 +668,65 @@ func (x *NodeStatusResponse) GetFsyncNs() int64 {
 	return 0
 }
 
+func (x *NodeStatusResponse) GetArchive() *ArchiveStatus {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
+type ArchiveStatus struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`                    // why the node can't use the archive; empty if it can
+	BehindMs      int64                  `protobuf:"varint,2,opt,name=behind_ms,json=behindMs,proto3" json:"behind_ms,omitempty"` // how long the upload of the node's oldest record is overdue
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveStatus) Reset() {
+	*x = ArchiveStatus{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveStatus) ProtoMessage() {}
+
+func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveStatus.ProtoReflect.Descriptor instead.
+func (*ArchiveStatus) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ArchiveStatus) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *ArchiveStatus) GetBehindMs() int64 {
+	if x != nil {
+		return x.BehindMs
+	}
+	return 0
+}
+
 // LagTotals is the raft leader's latest measurement of all consumers.
 type LagTotals struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -679,7 +739,7 @@ type LagTotals struct {
 
 func (x *LagTotals) Reset() {
 	*x = LagTotals{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +751,7 @@ func (x *LagTotals) String() string {
 func (*LagTotals) ProtoMessage() {}
 
 func (x *LagTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +764,7 @@ func (x *LagTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LagTotals.ProtoReflect.Descriptor instead.
 func (*LagTotals) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LagTotals) GetAgeMs() int64 {
@@ -747,7 +807,7 @@ type ConsumerLag struct {
 
 func (x *ConsumerLag) Reset() {
 	*x = ConsumerLag{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +819,7 @@ func (x *ConsumerLag) String() string {
 func (*ConsumerLag) ProtoMessage() {}
 
 func (x *ConsumerLag) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +832,7 @@ func (x *ConsumerLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerLag.ProtoReflect.Descriptor instead.
 func (*ConsumerLag) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ConsumerLag) GetName() []byte {
@@ -859,7 +919,7 @@ type RaftStatus struct {
 
 func (x *RaftStatus) Reset() {
 	*x = RaftStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +931,7 @@ func (x *RaftStatus) String() string {
 func (*RaftStatus) ProtoMessage() {}
 
 func (x *RaftStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +944,7 @@ func (x *RaftStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftStatus.ProtoReflect.Descriptor instead.
 func (*RaftStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RaftStatus) GetLeaderNode() string {
@@ -940,7 +1000,7 @@ type RaftServer struct {
 
 func (x *RaftServer) Reset() {
 	*x = RaftServer{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1012,7 @@ func (x *RaftServer) String() string {
 func (*RaftServer) ProtoMessage() {}
 
 func (x *RaftServer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1025,7 @@ func (x *RaftServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftServer.ProtoReflect.Descriptor instead.
 func (*RaftServer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RaftServer) GetNodeId() string {
@@ -1002,7 +1062,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1014,7 +1074,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1027,7 +1087,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Member) GetNodeId() string {
@@ -1088,7 +1148,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1160,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1173,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReplicaStatus) GetReplica() *ReplicaRef {
@@ -1225,7 +1285,7 @@ type FollowerStatus struct {
 
 func (x *FollowerStatus) Reset() {
 	*x = FollowerStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1297,7 @@ func (x *FollowerStatus) String() string {
 func (*FollowerStatus) ProtoMessage() {}
 
 func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1310,7 @@ func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerStatus.ProtoReflect.Descriptor instead.
 func (*FollowerStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FollowerStatus) GetReplicaId() uint64 {
@@ -1317,7 +1377,7 @@ type ListDamageRequest struct {
 
 func (x *ListDamageRequest) Reset() {
 	*x = ListDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1329,7 +1389,7 @@ func (x *ListDamageRequest) String() string {
 func (*ListDamageRequest) ProtoMessage() {}
 
 func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1342,7 +1402,7 @@ func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageRequest.ProtoReflect.Descriptor instead.
 func (*ListDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 type ListDamageResponse struct {
@@ -1355,7 +1415,7 @@ type ListDamageResponse struct {
 
 func (x *ListDamageResponse) Reset() {
 	*x = ListDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1367,7 +1427,7 @@ func (x *ListDamageResponse) String() string {
 func (*ListDamageResponse) ProtoMessage() {}
 
 func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1380,7 +1440,7 @@ func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageResponse.ProtoReflect.Descriptor instead.
 func (*ListDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListDamageResponse) GetDamage() []*Damage {
@@ -1414,7 +1474,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1426,7 +1486,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1439,7 +1499,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Damage) GetReplica() *ReplicaRef {
@@ -1515,7 +1575,7 @@ type AcceptDamageRequest struct {
 
 func (x *AcceptDamageRequest) Reset() {
 	*x = AcceptDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1527,7 +1587,7 @@ func (x *AcceptDamageRequest) String() string {
 func (*AcceptDamageRequest) ProtoMessage() {}
 
 func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1540,7 +1600,7 @@ func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageRequest.ProtoReflect.Descriptor instead.
 func (*AcceptDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AcceptDamageRequest) GetBy() string {
@@ -1566,7 +1626,7 @@ type AcceptDamageResponse struct {
 
 func (x *AcceptDamageResponse) Reset() {
 	*x = AcceptDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1638,7 @@ func (x *AcceptDamageResponse) String() string {
 func (*AcceptDamageResponse) ProtoMessage() {}
 
 func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1651,7 @@ func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageResponse.ProtoReflect.Descriptor instead.
 func (*AcceptDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AcceptDamageResponse) GetAccepted() []*Damage {
@@ -1635,7 +1695,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xb0\x05\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xe9\x05\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1657,7 +1717,11 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\btls_mode\x18\x0f \x01(\tR\atlsMode\x122\n" +
 	"\x15certificate_expiry_ms\x18\x10 \x01(\x03R\x13certificateExpiryMs\x12+\n" +
 	"\x03lag\x18\x11 \x01(\v2\x19.shardstream.v1.LagTotalsR\x03lag\x12\x19\n" +
-	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\"w\n" +
+	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\x127\n" +
+	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\"F\n" +
+	"\rArchiveStatus\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x1b\n" +
+	"\tbehind_ms\x18\x02 \x01(\x03R\bbehindMs\"w\n" +
 	"\tLagTotals\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +
@@ -1775,7 +1839,7 @@ func file_shardstream_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(ReplicaRole)(0),             // 0: shardstream.v1.ReplicaRole
 	(*ProposeRequest)(nil),       // 1: shardstream.v1.ProposeRequest
@@ -1786,66 +1850,68 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*ReadIndexResponse)(nil),    // 6: shardstream.v1.ReadIndexResponse
 	(*NodeStatusRequest)(nil),    // 7: shardstream.v1.NodeStatusRequest
 	(*NodeStatusResponse)(nil),   // 8: shardstream.v1.NodeStatusResponse
-	(*LagTotals)(nil),            // 9: shardstream.v1.LagTotals
-	(*ConsumerLag)(nil),          // 10: shardstream.v1.ConsumerLag
-	(*RaftStatus)(nil),           // 11: shardstream.v1.RaftStatus
-	(*RaftServer)(nil),           // 12: shardstream.v1.RaftServer
-	(*Member)(nil),               // 13: shardstream.v1.Member
-	(*ReplicaStatus)(nil),        // 14: shardstream.v1.ReplicaStatus
-	(*FollowerStatus)(nil),       // 15: shardstream.v1.FollowerStatus
-	(*ListDamageRequest)(nil),    // 16: shardstream.v1.ListDamageRequest
-	(*ListDamageResponse)(nil),   // 17: shardstream.v1.ListDamageResponse
-	(*Damage)(nil),               // 18: shardstream.v1.Damage
-	(*AcceptDamageRequest)(nil),  // 19: shardstream.v1.AcceptDamageRequest
-	(*AcceptDamageResponse)(nil), // 20: shardstream.v1.AcceptDamageResponse
-	(*Command)(nil),              // 21: shardstream.v1.Command
-	(*CommandResult)(nil),        // 22: shardstream.v1.CommandResult
-	(*ClusterInfo)(nil),          // 23: shardstream.v1.ClusterInfo
-	(*Stream)(nil),               // 24: shardstream.v1.Stream
-	(*Shard)(nil),                // 25: shardstream.v1.Shard
-	(*Broker)(nil),               // 26: shardstream.v1.Broker
-	(*ReplicaRef)(nil),           // 27: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 28: shardstream.v1.EpochStart
+	(*ArchiveStatus)(nil),        // 9: shardstream.v1.ArchiveStatus
+	(*LagTotals)(nil),            // 10: shardstream.v1.LagTotals
+	(*ConsumerLag)(nil),          // 11: shardstream.v1.ConsumerLag
+	(*RaftStatus)(nil),           // 12: shardstream.v1.RaftStatus
+	(*RaftServer)(nil),           // 13: shardstream.v1.RaftServer
+	(*Member)(nil),               // 14: shardstream.v1.Member
+	(*ReplicaStatus)(nil),        // 15: shardstream.v1.ReplicaStatus
+	(*FollowerStatus)(nil),       // 16: shardstream.v1.FollowerStatus
+	(*ListDamageRequest)(nil),    // 17: shardstream.v1.ListDamageRequest
+	(*ListDamageResponse)(nil),   // 18: shardstream.v1.ListDamageResponse
+	(*Damage)(nil),               // 19: shardstream.v1.Damage
+	(*AcceptDamageRequest)(nil),  // 20: shardstream.v1.AcceptDamageRequest
+	(*AcceptDamageResponse)(nil), // 21: shardstream.v1.AcceptDamageResponse
+	(*Command)(nil),              // 22: shardstream.v1.Command
+	(*CommandResult)(nil),        // 23: shardstream.v1.CommandResult
+	(*ClusterInfo)(nil),          // 24: shardstream.v1.ClusterInfo
+	(*Stream)(nil),               // 25: shardstream.v1.Stream
+	(*Shard)(nil),                // 26: shardstream.v1.Shard
+	(*Broker)(nil),               // 27: shardstream.v1.Broker
+	(*ReplicaRef)(nil),           // 28: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 29: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
-	21, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
-	22, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
-	23, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
-	24, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
-	25, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
-	26, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
-	11, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
-	14, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
-	13, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
-	14, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
-	9,  // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
-	10, // 11: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	12, // 12: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	27, // 13: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 14: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	15, // 15: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	28, // 16: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	18, // 17: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	27, // 18: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	18, // 19: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	18, // 20: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	1,  // 21: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 22: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 23: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 24: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	16, // 25: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	19, // 26: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	2,  // 27: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 28: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 29: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 30: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	17, // 31: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	20, // 32: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	27, // [27:33] is the sub-list for method output_type
-	21, // [21:27] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	22, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
+	23, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
+	24, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
+	25, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
+	26, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
+	27, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
+	12, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
+	15, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
+	14, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
+	15, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
+	10, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
+	9,  // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
+	11, // 12: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	13, // 13: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	28, // 14: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 15: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	16, // 16: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	29, // 17: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	19, // 18: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	28, // 19: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	19, // 20: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	19, // 21: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	1,  // 22: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 23: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 24: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 25: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	17, // 26: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	20, // 27: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	2,  // 28: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 29: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 30: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 31: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	18, // 32: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	21, // 33: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	28, // [28:34] is the sub-list for method output_type
+	22, // [22:28] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }
@@ -1862,7 +1928,7 @@ func file_shardstream_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_cluster_proto_rawDesc), len(file_shardstream_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -271,6 +271,8 @@ type Command struct {
 	//	*Command_PurgeStream
 	//	*Command_CreateChannel
 	//	*Command_ChangeChannel
+	//	*Command_JoinArchive
+	//	*Command_ArchiveShards
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -741,6 +743,24 @@ func (x *Command) GetChangeChannel() *ChangeChannel {
 	return nil
 }
 
+func (x *Command) GetJoinArchive() *JoinArchive {
+	if x != nil {
+		if x, ok := x.Op.(*Command_JoinArchive); ok {
+			return x.JoinArchive
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetArchiveShards() *ArchiveShards {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ArchiveShards); ok {
+			return x.ArchiveShards
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -929,6 +949,14 @@ type Command_ChangeChannel struct {
 	ChangeChannel *ChangeChannel `protobuf:"bytes,55,opt,name=change_channel,json=changeChannel,proto3,oneof"`
 }
 
+type Command_JoinArchive struct {
+	JoinArchive *JoinArchive `protobuf:"bytes,56,opt,name=join_archive,json=joinArchive,proto3,oneof"`
+}
+
+type Command_ArchiveShards struct {
+	ArchiveShards *ArchiveShards `protobuf:"bytes,57,opt,name=archive_shards,json=archiveShards,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1020,6 +1048,10 @@ func (*Command_PurgeStream) isCommand_Op() {}
 func (*Command_CreateChannel) isCommand_Op() {}
 
 func (*Command_ChangeChannel) isCommand_Op() {}
+
+func (*Command_JoinArchive) isCommand_Op() {}
+
+func (*Command_ArchiveShards) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -4574,6 +4606,255 @@ func (x *Seal) GetLastArrivalMs() int64 {
 	return 0
 }
 
+// JoinArchive records which archive a broker has found in its bucket. A new id replaces the cluster's
+// archive only if no broker and no shard uses that archive. Feature level 10.
+type JoinArchive struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	ArchiveId     string                 `protobuf:"bytes,3,opt,name=archive_id,json=archiveId,proto3" json:"archive_id,omitempty"` // empty: the broker has no access to the archive
+	Location      string                 `protobuf:"bytes,4,opt,name=location,proto3" json:"location,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinArchive) Reset() {
+	*x = JoinArchive{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinArchive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinArchive) ProtoMessage() {}
+
+func (x *JoinArchive) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinArchive.ProtoReflect.Descriptor instead.
+func (*JoinArchive) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *JoinArchive) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *JoinArchive) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *JoinArchive) GetArchiveId() string {
+	if x != nil {
+		return x.ArchiveId
+	}
+	return ""
+}
+
+func (x *JoinArchive) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+// ArchiveShards records what a leader has uploaded, and which archived records have expired. It may be
+// applied twice. Feature level 10.
+type ArchiveShards struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	ArchiveId     string                 `protobuf:"bytes,3,opt,name=archive_id,json=archiveId,proto3" json:"archive_id,omitempty"`
+	Changes       []*ArchiveChange       `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveShards) Reset() {
+	*x = ArchiveShards{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveShards) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveShards) ProtoMessage() {}
+
+func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveShards.ProtoReflect.Descriptor instead.
+func (*ArchiveShards) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *ArchiveShards) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ArchiveShards) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *ArchiveShards) GetArchiveId() string {
+	if x != nil {
+		return x.ArchiveId
+	}
+	return ""
+}
+
+func (x *ArchiveShards) GetChanges() []*ArchiveChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+type ArchiveChange struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	StreamId uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Shard    uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	Epoch    uint32                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Start    uint64                 `protobuf:"varint,4,opt,name=start,proto3" json:"start,omitempty"` // as in ShardArchive
+	FirstMs  int64                  `protobuf:"varint,5,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`
+	// The bucket has the offsets [from, to). They must join the archived offsets without a gap.
+	From          uint64 `protobuf:"varint,6,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64 `protobuf:"varint,7,opt,name=to,proto3" json:"to,omitempty"`
+	LastMs        int64  `protobuf:"varint,8,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
+	Found         bool   `protobuf:"varint,9,opt,name=found,proto3" json:"found,omitempty"` // the offsets continue the last span of an unsure archive
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveChange) Reset() {
+	*x = ArchiveChange{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveChange) ProtoMessage() {}
+
+func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveChange.ProtoReflect.Descriptor instead.
+func (*ArchiveChange) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *ArchiveChange) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *ArchiveChange) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ArchiveChange) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ArchiveChange) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *ArchiveChange) GetFirstMs() int64 {
+	if x != nil {
+		return x.FirstMs
+	}
+	return 0
+}
+
+func (x *ArchiveChange) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *ArchiveChange) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *ArchiveChange) GetLastMs() int64 {
+	if x != nil {
+		return x.LastMs
+	}
+	return 0
+}
+
+func (x *ArchiveChange) GetFound() bool {
+	if x != nil {
+		return x.Found
+	}
+	return false
+}
+
 // ExpireShards ends shards that have been closed for longer than the retention. They
 // keep their numbers but have no replicas. EXPIRED tells brokers that they may delete
 // their copies (I16).
@@ -4587,7 +4868,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4599,7 +4880,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4612,7 +4893,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -4641,7 +4922,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4653,7 +4934,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4666,7 +4947,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -4685,7 +4966,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4697,7 +4978,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4710,7 +4991,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -4732,7 +5013,7 @@ type EnterMaintenance struct {
 
 func (x *EnterMaintenance) Reset() {
 	*x = EnterMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4744,7 +5025,7 @@ func (x *EnterMaintenance) String() string {
 func (*EnterMaintenance) ProtoMessage() {}
 
 func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4757,7 +5038,7 @@ func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterMaintenance.ProtoReflect.Descriptor instead.
 func (*EnterMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *EnterMaintenance) GetNodeId() string {
@@ -4777,7 +5058,7 @@ type LeaveMaintenance struct {
 
 func (x *LeaveMaintenance) Reset() {
 	*x = LeaveMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4789,7 +5070,7 @@ func (x *LeaveMaintenance) String() string {
 func (*LeaveMaintenance) ProtoMessage() {}
 
 func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4802,7 +5083,7 @@ func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMaintenance.ProtoReflect.Descriptor instead.
 func (*LeaveMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LeaveMaintenance) GetNodeId() string {
@@ -4825,7 +5106,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4837,7 +5118,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4850,7 +5131,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -4881,7 +5162,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4893,7 +5174,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4906,7 +5187,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -4947,7 +5228,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4959,7 +5240,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4972,7 +5253,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -5074,7 +5355,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5367,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5380,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -5211,7 +5492,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5223,7 +5504,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5236,7 +5517,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -5336,7 +5617,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5348,7 +5629,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5361,7 +5642,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -5396,7 +5677,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5408,7 +5689,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5421,7 +5702,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -5449,7 +5730,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\x99\x19\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\xa3\x1a\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -5509,7 +5790,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x0fundelete_stream\x184 \x01(\v2\x1e.shardstream.v1.UndeleteStreamH\x00R\x0eundeleteStream\x12@\n" +
 	"\fpurge_stream\x185 \x01(\v2\x1b.shardstream.v1.PurgeStreamH\x00R\vpurgeStream\x12F\n" +
 	"\x0ecreate_channel\x186 \x01(\v2\x1d.shardstream.v1.CreateChannelH\x00R\rcreateChannel\x12F\n" +
-	"\x0echange_channel\x187 \x01(\v2\x1d.shardstream.v1.ChangeChannelH\x00R\rchangeChannelB\x04\n" +
+	"\x0echange_channel\x187 \x01(\v2\x1d.shardstream.v1.ChangeChannelH\x00R\rchangeChannel\x12@\n" +
+	"\fjoin_archive\x188 \x01(\v2\x1b.shardstream.v1.JoinArchiveH\x00R\vjoinArchive\x12F\n" +
+	"\x0earchive_shards\x189 \x01(\v2\x1d.shardstream.v1.ArchiveShardsH\x00R\rarchiveShardsB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -5786,7 +6069,29 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\rR\x05epoch\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12!\n" +
 	"\ffinal_offset\x18\x05 \x01(\x04R\vfinalOffset\x12&\n" +
-	"\x0flast_arrival_ms\x18\x06 \x01(\x03R\rlastArrivalMs\"C\n" +
+	"\x0flast_arrival_ms\x18\x06 \x01(\x03R\rlastArrivalMs\"\x83\x01\n" +
+	"\vJoinArchive\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1d\n" +
+	"\n" +
+	"archive_id\x18\x03 \x01(\tR\tarchiveId\x12\x1a\n" +
+	"\blocation\x18\x04 \x01(\tR\blocation\"\xa2\x01\n" +
+	"\rArchiveShards\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1d\n" +
+	"\n" +
+	"archive_id\x18\x03 \x01(\tR\tarchiveId\x127\n" +
+	"\achanges\x18\x04 \x03(\v2\x1d.shardstream.v1.ArchiveChangeR\achanges\"\xdc\x01\n" +
+	"\rArchiveChange\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\rR\x05epoch\x12\x14\n" +
+	"\x05start\x18\x04 \x01(\x04R\x05start\x12\x19\n" +
+	"\bfirst_ms\x18\x05 \x01(\x03R\afirstMs\x12\x12\n" +
+	"\x04from\x18\x06 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\a \x01(\x04R\x02to\x12\x17\n" +
+	"\alast_ms\x18\b \x01(\x03R\x06lastMs\x12\x14\n" +
+	"\x05found\x18\t \x01(\bR\x05found\"C\n" +
 	"\fExpireShards\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\rR\x06shards\"&\n" +
@@ -5904,7 +6209,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -5964,35 +6269,38 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*SealParents)(nil),        // 55: shardstream.v1.SealParents
 	(*SealShards)(nil),         // 56: shardstream.v1.SealShards
 	(*Seal)(nil),               // 57: shardstream.v1.Seal
-	(*ExpireShards)(nil),       // 58: shardstream.v1.ExpireShards
-	(*DrainBroker)(nil),        // 59: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 60: shardstream.v1.UndrainBroker
-	(*EnterMaintenance)(nil),   // 61: shardstream.v1.EnterMaintenance
-	(*LeaveMaintenance)(nil),   // 62: shardstream.v1.LeaveMaintenance
-	(*RemoveBroker)(nil),       // 63: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 64: shardstream.v1.Rebalance
-	(*RecoverShard)(nil),       // 65: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 66: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 67: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 68: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 69: shardstream.v1.SnapshotEnd
-	nil,                        // 70: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 71: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 72: shardstream.v1.RegisterConsumer.TagsEntry
-	(*CreateChannel)(nil),      // 73: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 74: shardstream.v1.ChangeChannel
-	(*Limits)(nil),             // 75: shardstream.v1.Limits
-	(*Broker)(nil),             // 76: shardstream.v1.Broker
-	(StreamMode)(0),            // 77: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 78: shardstream.v1.Queue
-	(ShardMetric)(0),           // 79: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 80: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 81: shardstream.v1.DemandPeak
-	(ErrorKind)(0),             // 82: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 83: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 84: shardstream.v1.Stream
-	(*Shard)(nil),              // 85: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 86: shardstream.v1.ClusterInfo
+	(*JoinArchive)(nil),        // 58: shardstream.v1.JoinArchive
+	(*ArchiveShards)(nil),      // 59: shardstream.v1.ArchiveShards
+	(*ArchiveChange)(nil),      // 60: shardstream.v1.ArchiveChange
+	(*ExpireShards)(nil),       // 61: shardstream.v1.ExpireShards
+	(*DrainBroker)(nil),        // 62: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 63: shardstream.v1.UndrainBroker
+	(*EnterMaintenance)(nil),   // 64: shardstream.v1.EnterMaintenance
+	(*LeaveMaintenance)(nil),   // 65: shardstream.v1.LeaveMaintenance
+	(*RemoveBroker)(nil),       // 66: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 67: shardstream.v1.Rebalance
+	(*RecoverShard)(nil),       // 68: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 69: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 70: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 71: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 72: shardstream.v1.SnapshotEnd
+	nil,                        // 73: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 74: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 75: shardstream.v1.RegisterConsumer.TagsEntry
+	(*CreateChannel)(nil),      // 76: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 77: shardstream.v1.ChangeChannel
+	(*Limits)(nil),             // 78: shardstream.v1.Limits
+	(*Broker)(nil),             // 79: shardstream.v1.Broker
+	(StreamMode)(0),            // 80: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 81: shardstream.v1.Queue
+	(ShardMetric)(0),           // 82: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 83: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 84: shardstream.v1.DemandPeak
+	(ErrorKind)(0),             // 85: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 86: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 87: shardstream.v1.Stream
+	(*Shard)(nil),              // 88: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 89: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -6019,12 +6327,12 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	51, // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
 	55, // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
 	56, // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	58, // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	59, // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	60, // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	63, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	64, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	65, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	61, // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	62, // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	63, // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	66, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	67, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	68, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
 	20, // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
 	21, // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
 	22, // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
@@ -6034,67 +6342,70 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	32, // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
 	53, // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
 	33, // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	61, // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
-	62, // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
+	64, // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
+	65, // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
 	13, // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
 	14, // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
 	15, // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	73, // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	74, // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
-	75, // 46: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	76, // 47: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,  // 48: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	77, // 49: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	70, // 50: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,  // 51: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	78, // 52: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,  // 53: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	71, // 54: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	19, // 55: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	19, // 56: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	72, // 57: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	19, // 58: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	19, // 59: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	26, // 60: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	25, // 61: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	27, // 62: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	28, // 63: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	29, // 64: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	30, // 65: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	77, // 66: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	79, // 67: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	80, // 68: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,  // 69: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	36, // 70: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,  // 71: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	40, // 72: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	42, // 73: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	44, // 74: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	42, // 75: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	48, // 76: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	50, // 77: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,  // 78: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,  // 79: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	52, // 80: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	54, // 81: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	81, // 82: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	57, // 83: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	36, // 84: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	82, // 85: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	83, // 86: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	82, // 87: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,  // 88: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	68, // 89: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	84, // 90: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	85, // 91: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	76, // 92: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	69, // 93: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	86, // 94: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	95, // [95:95] is the sub-list for method output_type
-	95, // [95:95] is the sub-list for method input_type
-	95, // [95:95] is the sub-list for extension type_name
-	95, // [95:95] is the sub-list for extension extendee
-	0,  // [0:95] is the sub-list for field type_name
+	76, // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	77, // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	58, // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
+	59, // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
+	78, // 48: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	79, // 49: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,  // 50: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	80, // 51: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	73, // 52: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,  // 53: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	81, // 54: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,  // 55: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	74, // 56: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	19, // 57: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	19, // 58: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	75, // 59: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	19, // 60: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	19, // 61: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	26, // 62: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	25, // 63: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	27, // 64: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	28, // 65: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	29, // 66: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	30, // 67: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	80, // 68: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	82, // 69: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	83, // 70: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,  // 71: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	36, // 72: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,  // 73: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	40, // 74: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	42, // 75: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	44, // 76: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	42, // 77: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	48, // 78: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	50, // 79: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,  // 80: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,  // 81: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	52, // 82: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	54, // 83: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	84, // 84: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	57, // 85: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	60, // 86: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	36, // 87: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	85, // 88: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	86, // 89: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	85, // 90: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,  // 91: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	71, // 92: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	87, // 93: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	88, // 94: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	79, // 95: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	72, // 96: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	89, // 97: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	98, // [98:98] is the sub-list for method output_type
+	98, // [98:98] is the sub-list for method input_type
+	98, // [98:98] is the sub-list for extension type_name
+	98, // [98:98] is the sub-list for extension extendee
+	0,  // [0:98] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -6151,6 +6462,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_PurgeStream)(nil),
 		(*Command_CreateChannel)(nil),
 		(*Command_ChangeChannel)(nil),
+		(*Command_JoinArchive)(nil),
+		(*Command_ArchiveShards)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
@@ -6165,7 +6478,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_AutoDistribution)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[24].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[65].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[68].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -6178,7 +6491,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   71,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

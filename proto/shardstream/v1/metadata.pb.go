@@ -533,8 +533,9 @@ type ClusterInfo struct {
 	LatestMs int64    `protobuf:"varint,12,opt,name=latest_ms,json=latestMs,proto3" json:"latest_ms,omitempty"` // the largest now_ms that was corrected to an earlier time
 	Quotas   []*Quota `protobuf:"bytes,13,rep,name=quotas,proto3" json:"quotas,omitempty"`
 	// If this cluster is the result of a recovery or a restore: the id of the first cluster.
-	OriginId      string `protobuf:"bytes,14,opt,name=origin_id,json=originId,proto3" json:"origin_id,omitempty"`
-	RefoundedMs   int64  `protobuf:"varint,15,opt,name=refounded_ms,json=refoundedMs,proto3" json:"refounded_ms,omitempty"` // when that recovery or restore took place
+	OriginId      string   `protobuf:"bytes,14,opt,name=origin_id,json=originId,proto3" json:"origin_id,omitempty"`
+	RefoundedMs   int64    `protobuf:"varint,15,opt,name=refounded_ms,json=refoundedMs,proto3" json:"refounded_ms,omitempty"` // when that recovery or restore took place
+	Archive       *Archive `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`                             // absent: no broker has had --archive. Feature level 10.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -674,6 +675,215 @@ func (x *ClusterInfo) GetRefoundedMs() int64 {
 	return 0
 }
 
+func (x *ClusterInfo) GetArchive() *Archive {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
+// Archive identifies the bucket that has the older records of shards.
+type Archive struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`             // random; the bucket has a marker with this name
+	Location      string                 `protobuf:"bytes,2,opt,name=location,proto3" json:"location,omitempty"` // as the first broker named it; only for messages
+	Nodes         []string               `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`       // the brokers that have found the marker in their bucket, sorted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Archive) Reset() {
+	*x = Archive{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Archive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Archive) ProtoMessage() {}
+
+func (x *Archive) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Archive.ProtoReflect.Descriptor instead.
+func (*Archive) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Archive) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Archive) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *Archive) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+// ShardArchive describes the records that the archive has of one shard. They begin at start, and end
+// with the last span.
+type ShardArchive struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Start   uint64                 `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`                    // all records below this offset have expired
+	FirstMs int64                  `protobuf:"varint,2,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"` // no record from start on arrived before this time
+	Spans   []*ArchiveSpan         `protobuf:"bytes,3,rep,name=spans,proto3" json:"spans,omitempty"`                     // by offset; only a recovery adds another span
+	// The last span may reach further than this metadata knows, because the cluster was recovered from
+	// older metadata. The shard's leader finds the end in the bucket.
+	Unsure        bool `protobuf:"varint,4,opt,name=unsure,proto3" json:"unsure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardArchive) Reset() {
+	*x = ShardArchive{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardArchive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardArchive) ProtoMessage() {}
+
+func (x *ShardArchive) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardArchive.ProtoReflect.Descriptor instead.
+func (*ShardArchive) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ShardArchive) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *ShardArchive) GetFirstMs() int64 {
+	if x != nil {
+		return x.FirstMs
+	}
+	return 0
+}
+
+func (x *ShardArchive) GetSpans() []*ArchiveSpan {
+	if x != nil {
+		return x.Spans
+	}
+	return nil
+}
+
+func (x *ShardArchive) GetUnsure() bool {
+	if x != nil {
+		return x.Unsure
+	}
+	return false
+}
+
+// ArchiveSpan is a range of offsets whose chunks share a directory. It begins where the previous span ends.
+type ArchiveSpan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Era           uint32                 `protobuf:"varint,2,opt,name=era,proto3" json:"era,omitempty"`
+	End           uint64                 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
+	LastMs        int64                  `protobuf:"varint,4,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"` // no record of the span arrived after this time
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveSpan) Reset() {
+	*x = ArchiveSpan{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveSpan) ProtoMessage() {}
+
+func (x *ArchiveSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveSpan.ProtoReflect.Descriptor instead.
+func (*ArchiveSpan) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ArchiveSpan) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *ArchiveSpan) GetEra() uint32 {
+	if x != nil {
+		return x.Era
+	}
+	return 0
+}
+
+func (x *ArchiveSpan) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *ArchiveSpan) GetLastMs() int64 {
+	if x != nil {
+		return x.LastMs
+	}
+	return 0
+}
+
 // Quota limits the streams and shards of a tenant. No two patterns of a cluster's
 // quotas match the same name.
 type Quota struct {
@@ -688,7 +898,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -700,7 +910,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -713,7 +923,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{1}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Quota) GetTenant() string {
@@ -759,7 +969,7 @@ type Commitment struct {
 
 func (x *Commitment) Reset() {
 	*x = Commitment{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -771,7 +981,7 @@ func (x *Commitment) String() string {
 func (*Commitment) ProtoMessage() {}
 
 func (x *Commitment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -784,7 +994,7 @@ func (x *Commitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commitment.ProtoReflect.Descriptor instead.
 func (*Commitment) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Commitment) GetEnabled() bool {
@@ -826,7 +1036,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -838,7 +1048,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -851,7 +1061,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Limits) GetShards() uint32 {
@@ -895,7 +1105,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1117,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1130,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Broker) GetNodeId() string {
@@ -1087,7 +1297,7 @@ type Stream struct {
 
 func (x *Stream) Reset() {
 	*x = Stream{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1099,7 +1309,7 @@ func (x *Stream) String() string {
 func (*Stream) ProtoMessage() {}
 
 func (x *Stream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1112,7 +1322,7 @@ func (x *Stream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stream.ProtoReflect.Descriptor instead.
 func (*Stream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Stream) GetId() uint64 {
@@ -1354,7 +1564,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1576,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1589,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Deletion) GetName() string {
@@ -1430,7 +1640,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1652,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1665,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Queue) GetName() string {
@@ -1524,7 +1734,7 @@ type QueueStart struct {
 
 func (x *QueueStart) Reset() {
 	*x = QueueStart{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1746,7 @@ func (x *QueueStart) String() string {
 func (*QueueStart) ProtoMessage() {}
 
 func (x *QueueStart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1759,7 @@ func (x *QueueStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStart.ProtoReflect.Descriptor instead.
 func (*QueueStart) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *QueueStart) GetOffset() uint64 {
@@ -1579,7 +1789,7 @@ type DemandPeak struct {
 
 func (x *DemandPeak) Reset() {
 	*x = DemandPeak{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1801,7 @@ func (x *DemandPeak) String() string {
 func (*DemandPeak) ProtoMessage() {}
 
 func (x *DemandPeak) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1814,7 @@ func (x *DemandPeak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandPeak.ProtoReflect.Descriptor instead.
 func (*DemandPeak) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DemandPeak) GetFromMs() int64 {
@@ -1644,7 +1854,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +1866,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +1879,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Consumer) GetName() string {
@@ -1729,7 +1939,7 @@ type DataKey struct {
 
 func (x *DataKey) Reset() {
 	*x = DataKey{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1741,7 +1951,7 @@ func (x *DataKey) String() string {
 func (*DataKey) ProtoMessage() {}
 
 func (x *DataKey) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1754,7 +1964,7 @@ func (x *DataKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKey.ProtoReflect.Descriptor instead.
 func (*DataKey) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DataKey) GetId() uint32 {
@@ -1808,7 +2018,7 @@ type Resharding struct {
 
 func (x *Resharding) Reset() {
 	*x = Resharding{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +2030,7 @@ func (x *Resharding) String() string {
 func (*Resharding) ProtoMessage() {}
 
 func (x *Resharding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +2043,7 @@ func (x *Resharding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resharding.ProtoReflect.Descriptor instead.
 func (*Resharding) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Resharding) GetParents() []uint32 {
@@ -1876,7 +2086,7 @@ type HashRange struct {
 
 func (x *HashRange) Reset() {
 	*x = HashRange{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +2098,7 @@ func (x *HashRange) String() string {
 func (*HashRange) ProtoMessage() {}
 
 func (x *HashRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +2111,7 @@ func (x *HashRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRange.ProtoReflect.Descriptor instead.
 func (*HashRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HashRange) GetStartHi() uint64 {
@@ -1943,7 +2153,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2165,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2178,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -2016,14 +2226,16 @@ type Shard struct {
 	LastArrivalMs int64 `protobuf:"varint,18,opt,name=last_arrival_ms,json=lastArrivalMs,proto3" json:"last_arrival_ms,omitempty"` // of the last record; 0 until the shard is sealed
 	// The in-sync set when the previous cluster ended. It is set until an operator has chosen
 	// the copy with which the shard continues.
-	LastInSync    []uint64 `protobuf:"varint,19,rep,packed,name=last_in_sync,json=lastInSync,proto3" json:"last_in_sync,omitempty"`
+	LastInSync []uint64 `protobuf:"varint,19,rep,packed,name=last_in_sync,json=lastInSync,proto3" json:"last_in_sync,omitempty"`
+	// Absent if nothing was archived. A change of this field does not increase version. Feature level 10.
+	Archive       *ShardArchive `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2247,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2260,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Shard) GetStreamId() uint64 {
@@ -2184,6 +2396,13 @@ func (x *Shard) GetLastInSync() []uint64 {
 	return nil
 }
 
+func (x *Shard) GetArchive() *ShardArchive {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
 // Recovery records that an operator has accepted the loss of a range of offsets.
 type Recovery struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -2205,7 +2424,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2217,7 +2436,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2230,7 +2449,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Recovery) GetAtMs() int64 {
@@ -2293,7 +2512,7 @@ var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\"\xa8\x04\n" +
+	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\"\xdb\x04\n" +
 	"\vClusterInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\rR\rformatVersion\x12\x1b\n" +
@@ -2313,7 +2532,23 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\tlatest_ms\x18\f \x01(\x03R\blatestMs\x12-\n" +
 	"\x06quotas\x18\r \x03(\v2\x15.shardstream.v1.QuotaR\x06quotas\x12\x1b\n" +
 	"\torigin_id\x18\x0e \x01(\tR\boriginId\x12!\n" +
-	"\frefounded_ms\x18\x0f \x01(\x03R\vrefoundedMs\"m\n" +
+	"\frefounded_ms\x18\x0f \x01(\x03R\vrefoundedMs\x121\n" +
+	"\aarchive\x18\x14 \x01(\v2\x17.shardstream.v1.ArchiveR\aarchive\"K\n" +
+	"\aArchive\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\x12\x14\n" +
+	"\x05nodes\x18\x03 \x03(\tR\x05nodes\"\x8a\x01\n" +
+	"\fShardArchive\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x19\n" +
+	"\bfirst_ms\x18\x02 \x01(\x03R\afirstMs\x121\n" +
+	"\x05spans\x18\x03 \x03(\v2\x1b.shardstream.v1.ArchiveSpanR\x05spans\x12\x16\n" +
+	"\x06unsure\x18\x04 \x01(\bR\x06unsure\"i\n" +
+	"\vArchiveSpan\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x10\n" +
+	"\x03era\x18\x02 \x01(\rR\x03era\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\x04R\x03end\x12\x17\n" +
+	"\alast_ms\x18\x04 \x01(\x03R\x06lastMs\"m\n" +
 	"\x05Quota\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1a\n" +
 	"\bpatterns\x18\x02 \x03(\tR\bpatterns\x12\x18\n" +
@@ -2454,7 +2689,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x122\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\x99\x05\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xd1\x05\n" +
 	"\x05Shard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12/\n" +
@@ -2479,7 +2714,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x06sealed\x18\x11 \x01(\bR\x06sealed\x12&\n" +
 	"\x0flast_arrival_ms\x18\x12 \x01(\x03R\rlastArrivalMs\x12 \n" +
 	"\flast_in_sync\x18\x13 \x03(\x04R\n" +
-	"lastInSync\"\xc3\x01\n" +
+	"lastInSync\x126\n" +
+	"\aarchive\x18\x14 \x01(\v2\x1c.shardstream.v1.ShardArchiveR\aarchive\"\xc3\x01\n" +
 	"\bRecovery\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x1d\n" +
@@ -2572,68 +2808,74 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
-	(ErrorKind)(0),      // 0: shardstream.v1.ErrorKind
-	(StreamStatus)(0),   // 1: shardstream.v1.StreamStatus
-	(StreamMode)(0),     // 2: shardstream.v1.StreamMode
-	(ShardState)(0),     // 3: shardstream.v1.ShardState
-	(ReplicaState)(0),   // 4: shardstream.v1.ReplicaState
-	(BrokerState)(0),    // 5: shardstream.v1.BrokerState
-	(ConsumerStatus)(0), // 6: shardstream.v1.ConsumerStatus
-	(ShardMetric)(0),    // 7: shardstream.v1.ShardMetric
-	(*ClusterInfo)(nil), // 8: shardstream.v1.ClusterInfo
-	(*Quota)(nil),       // 9: shardstream.v1.Quota
-	(*Commitment)(nil),  // 10: shardstream.v1.Commitment
-	(*Limits)(nil),      // 11: shardstream.v1.Limits
-	(*Broker)(nil),      // 12: shardstream.v1.Broker
-	(*Stream)(nil),      // 13: shardstream.v1.Stream
-	(*Deletion)(nil),    // 14: shardstream.v1.Deletion
-	(*Queue)(nil),       // 15: shardstream.v1.Queue
-	(*QueueStart)(nil),  // 16: shardstream.v1.QueueStart
-	(*DemandPeak)(nil),  // 17: shardstream.v1.DemandPeak
-	(*Consumer)(nil),    // 18: shardstream.v1.Consumer
-	(*DataKey)(nil),     // 19: shardstream.v1.DataKey
-	(*Resharding)(nil),  // 20: shardstream.v1.Resharding
-	(*HashRange)(nil),   // 21: shardstream.v1.HashRange
-	(*Replica)(nil),     // 22: shardstream.v1.Replica
-	(*Shard)(nil),       // 23: shardstream.v1.Shard
-	(*Recovery)(nil),    // 24: shardstream.v1.Recovery
-	nil,                 // 25: shardstream.v1.Stream.TagsEntry
-	nil,                 // 26: shardstream.v1.Queue.StartsEntry
-	nil,                 // 27: shardstream.v1.Consumer.TagsEntry
-	(*Channel)(nil),     // 28: shardstream.v1.Channel
+	(ErrorKind)(0),       // 0: shardstream.v1.ErrorKind
+	(StreamStatus)(0),    // 1: shardstream.v1.StreamStatus
+	(StreamMode)(0),      // 2: shardstream.v1.StreamMode
+	(ShardState)(0),      // 3: shardstream.v1.ShardState
+	(ReplicaState)(0),    // 4: shardstream.v1.ReplicaState
+	(BrokerState)(0),     // 5: shardstream.v1.BrokerState
+	(ConsumerStatus)(0),  // 6: shardstream.v1.ConsumerStatus
+	(ShardMetric)(0),     // 7: shardstream.v1.ShardMetric
+	(*ClusterInfo)(nil),  // 8: shardstream.v1.ClusterInfo
+	(*Archive)(nil),      // 9: shardstream.v1.Archive
+	(*ShardArchive)(nil), // 10: shardstream.v1.ShardArchive
+	(*ArchiveSpan)(nil),  // 11: shardstream.v1.ArchiveSpan
+	(*Quota)(nil),        // 12: shardstream.v1.Quota
+	(*Commitment)(nil),   // 13: shardstream.v1.Commitment
+	(*Limits)(nil),       // 14: shardstream.v1.Limits
+	(*Broker)(nil),       // 15: shardstream.v1.Broker
+	(*Stream)(nil),       // 16: shardstream.v1.Stream
+	(*Deletion)(nil),     // 17: shardstream.v1.Deletion
+	(*Queue)(nil),        // 18: shardstream.v1.Queue
+	(*QueueStart)(nil),   // 19: shardstream.v1.QueueStart
+	(*DemandPeak)(nil),   // 20: shardstream.v1.DemandPeak
+	(*Consumer)(nil),     // 21: shardstream.v1.Consumer
+	(*DataKey)(nil),      // 22: shardstream.v1.DataKey
+	(*Resharding)(nil),   // 23: shardstream.v1.Resharding
+	(*HashRange)(nil),    // 24: shardstream.v1.HashRange
+	(*Replica)(nil),      // 25: shardstream.v1.Replica
+	(*Shard)(nil),        // 26: shardstream.v1.Shard
+	(*Recovery)(nil),     // 27: shardstream.v1.Recovery
+	nil,                  // 28: shardstream.v1.Stream.TagsEntry
+	nil,                  // 29: shardstream.v1.Queue.StartsEntry
+	nil,                  // 30: shardstream.v1.Consumer.TagsEntry
+	(*Channel)(nil),      // 31: shardstream.v1.Channel
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
-	11, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
-	10, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
-	9,  // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
-	5,  // 3: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
-	1,  // 4: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
-	2,  // 5: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	25, // 6: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	20, // 7: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	18, // 8: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
-	7,  // 9: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	19, // 10: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	17, // 11: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	15, // 12: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
-	14, // 13: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	28, // 14: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	26, // 15: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	6,  // 16: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	27, // 17: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 18: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	21, // 19: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 20: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	22, // 21: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	24, // 22: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	16, // 23: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	14, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
+	13, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
+	12, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
+	9,  // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
+	11, // 4: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
+	5,  // 5: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
+	1,  // 6: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
+	2,  // 7: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
+	28, // 8: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	23, // 9: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	21, // 10: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	7,  // 11: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
+	22, // 12: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	20, // 13: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	18, // 14: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	17, // 15: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
+	31, // 16: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	29, // 17: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	6,  // 18: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	30, // 19: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 20: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	24, // 21: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 22: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	25, // 23: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	27, // 24: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	10, // 25: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	19, // 26: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -2648,7 +2890,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   20,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,141 @@
+package metadata
+
+import (
+	"slices"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// Era counts the recoveries after which new records have taken the offsets of lost records. Within an
+// era, a committed record never changes.
+func Era(sh *pb.Shard) (era uint32) {
+	for _, r := range sh.GetRecoveries() {
+		if r.BehindEnd {
+			era++
+		}
+	}
+	return era
+}
+
+// ArchivedEnd returns the offset below which all records of a shard are archived or expired.
+func ArchivedEnd(sh *pb.Shard) uint64 {
+	return max(sh.GetArchive().GetStart(), lastSpan(sh.GetArchive()).GetEnd())
+}
+
+// ArchivedMs returns a time after which no archived record of a shard arrived, Unix ms.
+func ArchivedMs(sh *pb.Shard) int64 { return lastSpan(sh.GetArchive()).GetLastMs() }
+
+func lastSpan(a *pb.ShardArchive) *pb.ArchiveSpan {
+	if n := len(a.GetSpans()); n > 0 {
+		return a.Spans[n-1]
+	}
+	return nil
+}
+
+// ArchiveIsFree reports whether another archive may replace the cluster's archive, because no shard
+// needs it, and no broker except node has access to it.
+func (s *State) ArchiveIsFree(node string) bool {
+	free := !slices.ContainsFunc(s.cluster.GetArchive().GetNodes(), func(n string) bool { return n != node && s.isMember(n) })
+	s.each(func(e *entry) {
+		free = free && !slices.ContainsFunc(e.shards, func(sh *pb.Shard) bool { return len(sh.GetArchive().GetSpans()) > 0 })
+	})
+	return free
+}
+
+func (s *State) isMember(node string) bool {
+	b := s.Broker(node)
+	return b != nil && b.GetState() != pb.BrokerState_BROKER_STATE_GONE
+}
+
+func (d *draft) joinArchive(c *pb.JoinArchive) *pb.CommandResult {
+	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
+		return res
+	}
+	old, id := d.cluster.GetArchive(), c.GetArchiveId()
+	a := &pb.Archive{Id: old.GetId(), Location: old.GetLocation()}
+	switch {
+	case id == "" && old == nil:
+		return &pb.CommandResult{}
+	case id == "" || id == old.GetId():
+		a.Nodes = slices.DeleteFunc(slices.Clone(old.GetNodes()), func(n string) bool { return n == c.GetNodeId() || !d.isMember(n) })
+	case d.ArchiveIsFree(c.GetNodeId()):
+		a.Id, a.Location = id, c.GetLocation()
+	default:
+		return refuse(stream.Stale, "the cluster already has the archive %s", old.GetLocation())
+	}
+	if id != "" {
+		a.Nodes = append(a.Nodes, c.GetNodeId())
+		slices.Sort(a.Nodes)
+	}
+	d.editCluster().Archive = a
+	return &pb.CommandResult{}
+}
+
+// archiveShards applies the changes that shards' leaders report. A refused item does not fail the command.
+func (d *draft) archiveShards(c *pb.ArchiveShards) *pb.CommandResult {
+	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
+		return res
+	}
+	if a := d.cluster.GetArchive(); a == nil || a.GetId() != c.GetArchiveId() {
+		return refuse(stream.Stale, "the cluster has another archive")
+	}
+	items := make([]pb.ErrorKind, len(c.GetChanges()))
+	for i, change := range c.GetChanges() {
+		items[i] = pb.ErrorKind(d.archiveShard(c.GetNodeId(), change))
+	}
+	return &pb.CommandResult{Items: items}
+}
+
+// archiveShard checks the epoch, so every later leader has the change in its metadata before it leads (T1).
+func (d *draft) archiveShard(node string, c *pb.ArchiveChange) stream.Kind {
+	sh := d.Shard(c.GetStreamId(), c.GetShard())
+	old := sh.GetArchive()
+	end := max(ArchivedEnd(sh), c.GetStart())
+	switch {
+	case sh == nil:
+		return stream.NotFound
+	case IsLedger(d.Stream(c.GetStreamId())):
+		return stream.Invalid
+	case sh.GetEpoch() != c.GetEpoch(), LeaderNode(sh) != node, old.GetUnsure() != c.GetFound():
+		return stream.Stale
+	case c.GetFrom() > end:
+		return stream.Gap
+	}
+	a := &pb.ShardArchive{Start: old.GetStart(), FirstMs: old.GetFirstMs(), Spans: slices.Clone(old.GetSpans())}
+	if c.GetStart() >= a.Start {
+		a.Start, a.FirstMs = c.GetStart(), c.GetFirstMs()
+	}
+	if c.GetTo() > end {
+		span := &pb.ArchiveSpan{ClusterId: d.cluster.GetId(), Era: Era(sh), End: c.GetTo(), LastMs: max(c.GetLastMs(), ArchivedMs(sh))}
+		if last := lastSpan(old); c.GetFound() || last.GetClusterId() == span.ClusterId && last.GetEra() == span.Era {
+			span.ClusterId, span.Era = last.GetClusterId(), last.GetEra()
+			a.Spans = a.Spans[:len(a.Spans)-1]
+		}
+		a.Spans = append(a.Spans, span)
+	}
+	from := a.Start
+	a.Spans = slices.DeleteFunc(a.Spans, func(s *pb.ArchiveSpan) bool {
+		empty := s.GetEnd() <= from
+		from = max(from, s.GetEnd())
+		return empty
+	})
+	// The version stays, because the compare-and-sets of replication do not depend on the archive.
+	sh = copyShard(sh)
+	sh.Archive = a
+	d.edit(d.entry(sh.GetStreamId())).shards[sh.GetNumber()] = sh
+	return 0
+}
+
+// refoundArchive marks a shard's archive as unsure. The previous cluster may have archived and trimmed
+// more records than this metadata knows, and they must not count as expired.
+func (d *draft) refoundArchive(sh *pb.Shard, ledger bool) {
+	old := sh.GetArchive()
+	switch {
+	case ledger || d.cluster.GetArchive() == nil:
+		sh.Archive = nil
+	case !old.GetUnsure():
+		next := &pb.ArchiveSpan{ClusterId: d.before.cluster.GetId(), Era: Era(sh), End: ArchivedEnd(sh), LastMs: ArchivedMs(sh)}
+		sh.Archive = &pb.ShardArchive{Start: old.GetStart(), FirstMs: old.GetFirstMs(), Spans: append(slices.Clip(old.GetSpans()), next), Unsure: true}
+	}
+}

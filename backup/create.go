@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -154,7 +154,7 @@ func partsOf(view *metadata.View, ledgers bool) (parts []*part) {
 	for _, s := range view.ByID {
 		for _, shard := range s.Shards {
 			if id := (stream.ShardID{Stream: stream.StreamID(s.Id), Number: shard.Number}); metadata.IsLedger(s.Stream) == ledgers && shardOf(view, id) != nil {
-				parts = append(parts, &part{Shard: id, Era: eraOf(shard)})
+				parts = append(parts, &part{Shard: id, Era: metadata.Era(shard)})
 			}
 		}
 	}
@@ -221,17 +221,17 @@ func (c *creator) checkHistory(ctx context.Context, view *metadata.View, p *part
 		return nil
 	}
 	last := chunks[len(chunks)-1]
-	r, err := c.source.Read(ctx, p.Shard, last.to-1)
+	r, err := c.source.Read(ctx, p.Shard, last.To-1)
 	if err != nil {
 		return err
 	}
-	differs := r.HighWatermark < last.to
+	differs := r.HighWatermark < last.To
 	if len(r.Batches) > 0 {
 		b, err := stream.CheckBatch(r.Batches[0])
 		if err != nil {
 			return err
 		}
-		differs = uint64(b.Base()) < last.to && (uint64(b.End()) != last.to || b.Arrival() != last.lastMs)
+		differs = uint64(b.Base()) < last.To && (uint64(b.End()) != last.To || b.Arrival() != last.LastMs)
 	}
 	if differs {
 		return fmt.Errorf("%s lacks records that this location has, so the cluster has gone back in time: name an empty directory or another prefix", title(view, p.Shard))
@@ -243,7 +243,7 @@ func (c *creator) checkHistory(ctx context.Context, view *metadata.View, p *part
 // start passes the copy.
 func (c *creator) copy(ctx context.Context, p *part, ledger bool) error {
 	_, next := cover(c.have[p.dir(c.cluster)], p.Start, p.End)
-	open, content := chunk{from: next}, []byte(nil)
+	open, content := chunk.Chunk{From: next}, []byte(nil)
 	for next < p.End {
 		r, err := c.source.Read(ctx, p.Shard, next)
 		if err != nil {
@@ -259,7 +259,7 @@ func (c *creator) copy(ctx context.Context, p *part, ledger bool) error {
 			}
 			if start > next {
 				p.Start = min(start, p.End)
-				next, open, content = p.Start, chunk{from: p.Start}, content[:0]
+				next, open, content = p.Start, chunk.Chunk{From: p.Start}, content[:0]
 				continue
 			}
 		}
@@ -273,17 +273,17 @@ func (c *creator) copy(ctx context.Context, p *part, ledger bool) error {
 				return err
 			}
 			if uint64(b.Base()) < p.End {
-				content, reached, open.lastMs = append(content, b...), uint64(b.End()), b.Arrival()
+				content, reached, open.LastMs = append(content, b...), uint64(b.End()), b.Arrival()
 			}
 		}
 		c.progress.Done.Add(int64(reached - next))
 		if next = reached; next >= p.End || len(content) >= chunkBytes {
-			open.to, open.crc = next, crc32.Checksum(content, castagnoli)
-			if err := c.bucket.Put(ctx, p.dir(c.cluster)+open.name(), content); err != nil {
+			open.To, open.CRC = next, chunk.Checksum(content)
+			if err := c.bucket.Put(ctx, p.dir(c.cluster)+open.Name(), content); err != nil {
 				return err
 			}
 			c.progress.Bytes.Add(int64(len(content)))
-			open, content = chunk{from: next, lastMs: open.lastMs}, content[:0]
+			open, content = chunk.Chunk{From: next, LastMs: open.LastMs}, content[:0]
 		}
 	}
 	return nil
@@ -296,7 +296,7 @@ func (c *creator) finish(ctx context.Context, name string, view, now *metadata.V
 		return err
 	}
 	for _, p := range parts {
-		if shard := shardOf(now, p.Shard); shard != nil && eraOf(shard) != p.Era {
+		if shard := shardOf(now, p.Shard); shard != nil && metadata.Era(shard) != p.Era {
 			return fmt.Errorf("%s was recovered during the backup: run the backup again", title(view, p.Shard))
 		}
 		if _, reached := cover(have[p.dir(c.cluster)], p.Start, p.End); reached < p.End {
@@ -345,7 +345,7 @@ func Prune(ctx context.Context, b bucket.Bucket, before time.Time, dryRun bool) 
 	}
 	for dir, all := range have {
 		for _, c := range all {
-			if c.Modified.Before(before) && !slices.ContainsFunc(needed[dir], func(p *part) bool { return c.from < p.End && p.Start < c.to }) {
+			if c.Modified.Before(before) && !slices.ContainsFunc(needed[dir], func(p *part) bool { return c.From < p.End && p.Start < c.To }) {
 				chunks, bytes = append(chunks, c.Key), bytes+c.Size
 			}
 		}

@@ -5,8 +5,7 @@
 //	backups/TIME                                  a manifest: the metadata, and each shard's offsets
 //	records/CLUSTER/STREAM/SHARD.ERA/FROM-TO-LAST-CRC  a chunk: the batches of the offsets [FROM, TO)
 //
-// A chunk has the batches byte for byte, so encrypted records stay encrypted. LAST is the arrival
-// time of its last batch, and CRC is the CRC32C of the whole chunk. A manifest names no chunks: any
+// Package chunk defines the chunks. A manifest names no chunks: any
 // chunks that cover its offsets will do, because committed records never change within an era. So all
 // backups share their chunks, and an interrupted backup continues where it stopped.
 package backup
@@ -18,7 +17,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"path"
 	"slices"
@@ -27,8 +25,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/chunk"
 	"shardstream/internal/bucket"
-	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
@@ -40,8 +38,6 @@ const (
 	// shardsAtOnce limits the memory: each shard in progress holds about two chunks.
 	shardsAtOnce = 8
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // manifest describes one backup. It is stored as JSON with gzip, which adds a checksum.
 type manifest struct {
@@ -55,20 +51,10 @@ type manifest struct {
 // part is what a backup has of one shard: the offsets [Start, End).
 type part struct {
 	Shard      stream.ShardID
-	Era        int
+	Era        uint32
 	Start, End uint64
 
 	gone bool // the shard has vanished during the backup
-}
-
-// eraOf counts the recoveries after which new records have taken the offsets of lost records.
-func eraOf(sh *pb.Shard) (era int) {
-	for _, r := range sh.GetRecoveries() {
-		if r.BehindEnd {
-			era++
-		}
-	}
-	return era
 }
 
 func (p *part) dir(cluster string) string {
@@ -125,20 +111,14 @@ func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest,
 	return &m, nil
 }
 
-// chunk is an object with records. Offsets in [from, to) that it lacks are a hole in the shard.
-type chunk struct {
+// object is a chunk in the bucket.
+type object struct {
 	bucket.Object
-	from, to uint64
-	lastMs   int64
-	crc      uint32
+	chunk.Chunk
 }
 
-const chunkLayout = "%020d-%020d-%d-%08x"
-
-func (c chunk) name() string { return fmt.Sprintf(chunkLayout, c.from, c.to, c.lastMs, c.crc) }
-
 // inventory has the chunks of each directory, sorted by their first offset.
-type inventory map[string][]chunk
+type inventory map[string][]object
 
 func listChunks(ctx context.Context, b bucket.Bucket, prefix string) (inventory, error) {
 	objects, err := b.List(ctx, prefix)
@@ -146,9 +126,8 @@ func listChunks(ctx context.Context, b bucket.Bucket, prefix string) (inventory,
 	all := make(inventory)
 	for _, o := range objects {
 		dir, name := path.Split(o.Key)
-		c := chunk{Object: o}
-		if _, err := fmt.Sscanf(name, "%d-%d-%d-%x", &c.from, &c.to, &c.lastMs, &c.crc); err == nil && c.name() == name {
-			all[dir] = append(all[dir], c)
+		if c, ok := chunk.Parse(name); ok {
+			all[dir] = append(all[dir], object{o, c})
 		}
 	}
 	return all, err
@@ -156,31 +135,24 @@ func listChunks(ctx context.Context, b bucket.Bucket, prefix string) (inventory,
 
 // cover returns chunks that have the offsets from start on without a gap, and the offset that they
 // reach. That offset is at least end if the chunks are complete.
-func cover(chunks []chunk, start, end uint64) (chain []chunk, reached uint64) {
+func cover(chunks []object, start, end uint64) (chain []object, reached uint64) {
 	reached = start
 	for _, c := range chunks {
-		if reached < end && c.from <= reached && reached < c.to {
-			chain, reached = append(chain, c), c.to
+		if reached < end && c.From <= reached && reached < c.To {
+			chain, reached = append(chain, c), c.To
 		}
 	}
 	return chain, reached
 }
 
 // read returns a chunk's batches, and verifies all checksums (I14).
-func (c chunk) read(ctx context.Context, b bucket.Bucket) (batches []stream.Batch, err error) {
+func (c object) read(ctx context.Context, b bucket.Bucket) (batches []stream.Batch, err error) {
 	content, err := b.Get(ctx, c.Key)
 	if err != nil {
 		return nil, err
 	}
-	if crc32.Checksum(content, castagnoli) != c.crc {
-		err = stream.Corrupt
-	}
-	for len(content) > 0 && err == nil {
-		var batch stream.Batch
-		batch, err = stream.CheckBatch(content)
-		batches, content = append(batches, batch), content[len(batch):]
-	}
-	if err != nil {
+	batches, ok := c.Batches(content)
+	if !ok {
 		return nil, fmt.Errorf("%s fails its checksum: delete it, and the next backup copies these records again if the cluster still has them", c.Key)
 	}
 	return batches, nil

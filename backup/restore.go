@@ -27,7 +27,7 @@ type Backup struct {
 	state  *metadata.State
 	view   *metadata.View
 	parts  []*part
-	chunks map[*part][]chunk
+	chunks map[*part][]object
 }
 
 // Open returns a backup. If until is not zero, the backup omits the records that arrived after that
@@ -54,7 +54,7 @@ func Open(ctx context.Context, b bucket.Bucket, name string, until time.Time) (*
 	if err != nil {
 		return nil, err
 	}
-	k := &Backup{bucket: b, name: name, until: until, parts: m.Parts, chunks: make(map[*part][]chunk)}
+	k := &Backup{bucket: b, name: name, until: until, parts: m.Parts, chunks: make(map[*part][]object)}
 	if k.state, err = metadata.ReadSnapshot(bytes.NewReader(m.Metadata)); err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func Open(ctx context.Context, b bucket.Bucket, name string, until time.Time) (*
 // cut ends a part before its first record that arrived after k.until.
 func (k *Backup) cut(ctx context.Context, p *part) error {
 	ms := k.until.UnixMilli()
-	i := slices.IndexFunc(k.chunks[p], func(c chunk) bool { return c.lastMs > ms })
+	i := slices.IndexFunc(k.chunks[p], func(c object) bool { return c.LastMs > ms })
 	if i < 0 || metadata.IsLedger(k.state.Stream(uint64(p.Shard.Stream))) {
 		return nil
 	}
@@ -118,7 +118,7 @@ func (k *Backup) batches(ctx context.Context, p *part, progress *Progress, f fun
 			progress.Done.Add(int64(b.Count()))
 			progress.Bytes.Add(int64(len(b)))
 		}
-		next = c.to
+		next = c.To
 	}
 	return nil
 }

@@ -396,7 +396,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	b.watchdog = &watchdog{fail: b.fail, stalledFor: func() time.Duration { return max(b.records.Stalled(), b.meta.StoreStalled()) }}
 	cfg := shards.Config{
 		Control: b.control, Incarnation: incarnation, Records: b.records, ShardLimits: b.cfg.ShardLimits, CatchUpRate: b.cfg.CatchUpRate,
-		LoadsEvery: b.cfg.OnDemand.Interval / controller.ReportsPerInterval, Logger: b.logger,
+		LoadsEvery: b.cfg.OnDemand.Interval / controller.ReportsPerInterval, Archive: b.cfg.Archive, Logger: b.logger,
 	}
 	if b.group != nil {
 		b.session = link.NewSession(link.SessionConfig{
@@ -435,7 +435,7 @@ func (b *Broker) serve(running context.Context) {
 	if b.cfg.Registerer != nil {
 		lags := &b.cluster.lags
 		lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster
-		b.cfg.Registerer.MustRegister(collector{b}, channelCollector{b}, b.queues, b.leases, lags, b.syncs.seconds)
+		b.cfg.Registerer.MustRegister(collector{b}, channelCollector{b}, b.queues, b.leases, b.host.Archive, lags, b.syncs.seconds)
 		b.running.Go(func() { lags.Run(running) })
 	}
 	b.running.Go(func() { b.watchdog.run(running) })

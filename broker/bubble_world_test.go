@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"shardstream/broker/archive"
 	"shardstream/broker/member"
 	"shardstream/broker/member/memnet"
 	"shardstream/broker/recordlog/vfs"
@@ -36,6 +37,7 @@ type bubbleCluster struct {
 	logger *slog.Logger
 	loads  []*bubbleLoad
 
+	archive            func(node string) archive.Config // nil without an archive
 	replaceAfter       time.Duration
 	catchUpRate        int64
 	diskReserve        int64
@@ -148,6 +150,9 @@ func (n *bubbleNode) config() Config {
 		dial:   c.net.dialer(n.machine),
 		wall:   func() int64 { return time.Now().UnixMilli() + time.Duration(n.clockAhead.Load()).Milliseconds() },
 		gossip: func(m *member.Config) { m.Transport = c.gossip.Transport(n.machine + ":7072") },
+	}
+	if c.archive != nil {
+		cfg.Archive = c.archive(n.name)
 	}
 	if len(c.nodes) == 1 {
 		cfg.Lone, cfg.Join, cfg.BootstrapExpect = true, nil, 0

@@ -303,7 +303,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		Version: s.version, StartedMs: s.startedMs, Raft: s.raftStatus(),
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
-		FsyncNs: s.syncs.median().Nanoseconds(),
+		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(),
 	}
 	if s.tls != nil {
 		response.TlsMode, response.CertificateExpiryMs = string(s.tls.Mode()), s.tls.Expiry().UnixMilli()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/broker/archive"
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog/vfs"
@@ -73,6 +74,8 @@ type Config struct {
 	// should have the same value.
 	ShardLimits bool
 	OnDemand    ondemand.Rules // for scaling on-demand streams while this node is the controller
+
+	Archive archive.Config
 
 	JournalBudget int64         // bytes of journal before a checkpoint; default 2 GiB
 	TailCache     int64         // bytes of recent batches in memory; default 64 MiB

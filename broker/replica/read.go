@@ -67,8 +67,14 @@ func (r *Replica) Expire(cutoff int64) {
 	r.mu.Lock()
 	r.repeats.expire(r.env.Elapsed())
 	r.unlock()
-	if hw, _, err := r.serving("replica.Expire"); err == nil {
-		r.sendStart(r.log.TrimBefore(cutoff, hw))
+	r.TrimBefore(cutoff, ^stream.Offset(0))
+}
+
+// TrimBefore deletes the committed records below an offset that arrived before a time (Unix ms), if
+// this replica leads.
+func (r *Replica) TrimBefore(ms int64, limit stream.Offset) {
+	if hw, _, err := r.serving("replica.TrimBefore"); err == nil {
+		r.sendStart(r.log.TrimBefore(ms, min(limit, hw)))
 	}
 }
 

@@ -210,8 +210,8 @@ func (s *Data) hasDataKey(b stream.Batch) bool {
 }
 
 // Read returns whole batches, starting with the batch that contains the offset.
-func (s *Data) Read(_ context.Context, req *pb.ReadRequest) (*pb.ReadResponse, error) {
-	r, err := s.read(shardOf(req.Shard), stream.Offset(req.Offset),
+func (s *Data) Read(ctx context.Context, req *pb.ReadRequest) (*pb.ReadResponse, error) {
+	r, err := s.read(ctx, shardOf(req.Shard), stream.Offset(req.Offset),
 		min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), link.MaxReadBytes), req.ForQueue)
 	if err != nil {
 		return &pb.ReadResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, nil
@@ -227,7 +227,7 @@ func (s *Data) Read(_ context.Context, req *pb.ReadRequest) (*pb.ReadResponse, e
 	return response, nil
 }
 
-func (s *Data) read(id stream.ShardID, from stream.Offset, maxRecords, maxBytes int, forQueue bool) (replica.ReadResult, error) {
+func (s *Data) read(ctx context.Context, id stream.ShardID, from stream.Offset, maxRecords, maxBytes int, forQueue bool) (replica.ReadResult, error) {
 	h, err := s.Host.reading(id)
 	if err != nil {
 		return replica.ReadResult{}, err
@@ -243,7 +243,7 @@ func (s *Data) read(id stream.ShardID, from stream.Offset, maxRecords, maxBytes 
 		}
 	}
 	began := time.Now()
-	r, err := h.Read(from, s.Host.cutoff(h), maxRecords, maxBytes)
+	r, err := s.Host.Archive.Read(ctx, s.Host.whole(h), from, maxRecords, maxBytes)
 	if err != nil || forQueue {
 		return r, err
 	}
@@ -260,15 +260,15 @@ func (s *Data) read(id stream.ShardID, from stream.Offset, maxRecords, maxBytes 
 }
 
 // Locate returns the offset of a position.
-func (s *Data) Locate(_ context.Context, req *pb.LocateRequest) (*pb.LocateResponse, error) {
-	o, err := s.locate(req)
+func (s *Data) Locate(ctx context.Context, req *pb.LocateRequest) (*pb.LocateResponse, error) {
+	o, err := s.locate(ctx, req)
 	if err != nil {
 		return &pb.LocateResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, nil
 	}
 	return &pb.LocateResponse{Offset: uint64(o)}, nil
 }
 
-func (s *Data) locate(req *pb.LocateRequest) (stream.Offset, error) {
+func (s *Data) locate(ctx context.Context, req *pb.LocateRequest) (stream.Offset, error) {
 	h, err := s.Host.reading(shardOf(req.Shard))
 	if err != nil {
 		return 0, err
@@ -278,16 +278,15 @@ func (s *Data) locate(req *pb.LocateRequest) (stream.Offset, error) {
 			return 0, err
 		}
 	}
-	cutoff := s.Host.cutoff(h)
 	switch req.Position {
 	case pb.Position_POSITION_NONE:
 		return 0, nil
 	case pb.Position_POSITION_TRIM_HORIZON:
-		return h.Start(cutoff)
+		return s.Host.Archive.Oldest(ctx, s.Host.whole(h))
 	case pb.Position_POSITION_LATEST:
 		return h.Latest()
 	case pb.Position_POSITION_AT_TIME:
-		return h.FindTime(req.TimeMs, cutoff)
+		return s.Host.Archive.FindTime(ctx, s.Host.whole(h), req.TimeMs)
 	}
 	return 0, stream.Errorf(stream.Invalid, "broker.Locate", "unknown position %d", req.Position)
 }

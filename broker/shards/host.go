@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/broker/archive"
 	"shardstream/broker/link"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
@@ -36,8 +37,9 @@ type Host struct {
 	loads       *loadReporter
 	clock       *link.Clock
 	logger      *slog.Logger
-	wakeRestore chan struct{}        // capacity 1; has a value if unrestored has replicas
-	Memory      *replica.Memory      // memory for the requests by which replicas recognise repeats (I22)
+	wakeRestore chan struct{}   // capacity 1; has a value if unrestored has replicas
+	Memory      *replica.Memory // memory for the requests by which replicas recognise repeats (I22)
+	Archive     *archive.Archive
 	Limits      *Limits              // nil if shards have no limits
 	answered    func() time.Duration // see Config.Answered
 	wakeDamage  chan struct{}        // capacity 1; has a value if there is new damage
@@ -56,6 +58,7 @@ type Host struct {
 // hosted is a shard that has a replica on this node.
 type hosted struct {
 	*replica.Replica
+	log           *recordlog.Replica
 	stream        *hostedStream
 	written       writeCount
 	traffic       traffic
@@ -85,6 +88,24 @@ func (h *Host) cutoff(s *hosted) int64 {
 	return metadata.ExpiredBefore(state.Cluster(), of, h.clock.ExpiryMs(link.TimeOf(state))-silent.Milliseconds())
 }
 
+// whole returns a shard for readers. They must read through h.Archive, because the replica's log
+// lacks the archived records.
+func (h *Host) whole(s *hosted) archive.Shard {
+	return archive.Shard{Replica: s.Replica, Log: s.log, Cutoff: h.cutoff(s)}
+}
+
+// archiveShards archives the shards that this node leads, until ctx ends.
+func (h *Host) archiveShards(ctx context.Context) {
+	h.Archive.Run(ctx, func() (led []archive.Shard) {
+		h.each(func(s *hosted) {
+			if s.Leading() {
+				led = append(led, h.whole(s))
+			}
+		})
+		return led
+	})
+}
+
 type Config struct {
 	Control     *link.Control
 	Incarnation uint64
@@ -92,6 +113,7 @@ type Config struct {
 	// Answered returns how long ago the raft leader answered a beat; nil on a lone node.
 	Answered    func() time.Duration
 	ShardLimits bool
+	Archive     archive.Config
 	CatchUpRate int64         // bytes per second for followers that are behind
 	LoadsEvery  time.Duration // time between two reports of the load of on-demand streams
 	Logger      *slog.Logger
@@ -104,7 +126,7 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 	ctl, node := cfg.Control, stream.NodeID(cfg.Control.Node)
 	e := newEnv(node, cfg.Incarnation, ctl.Clock, ctl, cfg.Logger)
 	h := newHost(node, cfg.Incarnation, cfg.Records, ctl.Meta, e, cfg.Logger)
-	h.answered = cfg.Answered
+	h.answered, h.Archive = cfg.Answered, archive.New(cfg.Archive, ctl, cfg.Incarnation, cfg.Logger)
 	if cfg.ShardLimits {
 		h.Limits = NewLimits(ctl.Clock.Since)
 	}
@@ -123,7 +145,7 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 // Run makes the replicas follow the metadata until ctx ends.
 func (h *Host) Run(ctx context.Context) {
 	var running sync.WaitGroup
-	for _, work := range []func(context.Context){h.env.tick, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.loads.run} {
+	for _, work := range []func(context.Context){h.env.tick, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.loads.run, h.archiveShards} {
 		running.Go(func() { work(ctx) })
 	}
 	running.Wait()
@@ -351,6 +373,8 @@ type plan struct {
 type hosting struct {
 	key  stream.ReplicaKey
 	view replica.View
+	// minEnd is the archived end if the replica leads. Only after a recovery can its log end earlier.
+	minEnd stream.Offset
 }
 
 // reconcile does what the pending shards need. It returns the time until the next call.
@@ -449,7 +473,11 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		p.stop = append(p.stop, id)
 		return
 	}
-	p.serve = append(p.serve, hosting{key, ViewOf(state, shard)})
+	serve := hosting{key: key, view: ViewOf(state, shard)}
+	if shard.Leader == mine.Id && slices.ContainsFunc(shard.Recoveries, func(r *pb.Recovery) bool { return r.BehindEnd && r.ReplicaId == mine.Id }) {
+		serve.minEnd = stream.Offset(metadata.ArchivedEnd(shard))
+	}
+	p.serve = append(p.serve, serve)
 }
 
 // superseded returns the copies on this disk that a command has removed from the shard:
@@ -486,7 +514,7 @@ func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaK
 func ViewOf(state *metadata.State, shard *pb.Shard) replica.View {
 	v := replica.View{
 		Version: shard.Version, Epoch: stream.Epoch(shard.Epoch), Leader: stream.ReplicaID(shard.Leader), MinInSync: int(shard.MinInSync),
-		CreatedMs: shard.CreatedMs,
+		CreatedMs: max(shard.CreatedMs, metadata.ArchivedMs(shard)), // an empty log does not know the last arrival time (I20)
 		Open:      shard.State == pb.ShardState_SHARD_STATE_OPEN,
 		// A sealed shard only waits for the other parents of its reshard.
 		Sealing: shard.State == pb.ShardState_SHARD_STATE_SEALING && !shard.Sealed,
@@ -568,6 +596,15 @@ func (h *Host) execute(ctx context.Context, p *plan) error {
 			failed = append(failed, stream.Errorf(stream.Unavailable, "shards.execute", "replica %s can't be served yet", s.key))
 			continue
 		}
+		if r := h.records.Replica(s.key); r.End() < s.minEnd {
+			// The archive has all records of this copy, and more. The journal makes the restart durable
+			// before the epoch in which the replica leads.
+			h.stopServing(s.key.Shard)
+			if err := r.Restart(s.minEnd, func(error) {}); err != nil {
+				failed = append(failed, err)
+				continue
+			}
+		}
 		h.serve(s.key).SetView(s.view)
 	}
 	p.report = slices.DeleteFunc(p.report, func(r *pb.ReplicaRef) bool {
@@ -593,6 +630,7 @@ func (h *Host) serve(key stream.ReplicaKey) *hosted {
 	defer h.mu.Unlock()
 	s := &hosted{
 		Replica: replica.New(key, h.node, h.incarnation, h.records.Replica(key), h.env, h.Memory),
+		log:     h.records.Replica(key),
 		stream:  h.streams[key.Shard.Stream],
 	}
 	if s.stream.leases { // consumers can't read without their leases

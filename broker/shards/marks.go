@@ -95,7 +95,7 @@ func (h *Host) addMark(event *pb.MarksEvent, s *hosted, m *marked) bool {
 	}
 	start := m.sent.GetLogStart()
 	if now := h.clock.Since(); m.sent.GetEpoch() != uint32(epoch) || now-m.startAt >= startEvery {
-		visible, err := s.Start(h.cutoff(s))
+		visible, err := h.Archive.Start(h.whole(s))
 		if err != nil {
 			return false
 		}

@@ -34,7 +34,7 @@ func (s *Data) Progress(ctx context.Context, req *pb.ProgressRequest) (*pb.Progr
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		p, err := c.shard(q, response.NowMs)
+		p, err := c.shard(ctx, q, response.NowMs)
 		if err != nil {
 			p = &pb.ShardProgress{Problem: err.Error()}
 		}
@@ -43,7 +43,7 @@ func (s *Data) Progress(ctx context.Context, req *pb.ProgressRequest) (*pb.Progr
 	return response, nil
 }
 
-func (c *progressCall) shard(q *pb.ProgressQuery, nowMs int64) (*pb.ShardProgress, error) {
+func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int64) (*pb.ShardProgress, error) {
 	id := shardOf(q.Shard)
 	h, err := c.host.reading(id)
 	if err != nil {
@@ -54,9 +54,9 @@ func (c *progressCall) shard(q *pb.ProgressQuery, nowMs int64) (*pb.ShardProgres
 	if log == nil {
 		return nil, stream.Errorf(stream.NotLeader, "broker.Progress", "this node does not lead shard %s", id)
 	}
-	start, startErr := h.Start(c.host.cutoff(h))
+	start, startErr := c.host.Archive.Start(c.host.whole(h))
 	if q.FromMs != 0 {
-		start, startErr = h.FindTime(q.FromMs, c.host.cutoff(h))
+		start, startErr = c.host.Archive.FindTime(ctx, c.host.whole(h), q.FromMs)
 	}
 	end, err := h.Latest()
 	if err := cmp.Or(startErr, err); err != nil {
@@ -75,6 +75,10 @@ func (c *progressCall) shard(q *pb.ProgressQuery, nowMs int64) (*pb.ShardProgres
 		if o >= end {
 			continue
 		}
+		if o < log.Start() {
+			c.archived(ctx, h, r, o, q.SpanBytes)
+			continue
+		}
 		if q.SpanBytes > 0 {
 			spanEnd, bytes := log.Span(o, end, int64(min(q.SpanBytes, 1<<40)))
 			r.SpanEnd, r.SpanBytes = uint64(spanEnd), uint64(bytes)
@@ -89,6 +93,19 @@ func (c *progressCall) shard(q *pb.ProgressQuery, nowMs int64) (*pb.ShardProgres
 		r.ArrivalMs, r.Estimated = cmp.Or(read[o], ms, max(shard.CreatedMs, c.host.cutoff(h))), !exact && read[o] == 0
 	}
 	return p, nil
+}
+
+// archived locates a reader whose next record is in the archive. A caller that wants a span reads that
+// record next, so it is worth loading the record's chunk.
+func (c *progressCall) archived(ctx context.Context, h *hosted, r *pb.ReaderProgress, o stream.Offset, spanBytes uint64) {
+	ctx, cancel := context.WithDeadline(ctx, c.began.Add(maxProgressTime))
+	defer cancel()
+	record := c.host.Archive.Examine(ctx, h.Key().Shard, o, spanBytes > 0)
+	r.ArrivalMs, r.Estimated = max(record.ArrivalMs, c.host.cutoff(h)), !record.Exact
+	if spanBytes > 0 {
+		records := min((spanBytes-1)/record.Size+1, uint64(h.log.Start()-o))
+		r.SpanEnd, r.SpanBytes = uint64(o)+records, records*record.Size
+	}
 }
 
 func (c *progressCall) consumersOf(streamID uint64) map[consumerID]bool {

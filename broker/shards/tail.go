@@ -115,7 +115,7 @@ func (t *tailReader) next(ctx context.Context) (*pb.TailEvent, error) {
 		return event, err
 	}
 	first := t.lastEvent.IsZero()
-	event, err := t.read(first, maxTailRecords)
+	event, err := t.read(ctx, first, maxTailRecords)
 	if event != nil || err != nil {
 		return event, err
 	}
@@ -137,7 +137,7 @@ func (t *tailReader) next(ctx context.Context) (*pb.TailEvent, error) {
 		case <-t.stopped:
 			return nil, errStopping
 		}
-		if event, err := t.read(always, maxTailRecords); event != nil || err != nil {
+		if event, err := t.read(ctx, always, maxTailRecords); event != nil || err != nil {
 			return event, err
 		}
 	}
@@ -173,7 +173,7 @@ func (t *tailReader) waitForShare(ctx context.Context) (*pb.TailEvent, error) {
 		if err := t.sleep(ctx, left); err != nil {
 			return nil, err
 		}
-		return t.read(true, 0)
+		return t.read(ctx, true, 0)
 	}
 	return nil, t.sleep(ctx, d)
 }
@@ -181,7 +181,7 @@ func (t *tailReader) waitForShare(ctx context.Context) (*pb.TailEvent, error) {
 // read returns an event with whole batches, and stops once it has the given number of records. If
 // there is nothing new, it arms t.watch and returns nil, or an empty event if always is set or the
 // shard has ended.
-func (t *tailReader) read(always bool, records int) (*pb.TailEvent, error) {
+func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.TailEvent, error) {
 	h, err := t.host.reading(t.shard)
 	if err != nil {
 		return nil, err
@@ -200,7 +200,7 @@ func (t *tailReader) read(always bool, records int) (*pb.TailEvent, error) {
 			return nil, nil
 		}
 	}
-	r, err := h.Read(t.from, t.host.cutoff(h), records, maxTailBytes)
+	r, err := t.host.Archive.Read(ctx, t.host.whole(h), t.from, records, maxTailBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"shardstream/broker"
+	"shardstream/broker/archive"
 	"shardstream/broker/member"
 	"shardstream/broker/restart"
+	"shardstream/internal/bucket"
 	"shardstream/internal/playground"
 	"shardstream/mtls"
 	"shardstream/ondemand"
@@ -266,6 +268,11 @@ type storageFlags struct {
 	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default}: 64 MiB)."`
 	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The first pass begins at the start."`
 
+	Archive         string        `placeholder:"LOCATION" help:"Move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from AWS's variables and profiles. Give all brokers the same value. Off when empty."`
+	ArchiveEndpoint string        `placeholder:"URL" help:"Address of an S3-compatible server for --archive (default: AWS)."`
+	ArchiveAfter    time.Duration `default:"24h" placeholder:"TIME" help:"How long records stay on the brokers' disks with --archive. Streams whose retention is not longer are not archived (${default})."`
+	ArchiveCache    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB, and 32 MiB for full speed (${default}: 256 MiB)."`
+
 	OnDemand onDemandFlags `embed:"" prefix:"on-demand-"`
 }
 
@@ -278,6 +285,28 @@ func (f *storageFlags) config(logger *slog.Logger) (broker.Config, error) {
 	}
 	if err := cfg.OnDemand.Validate(); err != nil {
 		return cfg, fmt.Errorf("--on-demand-%w", err)
+	}
+	var err error
+	cfg.Archive, err = f.archive(logger)
+	return cfg, err
+}
+
+func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err error) {
+	switch {
+	case f.Archive == "" && f.ArchiveEndpoint != "":
+		return cfg, errors.New("--archive-endpoint needs --archive s3://BUCKET/PREFIX")
+	case f.Archive == "":
+		return cfg, nil
+	case f.ArchiveAfter <= 0:
+		return cfg, fmt.Errorf("--archive-after %v: want a time above zero, such as 24h", f.ArchiveAfter)
+	case f.ArchiveCache < 32<<20:
+		return cfg, fmt.Errorf("--archive-cache %d: want at least 33554432 (32 MiB)", f.ArchiveCache)
+	case f.ArchiveAfter < stream.RepeatWindow:
+		logger.Warn("--archive-after is below 2m, so a put that is retried across a restart or a reshard can be stored twice")
+	}
+	cfg = archive.Config{Location: f.Archive, After: f.ArchiveAfter, CacheBytes: f.ArchiveCache}
+	if cfg.Bucket, err = bucket.Open(context.Background(), f.Archive, f.ArchiveEndpoint); err != nil {
+		return cfg, fmt.Errorf("--archive: %w", err)
 	}
 	return cfg, nil
 }

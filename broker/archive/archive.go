@@ -1,0 +1,207 @@
+// Package archive moves the older records of shards to a bucket, and reads them from there. It works
+// for the shards that its node leads. DESIGN.md describes the design and the invariants T1 to T3.
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+
+	"shardstream/broker/link"
+	"shardstream/broker/recordlog"
+	"shardstream/broker/replica"
+	"shardstream/internal/bucket"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// callTimeout limits one call to the bucket.
+	callTimeout = time.Minute
+	// failureMemory is how long the status shows a failed read.
+	failureMemory = time.Minute
+)
+
+type Config struct {
+	Bucket     bucket.Bucket // nil if the node has no archive
+	Location   string        // of Bucket, for messages
+	After      time.Duration // how long records stay on the brokers' disks
+	CacheBytes int64         // memory for readers; default 256 MiB
+	ChunkBytes int           // the size at which a chunk is complete; default 8 MiB
+}
+
+// Shard is a shard's replica on this node.
+type Shard struct {
+	*replica.Replica
+	Log    *recordlog.Replica
+	Cutoff int64 // records that arrived before this time have expired, Unix ms
+}
+
+// Archive is a node's access to the cluster's archive. A node without a bucket has an Archive too,
+// which refuses reads of archived records.
+type Archive struct {
+	cfg         Config
+	control     *link.Control
+	incarnation uint64
+	logger      *slog.Logger
+	cache       *cache
+
+	// Owned by the goroutine that runs the rounds.
+	newID    string // the id that this node proposes if the cluster has no archive
+	progress map[stream.ShardID]*progress
+
+	roundFailure, readFailure, sweepFailure atomic.Pointer[failure]
+	dueMs                                   atomic.Int64 // when the most overdue upload was due, or 0
+	uploaded, downloaded, deleted           atomic.Int64
+}
+
+type failure struct {
+	err error
+	at  time.Time
+}
+
+func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Logger) *Archive {
+	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, 8<<20)
+	return &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes), newID: uuid.NewString()}
+}
+
+// Run archives the shards that leading returns, and deletes expired chunks, until ctx ends.
+func (a *Archive) Run(ctx context.Context, leading func() []Shard) {
+	defer a.cache.close()
+	var sweeping sync.WaitGroup
+	defer sweeping.Wait()
+	if a.cfg.Bucket != nil {
+		sweeping.Go(func() { a.sweepForever(ctx) })
+	}
+	for pause := time.Duration(0); link.Pause(ctx, pause); {
+		more, err := a.round(ctx, leading)
+		if ctx.Err() != nil {
+			return
+		}
+		a.fail(&a.roundFailure, err)
+		a.cache.expire()
+		// Each round can cost a raft entry, so rounds are as rare as the local time allows.
+		pause = min(max(a.cfg.After/4, time.Second), time.Minute)
+		switch {
+		case a.cfg.Bucket == nil:
+			pause = time.Minute
+		case err != nil:
+			pause = min(pause, 10*time.Second)
+		case more:
+			pause = 0
+		}
+	}
+}
+
+// fail records the outcome of some work. It logs a failure at most twice in failureMemory.
+func (a *Archive) fail(last *atomic.Pointer[failure], err error) {
+	if old := last.Load(); err == nil {
+		last.Store(nil)
+	} else if (old == nil || time.Since(old.at) >= failureMemory/2) && last.CompareAndSwap(old, &failure{err, time.Now()}) {
+		a.logger.Warn("the archive fails; the node tries again", "error", err)
+	}
+}
+
+func (a *Archive) shardOf(id stream.ShardID) *pb.Shard {
+	return a.control.Meta.State().Shard(uint64(id.Stream), id.Number)
+}
+
+// usable returns an error unless the metadata says that this node's bucket is the cluster's archive.
+func (a *Archive) usable() error {
+	switch known := a.control.Meta.State().Cluster().GetArchive(); {
+	case a.cfg.Bucket == nil:
+		return fmt.Errorf("broker %s runs without the cluster's archive: start it with --archive %s", a.control.Node, known.GetLocation())
+	case !slices.Contains(known.GetNodes(), a.control.Node):
+		return fmt.Errorf("broker %s has not found the marker %s%s at %s: set --archive to the cluster's archive, which began at %s",
+			a.control.Node, markersDir, known.GetId(), a.cfg.Location, known.GetLocation())
+	}
+	return nil
+}
+
+// markers returns the keys of the cluster's markers in this node's bucket.
+func (a *Archive) markers(ctx context.Context, cluster *pb.ClusterInfo) ([]string, error) {
+	if a.cfg.Bucket == nil || cluster.GetArchive() == nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	marker := markerOf(cluster)
+	keys, err := a.cfg.Bucket.ListAfter(ctx, markersDir, marker[:len(marker)-1])
+	return slices.DeleteFunc(keys, func(key string) bool { return key < marker || key > marker+afterAll }), err
+}
+
+func (a *Archive) put(ctx context.Context, key string, content []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return a.cfg.Bucket.Put(ctx, key, content)
+}
+
+// join looks for the cluster's marker in the bucket, and tells the metadata whether it is there. If
+// the cluster has no archive, join founds one. It returns nil if the bucket is the cluster's archive now.
+func (a *Archive) join(ctx context.Context) error {
+	state := a.control.Meta.State()
+	cluster := state.Cluster()
+	markers, err := a.markers(ctx, cluster)
+	if err != nil {
+		return err
+	}
+	c := &pb.JoinArchive{NodeId: a.control.Node, Incarnation: a.incarnation, Location: a.cfg.Location}
+	text := []byte("This object identifies the archive of Shardstream cluster " + cluster.GetId() + ". Do not delete it.\n")
+	switch {
+	case slices.Contains(markers, markerOf(cluster)):
+		if c.ArchiveId = cluster.Archive.Id; cluster.RefoundedMs != 0 && !slices.Contains(markers, claimOf(cluster)) {
+			err = a.put(ctx, claimOf(cluster), text)
+		}
+	case a.cfg.Bucket != nil && state.ArchiveIsFree(a.control.Node):
+		if a.newID == cluster.GetArchive().GetId() {
+			a.newID = uuid.NewString() // the bucket was emptied, so it is another archive
+		}
+		c.ArchiveId, err = a.newID, a.put(ctx, markersDir+a.newID, text)
+	}
+	joined := ""
+	if slices.Contains(cluster.GetArchive().GetNodes(), a.control.Node) {
+		joined = cluster.Archive.Id
+	}
+	if err == nil && c.ArchiveId != joined {
+		err = a.propose(ctx, &pb.Command{Op: &pb.Command_JoinArchive{JoinArchive: c}})
+		if errors.Is(err, stream.Stale) && a.control.Meta.State().Cluster().GetArchive().GetId() != cluster.GetArchive().GetId() {
+			return a.join(ctx) // another broker has founded the archive first
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return a.usable()
+}
+
+// propose returns when this node's metadata has the command's outcome.
+func (a *Archive) propose(ctx context.Context, c *pb.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, link.ProposeTimeout)
+	defer cancel()
+	if err := link.CheckFeature(a.control.Meta.State(), c); err != nil {
+		return err
+	}
+	result, err := a.control.Propose(ctx, c)
+	if err == nil {
+		_, err = a.control.Await(ctx, result.Index)
+	}
+	if err == nil && result.Error != pb.ErrorKind_ERROR_KIND_NONE {
+		err = stream.Errorf(stream.Kind(result.Error), "archive.propose", "%s", result.Detail)
+	}
+	return err
+}
+
+// inUse reports whether the node has a bucket, or the cluster needs one.
+func (a *Archive) inUse(state *metadata.State) bool {
+	known := state.Cluster().GetArchive()
+	return a.cfg.Bucket != nil || known != nil && (len(known.Nodes) > 0 || !state.ArchiveIsFree(""))
+}

@@ -1,0 +1,118 @@
+package archive
+
+import (
+	"fmt"
+	"strings"
+
+	"shardstream/chunk"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// This file has the layout of the bucket, and the rules that need no I/O.
+//
+//	archives/ID                                  the marker of an archive
+//	archives/ID.TIME                             a recovered cluster uses the archive since that time
+//	chunks/CLUSTER/STREAM/SHARD.ERA/HI/LO_FIRST_NAME
+//
+// HI and LO are the digits of the chunk's end. So keys sort by the end, one listing finds the chunk
+// of an offset, and no directory becomes huge. FIRST is the arrival time of the first batch, and NAME
+// comes from package chunk.
+const (
+	markersDir = "archives/"
+	chunksDir  = "chunks/"
+	loDigits   = 10_000_000
+	// afterAll sorts after all characters of keys.
+	afterAll = "~"
+)
+
+// object is a chunk in the archive. An object without a key stands for missing chunks.
+type object struct {
+	chunk.Chunk
+	firstMs  int64
+	dir, key string
+}
+
+func dirOf(cluster string, id stream.ShardID, era uint32) string {
+	return fmt.Sprintf("%s%s/%d/%d.%d/", chunksDir, cluster, id.Stream, id.Number, era)
+}
+
+func endKey(dir string, end uint64) string {
+	return fmt.Sprintf("%s%013d/%07d", dir, end/loDigits, end%loDigits)
+}
+
+// keyAfter returns the key after which a directory lists the chunks that end after an offset.
+func keyAfter(dir string, o uint64) string { return endKey(dir, o) + afterAll }
+
+func keyOf(dir string, c chunk.Chunk, firstMs int64) string {
+	return fmt.Sprintf("%s_%d_%s", endKey(dir, c.To), firstMs, c.Name())
+}
+
+// parseKeys returns the chunks among the keys of a directory.
+func parseKeys(dir string, keys []string) (objects []object) {
+	for _, key := range keys {
+		o := object{key: key}
+		var hi, lo uint64
+		var name string
+		_, err := fmt.Sscanf(strings.TrimPrefix(key, dir), "%d/%7d_%d_%s", &hi, &lo, &o.firstMs, &name)
+		if c, ok := chunk.Parse(name); ok && err == nil && c.From < c.To && keyOf(dir, c, o.firstMs) == key {
+			o.Chunk = c
+			objects = append(objects, o)
+		}
+	}
+	return objects
+}
+
+// covering returns a chunk that has an offset. Chunks can overlap, because a deposed leader may have
+// cut them differently. Any of them will do: committed records never change within an era (T3).
+func covering(objects []object, o uint64) (object, bool) {
+	for _, c := range objects {
+		if c.From <= o && o < c.To {
+			return c, true
+		}
+	}
+	return object{}, false
+}
+
+// missingAt describes the chunks that are missing from an offset on. objects are the next chunks.
+// The missing records arrived before the next chunk's first record (I20), so they expire no later.
+func missingAt(objects []object, o uint64, span *pb.ArchiveSpan) object {
+	gap := object{Chunk: chunk.Chunk{From: o, To: span.End, LastMs: span.LastMs}}
+	for _, c := range objects {
+		if o < c.From && c.From < gap.To {
+			gap.To, gap.LastMs = c.From, c.firstMs
+		}
+	}
+	return gap
+}
+
+// garbage reports whether the metadata no longer names the chunk with a key below the cluster's
+// directory. If not, the later chunks of the returned directory are named too. The directory is empty
+// for a key that is not a chunk's.
+func garbage(state *metadata.State, key string) (is bool, dir string) {
+	var id stream.ShardID
+	var era uint32
+	var hi, lo uint64
+	cluster := state.Cluster().GetId()
+	if _, err := fmt.Sscanf(strings.TrimPrefix(key, chunksDir+cluster+"/"), "%d/%d.%d/%d/%7d", &id.Stream, &id.Number, &era, &hi, &lo); err != nil {
+		return false, ""
+	}
+	dir, end := dirOf(cluster, id, era), hi*loDigits+lo
+	if !strings.HasPrefix(key, endKey(dir, end)) {
+		return false, ""
+	}
+	if state.Stream(uint64(id.Stream)) == nil {
+		return uint64(id.Stream) < state.Cluster().GetNextStreamId(), dir // ids are never reused (I16)
+	}
+	sh := state.Shard(uint64(id.Stream), id.Number)
+	return sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED || end <= sh.GetArchive().GetStart(), dir
+}
+
+// markerOf returns the key of the marker that a cluster needs in its bucket.
+func markerOf(c *pb.ClusterInfo) string { return markersDir + c.GetArchive().GetId() }
+
+// claimOf returns the key by which a recovered cluster claims the archive. Later clusters have greater keys.
+func claimOf(c *pb.ClusterInfo) string {
+	return fmt.Sprintf("%s.%015d", markerOf(c), c.GetRefoundedMs())
+}

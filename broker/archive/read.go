@@ -1,0 +1,325 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+
+	"shardstream/broker/replica"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// readAhead is how many chunks after a reader's chunk are loaded in advance.
+	readAhead = 3
+	// unknownSize is the size that Examine assumes for a record if its chunk is not in memory.
+	unknownSize = 4 << 10
+)
+
+// part is the range of offsets [start, end) that only the archive has. The leader's log begins at end.
+// The part is empty if all its records have expired.
+type part struct {
+	id         stream.ShardID
+	start, end uint64
+	shard      *pb.Shard
+}
+
+func (p part) empty() bool { return p.start >= p.end }
+
+// partOf returns the archived part before a log's start. sh must be at least as new as that start.
+func partOf(id stream.ShardID, sh *pb.Shard, logStart uint64, cutoff int64) part {
+	p := part{id: id, start: logStart, end: logStart, shard: sh}
+	// Only expiry moves a log's start beyond the archived end (T1).
+	if beyond := logStart > metadata.ArchivedEnd(sh); beyond && sh.GetArchive().GetUnsure() || !beyond && metadata.ArchivedMs(sh) >= cutoff {
+		p.start = min(logStart, sh.GetArchive().GetStart())
+	}
+	return p
+}
+
+// withLog calls a method of the leader, and returns the part before the log's start at that time. It
+// calls the method again if a trim has interfered, because the log skips trimmed records silently.
+func (a *Archive) withLog(s Shard, call func(logStart stream.Offset) error) (part, error) {
+	for {
+		start := s.Log.Start()
+		if err := call(start); err != nil {
+			return part{}, err
+		}
+		if id := s.Key().Shard; s.Log.Start() == start {
+			return partOf(id, a.shardOf(id), uint64(start), s.Cutoff), nil
+		}
+	}
+}
+
+// Start returns an offset below which all records have expired, without a call to the bucket. Some
+// archived records after that offset may have expired too. Kinds: NotLeader.
+func (a *Archive) Start(s Shard) (start stream.Offset, err error) {
+	p, err := a.withLog(s, func(stream.Offset) (err error) { start, err = s.Replica.Start(s.Cutoff); return err })
+	if !p.empty() {
+		start = stream.Offset(p.start)
+	}
+	return start, err
+}
+
+// Oldest returns the first visible offset. Kinds: as for Read.
+func (a *Archive) Oldest(ctx context.Context, s Shard) (stream.Offset, error) {
+	return a.locate(ctx, s, s.Cutoff, func() (stream.Offset, error) { return s.Replica.Start(s.Cutoff) })
+}
+
+// FindTime is like the method of replica.Replica, and includes the archive. Kinds: as for Read.
+func (a *Archive) FindTime(ctx context.Context, s Shard, ms int64) (stream.Offset, error) {
+	return a.locate(ctx, s, max(ms, s.Cutoff), func() (stream.Offset, error) { return s.Replica.FindTime(ms, s.Cutoff) })
+}
+
+// locate returns the offset of the first record that arrived at or after ms. inLog searches the log.
+func (a *Archive) locate(ctx context.Context, s Shard, ms int64, inLog func() (stream.Offset, error)) (o stream.Offset, err error) {
+	p, err := a.withLog(s, func(stream.Offset) (err error) { o, err = inLog(); return err })
+	if err != nil || p.empty() || ms > metadata.ArchivedMs(p.shard) && !p.shard.Archive.Unsure {
+		return o, err
+	}
+	if earlier, _ := s.Log.Read(stream.Offset(p.end), o, 1); len(earlier) > 0 {
+		return o, nil // the log has an earlier record, so the archive has only earlier records
+	}
+	found, err := a.search(ctx, p, p.start, ms, true)
+	if err != nil || found < p.end {
+		return stream.Offset(found), a.readError(p, err)
+	}
+	return o, nil
+}
+
+// Read is like the method of replica.Replica, and includes the archive (T3). The result's Start can
+// be too low if it is below from. Kinds: those of the replica; Unavailable if the archive does not
+// return the records now.
+func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxRecords, maxBytes int) (r replica.ReadResult, err error) {
+	visible := from // the archive has no visible records in [from, visible)
+	for {
+		p, err := a.withLog(s, func(logStart stream.Offset) (err error) {
+			if visible < logStart {
+				r, err = s.Replica.Read(visible, s.Cutoff, 0, 0)
+			} else {
+				r, err = s.Replica.Read(visible, s.Cutoff, maxRecords, maxBytes)
+			}
+			return err
+		})
+		if err != nil {
+			return replica.ReadResult{}, err
+		}
+		r.LastArrival = max(r.LastArrival, metadata.ArchivedMs(p.shard)) // a new replica's log may be empty
+		if uint64(visible) >= p.end {
+			if !p.empty() && visible == from && r.Start <= from {
+				r.Start = stream.Offset(p.start)
+			}
+			return r, nil
+		}
+		if !p.empty() {
+			if r.Start = stream.Offset(p.start); maxRecords <= 0 {
+				return r, nil
+			}
+			first, err := a.search(ctx, p, max(uint64(visible), p.start), s.Cutoff, true)
+			if err == nil {
+				r.Batches, err = a.batches(ctx, p, first, maxRecords, maxBytes)
+			}
+			if err != nil {
+				return replica.ReadResult{}, a.readError(p, err)
+			}
+			if first > uint64(from) {
+				r.Start = stream.Offset(first)
+			}
+			if len(r.Batches) > 0 {
+				return r, nil
+			}
+		}
+		visible = stream.Offset(p.end)
+	}
+}
+
+// Record describes an archived record.
+type Record struct {
+	ArrivalMs int64 // unless Exact is set, only a lower bound
+	Exact     bool
+	Size      uint64 // an estimate for this record and the next ones, in bytes
+}
+
+// Examine describes an archived record as well as it can before ctx ends. It loads the record's chunk
+// only if load is set.
+func (a *Archive) Examine(ctx context.Context, id stream.ShardID, o stream.Offset, load bool) Record {
+	p := part{id: id, shard: a.shardOf(id)}
+	r := Record{ArrivalMs: max(p.shard.GetArchive().GetFirstMs(), p.shard.GetCreatedMs()), Size: unknownSize}
+	if ctx.Err() != nil {
+		return r
+	}
+	c, err := a.objectAt(ctx, p, uint64(o))
+	if err != nil || c.key == "" {
+		return r
+	}
+	r.ArrivalMs, r.Exact = max(r.ArrivalMs, c.firstMs), uint64(o) == c.From
+	if load {
+		_, _ = a.load(ctx, c) // after a failure, the estimate stays
+	}
+	if e := a.cache.find(c.key); e != nil && e.loaded() {
+		if rest := batchesFrom(e.batches, uint64(o)); len(rest) > 0 {
+			r.ArrivalMs, r.Exact, r.Size = rest[0].Arrival(), true, uint64(e.bytes)/(c.To-c.From)+1
+		}
+	}
+	return r
+}
+
+// readError makes any failure retryable. A reader must wait for the records, and not skip them.
+func (a *Archive) readError(p part, err error) error {
+	if err == nil {
+		return nil
+	}
+	if !errors.Is(err, errSlow) && !errors.Is(err, errBusy) && !errors.Is(err, context.Canceled) {
+		a.fail(&a.readFailure, fmt.Errorf("can't read shard %s: %w", p.id, err))
+	}
+	return stream.Errorf(stream.Unavailable, "archive.Read", "the archive does not return the records of shard %s now: %v", p.id, err)
+}
+
+// search returns the offset of the first record in [lo, p.end) that arrived at or after ms, or p.end.
+// Unless exact is set, search loads no chunk, and may return an earlier offset in the record's chunk.
+func (a *Archive) search(ctx context.Context, p part, lo uint64, ms int64, exact bool) (uint64, error) {
+	if ms <= p.shard.GetArchive().GetFirstMs() {
+		return lo, nil
+	}
+	// The first probe is at lo, where most searches end.
+	for hi, probe := p.end, lo; lo < hi; probe = lo + (hi-lo)/2 {
+		c, err := a.objectAt(ctx, p, probe)
+		switch {
+		case err != nil:
+			return 0, err
+		case c.LastMs < ms:
+			lo = min(c.To, hi)
+		case c.firstMs >= ms || c.key == "" && c.From > lo || !exact:
+			hi = max(c.From, lo)
+		default:
+			e, err := a.load(ctx, c)
+			if err != nil {
+				return 0, err
+			}
+			first := c.To
+			if i := sort.Search(len(e.batches), func(i int) bool { return e.batches[i].Arrival() >= ms }); i < len(e.batches) {
+				first = min(first, uint64(e.batches[i].Base()))
+			}
+			if lo = min(max(first, lo), hi); first < c.To {
+				return lo, nil
+			}
+		}
+	}
+	return lo, nil
+}
+
+// batches returns the batches from an offset on, all from one chunk. It returns none if the rest of
+// the part is a hole.
+func (a *Archive) batches(ctx context.Context, p part, from uint64, maxRecords, maxBytes int) (batches []stream.Batch, _ error) {
+	for from < p.end && len(batches) == 0 {
+		c, err := a.objectAt(ctx, p, from)
+		if err != nil {
+			return nil, err
+		}
+		if maxRecords > 1 { // a caller that wants one record only looks at its age
+			a.prefetch(p, c)
+		}
+		e, err := a.load(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range batchesFrom(e.batches, from) {
+			if uint64(b.Base()) >= min(c.To, p.end) {
+				break
+			}
+			if len(batches) > 0 && (maxBytes < len(b) || maxRecords <= 0) {
+				return batches, nil
+			}
+			batches = append(batches, b)
+			maxBytes -= len(b)
+			maxRecords -= int(b.End() - max(stream.Offset(from), b.Base()))
+		}
+		if from = c.To; maxRecords >= 0 { // otherwise the reader comes back for the rest of the last batch
+			a.cache.release(e)
+		}
+	}
+	return batches, nil
+}
+
+func batchesFrom(batches []stream.Batch, o uint64) []stream.Batch {
+	return batches[sort.Search(len(batches), func(i int) bool { return uint64(batches[i].End()) > o }):]
+}
+
+// prefetch starts to load a chunk and the next chunks of its directory, as far as the cache lists them.
+func (a *Archive) prefetch(p part, c object) {
+	for n, ok := 0, c.key != ""; ok && n <= readAhead; n++ {
+		a.cache.prefetch(a.loadOf(c))
+		span, _ := spanAt(p.shard, c.To)
+		if span == nil || c.To >= p.end {
+			return
+		}
+		c, ok = a.cache.listed(dirOf(span.ClusterId, p.id, span.Era), c.To)
+	}
+}
+
+// spanAt returns the span that has an offset, or nil, and the span's first offset.
+func spanAt(sh *pb.Shard, o uint64) (_ *pb.ArchiveSpan, from uint64) {
+	spans := sh.GetArchive().GetSpans()
+	i := slices.IndexFunc(spans, func(s *pb.ArchiveSpan) bool { return o < s.End })
+	switch {
+	case i < 0:
+		return nil, 0
+	case i > 0:
+		from = spans[i-1].End
+	}
+	return spans[i], from
+}
+
+// objectAt returns the chunk that has an offset, or the missing chunks from there on. It limits the
+// range to the offset's span, because a recovery has replaced the chunk's later records.
+func (a *Archive) objectAt(ctx context.Context, p part, o uint64) (object, error) {
+	span, from := spanAt(p.shard, o)
+	if err := a.usable(); err != nil {
+		return object{}, err
+	} else if span == nil {
+		return object{}, errors.New("the recovered cluster has not found the archive's end yet")
+	}
+	dir := dirOf(span.ClusterId, p.id, span.Era)
+	c, ok := a.cache.listed(dir, o)
+	if !ok {
+		page, err := a.cache.get(ctx, load{key: keyAfter(dir, o), dir: dir, fill: func(ctx context.Context, e *entry) (int64, error) {
+			keys, err := a.cfg.Bucket.ListAfter(ctx, dir, e.key)
+			e.objects = parseKeys(dir, keys)
+			return int64(len(keys)) * keyCost, err
+		}})
+		if err != nil {
+			return object{}, err
+		}
+		if c, ok = covering(page.objects, o); !ok {
+			c = missingAt(page.objects, o, span)
+		}
+	}
+	c.dir, c.From, c.To = dir, max(c.From, from), min(c.To, span.End)
+	return c, nil
+}
+
+func (a *Archive) load(ctx context.Context, c object) (*entry, error) {
+	if c.key == "" {
+		return nil, fmt.Errorf("the chunk for offset %d is missing below %s: restore it from a copy of the bucket", c.From, c.dir)
+	}
+	return a.cache.get(ctx, a.loadOf(c))
+}
+
+func (a *Archive) loadOf(c object) load {
+	return load{key: c.key, size: int64(a.cfg.ChunkBytes), fill: func(ctx context.Context, e *entry) (int64, error) {
+		content, err := a.cfg.Bucket.Get(ctx, c.key)
+		if err != nil {
+			return 0, err
+		}
+		a.downloaded.Add(int64(len(content)))
+		var ok bool
+		e.bytes = len(content)
+		if e.batches, ok = c.Batches(content); !ok {
+			return 0, fmt.Errorf("%s fails its checksum: restore it from a copy of the bucket", c.key)
+		}
+		return int64(cap(content) + cap(e.batches)*batchCost), nil
+	}}
+}

@@ -1,0 +1,50 @@
+package archive
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Status returns nil if neither the node nor the cluster uses an archive.
+func (a *Archive) Status() *pb.ArchiveStatus {
+	s := new(pb.ArchiveStatus)
+	if f := a.roundFailure.Load(); f != nil {
+		s.Problem = f.err.Error()
+	} else if f := a.readFailure.Load(); f != nil && time.Since(f.at) < failureMemory {
+		s.Problem = f.err.Error()
+	} else if f := a.sweepFailure.Load(); f != nil {
+		s.Problem = f.err.Error()
+	} else if a.cfg.Bucket == nil {
+		return nil
+	}
+	if due := a.dueMs.Load(); due != 0 {
+		s.BehindMs = max(0, a.control.Clock.ArrivalMs()-due)
+	}
+	return s
+}
+
+func (a *Archive) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(a, ch) }
+
+func (a *Archive) Collect(ch chan<- prometheus.Metric) {
+	status, failing := a.Status(), 0.0
+	if status.GetProblem() != "" {
+		failing = 1
+	}
+	for _, m := range []struct {
+		name, help string
+		kind       prometheus.ValueType
+		value      float64
+	}{
+		{"shardstream_archive_failing", "1 while this node can't write, read or delete archived records. `shardstream cluster status` shows why.", prometheus.GaugeValue, failing},
+		{"shardstream_archive_behind_seconds", "How long the upload of this node's oldest record is overdue. Such records stay on the disks.", prometheus.GaugeValue, float64(status.GetBehindMs()) / 1000},
+		{"shardstream_archive_uploaded_bytes_total", "Bytes of chunks that this node has stored in the archive.", prometheus.CounterValue, float64(a.uploaded.Load())},
+		{"shardstream_archive_downloaded_bytes_total", "Bytes of chunks that this node has loaded for readers.", prometheus.CounterValue, float64(a.downloaded.Load())},
+		{"shardstream_archive_deleted_chunks_total", "Chunks that this node has deleted, because they had expired or their stream was deleted.", prometheus.CounterValue, float64(a.deleted.Load())},
+		{"shardstream_archive_cache_bytes", "Bytes of memory for readers of the archive.", prometheus.GaugeValue, float64(a.cache.expire())},
+	} {
+		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(m.name, m.help, nil, nil), m.kind, m.value)
+	}
+}

@@ -1,0 +1,342 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"shardstream/chunk"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// workers is how many shards a node archives at once. Each worker holds about two chunks.
+	workers = 4
+	// uploadTime is how long a round starts uploads. Then it commits them, and trims the logs.
+	uploadTime = 2 * time.Second
+	// minQuiet is the shortest time between two incomplete chunks of a shard.
+	minQuiet = time.Minute
+	// expireEvery is how often a leader looks for a shard's expired chunks.
+	expireEvery = 10 * time.Minute
+	// changesAtOnce limits the size of a command.
+	changesAtOnce = 5000
+)
+
+// progress is what a leader remembers of a shard during one epoch.
+type progress struct {
+	epoch     uint32
+	compared  bool // the bucket's newest chunks match the log
+	expiredAt time.Time
+	// The first record from the offset oldest on arrived at oldestMs. oldestMs is 0 if that is unknown.
+	oldest   uint64
+	oldestMs int64
+}
+
+// job is one round's work on a shard.
+type job struct {
+	Shard
+	*progress
+	id     stream.ShardID
+	meta   *pb.Shard
+	start  uint64 // of the log, from before meta was read
+	dir    string // for new chunks
+	wanted bool   // the stream keeps records for longer than the local time
+	change *pb.ArchiveChange
+	more   bool // the round ended before the shard's uploads
+	err    error
+}
+
+// round uploads the records that are due, commits them to the metadata, and then trims the logs (T1).
+// It reports whether more uploads are due.
+func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool, err error) {
+	if !a.inUse(a.control.Meta.State()) {
+		return false, nil
+	}
+	unusable := a.join(ctx)
+	id := a.control.Meta.State().Cluster().GetArchive().GetId()
+	jobs, lacking := a.jobs(leading())
+	until := time.Now().Add(uploadTime)
+	each(len(jobs), workers, func(i int) {
+		if j := jobs[i]; ctx.Err() == nil {
+			if j.err = a.findOldest(j); j.err == nil && unusable == nil && lacking[j.id] == "" {
+				j.err = a.work(ctx, j, until)
+			}
+		}
+	})
+	var changes []*pb.ArchiveChange
+	var dueMs int64
+	for _, j := range jobs {
+		if due := j.oldestMs + a.quiet().Milliseconds(); j.oldestMs != 0 && (dueMs == 0 || due < dueMs) {
+			dueMs = due
+		}
+		if node := lacking[j.id]; node != "" && j.oldestMs != 0 {
+			j.err = fmt.Errorf("broker %s has a replica, but no access to the archive: give all brokers the same --archive", node)
+		}
+		if j.err != nil && stream.KindOf(j.err) != stream.NotLeader {
+			err = fmt.Errorf("can't archive shard %s: %w", j.id, j.err)
+		}
+		if more = more || j.more; j.change != nil {
+			changes = append(changes, j.change)
+		}
+	}
+	a.dueMs.Store(dueMs)
+	if unusable == nil && len(changes) > 0 {
+		unusable = a.join(ctx) // the bucket may have been emptied or unmounted during the uploads
+	}
+	if unusable != nil {
+		return false, unusable
+	}
+	for some := range slices.Chunk(changes, changesAtOnce) {
+		c := &pb.ArchiveShards{NodeId: a.control.Node, Incarnation: a.incarnation, ArchiveId: id, Changes: some}
+		err = cmp.Or(a.propose(ctx, &pb.Command{Op: &pb.Command_ArchiveShards{ArchiveShards: c}}), err)
+	}
+	for _, j := range jobs {
+		if lacking[j.id] == "" && ctx.Err() == nil {
+			a.trim(j)
+		}
+	}
+	return more, err
+}
+
+// each calls f for the numbers below n, in a few goroutines.
+func each(n, goroutines int, f func(int)) {
+	var next atomic.Int64
+	var running sync.WaitGroup
+	for range min(n, goroutines) {
+		running.Go(func() {
+			for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
+				f(i)
+			}
+		})
+	}
+	running.Wait()
+}
+
+// jobs returns the work on the shards. For each shard that has a replica on a broker without access
+// to the archive, it also returns that broker. Such a shard keeps its records on the disks.
+func (a *Archive) jobs(shards []Shard) (jobs []*job, lacking map[stream.ShardID]string) {
+	known := a.progress
+	a.progress, lacking = make(map[stream.ShardID]*progress), make(map[stream.ShardID]string)
+	for _, s := range shards {
+		id, status := s.Key().Shard, s.Status()
+		state := a.control.Meta.State()
+		of, sh := state.Stream(uint64(id.Stream)), state.Shard(uint64(id.Stream), id.Number)
+		if metadata.IsLedger(of) || !status.Leading || sh.GetEpoch() != uint32(status.Epoch) || of.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
+			continue
+		}
+		p := known[id]
+		if p == nil || p.epoch != sh.Epoch {
+			p = &progress{epoch: sh.Epoch}
+		}
+		a.progress[id] = p
+		jobs = append(jobs, &job{
+			Shard: s, progress: p, id: id, meta: sh, start: uint64(status.Start), dir: dirOf(state.Cluster().GetId(), id, metadata.Era(sh)),
+			wanted: a.cfg.Bucket != nil && time.Duration(of.RetentionHours)*time.Hour > a.cfg.After,
+		})
+		for _, r := range sh.Replicas {
+			if r.State != pb.ReplicaState_REPLICA_STATE_LOST && !slices.Contains(state.Cluster().GetArchive().GetNodes(), r.NodeId) {
+				lacking[id] = r.NodeId
+			}
+		}
+	}
+	return jobs, lacking
+}
+
+// quiet returns how long a record waits for its chunk to become complete.
+func (a *Archive) quiet() time.Duration { return max(a.cfg.After, minQuiet) }
+
+// next returns the first offset to upload.
+func (j *job) next() uint64 { return max(metadata.ArchivedEnd(j.meta), j.start, j.change.GetTo()) }
+
+func (j *job) edit() *pb.ArchiveChange {
+	if j.change == nil {
+		old := j.meta.GetArchive()
+		j.change = &pb.ArchiveChange{StreamId: uint64(j.id.Stream), Shard: j.id.Number, Epoch: j.epoch, Start: old.GetStart(), FirstMs: old.GetFirstMs()}
+	}
+	return j.change
+}
+
+// findOldest finds the arrival time of the first record to upload.
+func (a *Archive) findOldest(j *job) error {
+	if j.wanted && j.oldestMs != 0 && j.oldest == j.next() {
+		return nil
+	}
+	if j.oldest, j.oldestMs = j.next(), 0; !j.wanted {
+		return nil
+	}
+	r, err := j.Replica.Read(stream.Offset(j.oldest), 0, 1, 1)
+	if len(r.Batches) > 0 {
+		j.oldestMs = r.Batches[0].Arrival()
+	}
+	return err
+}
+
+// work prepares a shard's change. The change is valid even if work returns an error.
+func (a *Archive) work(ctx context.Context, j *job, until time.Time) error {
+	if j.meta.GetArchive().GetUnsure() {
+		j.more = true
+		return a.findEnd(ctx, j)
+	}
+	expiry := a.expire(ctx, j)
+	for j.oldestMs != 0 {
+		status := j.Status()
+		waiting := float64(j.Log.Bytes()) * float64(uint64(status.HighWatermark)-j.next()) / float64(max(1, status.End-status.Start))
+		incomplete := j.meta.State == pb.ShardState_SHARD_STATE_CLOSED || a.control.Clock.ArrivalMs()-j.oldestMs >= a.quiet().Milliseconds()
+		if !incomplete && waiting < float64(a.cfg.ChunkBytes) {
+			break
+		}
+		if j.more = !time.Now().Before(until); j.more {
+			break
+		}
+		uploaded, err := a.upload(ctx, j, incomplete)
+		if err == nil {
+			err = a.findOldest(j)
+		}
+		if err != nil || !uploaded {
+			return cmp.Or(err, expiry)
+		}
+	}
+	return expiry
+}
+
+// upload stores the shard's next chunk, and reports whether there was one.
+func (a *Archive) upload(ctx context.Context, j *job, incomplete bool) (bool, error) {
+	if _, err := j.Latest(); err != nil {
+		return false, nil // a new leader does not know yet which chunks its predecessor may have stored
+	}
+	if !j.compared {
+		if err := a.compare(ctx, j); err != nil {
+			return false, err
+		}
+		j.compared = true
+	}
+	c := chunk.Chunk{From: j.next()}
+	r, err := j.Replica.Read(stream.Offset(c.From), 0, a.cfg.ChunkBytes, a.cfg.ChunkBytes)
+	// After a trim, the chunk would have a false hole.
+	if err != nil || len(r.Batches) == 0 || uint64(j.Log.Start()) > c.From {
+		return false, err
+	}
+	last := r.Batches[len(r.Batches)-1]
+	if last.End() == r.HighWatermark && !incomplete {
+		return false, nil
+	}
+	content, firstMs := slices.Concat(r.Batches...), r.Batches[0].Arrival()
+	c.To, c.LastMs, c.CRC = uint64(last.End()), last.Arrival(), chunk.Checksum(content)
+	if err := a.put(ctx, keyOf(j.dir, c, firstMs), content); err != nil {
+		return false, err
+	}
+	a.uploaded.Add(int64(len(content)))
+	change := j.edit()
+	if change.To == 0 {
+		// If the log begins after the archived end, all records before the log have expired (T1).
+		if change.From = c.From; c.From > metadata.ArchivedEnd(j.meta) || c.From == change.Start {
+			change.Start, change.FirstMs = c.From, firstMs
+		}
+	}
+	change.To, change.LastMs = c.To, c.LastMs
+	return true, nil
+}
+
+// compare checks the chunks that earlier leaders have stored but not committed. They differ from the
+// log if the cluster was started from old copies of all its disks. Readers could not tell such chunks
+// from the right ones (T3).
+func (a *Archive) compare(ctx context.Context, j *job) error {
+	return a.eachObject(ctx, j.dir, j.next(), func(c object) (bool, error) {
+		r, err := j.Replica.Read(stream.Offset(c.To-1), 0, 1, 1)
+		differs := uint64(r.HighWatermark) < c.To
+		if len(r.Batches) > 0 {
+			b := r.Batches[0]
+			differs = uint64(b.Base()) < c.To && (uint64(b.End()) != c.To || b.Arrival() != c.LastMs)
+		}
+		if err == nil && differs {
+			err = fmt.Errorf("%s has records that the shard lacks, so the cluster has gone back in time: move that object and the later ones of %s elsewhere", c.key, j.dir)
+		}
+		return true, err
+	})
+}
+
+// eachObject calls f for the chunks of a directory that end after an offset, while f returns true.
+func (a *Archive) eachObject(ctx context.Context, dir string, o uint64, f func(object) (bool, error)) error {
+	for after := keyAfter(dir, o); ; {
+		keys, err := a.list(ctx, dir, after)
+		if err != nil || len(keys) == 0 {
+			return err
+		}
+		for _, c := range parseKeys(dir, keys) {
+			if more, err := f(c); err != nil || !more {
+				return err
+			}
+		}
+		after = keys[len(keys)-1]
+	}
+}
+
+// findEnd finds the chunks that the previous cluster has archived after the end in the metadata, as
+// far as the log lacks their records.
+func (a *Archive) findEnd(ctx context.Context, j *job) error {
+	end := metadata.ArchivedEnd(j.meta)
+	run := object{Chunk: chunk.Chunk{From: end, To: end}} // chunks that join without a gap
+	if spans := j.meta.Archive.Spans; j.start > end {
+		last := spans[len(spans)-1]
+		err := a.eachObject(ctx, dirOf(last.ClusterId, j.id, last.Era), end, func(c object) (bool, error) {
+			if c.From > run.To {
+				run = c // the previous cluster has deleted the chunks before, or never had them: they had expired
+			}
+			run.To, run.LastMs = c.To, c.LastMs
+			return run.To < j.start, nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	change := j.edit()
+	if change.Found = true; j.start > end && run.To >= j.start && run.From < j.start {
+		change.From, change.To, change.LastMs = run.From, j.start, run.LastMs
+		if run.From > end {
+			change.Start, change.FirstMs = run.From, run.firstMs
+		}
+	}
+	return nil
+}
+
+// expire moves the archive's start past the expired chunks. That is the first step of their deletion (T2).
+func (a *Archive) expire(ctx context.Context, j *job) error {
+	old, end := j.meta.GetArchive(), metadata.ArchivedEnd(j.meta)
+	if len(old.GetSpans()) == 0 || old.FirstMs >= j.Cutoff || time.Since(j.expiredAt) < expireEvery {
+		return nil
+	}
+	start, firstMs := end, metadata.ArchivedMs(j.meta)
+	if firstMs >= j.Cutoff && j.start <= end {
+		p := part{id: j.id, start: old.Start, end: end, shard: j.meta}
+		var err error
+		if start, err = a.search(ctx, p, p.start, j.Cutoff, false); err != nil {
+			return err
+		}
+		firstMs = a.Examine(ctx, j.id, stream.Offset(start), false).ArrivalMs
+	}
+	if j.expiredAt = time.Now(); start > old.Start {
+		change := j.edit()
+		change.Start, change.FirstMs = start, firstMs
+	}
+	return nil
+}
+
+// trim deletes the records from the log that are archived according to the metadata (T1), and older
+// than the local time.
+func (a *Archive) trim(j *job) {
+	sh := a.shardOf(j.id)
+	end, before := stream.Offset(metadata.ArchivedEnd(sh)), a.control.Clock.ArrivalMs()-a.cfg.After.Milliseconds()
+	if j.Log.End() > end {
+		// If the time ends the trim, the log learns its first arrival time, which each read needs.
+		before = min(before, metadata.ArchivedMs(sh))
+	}
+	if j.Log.Start() < end {
+		j.TrimBefore(before, end)
+	}
+}

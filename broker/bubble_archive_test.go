@@ -1,0 +1,503 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"shardstream/broker/archive"
+	"shardstream/broker/link"
+	"shardstream/internal/bucket"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// memBucket is a bucket in memory that can fail.
+type memBucket struct {
+	bucket.Bucket // nil; the archive does not call List
+
+	mu      sync.Mutex
+	objects map[string][]byte
+	// fault runs before and after each call. op is "put", "get", "list" or "delete", or that and " done".
+	fault func(ctx context.Context, op, key string) error
+}
+
+var errBucket = errors.New("the bucket is down")
+
+func (b *memBucket) setFault(f func(ctx context.Context, op, key string) error) {
+	b.edit(func() { b.fault = f })
+}
+
+func (b *memBucket) edit(f func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.objects == nil {
+		b.objects = make(map[string][]byte)
+	}
+	f()
+}
+
+func (b *memBucket) call(ctx context.Context, op, key string, f func()) error {
+	var fault func(context.Context, string, string) error
+	if b.edit(func() { fault = b.fault }); fault == nil {
+		b.edit(f)
+		return nil
+	}
+	if err := fault(ctx, op, key); err != nil {
+		return err
+	}
+	b.edit(f)
+	return fault(ctx, op+" done", key)
+}
+
+func (b *memBucket) Put(ctx context.Context, key string, content []byte) error {
+	return b.call(ctx, "put", key, func() { b.objects[key] = slices.Clone(content) })
+}
+
+func (b *memBucket) Get(ctx context.Context, key string) (content []byte, err error) {
+	if err = b.call(ctx, "get", key, func() { content = b.objects[key] }); err == nil && content == nil {
+		err = errors.New("no such key")
+	}
+	return content, err
+}
+
+func (b *memBucket) Delete(ctx context.Context, key string) error {
+	return b.call(ctx, "delete", key, func() { delete(b.objects, key) })
+}
+
+// ListAfter returns short pages, so that small tests need several.
+func (b *memBucket) ListAfter(ctx context.Context, prefix, after string) ([]string, error) {
+	keys := slices.DeleteFunc(b.keys(prefix), func(key string) bool { return key <= after })
+	return keys[:min(len(keys), 5)], b.call(ctx, "list", prefix, func() {})
+}
+
+func (b *memBucket) keys(prefix string) (keys []string) {
+	b.edit(func() { keys = slices.Sorted(maps.Keys(b.objects)) })
+	return slices.DeleteFunc(keys, func(key string) bool { return !strings.HasPrefix(key, prefix) })
+}
+
+const testLocalTime = 2 * time.Second
+
+// withArchive gives all nodes a bucket. A chunk has about ten of the tests' records.
+func withArchive(b *memBucket, after time.Duration) func(*bubbleCluster) {
+	return func(c *bubbleCluster) {
+		c.archive = func(string) archive.Config {
+			return archive.Config{Bucket: b, Location: "the bucket", After: after, ChunkBytes: 1100, CacheBytes: 20_000}
+		}
+	}
+}
+
+// archived is one shard, whose records have their offsets as values.
+type archived struct {
+	*bubbleLoad
+	shard *bubbleShard
+	ref   *pb.ShardRef
+	times []int64 // when each record was put, Unix ms
+}
+
+func (c *bubbleCluster) archivedShard() *archived {
+	c.ensureStream("s", 1)
+	l := &bubbleLoad{c: c, stream: c.state().StreamByName("s"), conns: link.NewConns(c.net.dialer(bubbleClientMachine))}
+	l.ctx, l.stop = context.WithCancel(context.Background())
+	c.loads = append(c.loads, l)
+	c.awaitHealthy()
+	return &archived{bubbleLoad: l, shard: &bubbleShard{put: make(map[string]*bubblePut)}, ref: &pb.ShardRef{StreamId: l.stream.Id}}
+}
+
+func (a *archived) add(records int, pause time.Duration) {
+	for range records {
+		value := fmt.Sprint(len(a.times))
+		request := a.shard.newRequest(value, bubblePut{})
+		a.times = append(a.times, time.Now().UnixMilli())
+		a.c.await("a put is acknowledged", func() bool { _, ok := a.put(a.shard, value, request, true); return ok })
+		time.Sleep(pause)
+	}
+}
+
+func (a *archived) meta() *pb.Shard { return a.c.state().Shard(a.stream.Id, 0) }
+
+// logStarts returns the lowest and the highest start of the shard's logs on running nodes.
+func (a *archived) logStarts() (low, high int) {
+	low = len(a.times)
+	for _, n := range a.c.nodes {
+		if b := n.broker(); b != nil {
+			for _, r := range b.records.Replicas() {
+				if key := r.Key().Shard; key == (stream.ShardID{Stream: stream.StreamID(a.stream.Id)}) {
+					low, high = min(low, int(r.Start())), max(high, int(r.Start()))
+				}
+			}
+		}
+	}
+	return low, high
+}
+
+func (a *archived) awaitTrimmed(offset int) {
+	a.c.t.Helper()
+	a.c.await(fmt.Sprint("all logs begin at ", offset), func() bool {
+		time.Sleep(100 * time.Millisecond)
+		low, _ := a.logStarts()
+		return low >= offset
+	})
+}
+
+// read returns the offsets of the records that one read returns.
+func (a *archived) read(from int) (r *pb.ReadResponse, offsets []int, err error) {
+	err = a.atLeader(a.shard, func(ctx context.Context, data pb.DataClient) (err error) {
+		if r, err = data.Read(ctx, &pb.ReadRequest{Shard: a.ref, Offset: uint64(from), MaxRecords: 7, MaxBytes: 1 << 20}); err == nil && r.Error != 0 {
+			err = stream.Errorf(stream.Kind(r.Error), "", "%s", r.Detail)
+		}
+		return err
+	})
+	for _, b := range r.GetBatches() {
+		for o, record := range stream.Batch(b).Records() {
+			if offsets = append(offsets, int(o)); string(record.Data) != fmt.Sprint(int(o)) {
+				a.c.t.Errorf("offset %d has the record %s (T3)", o, record.Data)
+			}
+		}
+	}
+	return r, offsets, err
+}
+
+// expect reads the shard from its beginning, and wants all records from an offset on.
+func (a *archived) expect(first int) {
+	a.c.t.Helper()
+	for from, want := 0, first; want < len(a.times); from = want {
+		var r *pb.ReadResponse
+		var offsets []int
+		a.c.await("a read succeeds", func() bool {
+			var err error
+			r, offsets, err = a.read(from)
+			time.Sleep(10 * time.Millisecond)
+			return err == nil && !r.Settling
+		})
+		if len(offsets) == 0 || max(from, int(r.LogStart)) != want {
+			a.c.t.Fatalf("a read from %d returns %v and the start %d, want offset %d", from, offsets, r.LogStart, want)
+		}
+		for _, o := range offsets {
+			if want++; o != want-1 {
+				a.c.t.Fatalf("a read from %d returns %v, want offset %d", from, offsets, want-1)
+			}
+		}
+	}
+}
+
+func (a *archived) expectRefusal(from int, why string) {
+	a.c.t.Helper()
+	if r, offsets, err := a.read(from); stream.KindOf(err) != stream.Unavailable || !strings.Contains(err.Error(), why) {
+		a.c.t.Fatalf("a read from %d returns %v, the start %d and %v, want a retryable error with %q", from, offsets, r.GetLogStart(), err, why)
+	}
+}
+
+func (a *archived) locate(p pb.Position, ms int64) (offset int) {
+	a.c.t.Helper()
+	must(a.c.t, a.atLeader(a.shard, func(ctx context.Context, data pb.DataClient) error {
+		r, err := data.Locate(ctx, &pb.LocateRequest{Shard: a.ref, Position: p, TimeMs: ms})
+		if offset = int(r.GetOffset()); err == nil && r.Error != 0 {
+			err = errors.New(r.Detail)
+		}
+		return err
+	}))
+	return offset
+}
+
+func (a *archived) leaderNode() *bubbleNode { return a.c.node(a.leader(0)) }
+
+func (a *archived) awaitProblem(n *bubbleNode, text string) {
+	a.c.t.Helper()
+	a.c.await(n.name+" reports: "+text, func() bool {
+		time.Sleep(100 * time.Millisecond)
+		return strings.Contains(n.broker().host.Archive.Status().GetProblem(), text)
+	})
+}
+
+// TestBubbleArchiveReaders_T3 checks each kind of reader on a shard that is partly archived, and then wholly.
+func TestBubbleArchiveReaders_T3(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(205, 10*time.Millisecond)
+		version := a.meta().Version
+		for _, trimmed := range []int{190, 205} {
+			a.awaitTrimmed(trimmed)
+			a.expect(0)
+			for o, ms := range a.times {
+				if got := a.locate(pb.Position_POSITION_AT_TIME, ms); got != o {
+					t.Fatalf("the time of offset %d is at %d", o, got)
+				}
+			}
+			if got := a.locate(pb.Position_POSITION_TRIM_HORIZON, 0); got != 0 {
+				t.Errorf("the oldest record is %d", got)
+			}
+		}
+		if n := len(b.keys("chunks/")); n > 25 || a.meta().Version != version {
+			t.Errorf("%d chunks, and the shard's version went from %d to %d", n, version, a.meta().Version)
+		}
+		node := c.nodes[0].broker()
+		p, err := node.Data().Progress(a.ctx, &pb.ProgressRequest{Shards: []*pb.ProgressQuery{{Shard: a.ref, Offsets: []uint64{55}}}})
+		must(t, err)
+		if s := p.Shards[0]; s.Start != 0 || s.Readers[0].ArrivalMs > a.times[55] || s.Readers[0].ArrivalMs < a.times[45] {
+			t.Errorf("the progress is %v, but the record arrived at %d", s, a.times[55])
+		}
+		// A queue learns from the marks which records have expired.
+		_ = node.host.WatchMarks(a.ctx, a.stream.Id, func(e *pb.MarksEvent) error {
+			if m := e.Marks[0]; m.LogStart != 0 || m.HighWatermark != 205 {
+				t.Errorf("the mark is %v", m)
+			}
+			return context.Canceled
+		})
+		a.running.Go(func() { a.followTail(a.shard) })
+		c.await("the tail has all records", func() bool {
+			a.shard.mu.Lock()
+			defer a.shard.mu.Unlock()
+			return len(a.shard.tailed) == 205
+		})
+	}, withArchive(b, testLocalTime))
+}
+
+// TestBubbleArchiveFailovers_T1 kills the leader at each step, with a bucket that fails and loses answers.
+func TestBubbleArchiveFailovers_T1(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		for _, step := range []string{"put", "put done", "list done", "trim"} {
+			victim, reached, uploaded := a.leaderNode(), make(chan struct{}), make(chan struct{})
+			reach, upload := sync.OnceFunc(func() { close(reached) }), sync.OnceFunc(func() { close(uploaded) })
+			a.add(25, time.Millisecond)
+			b.setFault(func(ctx context.Context, op, key string) error {
+				if op == "put done" {
+					upload()
+				}
+				select {
+				case <-uploaded:
+				default:
+					if step == "list done" { // the check of the marker between upload and commit
+						return nil
+					}
+				}
+				if op == step {
+					reach()
+					link.Pause(ctx, time.Second)
+					return errBucket
+				}
+				return nil
+			})
+			if a.add(25, time.Millisecond); step == "trim" {
+				a.awaitTrimmed(len(a.times) - 20)
+			} else {
+				<-reached
+			}
+			victim.cutPower(1, false)
+			a.add(15, 200*time.Millisecond)
+			b.setFault(nil)
+			bringUp(victim)
+			c.awaitHealthy()
+			a.expect(0)
+		}
+		a.awaitTrimmed(len(a.times) - 20)
+		a.expect(0)
+	}, withArchive(b, testLocalTime))
+}
+
+// TestBubbleArchiveDeposedLeader lets a leader finish its upload after another leader has archived the same records.
+func TestBubbleArchiveDeposedLeader(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		old, first, resume := a.leaderNode(), make(chan struct{}, 1), make(chan struct{})
+		a.add(4, 0)
+		b.setFault(func(_ context.Context, op, key string) error {
+			if op == "put" && strings.HasPrefix(key, "chunks/") {
+				b.setFault(nil)
+				first <- struct{}{}
+				<-resume
+			}
+			return nil
+		})
+		<-first
+		old.stall(true)
+		old.expectErrors()
+		a.add(40, time.Millisecond)
+		c.await("the next leader has archived", func() bool { return metadata.ArchivedEnd(a.meta()) >= 30 })
+		old.stall(false)
+		close(resume)
+		c.awaitHealthy()
+		a.awaitTrimmed(25)
+		a.expect(0)
+	}, withArchive(b, testLocalTime))
+}
+
+// TestBubbleArchiveNewReplicaAndReshard checks that a new disk copies no archived records, and that a closed
+// shard is archived to its end.
+func TestBubbleArchiveNewReplicaAndReshard(t *testing.T) {
+	t.Parallel()
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(55, time.Millisecond)
+		c.reshard(&pb.Reshard{StreamId: a.stream.Id, Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: 2})
+		a.awaitTrimmed(55)
+		fresh := a.leaderNode()
+		fresh.join()
+		c.await("the new disk is in sync", func() bool {
+			r := metadata.ReplicaOn(a.meta(), stream.NodeID(fresh.name))
+			return c.healthy() && r.GetId() > 3 && slices.Contains(a.meta().InSync, r.Id)
+		})
+		c.await("the new disk leads", func() bool { time.Sleep(100 * time.Millisecond); return a.leaderNode() == fresh })
+		a.expect(0)
+		if n := fresh.broker().records.Stats().Appends; n != 0 {
+			t.Errorf("the new disk has copied %d batches", n)
+		}
+	}, withArchive(new(memBucket), testLocalTime))
+}
+
+// TestBubbleArchiveHalfOn_T1 has a broker with another bucket, and then one without a bucket.
+func TestBubbleArchiveHalfOn_T1(t *testing.T) {
+	t.Parallel()
+	b, other := new(memBucket), new(memBucket)
+	var mu sync.Mutex
+	configs := make(map[string]archive.Config)
+	configure := func(node string, b bucket.Bucket) {
+		mu.Lock()
+		defer mu.Unlock()
+		configs[node] = archive.Config{Bucket: b, After: testLocalTime, ChunkBytes: 1100}
+	}
+	configure("n1", b)
+	configure("n2", b)
+	configure("n3", other)
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(50, time.Millisecond)
+		time.Sleep(5 * testLocalTime)
+		a.awaitProblem(a.leaderNode(), "--archive")
+		if _, high := a.logStarts(); high != 0 {
+			t.Fatalf("a log begins at %d", high)
+		}
+		restart := func(n *bubbleNode, b bucket.Bucket) {
+			configure(n.name, b)
+			n.killAndWait()
+			bringUp(n)
+			c.awaitHealthy()
+		}
+		restart(c.nodes[2], b)
+		a.awaitTrimmed(30)
+		leader := c.node(a.meta().Replicas[0].NodeId)
+		restart(leader, nil)
+		c.await("the broker leads again", func() bool { time.Sleep(100 * time.Millisecond); return a.leaderNode() == leader })
+		time.Sleep(time.Second)
+		a.expectRefusal(0, "without the cluster's archive")
+	}, func(c *bubbleCluster) {
+		c.archive = func(node string) archive.Config { mu.Lock(); defer mu.Unlock(); return configs[node] }
+	})
+}
+
+// TestBubbleArchiveFaults_T1 checks that no fault of the bucket frees the disk, or lets a reader skip records.
+func TestBubbleArchiveFaults_T1(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(50, time.Millisecond)
+		a.awaitTrimmed(50)
+		chunks := b.keys("chunks/")
+		var saved map[string][]byte
+		for _, f := range []struct {
+			name, refusal string
+			stops         bool // the fault stops the uploads
+			cause         func()
+		}{
+			{"down", "is down", true, func() { b.fault = func(context.Context, string, string) error { return errBucket } }},
+			{"hangs", "has not answered", true, func() {
+				b.fault = func(ctx context.Context, _, _ string) error { <-ctx.Done(); return ctx.Err() }
+			}},
+			{"read-only", "", true, func() {
+				b.fault = func(_ context.Context, op, _ string) error { return map[string]error{"put": errBucket}[op] }
+			}},
+			{"emptied", "has not found the marker", true, func() { clear(b.objects) }},
+			{"first missing", "is missing", false, func() { delete(b.objects, chunks[0]) }},
+			{"damaged", "fails its checksum", false, func() { b.objects[chunks[0]] = b.objects[chunks[1]] }},
+		} {
+			t.Log(f.name)
+			time.Sleep(time.Minute) // until the cache is empty
+			b.edit(func() { saved = maps.Clone(b.objects); f.cause() })
+			before := len(a.times)
+			if f.stops {
+				a.add(30, time.Millisecond)
+				time.Sleep(3 * time.Minute)
+				if _, high := a.logStarts(); high > before {
+					t.Fatalf("the log begins at %d", high)
+				}
+				if _, offsets, err := a.read(before); len(offsets) == 0 {
+					t.Fatalf("the log's records need the bucket: %v", err)
+				}
+				if behind := c.nodes[0].broker().host.Archive.Status().BehindMs; behind < 60_000 {
+					t.Errorf("the archive is %d ms behind", behind)
+				}
+			}
+			if f.refusal != "" {
+				a.expectRefusal(0, f.refusal)
+			}
+			if c.nodes[0].broker().host.Archive.Status().Problem == "" {
+				t.Error("the status has no problem")
+			}
+			b.edit(func() { b.objects, b.fault = saved, nil })
+			a.awaitTrimmed(len(a.times))
+			a.expect(0)
+		}
+	}, withArchive(b, testLocalTime))
+}
+
+// TestBubbleArchiveExpires_T2 follows the chunks through the retention, an outage of the bucket that is
+// longer than the retention, and the stream's deletion.
+func TestBubbleArchiveExpires_T2(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(35, time.Second)
+		time.Sleep(6 * time.Hour)
+		a.add(35, time.Second)
+		time.Sleep(time.Until(time.UnixMilli(a.times[14]).Add(24*time.Hour + 100*time.Millisecond)))
+		if got := a.locate(pb.Position_POSITION_TRIM_HORIZON, 0); got != 15 {
+			t.Errorf("the oldest record is %d, want 15", got)
+		}
+		a.expect(15)
+		all := b.keys("chunks/")
+		for a.meta().Archive.Start == 0 {
+			time.Sleep(time.Minute)
+		}
+		time.Sleep(58 * time.Minute)
+		if now := b.keys("chunks/"); !slices.Equal(now, all) {
+			t.Fatalf("within an hour, %d of %d chunks are left (T2)", len(now), len(all))
+		}
+		time.Sleep(2 * time.Hour)
+		if now := b.keys("chunks/"); len(now) != len(all)/2 {
+			t.Errorf("%d of %d chunks are left, want half", len(now), len(all))
+		}
+		a.expect(35)
+
+		b.setFault(func(context.Context, string, string) error { return errBucket })
+		a.add(5, 0)
+		time.Sleep(24*time.Hour + 2*time.Minute)
+		a.add(25, 0)
+		a.expect(75)
+		b.setFault(nil)
+		time.Sleep(2 * time.Hour)
+		a.awaitTrimmed(100)
+		a.expect(75)
+
+		propose(c.t, c.nodes[0].broker(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "s"}}})
+		time.Sleep(2*time.Hour + time.Minute)
+		if left := b.keys("chunks/"); len(left) > 0 {
+			t.Errorf("the deleted stream has left %v", left)
+		}
+	}, withArchive(b, time.Hour))
+}

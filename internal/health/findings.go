@@ -73,6 +73,7 @@ func Examine(v *View) *Report {
 	x.shards()
 	x.barred()
 	x.progress()
+	x.channels()
 	if v.Lost != nil && v.Lost.needsRecovery() { // the other remedies can't work
 		x.h.Findings = []Finding{v.Lost.Finding()}
 	}

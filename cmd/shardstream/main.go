@@ -50,6 +50,7 @@ type cli struct {
 	Put        putCmd        `cmd:"" help:"Put lines from stdin into a stream."`
 	Tail       tailCmd       `cmd:"" help:"Print a stream's records as they arrive."`
 	Queue      queueCmd      `cmd:"" help:"Create and inspect queues, and restore their dead letters."`
+	Channel    channelCmd    `cmd:"" help:"Deliver streams to S3 buckets and Iceberg tables, and show how far they are."`
 	Work       workCmd       `cmd:"" help:"Run a command for each record of a queue."`
 	WorkGuard  workGuardCmd  `cmd:"" hidden:""`
 	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"path"
-	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -158,7 +157,7 @@ func detailsOf(q *queue.Queue) queueDetails {
 	}}
 	for _, s := range q.StreamConfigurationList { // there is one
 		from := cmp.Or(s.StartingPosition, &types.QueueStartingPosition{})
-		d.Stream, d.From = path.Base(*s.StreamARN), strings.ReplaceAll(strings.ToLower(string(from.Type)), "_", "-")
+		d.Stream, d.From = path.Base(*s.StreamARN), flagWord(from.Type)
 		if from.Timestamp != nil {
 			d.Start = text.Time(from.Timestamp.UnixMilli())
 		}

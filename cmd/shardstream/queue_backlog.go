@@ -68,12 +68,12 @@ func (f endpointFlags) addBacklogs(ctx context.Context, rows ...*queueRow) error
 	if err != nil {
 		return err
 	}
-	eachQueue(rows, func(r *queueRow) { r.Backlog = backlogOf(queue.Backlog(ctx, client, r.ARN)) })
+	askEach(rows, func(r *queueRow) { r.Backlog = backlogOf(queue.Backlog(ctx, client, r.ARN)) })
 	return ctx.Err()
 }
 
-// eachQueue asks about several queues at once, because a queue without a leader takes seconds.
-func eachQueue[Row any](rows []Row, ask func(Row)) {
+// askEach asks about several rows at once, because a shard without a leader takes seconds.
+func askEach[Row any](rows []Row, ask func(Row)) {
 	for some := range slices.Chunk(rows, 8) {
 		var asking sync.WaitGroup
 		for _, r := range some {
@@ -100,7 +100,7 @@ func streamQueueRows(ctx context.Context, v *health.View, s *metadata.Stream) []
 		}
 	}
 	slices.SortFunc(rows, func(a, b *streamQueueRow) int { return cmp.Compare(a.Name, b.Name) })
-	eachQueue(rows, func(r *streamQueueRow) { r.Backlog = backlogOf(v.AskBacklog(ctx, r.Leader, r.ledger)) })
+	askEach(rows, func(r *streamQueueRow) { r.Backlog = backlogOf(v.AskBacklog(ctx, r.Leader, r.ledger)) })
 	return rows
 }
 

@@ -1,5 +1,6 @@
 // Package pipe copies lines into a Kinesis stream, and records out of a stream. It uses the
 // AWS SDK, so it works with any endpoint. Records with the same partition key keep their order.
+// The clients of queues and channels make their calls through this package too.
 package pipe
 
 import (

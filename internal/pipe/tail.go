@@ -34,6 +34,17 @@ var (
 // At returns the position of the first record that arrived at t or later.
 func At(t time.Time) Position { return Position{kind: types.ShardIteratorTypeAtTimestamp, at: t} }
 
+// ForChannel returns p as the value of a channel's tag channel.FromTag, or "" for Latest.
+func (p Position) ForChannel() string {
+	switch p.kind {
+	case types.ShardIteratorTypeTrimHorizon:
+		return "trim-horizon"
+	case types.ShardIteratorTypeAtTimestamp:
+		return p.at.UTC().Format(time.RFC3339Nano)
+	}
+	return ""
+}
+
 // ForQueue returns p as the starting position of a queue.
 func (p Position) ForQueue() *types.QueueStartingPosition {
 	start := &types.QueueStartingPosition{Type: types.QueueStartingPositionType(p.kind)}

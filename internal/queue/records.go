@@ -48,7 +48,7 @@ func (q *Queue) Receive(ctx context.Context, limit int, wait, visibility time.Du
 	if visibility > 0 {
 		in.VisibilityTimeoutSeconds = Seconds(visibility)
 	}
-	out, err := call(ctx, q.client.ReceiveQueueRecords, in)
+	out, err := pipe.Call(ctx, q.client.ReceiveQueueRecords, in)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (q *Queue) Receive(ctx context.Context, limit int, wait, visibility time.Du
 
 // Acknowledge removes a record from the queue.
 func (q *Queue) Acknowledge(ctx context.Context, r Record) error {
-	out, err := call(ctx, q.client.AcknowledgeQueueRecords, &kinesis.AcknowledgeQueueRecordsInput{
+	out, err := pipe.Call(ctx, q.client.AcknowledgeQueueRecords, &kinesis.AcknowledgeQueueRecordsInput{
 		QueueARN: q.QueueARN, Entries: []types.AcknowledgeQueueRecordsRequestEntry{{ReceiptHandle: r.ReceiptHandle}},
 	})
 	if err == nil && len(out.Failed) > 0 {
@@ -68,7 +68,7 @@ func (q *Queue) Acknowledge(ctx context.Context, r Record) error {
 
 // Hide makes a record's visibility timeout end d from now.
 func (q *Queue) Hide(ctx context.Context, r Record, d time.Duration) error {
-	out, err := call(ctx, q.client.UpdateQueueRecordsVisibility, &kinesis.UpdateQueueRecordsVisibilityInput{
+	out, err := pipe.Call(ctx, q.client.UpdateQueueRecordsVisibility, &kinesis.UpdateQueueRecordsVisibilityInput{
 		QueueARN: q.QueueARN,
 		Entries:  []types.UpdateQueueRecordsVisibilityRequestEntry{{ReceiptHandle: r.ReceiptHandle, VisibilityTimeoutSeconds: Seconds(d)}},
 	})
@@ -99,7 +99,7 @@ func (q *Queue) ScanDeadLetters(ctx context.Context, visit func(Record) (restore
 		if expired || len(seen) >= MaxScan {
 			return restored, fmt.Errorf("stopped after %s, and there may be more", text.Plural(len(seen), "dead letter"))
 		}
-		got, err := call(ctx, q.client.ReceiveDeadLetterQueueRecords, &kinesis.ReceiveDeadLetterQueueRecordsInput{
+		got, err := pipe.Call(ctx, q.client.ReceiveDeadLetterQueueRecords, &kinesis.ReceiveDeadLetterQueueRecordsInput{
 			QueueARN: q.QueueARN, WaitTimeSeconds: Seconds(time.Second), VisibilityTimeoutSeconds: Seconds(scanHold),
 		})
 		if err != nil || len(got.QueueRecords) == 0 {
@@ -136,7 +136,7 @@ func (q *Queue) restore(ctx context.Context, records []Record) (restored int, er
 	for _, r := range records {
 		in.Entries = append(in.Entries, types.RestoreDeadLetterQueueRecordsRequestEntry{ReceiptHandle: r.ReceiptHandle})
 	}
-	out, err := call(ctx, q.client.RestoreDeadLetterQueueRecords, in)
+	out, err := pipe.Call(ctx, q.client.RestoreDeadLetterQueueRecords, in)
 	if err != nil {
 		return 0, err
 	}
@@ -153,7 +153,7 @@ func (q *Queue) show(ctx context.Context, handles []*string) error {
 		for _, h := range batch {
 			in.Entries = append(in.Entries, types.UpdateDeadLetterQueueRecordsVisibilityRequestEntry{ReceiptHandle: h, VisibilityTimeoutSeconds: Seconds(0)})
 		}
-		out, err := call(ctx, q.client.UpdateDeadLetterQueueRecordsVisibility, in)
+		out, err := pipe.Call(ctx, q.client.UpdateDeadLetterQueueRecordsVisibility, in)
 		if err == nil && len(out.Failed) > 0 {
 			err = entryError(out.Failed[0].ErrorCode, out.Failed[0].ErrorMessage)
 		}

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"shardstream/internal/pipe"
 	"shardstream/internal/queue"
 	"shardstream/internal/wait"
 )
@@ -74,7 +75,7 @@ const visibility = 30 * time.Second
 func TestWorker(t *testing.T) {
 	const s, m, h = time.Second, time.Minute, time.Hour
 	broken := errors.New("broken")
-	denied := &queue.Error{Code: "AccessDeniedException", Err: errors.New("denied")}
+	denied := &pipe.CallError{Code: "AccessDeniedException", Err: errors.New("denied")}
 	for _, c := range []struct {
 		name           string
 		records, slots int

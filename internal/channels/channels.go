@@ -1,0 +1,160 @@
+// Package channels is the command line's client for Kinesis channels. It uses only the AWS SDK, so it
+// works with any endpoint. Every call has a deadline, and every error is one line.
+package channels
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/internal/pipe"
+	"shardstream/internal/wait"
+	"shardstream/lag"
+)
+
+// deliveredPoll keeps AwaitDelivered below AWS's rate of five calls per second.
+const deliveredPoll = 250 * time.Millisecond
+
+// Channel is a channel with its last known description.
+type Channel struct {
+	types.ChannelDescription
+	Progress *lag.Channel // nil unless the endpoint is Shardstream
+	client   *kinesis.Client
+}
+
+// List returns all channels of the account in the client's region.
+func List(ctx context.Context, client *kinesis.Client) (all []types.ChannelSummary, err error) {
+	var in kinesis.ListChannelsInput
+	for {
+		out, err := pipe.Call(ctx, client.ListChannels, &in)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, out.ChannelSummaries...)
+		if in.NextToken = out.NextToken; in.NextToken == nil {
+			return all, nil
+		}
+	}
+}
+
+// Find returns the channel with a name or an ARN. Only a name needs the right to list channels.
+func Find(ctx context.Context, client *kinesis.Client, name string) (*Channel, error) {
+	c := &Channel{ChannelDescription: types.ChannelDescription{ChannelARN: &name}, client: client}
+	if !arn.IsARN(name) {
+		all, err := List(ctx, client)
+		if pipe.CallCode(err) == "AccessDeniedException" {
+			return nil, fmt.Errorf("%w (give the channel's ARN instead of its name)", err)
+		} else if err != nil {
+			return nil, err
+		}
+		i := slices.IndexFunc(all, func(s types.ChannelSummary) bool { return *s.ChannelName == name })
+		if i < 0 {
+			return nil, fmt.Errorf("there is no channel %s (see 'shardstream channel list')", name)
+		}
+		c.ChannelARN = all[i].ChannelARN
+	}
+	return c, c.describe(ctx)
+}
+
+func (c *Channel) describe(ctx context.Context) error {
+	out, body, err := pipe.CallExtended(ctx, c.client.DescribeChannel, &kinesis.DescribeChannelInput{ChannelARN: c.ChannelARN}, "Shardstream-Progress")
+	if err != nil {
+		return err
+	}
+	var answer struct{ ShardstreamProgress *lag.Channel }
+	err = json.Unmarshal(body, &answer)
+	c.ChannelDescription, c.Progress = *out.ChannelDescription, answer.ShardstreamProgress
+	return err
+}
+
+// Create creates a channel, and waits until it is no longer CREATING. It calls waiting after each look
+// at a channel that is still CREATING.
+func Create(ctx context.Context, client *kinesis.Client, in *kinesis.CreateChannelInput, waiting func(*Channel)) (*Channel, error) {
+	out, err := pipe.Call(ctx, client.CreateChannel, in)
+	if err != nil {
+		return nil, err
+	}
+	c := &Channel{ChannelDescription: *out.ChannelDescription, client: client}
+	return c, c.awaitEnd(ctx, types.ChannelStatusCreating, waiting)
+}
+
+// Update changes the channel, and waits until it is no longer UPDATING.
+func (c *Channel) Update(ctx context.Context, in *kinesis.UpdateChannelInput) error {
+	in.ChannelARN = c.ChannelARN
+	if _, err := pipe.Call(ctx, c.client.UpdateChannel, in); err != nil {
+		return err
+	}
+	return c.awaitEnd(ctx, types.ChannelStatusUpdating, func(*Channel) {})
+}
+
+func (c *Channel) awaitEnd(ctx context.Context, status types.ChannelStatus, waiting func(*Channel)) error {
+	return pipe.Await(ctx, "the channel is still "+string(status), func() (bool, error) {
+		if err := c.describe(ctx); err != nil || c.ChannelStatus != status {
+			return true, err
+		}
+		waiting(c)
+		return false, nil
+	})
+}
+
+// Delete deletes the channel and waits until it is gone.
+func (c *Channel) Delete(ctx context.Context) error {
+	if _, err := pipe.Call(ctx, c.client.DeleteChannel, &kinesis.DeleteChannelInput{ChannelARN: c.ChannelARN}); err != nil {
+		return err
+	}
+	err := pipe.Await(ctx, "the channel is still DELETING", func() (bool, error) { return false, c.describe(ctx) })
+	if pipe.CallCode(err) == "ResourceNotFoundException" {
+		return nil
+	}
+	return err
+}
+
+// AwaitDelivered waits until the channel has finished all records that were put before its last
+// description. It keeps waiting while the endpoint is down.
+func (c *Channel) AwaitDelivered(ctx context.Context) error {
+	var targets backlog
+	for {
+		switch {
+		case c.Progress == nil:
+			return errors.New("the endpoint does not report a channel's progress: only Shardstream does")
+		case c.ChannelStatus == types.ChannelStatusFailed:
+			return fmt.Errorf("channel %s has failed: %s", *c.ChannelName, aws.ToString(c.ChannelStatusReason))
+		}
+		if targets = targets.left(c.Progress.Shards); len(targets) == 0 {
+			return nil
+		}
+		if err := wait.For(ctx, deliveredPoll); err != nil {
+			return err
+		}
+		if err := c.describe(ctx); pipe.Permanent(pipe.CallCode(err)) {
+			return err
+		}
+	}
+}
+
+// backlog holds, by shard, the first report of undelivered records. The nil backlog has had no report.
+type backlog map[uint32]lag.ChannelShard
+
+// left returns the part of b that is still undelivered in a newer report. If a shard was unreadable,
+// its first readable end becomes its target.
+func (b backlog) left(report []lag.ChannelShard) backlog {
+	left := make(backlog)
+	for _, now := range report {
+		first, listed := b[now.Number]
+		switch {
+		case b == nil, listed && first.Problem != "":
+			left[now.Number] = now
+		case listed && now.Next < first.End:
+			left[now.Number] = first
+		}
+	}
+	return left
+}

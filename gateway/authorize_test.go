@@ -63,7 +63,7 @@ func TestEveryOperationIsAuthorized(t *testing.T) {
 		kinesis.UpdateMaxRecordSize:                    {arn}, kinesis.UpdateShardCount: {name, arn}, kinesis.UpdateStreamMode: {arn}, kinesis.UpdateStreamWarmThroughput: {name, arn},
 	}
 	for _, op := range kinesis.Ops() {
-		if len(inputs[op]) == 0 && !strings.Contains(string(op), "Queue") { // see TestQueueRights
+		if len(inputs[op]) == 0 && !strings.Contains(string(op), "Queue") && !strings.Contains(string(op), "Channel") { // see TestQueueRights and TestChannelRights
 			t.Errorf("%s is not in this table", op)
 		}
 		for _, in := range inputs[op] {

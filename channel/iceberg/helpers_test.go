@@ -35,7 +35,7 @@ func (b *letterBox) write(_ context.Context, r *pb.ChannelRange, letters []chann
 }
 
 // newSink returns a sink for the table lake.NAME, partitioned by the column "at".
-func newSink(t *testing.T, url, name, schema string, b bucket.Bucket) *sink {
+func newSink(t *testing.T, url, name, schema string, b bucket.Store) *sink {
 	t.Helper()
 	s, err := New(Config{
 		Channel: &pb.Channel{Id: "channel-1", Settings: &pb.ChannelSettings{
@@ -44,7 +44,7 @@ func newSink(t *testing.T, url, name, schema string, b bucket.Bucket) *sink {
 		}},
 		Stream:  "orders",
 		Catalog: catalog.Config{URL: url},
-		Bucket: func(_ context.Context, name string) (bucket.Bucket, error) {
+		Bucket: func(_ context.Context, name string) (bucket.Store, error) {
 			if name != "warehouse" {
 				return nil, fmt.Errorf("the role may not use the bucket %q", name)
 			}

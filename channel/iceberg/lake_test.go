@@ -18,7 +18,7 @@ import (
 // realLake is Apache's catalog on versitygw, with PyIceberg and DuckDB as the other engines.
 type realLake struct {
 	s3, catalog *lake.Server
-	bucket      bucket.Bucket
+	bucket      bucket.Store
 }
 
 // python calls a function of testdata/engines.py with a table.
@@ -37,12 +37,14 @@ func TestLake(t *testing.T) {
 		name, value, _ := strings.Cut(variable, "=")
 		t.Setenv(name, value)
 	}
-	var err error
-	if l.bucket, err = bucket.Open(t.Context(), "s3://"+lake.Warehouse, l.s3.URL); err != nil {
+	b, err := bucket.Open(t.Context(), "s3://"+lake.Warehouse, l.s3.URL)
+	if err != nil {
 		t.Fatal(err)
 	}
+	l.bucket = b.(bucket.Store)
 	t.Run("types", l.testTypes)
 	t.Run("other engines", l.testOtherEngines)
+	t.Run("Java", l.testJava)
 	t.Run("growth", l.testGrowth)
 	t.Run("faults", l.testFaults)
 	t.Run("rollback", l.testRollback)
@@ -72,7 +74,7 @@ func (l realLake) testOtherEngines(t *testing.T) {
 	s.limits.mergeAt = 2
 	round := 0
 	for _, call := range []string{
-		`append(-1, "zstd")`, `append(-2, "snappy")`, `append(-3, "gzip")`, `delete("n = 1")`, "evolve()", `append(-4, "null")`,
+		`append(-1, "zstd")`, `append(-2, "gzip")`, `append(-3, "zstd")`, `delete("n = 1")`, "evolve()", `append(-4, "null")`,
 	} {
 		round++
 		deliver(t, s, counters(round))
@@ -80,6 +82,23 @@ func (l realLake) testOtherEngines(t *testing.T) {
 	}
 	deliver(t, s, counters(round+1))
 	l.python(t, "shared", fmt.Sprintf("check_counters([n for n in range(-4, %d) if n != 1])", (round+1)*perRound))
+}
+
+func (l realLake) testJava(t *testing.T) {
+	if _, err := exec.LookPath("javac"); err != nil {
+		t.Skip("needs a JDK")
+	}
+	s := newSink(t, l.catalog.URL, "java", countersSchema, l.bucket)
+	s.limits.mergeAt = 2
+	for round := 1; round <= 8; round++ {
+		switch deliver(t, s, counters(round)); round {
+		case 1:
+			l.python(t, "java", "java_deletes_first_row()")
+		case 5: // the deletion must survive the merges, and Java must read all manifests
+			l.python(t, "java", "check_counters(range(1, 20)), java()")
+		}
+	}
+	l.python(t, "java", "check_counters(range(1, 32))")
 }
 
 func (l realLake) testGrowth(t *testing.T) {

@@ -27,7 +27,7 @@ type Config struct {
 	Stream  string // the stream's name
 	Catalog catalog.Config
 	// Bucket opens a bucket that the catalog names. It refuses those that the operator has not allowed (D9).
-	Bucket func(ctx context.Context, name string) (bucket.Bucket, error)
+	Bucket func(ctx context.Context, name string) (bucket.Store, error)
 	// DeadLetters gets a long range in parts of 100,000 offsets, each with its own Start.
 	DeadLetters channel.DeadLetters
 }
@@ -70,7 +70,7 @@ type attempt struct {
 }
 
 func (s *sink) begin(ctx context.Context, r channel.Round) (a *attempt, err error) {
-	a = &attempt{sink: s, round: r, store: store{s.Bucket, make(map[string]bucket.Bucket)}, totals: new(pb.ChannelTotals)}
+	a = &attempt{sink: s, round: r, store: store{s.Bucket, make(map[string]bucket.Store), s.Channel.GetSettings().GetKmsKeyId()}, totals: new(pb.ChannelTotals)}
 	if a.client, err = catalog.Connect(ctx, s.Catalog, s.settings.GetNamespace(), s.settings.GetName()); err != nil {
 		return nil, err
 	}

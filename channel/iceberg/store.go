@@ -12,11 +12,12 @@ import (
 
 // store reads and writes the files of a table by their URLs.
 type store struct {
-	open    func(context.Context, string) (bucket.Bucket, error)
-	buckets map[string]bucket.Bucket
+	open    func(context.Context, string) (bucket.Store, error)
+	buckets map[string]bucket.Store
+	kmsKey  string
 }
 
-func (s store) locate(ctx context.Context, url string) (b bucket.Bucket, key string, err error) {
+func (s store) locate(ctx context.Context, url string) (b bucket.Store, key string, err error) {
 	scheme, rest, _ := strings.Cut(url, "://")
 	name, key, _ := strings.Cut(rest, "/")
 	if scheme != "s3" && scheme != "s3a" && scheme != "s3n" || !fs.ValidPath(rest) {
@@ -36,7 +37,12 @@ func (s store) put(ctx context.Context, url string, content []byte) error {
 	if err != nil {
 		return err
 	}
-	return b.Put(ctx, key, content)
+	upload := b.Upload(ctx, key, bucket.Options{KMSKey: s.kmsKey})
+	defer upload.Close()
+	if _, err := upload.Write(content); err != nil {
+		return err
+	}
+	return upload.Commit(true) // the name is new, and the SDK may repeat the request
 }
 
 // read gets a file and decodes it.

@@ -36,7 +36,7 @@ func (w *worker) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ ch
 		s, err := iceberg.New(iceberg.Config{
 			Channel: c, Stream: v.Name, DeadLetters: letters.Write,
 			Catalog: catalog.Config{URL: cat.URL, Warehouse: cat.Warehouse, Token: cat.Token, Credential: cat.Credential, TokenURL: cat.TokenURL, Scope: cat.Scope},
-			Bucket:  func(_ context.Context, name string) (bucket.Bucket, error) { return role.Bucket(name, "") },
+			Bucket:  func(_ context.Context, name string) (bucket.Store, error) { return role.Bucket(name, "") },
 		})
 		return s, letters, err
 	}

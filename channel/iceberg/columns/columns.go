@@ -233,7 +233,8 @@ func (c *compiler) resolve(text json.RawMessage) (n *node, nullable bool, err er
 			n, err = parse(others[0])
 		default:
 			isNull := func(v json.RawMessage) bool { return string(v) == "null" }
-			return n, nullable || slices.Contains(n.Type, "null") || slices.ContainsFunc(n.Enum, isNull) || n.Type == nil && n.Enum == nil, nil
+			isAny := n.Type == nil && n.Enum == nil && n.Properties == nil
+			return n, nullable || isAny || slices.Contains(n.Type, "null") || slices.ContainsFunc(n.Enum, isNull), nil
 		}
 	}
 	return nil, false, errors.New("has references that do not end")

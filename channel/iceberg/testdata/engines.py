@@ -1,5 +1,7 @@
 """Reads and changes a table with PyIceberg and DuckDB. The last argument is the call to make."""
 
+import os
+import subprocess
 import sys
 from datetime import date, datetime, time, timezone
 from decimal import Decimal
@@ -85,6 +87,19 @@ def append(n, avro_codec):
 
 def delete(condition):
     table.delete(condition)
+
+
+def java(*args):
+    jars = os.path.join(os.environ["SHARDSTREAM_LAKE"], "*")
+    subprocess.run(["java", "-XX:TieredStopAtLevel=1", "-cp", jars, "testdata/Engine.java", catalog_url, s3_url, name, *map(str, args)], check=True)
+
+
+def java_deletes_first_row():
+    data = min((task.file for task in table.scan().plan_files()), key=lambda file: file.partition[0])
+    path = table.location() + "/data/deletes.parquet"
+    with table.io.new_output(path).create() as out:
+        pq.write_table(pa.table({"file_path": [data.file_path], "pos": [0]}), out)
+    java(path, len(table.io.new_input(path)), data.partition[0])
 
 
 def evolve():

@@ -1,0 +1,40 @@
+package avro
+
+import (
+	"reflect"
+	"testing"
+)
+
+const testSchema = `{"type":"record","name":"r","fields":[
+{"field-id":1,"name":"a","type":{"type":"long"}},
+{"field-id":2,"name":"b","type":["null",{"type":"array","items":"string"}]},
+{"field-id":3,"name":"c","type":{"type":"record","name":"s","fields":[{"field-id":4,"name":"d","type":"boolean"},{"field-id":5,"name":"e","type":"bytes"}]}}]}`
+
+var testRecords = []Record{
+	{1: int64(-1 << 63), 2: []any{"x", ""}, 3: Record{4: true, 5: []byte{0}}},
+	{1: int64(64), 2: nil, 3: Record{4: false, 5: []byte{}}},
+}
+
+func TestRoundTrip(t *testing.T) {
+	file, err := Write(testSchema, map[string]string{"key": "value"}, testRecords)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := Read(file); err != nil || !reflect.DeepEqual(got, testRecords) {
+		t.Errorf("got %v, %v", got, err)
+	}
+	for n := range len(file) {
+		if got, _ := Read(file[:n]); got != nil {
+			t.Errorf("the first %d bytes hold %v", n, got)
+		}
+	}
+	if _, err := Write(testSchema, nil, []Record{{}}); err == nil {
+		t.Error("Write accepts a record that lacks a required field")
+	}
+}
+
+func FuzzRead(f *testing.F) {
+	file, _ := Write(testSchema, nil, testRecords)
+	f.Add(file)
+	f.Fuzz(func(_ *testing.T, file []byte) { _, _ = Read(file) })
+}

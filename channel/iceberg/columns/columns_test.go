@@ -1,0 +1,94 @@
+package columns
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func withField(field string) string {
+	return `{"definitions":{"a/b":{"type":"boolean"},"loop":{"$ref":"#/definitions/loop"}},"required":["x"],
+		"properties":{"x":` + field + `,"at":{"type":["string","null"],"format":"date-time"}}}`
+}
+
+func nested(levels int) string {
+	return strings.Repeat(`{"type":"array","items":`, levels-1) + "{}" + strings.Repeat("}", levels-1)
+}
+
+func TestTypes(t *testing.T) {
+	for field, want := range map[string]string{
+		`{"type":"string","format":"email"}`:             `true,"type":"string"`,
+		`{"type":["null","string"],"format":"uuid"}`:     `false,"type":"uuid"`,
+		`{"type":"string","contentEncoding":"base64"}`:   `true,"type":"binary"`,
+		`{"type":"integer","maximum":2147483648}`:        `true,"type":"int"`,
+		`{"type":"integer","maximum":2147483649}`:        `true,"type":"long"`,
+		`{"type":"integer","maximum":1,"minimum":-1e10}`: `true,"type":"long"`,
+		`{"type":"number","multipleOf":1e-3}`:            `true,"type":"decimal(38, 3)"`,
+		`{"type":"number","multipleOf":10}`:              `true,"type":"decimal(38, 0)"`,
+		`{"anyOf":[{"type":"null"},{"type":"number"}]}`:  `false,"type":"double"`,
+		`{"type":"integer","enum":[1,2]}`:                `true,"type":"string"`,
+		`{"enum":["a",null]}`:                            `false,"type":"string"`,
+		`{"$ref":"#/definitions/a~1b"}`:                  `true,"type":"boolean"`,
+		`{"type":"object"}`:                              `true,"type":{"type":"map","key-id":3,"key":"string","value-id":4,"value":"string","value-required":false}`,
+		`{"properties":{"z":{"type":"array","items":{"type":"boolean"}},"a":{}}}`: `true,"type":{"type":"struct","fields":[` +
+			`{"id":3,"name":"z","required":false,"type":{"type":"list","element-id":5,"element":"boolean","element-required":true}},` +
+			`{"id":4,"name":"a","required":false,"type":"string"}]}`,
+	} {
+		s, err := Compile(withField(field), "at")
+		got, _ := json.Marshal(s)
+		want = `{"type":"struct","schema-id":0,"fields":[{"id":1,"name":"x","required":` + want + `},{"id":2,"name":"at","required":true,"type":"timestamptz"}]}`
+		if string(got) != want {
+			t.Errorf("%s: %v\n got %s\nwant %s", field, err, got, want)
+		}
+	}
+	if _, err := Compile(withField(nested(maxDepth)), "at"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestMistakes(t *testing.T) {
+	var wide []string
+	for i := range maxFields {
+		wide = append(wide, fmt.Sprintf(`"f%d":{}`, i))
+	}
+	for _, c := range [][2]string{
+		{`{`, "the schema is not JSON"},
+		{`[]`, "the schema must be described by one JSON object"},
+		{`{"type":"string"}`, "the schema must describe an object with properties"},
+		{`{"properties":{"x":{}}}`, `the partition column "at" is not a top-level property`},
+		{`{"properties":{"at":{"type":"string"}}}`, `the partition column "at" must have the type "string" and the format "date-time"`},
+		{withField(nested(maxDepth + 1)), "is nested deeper than 16 levels"},
+		{withField(`{"$ref":"#"}`), "is nested deeper than 16 levels"},
+		{withField(`{"$ref":"#/definitions/loop"}`), `the schema's field "x" has references that do not end`},
+		{withField(`{"$ref":"#/nothing"}`), "which does not exist"},
+		{withField(`{"$ref":"http://example.org/x"}`), "only references that begin with #/"},
+		{withField(`{"type":["string","integer"]}`), "must have exactly one type other than null"},
+		{withField(`{"oneOf":[{"type":"string"},{"type":"integer"}]}`), "combines several schemas"},
+		{withField(`{"type":"float"}`), `has the unknown type "float"`},
+		{withField(`{"type":"number","multipleOf":0}`), "needs a positive multipleOf"},
+		{withField(`{"type":"number","maximum":"1"}`), "has an invalid value for the keyword"},
+		{withField(`{"type":"array","items":[{}]}`), `field "x.element" must be described by one JSON object`},
+		{withField(`{"type":"object","additionalProperties":false}`), "allows no properties"},
+		{withField(`{"properties":{"a":{},"A":{}}}`), `field "x.A" occurs twice`},
+		{withField(`{"properties":{"":{}}}`), "1 to 255 bytes"},
+		{withField(`{"properties":{` + strings.Join(wide, ",") + `}}`), "more than 2000 fields"},
+	} {
+		if _, err := Compile(c[0], "at"); err == nil || !strings.Contains(err.Error(), c[1]) {
+			t.Errorf("got %v, want %s", err, c[1])
+		}
+	}
+}
+
+func FuzzCompile(f *testing.F) {
+	f.Add(withField(`{"type":"object","additionalProperties":{"anyOf":[{"type":"null"},{"$ref":"#/definitions/a~1b"}]}}`))
+	f.Add(withField(`{"type":"array","items":{"properties":{"a":{"enum":[1,"b"]},"c":{"type":"number","multipleOf":0.1}}}}`))
+	f.Fuzz(func(t *testing.T, text string) {
+		if s, err := Compile(text, "at"); err == nil {
+			schema, _ := json.Marshal(s)
+			if _, err := s.Current([]json.RawMessage{schema}, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}

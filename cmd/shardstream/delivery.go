@@ -16,7 +16,7 @@ type deliveryFlags struct {
 	DeliveryRoles    string `placeholder:"FILE" help:"YAML file with the roles that channels may name, each with its server, keys, buckets and catalog. Changes take effect within seconds."`
 	Schemas          string `placeholder:"DIR" help:"JSON Schemas for channels to tables, as DIR/REGISTRY/NAME.json."`
 	Deliver          bool   `default:"true" negatable:"" help:"Deliver the records of channels. With --no-deliver, other gateways must do it."`
-	DeliverJobs      int    `default:"4" placeholder:"N" help:"How many objects this gateway writes for channels at a time. Each needs about 20 MiB of memory (${default})."`
+	DeliverJobs      int    `default:"4" placeholder:"N" help:"How many objects this gateway writes for channels at a time. Each needs about 20 MiB of memory, and more for tables (${default})."`
 }
 
 // destinations returns a function for the current destinations. If no flag names one, the buckets

@@ -18,7 +18,8 @@ var allMutants = []mutants.Mutant{
 		v, _ := f.find(m)
 		sink, _, _ := f.sink(m, v, c)
 		_, _ = sink.Deliver(ctx, channel.Round{Plan: round, Read: (&attempt{follower: f, cluster: m.Cluster.Id, stream: v}).records})
-`}}},
+`,
+	}}},
 	{Name: "cursor-before-upload", Rule: "D3", Edits: []mutants.Edit{{
 		"gateway/rounds/attempt.go", "	result, err := sink.Deliver(work,", "	_ = a.finish(ctx, work, channel.Result{})\n	result, err := sink.Deliver(ctx,",
 	}}},

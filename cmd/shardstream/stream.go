@@ -110,9 +110,9 @@ type streamDescribeCmd struct {
 }
 
 func (streamDescribeCmd) Help() string {
-	return `START, HW and END are offsets that the shard's leader reports: START is that of the oldest record. HW is the high
-watermark: all in-sync disks have every record below it, and readers see no others. END is the end of the leader's log.
-'-' means that the leader did not answer.
+	return `START, HW and END are offsets that the shard's leader reports: START is that of the oldest record on its disk. HW is
+the high watermark: all in-sync disks have every record below it, and readers see no others. END is the end of the
+leader's log. '-' means that the leader did not answer. ARCHIVED appears if the archive has some of the stream's records.
 
 Examples:
   shardstream stream describe orders
@@ -131,6 +131,7 @@ type shardRow struct {
 	Epoch     uint32       `json:"epoch"`
 	InSync    []string     `json:"inSync"`
 	Replicas  []replicaRow `json:"replicas"`
+	Archived  []uint64     `json:"archived,omitempty"` // the first offset in the archive, and the offset after the last
 	// These fields are absent if the leader did not answer.
 	Start *uint64 `json:"start,omitempty"`
 	HW    *uint64 `json:"highWatermark,omitempty"`
@@ -187,6 +188,9 @@ func shardRows(v *health.View, s *metadata.Stream) []shardRow {
 		for _, p := range shard.Parents {
 			r.Parents = append(r.Parents, stream.ShardName(p))
 		}
+		if start, end := shard.Archive.GetStart(), metadata.ArchivedEnd(shard); start < end {
+			r.Archived = []uint64{start, end}
+		}
 		report := leaders[shard.Leader]
 		if report != nil {
 			r.Start, r.HW, r.End = new(report.Start), new(report.HighWatermark), new(report.End)
@@ -223,7 +227,12 @@ func (c *streamDescribeCmd) print(w io.Writer, s streamRow, keys []dataKeyRow, r
 	}
 	printDataKeys(w, keys)
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "SHARD\tSTATE\tLEADER\tEPOCH\tIN SYNC\tOTHERS\tSTART\tHW\tEND")
+	header := "SHARD\tSTATE\tLEADER\tEPOCH\tIN SYNC\tOTHERS\tSTART\tHW\tEND"
+	archives := slices.ContainsFunc(rows, func(r shardRow) bool { return r.Archived != nil })
+	if archives {
+		header += "\tARCHIVED"
+	}
+	fmt.Fprintln(table, header)
 	for _, r := range rows {
 		leader := r.Leader
 		if leader == "" && len(r.Replicas) > 0 {
@@ -238,8 +247,14 @@ func (c *streamDescribeCmd) print(w io.Writer, s streamRow, keys []dataKeyRow, r
 				others = append(others, fmt.Sprintf("%s (%s)", replica.Node, replica.State))
 			}
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Shard, r.State, dash(leader), r.Epoch,
+		fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s", r.Shard, r.State, dash(leader), r.Epoch,
 			dash(strings.Join(r.InSync, ",")), dash(strings.Join(others, ", ")), offset(r.Start), offset(r.HW), offset(r.End))
+		if r.Archived != nil {
+			fmt.Fprintf(table, "\t%d-%d", r.Archived[0], r.Archived[1]-1)
+		} else if archives {
+			fmt.Fprint(table, "\t-")
+		}
+		fmt.Fprintln(table)
 	}
 	return table.Flush()
 }

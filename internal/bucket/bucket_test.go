@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"os"
+	"slices"
 	"testing"
 )
 
@@ -34,6 +35,11 @@ func TestBuckets(t *testing.T) {
 				}
 			}
 			lists(2)
+			for after, want := range map[string][]string{"": {"a/b/c", "a/d"}, "a/b/": {"a/b/c", "a/d"}, "a/b/b~": {"a/b/c", "a/d"}, "a/b/c": {"a/d"}, "a/b/~": {"a/d"}, "a/a/x": {"a/b/c", "a/d"}, "a/d": nil} {
+				if got, err := b.ListAfter(ctx, "a/", after); err != nil || !slices.Equal(got, want) {
+					t.Errorf("after %q: got %v, %v; want %v", after, got, err, want)
+				}
+			}
 			for range 2 {
 				if err := b.Delete(ctx, "a/d"); err != nil {
 					t.Error(err)

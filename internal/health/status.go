@@ -15,6 +15,7 @@ type Status struct {
 	Index    uint64       `json:"metadataIndex"`
 	Raft     RaftStatus   `json:"raft"`
 	Nodes    []NodeStatus `json:"nodes"`
+	Archive  string       `json:"archive,omitempty"` // its location
 	Streams  int          `json:"streams"`
 	Shards   ShardCounts  `json:"shards"`
 	CatchUp  []CatchUp    `json:"catchingUp"`
@@ -58,6 +59,9 @@ func StatusOf(v *View, h *Report) Status {
 		Healthy: h.Healthy(), Cluster: v.Meta.Cluster.GetId(), AskedAt: v.AskedAt, Index: v.Meta.Index,
 		Raft: RaftStatus{Leader: raft.Leader, Term: raft.Term, Voters: []string{}, Nonvoters: []string{}}, Nodes: []NodeStatus{},
 		Streams: len(v.Meta.Names), Shards: h.Shards, CatchUp: append([]CatchUp{}, h.CatchUp...), Findings: append([]Finding{}, h.Findings...),
+	}
+	if a := v.Meta.Cluster.GetArchive(); len(a.GetNodes()) > 0 {
+		r.Archive = a.Location
 	}
 	for _, s := range raft.Servers {
 		if s.Voter {

@@ -138,7 +138,7 @@ func restore(t *testing.T, b bucket.Bucket, name string, until time.Time) *node 
 	id, err := k.ClusterID("", []string{"n"})
 	must(t, err)
 	_, err = k.ClusterID(id, []string{"n", "o"})
-	fails(t, err, "another --backup, --until or --nodes")
+	fails(t, err, "another --backup, --until, --archive or --nodes")
 	dir := t.TempDir()
 	must(t, k.Restore(t.Context(), dir, id, "n", []string{"n"}, new(Progress)))
 	fails(t, k.Restore(t.Context(), dir, id, "n", []string{"n"}, new(Progress)), "is not empty")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"shardstream/broker"
+	"shardstream/broker/archive"
 	"shardstream/broker/recordlog"
 	"shardstream/internal/bucket"
 	"shardstream/internal/health"
@@ -28,6 +29,33 @@ type Backup struct {
 	view   *metadata.View
 	parts  []*part
 	chunks map[*part][]object
+
+	archive         bucket.Bucket // nil: the brokers' disks get all records
+	archiveLocation string
+}
+
+// UseArchive makes Restore write the shards that had archived records into an archive, and not to the
+// brokers' disks. It writes new chunks, because the previous cluster may still delete its own.
+func (k *Backup) UseArchive(b bucket.Bucket, location string) {
+	k.archive, k.archiveLocation = b, location
+}
+
+// HadArchive reports whether some records of the backup came from an archive.
+func (k *Backup) HadArchive() bool { return slices.ContainsFunc(k.parts, k.wasArchived) }
+
+func (k *Backup) wasArchived(p *part) bool {
+	return p.Start < p.End && metadata.ArchivedEnd(shardOf(k.view, p.Shard)) > p.Start && len(shardOf(k.view, p.Shard).GetArchive().GetSpans()) > 0
+}
+
+func (k *Backup) goesToArchive(p *part) bool { return k.archive != nil && k.wasArchived(p) }
+
+// archived describes a part that goes to a cluster's archive.
+func (k *Backup) archived(p *part, cluster string) *pb.ShardArchive {
+	lastMs := k.chunks[p][len(k.chunks[p])-1].LastMs
+	if !k.until.IsZero() {
+		lastMs = min(lastMs, k.until.UnixMilli())
+	}
+	return &pb.ShardArchive{Start: p.Start, Spans: []*pb.ArchiveSpan{{ClusterId: cluster, Era: p.Era, End: p.End, LastMs: lastMs}}}
 }
 
 // Open returns a backup. If until is not zero, the backup omits the records that arrived after that
@@ -144,7 +172,9 @@ func (k *Backup) Shares(nodes []string) (homes map[stream.ShardID]string, bytes 
 	sizes := make(map[*part]int64)
 	for _, p := range k.parts {
 		for _, c := range k.chunks[p] {
-			sizes[p] += c.Size
+			if !k.goesToArchive(p) {
+				sizes[p] += c.Size
+			}
 		}
 	}
 	// The order uses only the manifest, because the chunks may change between the nodes' restores.
@@ -163,11 +193,14 @@ func (k *Backup) Shares(nodes []string) (homes map[stream.ShardID]string, bytes 
 // new id. The others pass that id, which proves that they restore the same records.
 func (k *Backup) ClusterID(id string, nodes []string) (string, error) {
 	source := fmt.Sprint(k.state.Cluster().GetId(), k.name, k.until.UnixMilli(), nodes)
+	if slices.ContainsFunc(k.parts, k.goesToArchive) {
+		source += k.archiveLocation
+	}
 	if id == "" {
 		return health.NewSuccessorID(source), nil
 	}
 	if !health.IsSuccessorID(id, source) {
-		return "", fmt.Errorf("--cluster-id %s is of a restore with another --backup, --until or --nodes: use the flags that the first restore printed", id)
+		return "", fmt.Errorf("--cluster-id %s is of a restore with another --backup, --until, --archive or --nodes: use the flags that the first restore printed", id)
 	}
 	return id, nil
 }
@@ -189,7 +222,18 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 		Restored: func(sh *pb.Shard) (string, uint64) { return cmp.Or(homes[idOf(sh)], nodes[0]), ends[idOf(sh)] },
 	}
 	rand.Read(r.TokenKey) // never fails
+	r.Archived = make(map[stream.ShardID]*pb.ShardArchive)
+	for _, p := range k.parts {
+		if k.goesToArchive(p) {
+			r.Archive, r.Archived[p.Shard] = &pb.Archive{Id: cluster, Location: k.archiveLocation}, k.archived(p, cluster)
+		}
+	}
 	return broker.Restore(dir, node, k.state, r, func(state *metadata.State) error {
+		if r.Archive != nil && node == r.Founder { // only once, so that brokers notice if they do not share the location
+			if err := archive.Mark(ctx, k.archive, state.Cluster()); err != nil {
+				return err
+			}
+		}
 		log, err := recordlog.Open(recordlog.Config{Dir: dir, OnFatal: func(error) {}}) // each later call returns the error
 		if err != nil {
 			return err
@@ -197,6 +241,13 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 		replicas, err := createReplicas(log, state, node)
 		if err == nil {
 			err = each(ctx, mine, func(ctx context.Context, p *part) error {
+				if a := r.Archived[p.Shard]; a != nil {
+					err := archive.Import(ctx, k.archive, p.Shard, a, func(f func(stream.Batch) error) error { return k.batches(ctx, p, progress, f) })
+					if err != nil {
+						return err
+					}
+					p = &part{Shard: p.Shard, Start: p.End, End: p.End} // the log begins after the archive
+				}
 				return k.write(ctx, log, log.Replica(replicas[p.Shard]), p, progress)
 			})
 		}

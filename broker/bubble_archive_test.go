@@ -5,11 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/google/uuid"
 
 	"shardstream/broker/archive"
 	"shardstream/broker/link"
@@ -17,6 +24,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/mutants"
 )
 
 // memBucket is a bucket in memory that can fail.
@@ -94,12 +102,13 @@ func withArchive(b *memBucket, after time.Duration) func(*bubbleCluster) {
 	}
 }
 
-// archived is one shard, whose records have their offsets as values.
+// archived is one shard, and the records that a test has put into it.
 type archived struct {
 	*bubbleLoad
-	shard *bubbleShard
-	ref   *pb.ShardRef
-	times []int64 // when each record was put, Unix ms
+	shard  *bubbleShard
+	ref    *pb.ShardRef
+	values []string // by offset
+	times  []int64  // when each record was put, Unix ms
 }
 
 func (c *bubbleCluster) archivedShard() *archived {
@@ -113,9 +122,9 @@ func (c *bubbleCluster) archivedShard() *archived {
 
 func (a *archived) add(records int, pause time.Duration) {
 	for range records {
-		value := fmt.Sprint(len(a.times))
+		value := fmt.Sprint(len(a.shard.put))
 		request := a.shard.newRequest(value, bubblePut{})
-		a.times = append(a.times, time.Now().UnixMilli())
+		a.times, a.values = append(a.times, time.Now().UnixMilli()), append(a.values, value)
 		a.c.await("a put is acknowledged", func() bool { _, ok := a.put(a.shard, value, request, true); return ok })
 		time.Sleep(pause)
 	}
@@ -123,16 +132,17 @@ func (a *archived) add(records int, pause time.Duration) {
 
 func (a *archived) meta() *pb.Shard { return a.c.state().Shard(a.stream.Id, 0) }
 
+func (a *archived) key(replica uint64) stream.ReplicaKey {
+	return stream.ReplicaKey{Shard: stream.ShardID{Stream: stream.StreamID(a.stream.Id)}, Replica: stream.ReplicaID(replica)}
+}
+
 // logStarts returns the lowest and the highest start of the shard's logs on running nodes.
 func (a *archived) logStarts() (low, high int) {
 	low = len(a.times)
-	for _, n := range a.c.nodes {
-		if b := n.broker(); b != nil {
-			for _, r := range b.records.Replicas() {
-				if key := r.Key().Shard; key == (stream.ShardID{Stream: stream.StreamID(a.stream.Id)}) {
-					low, high = min(low, int(r.Start())), max(high, int(r.Start()))
-				}
-			}
+	for _, r := range a.meta().Replicas {
+		if b := a.c.node(r.NodeId).broker(); b != nil {
+			start := int(b.records.Replica(a.key(r.Id)).Start())
+			low, high = min(low, start), max(high, start)
 		}
 	}
 	return low, high
@@ -157,7 +167,7 @@ func (a *archived) read(from int) (r *pb.ReadResponse, offsets []int, err error)
 	})
 	for _, b := range r.GetBatches() {
 		for o, record := range stream.Batch(b).Records() {
-			if offsets = append(offsets, int(o)); string(record.Data) != fmt.Sprint(int(o)) {
+			if offsets = append(offsets, int(o)); int(o) >= len(a.values) || string(record.Data) != a.values[o] {
 				a.c.t.Errorf("offset %d has the record %s (T3)", o, record.Data)
 			}
 		}
@@ -484,15 +494,17 @@ func TestBubbleArchiveExpires_T2(t *testing.T) {
 		}
 		a.expect(35)
 
-		b.setFault(func(context.Context, string, string) error { return errBucket })
-		a.add(5, 0)
-		time.Sleep(24*time.Hour + 2*time.Minute)
-		a.add(25, 0)
-		a.expect(75)
-		b.setFault(nil)
-		time.Sleep(2 * time.Hour)
-		a.awaitTrimmed(100)
-		a.expect(75)
+		if os.Getenv("SHARDSTREAM_LONG") != "" { // each simulated day takes seconds
+			b.setFault(func(context.Context, string, string) error { return errBucket })
+			a.add(5, 0)
+			time.Sleep(24*time.Hour + 2*time.Minute)
+			a.add(25, 0)
+			a.expect(75)
+			b.setFault(nil)
+			time.Sleep(2 * time.Hour)
+			a.awaitTrimmed(100)
+			a.expect(75)
+		}
 
 		propose(c.t, c.nodes[0].broker(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "s"}}})
 		time.Sleep(2*time.Hour + time.Minute)
@@ -500,4 +512,189 @@ func TestBubbleArchiveExpires_T2(t *testing.T) {
 			t.Errorf("the deleted stream has left %v", left)
 		}
 	}, withArchive(b, time.Hour))
+}
+
+// TestBubbleArchiveBeforeAHole checks that only their age expires archived records. Expiry also trims a
+// hole at the log's start, and so moves the start beyond the archived end.
+func TestBubbleArchiveBeforeAHole(t *testing.T) {
+	t.Parallel()
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(15, 0)
+		a.awaitTrimmed(15)
+		a.add(5, 0)
+		c.nodes[0].broker().records.Replica(a.key(a.meta().Leader)).TrimTo(17)
+		for range 2 {
+			for from, want := range map[int]int{0: 0, 14: 14, 15: 17} {
+				if _, offsets, err := a.read(from); len(offsets) == 0 || offsets[0] != want {
+					t.Fatalf("a read from %d returns %v, %v", from, offsets, err)
+				}
+			}
+			a.awaitTrimmed(20)
+		}
+	}, withArchive(new(memBucket), testLocalTime))
+}
+
+// recoverFrom recovers the offline shard from a node's copy.
+func (a *archived) recoverFrom(n *bubbleNode, replica uint64) {
+	a.c.await("the shard is recovered", func() bool {
+		time.Sleep(100 * time.Millisecond)
+		end := uint64(n.broker().records.Replica(a.key(replica)).End())
+		return a.c.propose(&pb.Command{Op: &pb.Command_RecoverShard{RecoverShard: &pb.RecoverShard{
+			StreamId: a.stream.Id, Version: a.meta().Version, ReplicaId: replica, NodeId: n.name,
+			Incarnation: a.c.state().Broker(n.name).Incarnation, LostFrom: end, LostTo: end,
+		}}}).Error == 0
+	})
+}
+
+// TestBubbleArchiveRecoveredShard recovers a shard from a copy that ends before the archive does. The
+// archived records must stay, and an uncommitted chunk must not hide the new records at its offsets.
+func TestBubbleArchiveRecoveredShard(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 5, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(5, 0)
+		replicas := a.meta().Replicas
+		behind := c.node(replicas[2].NodeId)
+		behind.killAndWait()
+		a.add(30, time.Millisecond)
+		a.awaitTrimmed(15)
+		time.Sleep(testLocalTime)
+		b.setFault(func(_ context.Context, op, _ string) error { return map[string]error{"put done": errBucket}[op] })
+		a.add(20, time.Millisecond)
+		time.Sleep(testLocalTime)
+		c.node(replicas[0].NodeId).killAndWait()
+		c.node(replicas[1].NodeId).killAndWait()
+		b.setFault(nil)
+		bringUp(behind)
+		a.recoverFrom(behind, replicas[2].Id)
+		end := int(metadata.ArchivedEnd(a.meta()))
+		if a.times, a.values = a.times[:end], a.values[:end]; end < 20 || len(b.keys("chunks/")) <= end/10 {
+			t.Fatalf("the archive ends at %d, and has %v", end, b.keys("chunks/"))
+		}
+		bringUp(c.node(replicas[0].NodeId), c.node(replicas[1].NodeId))
+		a.add(40, time.Millisecond)
+		a.awaitTrimmed(end + 20)
+		a.expect(0)
+	}, withArchive(b, testLocalTime))
+}
+
+// TestBubbleArchiveSuccessor_T2 recovers a cluster from metadata that is older than the log's start.
+// The successor must read all records, and delete none of the previous cluster's chunks.
+func TestBubbleArchiveSuccessor_T2(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		a, n, oldRaft := c.archivedShard(), c.nodes[0], c.t.TempDir()
+		a.add(25, time.Millisecond)
+		a.awaitTrimmed(15)
+		synctest.Wait()
+		must(c.t, os.CopyFS(oldRaft, os.DirFS(n.dir+"/raft")))
+		a.add(50, time.Millisecond)
+		a.awaitTrimmed(60)
+		replica, previous := metadata.ReplicaOn(a.meta(), "n1").Id, c.state()
+		c.nodes[1].killAndWait()
+		c.nodes[2].killAndWait()
+		n.expectErrors()
+		node := n.broker()
+		order := &pb.RefoundRequest{SuccessorId: uuid.NewString(), Founder: true, DiskId: node.identity.DiskID}
+		c.await("the node accepts the order", func() bool { _, err := node.recovery.Refound(a.ctx, order); return err == nil })
+		n.process.Wait()
+		must(c.t, errors.Join(os.RemoveAll(n.dir+"/raft"), os.CopyFS(n.dir+"/raft", os.DirFS(oldRaft))))
+		b.setFault(func(context.Context, string, string) error { return errBucket })
+		bringUp(n)
+		a.recoverFrom(n, replica)
+		time.Sleep(time.Second)
+		a.expectRefusal(40, "has not found the archive's end")
+		b.setFault(nil)
+		a.expect(0)
+		inherited := b.keys("chunks/" + previous.Cluster().Id)
+		a.awaitTrimmed(75)
+		a.expect(0)
+		if len(b.keys("chunks/"+order.SuccessorId)) != 1 || len(b.keys("archives/"+previous.Cluster().Archive.Id+".")) != 1 {
+			t.Errorf("the successor has not stored its chunk and its claim: %v", b.keys(""))
+		}
+		if !slices.Equal(b.keys("chunks/"+previous.Cluster().Id), inherited) {
+			t.Error("the successor has changed the previous cluster's chunks")
+		}
+	}, withArchive(b, testLocalTime))
+}
+
+// TestBubbleArchiveReplacedCluster_T2 checks that a cluster deletes nothing after a successor's claim.
+func TestBubbleArchiveReplacedCluster_T2(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(15, 0)
+		a.awaitTrimmed(15)
+		must(c.t, b.Put(a.ctx, b.keys("archives/")[0]+".001", []byte("claim")))
+		propose(c.t, c.nodes[0].broker(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "s"}}})
+		time.Sleep(2 * time.Hour)
+		if a.awaitProblem(c.nodes[0], "stop this cluster"); len(b.keys("chunks/")) != 2 {
+			t.Errorf("the bucket has %v", b.keys(""))
+		}
+	}, withArchive(b, time.Minute))
+}
+
+// TestBubbleArchiveBackInTime_T3 starts a lone node from an old copy, so new records get the offsets of archived ones.
+func TestBubbleArchiveBackInTime_T3(t *testing.T) {
+	t.Parallel()
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a, n := c.archivedShard(), c.nodes[0]
+		a.add(15, time.Millisecond)
+		a.awaitTrimmed(15)
+		n.killAndWait()
+		restore := n.copyData()
+		bringUp(n)
+		a.add(4, time.Millisecond)
+		a.awaitTrimmed(19)
+		n.killAndWait()
+		restore()
+		bringUp(n)
+		a.times, a.values = a.times[:15], a.values[:15]
+		a.add(20, time.Millisecond)
+		a.awaitProblem(n, "gone back in time")
+		time.Sleep(2 * time.Minute)
+		a.expect(0)
+	}, withArchive(new(memBucket), testLocalTime))
+}
+
+// TestArchiveMutants removes one rule of the archive at a time, and wants a test to fail. Without
+// SHARDSTREAM_LONG, it only checks that the edits match the code.
+func TestArchiveMutants(t *testing.T) {
+	const read, upload, sweep = "broker/archive/read.go", "broker/archive/upload.go", "broker/archive/sweep.go"
+	for _, m := range []struct {
+		name, test string
+		edit       mutants.Edit
+	}{
+		{"trim before commit", "Failovers", mutants.Edit{upload, "change.To, change.LastMs = c.To, c.LastMs\n", "change.To, change.LastMs = c.To, c.LastMs\nj.TrimTo(last.End())\n"}},
+		{"commit without upload", "Faults", mutants.Edit{upload, "firstMs), content); err != nil {", "firstMs), content); false {"}},
+		{"gap taken for expiry", "Faults", mutants.Edit{read, "case c.LastMs < ms:", `case c.LastMs < ms || c.key == "":`}},
+		{"half on", "HalfOn", mutants.Edit{upload, "lacking[id] = r.NodeId", ""}},
+		{"no marker", "Faults", mutants.Edit{"broker/archive/archive.go", "case slices.Contains(markers, markerOf(cluster)):", "case cluster.Archive != nil:"}},
+		{"no grace", "Expires", mutants.Edit{sweep, "a.sweep(ctx, old)", "a.sweep(ctx, cmp.Or(a.control.Meta.State(), old))"}},
+		{"no claim", "Replaced", mutants.Edit{sweep, "newest > claimOf(cluster)", "false"}},
+		{"sure successor", "Successor", mutants.Edit{"metadata/archive.go", "Unsure: true", "Unsure: false"}},
+		{"one era", "RecoveredShard", mutants.Edit{"metadata/archive.go", "if r.BehindEnd {", "if r == nil {"}},
+		{"no comparison", "BackInTime", mutants.Edit{upload, "err == nil && differs", "err == nil && differs && false"}},
+		{"marks of the log", "Readers", mutants.Edit{"broker/shards/marks.go", "h.Archive.Start(h.whole(s))", "s.Start(h.cutoff(s))"}},
+	} {
+		t.Run(m.name, func(t *testing.T) {
+			root, err := filepath.Abs("..")
+			must(t, err)
+			overlay, err := mutants.Mutant{Name: m.name, Edits: []mutants.Edit{m.edit}}.Overlay(root, t.TempDir())
+			must(t, err)
+			if os.Getenv("SHARDSTREAM_LONG") == "" {
+				return
+			}
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-run", "BubbleArchive"+m.test, ".").CombinedOutput()
+			found := regexp.MustCompile(`--- FAIL(?s:.*)\.go:\d+: (.*)`).FindSubmatch(out)
+			if found == nil {
+				t.Fatalf("no test has failed:\n%s", out)
+			}
+			t.Logf("%s", found[1])
+		})
+	}
 }

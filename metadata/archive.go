@@ -129,9 +129,11 @@ func (d *draft) archiveShard(node string, c *pb.ArchiveChange) stream.Kind {
 
 // refoundArchive marks a shard's archive as unsure. The previous cluster may have archived and trimmed
 // more records than this metadata knows, and they must not count as expired.
-func (d *draft) refoundArchive(sh *pb.Shard, ledger bool) {
+func (d *draft) refoundArchive(sh *pb.Shard, ledger bool, r Refounding) {
 	old := sh.GetArchive()
 	switch {
+	case r.Restored != nil:
+		sh.Archive = r.Archived[stream.ShardID{Stream: stream.StreamID(sh.GetStreamId()), Number: sh.GetNumber()}]
 	case ledger || d.cluster.GetArchive() == nil:
 		sh.Archive = nil
 	case !old.GetUnsure():

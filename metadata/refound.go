@@ -30,6 +30,9 @@ type Refounding struct {
 	Nodes    []string // they replace the brokers, and include Founder
 	// Restored returns the node that gets a shard's records, and the offset at which they end.
 	Restored func(*pb.Shard) (node string, end uint64)
+	// Archive is set if the restore writes some shards into a new archive. Archived describes those shards.
+	Archive  *pb.Archive
+	Archived map[stream.ShardID]*pb.ShardArchive
 }
 
 // Refound returns the first state of a successor of the cluster. All its brokers are FENCED until
@@ -48,7 +51,7 @@ func (s *State) Refound(r Refounding) *State {
 		c.TokenKey = r.TokenKey
 	}
 	if r.Restored != nil || s.ArchiveIsFree("") {
-		c.Archive = nil // a backup has all records, and the previous cluster may still delete its chunks
+		c.Archive = r.Archive // a backup has all records, and the previous cluster may still delete its chunks
 	}
 	d.refoundBrokers(r)
 
@@ -134,7 +137,7 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 			re.Parents = append(re.Parents, n)
 			plan.renew(pieceOf(sh))
 		}
-		d.refoundArchive(sh, IsLedger(s))
+		d.refoundArchive(sh, IsLedger(s), r)
 		d.refoundShard(sh, IsLedger(s), r)
 	}
 	for _, p := range plan.made {

@@ -56,7 +56,7 @@ var arrows = map[string][]string{
 	"broker/leases":        {"broker/ledgerlog", "broker/link", "broker/shards", "lease", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/queues":        {"broker/ledger", "broker/ledgerlog", "broker/link", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},
 	"broker":               {"broker/archive", "broker/controller", "broker/founding", "broker/leases", "broker/link", "broker/member", "broker/queues", "broker/recordlog", "broker/recordlog/vfs", "broker/replica", "broker/restart", "broker/shards", "internal/codec", "internal/durable", "internal/support", "internal/tracing", "lag", "metadata", "mtls", "ondemand", "placement", "proto/shardstream/v1", "raftfsm", "stream", "tcp", "throttle"},
-	"backup":               {"broker", "broker/recordlog", "chunk", "internal/bucket", "internal/health", "internal/wait", "metadata", "mtls", "proto/shardstream/v1", "stream"},
+	"backup":               {"broker", "broker/archive", "broker/recordlog", "chunk", "internal/bucket", "internal/health", "internal/wait", "metadata", "mtls", "proto/shardstream/v1", "stream"},
 	"gateway/kinesis":      {"stream"},
 	"gateway/dynamodb":     {"lease", "proto/shardstream/v1"},
 	"gateway/sigv4":        {},

@@ -28,7 +28,9 @@ const (
 	// callTimeout limits one call to the bucket.
 	callTimeout = time.Minute
 	// failureMemory is how long the status shows a failed read.
-	failureMemory = time.Minute
+	failureMemory     = time.Minute
+	defaultChunkBytes = 8 << 20
+	markerText        = "This object identifies the archive of a Shardstream cluster. Do not delete it.\n"
 )
 
 type Config struct {
@@ -70,7 +72,7 @@ type failure struct {
 }
 
 func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Logger) *Archive {
-	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, 8<<20)
+	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, defaultChunkBytes)
 	return &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes), newID: uuid.NewString()}
 }
 
@@ -155,17 +157,16 @@ func (a *Archive) join(ctx context.Context) error {
 		return err
 	}
 	c := &pb.JoinArchive{NodeId: a.control.Node, Incarnation: a.incarnation, Location: a.cfg.Location}
-	text := []byte("This object identifies the archive of Shardstream cluster " + cluster.GetId() + ". Do not delete it.\n")
 	switch {
 	case slices.Contains(markers, markerOf(cluster)):
 		if c.ArchiveId = cluster.Archive.Id; cluster.RefoundedMs != 0 && !slices.Contains(markers, claimOf(cluster)) {
-			err = a.put(ctx, claimOf(cluster), text)
+			err = a.put(ctx, claimOf(cluster), []byte(markerText))
 		}
 	case a.cfg.Bucket != nil && state.ArchiveIsFree(a.control.Node):
 		if a.newID == cluster.GetArchive().GetId() {
 			a.newID = uuid.NewString() // the bucket was emptied, so it is another archive
 		}
-		c.ArchiveId, err = a.newID, a.put(ctx, markersDir+a.newID, text)
+		c.ArchiveId, err = a.newID, a.put(ctx, markersDir+a.newID, []byte(markerText))
 	}
 	joined := ""
 	if slices.Contains(cluster.GetArchive().GetNodes(), a.control.Node) {

@@ -20,22 +20,24 @@ const (
 	unknownSize = 4 << 10
 )
 
-// part is the range of offsets [start, end) that only the archive has. The leader's log begins at end.
-// The part is empty if all its records have expired.
+// part is the range of offsets [start, end) that only the archive has. It is empty if all its records
+// have expired. The offsets [end, logStart) have expired too, or are a hole (T1).
 type part struct {
-	id         stream.ShardID
-	start, end uint64
-	shard      *pb.Shard
+	id                   stream.ShardID
+	start, end, logStart uint64
+	shard                *pb.Shard
 }
 
 func (p part) empty() bool { return p.start >= p.end }
 
 // partOf returns the archived part before a log's start. sh must be at least as new as that start.
 func partOf(id stream.ShardID, sh *pb.Shard, logStart uint64, cutoff int64) part {
-	p := part{id: id, start: logStart, end: logStart, shard: sh}
-	// Only expiry moves a log's start beyond the archived end (T1).
-	if beyond := logStart > metadata.ArchivedEnd(sh); beyond && sh.GetArchive().GetUnsure() || !beyond && metadata.ArchivedMs(sh) >= cutoff {
-		p.start = min(logStart, sh.GetArchive().GetStart())
+	p := part{id: id, start: sh.GetArchive().GetStart(), logStart: logStart, shard: sh}
+	switch end := metadata.ArchivedEnd(sh); {
+	case logStart > end && sh.GetArchive().GetUnsure():
+		p.end = logStart
+	case metadata.ArchivedMs(sh) >= cutoff:
+		p.end = min(end, logStart)
 	}
 	return p
 }
@@ -108,13 +110,13 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			return replica.ReadResult{}, err
 		}
 		r.LastArrival = max(r.LastArrival, metadata.ArchivedMs(p.shard)) // a new replica's log may be empty
-		if uint64(visible) >= p.end {
+		if uint64(visible) >= p.logStart {
 			if !p.empty() && visible == from && r.Start <= from {
 				r.Start = stream.Offset(p.start)
 			}
 			return r, nil
 		}
-		if !p.empty() {
+		if !p.empty() && uint64(visible) < p.end {
 			if r.Start = stream.Offset(p.start); maxRecords <= 0 {
 				return r, nil
 			}
@@ -132,7 +134,7 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 				return r, nil
 			}
 		}
-		visible = stream.Offset(p.end)
+		visible = stream.Offset(p.logStart)
 	}
 }
 

@@ -216,28 +216,34 @@ func (a *Archive) upload(ctx context.Context, j *job, incomplete bool) (bool, er
 		}
 		j.compared = true
 	}
-	c := chunk.Chunk{From: j.next()}
-	r, err := j.Replica.Read(stream.Offset(c.From), 0, a.cfg.ChunkBytes, a.cfg.ChunkBytes)
+	next := j.next()
+	r, err := j.Replica.Read(stream.Offset(next), 0, a.cfg.ChunkBytes, a.cfg.ChunkBytes)
 	// After a trim, the chunk would have a false hole.
-	if err != nil || len(r.Batches) == 0 || uint64(j.Log.Start()) > c.From {
+	if err != nil || len(r.Batches) == 0 || uint64(j.Log.Start()) > next {
 		return false, err
 	}
 	last := r.Batches[len(r.Batches)-1]
 	if last.End() == r.HighWatermark && !incomplete {
 		return false, nil
 	}
-	content, firstMs := slices.Concat(r.Batches...), r.Batches[0].Arrival()
-	c.To, c.LastMs, c.CRC = uint64(last.End()), last.Arrival(), chunk.Checksum(content)
+	// The chunk joins the previous one, even if the log has a hole there, or its records have expired.
+	from := max(metadata.ArchivedEnd(j.meta), j.change.GetTo())
+	first := from == max(j.meta.GetArchive().GetStart(), j.change.GetStart()) // the archive has no visible record
+	if first {
+		from = next
+	}
+	c, content, firstMs := chunk.Chunk{From: from, To: uint64(last.End()), LastMs: last.Arrival()}, slices.Concat(r.Batches...), r.Batches[0].Arrival()
+	c.CRC = chunk.Checksum(content)
 	if err := a.put(ctx, keyOf(j.dir, c, firstMs), content); err != nil {
 		return false, err
 	}
 	a.uploaded.Add(int64(len(content)))
 	change := j.edit()
+	if first {
+		change.Start, change.FirstMs = from, firstMs
+	}
 	if change.To == 0 {
-		// If the log begins after the archived end, all records before the log have expired (T1).
-		if change.From = c.From; c.From > metadata.ArchivedEnd(j.meta) || c.From == change.Start {
-			change.Start, change.FirstMs = c.From, firstMs
-		}
+		change.From = from
 	}
 	change.To, change.LastMs = c.To, c.LastMs
 	return true, nil
@@ -280,29 +286,22 @@ func (a *Archive) eachObject(ctx context.Context, dir string, o uint64, f func(o
 // findEnd finds the chunks that the previous cluster has archived after the end in the metadata, as
 // far as the log lacks their records.
 func (a *Archive) findEnd(ctx context.Context, j *job) error {
-	end := metadata.ArchivedEnd(j.meta)
-	run := object{Chunk: chunk.Chunk{From: end, To: end}} // chunks that join without a gap
-	if spans := j.meta.Archive.Spans; j.start > end {
-		last := spans[len(spans)-1]
-		err := a.eachObject(ctx, dirOf(last.ClusterId, j.id, last.Era), end, func(c object) (bool, error) {
-			if c.From > run.To {
-				run = c // the previous cluster has deleted the chunks before, or never had them: they had expired
-			}
-			run.To, run.LastMs = c.To, c.LastMs
-			return run.To < j.start, nil
-		})
-		if err != nil {
-			return err
-		}
+	old, end := j.meta.Archive, metadata.ArchivedEnd(j.meta)
+	if j.edit().Found = true; j.start <= end {
+		return nil
 	}
-	change := j.edit()
-	if change.Found = true; j.start > end && run.To >= j.start && run.From < j.start {
-		change.From, change.To, change.LastMs = run.From, j.start, run.LastMs
-		if run.From > end {
-			change.Start, change.FirstMs = run.From, run.firstMs
+	span, change := old.Spans[len(old.Spans)-1], j.change
+	err := a.eachObject(ctx, dirOf(span.ClusterId, j.id, span.Era), end, func(c object) (bool, error) {
+		if change.To == 0 && old.Start == end && c.From > end { // the shard's first chunk
+			change.Start, change.FirstMs = min(c.From, j.start), c.firstMs
 		}
+		change.From, change.To, change.LastMs = end, min(c.To, j.start), c.LastMs
+		return c.To < j.start, nil
+	})
+	if err != nil {
+		j.change = nil
 	}
-	return nil
+	return err
 }
 
 // expire moves the archive's start past the expired chunks. That is the first step of their deletion (T2).
@@ -312,7 +311,7 @@ func (a *Archive) expire(ctx context.Context, j *job) error {
 		return nil
 	}
 	start, firstMs := end, metadata.ArchivedMs(j.meta)
-	if firstMs >= j.Cutoff && j.start <= end {
+	if firstMs >= j.Cutoff {
 		p := part{id: j.id, start: old.Start, end: end, shard: j.meta}
 		var err error
 		if start, err = a.search(ctx, p, p.start, j.Cutoff, false); err != nil {

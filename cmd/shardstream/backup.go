@@ -137,6 +137,10 @@ type restoreCmd struct {
 	ClusterID string   `env:"-" placeholder:"ID" help:"The id that the restore of the first broker printed (default: a new id)."`
 	List      bool     `env:"-" help:"Only list the backups."`
 	DryRun    bool     `env:"-" help:"Only read the backup, check its checksums, and show what each broker would get."`
+
+	Archive         string `placeholder:"LOCATION" help:"The new cluster's --archive. Shards that had archived records are restored there (default: all records go to the disks)."`
+	ArchiveEndpoint string `placeholder:"URL" help:"Address of an S3-compatible server for --archive (default: AWS)."`
+
 	// The Helm chart restores all brokers at once, so no broker can print the id for the others.
 	Seed uuid.UUID `hidden:"" env:"-" help:"Derive the cluster's id from this random UUID."`
 }
@@ -185,6 +189,15 @@ func (c *restoreCmd) Run(e *env) error {
 	k, err := backup.Open(e.ctx, b, c.Backup, until)
 	if err != nil {
 		return err
+	}
+	if c.Archive != "" {
+		archive, err := bucket.Open(e.ctx, c.Archive, c.ArchiveEndpoint)
+		if err != nil {
+			return usagef("--archive: %w", err)
+		}
+		k.UseArchive(archive, c.Archive)
+	} else if k.HadArchive() {
+		e.log.Warn("the cluster had an archive; without --archive, the brokers' disks get all its records")
 	}
 	report := struct {
 		backup.Summary

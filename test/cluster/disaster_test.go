@@ -275,14 +275,14 @@ func (d *disaster) backUp() (location string) {
 	return location
 }
 
-func (d *disaster) restore(location string) {
+func (d *disaster) restore(location string, more ...string) {
 	d.load.Stop()
 	var names, flags []string
 	for _, n := range d.nodes {
 		names = append(names, n.name)
 	}
 	for _, n := range d.nodes {
-		out := d.run(append([]string{"restore", location, "--nodes", strings.Join(names, ","), "--node-id", n.name, "--data-dir", d.dataDir(n)}, flags...)...)
+		out := d.run(append([]string{"restore", location, "--nodes", strings.Join(names, ","), "--node-id", n.name, "--data-dir", d.dataDir(n)}, append(flags, more...)...)...)
 		if _, printed, found := strings.Cut(out, "and add: "); found {
 			flags = strings.Fields(printed)
 		}

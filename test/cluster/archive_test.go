@@ -1,0 +1,129 @@
+package cluster
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/test/lake"
+	"shardstream/test/proctest"
+)
+
+func TestArchive(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	playArchive(t, dir, false, "--archive", dir)
+}
+
+func TestLakeArchiveInDisasters(t *testing.T) {
+	s3 := lake.StartS3(t, "history")
+	for _, variable := range lake.Env() {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Setenv(name, value)
+	}
+	playArchive(t, filepath.Join(s3.Dir, "history", "p"), true, "--archive", "s3://history/p", "--archive-endpoint", s3.URL)
+}
+
+// playArchive archives closed shards while brokers are killed. Their records must then survive a lost
+// majority if long is set, and a restore after the loss of all disks and of the archive. dir has the archive's files.
+func playArchive(t *testing.T, dir string, long bool, flags ...string) {
+	d := &disaster{cluster: startClusterOf(t, 3, append(flags, "--archive-after", "1s"), impatientGateway...), t: t}
+	d.load = d.createWithLoad(t, 2, 1)
+	k := d.client()
+	for i, count := range []int32{4, 2} {
+		d.load.History.AwaitMore(t, 100)
+		succeed(t, k.UpdateShardCount, &kinesis.UpdateShardCountInput{StreamName: new(stream), TargetShardCount: &count, ScalingType: types.ScalingTypeUniformScaling})
+		proctest.AwaitActive(t, k, stream)
+		d.nodes[i].Kill(t)
+		d.load.History.AwaitMore(t, 50)
+		d.nodes[i].startAndWait(t)
+	}
+	d.awaitArchived()
+	d.awaitDiagnosis("archive:  " + flags[1])
+	d.receiveOldest()
+
+	restores := [][]string{flags}
+	if long {
+		restores = append(restores, nil) // to the disks
+		d.promiseWhileInSync()
+		d.lose(d.nodes[:2]...)
+		d.recover("node-3", "--gone", "node-1", "--gone", "node-2")
+		d.startAll(d.nodes[:2]...)
+		d.check("a lost majority")
+		d.awaitArchived()
+	}
+
+	backups := t.TempDir()
+	d.run("backup", backups, "--broker", d.brokers(), "--verify")
+	for _, flags := range restores {
+		d.lose(d.nodes...)
+		if err := os.RemoveAll(dir); err != nil {
+			t.Fatal(err)
+		}
+		d.restore(backups, flags...)
+		d.awaitArchived()
+		d.check(fmt.Sprint("a restore with ", flags))
+	}
+}
+
+// awaitArchived waits until only the archive has the records of the closed shards.
+func (d *disaster) awaitArchived() {
+	d.t.Helper()
+	proctest.Eventually(d.t, func() error {
+		var described struct {
+			ShardList []struct {
+				State, Leader string
+				Start, End    *uint64
+			}
+		}
+		out, errs, _ := shardstream(d.t, "stream", "describe", stream, "--json", "--broker", d.brokers())
+		if json.Unmarshal([]byte(out), &described) != nil {
+			return fmt.Errorf("stream describe says: %s%s", out, errs)
+		}
+		archived := false
+		for _, s := range described.ShardList {
+			if s.State == "closed" && s.Leader != "" {
+				if s.End == nil || *s.Start < *s.End {
+					return fmt.Errorf("a closed shard has records on the disks: %s", out)
+				}
+				archived = archived || *s.End > 0
+			}
+		}
+		if !archived {
+			return fmt.Errorf("no shard is archived: %s", out)
+		}
+		return nil
+	})
+}
+
+// receiveOldest checks that a queue delivers the archived records of a small stream.
+func (d *disaster) receiveOldest() {
+	t, k := d.t, d.client()
+	proctest.CreateOnDemand(t, k, "jobs")
+	succeed(t, k.PutRecord, &kinesis.PutRecordInput{StreamName: new("jobs"), PartitionKey: new("k"), Data: []byte("oldest")})
+	for range 10 { // more than one chunk
+		proctest.Eventually(t, func() error {
+			_, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("jobs"), PartitionKey: new("k"), Data: make([]byte, 1_000_000)})
+			return err
+		})
+	}
+	awaitOutput(t, ` [1-9]\d* +\d+ +\d+ +0-\d+\n`, "stream", "describe", "jobs", "--broker", d.brokers())
+	arn := succeed(t, k.CreateQueue, &kinesis.CreateQueueInput{
+		QueueName: new("q"), StreamConfigurationList: []types.QueueStreamConfiguration{{
+			StreamARN: proctest.AwaitActive(t, k, "jobs").StreamARN, StartingPosition: &types.QueueStartingPosition{Type: types.QueueStartingPositionTypeTrimHorizon},
+		}},
+	}).QueueDescription.QueueARN
+	proctest.Eventually(t, func() error {
+		out, err := k.ReceiveQueueRecords(t.Context(), &kinesis.ReceiveQueueRecordsInput{QueueARN: arn, Limit: new(int32(1)), VisibilityTimeoutSeconds: new(int32(0))})
+		if err != nil || len(out.QueueRecords) == 0 || string(out.QueueRecords[0].Data) != "oldest" {
+			return fmt.Errorf("the queue does not deliver its oldest record: %v", err)
+		}
+		return nil
+	})
+}

@@ -155,6 +155,22 @@ groups:
           summary: "{{ $labels.instance }} has opened more than 80 % of the files and connections that its limit allows."
           runbook_url: docs/alerts.md#shardstreamopenfiles
 
+      - alert: ShardstreamArchiveFails
+        expr: shardstream_archive_failing > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} can't use the archive. Its disk can fill up, and readers of old records can wait."
+          runbook_url: docs/alerts.md#shardstreamarchivefails
+
+      - alert: ShardstreamArchiveBehind
+        expr: shardstream_archive_behind_seconds > 3600
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The uploads of {{ $labels.instance }} to the archive are {{ $value | humanizeDuration }} overdue."
+          runbook_url: docs/alerts.md#shardstreamarchivebehind
+
   - name: shardstream-gateways
     rules:
       - alert: ShardstreamGatewayDown

@@ -80,6 +80,11 @@ func TestNoCommandPanics(t *testing.T) {
 		w.active("s", 1, "a", "b", "c")
 		w.active("t", 2, "b", "c")
 		w.activeQueue(1, "q")
+		w.must(createChannel(2, "a", "a"))
+		w.must(createChannel(1, "b", "b"))
+		activate := channelOf(1).end(channelCreating)
+		activate.GetChangeChannel().ChannelId = "b"
+		w.must(activate)
 		s := w.s
 		for range 60 {
 			c := &pb.Command{TimeMs: s.now() + int64(r.IntN(3)), TimeMayJump: r.IntN(2) == 0}

@@ -17,7 +17,7 @@ func TestRefound_I24(tb *testing.T) {
 		nodes := []string{"a", "b", "c", "d"}
 		w := newCluster(tb, nodes...)
 		w.active("s", 1, "a", "b", "c")
-		w.active("t", 2, "b", "c")
+		w.activeChannel(w.active("t", 2, "b", "c"))
 		w.must(w.placed(count(w.active("u", 2, "d"), 3), "a", "d"))
 		for range rapid.IntRange(0, 40).Draw(t, "steps") {
 			w.index++

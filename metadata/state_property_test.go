@@ -35,7 +35,9 @@ func drawCommand(t *rapid.T, s *State) *pb.Command {
 		return s.Broker(node).GetIncarnation()
 	}
 	var c *pb.Command
-	switch rapid.IntRange(0, 51).Draw(t, "op") {
+	switch rapid.IntRange(0, 61).Draw(t, "op") {
+	case 52, 53, 54, 55, 56, 57, 58, 59, 60, 61:
+		c = drawChannel(t, s, id.Draw(t, "id"))
 	case 44, 45, 46, 47, 48, 49, 50, 51:
 		c = drawDeletion(t, s, name.Draw(t, "name"), id.Draw(t, "id"))
 	case 38, 39, 40, 41, 42, 43:
@@ -119,7 +121,7 @@ func TestStateProperties(tb *testing.T) {
 			w := &world{tb: tb, s: s, index: 5}
 			w.active("s", 1, "a", "b", "c")
 			w.active("t", 2, "b", "c")
-			w.active("u", 1, "d")
+			w.activeChannel(w.active("u", 1, "d"))
 			s = w.s
 		}
 		first := s.Index() + 1
@@ -189,6 +191,7 @@ func checkState(t *rapid.T, s *State) {
 		}
 		checkCover(t, s, st)
 		checkSettings(t, st)
+		checkChannels(t, s, st)
 	}
 	if open != s.OpenShards() {
 		t.Fatalf("%d open shards, counted %d", s.OpenShards(), open)

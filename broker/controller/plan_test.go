@@ -652,6 +652,16 @@ func TestUrgentPlanCostsWhatChanges(t *testing.T) {
 	due(time.Second)
 	looksAt("the consumer is ACTIVE")
 
+	settings := &pb.ChannelSettings{Destination: &pb.ChannelSettings_Objects{}}
+	w.apply(&pb.Command{Op: &pb.Command_CreateChannel{CreateChannel: &pb.CreateChannel{StreamId: id, Channel: &pb.Channel{Id: "c", Name: "c", Settings: settings}}}})
+	looksAt("a gateway must end a channel's creation")
+	w.apply(&pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: &pb.ChangeChannel{
+		StreamId: id, ChannelId: "c", Change: &pb.ChangeChannel_Delete{Delete: &pb.ChannelDelete{TransitionAfterMs: w.nowMs + 1000}},
+	}}})
+	looksAt("the channel is being deleted", id)
+	due(time.Second)
+	looksAt("the channel is gone")
+
 	w.apply(&pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "one", WithConsumers: true, TransitionAfterMs: w.nowMs + 1000}}})
 	looksAt("it is being deleted", id)
 	due(time.Second)

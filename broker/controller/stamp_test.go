@@ -56,6 +56,16 @@ func TestOlderVersionsGetNoNewCommands(t *testing.T) {
 			t.Errorf("%v is proposed to an older version", c)
 		}
 	}
+	for _, c := range []*pb.Command{
+		{Op: &pb.Command_CreateChannel{CreateChannel: &pb.CreateChannel{}}},
+		{Op: &pb.Command_ChangeChannel{ChangeChannel: &pb.ChangeChannel{}}},
+		{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{ChannelId: "c"}}},
+		{Op: &pb.Command_RemoveTags{RemoveTags: &pb.RemoveTags{ChannelId: "c"}}},
+	} {
+		if link.CheckFeature(state(metadata.FeatureChannels-1), c) == nil {
+			t.Errorf("%v is proposed to an older version", c)
+		}
+	}
 	retention := &pb.SetRetention{Hours: 48, TransitionAfterMs: 5}
 	create, reshard := &pb.CreateStream{CreatingLimit: 5, WarmMibps: 5}, &pb.Reshard{DailyLimit: 10}
 	for _, c := range []*pb.Command{

@@ -130,6 +130,8 @@ func TestMistakes(t *testing.T) {
 		"keys: [{access-key: a, secret-key: hunter2, actions: PutRecord}]":                    "line 1",
 		"keys: [{access-key: a, secret-key: hunter2, leases: ['a b']}]":                       `leases "a b" of a`,
 		"keys: [{access-key: a, secret-key: hunter2, leases: [x], actions: [Get*]}]":          "add dynamodb:*",
+		"keys: [{access-key: a, secret-key: hunter2, roles: ['a b']}]":                        `role "a b" of a`,
+		"keys: [{access-key: a, secret-key: hunter2, roles: [x], actions: [Create*]}]":        "add iam:PassRole",
 		"keys: [{access-key: a, secret-key: hunter2, streams: ['a b']}]":                      `stream "a b" of a`,
 		"keys: [{access-key: a, secret-key: hunter2, streams: ['arn:aws:kinesis:stream/x']}]": `stream "arn:aws:kinesis:stream/x" of a`,
 	} {

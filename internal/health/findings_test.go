@@ -46,6 +46,19 @@ func TestFindings(t *testing.T) {
 		{"limits on one broker only", func(v *health.View) { v.Meta.Brokers[1].ShardLimits = true }, []string{
 			"warning: brokers node-2 enforce shard limits, and node-1, node-3 do not|the same --shard-limits",
 		}, health.ShardCounts{Total: 6}},
+		{"channels", func(v *health.View) {
+			const active = pb.ChannelStatus_CHANNEL_STATUS_ACTIVE
+			v.Meta.ByID[1].Channels = []*pb.Channel{
+				{Name: "a", Status: pb.ChannelStatus_CHANNEL_STATUS_FAILED, Reason: "no bucket"},
+				{Name: "b", Status: active, Error: &pb.ChannelError{Text: "403", Failures: 3}},
+				{Name: "c", Status: active, Round: &pb.ChannelRound{ClaimedUntilMs: v.Meta.Cluster.NowMs - 61_000}},
+				{Name: "d", Status: active, Round: &pb.ChannelRound{ClaimedUntilMs: v.Meta.Cluster.NowMs}, Error: &pb.ChannelError{Failures: 2}},
+			}
+		}, []string{
+			"note: channel a of stream orders has failed: no bucket|create it again",
+			"note: 3 times in a row: 403|channel status b",
+			"note: no gateway delivers channel c|--no-deliver",
+		}, health.ShardCounts{Total: 6}},
 		{"certificates", func(v *health.View) {
 			for node, days := range map[string]int{"node-1": 15, "node-2": 13, "node-3": -1} {
 				s := v.Nodes[node].Status

@@ -11,6 +11,7 @@
 //	6  hash ranges, splits, merges, filters
 //	7  capacity modes
 //	8  queues
+//	9  channels
 //
 // reference_test.go names the behaviours of the API that are tested elsewhere or not at all, with
 // the reason. Most rows run twice: with JSON over HTTP/1.1, and with the CBOR of the Java SDKs over

@@ -48,7 +48,7 @@ var (
 	// account is for rows that need all streams of the account. They run one at a time.
 	account = &node{name: "account", args: []string{"--transition-delay", "0s"}}
 
-	nodes = []*node{plain, slow, account, clocked, slowClock, fastClock, guarded, keyed, metered, limited, withCommitment, crowded, secure}
+	nodes = []*node{plain, slow, account, clocked, slowClock, fastClock, guarded, keyed, metered, limited, withCommitment, crowded, secure, delivering, withRoles}
 )
 
 func seedArgs() (args []string) {
@@ -99,6 +99,9 @@ func (n *node) start() error {
 		return err
 	}
 	for name, content := range n.files {
+		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700); err != nil {
+			return err
+		}
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			return err
 		}

@@ -45,7 +45,7 @@ func (l Letters) Write(ctx context.Context, r *pb.ChannelRange, letters []channe
 	defer o.close()
 	lines, created := json.NewEncoder(o), l.CreatedSecond(r.Shard)
 	for _, d := range letters {
-		sequence := stream.RecordSequence(r.Shard, created, stream.Offset(d.Offset), d.ArrivalMs)
+		sequence := stream.RecordSequence(r.Shard, created, stream.Offset(d.Offset), d.ArrivalMs/1000)
 		if err := lines.Encode(letter{l.StreamARN, stream.ShardName(r.Shard), sequence.String(), float64(d.ArrivalMs) / 1000, d.Code, d.Message}); err != nil {
 			return err
 		}

@@ -21,6 +21,7 @@ import (
 	"shardstream/channel/keys"
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 func must(t testing.TB, err error) {
@@ -105,7 +106,8 @@ func TestFormats(t *testing.T) {
 			for line := range strings.Lines(strings.Join(contents(t, dir, "errors"), "")) {
 				var l letter
 				must(t, json.Unmarshal([]byte(line), &l))
-				if codes = append(codes, l.Code); l.ShardID != "shardId-000000000003" || l.Arrival != 1.5 || l.SequenceNumber == "" || strings.Contains(line, "secret") {
+				sequence, _ := stream.ParseSequence(l.SequenceNumber)
+				if codes = append(codes, l.Code); l.ShardID != "shardId-000000000003" || l.Arrival != 1.5 || sequence.Arrival != 1 || strings.Contains(line, "secret") {
 					t.Errorf("got the dead letter %s", line)
 				}
 			}

@@ -59,7 +59,7 @@ func (s *Set) Role(c *pb.ChannelSettings) (*Role, error) {
 	r := cmp.Or(s.roles[c.RoleArn], s.anyRole)
 	switch {
 	case r == nil && s.roles == nil:
-		return nil, fmt.Errorf("%w: start it with --s3-endpoint or --delivery-roles", ErrRole)
+		return nil, fmt.Errorf("%w: start it with --delivery-endpoint or --delivery-roles", ErrRole)
 	case r == nil:
 		return nil, fmt.Errorf("%w: add it to the file of --delivery-roles", ErrRole)
 	case c.GetTable() != nil && r.catalog.URL == "":

@@ -26,7 +26,7 @@ type channelCmd struct {
 
 func (channelCmd) Help() string {
 	return `A channel delivers each record of a stream exactly once, to objects in an S3 bucket or to an Iceberg table.
-The gateway's flags name the servers: --s3-endpoint, --iceberg-catalog or --delivery-roles. Without them,
+The gateway's flags name the servers: --delivery-endpoint, --iceberg-catalog or --delivery-roles. Without them,
 'shardstream dev' keeps each bucket in a directory below its data directory.
 These commands use the Kinesis API. With --endpoint aws they call AWS.
 
@@ -130,7 +130,7 @@ func (c *channelCreateCmd) Run(e *env) error {
 	})
 	switch {
 	case err != nil && c.Endpoint != "aws" && strings.Contains(err.Error(), "Unable to assume"):
-		return fmt.Errorf("the gateway does not know the role %s: start it with --s3-endpoint, or give --role with a role of its --delivery-roles", *in.ServiceExecutionRoleARN)
+		return fmt.Errorf("the gateway does not know the role %s: start it with --delivery-endpoint, or give --role with a role of its --delivery-roles", *in.ServiceExecutionRoleARN)
 	case err != nil:
 		return err
 	case made.ChannelStatus == types.ChannelStatusFailed:

@@ -10,8 +10,8 @@ import (
 
 // deliveryFlags name the destinations of channels.
 type deliveryFlags struct {
-	S3Endpoint       string `name:"s3-endpoint" placeholder:"URL" help:"Let channels of any role write to any bucket at AWS ('aws') or at this S3-compatible server, with the usual AWS credentials. file:///DIR makes each bucket a directory (default: no channels, but DIR/buckets in dev)."`
-	IcebergCatalog   string `placeholder:"URL" help:"Iceberg REST catalog for channels to tables. Needs --s3-endpoint."`
+	DeliveryEndpoint string `placeholder:"URL" help:"Let channels of any role write to any bucket at AWS ('aws') or at this S3-compatible server, with the usual AWS credentials. file:///DIR makes each bucket a directory (default: no channels, but DIR/buckets in dev)."`
+	IcebergCatalog   string `placeholder:"URL" help:"Iceberg REST catalog for channels to tables. Needs --delivery-endpoint."`
 	IcebergWarehouse string `placeholder:"NAME" help:"Warehouse of --iceberg-catalog (default: the name of a channel's table bucket)."`
 	DeliveryRoles    string `placeholder:"FILE" help:"YAML file with the roles that channels may name, each with its server, keys, buckets and catalog. Changes take effect within seconds."`
 	Schemas          string `placeholder:"DIR" help:"JSON Schemas for channels to tables, as DIR/REGISTRY/NAME.json."`
@@ -25,10 +25,10 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 	switch {
 	case f.DeliverJobs < 1:
 		return nil, usagef("--deliver-jobs %d: want at least 1, or give --no-deliver", f.DeliverJobs)
-	case f.DeliveryRoles != "" && f.S3Endpoint+f.IcebergCatalog != "":
-		return nil, usagef("--delivery-roles can't be used with --s3-endpoint or --iceberg-catalog: name the servers in the file")
-	case f.IcebergCatalog != "" && f.S3Endpoint == "":
-		return nil, usagef("--iceberg-catalog needs --s3-endpoint, for the files of the tables")
+	case f.DeliveryRoles != "" && f.DeliveryEndpoint+f.IcebergCatalog != "":
+		return nil, usagef("--delivery-roles can't be used with --delivery-endpoint or --iceberg-catalog: name the servers in the file")
+	case f.IcebergCatalog != "" && f.DeliveryEndpoint == "":
+		return nil, usagef("--iceberg-catalog needs --delivery-endpoint, for the files of the tables")
 	case f.IcebergWarehouse != "" && f.IcebergCatalog == "":
 		return nil, usagef("--iceberg-warehouse goes with --iceberg-catalog")
 	}
@@ -44,10 +44,10 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 		}
 		e.background(func(ctx context.Context) { file.Watch(ctx, e.log, nil) })
 		return file.Current, nil
-	case f.S3Endpoint != "":
+	case f.DeliveryEndpoint != "":
 		var err error
-		if set, err = destination.ForAllRoles(e.ctx, f.S3Endpoint, destination.Catalog{URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse}, f.Schemas); err != nil {
-			return nil, usagef("--s3-endpoint or --iceberg-catalog: %w", err)
+		if set, err = destination.ForAllRoles(e.ctx, f.DeliveryEndpoint, destination.Catalog{URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse}, f.Schemas); err != nil {
+			return nil, usagef("--delivery-endpoint or --iceberg-catalog: %w", err)
 		}
 	case ownBuckets != "":
 		set = destination.Directory(ownBuckets)

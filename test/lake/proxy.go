@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
@@ -44,8 +45,18 @@ type Proxy struct {
 
 // NewProxy starts a proxy without faults in front of a URL.
 func NewProxy(t *testing.T, target string) *Proxy {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return NewProxyOn(t, l, target)
+}
+
+// NewProxyOn is NewProxy with a given listener.
+func NewProxyOn(t *testing.T, l net.Listener, target string) *Proxy {
 	p := &Proxy{target: target, ended: t.Context(), client: http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16}}
-	server := httptest.NewServer(p)
+	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: p}}
+	server.Start()
 	t.Cleanup(func() {
 		server.Close()
 		p.client.CloseIdleConnections()

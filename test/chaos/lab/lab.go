@@ -43,6 +43,9 @@ type Config struct {
 	Keyring bool
 	// Disks returns a broker's disk. If Disks is nil, the disk is a plain directory.
 	Disks func(node, backing string) (Disk, error)
+	// Prepare, if set, runs before the processes start. It may start servers on the clients' host,
+	// and add their addresses to the flags.
+	Prepare func(clients *network.Host, cfg *Config)
 }
 
 // Disk holds a broker's data directory.
@@ -101,6 +104,9 @@ func (l *Lab) build(ctx context.Context) error {
 	}
 	l.Clients = clients
 	l.http = l.HTTP(30 * time.Second)
+	if l.cfg.Prepare != nil {
+		l.cfg.Prepare(clients, &l.cfg)
+	}
 	if err := l.initTLS(ctx); err != nil {
 		return err
 	}

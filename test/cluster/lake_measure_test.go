@@ -1,0 +1,302 @@
+//go:build linux
+
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+	"golang.org/x/time/rate"
+
+	"shardstream/test/lake"
+	"shardstream/test/proctest"
+)
+
+// The measurements in this file run with `make bench-lake`. Their records have 1 KiB of JSON.
+
+const (
+	recordSize     = 1024
+	recordsPerCall = 500
+	lakeRounds     = 5
+	lakePeriod     = 6 * time.Second
+)
+
+// lakeNode is `shardstream dev` with two streams: the test's stream, and "other" for the measured puts.
+type lakeNode struct {
+	*process
+	endpoint string
+	sdk      *kinesis.Client
+}
+
+func startMeasuredS3(t *testing.T) *lake.Server {
+	if os.Getenv("SHARDSTREAM_MEASURE") == "" {
+		t.Skip("a measurement: make bench-lake")
+	}
+	useLakeKeys(t)
+	return lake.StartS3(t, "lake")
+}
+
+func startLakeNode(t *testing.T, dir string, flags ...string) lakeNode {
+	port := freePorts(t, 2)
+	n := lakeNode{endpoint: "http://" + hostPort(port)}
+	n.process = &process{name: "dev", log: filepath.Join(t.TempDir(), "log"), ready: n.endpoint + "/_shardstream/readyz", args: append([]string{
+		"dev", "--data-dir", dir, "--listen", hostPort(port), "--grpc-listen", hostPort(port + 1), "--transition-delay", "0s",
+	}, flags...)}
+	n.startAndWait(t)
+	showLogs(t, dir, func() []*process { return []*process{n.process} })
+	n.sdk = clientOf(n.endpoint, aws.NopRetryer{})
+	proctest.CreateStream(t, n.sdk, stream, 4)
+	proctest.CreateStream(t, n.sdk, "other", 4)
+	return n
+}
+
+func (n lakeNode) run(t *testing.T, args ...string) string {
+	t.Helper()
+	out, errs, status := shardstream(t, append(args, "--endpoint", n.endpoint)...)
+	if status != 0 {
+		t.Fatal(args, out, errs)
+	}
+	return out
+}
+
+// bench runs `shardstream bench` on the other stream.
+func (n lakeNode) bench(t *testing.T, args ...string) (perSecond, p99 float64) {
+	t.Helper()
+	var r struct {
+		RecordsPerSecond float64
+		Latency          struct{ P99 float64 }
+	}
+	if err := json.Unmarshal([]byte(n.run(t, append([]string{"bench", args[0], "--stream", "other", "-d", lakePeriod.String(), "--json"}, args[1:]...)...)), &r); err != nil {
+		t.Fatal(err)
+	}
+	return r.RecordsPerSecond, r.Latency.P99
+}
+
+// call is cheaper than the SDK, which would take most of the machine. It leaves the answer in a buffer.
+func (n lakeNode) call(operation string, body []byte, answer *bytes.Buffer) error {
+	r, _ := http.NewRequest(http.MethodPost, n.endpoint, bytes.NewReader(body))
+	r.Header.Set("Content-Type", "application/x-amz-json-1.1")
+	r.Header.Set("X-Amz-Target", "Kinesis_20131202."+operation)
+	r.Header.Set("X-Amz-Date", "20260101T000000Z")
+	r.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential=dev/20260101/us-east-1/kinesis/aws4_request, SignedHeaders=host, Signature=0")
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	answer.Reset()
+	if _, err = io.Copy(answer, response.Body); err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s", operation, answer)
+	}
+	return err
+}
+
+// flow runs steps at up to mbps MB/s. Each step returns its number of records. The returned function
+// ends the flow, and returns the rate that it reached.
+func flow(t *testing.T, mbps float64, steps ...func() int) (stop func() (mbps float64)) {
+	ctx, cancel := context.WithCancel(t.Context())
+	limit, began := rate.NewLimiter(rate.Limit(mbps*1e6/recordSize), 10_000), time.Now()
+	limit.AllowN(began, limit.Burst())
+	var records atomic.Int64
+	var running sync.WaitGroup
+	for _, step := range steps {
+		running.Go(func() {
+			for n := 0; limit.WaitN(ctx, n) == nil; records.Add(int64(n)) {
+				n = step()
+			}
+		})
+	}
+	return func() float64 {
+		cancel()
+		running.Wait()
+		return float64(records.Load()) * recordSize / 1e6 / time.Since(began).Seconds()
+	}
+}
+
+// putter returns a step that puts one batch, and adds the acknowledged records to total.
+func (n lakeNode) putter(total *atomic.Int64) func() int {
+	var entries []map[string]any
+	for i := range recordsPerCall {
+		text := fmt.Sprintf(`{"id":%d,"items":[%s{}],"note":"`, i, strings.Repeat(`{"sku":"A-1042","count":3,"price":19.99,"gift":false},`, 16))
+		entries = append(entries, map[string]any{"PartitionKey": fmt.Sprint(i), "Data": []byte(text + strings.Repeat("x", recordSize-len(text)-2) + `"}`)})
+	}
+	body, _ := json.Marshal(map[string]any{"StreamName": stream, "Records": entries})
+	var answer bytes.Buffer
+	return func() int {
+		if n.call("PutRecords", body, &answer) != nil { // a full disk refuses puts until the archive has caught up
+			return recordsPerCall
+		}
+		total.Add(int64(bytes.Count(answer.Bytes(), []byte(`"SequenceNumber"`))))
+		return recordsPerCall
+	}
+}
+
+// reader returns a step that reads the stream's shards one after the other. At the end, it sets done.
+func (n lakeNode) reader(t *testing.T, total *atomic.Int64, done *atomic.Bool) func() int {
+	var iterators []string
+	for _, shard := range proctest.Shards(t, n.sdk, stream) {
+		out, err := n.sdk.GetShardIterator(t.Context(), &kinesis.GetShardIteratorInput{StreamName: new(stream), ShardId: shard.ShardId, ShardIteratorType: types.ShardIteratorTypeTrimHorizon})
+		if err != nil {
+			t.Fatal(err)
+		}
+		iterators = append(iterators, *out.ShardIterator)
+	}
+	var answer bytes.Buffer
+	return func() int {
+		if len(iterators) == 0 {
+			done.Store(true)
+			return 0
+		}
+		if err := n.call("GetRecords", fmt.Appendf(nil, `{"ShardIterator":%q,"Limit":1000}`, iterators[0]), &answer); err != nil {
+			t.Error(err)
+			iterators = nil
+			return 0
+		}
+		_, rest, _ := bytes.Cut(answer.Bytes(), []byte(`"NextShardIterator":"`))
+		next, _, _ := bytes.Cut(rest, []byte(`"`))
+		records := bytes.Count(answer.Bytes(), []byte("{")) - 1 // base64 has no braces
+		if iterators[0] = string(next); records == 0 {
+			iterators = iterators[1:]
+		}
+		total.Add(int64(records))
+		return records
+	}
+}
+
+func middle(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
+
+// TestMeasureLakeDelivery puts 50 MB/s into a stream, with and without a channel in turn. It prints how
+// many puts the node can take besides, and the processor time that the channel needs.
+func TestMeasureLakeDelivery(t *testing.T) {
+	s3 := startMeasuredS3(t)
+	store := &process{Process: s3.Process}
+	n := startLakeNode(t, t.TempDir(), "--delivery-endpoint", s3.URL)
+	n.bench(t, "put-batch", "--batch", "500") // creates the journal's files
+	var total atomic.Int64
+	figures := make(map[string]*[2][]float64)
+	names := []string{"MB/s put into the stream", "% of a core for the node", "% of a core for versitygw", "more puts/s, 16 connections", "more records/s in batches", "MB/s put into the stream beside those"}
+	for _, name := range names {
+		figures[name] = new([2][]float64)
+	}
+	for round := range 2 * lakeRounds {
+		delivers := round % 2
+		note := func(i int, value float64) { figures[names[i]][delivers] = append(figures[names[i]][delivers], value) }
+		if delivers == 1 {
+			n.run(t, "channel", "create", "c", "--stream", stream, "--bucket", "lake", "--freshness", "1s", "--format", "json", "--compression", "none")
+		}
+		node, server, began := n.processorTime(t), store.processorTime(t), time.Now()
+		stop := flow(t, 50, n.putter(&total), n.putter(&total))
+		time.Sleep(lakePeriod) // the measured period
+		note(0, stop())
+		if delivers == 1 {
+			n.run(t, "channel", "status", "c", "--wait")
+		}
+		note(1, 100*float64(n.processorTime(t)-node)/float64(lakePeriod))
+		note(2, 100*float64(store.processorTime(t)-server)/float64(lakePeriod))
+		stop = flow(t, 50, n.putter(&total), n.putter(&total))
+		puts, _ := n.bench(t, "put", "-c", "16")
+		note(3, puts)
+		puts, _ = n.bench(t, "put-batch", "--batch", "500")
+		note(4, puts)
+		note(5, stop())
+		if delivers == 1 {
+			began = time.Now()
+			n.run(t, "channel", "status", "c", "--wait")
+			t.Logf("the channel had delivered everything %.1f s after the last put", time.Since(began).Seconds())
+			n.run(t, "channel", "delete", "c")
+			_ = os.RemoveAll(filepath.Join(s3.Dir, "lake", "kinesis-channel"))
+		}
+		syscall.Sync()
+	}
+	t.Logf("%-40s %10s %10s %6s", "medians", "no channel", "channel", "ratio")
+	for _, name := range names {
+		without, with := middle(figures[name][0]), middle(figures[name][1])
+		t.Logf("%-40s %10.0f %10.0f %6.2f   %.0f", name, without, with, with/max(without, 1), *figures[name])
+	}
+}
+
+// smallDisk mounts a file system of a given size.
+func smallDisk(t *testing.T, size int64) (dir string) {
+	if os.Getuid() != 0 {
+		t.Skip("needs root for a loop device")
+	}
+	dir = t.TempDir()
+	script := `truncate -s "$1" "$2" && mkfs.ext4 -q -m 0 -O ^has_journal "$2" && mount -o loop "$2" "$3"`
+	if out, err := exec.Command("sh", "-c", script, "sh", fmt.Sprint(size), filepath.Join(t.TempDir(), "image"), dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	return dir
+}
+
+// TestMeasureLakeHistory stores 100 times more than the node's disk holds. It prints how fast one reader gets
+// that history, and the latency of puts meanwhile.
+func TestMeasureLakeHistory(t *testing.T) {
+	s3 := startMeasuredS3(t)
+	disk := int64(proctest.Count(t, "SHARDSTREAM_DISK_MIB", 160)) << 20
+	n := startLakeNode(t, filepath.Join(smallDisk(t, disk), "data"), "--archive", "s3://lake/archive", "--archive-endpoint", s3.URL, "--archive-after", "500ms",
+		"--journal-budget", fmt.Sprint(16<<20), "--disk-reserve", fmt.Sprint(32<<20))
+	var stored atomic.Int64
+	stop, began := flow(t, 80, n.putter(&stored), n.putter(&stored)), time.Now()
+	for tenth := range int64(10) {
+		proctest.Eventually(t, func() error {
+			if stored.Load()*recordSize < 10*disk*(tenth+1) {
+				return fmt.Errorf("%d records are stored", stored.Load())
+			}
+			return nil
+		})
+	}
+	stop()
+	t.Logf("%d MB on a disk of %d MB, put in %.0f s", stored.Load()*recordSize/1e6, disk/1e6, time.Since(began).Seconds())
+	syscall.Sync()
+	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("1"), 0); err != nil {
+		t.Log("versitygw may serve from the page cache:", err)
+	}
+
+	var read atomic.Int64
+	var done atomic.Bool
+	stop = flow(t, 1e6, n.reader(t, &read, &done))
+	proctest.Eventually(t, func() error {
+		if !done.Load() {
+			return fmt.Errorf("%d records are read", read.Load())
+		}
+		return nil
+	})
+	t.Logf("one reader got %d of %d records from the beginning, at %.0f MB/s", read.Load(), stored.Load(), stop())
+	if read.Load() < stored.Load() {
+		t.Error("records are missing")
+	}
+
+	rates := []float64{0, 110, 1e6}
+	p99s, reached := make([][]float64, len(rates)), make([][]float64, len(rates))
+	for range lakeRounds {
+		for i, mbps := range rates {
+			if stop = flow(t, mbps); mbps > 0 {
+				stop()
+				stop = flow(t, mbps, n.reader(t, &read, &done))
+			}
+			_, p99 := n.bench(t, "put", "--rate", "1000")
+			p99s[i], reached[i] = append(p99s[i], p99), append(reached[i], stop())
+		}
+	}
+	for i := range rates {
+		t.Logf("beside a reader at %3.0f MB/s, 1,000 puts/s have a p99 of %.2f ms (median of %.2f)", middle(reached[i]), middle(p99s[i]), p99s[i])
+	}
+}

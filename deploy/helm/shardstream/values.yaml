@@ -77,6 +77,24 @@ auth:
   # access. It also stores that key in the Secret of secrets.admin.
   createAdminKey: true
 
+# Where channels may deliver. docs/channels.md has the steps.
+channels:
+  # Your Secret with roles.yaml. Empty means that the gateways refuse to create channels.
+  secret: ""
+  # Your ConfigMap with the JSON Schemas of tables. Its key NAME.json is the schema default/NAME.
+  schemas: ""
+
+# Moves older records to a bucket. Once records are there, never clear or change url. See docs/archive.md.
+archive:
+  # Such as s3://archive/shardstream. Empty means no archive.
+  url: ""
+  # The address of an S3-compatible server. Empty means AWS.
+  endpoint: ""
+  # Your Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
+  secret: ""
+  # How long records stay on the brokers' disks.
+  after: 24h
+
 # A CronJob that runs "shardstream backup". Set either s3.url or claim. docs/backup.md has the steps.
 backup:
   enabled: false

@@ -134,9 +134,18 @@ spec:
             - --certs=/etc/shardstream/broker
             - --shutdown-timeout=30s
             - --log-format=json
+            {{- with .Values.archive }}{{ if .url }}
+            - {{ print "--archive=" .url | quote }}
+            - {{ print "--archive-endpoint=" .endpoint | quote }}
+            - --archive-after={{ .after }}
+            {{- end }}{{ end }}
             {{- range .Values.broker.extraArgs }}
             - {{ quote . }}
             {{- end }}
+          {{- with .Values.archive.secret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

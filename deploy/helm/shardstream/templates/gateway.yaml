@@ -94,6 +94,12 @@ spec:
             - --max-in-flight=268435456
             - --shutdown-timeout=30s
             - --log-format=json
+            {{- if .Values.channels.secret }}
+            - --delivery-roles=/etc/shardstream/channels/roles.yaml
+            {{- end }}
+            {{- if .Values.channels.schemas }}
+            - --schemas=/etc/shardstream/schemas
+            {{- end }}
             {{- range .Values.gateway.extraArgs }}
             - {{ quote . }}
             {{- end }}
@@ -131,9 +137,23 @@ spec:
           volumeMounts:
             - {name: certs, mountPath: /etc/shardstream/gateway, readOnly: true}
             - {name: keys, mountPath: /etc/shardstream/keys, readOnly: true}
+            {{- if .Values.channels.secret }}
+            - {name: channels, mountPath: /etc/shardstream/channels, readOnly: true}
+            {{- end }}
+            {{- if .Values.channels.schemas }}
+            - {name: schemas, mountPath: /etc/shardstream/schemas/default, readOnly: true}
+            {{- end }}
       volumes:
         - name: certs
           secret: {secretName: {{ .Values.secrets.gateway }}, defaultMode: 0440}
         - name: keys
           secret: {secretName: {{ .Values.secrets.keys }}, defaultMode: 0440}
+        {{- with .Values.channels.secret }}
+        - name: channels
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+        {{- with .Values.channels.schemas }}
+        - name: schemas
+          configMap: {name: {{ quote . }}}
+        {{- end }}
 {{- end }}

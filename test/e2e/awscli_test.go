@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -68,6 +69,12 @@ func TestQueuesPage(t *testing.T) {
 	followPage(t, "docs/queues.md", "0", "HOME="+t.TempDir(), "DIR="+repository(".cache", "venv", "queues"))
 }
 
+// TestChannelsPage uses a time zone in which it is noon, so that no day ends between two commands.
+func TestChannelsPage(t *testing.T) {
+	t.Parallel()
+	followPage(t, "docs/channels.md", "0", fmt.Sprintf("TZ=Etc/GMT%+d", time.Now().UTC().Hour()-12))
+}
+
 // TestTutorial starts again with a longer transition delay if a slow CLI misses CREATING or DELETING.
 func TestTutorial(t *testing.T) {
 	t.Parallel()
@@ -85,12 +92,12 @@ func TestTutorial(t *testing.T) {
 func followPage(t *testing.T, page, delay string, moreEnv ...string) bool {
 	t.Helper()
 	aws := pythonTool(t, "aws")
-	n := start(t, "--ephemeral", "--transition-delay", delay)
+	n := startIn(t, t.TempDir(), "--transition-delay", delay)
 	env := clientEnv("PATH="+filepath.Dir(aws)+string(os.PathListSeparator)+os.Getenv("PATH"), "SHARDSTREAM_ENDPOINT="+n.endpoint)
 	env = append(env, moreEnv...)
 	steps := readSteps(t, page)
 	for i, s := range steps {
-		line := strings.NewReplacer("http://127.0.0.1:4567", n.endpoint, "bin/shardstream", program).Replace(s.line)
+		line := strings.NewReplacer("http://127.0.0.1:4567", n.endpoint, "bin/shardstream", program, "shardstream-data", n.dir).Replace(s.line)
 		if variables, is := strings.CutPrefix(line, "export "); is {
 			env = append(env, strings.Fields(variables)...)
 		}

@@ -1,6 +1,6 @@
 // Package lag finds the consumers of a cluster, measures how far they are behind, and rewinds them.
 // A consumer is an application with a table in the lease store, a registered fan-out consumer, or a
-// queue.
+// queue. The package also measures the lag of a channel (channel.go).
 //
 // A measurement scans the tables, interprets their items (items.go), decides where the consumer is
 // in each shard (positions.go), and then asks each broker about all its shards at once (calls.go).

@@ -19,12 +19,13 @@ import (
 type realLake struct {
 	s3, catalog *lake.Server
 	bucket      bucket.Store
+	proxy       *lake.Proxy // in front of s3; versitygw sometimes can't parse pyarrow's own requests
 }
 
 // python calls a function of testdata/engines.py with a table.
 func (l realLake) python(t *testing.T, table, call string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), lake.Python(t), "testdata/engines.py", l.catalog.URL, l.s3.URL, l.s3.Dir, "lake."+table, call)
+	cmd := exec.CommandContext(t.Context(), lake.Python(t), "testdata/engines.py", l.catalog.URL, l.proxy.URL, l.s3.Dir, "lake."+table, call)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", call, err, out)
 	}
@@ -32,7 +33,7 @@ func (l realLake) python(t *testing.T, table, call string) {
 
 func TestLake(t *testing.T) {
 	l := realLake{s3: lake.StartS3(t)}
-	l.catalog = lake.StartCatalog(t, l.s3)
+	l.catalog, l.proxy = lake.StartCatalog(t, l.s3), lake.NewProxy(t, l.s3.URL)
 	for _, variable := range lake.Env() {
 		name, value, _ := strings.Cut(variable, "=")
 		t.Setenv(name, value)

@@ -55,7 +55,9 @@ func New(c Config) (channel.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &sink{c, settings, schema, limits{openFiles: 8, letterOffsets: 100_000, fileBytes: 32 << 20, delayedBytes: 16 << 20, mergeAt: 100}}, nil
+	// Each column of an open file takes about 50 KiB of buffers.
+	openFiles := min(max(1024/schema.Fields, 1), 8)
+	return &sink{c, settings, schema, limits{openFiles: openFiles, letterOffsets: 100_000, fileBytes: 32 << 20, delayedBytes: 16 << 20, mergeAt: 100}}, nil
 }
 
 // attempt is the state of one call of Check or Deliver.

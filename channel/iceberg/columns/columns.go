@@ -57,6 +57,7 @@ type Field struct {
 type Schema struct {
 	Root      *Field // a Struct
 	Partition *Field // a required Timestamp among Root's fields
+	Fields    int    // how many there are at all levels
 }
 
 // Compile returns the columns for a JSON Schema (draft-04 or draft-07). Each error is one line for
@@ -82,8 +83,7 @@ func Compile(jsonSchema, partitionColumn string) (*Schema, error) {
 		return nil, fmt.Errorf(`the partition column %q must have the type "string" and the format "date-time"`, partitionColumn)
 	}
 	root.Required, partition.Required = true, true
-	number(root, 0)
-	return &Schema{root, partition}, nil
+	return &Schema{root, partition, number(root, 0)}, nil
 }
 
 // number assigns ids in the order in which catalogs assign them to a new table, and returns the last.

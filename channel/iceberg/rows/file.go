@@ -15,7 +15,7 @@ type File struct {
 	Rows                 int64
 	MinMicros, MaxMicros int64 // of the partition column
 	content              bytes.Buffer
-	writer               *parquet.Writer
+	writer               *parquet.GenericWriter[any]
 }
 
 // NewFile returns an empty file for the converter's rows. compression is NONE, SNAPPY or ZSTD.
@@ -28,7 +28,7 @@ func (c *Converter) NewFile(compression string) *File {
 		codec = &parquet.Zstd
 	}
 	f := &File{MinMicros: math.MaxInt64, MaxMicros: math.MinInt64}
-	f.writer = parquet.NewWriter(&f.content, c.schema, parquet.Compression(codec),
+	f.writer = parquet.NewGenericWriter[any](&f.content, c.schema, parquet.Compression(codec),
 		// Spark's vectorized reader fails on the library's default encodings.
 		parquet.DataPageVersion(1), parquet.DefaultEncoding(&parquet.Plain),
 		parquet.PageBufferSize(min(256<<10, 2<<20/len(c.row))), parquet.DataPageStatistics(false))

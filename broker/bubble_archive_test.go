@@ -240,26 +240,26 @@ func TestBubbleArchiveReaders_T3(t *testing.T) {
 			a.expect(0)
 			for o, ms := range a.times {
 				if got := a.locate(pb.Position_POSITION_AT_TIME, ms); got != o {
-					t.Fatalf("the time of offset %d is at %d", o, got)
+					c.t.Fatalf("the time of offset %d is at %d", o, got)
 				}
 			}
 			if got := a.locate(pb.Position_POSITION_TRIM_HORIZON, 0); got != 0 {
-				t.Errorf("the oldest record is %d", got)
+				c.t.Errorf("the oldest record is %d", got)
 			}
 		}
 		if n := len(b.keys("chunks/")); n > 25 || a.meta().Version != version {
-			t.Errorf("%d chunks, and the shard's version went from %d to %d", n, version, a.meta().Version)
+			c.t.Errorf("%d chunks, and the shard's version went from %d to %d", n, version, a.meta().Version)
 		}
 		node := c.nodes[0].broker()
 		p, err := node.Data().Progress(a.ctx, &pb.ProgressRequest{Shards: []*pb.ProgressQuery{{Shard: a.ref, Offsets: []uint64{55}}}})
-		must(t, err)
+		must(c.t, err)
 		if s := p.Shards[0]; s.Start != 0 || s.Readers[0].ArrivalMs > a.times[55] || s.Readers[0].ArrivalMs < a.times[45] {
-			t.Errorf("the progress is %v, but the record arrived at %d", s, a.times[55])
+			c.t.Errorf("the progress is %v, but the record arrived at %d", s, a.times[55])
 		}
 		// A queue learns from the marks which records have expired.
 		_ = node.host.WatchMarks(a.ctx, a.stream.Id, func(e *pb.MarksEvent) error {
 			if m := e.Marks[0]; m.LogStart != 0 || m.HighWatermark != 205 {
-				t.Errorf("the mark is %v", m)
+				c.t.Errorf("the mark is %v", m)
 			}
 			return context.Canceled
 		})
@@ -304,6 +304,10 @@ func TestBubbleArchiveFailovers_T1(t *testing.T) {
 				a.awaitTrimmed(len(a.times) - 20)
 			} else {
 				<-reached
+				time.Sleep(100 * time.Millisecond)
+			}
+			if _, high := a.logStarts(); high > int(metadata.ArchivedEnd(a.meta())) {
+				c.t.Fatalf("a log begins at %d, after the archived end (T1)", high)
 			}
 			victim.cutPower(1, false)
 			a.add(15, 200*time.Millisecond)
@@ -364,7 +368,7 @@ func TestBubbleArchiveNewReplicaAndReshard(t *testing.T) {
 		c.await("the new disk leads", func() bool { time.Sleep(100 * time.Millisecond); return a.leaderNode() == fresh })
 		a.expect(0)
 		if n := fresh.broker().records.Stats().Appends; n != 0 {
-			t.Errorf("the new disk has copied %d batches", n)
+			c.t.Errorf("the new disk has copied %d batches", n)
 		}
 	}, withArchive(new(memBucket), testLocalTime))
 }
@@ -389,7 +393,7 @@ func TestBubbleArchiveHalfOn_T1(t *testing.T) {
 		time.Sleep(5 * testLocalTime)
 		a.awaitProblem(a.leaderNode(), "--archive")
 		if _, high := a.logStarts(); high != 0 {
-			t.Fatalf("a log begins at %d", high)
+			c.t.Fatalf("a log begins at %d", high)
 		}
 		restart := func(n *bubbleNode, b bucket.Bucket) {
 			configure(n.name, b)
@@ -435,7 +439,7 @@ func TestBubbleArchiveFaults_T1(t *testing.T) {
 			{"first missing", "is missing", false, func() { delete(b.objects, chunks[0]) }},
 			{"damaged", "fails its checksum", false, func() { b.objects[chunks[0]] = b.objects[chunks[1]] }},
 		} {
-			t.Log(f.name)
+			c.t.Log(f.name)
 			time.Sleep(time.Minute) // until the cache is empty
 			b.edit(func() { saved = maps.Clone(b.objects); f.cause() })
 			before := len(a.times)
@@ -443,20 +447,20 @@ func TestBubbleArchiveFaults_T1(t *testing.T) {
 				a.add(30, time.Millisecond)
 				time.Sleep(3 * time.Minute)
 				if _, high := a.logStarts(); high > before {
-					t.Fatalf("the log begins at %d", high)
+					c.t.Fatalf("the log begins at %d", high)
 				}
 				if _, offsets, err := a.read(before); len(offsets) == 0 {
-					t.Fatalf("the log's records need the bucket: %v", err)
+					c.t.Fatalf("the log's records need the bucket: %v", err)
 				}
 				if behind := c.nodes[0].broker().host.Archive.Status().BehindMs; behind < 60_000 {
-					t.Errorf("the archive is %d ms behind", behind)
+					c.t.Errorf("the archive is %d ms behind", behind)
 				}
 			}
 			if f.refusal != "" {
 				a.expectRefusal(0, f.refusal)
 			}
 			if c.nodes[0].broker().host.Archive.Status().Problem == "" {
-				t.Error("the status has no problem")
+				c.t.Error("the status has no problem")
 			}
 			b.edit(func() { b.objects, b.fault = saved, nil })
 			a.awaitTrimmed(len(a.times))
@@ -472,12 +476,13 @@ func TestBubbleArchiveExpires_T2(t *testing.T) {
 	b := new(memBucket)
 	inBubbleCluster(t, 1, func(c *bubbleCluster) {
 		a := c.archivedShard()
+		time.Sleep(30 * time.Minute) // so that a sweep comes soon after the expiry
 		a.add(35, time.Second)
 		time.Sleep(6 * time.Hour)
 		a.add(35, time.Second)
 		time.Sleep(time.Until(time.UnixMilli(a.times[14]).Add(24*time.Hour + 100*time.Millisecond)))
 		if got := a.locate(pb.Position_POSITION_TRIM_HORIZON, 0); got != 15 {
-			t.Errorf("the oldest record is %d, want 15", got)
+			c.t.Errorf("the oldest record is %d, want 15", got)
 		}
 		a.expect(15)
 		all := b.keys("chunks/")
@@ -486,11 +491,11 @@ func TestBubbleArchiveExpires_T2(t *testing.T) {
 		}
 		time.Sleep(58 * time.Minute)
 		if now := b.keys("chunks/"); !slices.Equal(now, all) {
-			t.Fatalf("within an hour, %d of %d chunks are left (T2)", len(now), len(all))
+			c.t.Fatalf("within an hour, %d of %d chunks are left (T2)", len(now), len(all))
 		}
 		time.Sleep(2 * time.Hour)
 		if now := b.keys("chunks/"); len(now) != len(all)/2 {
-			t.Errorf("%d of %d chunks are left, want half", len(now), len(all))
+			c.t.Errorf("%d of %d chunks are left, want half", len(now), len(all))
 		}
 		a.expect(35)
 
@@ -509,7 +514,7 @@ func TestBubbleArchiveExpires_T2(t *testing.T) {
 		propose(c.t, c.nodes[0].broker(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "s"}}})
 		time.Sleep(2*time.Hour + time.Minute)
 		if left := b.keys("chunks/"); len(left) > 0 {
-			t.Errorf("the deleted stream has left %v", left)
+			c.t.Errorf("the deleted stream has left %v", left)
 		}
 	}, withArchive(b, time.Hour))
 }
@@ -527,7 +532,7 @@ func TestBubbleArchiveBeforeAHole(t *testing.T) {
 		for range 2 {
 			for from, want := range map[int]int{0: 0, 14: 14, 15: 17} {
 				if _, offsets, err := a.read(from); len(offsets) == 0 || offsets[0] != want {
-					t.Fatalf("a read from %d returns %v, %v", from, offsets, err)
+					c.t.Fatalf("a read from %d returns %v, %v", from, offsets, err)
 				}
 			}
 			a.awaitTrimmed(20)
@@ -571,7 +576,7 @@ func TestBubbleArchiveRecoveredShard(t *testing.T) {
 		a.recoverFrom(behind, replicas[2].Id)
 		end := int(metadata.ArchivedEnd(a.meta()))
 		if a.times, a.values = a.times[:end], a.values[:end]; end < 20 || len(b.keys("chunks/")) <= end/10 {
-			t.Fatalf("the archive ends at %d, and has %v", end, b.keys("chunks/"))
+			c.t.Fatalf("the archive ends at %d, and has %v", end, b.keys("chunks/"))
 		}
 		bringUp(c.node(replicas[0].NodeId), c.node(replicas[1].NodeId))
 		a.add(40, time.Millisecond)
@@ -613,10 +618,10 @@ func TestBubbleArchiveSuccessor_T2(t *testing.T) {
 		a.awaitTrimmed(75)
 		a.expect(0)
 		if len(b.keys("chunks/"+order.SuccessorId)) != 1 || len(b.keys("archives/"+previous.Cluster().Archive.Id+".")) != 1 {
-			t.Errorf("the successor has not stored its chunk and its claim: %v", b.keys(""))
+			c.t.Errorf("the successor has not stored its chunk and its claim: %v", b.keys(""))
 		}
 		if !slices.Equal(b.keys("chunks/"+previous.Cluster().Id), inherited) {
-			t.Error("the successor has changed the previous cluster's chunks")
+			c.t.Error("the successor has changed the previous cluster's chunks")
 		}
 	}, withArchive(b, testLocalTime))
 }
@@ -633,7 +638,7 @@ func TestBubbleArchiveReplacedCluster_T2(t *testing.T) {
 		propose(c.t, c.nodes[0].broker(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "s"}}})
 		time.Sleep(2 * time.Hour)
 		if a.awaitProblem(c.nodes[0], "stop this cluster"); len(b.keys("chunks/")) != 2 {
-			t.Errorf("the bucket has %v", b.keys(""))
+			c.t.Errorf("the bucket has %v", b.keys(""))
 		}
 	}, withArchive(b, time.Minute))
 }
@@ -671,7 +676,7 @@ func TestArchiveMutants(t *testing.T) {
 	}{
 		{"trim before commit", "Failovers", mutants.Edit{upload, "change.To, change.LastMs = c.To, c.LastMs\n", "change.To, change.LastMs = c.To, c.LastMs\nj.TrimTo(last.End())\n"}},
 		{"commit without upload", "Faults", mutants.Edit{upload, "firstMs), content); err != nil {", "firstMs), content); false {"}},
-		{"gap taken for expiry", "Faults", mutants.Edit{read, "case c.LastMs < ms:", `case c.LastMs < ms || c.key == "":`}},
+		{"gap taken for expiry", "Faults", mutants.Edit{read, "if maxRecords > 1 {", `if c.key == "" { from = c.To; continue } else {`}},
 		{"half on", "HalfOn", mutants.Edit{upload, "lacking[id] = r.NodeId", ""}},
 		{"no marker", "Faults", mutants.Edit{"broker/archive/archive.go", "case slices.Contains(markers, markerOf(cluster)):", "case cluster.Archive != nil:"}},
 		{"no grace", "Expires", mutants.Edit{sweep, "a.sweep(ctx, old)", "a.sweep(ctx, cmp.Or(a.control.Meta.State(), old))"}},

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"net/http"
 	"net/url"
 	"strings"
@@ -28,11 +29,14 @@ const (
 	attemptTimeout = 5 * time.Minute
 	answerTimeout  = time.Minute // from the end of a request to the start of its answer
 	attempts       = 6
+	// maxStoreGet limits what a Store reads into memory, because clients can write to its bucket.
+	maxStoreGet = 64 << 20
 )
 
 type s3Bucket struct {
 	client       *s3.Client
 	name, prefix string // prefix is empty or ends with a slash
+	maxGet       int64  // in bytes
 }
 
 func openS3(ctx context.Context, location, endpoint string) (Bucket, error) {
@@ -44,7 +48,7 @@ func openS3(ctx context.Context, location, endpoint string) (Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &s3Bucket{name: name, prefix: prefix, client: client}, nil
+	return &s3Bucket{name: name, prefix: prefix, client: client, maxGet: math.MaxInt64 - 1}, nil
 }
 
 // S3Config names an S3-compatible server. Empty fields come from AWS's variables and profiles.
@@ -62,10 +66,11 @@ func NewS3(ctx context.Context, c S3Config) (Server, error) {
 type s3Server struct{ client *s3.Client }
 
 func (s s3Server) Open(name, owner string) Store {
-	if owner == "" {
-		return &s3Bucket{client: s.client, name: name}
+	b := &s3Bucket{client: s.client, name: name, maxGet: maxStoreGet}
+	if owner != "" {
+		b.client = s3.New(s.client.Options(), s3.WithAPIOptions(smithyhttp.SetHeaderValue("X-Amz-Expected-Bucket-Owner", owner)))
 	}
-	return &s3Bucket{name: name, client: s3.New(s.client.Options(), s3.WithAPIOptions(smithyhttp.SetHeaderValue("X-Amz-Expected-Bucket-Owner", owner)))}
+	return b
 }
 
 func newClient(ctx context.Context, c S3Config, maxAttempts int) (*s3.Client, error) {
@@ -142,10 +147,13 @@ func (b *s3Bucket) Get(ctx context.Context, key string) (content []byte, err err
 		if out, err = b.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &b.name, Key: new(b.prefix + key)}); err != nil {
 			break
 		}
-		content, err = io.ReadAll(out.Body)
+		content, err = io.ReadAll(io.LimitReader(out.Body, b.maxGet+1))
 		if _ = out.Body.Close(); err == nil {
 			break
 		}
+	}
+	if int64(len(content)) > b.maxGet {
+		content, err = nil, fmt.Errorf("the object has more than %d bytes", b.maxGet)
 	}
 	return content, b.explain("read", key, err)
 }

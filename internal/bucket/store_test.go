@@ -119,3 +119,12 @@ func TestUploadSendsItsOptions(t *testing.T) {
 		}
 	}
 }
+
+// Whoever may write to a table chooses the files that a gateway reads (D8).
+func TestStoreRefusesToGetHugeObject(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 64<<20+1)) }))
+	defer server.Close()
+	if got, err := newS3Server(t, server.URL, "secret").Open("b", "").Get(t.Context(), "k"); err == nil {
+		t.Errorf("got %d bytes", len(got))
+	}
+}

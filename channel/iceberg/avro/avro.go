@@ -21,9 +21,9 @@ import (
 const (
 	magic    = "Obj\x01"
 	syncSize = 16
-	// These limits bound the memory that a damaged file can take.
-	maxBlock  = 64 << 20
-	maxValues = 8 << 20
+	// These limits bound the memory that a damaged or hostile file can take.
+	maxUnpacked = 64 << 20
+	maxValues   = 2 << 20
 )
 
 // Record holds the values of fields by their Iceberg field id, because engines differ in the names.
@@ -138,7 +138,7 @@ func (s *schema) append(b []byte, value any) (_ []byte, err error) {
 	return nil, fmt.Errorf("%T is not an Avro %s", value, s.Type)
 }
 
-var errDamaged = errors.New("the Avro file is damaged")
+var errDamaged = errors.New("the Avro file is damaged or too large")
 
 // Read returns the records of a file.
 func Read(file []byte) ([]Record, error) {
@@ -157,7 +157,7 @@ func Read(file []byte) ([]Record, error) {
 		return nil, errDamaged
 	}
 	var records []Record
-	for len(d.rest) > 0 {
+	for unpacked := 0; len(d.rest) > 0; {
 		count, packed := d.long(), d.bytes()
 		if !bytes.Equal(d.take(syncSize), sync) {
 			return nil, errDamaged
@@ -165,6 +165,9 @@ func Read(file []byte) ([]Record, error) {
 		block, err := unpack(string(header["avro.codec"]), packed)
 		if err != nil {
 			return nil, err
+		}
+		if unpacked += len(block); unpacked > maxUnpacked { // the records keep their blocks in memory
+			return nil, errDamaged
 		}
 		next := d.rest
 		for d.rest = block; count > 0 && d.err == nil; count-- {
@@ -190,12 +193,12 @@ func unpack(codec string, packed []byte) ([]byte, error) {
 		r = flate.NewReader(bytes.NewReader(packed))
 	case "snappy":
 		const checksum = 4
-		if size, err := snappy.DecodedLen(packed); err != nil || size > maxBlock || len(packed) < checksum {
+		if size, err := snappy.DecodedLen(packed); err != nil || size > maxUnpacked || len(packed) < checksum {
 			return nil, errDamaged
 		}
 		return snappy.Decode(nil, packed[:len(packed)-checksum])
 	case "zstandard":
-		z, err := zstd.NewReader(bytes.NewReader(packed), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxBlock))
+		z, err := zstd.NewReader(bytes.NewReader(packed), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxUnpacked))
 		if err != nil {
 			return nil, err
 		}
@@ -204,8 +207,8 @@ func unpack(codec string, packed []byte) ([]byte, error) {
 	default:
 		return nil, fmt.Errorf("the Avro codec %q is not supported", codec)
 	}
-	block, err := io.ReadAll(io.LimitReader(r, maxBlock+1))
-	if len(block) > maxBlock {
+	block, err := io.ReadAll(io.LimitReader(r, maxUnpacked+1))
+	if len(block) > maxUnpacked {
 		return nil, errDamaged
 	}
 	return block, err

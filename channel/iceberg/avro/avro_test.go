@@ -1,6 +1,7 @@
 package avro
 
 import (
+	"bytes"
 	"reflect"
 	"testing"
 )
@@ -30,6 +31,16 @@ func TestRoundTrip(t *testing.T) {
 	}
 	if _, err := Write(testSchema, nil, []Record{{}}); err == nil {
 		t.Error("Write accepts a record that lacks a required field")
+	}
+}
+
+// Whoever may write to a table chooses the files that a gateway reads (D8).
+func TestReadBoundsAllBlocksTogether(t *testing.T) {
+	file, _ := Write(testSchema, nil, []Record{{1: int64(0), 3: Record{4: true, 5: make([]byte, maxUnpacked/4)}}})
+	sync := file[len(file)-syncSize:]
+	block := file[bytes.Index(file, sync)+syncSize:]
+	if got, err := Read(append(file, bytes.Repeat(block, 4)...)); err == nil {
+		t.Errorf("Read has unpacked %d large blocks", len(got))
 	}
 }
 

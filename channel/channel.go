@@ -13,6 +13,10 @@ import (
 // or a time as RFC 3339. Later changes of the tag have no effect.
 const FromTag = "shardstream:from"
 
+// Tries is how often an attempt tries to store one object or file, once it has stored another one.
+// Otherwise a round with many of them would never finish at a store that sometimes fails.
+const Tries = 3
+
 // Sink writes the rounds of one channel to its destination.
 type Sink interface {
 	// Check returns an error if the channel can't deliver to the destination.
@@ -32,6 +36,8 @@ type Round struct {
 	// Read returns the records of a range in order. It omits records that have expired or were lost.
 	// It is safe for concurrent use.
 	Read func(context.Context, *pb.ChannelRange) iter.Seq2[Record, error]
+	// Progress tells the caller that the attempt is not stuck. Reading records does that too.
+	Progress func()
 }
 
 // Record is a decrypted record. Data is valid until the iterator continues.

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"shardstream/channel/iceberg/catalog"
@@ -55,7 +54,7 @@ func hashPlan(plan *pb.ChannelRound) uint64 {
 	return binary.BigEndian.Uint64(h.Sum(nil))
 }
 
-// markProperty has the cluster's id, because a restored cluster uses the numbers of rounds again.
+// markProperty has the cluster's id, because two restores of one backup use the same numbers for their rounds.
 func (s *sink) markProperty(cluster string) string {
 	return "shardstream.commit." + s.Channel.GetId() + "." + cluster
 }
@@ -65,24 +64,18 @@ func (a *attempt) committed() (*mark, error) {
 	if a.table == nil {
 		return nil, nil
 	}
-	isRound := func(m *mark) bool { return m.round == a.round.Number && m.plan == hashPlan(a.round.Plan) }
 	key := a.markProperty(a.round.Cluster)
 	if text, ok := a.table.Properties[key]; ok {
 		switch m, err := parseMark(text); {
 		case err != nil:
 			return nil, fmt.Errorf("the property %s of %s is invalid; restore its value from the summary of the channel's last snapshot", key, a.name())
-		case isRound(m):
+		case m.round == a.round.Number && m.plan == hashPlan(a.round.Plan):
 			return m, nil
 		case m.round >= a.round.Number:
 			// If a later round has overtaken this attempt, the round has finished, and nobody sees the error.
 			// Otherwise success would skip records.
 			return nil, fmt.Errorf("%s has round %d already, and the channel is at another round %d; if the cluster's disks were set back, remove the table property %s",
 				a.name(), m.round, a.round.Number, key)
-		}
-	}
-	for key, text := range a.table.Properties { // the cluster's predecessor may have committed the same plan
-		if m, err := parseMark(text); strings.HasPrefix(key, a.markProperty("")) && err == nil && isRound(m) {
-			return m, nil
 		}
 	}
 	return nil, nil
@@ -146,7 +139,7 @@ func (a *attempt) prepare(ctx context.Context, t *try, maintain bool) error {
 	}
 	id := manifest.Snapshot{ID: 1 + rand.Int64N(math.MaxInt64), Sequence: a.table.LastSequence + 1}
 	t.snapshot = catalog.Snapshot{
-		ID: id.ID, Sequence: id.Sequence, SchemaID: layout.SchemaID, ManifestList: a.path("/metadata/%slist-%d.avro", ownPrefix, id.ID),
+		ID: id.ID, Sequence: id.Sequence, SchemaID: layout.SchemaID, ManifestList: a.path("/metadata/%slist-%d.avro", a.ownPrefix(), id.ID),
 		TimestampMs: max(time.Now().UnixMilli(), a.table.UpdatedMs), // catalogs refuse a history that goes back in time
 	}
 	var old []manifest.Manifest
@@ -166,9 +159,9 @@ func (a *attempt) prepare(ctx context.Context, t *try, maintain bool) error {
 		if entries, old, err = a.merge(ctx, layout, entries, old); err != nil {
 			return err
 		}
-		t.expired = expirable(a.table, t.snapshot.TimestampMs)
+		t.expired = a.expirable(a.table, t.snapshot.TimestampMs)
 	}
-	path := a.path("/metadata/%smanifest-%d.avro", ownPrefix, id.ID)
+	path := a.path("/metadata/%smanifest-%d.avro", a.ownPrefix(), id.ID)
 	t.paths = []string{path, t.snapshot.ManifestList}
 	content, item, err := layout.Write(path, id, entries)
 	if err == nil {

@@ -135,9 +135,7 @@ func TestCommitAfterRestore(t *testing.T) {
 		_, err := l.Deliver(t.Context(), other)
 		wantRetryable(t, err, "remove the table property shardstream.commit.channel-1.cluster-1")
 	}
-	same := counters(2)
-	same.Cluster, other.Cluster = "cluster-2", "cluster-3"
-	deliver(t, l.sink, same)
+	other.Cluster = "cluster-2"
 	deliver(t, l.sink, other)
 	deliver(t, l.sink, other)
 	l.wantRounds(1, 2, 3)

@@ -14,9 +14,6 @@ import (
 )
 
 const (
-	// ownPrefix begins the names of the manifests and manifest lists that channels write.
-	ownPrefix = "shardstream-"
-
 	// A manifest with fewer files is small. One merge takes about twice as many at most.
 	fullManifest = 5000
 
@@ -27,13 +24,17 @@ const (
 	minExpired, maxExpired = 10, 100
 )
 
-func isOwn(url string) bool { return strings.HasPrefix(path.Base(url), ownPrefix) }
+// ownPrefix begins the names of the channel's manifests and manifest lists. It has the channel's id,
+// because another writer can put the files of any table into a snapshot, and they must not be deleted (D9).
+func (s *sink) ownPrefix() string { return "shardstream-" + s.Channel.GetId() + "-" }
+
+func (s *sink) isOwn(url string) bool { return strings.HasPrefix(path.Base(url), s.ownPrefix()) }
 
 // merge moves the entries of the channel's small manifests to entries, if the list has many of them.
 // It leaves other engines' manifests alone, because they have fields that channels don't write.
 func (a *attempt) merge(ctx context.Context, l manifest.Layout, entries []manifest.Entry, list []manifest.Manifest) (_ []manifest.Entry, rest []manifest.Manifest, _ error) {
 	isSmall := func(m manifest.Manifest) bool {
-		return isOwn(m.Path()) && m.SpecID() == l.SpecID && m.Files() < fullManifest
+		return a.isOwn(m.Path()) && m.SpecID() == l.SpecID && m.Files() < fullManifest
 	}
 	small := 0
 	for _, m := range list {
@@ -77,7 +78,7 @@ func history(snapshots map[int64]*catalog.Snapshot, id int64) (line []*catalog.S
 //
 // It includes other engines' snapshots in the history of the main branch. If they stayed, they would
 // look as if they had been rolled back, and Iceberg's Java library may delete the data files of such snapshots.
-func expirable(t *catalog.Table, nowMs int64) (expired []catalog.Snapshot) {
+func (a *attempt) expirable(t *catalog.Table, nowMs int64) (expired []catalog.Snapshot) {
 	main := t.Refs[catalog.Main]
 	count, countErr := strconv.ParseInt(t.Properties[keepCountProperty], 10, 64)
 	ageMs, ageErr := strconv.ParseInt(t.Properties[keepMsProperty], 10, 64)
@@ -89,7 +90,7 @@ func expirable(t *catalog.Table, nowMs int64) (expired []catalog.Snapshot) {
 
 	snapshots, expires := byID(t), make(map[int64]bool)
 	for _, s := range t.Snapshots { // this decides about those that were rolled back
-		expires[s.ID] = isOwn(s.ManifestList) && isOld(&s)
+		expires[s.ID] = a.isOwn(s.ManifestList) && isOld(&s)
 	}
 	older := true // whether all ancestors expire
 	for i, s := range slices.Backward(history(snapshots, main.SnapshotID)) {
@@ -125,11 +126,11 @@ func (a *attempt) unusedAfterExpiry(ctx context.Context, expired []catalog.Snaps
 		if err != nil || remaining[s.ID] != nil {
 			return nil
 		}
-		if isOwn(s.ManifestList) {
+		if a.isOwn(s.ManifestList) {
 			unused = append(unused, s.ManifestList)
 		}
 		for _, m := range list {
-			if isOwn(m.Path()) && remaining[m.AddedBy()] == nil {
+			if a.isOwn(m.Path()) && remaining[m.AddedBy()] == nil {
 				manifests[m.Path()] = true
 			}
 		}

@@ -61,7 +61,7 @@ func newSink(t *testing.T, url, name, schema string, b bucket.Store) *sink {
 // roundOf returns a round with one range. An empty record counts as expired.
 func roundOf(number, start uint64, records ...string) channel.Round {
 	return channel.Round{
-		Cluster: "cluster-1", Number: number, Jobs: 1,
+		Cluster: "cluster-1", Number: number, Jobs: 1, Progress: func() {},
 		Plan: &pb.ChannelRound{Ranges: []*pb.ChannelRange{{Start: start, End: start + uint64(len(records))}}},
 		Read: func(context.Context, *pb.ChannelRange) iter.Seq2[channel.Record, error] {
 			return func(yield func(channel.Record, error) bool) {

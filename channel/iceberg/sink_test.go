@@ -74,6 +74,57 @@ func TestManyHours(t *testing.T) {
 	}
 }
 
+// flakyStore fails every tenth upload.
+type flakyStore struct {
+	bucket.Store
+	uploads int
+}
+
+func (s *flakyStore) Upload(ctx context.Context, key string, o bucket.Options) bucket.Upload {
+	if s.uploads++; s.uploads%10 == 0 {
+		key = "../refused"
+	}
+	return s.Store.Upload(ctx, key, o)
+}
+
+// One read can make thousands of files. Neither their time nor a rare failure may end each attempt.
+func TestRoundWithManyFilesFinishes(t *testing.T) {
+	const hours = 3 * perRound
+	var records []string
+	for n := range hours {
+		records = append(records, fmt.Sprintf(`{"n":%d,"at":"2026-01-01T%02d:00:00Z"}`, n, n))
+	}
+	l, round, reports := newLake(t), roundOf(1, 0, records...), 0
+	round.Progress = func() { reports++ }
+	if _, err := newSink(t, l.Catalog.URL, "t", countersSchema, &flakyStore{Store: l.bucket}).Deliver(t.Context(), round); err != nil || reports < hours {
+		t.Fatalf("got %v, and %d reports of progress for %d files", err, reports, hours)
+	}
+	l.wantRounds(1, 2, 3)
+	l.wantOrphans(0)
+}
+
+// Whoever may write to a table can make its snapshots name the files of any other table (D9).
+func TestExpiryLeavesOtherChannelsFiles(t *testing.T) {
+	victim, l := newLake(t), newLake(t)
+	l.bucket = victim.bucket
+	l.sink = newSink(t, l.Catalog.URL, "t", countersSchema, l.bucket)
+	l.Channel.Id = "channel-2"
+	deliver(t, victim.sink, counters(1))
+	deliver(t, l.sink, counters(1))
+	l.edit(func() {
+		for id := range int64(minExpired) {
+			l.table.Snapshots = append(l.table.Snapshots, catalog.Snapshot{ID: id + 1, ManifestList: victim.table.Head().ManifestList})
+			l.table.Snapshots[id].Parent = new(id + 1)
+		}
+		l.table.Properties[keepCountProperty] = "1"
+	})
+	deliver(t, l.sink, counters(2))
+	if _, err := l.bucket.Head(t.Context(), strings.TrimPrefix(victim.table.Head().ManifestList, "s3://warehouse/")); err != nil || len(l.table.Snapshots) != 2 {
+		t.Fatalf("%d snapshots remain; the other table's list: %v", len(l.table.Snapshots), err)
+	}
+	victim.wantRounds(1)
+}
+
 func TestTableOfSomebodyElse(t *testing.T) {
 	l := newLake(t)
 	if err := l.Check(t.Context()); err != nil || l.table != nil {
@@ -173,6 +224,7 @@ func TestGrowth(t *testing.T) {
 
 func TestExpirable(t *testing.T) {
 	const nowMs = 10 * keepMs
+	a := &attempt{sink: new(sink)}
 	for name, c := range map[string]struct {
 		change      func(*catalog.Table)
 		first, last int64 // of the expired ids
@@ -199,10 +251,10 @@ func TestExpirable(t *testing.T) {
 			Refs:       map[string]catalog.Ref{catalog.Main: {SnapshotID: 150}},
 		}
 		for id := range int64(150) {
-			table.Snapshots = append(table.Snapshots, catalog.Snapshot{ID: id + 1, Parent: &id, Sequence: id + 1, ManifestList: ownPrefix})
+			table.Snapshots = append(table.Snapshots, catalog.Snapshot{ID: id + 1, Parent: &id, Sequence: id + 1, ManifestList: a.ownPrefix()})
 		}
 		c.change(table)
-		if got := expirable(table, nowMs); len(got) != c.count || c.count > 0 && (got[0].ID != c.first || got[c.count-1].ID != c.last) {
+		if got := a.expirable(table, nowMs); len(got) != c.count || c.count > 0 && (got[0].ID != c.first || got[c.count-1].ID != c.last) {
 			t.Errorf("%s: %d snapshots expire, want the %d from %d to %d", name, len(got), c.count, c.first, c.last)
 		}
 	}

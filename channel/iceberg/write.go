@@ -166,5 +166,10 @@ func (w *writer) upload(ctx context.Context, i int) error {
 	path := w.path("/data/%s/%d-%s.parquet", time.Unix(int64(f.hour)*3600, 0).UTC().Format("2006-01-02-15"), w.round.Number, uuid.New())
 	w.files = append(w.files, manifest.DataFile{Path: path, Size: int64(len(content)), Rows: f.Rows, Hour: f.hour, MinMicros: f.MinMicros, MaxMicros: f.MaxMicros})
 	w.totals.BytesOut += uint64(len(content))
-	return w.store.put(ctx, path, content)
+	err = w.store.put(ctx, path, content)
+	for try := 1; err != nil && try < channel.Tries && len(w.files) > 1 && ctx.Err() == nil; try++ {
+		err = w.store.put(ctx, path, content)
+	}
+	w.round.Progress()
+	return err
 }

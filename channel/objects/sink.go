@@ -6,6 +6,7 @@ import (
 	"context"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"golang.org/x/sync/errgroup"
@@ -35,6 +36,7 @@ func (s Sink) Check(ctx context.Context) error { return definite(s.Bucket.Check(
 
 func (s Sink) Deliver(ctx context.Context, round channel.Round) (channel.Result, error) {
 	var mu sync.Mutex
+	var stored atomic.Bool
 	sum := channel.Result{Totals: &pb.ChannelTotals{}}
 	jobs, ctx := errgroup.WithContext(ctx)
 	jobs.SetLimit(max(1, round.Jobs))
@@ -42,6 +44,13 @@ func (s Sink) Deliver(ctx context.Context, round channel.Round) (channel.Result,
 		jobs.Go(func() error {
 			t := &pb.ChannelTotals{}
 			key, err := s.deliver(ctx, round, r, t)
+			for try := 1; err != nil && try < channel.Tries && stored.Load() && ctx.Err() == nil; try++ {
+				t.Reset()
+				key, err = s.deliver(ctx, round, r, t)
+			}
+			if err == nil && key != "" {
+				stored.Store(true)
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			sum.LastObject = max(sum.LastObject, key)

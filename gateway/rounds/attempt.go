@@ -17,7 +17,7 @@ import (
 
 const (
 	renewEvery = claimTime / 3
-	// maxStall is how long an attempt may go without reading records.
+	// maxStall is how long an attempt may go without reading records or storing a file.
 	maxStall = 5 * time.Minute
 	// releaseTimeout limits how long a shutdown waits for the raft leader.
 	releaseTimeout = time.Second
@@ -34,7 +34,7 @@ type attempt struct {
 	cluster string
 	stream  *metadata.Stream
 	channel *pb.Channel
-	reads   atomic.Uint64
+	steps   atomic.Uint64 // reads and stored files
 }
 
 // run delivers the round and records the outcome. It returns the time until the follower's next step.
@@ -76,7 +76,9 @@ func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int
 	work, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	renewing.Go(func() { stop(a.renew(work)) })
-	result, err := sink.Deliver(work, channel.Round{Cluster: a.cluster, Number: a.channel.Rounds + 1, Plan: a.channel.Round, Jobs: jobs, Read: a.records})
+	result, err := sink.Deliver(work, channel.Round{
+		Cluster: a.cluster, Number: a.channel.Rounds + 1, Plan: a.channel.Round, Jobs: jobs, Read: a.records, Progress: func() { a.steps.Add(1) },
+	})
 	if err == nil {
 		err = a.finish(ctx, work, result)
 	}
@@ -103,7 +105,7 @@ func (a *attempt) finish(ctx, work context.Context, result channel.Result) error
 // renew keeps the claim, and returns why the attempt must stop. If a renewal fails, the attempt goes
 // on, because a second attempt does no harm.
 func (a *attempt) renew(ctx context.Context) error {
-	reads, progressed := a.reads.Load(), time.Now()
+	steps, progressed := a.steps.Load(), time.Now()
 	for {
 		soon, cancel := context.WithTimeout(ctx, renewEvery)
 		_, err := a.Metadata.Await(soon, func(m *metadata.View) bool {
@@ -111,8 +113,8 @@ func (a *attempt) renew(ctx context.Context) error {
 			return !a.holds(c, a.channel.Rounds+1)
 		})
 		cancel()
-		if n := a.reads.Load(); n != reads {
-			reads, progressed = n, time.Now()
+		if n := a.steps.Load(); n != steps {
+			steps, progressed = n, time.Now()
 		}
 		switch {
 		case ctx.Err() != nil:

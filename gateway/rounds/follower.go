@@ -68,7 +68,7 @@ func (f *follower) step(ctx context.Context) time.Duration {
 	if !creating && c.Round == nil {
 		var look time.Duration
 		backlogs := f.look(ctx, m, v, c)
-		if ranges, look = plan(backlogs, time.Duration(max(1, c.Settings.FreshnessS))*time.Second, f.NowMs()); ranges == nil {
+		if ranges, look = plan(backlogs, time.Duration(max(1, c.Settings.FreshnessS))*time.Second, c.DeliveredMs, f.NowMs()); ranges == nil {
 			return look
 		}
 	}

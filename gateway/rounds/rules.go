@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -37,17 +38,25 @@ type backlog struct {
 //
 // A round that the freshness causes takes all shards, so that their next rounds coincide. Any other
 // round takes only the urgent shards, so that a hot shard causes no small objects of the others.
-func plan(backlogs []backlog, freshness time.Duration, nowMs int64) (ranges []*pb.ChannelRange, look time.Duration) {
+//
+// After the cluster's time was ahead, arrival times can stay in the future for years (I20). Such records
+// have no known age, so they wait from the last round (deliveredMs) on, and join any round.
+func plan(backlogs []backlog, freshness time.Duration, deliveredMs, nowMs int64) (ranges []*pb.ChannelRange, look time.Duration) {
 	backlogs = slices.SortedFunc(slices.Values(backlogs), func(a, b backlog) int {
 		return cmp.Or(cmp.Compare(a.next.FirstMs, b.next.FirstMs), cmp.Compare(a.next.Shard, b.next.Shard))
 	})
-	left := freshness
-	if len(backlogs) > 0 {
-		left = min(left, freshness+until(backlogs[0].next.FirstMs, nowMs))
+	inFuture := func(b backlog) bool { return b.next.FirstMs > nowMs+metadata.TimeSlack.Milliseconds() }
+	left, anyUrgent := freshness, false
+	for _, b := range backlogs {
+		since := b.next.FirstMs
+		if inFuture(b) {
+			since = deliveredMs
+		}
+		left, anyUrgent = min(left, freshness+until(since, nowMs)), anyUrgent || b.urgent
 	}
 	var bytes uint64
 	for _, b := range backlogs {
-		if (left <= 0 || b.urgent) && bytes < roundBytes && len(ranges) < roundRanges {
+		if (left <= 0 || b.urgent || anyUrgent && inFuture(b)) && bytes < roundBytes && len(ranges) < roundRanges {
 			ranges, bytes = append(ranges, b.next), bytes+b.bytes
 		}
 	}

@@ -26,14 +26,15 @@ func TestPlan(t *testing.T) {
 	}{
 		"nothing":                          {nil, nil, maxLook},
 		"young":                            {[]backlog{of(0, 10, 1, false)}, nil, maxLook},
-		"from the future":                  {[]backlog{of(0, -999_000, 1, false)}, nil, maxLook},
+		"from the future":                  {[]backlog{of(0, -999_000, 1, false)}, nil, 2 * time.Second},
+		"the future joins any round":       {[]backlog{of(2, 0, 1, true), of(1, -999_000, 1, false)}, []uint32{1, 2}, 0},
 		"almost due":                       {[]backlog{of(0, 10, 1, false), of(1, 59_999, 1, false)}, nil, time.Millisecond},
 		"an old record takes all shards":   {[]backlog{of(2, 60_000, 1, false), of(1, 0, 1, false)}, []uint32{1, 2}, 0},
 		"an urgent shard goes alone":       {[]backlog{of(2, 0, 1, true), of(1, 59_999, 1, false)}, []uint32{2}, 0},
 		"the oldest fill a round's bytes":  {full[:10], first[2:10], 0},
 		"a round has at most roundRanges ": {many, first[:roundRanges], 0},
 	} {
-		ranges, look := plan(c.backlogs, freshness, now)
+		ranges, look := plan(c.backlogs, freshness, now-58_000, now)
 		var shards []uint32
 		for _, r := range ranges {
 			shards = append(shards, r.Shard)
@@ -42,7 +43,7 @@ func TestPlan(t *testing.T) {
 			t.Errorf("%s: got %v, %v; want %v, %v", name, shards, look, c.shards, c.look)
 		}
 	}
-	if _, look := plan(nil, time.Second, now); look != time.Second {
+	if _, look := plan(nil, time.Second, 0, now); look != time.Second {
 		t.Errorf("with a freshness of 1 s, the next look comes after %v", look)
 	}
 }

@@ -101,7 +101,7 @@ func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[cha
 				yield(channel.Record{}, fmt.Errorf("can't read %s: %w", stream.ShardName(r.Shard), err))
 				return
 			}
-			a.reads.Add(1)
+			a.steps.Add(1)
 			for _, b := range p.batches {
 				arrival := b.Arrival()
 				for o, record := range b.Records() {

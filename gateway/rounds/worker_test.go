@@ -1,10 +1,12 @@
 package rounds
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -231,4 +233,47 @@ func TestSlowAttemptKeepsItsClaimUntilShutdown(t *testing.T) {
 		first.stop()
 		w.after(2*maxPause, func() { w.checkDelivered("lake") })
 	})
+}
+
+// After the cluster's time was ahead, a shard's arrival times stay in the future (I20).
+func TestRecordsFromTheFutureKeepTheFreshness(t *testing.T) {
+	scenario(t, 60, func(w *world, _ *process) {
+		for range 5 * 6 {
+			w.after(10*time.Second, func() {
+				w.put(w.state.Shard(w.id, 0), true)
+				w.all[len(w.all)-1].arrival = time.Now().AddDate(1, 0, 0).UnixMilli()
+			})
+		}
+		w.after(61*time.Second, func() {
+			if w.checkDelivered("lake"); len(w.objects) > 7 {
+				w.t.Errorf("6 minutes made %d objects", len(w.objects))
+			}
+		})
+	})
+}
+
+// A round must finish even if a pass over all its ranges almost never succeeds.
+func TestManyRangesAndUnreliableStore(t *testing.T) {
+	scenario(t, 1, func(w *world, _ *process) {
+		w.do(func() {
+			for range 150 {
+				w.split(slices.MaxFunc(w.state.Shards(w.id), func(a, b *pb.Shard) int { return cmp.Compare(width(a), width(b)) }))
+			}
+			for _, sh := range w.state.Shards(w.id) {
+				if width(sh) > 0 {
+					w.put(sh, true)
+				}
+			}
+			w.unreliable = 10
+		})
+		w.after(10*time.Minute, func() { w.checkDelivered("lake") })
+	})
+}
+
+// width returns about how many hash keys a shard takes records for.
+func width(sh *pb.Shard) uint64 {
+	if sh.State != pb.ShardState_SHARD_STATE_OPEN {
+		return 0
+	}
+	return sh.Range.EndHi - sh.Range.StartHi
 }

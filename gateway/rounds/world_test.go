@@ -30,21 +30,22 @@ import (
 type world struct {
 	t *testing.T
 
-	mu       sync.Mutex
-	rng      *rand.Rand
-	state    *metadata.State
-	view     *metadata.View
-	changed  chan struct{} // closed when view is replaced
-	id       uint64        // of the stream
-	logs     map[uint32]*shardLog
-	all      []*record
-	objects  map[string][]byte
-	planned  map[string]bool // the keys of all committed plans
-	faults   int             // how many of 100 calls meet a fault
-	refusal  error           // of each call to the store
-	hanging  string          // the bucket that never answers
-	calls    int             // to the store
-	commands int             // from workers
+	mu         sync.Mutex
+	rng        *rand.Rand
+	state      *metadata.State
+	view       *metadata.View
+	changed    chan struct{} // closed when view is replaced
+	id         uint64        // of the stream
+	logs       map[uint32]*shardLog
+	all        []*record
+	objects    map[string][]byte
+	planned    map[string]bool // the keys of all committed plans
+	faults     int             // how many of 100 calls meet a fault
+	refusal    error           // of each call to the store
+	hanging    string          // the bucket that never answers
+	calls      int             // to the store
+	commands   int             // from workers
+	unreliable int             // how many of 100 calls to the store fail
 }
 
 type shardLog struct {
@@ -143,7 +144,7 @@ func (w *world) openShard() *pb.Shard {
 func (w *world) put(sh *pb.Shard, valid bool) {
 	r := &record{data: fmt.Sprint(len(w.all)), arrival: time.Now().UnixMilli(), epoch: sh.Epoch}
 	if !valid {
-		r.data = "bad" + stream.RecordSequence(sh.Number, metadata.CreatedSecond(sh), stream.Offset(len(w.logs[sh.Number].records)), r.arrival).String()
+		r.data = "bad" + stream.RecordSequence(sh.Number, metadata.CreatedSecond(sh), stream.Offset(len(w.logs[sh.Number].records)), r.arrival/1000).String()
 	}
 	w.all, w.logs[sh.Number].records = append(w.all, r), append(w.logs[sh.Number].records, r)
 }
@@ -346,6 +347,9 @@ func (s store) call(ctx context.Context, f func(*world) error) error {
 	return s.p.call(ctx, func() error {
 		if w.refusal != nil {
 			return w.refusal
+		}
+		if w.unreliable > 0 && w.chance(w.unreliable) {
+			return errFault
 		}
 		return f(w)
 	})

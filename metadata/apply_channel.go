@@ -14,6 +14,8 @@ import (
 const (
 	// maxChannelText limits a channel's error, reason and last object, in bytes.
 	maxChannelText = 2048
+	// maxChannelChange limits a ChangeChannel, in bytes, so that its stream still fits a message. A plan has at most 50 KB.
+	maxChannelChange = 128 << 10
 	// roundsSkipped is how many round numbers a successor skips. The previous cluster may have used them,
 	// and a worker may still report one of its rounds as finished.
 	roundsSkipped = 1 << 32
@@ -94,6 +96,9 @@ func (d *draft) changeChannel(c *pb.ChangeChannel) *pb.CommandResult {
 	ch := proto.CloneOf(ChannelByID(s, c.GetChannelId()))
 	if ch == nil {
 		return noChannel(c.GetChannelId())
+	}
+	if size := proto.Size(c); size > maxChannelChange {
+		return refuse(stream.Invalid, "a change of channel %q has %d bytes; the limit is %d", ch.GetName(), size, maxChannelChange)
 	}
 	var res *pb.CommandResult
 	switch change := c.GetChange().(type) {

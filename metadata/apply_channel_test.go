@@ -310,3 +310,11 @@ func checkChannels(t *rapid.T, s *State, st *pb.Stream) {
 		}
 	}
 }
+
+// A stream that outgrows a message would end the watches of all gateways.
+func TestChangeOfChannelIsBounded(t *testing.T) {
+	w := newCluster(t, "a")
+	c, huge := w.activeChannel(w.active("s", 1, "a")), strings.Repeat("x", 1<<20)
+	w.refuses(stream.Invalid, c.update(&pb.ChannelUpdate{Logging: new(true), LogGroup: huge}))
+	w.refuses(stream.Invalid, c.plan(1, huge, offsets(0, 0, 1)))
+}

@@ -60,7 +60,7 @@ func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Dura
 		return a.fail(ctx, c, fatal)
 	}
 	failures := c.Error.GetFailures() + 1
-	a.Log.Warn("a channel can't deliver; trying again", "channel", c.Name, "round", c.Rounds+1, "failures", failures, "pause", backoff(failures), "error", err)
+	a.Log.Warn("a channel can't deliver; trying again", "channel", c.Name, "round", c.Rounds+1, "failures", failures, "pause", backoff(failures), "error", describe(err))
 	_ = a.hold(ctx, backoff(failures), describe(err)) // otherwise the claim lapses
 	return maxJitter
 }
@@ -156,7 +156,7 @@ func offsets(ranges []*pb.ChannelRange) (list []string) {
 	return list
 }
 
-// describe returns an error as one line of valid UTF-8, which a command needs.
+// describe returns an error as one short line of valid UTF-8, which a command needs.
 func describe(err error) string {
-	return strings.Join(strings.Fields(strings.ToValidUTF8(err.Error(), "?")), " ")
+	return strings.Join(strings.Fields(strings.ToValidUTF8(fmt.Sprintf("%.1000s", err.Error()), "?")), " ")
 }

@@ -277,3 +277,18 @@ func width(sh *pb.Shard) uint64 {
 	}
 	return sh.Range.EndHi - sh.Range.StartHi
 }
+
+// An error can quote what a table's other writers have chosen, such as a file's name.
+func TestHugeErrorIsShortenedBeforeRaft(t *testing.T) {
+	scenario(t, 1, func(w *world, _ *process) {
+		w.do(func() {
+			w.refusal = errors.New(strings.Repeat("€", 1<<20))
+			w.put(w.openShard(), true)
+		})
+		w.after(3*time.Second, func() {
+			if w.channel("lake").Error == nil || len(describe(w.refusal)) > 4<<10 {
+				w.t.Error("the error is missing or too long")
+			}
+		})
+	})
+}

@@ -251,6 +251,14 @@ func TestFindings(t *testing.T) {
 			"critical: the disk of broker node-3 is almost full|",
 			"warning: 1 shard has fewer in-sync replicas|free disk space on broker node-3",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 1}},
+		{"archive", func(v *health.View) {
+			v.Nodes["node-1"].Status.Archive = &pb.ArchiveStatus{Problem: "the bucket is down", BehindMs: 3_600_000}
+			v.Nodes["node-2"].Status.Archive = &pb.ArchiveStatus{BehindMs: 3_600_000}
+			v.Nodes["node-3"].Status.Archive = &pb.ArchiveStatus{BehindMs: 1000}
+		}, []string{
+			"warning: the archive fails at broker node-1: the bucket is down|repair the bucket",
+			"note: broker node-2 is 1h0m0s behind with its uploads|speed of the bucket",
+		}, health.ShardCounts{Total: 6}},
 		{"disks", func(v *health.View) {
 			v.Nodes["node-1"].Status.DiskFull, v.Nodes["node-1"].Status.DiskFree = true, 100<<20
 			v.Nodes["node-2"].Status.DiskStalled = true

@@ -1,0 +1,49 @@
+package metadata
+
+import (
+	"testing"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+func TestArchivedOffsetsJoin_T1(t *testing.T) {
+	w := newWorld(t, "a", "b")
+	id := w.active("s", 1, "a", "b")
+	join := func(node, archive string) *pb.Command {
+		return &pb.Command{Op: &pb.Command_JoinArchive{JoinArchive: &pb.JoinArchive{NodeId: node, Incarnation: w.s.Broker(node).Incarnation, ArchiveId: archive}}}
+	}
+	w.must(join("a", "wrong"))
+	w.refuses(stream.Stale, join("b", "x")) // a has access to its archive
+	w.must(join("a", ""))
+	w.must(join("b", "x"))
+	w.must(join("a", "x"))
+	epoch := w.s.Shard(id, 0).Epoch
+	for _, c := range []struct {
+		node            string
+		epoch           uint32
+		start, from, to uint64
+		want            stream.Kind
+		end             uint64
+	}{
+		{"a", epoch, 5, 5, 10, 0, 10},
+		{"a", epoch, 5, 11, 20, stream.Gap, 10},
+		{"a", epoch - 1, 5, 10, 20, stream.Stale, 10},
+		{"b", epoch, 5, 10, 20, stream.Stale, 10},
+		{"a", epoch, 8, 10, 20, 0, 20},
+		{"a", epoch, 5, 5, 10, 0, 20}, // a late repeat
+	} {
+		res := w.must(&pb.Command{Op: &pb.Command_ArchiveShards{ArchiveShards: &pb.ArchiveShards{
+			NodeId: c.node, Incarnation: w.s.Broker(c.node).Incarnation, ArchiveId: "x",
+			Changes: []*pb.ArchiveChange{{StreamId: id, Epoch: c.epoch, Start: c.start, From: c.from, To: c.to}},
+		}}})
+		if got, end := stream.Kind(res.Items[0]), ArchivedEnd(w.s.Shard(id, 0)); got != c.want || end != c.end {
+			t.Errorf("%+v: got %v and the end %d", c, got, end)
+		}
+	}
+	if a := w.s.Shard(id, 0).Archive; a.Start != 8 || len(a.Spans) != 1 {
+		t.Errorf("the archive is %v", a)
+	}
+	w.must(join("a", ""))
+	w.refuses(stream.Stale, join("b", "y")) // the shard needs its archive
+}

@@ -59,6 +59,7 @@ func playArchive(t *testing.T, dir string, long bool, flags ...string) {
 		d.awaitArchived()
 	}
 
+	d.load.Stop() // so that the backup has all acknowledged records
 	backups := t.TempDir()
 	d.run("backup", backups, "--broker", d.brokers(), "--verify")
 	for _, flags := range restores {

@@ -109,7 +109,7 @@ func (d *draft) seal(node string, c *pb.Seal) stream.Kind {
 		return stream.Stale
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
-	sh.Sealed, sh.FinalOffset, sh.LastArrivalMs = true, c.GetFinalOffset(), c.GetLastArrivalMs()
+	sh.Sealed, sh.FinalOffset, sh.LastArrivalMs = true, c.GetFinalOffset(), max(c.GetLastArrivalMs(), ArchivedMs(sh)) // the log may be empty
 	return 0
 }
 

@@ -47,3 +47,23 @@ func TestArchivedOffsetsJoin_T1(t *testing.T) {
 	w.must(join("a", ""))
 	w.refuses(stream.Stale, join("b", "y")) // the shard needs its archive
 }
+
+// TestChildrenStartAfterArchivedRecords_I21 seals a shard whose log is empty, as on a new replica or after
+// a restore. Its archived records arrived while the clock was ahead.
+func TestChildrenStartAfterArchivedRecords_I21(t *testing.T) {
+	const lastMs = 9_000_000
+	w := newCluster(t, "a")
+	id := w.active("s", 1, "a")
+	w.must(&pb.Command{Op: &pb.Command_JoinArchive{JoinArchive: &pb.JoinArchive{NodeId: "a", Incarnation: 1, ArchiveId: "x"}}})
+	w.must(&pb.Command{Op: &pb.Command_ArchiveShards{ArchiveShards: &pb.ArchiveShards{
+		NodeId: "a", Incarnation: 1, ArchiveId: "x",
+		Changes: []*pb.ArchiveChange{{StreamId: id, Epoch: w.s.Shard(id, 0).GetEpoch(), To: 10, LastMs: lastMs}},
+	}}})
+	w.must(w.placed(count(id, 2), "a"))
+	w.createdAll(id)
+	w.must(sealParents(id))
+	w.must(seals("a", 1, sealOf(w.s.Shard(id, 0), 10)))
+	if closed, opened := w.s.Shard(id, 0).GetClosedMs(), w.s.Shard(id, 1).GetCreatedMs(); closed < lastMs || opened <= lastMs {
+		t.Errorf("the parent closes at %d, and its child opens at %d, but a record arrived at %d", closed, opened, lastMs)
+	}
+}

@@ -442,6 +442,35 @@ func TestRecoveryTakesTheCopyThatLacksLeast(t *testing.T) {
 	}
 }
 
+// TestRecoveryCountsArchivedRecords has a copy that ends early, and one whose records are all archived.
+func TestRecoveryCountsArchivedRecords(t *testing.T) {
+	old := []*pb.EpochStart{{Epoch: 1}}
+	for name, c := range map[string]struct {
+		archive    *pb.ShardArchive
+		one, three *pb.ReplicaStatus
+		best       string
+	}{
+		"archived records are not lost": {
+			&pb.ShardArchive{Spans: []*pb.ArchiveSpan{{End: 55}}},
+			&pb.ReplicaStatus{DurableEnd: 5, LastEpoch: 1, Epochs: old}, &pb.ReplicaStatus{Start: 55, DurableEnd: 55}, "",
+		},
+		"a recovered cluster finds chunks only up to its copy's start": {
+			&pb.ShardArchive{Spans: []*pb.ArchiveSpan{{End: 20}}, Unsure: true},
+			&pb.ReplicaStatus{}, &pb.ReplicaStatus{Start: 55, DurableEnd: 55, LastEpoch: 1, Epochs: old}, "node-3",
+		},
+	} {
+		v := healthtest.LostShard()
+		v.Meta.ByID[1].Shards[0].Archive, v.Nodes["node-1"].Status.OnDisk = c.archive, nil
+		for id, status := range map[uint64]*pb.ReplicaStatus{1: c.one, 3: c.three} {
+			status.Replica = &pb.ReplicaRef{StreamId: 1, ReplicaId: id}
+			v.Nodes[fmt.Sprint("node-", id)].Status.Replicas = []*pb.ReplicaStatus{status}
+		}
+		if l := health.Losses(v, nil, nil)[0]; l.Most != 0 || c.best != "" && l.Copies[0].Node != c.best {
+			t.Errorf("%s: the best copy is on %s, and lacks %d records", name, l.Copies[0].Node, l.Most)
+		}
+	}
+}
+
 func TestSecondsLeft(t *testing.T) {
 	var rate health.MoveRate
 	at := time.Unix(1000, 0)

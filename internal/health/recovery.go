@@ -145,8 +145,12 @@ func (l *Loss) compare() {
 	}
 	final := l.shard.GetFinalOffset() // 0 unless the shard is sealed
 	end := max(final, l.highest(func(c *Copy) uint64 { return c.End }))
+	start := metadata.ArchivedEnd(l.shard) // archived records are not lost
+	if !l.shard.GetArchive().GetUnsure() { // otherwise the chosen copy's start decides which chunks count
+		start = max(start, newest.Start)
+	}
 	for i := range l.Copies {
-		l.Copies[i].Lacks = l.Copies[i].lacks(newest.Start, end)
+		l.Copies[i].Lacks = l.Copies[i].lacks(start, end)
 	}
 	slices.SortFunc(l.Copies, func(x, y Copy) int {
 		// In a tie, less damage wins, because followers can't copy a hole.
@@ -154,7 +158,7 @@ func (l *Loss) compare() {
 			cmp.Compare(x.rank(), y.rank()), cmp.Compare(x.Node, y.Node), cmp.Compare(x.Replica, y.Replica))
 	})
 	l.Most = l.Copies[0].Lacks
-	l.Known = l.Copies[0].lacks(newest.Start, max(final, l.highest(func(c *Copy) uint64 { return min(c.HW, c.Shared) })))
+	l.Known = l.Copies[0].lacks(start, max(final, l.highest(func(c *Copy) uint64 { return min(c.HW, c.Shared) })))
 }
 
 func (c *Copy) rank() int {
@@ -192,7 +196,7 @@ func (c *Copy) endOf(epoch uint32) uint64 {
 // lacks returns how many records of the shard's history between two offsets the copy
 // has lost or never had.
 func (c *Copy) lacks(start, end uint64) uint64 {
-	n := Records(max(start, c.Shared), end)
+	n := Records(max(start, c.Start, c.Shared), end)
 	for _, d := range c.damage {
 		n += Records(max(start, d.Start), min(d.End, c.Shared, end))
 	}

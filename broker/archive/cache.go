@@ -3,6 +3,7 @@ package archive
 import (
 	"container/list"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -56,6 +57,12 @@ func (e *entry) outdated() bool {
 	return e.loaded() && (time.Since(e.ended) >= entryLife || e.err != nil && time.Since(e.ended) >= failureLife)
 }
 
+// pinned reports whether the entry must not be evicted. The readers of a slow load have given up, and
+// need time to ask again. Otherwise busy readers would evict each other's loads forever.
+func (e *entry) pinned() bool {
+	return !e.loaded() || e.ended.Sub(e.began) >= readerWait && time.Since(e.ended) < readerWait
+}
+
 // cache has what readers have loaded from the bucket. A load continues if its reader gives up, so
 // the reader's next attempt finds the result.
 type cache struct {
@@ -95,7 +102,7 @@ type load struct {
 
 var (
 	errSlow = fmt.Errorf("the bucket has not answered within %v", readerWait)
-	errBusy = fmt.Errorf("%d other reads wait for the bucket", loadsAtOnce)
+	errBusy = errors.New("too many other reads wait for the bucket")
 )
 
 // get returns a loaded entry.
@@ -106,8 +113,10 @@ func (c *cache) get(ctx context.Context, l load) (*entry, error) {
 		case c.slots <- struct{}{}:
 			e = c.start(l)
 		case <-time.After(readerWait / 10):
-			return nil, errBusy
 		}
+	}
+	if e == nil {
+		return nil, errBusy
 	}
 	if !e.loaded() {
 		select {
@@ -150,13 +159,24 @@ func (c *cache) find(key string) *entry {
 	return e
 }
 
-// start begins a load with the caller's slot.
+// start begins a load with the caller's slot. It returns nil if pinned entries have taken the memory.
+// They may take three quarters, so that the readers' listings stay too.
 func (c *cache) start(l load) *entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.entries[l.key]; e != nil {
 		<-c.slots
 		return e
+	}
+	var pinned int64
+	for _, e := range c.entries {
+		if e.pinned() {
+			pinned += e.size
+		}
+	}
+	if l.size > 0 && pinned+l.size > c.limit/4*3 {
+		<-c.slots
+		return nil
 	}
 	e := &entry{key: l.key, dir: l.dir, began: time.Now(), done: make(chan struct{})}
 	if e.err = c.ctx.Err(); e.err != nil {
@@ -183,12 +203,12 @@ func (c *cache) start(l load) *entry {
 	return e
 }
 
-// resizeLocked sets an entry's size, and evicts loaded entries while the cache is too large.
+// resizeLocked sets an entry's size, and evicts entries while the cache is too large.
 func (c *cache) resizeLocked(e *entry, size int64) {
 	c.size, c.unused, e.size = c.size+size-e.size, c.unused+size-e.size, size
 	for at := c.order.Front(); at != nil && c.size > c.limit; {
 		old := at.Value.(*entry)
-		if at = at.Next(); old.loaded() {
+		if at = at.Next(); !old.pinned() {
 			c.removeLocked(old)
 		}
 	}

@@ -96,10 +96,10 @@ func (a *Archive) Run(ctx context.Context, leading func() []Shard) {
 		switch {
 		case a.cfg.Bucket == nil:
 			pause = time.Minute
+		case more: // even after an error, which may concern only one shard
+			pause = 0
 		case err != nil:
 			pause = min(pause, 10*time.Second)
-		case more:
-			pause = 0
 		}
 	}
 }

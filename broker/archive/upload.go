@@ -18,8 +18,10 @@ import (
 const (
 	// workers is how many shards a node archives at once. Each worker holds about two chunks.
 	workers = 4
-	// uploadTime is how long a round starts uploads. Then it commits them, and trims the logs.
+	// uploadTime is how long a round starts uploads, and expireTime how long it then looks for expired
+	// chunks. The next round continues at once.
 	uploadTime = 2 * time.Second
+	expireTime = uploadTime / 2
 	// minQuiet is the shortest time between two incomplete chunks of a shard.
 	minQuiet = time.Minute
 	// expireEvery is how often a leader looks for a shard's expired chunks.
@@ -48,12 +50,12 @@ type job struct {
 	dir    string // for new chunks
 	wanted bool   // the stream keeps records for longer than the local time
 	change *pb.ArchiveChange
-	more   bool // the round ended before the shard's uploads
+	more   bool // the round ended before the shard's work
 	err    error
 }
 
 // round uploads the records that are due, commits them to the metadata, and then trims the logs (T1).
-// It reports whether more uploads are due.
+// It reports whether more work is due.
 func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool, err error) {
 	if !a.inUse(a.control.Meta.State()) {
 		return false, nil
@@ -67,6 +69,12 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 			if j.err = a.findOldest(j); j.err == nil && unusable == nil && lacking[j.id] == "" {
 				j.err = a.work(ctx, j, until)
 			}
+		}
+	})
+	until = time.Now().Add(expireTime)
+	each(len(jobs), workers, func(i int) {
+		if j := jobs[i]; ctx.Err() == nil && unusable == nil && lacking[j.id] == "" {
+			j.err = cmp.Or(j.err, a.expire(ctx, j, until))
 		}
 	})
 	var changes []*pb.ArchiveChange
@@ -94,7 +102,9 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 	}
 	for some := range slices.Chunk(changes, changesAtOnce) {
 		c := &pb.ArchiveShards{NodeId: a.control.Node, Incarnation: a.incarnation, ArchiveId: id, Changes: some}
-		err = cmp.Or(a.propose(ctx, &pb.Command{Op: &pb.Command_ArchiveShards{ArchiveShards: c}}), err)
+		if failed := a.propose(ctx, &pb.Command{Op: &pb.Command_ArchiveShards{ArchiveShards: c}}); failed != nil {
+			more, err = false, failed
+		}
 	}
 	for _, j := range jobs {
 		if lacking[j.id] == "" && ctx.Err() == nil {
@@ -180,10 +190,10 @@ func (a *Archive) findOldest(j *job) error {
 // work prepares a shard's change. The change is valid even if work returns an error.
 func (a *Archive) work(ctx context.Context, j *job, until time.Time) error {
 	if j.meta.GetArchive().GetUnsure() {
-		j.more = true
-		return a.findEnd(ctx, j)
+		err := a.findEnd(ctx, j)
+		j.more = err == nil
+		return err
 	}
-	expiry := a.expire(ctx, j)
 	for j.oldestMs != 0 {
 		status := j.Status()
 		waiting := float64(j.Log.Bytes()) * float64(uint64(status.HighWatermark)-j.next()) / float64(max(1, status.End-status.Start))
@@ -199,10 +209,10 @@ func (a *Archive) work(ctx context.Context, j *job, until time.Time) error {
 			err = a.findOldest(j)
 		}
 		if err != nil || !uploaded {
-			return cmp.Or(err, expiry)
+			return err
 		}
 	}
-	return expiry
+	return nil
 }
 
 // upload stores the shard's next chunk, and reports whether there was one.
@@ -228,7 +238,7 @@ func (a *Archive) upload(ctx context.Context, j *job, incomplete bool) (bool, er
 	}
 	// The chunk joins the previous one, even if the log has a hole there, or its records have expired.
 	from := max(metadata.ArchivedEnd(j.meta), j.change.GetTo())
-	first := from == max(j.meta.GetArchive().GetStart(), j.change.GetStart()) // the archive has no visible record
+	first := from == j.meta.GetArchive().GetStart() // the archive has no visible record
 	if first {
 		from = next
 	}
@@ -305,9 +315,13 @@ func (a *Archive) findEnd(ctx context.Context, j *job) error {
 }
 
 // expire moves the archive's start past the expired chunks. That is the first step of their deletion (T2).
-func (a *Archive) expire(ctx context.Context, j *job) error {
+func (a *Archive) expire(ctx context.Context, j *job, until time.Time) error {
 	old, end := j.meta.GetArchive(), metadata.ArchivedEnd(j.meta)
-	if len(old.GetSpans()) == 0 || old.FirstMs >= j.Cutoff || time.Since(j.expiredAt) < expireEvery {
+	if len(old.GetSpans()) == 0 || old.Unsure || old.FirstMs >= j.Cutoff || time.Since(j.expiredAt) < expireEvery {
+		return nil
+	}
+	if !time.Now().Before(until) {
+		j.more = true
 		return nil
 	}
 	start, firstMs := end, metadata.ArchivedMs(j.meta)

@@ -666,6 +666,113 @@ func TestBubbleArchiveBackInTime_T3(t *testing.T) {
 	}, withArchive(new(memBucket), testLocalTime))
 }
 
+// TestBubbleArchiveDivergedCopy_T3 recovers a shard from a deposed leader's copy. That copy has
+// uncommitted records at offsets for which the archive has acknowledged ones.
+func TestBubbleArchiveDivergedCopy_T3(t *testing.T) {
+	t.Parallel()
+	inBubbleCluster(t, 5, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(5, 0)
+		deposed, replica := a.leaderNode(), a.meta().Leader
+		var others []*bubbleNode
+		for _, r := range a.meta().Replicas {
+			if r.Id != replica {
+				others = append(others, c.node(r.NodeId))
+			}
+		}
+		killOthers := func() { others[0].killAndWait(); others[1].killAndWait() }
+		killOthers()
+		var putting sync.WaitGroup
+		for i := range 30 {
+			request := a.shard.newRequest(fmt.Sprint("uncommitted", i), bubblePut{})
+			putting.Go(func() { a.put(a.shard, fmt.Sprint("uncommitted", i), request, false) })
+		}
+		time.Sleep(100 * time.Millisecond)
+		if end := deposed.broker().records.Replica(a.key(replica)).DurableEnd(); end != 35 {
+			c.t.Fatalf("the leader's log ends at %d", end)
+		}
+		deposed.killAndWait()
+		putting.Wait()
+		bringUp(others...)
+		a.add(25, time.Millisecond)
+		c.await("the next leader has archived", func() bool { return metadata.ArchivedEnd(a.meta()) >= 20 })
+		killOthers()
+		bringUp(deposed)
+		a.recoverFrom(deposed, replica)
+		bringUp(others...)
+		c.await("a read returns an archived record", func() bool { _, offsets, _ := a.read(5); return len(offsets) > 0 })
+	}, withArchive(new(memBucket), time.Minute))
+}
+
+// TestBubbleArchiveUploadsDuringExpiry has many shards whose expiry needs slow listings. The other
+// shards' uploads must not wait for all those listings.
+func TestBubbleArchiveUploadsDuringExpiry(t *testing.T) {
+	t.Parallel()
+	const shards, latency = 60, 900 * time.Millisecond
+	b := new(memBucket)
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		c.ensureStream("wide", shards)
+		c.awaitHealthy()
+		wide := &bubbleLoad{c: c, stream: c.state().StreamByName("wide"), conns: a.conns, ctx: a.ctx}
+		for _, pause := range []time.Duration{23 * time.Hour, 55 * time.Minute} {
+			for n := range uint32(shards) {
+				s := &bubbleShard{number: n, put: make(map[string]*bubblePut)}
+				request := s.newRequest(pause.String(), bubblePut{})
+				c.await("a put is acknowledged", func() bool { _, ok := wide.put(s, pause.String(), request, true); return ok })
+			}
+			time.Sleep(pause)
+		}
+		expiring := make(chan struct{})
+		begin := sync.OnceFunc(func() { close(expiring) })
+		b.setFault(func(ctx context.Context, op, key string) error {
+			if op == "list" && strings.HasPrefix(key, fmt.Sprintf("chunks/%s/%d/", c.state().Cluster().Id, wide.stream.Id)) {
+				begin()
+				link.Pause(ctx, latency)
+			}
+			return nil
+		})
+		<-expiring
+		a.add(25, 0)
+		if took := c.await("the records are archived", func() bool { return metadata.ArchivedEnd(a.meta()) > 0 }); took > 5*time.Second {
+			c.t.Errorf("the upload has waited for %v", took)
+		}
+		c.await("all first chunks have expired", func() bool {
+			time.Sleep(time.Second)
+			return !slices.ContainsFunc(c.state().Shards(wide.stream.Id), func(sh *pb.Shard) bool { return sh.Archive.Start != 1 })
+		})
+	}, withArchive(b, 10*time.Minute))
+}
+
+// TestBubbleArchiveOneShardFails checks that a shard whose uploads fail does not slow the other shards' uploads.
+func TestBubbleArchiveOneShardFails(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		c.ensureStream("broken", 1)
+		c.awaitHealthy()
+		broken := &archived{
+			bubbleLoad: &bubbleLoad{c: c, stream: c.state().StreamByName("broken"), conns: a.conns, ctx: a.ctx},
+			shard:      &bubbleShard{put: make(map[string]*bubblePut)},
+		}
+		b.setFault(func(ctx context.Context, op, key string) error {
+			if op == "put" && strings.Contains(key, fmt.Sprintf("/%d/0.0/", broken.stream.Id)) {
+				return errBucket
+			} else if op == "put" {
+				link.Pause(ctx, time.Second)
+			}
+			return nil
+		})
+		broken.add(25, 0)
+		a.add(125, 0)
+		c.await("the uploads begin", func() bool { time.Sleep(time.Second); return metadata.ArchivedEnd(a.meta()) > 0 })
+		if took := c.await("ten chunks are archived", func() bool { return metadata.ArchivedEnd(a.meta()) >= 100 }); took > 15*time.Second {
+			c.t.Errorf("ten uploads of a second have taken %v", took)
+		}
+	}, withArchive(b, time.Minute))
+}
+
 // TestArchiveMutants removes one rule of the archive at a time, and wants a test to fail. Without
 // SHARDSTREAM_LONG, it only checks that the edits match the code.
 func TestArchiveMutants(t *testing.T) {

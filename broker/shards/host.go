@@ -373,8 +373,9 @@ type plan struct {
 type hosting struct {
 	key  stream.ReplicaKey
 	view replica.View
-	// minEnd is the archived end if the replica leads. Only after a recovery can its log end earlier.
-	minEnd stream.Offset
+	// recovered is the shard if the replica leads, and a recovery has chosen it. Only such a log can
+	// contradict the archive.
+	recovered *pb.Shard
 }
 
 // reconcile does what the pending shards need. It returns the time until the next call.
@@ -475,7 +476,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 	}
 	serve := hosting{key: key, view: ViewOf(state, shard)}
 	if shard.Leader == mine.Id && slices.ContainsFunc(shard.Recoveries, func(r *pb.Recovery) bool { return r.BehindEnd && r.ReplicaId == mine.Id }) {
-		serve.minEnd = stream.Offset(metadata.ArchivedEnd(shard))
+		serve.recovered = shard
 	}
 	p.serve = append(p.serve, serve)
 }
@@ -596,14 +597,9 @@ func (h *Host) execute(ctx context.Context, p *plan) error {
 			failed = append(failed, stream.Errorf(stream.Unavailable, "shards.execute", "replica %s can't be served yet", s.key))
 			continue
 		}
-		if r := h.records.Replica(s.key); r.End() < s.minEnd {
-			// The archive has all records of this copy, and more. The journal makes the restart durable
-			// before the epoch in which the replica leads.
-			h.stopServing(s.key.Shard)
-			if err := r.Restart(s.minEnd, func(error) {}); err != nil {
-				failed = append(failed, err)
-				continue
-			}
+		if err := h.alignWithArchive(s); err != nil {
+			failed = append(failed, err)
+			continue
 		}
 		h.serve(s.key).SetView(s.view)
 	}
@@ -743,6 +739,25 @@ func (h *Host) expire(ctx context.Context) {
 	for link.Pause(ctx, trimEvery) {
 		h.each(func(s *hosted) { s.Expire(h.cutoff(s)) })
 	}
+}
+
+// alignWithArchive makes a recovered log continue the archive (T3).
+func (h *Host) alignWithArchive(s hosting) error {
+	log, end := h.records.Replica(s.key), stream.Offset(metadata.ArchivedEnd(s.recovered))
+	if log.End() < end {
+		// The journal makes the restart durable before the epoch in which the replica leads.
+		h.stopServing(s.key.Shard)
+		return log.Restart(end, func(error) {})
+	}
+	if log.Start() < end {
+		// A deposed leader's copy can have uncommitted records at archived offsets. The archive's records
+		// were acknowledged, so readers must get those.
+		last, _ := log.Read(end-1, end, 1) // damage has its own report
+		if len(last) > 0 && (last[0].End() != end || last[0].Arrival() != metadata.ArchivedMs(s.recovered)) {
+			log.TrimTo(last[0].End())
+		}
+	}
+	return nil
 }
 
 // endedByRecovery returns the copies that an operator's recovery of the shard has ended.

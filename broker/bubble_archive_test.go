@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 
 	"shardstream/broker/archive"
 	"shardstream/broker/link"
+	"shardstream/broker/recordlog/vfs"
 	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -702,6 +704,42 @@ func TestBubbleArchiveDivergedCopy_T3(t *testing.T) {
 		bringUp(others...)
 		c.await("a read returns an archived record", func() bool { _, offsets, _ := a.read(5); return len(offsets) > 0 })
 	}, withArchive(new(memBucket), time.Minute))
+}
+
+// TestBubbleArchiveHasDamagedRecords_T3 damages a record that is archived, but still in the log. Readers
+// must not skip it after an operator has accepted the damage.
+func TestBubbleArchiveHasDamagedRecords_T3(t *testing.T) {
+	t.Parallel()
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a, n := c.archivedShard(), c.nodes[0]
+		a.add(2, 0)
+		request := a.shard.newRequest("damaged value", bubblePut{})
+		a.times, a.values = append(a.times, 0), append(a.values, "damaged value")
+		a.put(a.shard, "damaged value", request, false)
+		a.add(22, time.Millisecond)
+		time.Sleep(2 * time.Minute)
+		n.killAndWait()
+		for name, size := range n.disk.Files() {
+			f, err := n.disk.Open(name, vfs.ReadOnly)
+			must(c.t, err)
+			content := make([]byte, size)
+			_, _ = f.ReadAt(content, 0)
+			if i := bytes.Index(content, []byte("damaged value")); i >= 0 {
+				must(c.t, n.disk.Flip(name, int64(i)*8))
+			}
+		}
+		n.restart()
+		n.expectErrors()
+		n.awaitUp()
+		listed, err := n.broker().Cluster().ListDamage(a.ctx, &pb.ListDamageRequest{})
+		if err != nil || len(listed.Damage) != 1 {
+			c.t.Fatal(listed, err)
+		}
+		c.await("the shard is offline", func() bool { return a.meta().Leader == 0 })
+		_, err = n.broker().Cluster().AcceptDamage(a.ctx, &pb.AcceptDamageRequest{By: "test", Damage: listed.Damage})
+		must(c.t, err)
+		a.expect(0)
+	}, withArchive(new(memBucket), time.Hour))
 }
 
 // TestBubbleArchiveUploadsDuringExpiry has many shards whose expiry needs slow listings. The other

@@ -373,8 +373,8 @@ type plan struct {
 type hosting struct {
 	key  stream.ReplicaKey
 	view replica.View
-	// recovered is the shard if the replica leads, and a recovery has chosen it. Only such a log can
-	// contradict the archive.
+	// recovered is the shard if the replica leads, and an operator has given up some of its records.
+	// Only such a log can contradict the archive.
 	recovered *pb.Shard
 }
 
@@ -475,7 +475,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		return
 	}
 	serve := hosting{key: key, view: ViewOf(state, shard)}
-	if shard.Leader == mine.Id && slices.ContainsFunc(shard.Recoveries, func(r *pb.Recovery) bool { return r.BehindEnd && r.ReplicaId == mine.Id }) {
+	if shard.Leader == mine.Id && slices.ContainsFunc(shard.Recoveries, func(r *pb.Recovery) bool { return r.ReplicaId == mine.Id }) {
 		serve.recovered = shard
 	}
 	p.serve = append(p.serve, serve)
@@ -748,6 +748,11 @@ func (h *Host) alignWithArchive(s hosting) error {
 		// The journal makes the restart durable before the epoch in which the replica leads.
 		h.stopServing(s.key.Shard)
 		return log.Restart(end, func(error) {})
+	}
+	for _, r := range s.recovered.GetRecoveries() {
+		if !r.BehindEnd && r.ReplicaId == uint64(s.key.Replica) && stream.Offset(r.Start) < end {
+			log.TrimTo(min(stream.Offset(r.End), end)) // the archive may have the records of this hole
+		}
 	}
 	if log.Start() < end {
 		// A deposed leader's copy can have uncommitted records at archived offsets. The archive's records

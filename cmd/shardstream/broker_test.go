@@ -45,8 +45,8 @@ func eventuallyCalls(t *testing.T, endpoint, op, in, want string) {
 
 // TestGatewayFlagsAreTheSame checks that a gateway has the same flags wherever it runs.
 func TestGatewayFlagsAreTheSame(t *testing.T) {
-	own := []string{"Listen", "Brokers"} // a broker has --gateway-listen, and its gateway calls the broker itself
-	own = append(own, "PlaygroundNodes") // the playground runs its gateway as a separate process
+	own := []string{"Listen", "Brokers"}                      // a broker has --gateway-listen, and its gateway calls the broker itself
+	own = append(own, "PlaygroundNodes", "PlaygroundBuckets") // the playground runs its gateway as a separate process
 	of := func(command any) (names []string) {
 		for _, f := range reflect.VisibleFields(reflect.TypeOf(command)) {
 			if !f.Anonymous {

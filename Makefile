@@ -124,7 +124,7 @@ test-lake: build $(LAKE_TOOLS) ## Test channels and the archive with a real S3 s
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./channel/... ./internal/bucket
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '^TestLake$(RUN)' ./test/cluster
 
-bench-lake: $(LAKE)/versitygw ## Measure what a channel costs puts, and reads of an archive that is 100 times the disk (root, 25 GB, 15 minutes).
+bench-lake: $(LAKE)/versitygw ## Measure what a channel costs puts, and reads of an archive that is 100 times the disk (root, 30 GB, 15 minutes).
 	SHARDSTREAM_MEASURE=1 SHARDSTREAM_LAKE=$(abspath $(LAKE)) $(GO) test -v -count=1 -timeout 60m -run '^TestMeasureLake$(RUN)' ./test/cluster
 
 # The commit of the previous release. Raise it after each release.
@@ -158,6 +158,7 @@ test-soak: build ## The long form of the cluster tests and simulations: 20 round
 	SHARDSTREAM_LONG=1 SHARDSTREAM_ROUNDS=20 $(GO) test -v -count=1 -timeout 120m ./test/cluster
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 180m ./test/sim
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/rounds -runs=2000
+	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m -run 'Archive|TestMutants' ./broker ./channel/iceberg
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e
 	$(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./broker/recordlog ./raftfsm ./test/conformance

@@ -53,7 +53,7 @@ func startMeasuredS3(t *testing.T) *lake.Server {
 	return lake.StartS3(t, "lake")
 }
 
-func startLakeNode(t *testing.T, dir string, flags ...string) lakeNode {
+func startLakeNode(t *testing.T, dir string, shards int32, flags ...string) lakeNode {
 	port := freePorts(t, 2)
 	n := lakeNode{endpoint: "http://" + hostPort(port)}
 	n.process = &process{name: "dev", log: filepath.Join(t.TempDir(), "log"), ready: n.endpoint + "/_shardstream/readyz", args: append([]string{
@@ -62,8 +62,8 @@ func startLakeNode(t *testing.T, dir string, flags ...string) lakeNode {
 	n.startAndWait(t)
 	showLogs(t, dir, func() []*process { return []*process{n.process} })
 	n.sdk = clientOf(n.endpoint, aws.NopRetryer{})
-	proctest.CreateStream(t, n.sdk, stream, 4)
-	proctest.CreateStream(t, n.sdk, "other", 4)
+	proctest.CreateStream(t, n.sdk, stream, shards)
+	proctest.CreateStream(t, n.sdk, "other", shards)
 	return n
 }
 
@@ -187,7 +187,7 @@ func middle(values []float64) float64 { return slices.Sorted(slices.Values(value
 func TestMeasureLakeDelivery(t *testing.T) {
 	s3 := startMeasuredS3(t)
 	store := &process{Process: s3.Process}
-	n := startLakeNode(t, t.TempDir(), "--delivery-endpoint", s3.URL)
+	n := startLakeNode(t, t.TempDir(), 4, "--delivery-endpoint", s3.URL)
 	n.bench(t, "put-batch", "--batch", "500") // creates the journal's files
 	var total atomic.Int64
 	figures := make(map[string]*[2][]float64)
@@ -250,8 +250,8 @@ func smallDisk(t *testing.T, size int64) (dir string) {
 // that history, and the latency of puts meanwhile.
 func TestMeasureLakeHistory(t *testing.T) {
 	s3 := startMeasuredS3(t)
-	disk := int64(proctest.Count(t, "SHARDSTREAM_DISK_MIB", 160)) << 20
-	n := startLakeNode(t, filepath.Join(smallDisk(t, disk), "data"), "--archive", "s3://lake/archive", "--archive-endpoint", s3.URL, "--archive-after", "500ms",
+	disk := int64(proctest.Count(t, "SHARDSTREAM_DISK_MIB", 256)) << 20
+	n := startLakeNode(t, filepath.Join(smallDisk(t, disk), "data"), 1, "--archive", "s3://lake/archive", "--archive-endpoint", s3.URL, "--archive-after", "500ms",
 		"--journal-budget", fmt.Sprint(16<<20), "--disk-reserve", fmt.Sprint(32<<20))
 	var stored atomic.Int64
 	stop, began := flow(t, 80, n.putter(&stored), n.putter(&stored)), time.Now()

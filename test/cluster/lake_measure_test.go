@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -182,53 +183,64 @@ func (n lakeNode) reader(t *testing.T, total *atomic.Int64, done *atomic.Bool) f
 
 func middle(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
-// TestMeasureLakeDelivery puts 50 MB/s into a stream, with and without a channel in turn. It prints how
-// many puts the node can take besides, and the processor time that the channel needs.
-func TestMeasureLakeDelivery(t *testing.T) {
-	s3 := startMeasuredS3(t)
-	store := &process{Process: s3.Process}
-	n := startLakeNode(t, t.TempDir(), 4, "--delivery-endpoint", s3.URL)
-	n.bench(t, "put-batch", "--batch", "500") // creates the journal's files
-	var total atomic.Int64
-	figures := make(map[string]*[2][]float64)
-	names := []string{"MB/s put into the stream", "% of a core for the node", "% of a core for versitygw", "more puts/s, 16 connections", "more records/s in batches", "MB/s put into the stream beside those"}
-	for _, name := range names {
-		figures[name] = new([2][]float64)
+// discard answers like S3 and stores nothing. It stands for a store on another machine.
+func discard(w http.ResponseWriter, r *http.Request) {
+	buffer := make([]byte, 256<<10)
+	for err := error(nil); err == nil; {
+		_, err = r.Body.Read(buffer)
 	}
-	for round := range 2 * lakeRounds {
-		delivers := round % 2
-		note := func(i int, value float64) { figures[names[i]][delivers] = append(figures[names[i]][delivers], value) }
-		if delivers == 1 {
-			n.run(t, "channel", "create", "c", "--stream", stream, "--bucket", "lake", "--freshness", "1s", "--format", "json", "--compression", "none")
+	if r.Method != http.MethodPut {
+		_, _ = io.WriteString(w, "<Result><UploadId>1</UploadId></Result>")
+	}
+}
+
+// TestMeasureLakeDelivery puts 50 MB/s into a stream: without a channel, with a channel to a store that
+// costs almost nothing, and with a channel to versitygw. It prints the processor time for that, and
+// the node's whole throughput when other clients also put as fast as they can.
+func TestMeasureLakeDelivery(t *testing.T) {
+	s3, elsewhere := startMeasuredS3(t), httptest.NewServer(http.HandlerFunc(discard))
+	defer elsewhere.Close()
+	const role = "- {arn: 'arn:aws:iam::000000000000:role/%s', endpoint: '%s', aws-credentials: true, buckets: [lake]}\n"
+	roles := filepath.Join(t.TempDir(), "roles.yaml")
+	if err := os.WriteFile(roles, fmt.Appendf(nil, "roles:\n"+role+role, "discard", elsewhere.URL, "versitygw", s3.URL), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n, store := startLakeNode(t, t.TempDir(), 4, "--delivery-roles", roles), &process{Process: s3.Process}
+	n.bench(t, "put-batch", "--batch", "500") // creates the journal's files
+	stores := []string{"none", "discard", "versitygw"}
+	names := []string{"MB/s put at 50 MB/s", "% of a core, node", "% of a core, versitygw", "MB/s put with other clients"}
+	figures := make(map[[2]string][]float64)
+	var total atomic.Int64
+	for round := range len(stores) * lakeRounds {
+		to := stores[round%len(stores)]
+		channel := func(args ...string) {
+			if to != "none" {
+				n.run(t, append([]string{"channel"}, args...)...)
+			}
 		}
-		node, server, began := n.processorTime(t), store.processorTime(t), time.Now()
+		channel("create", "c", "--stream", stream, "--bucket", "lake", "--role", to, "--freshness", "1s")
+		node, server := n.processorTime(t), store.processorTime(t)
 		stop := flow(t, 50, n.putter(&total), n.putter(&total))
 		time.Sleep(lakePeriod) // the measured period
-		note(0, stop())
-		if delivers == 1 {
-			n.run(t, "channel", "status", "c", "--wait")
+		alone := stop()
+		channel("status", "c", "--wait")
+		node, server = n.processorTime(t)-node, store.processorTime(t)-server
+
+		stop = flow(t, 50, n.putter(&total), n.putter(&total), n.putter(&total), n.putter(&total))
+		others, _ := n.bench(t, "put-batch", "--batch", "500")
+		for i, value := range []float64{alone, 100 * float64(node) / float64(lakePeriod), 100 * float64(server) / float64(lakePeriod), stop() + others*recordSize/1e6} {
+			figures[[2]string{names[i], to}] = append(figures[[2]string{names[i], to}], value)
 		}
-		note(1, 100*float64(n.processorTime(t)-node)/float64(lakePeriod))
-		note(2, 100*float64(store.processorTime(t)-server)/float64(lakePeriod))
-		stop = flow(t, 50, n.putter(&total), n.putter(&total))
-		puts, _ := n.bench(t, "put", "-c", "16")
-		note(3, puts)
-		puts, _ = n.bench(t, "put-batch", "--batch", "500")
-		note(4, puts)
-		note(5, stop())
-		if delivers == 1 {
-			began = time.Now()
-			n.run(t, "channel", "status", "c", "--wait")
-			t.Logf("the channel had delivered everything %.1f s after the last put", time.Since(began).Seconds())
-			n.run(t, "channel", "delete", "c")
-			_ = os.RemoveAll(filepath.Join(s3.Dir, "lake", "kinesis-channel"))
-		}
+		channel("status", "c", "--wait")
+		channel("delete", "c")
+		_ = os.RemoveAll(filepath.Join(s3.Dir, "lake", "kinesis-channel"))
 		syscall.Sync()
 	}
-	t.Logf("%-40s %10s %10s %6s", "medians", "no channel", "channel", "ratio")
 	for _, name := range names {
-		without, with := middle(figures[name][0]), middle(figures[name][1])
-		t.Logf("%-40s %10.0f %10.0f %6.2f   %.0f", name, without, with, with/max(without, 1), *figures[name])
+		for _, to := range stores {
+			values := figures[[2]string{name, to}]
+			t.Logf("%-28s store: %-10s %5.1f, the median of %.0f", name, to, middle(values), values)
+		}
 	}
 }
 

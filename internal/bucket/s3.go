@@ -147,7 +147,10 @@ func (b *s3Bucket) Get(ctx context.Context, key string) (content []byte, err err
 		if out, err = b.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &b.name, Key: new(b.prefix + key)}); err != nil {
 			break
 		}
-		content, err = io.ReadAll(io.LimitReader(out.Body, b.maxGet+1))
+		// A buffer of the right size saves readers of the archive a copy, and half of their garbage.
+		buffer := bytes.NewBuffer(make([]byte, 0, min(max(aws.ToInt64(out.ContentLength), 0), 2*PartSize)+bytes.MinRead))
+		_, err = buffer.ReadFrom(io.LimitReader(out.Body, b.maxGet+1))
+		content = buffer.Bytes()
 		if _ = out.Body.Close(); err == nil {
 			break
 		}

@@ -124,7 +124,7 @@ test-lake: build $(LAKE_TOOLS) ## Test channels and the archive with a real S3 s
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./channel/... ./internal/bucket
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '^TestLake$(RUN)' ./test/cluster
 
-bench-lake: $(LAKE)/versitygw ## Measure what a channel costs puts, and reads of an archive that is 100 times the disk (root, 30 GB, 15 minutes).
+bench-lake: $(LAKE)/versitygw ## Measure what a channel costs puts, and reads of an archive that is 100 times the disk (root, 30 GB, 20 minutes).
 	SHARDSTREAM_MEASURE=1 SHARDSTREAM_LAKE=$(abspath $(LAKE)) $(GO) test -v -count=1 -timeout 60m -run '^TestMeasureLake$(RUN)' ./test/cluster
 
 # The commit of the previous release. Raise it after each release.

@@ -258,57 +258,87 @@ func smallDisk(t *testing.T, size int64) (dir string) {
 	return dir
 }
 
-// TestMeasureLakeHistory stores 100 times more than the node's disk holds. It prints how fast one reader gets
-// that history, and the latency of puts meanwhile.
-func TestMeasureLakeHistory(t *testing.T) {
-	s3 := startMeasuredS3(t)
-	disk := int64(proctest.Count(t, "SHARDSTREAM_DISK_MIB", 256)) << 20
-	n := startLakeNode(t, filepath.Join(smallDisk(t, disk), "data"), 1, "--archive", "s3://lake/archive", "--archive-endpoint", s3.URL, "--archive-after", "500ms",
-		"--journal-budget", fmt.Sprint(16<<20), "--disk-reserve", fmt.Sprint(32<<20))
+// fill puts at least size bytes, and returns the number of records.
+func (n lakeNode) fill(t *testing.T, size int64) int64 {
 	var stored atomic.Int64
-	stop, began := flow(t, 80, n.putter(&stored), n.putter(&stored)), time.Now()
-	for tenth := range int64(10) {
+	stop := flow(t, 80, n.putter(&stored), n.putter(&stored))
+	for tenth := range int64(10) { // each wait has a time limit
 		proctest.Eventually(t, func() error {
-			if stored.Load()*recordSize < 10*disk*(tenth+1) {
+			if stored.Load()*recordSize < size*(tenth+1)/10 {
 				return fmt.Errorf("%d records are stored", stored.Load())
 			}
 			return nil
 		})
 	}
 	stop()
-	t.Logf("%d MB on a disk of %d MB, put in %.0f s", stored.Load()*recordSize/1e6, disk/1e6, time.Since(began).Seconds())
 	syscall.Sync()
+	return stored.Load()
+}
+
+func archiveFlags(s3 *lake.Server, more ...string) []string {
+	return append(more, "--archive", "s3://lake/archive", "--archive-endpoint", s3.URL, "--archive-after", "500ms")
+}
+
+// TestMeasureLakeHistory stores 100 times more than the node's disk holds, and prints how fast one reader
+// gets that history.
+func TestMeasureLakeHistory(t *testing.T) {
+	s3 := startMeasuredS3(t)
+	disk := int64(proctest.Count(t, "SHARDSTREAM_DISK_MIB", 256)) << 20
+	n := startLakeNode(t, filepath.Join(smallDisk(t, disk), "data"), 1, archiveFlags(s3, "--journal-budget", fmt.Sprint(16<<20), "--disk-reserve", fmt.Sprint(32<<20))...)
+	stored := n.fill(t, 100*disk)
+	t.Logf("the stream has %d MB, and the disk holds %d MB", stored*recordSize/1e6, disk/1e6)
 	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("1"), 0); err != nil {
 		t.Log("versitygw may serve from the page cache:", err)
 	}
 
 	var read atomic.Int64
 	var done atomic.Bool
-	stop = flow(t, 1e6, n.reader(t, &read, &done))
+	stop := flow(t, 1e6, n.reader(t, &read, &done))
 	proctest.Eventually(t, func() error {
 		if !done.Load() {
 			return fmt.Errorf("%d records are read", read.Load())
 		}
 		return nil
 	})
-	t.Logf("one reader got %d of %d records from the beginning, at %.0f MB/s", read.Load(), stored.Load(), stop())
-	if read.Load() < stored.Load() {
+	t.Logf("one reader got %d of %d records from the beginning, at %.0f MB/s", read.Load(), stored, stop())
+	if read.Load() < stored {
 		t.Error("records are missing")
 	}
+}
 
-	rates := []float64{0, 110, 1e6}
-	p99s, reached := make([][]float64, len(rates)), make([][]float64, len(rates))
+// TestMeasureLakeLatency prints the latency of puts alone, beside a reader of the archive, and beside a
+// reader of a node without an archive. It uses an ordinary disk, because the syncs of a loop device vary too much.
+func TestMeasureLakeLatency(t *testing.T) {
+	s3, dir := startMeasuredS3(t), t.TempDir()
+	archived, local := startLakeNode(t, dir, 1, archiveFlags(s3)...), startLakeNode(t, t.TempDir(), 1)
+	archived.fill(t, 1<<30)
+	local.fill(t, 1<<30)
+	proctest.Eventually(t, func() error {
+		if segments, _ := filepath.Glob(filepath.Join(dir, "shards", "*", "*", "*.seg")); len(segments) > 2 {
+			return fmt.Errorf("the disk still has %d segments", len(segments))
+		}
+		return nil
+	})
+	cases := []struct {
+		name          string
+		node          lakeNode
+		reads         bool
+		p99s, reached []float64
+	}{{name: "nothing", node: archived}, {name: "the archive", node: archived, reads: true}, {name: "the disk", node: local, reads: true}}
 	for range lakeRounds {
-		for i, mbps := range rates {
-			if stop = flow(t, mbps); mbps > 0 {
-				stop()
-				stop = flow(t, mbps, n.reader(t, &read, &done))
+		for i := range cases {
+			c := &cases[i]
+			var readers []func() int
+			if c.reads {
+				readers = append(readers, c.node.reader(t, new(atomic.Int64), new(atomic.Bool)))
 			}
-			_, p99 := n.bench(t, "put", "--rate", "1000")
-			p99s[i], reached[i] = append(p99s[i], p99), append(reached[i], stop())
+			syscall.Sync()
+			stop := flow(t, 105, readers...)
+			_, p99 := c.node.bench(t, "put", "--rate", "1000")
+			c.p99s, c.reached = append(c.p99s, p99), append(c.reached, stop())
 		}
 	}
-	for i := range rates {
-		t.Logf("beside a reader at %3.0f MB/s, 1,000 puts/s have a p99 of %.2f ms (median of %.2f)", middle(reached[i]), middle(p99s[i]), p99s[i])
+	for _, c := range cases {
+		t.Logf("while a client reads %-11s at %3.0f MB/s, 1,000 puts/s have a p99 of %.2f ms, the median of %.2f", c.name, middle(c.reached), middle(c.p99s), c.p99s)
 	}
 }

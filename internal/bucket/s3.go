@@ -37,6 +37,7 @@ type s3Bucket struct {
 	client       *s3.Client
 	name, prefix string // prefix is empty or ends with a slash
 	maxGet       int64  // in bytes
+	crc32c       bool   // see S3Config
 }
 
 func openS3(ctx context.Context, location, endpoint string) (Bucket, error) {
@@ -55,18 +56,23 @@ func openS3(ctx context.Context, location, endpoint string) (Bucket, error) {
 type S3Config struct {
 	Endpoint, Region     string
 	AccessKey, SecretKey string
+	// CRC32C protects an Upload with that checksum, and not with MD5. It is much faster, but not all servers know it.
+	CRC32C bool
 }
 
 // NewS3 returns a server for callers that have their own backoff. It makes three attempts per request.
 func NewS3(ctx context.Context, c S3Config) (Server, error) {
 	client, err := newClient(ctx, c, 3)
-	return s3Server{client}, err
+	return s3Server{client, c.CRC32C}, err
 }
 
-type s3Server struct{ client *s3.Client }
+type s3Server struct {
+	client *s3.Client
+	crc32c bool
+}
 
 func (s s3Server) Open(name, owner string) Store {
-	b := &s3Bucket{client: s.client, name: name, maxGet: maxStoreGet}
+	b := &s3Bucket{client: s.client, name: name, maxGet: maxStoreGet, crc32c: s.crc32c}
 	if owner != "" {
 		b.client = s3.New(s.client.Options(), s3.WithAPIOptions(smithyhttp.SetHeaderValue("X-Amz-Expected-Bucket-Owner", owner)))
 	}

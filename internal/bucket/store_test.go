@@ -92,6 +92,29 @@ func TestLakeUploads(t *testing.T) {
 	}
 }
 
+func withCRC32C(s Store) Store {
+	s.(*s3Bucket).crc32c = true
+	return s
+}
+
+func TestLakeUploadsWithCRC32C(t *testing.T) {
+	checkUploads(t, withCRC32C(newS3Server(t, lake.StartS3(t, "data").URL, lake.SecretKey).Open("data", "")))
+}
+
+func TestUploadFailsIfTheServerIgnoresCRC32C_D3(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		_, _ = io.WriteString(w, "<Result><UploadId>1</UploadId></Result>")
+	}))
+	defer server.Close()
+	s := withCRC32C(newS3Server(t, server.URL, "secret").Open("b", ""))
+	for _, size := range []int{1, PartSize + 1} {
+		if err := upload(t, s, "k", make([]byte, size), Options{}, true); err == nil || !strings.Contains(err.Error(), "ignores CRC32C") {
+			t.Errorf("%d bytes: got %v", size, err)
+		}
+	}
+}
+
 func TestUploadSendsItsOptions(t *testing.T) {
 	headers := make(chan http.Header, 10)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

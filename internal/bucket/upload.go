@@ -3,7 +3,10 @@ package bucket
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"io/fs"
 	"sync"
 	"time"
@@ -19,8 +22,25 @@ const abortTimeout = 2 * time.Second
 
 var partBuffers = sync.Pool{New: func() any { return new([PartSize]byte) }}
 
-// unsignedBody saves the SHA-256 of a body. The signature covers the body's MD5.
+// unsignedBody saves the SHA-256 of a body. The signature covers the body's checksum.
 var unsignedBody = s3.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
+
+// checksum returns the value for one of the two headers that protect a body.
+func (b *s3Bucket) checksum(body []byte) (md5, crc32c *string) {
+	if !b.crc32c {
+		return contentMD5(body), nil
+	}
+	sum := crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli))
+	return nil, new(base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, sum)))
+}
+
+// verified returns an error if the server has not checked the CRC32C that it got (D3).
+func verified(sent, answered *string) error {
+	if sent != nil && *sent != aws.ToString(answered) {
+		return errors.New("the server ignores CRC32C: give the role checksum: md5")
+	}
+	return nil
+}
 
 func (b *s3Bucket) Check(ctx context.Context) error {
 	// Unlike the answer to HEAD, this one has the store's reason for a refusal.
@@ -75,24 +95,29 @@ func (u *s3Upload) Write(p []byte) (written int, _ error) {
 
 func (u *s3Upload) sendPart() error {
 	if u.id == nil {
-		out, err := u.b.client.CreateMultipartUpload(u.ctx, &s3.CreateMultipartUploadInput{
+		in := &s3.CreateMultipartUploadInput{
 			Bucket: u.put.Bucket, Key: u.put.Key, Metadata: u.put.Metadata, StorageClass: u.put.StorageClass,
 			ServerSideEncryption: u.put.ServerSideEncryption, SSEKMSKeyId: u.put.SSEKMSKeyId,
-		})
+		}
+		if u.b.crc32c {
+			in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
+		}
+		out, err := u.b.client.CreateMultipartUpload(u.ctx, in)
 		if err != nil {
 			return err
 		}
 		u.id = out.UploadId
 	}
 	part, number := u.buffer[:u.used], new(int32(len(u.parts)+1))
+	md5, crc := u.b.checksum(part)
 	out, err := u.b.client.UploadPart(u.ctx, &s3.UploadPartInput{
-		Bucket: u.put.Bucket, Key: u.put.Key, UploadId: u.id, PartNumber: number, Body: bytes.NewReader(part), ContentMD5: contentMD5(part),
+		Bucket: u.put.Bucket, Key: u.put.Key, UploadId: u.id, PartNumber: number, Body: bytes.NewReader(part), ContentMD5: md5, ChecksumCRC32C: crc,
 	}, unsignedBody)
 	if err != nil {
 		return err
 	}
-	u.parts, u.used = append(u.parts, types.CompletedPart{PartNumber: number, ETag: out.ETag}), 0
-	return nil
+	u.parts, u.used = append(u.parts, types.CompletedPart{PartNumber: number, ETag: out.ETag, ChecksumCRC32C: crc}), 0
+	return verified(crc, out.ChecksumCRC32C)
 }
 
 func (u *s3Upload) Commit(replace bool) error {
@@ -110,9 +135,13 @@ func (u *s3Upload) Commit(replace bool) error {
 
 func (u *s3Upload) commit() error {
 	if u.id == nil {
-		u.put.Body, u.put.ContentMD5 = bytes.NewReader(u.buffer[:u.used]), contentMD5(u.buffer[:u.used])
-		_, err := u.b.client.PutObject(u.ctx, &u.put, unsignedBody)
-		return err
+		u.put.Body = bytes.NewReader(u.buffer[:u.used])
+		u.put.ContentMD5, u.put.ChecksumCRC32C = u.b.checksum(u.buffer[:u.used])
+		out, err := u.b.client.PutObject(u.ctx, &u.put, unsignedBody)
+		if err != nil {
+			return err
+		}
+		return verified(u.put.ChecksumCRC32C, out.ChecksumCRC32C)
 	}
 	if err := u.sendPart(); err != nil {
 		return err

@@ -189,6 +189,7 @@ func discard(w http.ResponseWriter, r *http.Request) {
 	for err := error(nil); err == nil; {
 		_, err = r.Body.Read(buffer)
 	}
+	w.Header().Set("X-Amz-Checksum-Crc32c", r.Header.Get("X-Amz-Checksum-Crc32c"))
 	if r.Method != http.MethodPut {
 		_, _ = io.WriteString(w, "<Result><UploadId>1</UploadId></Result>")
 	}
@@ -200,14 +201,15 @@ func discard(w http.ResponseWriter, r *http.Request) {
 func TestMeasureLakeDelivery(t *testing.T) {
 	s3, elsewhere := startMeasuredS3(t), httptest.NewServer(http.HandlerFunc(discard))
 	defer elsewhere.Close()
-	const role = "- {arn: 'arn:aws:iam::000000000000:role/%s', endpoint: '%s', aws-credentials: true, buckets: [lake]}\n"
+	const role = "- {arn: 'arn:aws:iam::000000000000:role/%s', endpoint: '%s', aws-credentials: true, buckets: [lake], checksum: %s}\n"
+	text := fmt.Appendf(nil, "roles:\n"+role+role+role, "discard-crc32c", elsewhere.URL, "crc32c", "discard-md5", elsewhere.URL, "md5", "versitygw", s3.URL, "crc32c")
 	roles := filepath.Join(t.TempDir(), "roles.yaml")
-	if err := os.WriteFile(roles, fmt.Appendf(nil, "roles:\n"+role+role, "discard", elsewhere.URL, "versitygw", s3.URL), 0o600); err != nil {
+	if err := os.WriteFile(roles, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	n, store := startLakeNode(t, t.TempDir(), 4, "--delivery-roles", roles), &process{Process: s3.Process}
 	n.bench(t, "put-batch", "--batch", "500") // creates the journal's files
-	stores := []string{"none", "discard", "versitygw"}
+	stores := []string{"none", "discard-crc32c", "discard-md5", "versitygw"}
 	names := []string{"MB/s put at 50 MB/s", "% of a core, node", "% of a core, versitygw", "MB/s put with other clients"}
 	figures := make(map[[2]string][]float64)
 	var total atomic.Int64
@@ -239,7 +241,7 @@ func TestMeasureLakeDelivery(t *testing.T) {
 	for _, name := range names {
 		for _, to := range stores {
 			values := figures[[2]string{name, to}]
-			t.Logf("%-28s store: %-10s %5.1f, the median of %.0f", name, to, middle(values), values)
+			t.Logf("%-28s store: %-14s %5.1f, the median of %.0f", name, to, middle(values), values)
 		}
 	}
 }

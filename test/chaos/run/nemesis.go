@@ -220,6 +220,33 @@ func processNemeses() []Nemesis {
 			w.Network.Heal()
 			return w.up(ctx, two)
 		}},
+		{Name: "mute-then-kill-twice", What: "a broker commits records, but is killed before its followers learn that; another broker is killed during the failover", Strike: func(ctx context.Context, w *World) error {
+			const delay = 150 * time.Millisecond
+			two := w.some(2)
+			if two[0] == w.raftLeader(ctx) { // an election would make the failover's time unpredictable
+				slices.Reverse(two)
+			}
+			for _, a := range w.Brokers {
+				for _, b := range w.Brokers {
+					if a != b {
+						w.Network.Set(a.Host, b.Host, network.Rule{Delay: delay})
+					}
+				}
+			}
+			wait.For(ctx, w.span(time.Second, 2*time.Second))
+			for _, b := range w.Brokers {
+				if b != two[0] {
+					w.Network.Set(two[0].Host, b.Host, network.Rule{Cut: true})
+				}
+			}
+			wait.For(ctx, 2*delay) // the acknowledgements that are under way arrive
+			w.killOne(two[0])
+			wait.For(ctx, w.span(1450*time.Millisecond, 1850*time.Millisecond)) // about then, the new leaders cut their followers' logs
+			w.killOne(two[1])
+			wait.For(ctx, w.span(0, time.Second))
+			w.Network.Heal()
+			return w.up(ctx, two)
+		}},
 		{Name: "kill-gateway", What: "a gateway is killed", Strike: func(ctx context.Context, w *World) error {
 			g := w.Gateways[w.Rand.IntN(len(w.Gateways))]
 			w.Events.Add("kill -9", g.Name)

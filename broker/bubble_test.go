@@ -834,6 +834,7 @@ func TestBubbleWatchersLearnOfACut(t *testing.T) {
 			awaitLeaderless(false)
 			cancel()
 			c.awaitHealthy()
+			time.Sleep(time.Second) // simulated; the delayed beats affect the time of all nodes
 		}
 	})
 }

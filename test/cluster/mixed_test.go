@@ -140,7 +140,7 @@ func TestScriptHasEveryOperation(t *testing.T) {
 	}
 	for _, op := range kinesis.Ops() {
 		// The previous release lacks these operations, and each call of the script must succeed there.
-		isNew := strings.Contains(string(op), "Queue") || op == "UpdateStreamRecordDistributionStrategy"
+		isNew := strings.Contains(string(op), "Queue") || strings.Contains(string(op), "Channel") || op == "UpdateStreamRecordDistributionStrategy"
 		if !called[string(op)] && !isNew {
 			t.Errorf("script does not call %s", op)
 		}

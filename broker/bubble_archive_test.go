@@ -95,7 +95,7 @@ func (b *memBucket) keys(prefix string) (keys []string) {
 
 const testLocalTime = 2 * time.Second
 
-// withArchive gives all nodes a bucket. A chunk has about ten of the tests' records.
+// withArchive sets one bucket for all nodes. A chunk has about ten of the tests' records.
 func withArchive(b *memBucket, after time.Duration) func(*bubbleCluster) {
 	return func(c *bubbleCluster) {
 		c.archive = func(string) archive.Config {

@@ -36,7 +36,7 @@ type Round struct {
 	// Read returns the records of a range in order. It omits records that have expired or were lost.
 	// It is safe for concurrent use.
 	Read func(context.Context, *pb.ChannelRange) iter.Seq2[Record, error]
-	// Progress tells the caller that the attempt is not stuck. Reading records does that too.
+	// Progress reports that the attempt is not stuck. A read of records also counts as progress.
 	Progress func()
 }
 

@@ -65,7 +65,7 @@ func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Dura
 	return maxJitter
 }
 
-// deliverClaimed gives the round to the sink, and then finishes it (D3). It renews the claim meanwhile.
+// deliverClaimed runs the sink while it renews the claim, and then finishes the round (D3).
 func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int) (channel.Result, error) {
 	sink, _, err := a.sink(m, a.stream, a.channel)
 	if err != nil {

@@ -44,7 +44,7 @@ type lakeLab struct {
 	proxies     []*lake.Proxy
 }
 
-// useLakeKeys gives the keys of the S3 server to all processes that the test starts.
+// useLakeKeys sets the keys of the S3 server for all processes that the test starts.
 func useLakeKeys(t *testing.T) {
 	for _, variable := range lake.Env() {
 		name, value, _ := strings.Cut(variable, "=")

@@ -9,11 +9,95 @@ import (
 // maxDepth is the nesting limit of encoding/json.
 const maxDepth = 10_000
 
-// validJSON reports whether b is one JSON value in UTF-8. Each skip function returns the index after
-// what it has skipped, or -1 if the text is invalid.
+// validJSON reports whether b is one JSON value in UTF-8. This check is the largest cost of a delivery,
+// so it is a state machine that makes no call for short strings and for other simple values.
+//
+// Each skip function returns the index after what it has skipped, or -1 if the text is invalid.
 func validJSON(b []byte) bool {
-	i := skipValue(b, skipSpace(b, 0), 0)
-	return i >= 0 && skipSpace(b, i) == len(b)
+	var end byte                 // closes the innermost array or object; 0 outside of all
+	outer := make([]byte, 0, 32) // the values of end at the outer levels
+	i := 0
+
+value:
+	switch c := at(b, i); {
+	case c == '"':
+		if i++; i+8 <= len(b) {
+			i += plainBytes(b[i : i+8])
+		}
+		if is(b, i, '"') {
+			i++
+		} else {
+			i = skipString(b, i)
+		}
+	case c-'0' < 10 || c == '-':
+		if c == '-' {
+			i++
+		}
+		if is(b, i, '0') {
+			i++
+		} else {
+			i = skipDigits(b, i)
+		}
+		if is(b, i, '.') {
+			i = skipDigits(b, i+1)
+		}
+		if at(b, i)|0x20 == 'e' {
+			if i++; is(b, i, '+') || is(b, i, '-') {
+				i++
+			}
+			i = skipDigits(b, i)
+		}
+	case c == '{' || c == '[':
+		if len(outer) == maxDepth {
+			return false
+		}
+		if i = skipSpace(b, i+1); !is(b, i, c+2) { // in ASCII, that is } or ]
+			outer, end = append(outer, end), c+2
+			goto member
+		}
+		i++
+	case c == 't' && i+4 <= len(b) && string(b[i:i+4]) == "true", c == 'n' && i+4 <= len(b) && string(b[i:i+4]) == "null":
+		i += 4
+	case c == 'f' && i+5 <= len(b) && string(b[i:i+5]) == "false":
+		i += 5
+	case isSpace(c):
+		i++
+		goto value
+	default:
+		return false
+	}
+	for ; end != 0 && uint(i) < uint(len(b)); i++ {
+		switch c := b[i]; {
+		case c == ',':
+			i++
+			goto member
+		case c == end:
+			end, outer = outer[len(outer)-1], outer[:len(outer)-1]
+		case !isSpace(c):
+			return false
+		}
+	}
+	return end == 0 && skipSpace(b, i) == len(b)
+
+member:
+	if end == ']' {
+		goto value
+	}
+	if i+16 <= len(b) { // a short key without spaces around it
+		w := (*[16]byte)(b[i:])
+		if n := plainBytes(w[1:9]); w[0] == '"' && w[n+1] == '"' && w[n+2] == ':' {
+			i += n + 3
+			goto value
+		}
+	}
+	if i = skipSpace(b, i); !is(b, i, '"') {
+		return false
+	}
+	if i = skipSpace(b, skipString(b, i+1)); !is(b, i, ':') {
+		return false
+	}
+	i++
+	goto value
 }
 
 // at returns b[i], or 0 if there is no such byte.
@@ -24,88 +108,20 @@ func at(b []byte, i int) byte {
 	return 0
 }
 
+func is(b []byte, i int, c byte) bool { return uint(i) < uint(len(b)) && b[i] == c }
+
+func isSpace(c byte) bool { return c <= ' ' && (c == ' ' || c == '\n' || c == '\t' || c == '\r') }
+
 func skipSpace(b []byte, i int) int {
-	for uint(i) < uint(len(b)) && b[i] <= ' ' && (b[i] == ' ' || b[i] == '\n' || b[i] == '\t' || b[i] == '\r') {
+	for uint(i) < uint(len(b)) && isSpace(b[i]) {
 		i++
-	}
-	return i
-}
-
-func skipValue(b []byte, i, depth int) int {
-	switch open := at(b, i); open {
-	case '"':
-		return skipString(b, i+1)
-	case 't':
-		return skipWord(b, i, "true")
-	case 'f':
-		return skipWord(b, i, "false")
-	case 'n':
-		return skipWord(b, i, "null")
-	case '{', '[':
-		if depth == maxDepth {
-			return -1
-		}
-		return skipMembers(b, skipSpace(b, i+1), open+2, depth+1) // in ASCII, that is } or ]
-	}
-	return skipNumber(b, i)
-}
-
-func skipMembers(b []byte, i int, end byte, depth int) int {
-	if at(b, i) == end {
-		return i + 1
-	}
-	for {
-		if end == '}' {
-			if at(b, i) != '"' {
-				return -1
-			}
-			if i = skipSpace(b, skipString(b, i+1)); at(b, i) != ':' {
-				return -1
-			}
-			i = skipSpace(b, i+1)
-		}
-		switch i = skipSpace(b, skipValue(b, i, depth)); at(b, i) {
-		case end:
-			return i + 1
-		case ',':
-			i = skipSpace(b, i+1)
-		default:
-			return -1
-		}
-	}
-}
-
-func skipWord(b []byte, i int, word string) int {
-	if end := i + len(word); end <= len(b) && string(b[i:end]) == word {
-		return end
-	}
-	return -1
-}
-
-func skipNumber(b []byte, i int) int {
-	if at(b, i) == '-' {
-		i++
-	}
-	if at(b, i) == '0' {
-		i++
-	} else {
-		i = skipDigits(b, i)
-	}
-	if at(b, i) == '.' {
-		i = skipDigits(b, i+1)
-	}
-	if at(b, i)|0x20 == 'e' {
-		if i++; at(b, i) == '+' || at(b, i) == '-' {
-			i++
-		}
-		i = skipDigits(b, i)
 	}
 	return i
 }
 
 func skipDigits(b []byte, from int) int {
 	i := from
-	for at(b, i)-'0' < 10 {
+	for uint(i) < uint(len(b)) && b[i]-'0' < 10 {
 		i++
 	}
 	if i == from {
@@ -114,15 +130,20 @@ func skipDigits(b []byte, from int) int {
 	return i
 }
 
-// skipString begins after the opening quote.
-func skipString(b []byte, i int) int {
+// plainBytes returns how many of eight bytes come before the first quote, backslash, control character
+// or non-ASCII byte.
+func plainBytes(b []byte) int {
 	const ones, highs = 0x0101010101010101, 0x8080808080808080
+	w := binary.LittleEndian.Uint64(b)
+	return bits.TrailingZeros64((w|(w-' '*ones)|((w^'"'*ones)-ones)|((w^'\\'*ones)-ones))&highs) / 8
+}
+
+// skipString begins inside a string.
+func skipString(b []byte, i int) int {
 	for {
 		for ; i+8 <= len(b); i += 8 {
-			// The lowest set bit marks the first quote, backslash, control character or non-ASCII byte.
-			w := binary.LittleEndian.Uint64(b[i:])
-			if special := (w | (w - ' '*ones) | ((w ^ '"'*ones) - ones) | ((w ^ '\\'*ones) - ones)) & highs; special != 0 {
-				i += bits.TrailingZeros64(special) / 8
+			if n := plainBytes(b[i : i+8]); n < 8 {
+				i += n
 				break
 			}
 		}

@@ -151,25 +151,32 @@ func (a *attempt) prepare(ctx context.Context, t *try, maintain bool) error {
 		}
 	}
 	t.snapshot.Summary = a.summary(t, head)
-	var entries []manifest.Entry
-	for _, f := range a.files {
-		entries = append(entries, layout.Added(id, f))
-	}
-	if maintain {
-		if entries, old, err = a.merge(ctx, layout, entries, old); err != nil {
+	// Entries take much memory, so a round with very many files gets several manifests.
+	var added []manifest.Manifest
+	for files := range slices.Chunk(a.files, fullManifest) {
+		var entries []manifest.Entry
+		for _, f := range files {
+			entries = append(entries, layout.Added(id, f))
+		}
+		if maintain && len(added) == 0 {
+			if entries, old, err = a.merge(ctx, layout, entries, old); err != nil {
+				return err
+			}
+			t.expired = a.expirable(a.table, t.snapshot.TimestampMs)
+		}
+		path := a.path("/metadata/%smanifest-%d-%d.avro", a.ownPrefix(), id.ID, len(added))
+		t.paths = append(t.paths, path)
+		content, item, err := layout.Write(path, id, entries)
+		if err == nil {
+			err = a.store.put(ctx, path, content)
+		}
+		if err != nil {
 			return err
 		}
-		t.expired = a.expirable(a.table, t.snapshot.TimestampMs)
+		added = append(added, item)
 	}
-	path := a.path("/metadata/%smanifest-%d.avro", a.ownPrefix(), id.ID)
-	t.paths = []string{path, t.snapshot.ManifestList}
-	content, item, err := layout.Write(path, id, entries)
-	if err == nil {
-		err = a.store.put(ctx, path, content)
-	}
-	if err == nil {
-		content, err = manifest.WriteList(id, t.snapshot.Parent, slices.Insert(old, 0, item))
-	}
+	t.paths = append(t.paths, t.snapshot.ManifestList)
+	content, err := manifest.WriteList(id, t.snapshot.Parent, append(added, old...))
 	if err != nil {
 		return err
 	}

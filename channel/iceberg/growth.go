@@ -22,6 +22,8 @@ const (
 	keepMsProperty, keepMs       = "history.expire.max-snapshot-age-ms", 3600_000
 	// Snapshots expire in batches, so that few commits have to look for unused files.
 	minExpired, maxExpired = 10, 100
+	// maxUnusedBytes bounds the paths that a clean-up collects from lists, which any writer can replace (D8).
+	maxUnusedBytes = 16 << 20
 )
 
 // ownPrefix begins the names of the channel's manifests and manifest lists. It has the channel's id,
@@ -120,7 +122,7 @@ func (a *attempt) expirable(t *catalog.Table, nowMs int64) (expired []catalog.Sn
 // It returns nothing if it can't be sure.
 func (a *attempt) unusedAfterExpiry(ctx context.Context, expired []catalog.Snapshot) (unused []string) {
 	remaining := byID(a.table)
-	manifests := make(map[string]bool)
+	manifests, pathBytes := make(map[string]bool), 0
 	for _, s := range expired {
 		list, err := a.store.list(ctx, s.ManifestList)
 		if err != nil || remaining[s.ID] != nil {
@@ -130,7 +132,10 @@ func (a *attempt) unusedAfterExpiry(ctx context.Context, expired []catalog.Snaps
 			unused = append(unused, s.ManifestList)
 		}
 		for _, m := range list {
-			if a.isOwn(m.Path()) && remaining[m.AddedBy()] == nil {
+			if a.isOwn(m.Path()) && remaining[m.AddedBy()] == nil && !manifests[m.Path()] {
+				if pathBytes += len(m.Path()); pathBytes > maxUnusedBytes {
+					return nil
+				}
 				manifests[m.Path()] = true
 			}
 		}

@@ -23,7 +23,9 @@ const (
 	syncSize = 16
 	// These limits bound the memory that a damaged or hostile file can take.
 	maxUnpacked = 64 << 20
-	maxValues   = 2 << 20
+	maxSchema   = 32 << 10 // the schemas of manifests and lists have a few KB
+	// A decoded value takes about valueBytes besides its content, and a record takes recordBytes more.
+	valueBytes, recordBytes = 64, 256
 )
 
 // Record holds the values of fields by their Iceberg field id, because engines differ in the names.
@@ -140,20 +142,21 @@ func (s *schema) append(b []byte, value any) (_ []byte, err error) {
 
 var errDamaged = errors.New("the Avro file is damaged or too large")
 
-// Read returns the records of a file.
-func Read(file []byte) ([]Record, error) {
-	d := &decoder{rest: file}
+// Read returns the records of a file. It fails if they would take more than about limit bytes of memory.
+func Read(file []byte, limit int64) ([]Record, error) {
+	d := &decoder{rest: file, room: limit}
 	if string(d.take(int64(len(magic)))) != magic {
 		return nil, errDamaged
 	}
 	header := make(map[string][]byte)
 	d.blocks(func() {
-		key := string(d.bytes())
-		header[key] = d.bytes()
+		if key, value := string(d.bytes()), d.bytes(); key == "avro.schema" || key == "avro.codec" {
+			header[key] = value
+		}
 	})
 	sync := d.take(syncSize)
 	var s schema
-	if d.err != nil || json.Unmarshal(header["avro.schema"], &s) != nil || s.Type != "record" {
+	if d.err != nil || len(header["avro.schema"]) > maxSchema || json.Unmarshal(header["avro.schema"], &s) != nil || s.Type != "record" {
 		return nil, errDamaged
 	}
 	var records []Record
@@ -166,7 +169,7 @@ func Read(file []byte) ([]Record, error) {
 		if err != nil {
 			return nil, err
 		}
-		if unpacked += len(block); unpacked > maxUnpacked { // the records keep their blocks in memory
+		if unpacked += len(block); unpacked > maxUnpacked {
 			return nil, errDamaged
 		}
 		next := d.rest
@@ -216,9 +219,9 @@ func unpack(codec string, packed []byte) ([]byte, error) {
 
 // decoder returns zero values after its first error.
 type decoder struct {
-	rest   []byte
-	values int
-	err    error
+	rest []byte
+	room int64 // the bytes of memory that further values may take
+	err  error
 }
 
 func (d *decoder) fail(err error) {
@@ -248,6 +251,22 @@ func (d *decoder) long() int64 {
 
 func (d *decoder) bytes() []byte { return d.take(d.long()) }
 
+// reserve reports whether there is room for n more bytes.
+func (d *decoder) reserve(n int) bool {
+	if d.room -= int64(n); d.room < 0 {
+		d.fail(errDamaged)
+	}
+	return d.err == nil
+}
+
+// keep returns a copy of b, so that a small value does not keep a large block in memory.
+func (d *decoder) keep(b []byte) []byte {
+	if !d.reserve(len(b)) {
+		return nil
+	}
+	return bytes.Clone(b)
+}
+
 // blocks calls item for each item of an array or a map.
 func (d *decoder) blocks(item func()) {
 	for n := d.long(); n != 0; n = d.long() {
@@ -262,7 +281,7 @@ func (d *decoder) blocks(item func()) {
 }
 
 func (d *decoder) value(s *schema) any {
-	if d.values++; d.values > maxValues || s == nil {
+	if s == nil || !d.reserve(valueBytes) {
 		d.fail(errDamaged)
 		return nil
 	}
@@ -273,15 +292,15 @@ func (d *decoder) value(s *schema) any {
 	case "int", "long":
 		return d.long()
 	case "float":
-		return d.take(4)
+		return d.keep(d.take(4))
 	case "double":
-		return d.take(8)
+		return d.keep(d.take(8))
 	case "fixed":
-		return d.take(int64(s.Size))
+		return d.keep(d.take(int64(s.Size)))
 	case "bytes":
-		return d.bytes()
+		return d.keep(d.bytes())
 	case "string":
-		return string(d.bytes())
+		return string(d.keep(d.bytes()))
 	case "union":
 		if i := d.long(); i >= 0 && i < int64(len(s.union)) {
 			return d.value(&s.union[i])
@@ -292,6 +311,7 @@ func (d *decoder) value(s *schema) any {
 		d.blocks(func() { items = append(items, d.value(s.Items)) })
 		return items
 	case "record":
+		d.reserve(recordBytes)
 		r := make(Record, len(s.Fields))
 		for i := range s.Fields {
 			r[s.Fields[i].ID] = d.value(&s.Fields[i].Type)

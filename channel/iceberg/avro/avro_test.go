@@ -3,6 +3,7 @@ package avro
 import (
 	"bytes"
 	"reflect"
+	"strings"
 	"testing"
 )
 
@@ -21,11 +22,11 @@ func TestRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := Read(file); err != nil || !reflect.DeepEqual(got, testRecords) {
+	if got, err := Read(file, 1<<20); err != nil || !reflect.DeepEqual(got, testRecords) {
 		t.Errorf("got %v, %v", got, err)
 	}
 	for n := range len(file) {
-		if got, _ := Read(file[:n]); got != nil {
+		if got, _ := Read(file[:n], 1<<20); got != nil {
 			t.Errorf("the first %d bytes hold %v", n, got)
 		}
 	}
@@ -39,13 +40,28 @@ func TestReadBoundsAllBlocksTogether(t *testing.T) {
 	file, _ := Write(testSchema, nil, []Record{{1: int64(0), 3: Record{4: true, 5: make([]byte, maxUnpacked/4)}}})
 	sync := file[len(file)-syncSize:]
 	block := file[bytes.Index(file, sync)+syncSize:]
-	if got, err := Read(append(file, bytes.Repeat(block, 4)...)); err == nil {
+	if got, err := Read(append(file, bytes.Repeat(block, 4)...), 1<<30); err == nil {
 		t.Errorf("Read has unpacked %d large blocks", len(got))
+	}
+}
+
+func TestReadBoundsWhatSmallFilesBecome(t *testing.T) {
+	for name, c := range map[string]struct {
+		schema  string
+		records []Record
+	}{
+		"records without bytes": {`{"type":"record"}`, make([]Record, 5000)},
+		"a large schema":        {`{"type":"record","fields":[{"type":[` + strings.Repeat(`"",`, maxSchema) + `""]}]}`, nil},
+	} {
+		file, err := Write(c.schema, nil, c.records)
+		if _, readErr := Read(file, 1<<20); err != nil || readErr == nil {
+			t.Errorf("%s: got %v and %v", name, err, readErr)
+		}
 	}
 }
 
 func FuzzRead(f *testing.F) {
 	file, _ := Write(testSchema, nil, testRecords)
 	f.Add(file)
-	f.Fuzz(func(_ *testing.T, file []byte) { _, _ = Read(file) })
+	f.Fuzz(func(_ *testing.T, file []byte) { _, _ = Read(file, 1<<20) })
 }

@@ -13,6 +13,12 @@ import (
 	"shardstream/channel/iceberg/avro"
 )
 
+// These limits bound the memory of what is read, because other writers can replace any file of a table (D8).
+const (
+	entryMemory = 6 << 10   // an entry that Write has made takes 5 KiB with the longest path
+	fileMemory  = 128 << 20 // a list of about 50,000 manifests
+)
+
 // The field ids of a manifest list.
 const (
 	manifestPath, manifestLength, specID, addedSnapshot = 500, 501, 502, 503
@@ -129,7 +135,7 @@ func (l Layout) Added(s Snapshot, f DataFile) Entry {
 // Existing returns the entries of a manifest that Write has made, for use in a later manifest.
 // They keep their sequence numbers, because these decide which delete files apply to them.
 func (m Manifest) Existing(content []byte) ([]Entry, error) {
-	records, err := avro.Read(content)
+	records, err := avro.Read(content, min(m.Files()*entryMemory, fileMemory))
 	if err != nil {
 		return nil, err
 	}
@@ -193,7 +199,7 @@ func (l Layout) Write(path string, s Snapshot, entries []Entry) ([]byte, Manifes
 
 // ReadList returns the items of a manifest list.
 func ReadList(content []byte) ([]Manifest, error) {
-	records, err := avro.Read(content)
+	records, err := avro.Read(content, fileMemory)
 	list := make([]Manifest, len(records))
 	for i, r := range records {
 		list[i] = Manifest(r)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"syscall"
 
 	"shardstream/channel"
 	"shardstream/channel/keys"
@@ -57,8 +58,8 @@ func (l Letters) Write(ctx context.Context, r *pb.ChannelRange, letters []channe
 // writes a test object, because some stores accept the key and ignore it.
 func (l Letters) Check(ctx context.Context) error {
 	c := l.Keys.Channel
-	if err := l.Bucket.Check(ctx); err != nil || c.Settings.KmsKeyId == "" {
-		return definite(err)
+	if err := checkBucket(ctx, l.Bucket, "ErrorOutputPrefix", l.Keys.DeadLetters); err != nil || c.Settings.KmsKeyId == "" {
+		return err
 	}
 	key := c.Settings.DeadLetterPrefix + "encryption-test-" + c.Id
 	test := newObject(ctx, l.Bucket, key, "NONE", bucket.Options{KMSKey: c.Settings.KmsKeyId})
@@ -72,6 +73,22 @@ func (l Letters) Check(ctx context.Context) error {
 		return &channel.Fatal{Reason: "the store does not encrypt objects with KMS keys: create the channel without EncryptionConfiguration"}
 	}
 	return err
+}
+
+// checkBucket returns an error unless the bucket can take the keys that a member of the settings gives.
+// One key is enough, because all have the same length.
+func checkBucket(ctx context.Context, b bucket.Store, member string, keyOf func(*pb.ChannelRange) (string, error)) error {
+	if err := b.Check(ctx); err != nil {
+		return definite(err)
+	}
+	key, err := keyOf(&pb.ChannelRange{})
+	if err != nil {
+		return err
+	}
+	if _, err := b.Head(ctx, key); errors.Is(err, syscall.ENAMETOOLONG) {
+		return &channel.Fatal{Reason: "shorten " + member + ": " + err.Error()}
+	}
+	return nil
 }
 
 // definite makes a store's refusal fatal.

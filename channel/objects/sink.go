@@ -32,7 +32,9 @@ type Sink struct {
 	DeadLetters channel.DeadLetters
 }
 
-func (s Sink) Check(ctx context.Context) error { return definite(s.Bucket.Check(ctx)) }
+func (s Sink) Check(ctx context.Context) error {
+	return checkBucket(ctx, s.Bucket, "OutputKeyTemplate", s.Keys.Object)
+}
 
 func (s Sink) Deliver(ctx context.Context, round channel.Round) (channel.Result, error) {
 	var mu sync.Mutex

@@ -166,6 +166,28 @@ func TestCheckFindsAStoreThatIgnoresKMS(t *testing.T) {
 	}
 }
 
+// The settings can't be changed later, so such a channel could never deliver.
+func TestCheckFindsKeysThatADirectoryCannotStore(t *testing.T) {
+	const suffix = len("-364b5f1a-000007-00000000000000000042")
+	for template, fits := range map[string]bool{
+		strings.Repeat("a", 255) + "/" + strings.Repeat("b", 255-suffix): true,
+		strings.Repeat("a", 256) + "/b":                                  false,
+		strings.Repeat("b", 256-suffix):                                  false,
+	} {
+		s, _ := newSink(t.TempDir(), "JSON", "NONE")
+		s.Keys.Channel.Settings.GetObjects().KeyTemplate = template
+		_, err := s.Deliver(t.Context(), roundOf(0, "1"))
+		if _, fatal := errors.AsType[*channel.Fatal](s.Check(t.Context())); fatal == fits || (err == nil) != fits {
+			t.Errorf("%d bytes: fatal is %v, and the delivery returns %v", len(template), fatal, err)
+		}
+	}
+	_, letters := newSink(t.TempDir(), "JSON", "NONE")
+	letters.Keys.Channel.Settings.DeadLetterPrefix = strings.Repeat("a", 200)
+	if _, fatal := errors.AsType[*channel.Fatal](letters.Check(t.Context())); !fatal {
+		t.Error("the check accepts a prefix with which the first dead letter stops the channel")
+	}
+}
+
 const sample = `{"id":1234567,"time":"2026-12-24T08:00:00.123Z","user":{"name":"Zoë \"Z\" \u00e9","tags":["a", "b"],"paid":true,"ref":null},` +
 	`"price":-12.5e+3,"url":"https://shop.example.org/products/1234567?campaign=winter","items":[{},[],0,false]}`
 

@@ -9,6 +9,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"time"
 
 	"shardstream/internal/durable"
@@ -72,9 +74,17 @@ type dirStore struct {
 	uploads string // unfinished objects are outside the bucket, so that no reader's pattern matches them
 }
 
+// maxName is the longest file name on Linux, in bytes.
+const maxName = 255
+
 func checkKey(key string) error {
 	if !filepath.IsLocal(key) {
 		return fmt.Errorf("the key %q leaves its bucket: %w", key, fs.ErrPermission)
+	}
+	for name := range strings.SplitSeq(key, "/") {
+		if len(name) > maxName {
+			return fmt.Errorf("%w: the bucket is a directory, so each part of a key between slashes can have %d bytes, but one has %d", syscall.ENAMETOOLONG, maxName, len(name))
+		}
 	}
 	return nil
 }

@@ -156,7 +156,12 @@ func offsets(ranges []*pb.ChannelRange) (list []string) {
 	return list
 }
 
-// describe returns an error as one short line of valid UTF-8, which a command needs.
+// describe returns an error as one short line of valid UTF-8, which a command needs. It drops the middle
+// of a long text, because the cause comes last.
 func describe(err error) string {
-	return strings.Join(strings.Fields(strings.ToValidUTF8(fmt.Sprintf("%.1000s", err.Error()), "?")), " ")
+	line := []rune(strings.Join(strings.Fields(err.Error()), " ")) // replaces invalid bytes
+	if len(line) > 1000 {
+		return string(line[:498]) + "..." + string(line[len(line)-498:])
+	}
+	return string(line)
 }

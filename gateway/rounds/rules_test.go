@@ -1,10 +1,13 @@
 package rounds
 
 import (
+	"errors"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -99,5 +102,12 @@ func TestPause(t *testing.T) {
 		if got := backoff(failures); got != seconds*time.Second {
 			t.Errorf("the backoff after %d failures is %v", failures, got)
 		}
+	}
+}
+
+func TestDescribeKeepsTheCauseAfterALongKey(t *testing.T) {
+	got := describe(errors.New("can't write s3://lake/" + strings.Repeat("é", 1024) + ":\nKeyTooLongError"))
+	if !strings.HasPrefix(got, "can't write") || !strings.HasSuffix(got, ": KeyTooLongError") || !utf8.ValidString(got) || utf8.RuneCountInString(got) > 1000 {
+		t.Error(got)
 	}
 }

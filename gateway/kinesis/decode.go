@@ -10,13 +10,13 @@ import (
 )
 
 // maxDepth limits the nesting of a body, and so the depth of recursion. The API's
-// deepest input has three levels.
+// deepest input has seven levels.
 const maxDepth = 64
 
-// maxElements limits how many elements of a list or map Decode keeps; valid inputs have far fewer.
-// Decode only checks the types of the rest. Otherwise a list of nulls would need 20 times the memory
-// of its body.
-const maxElements = 10000
+// maxElements limits how many elements of a list or map Decode keeps. It is one more than the longest
+// valid list, so that Validate refuses a list that was cut. Decode only checks the types of the rest.
+// Otherwise a list of nulls would need 20 times the memory of its body.
+const maxElements = 10001
 
 type tokenKind uint8
 

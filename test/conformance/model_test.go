@@ -152,6 +152,7 @@ var shapes = func() map[string]shape {
 		}},
 		"QueueStreams":    streams,
 		"QueueAttributes": {kind: aStructure, valid: m{}},
+		"QueuePosition":   {kind: aStructure, valid: m{"Type": "LATEST"}},
 		"Visibility":      number(30, 0, 43200),
 
 		"StreamName":   name("<S>"),
@@ -218,31 +219,115 @@ var shapes = func() map[string]shape {
 	}
 }()
 
-// inner lists the members of nested structures, by the name of the enclosing member.
+// inner lists the members of nested structures, by the name of the enclosing shape.
 var inner = map[string]string{
 	"Entries":                            "ReceiptHandle*",
 	"QueueAttributes":                    "VisibilityTimeoutSeconds:Visibility",
-	"StreamConfigurationList":            "StreamARN* StartingPosition",
+	"QueueStreams":                       "StreamARN* StartingPosition:QueuePosition",
+	"QueuePosition":                      "Type*:QueuePositionType Timestamp",
 	"StreamFilter":                       "StreamARN* StreamCreationTimestamp:Timestamp",
 	"StreamModeDetails":                  "StreamMode*:StreamMode",
 	"ShardFilter":                        "Type*:ShardFilterType ShardId Timestamp",
 	"StartingPosition":                   "Type*:ShardIteratorType SequenceNumber Timestamp",
 	"MinimumThroughputBillingCommitment": "Status*:CommitmentStatus",
 	"Records":                            "Data* PartitionKey* ExplicitHashKey:HashKey",
+
+	"ChannelStreams":                   "StreamARN* RecordConfiguration*",
+	"RecordConfiguration":              "RecordFormatType* GSRSchemaARN",
+	"S3DestinationConfiguration":       "DataFreshnessInSeconds DeadLetterQueueS3Configuration StorageConfiguration*",
+	"StorageConfiguration":             "BucketARN* ExpectedBucketOwner* OutputKeyTemplate StorageClass CompressionType*",
+	"DeadLetterQueueS3Configuration":   "BucketARN* ExpectedBucketOwner* ErrorOutputPrefix",
+	"S3TablesDestinationConfiguration": "DataFreshnessInSeconds DeadLetterQueueS3Configuration* S3TablesConfigurationList*",
+	"S3TablesConfigurationList":        "TableBucketARN* Namespace*:TableName TableName* CompressionType*:TableCompression PartitionSpec",
+	"PartitionSpec":                    "PartitionFields*",
+	"PartitionFields":                  "Transform* SourceName*",
+	"EncryptionConfiguration":          "EncryptionType*:ChannelEncryption KeyId*",
+	"LoggingConfiguration":             "CloudWatchLogs*",
+	"CloudWatchLogs":                   "Enabled*:Boolean LogGroupName LogStreamName",
+	"DestinationUpdate":                "DataFreshnessInSeconds*",
 }
 
 func init() {
 	shapes["StreamMode"] = enum("PROVISIONED", "ON_DEMAND")
 	shapes["RecordDistributionStrategy"] = enum("AUTO", "USER_PARTITION_KEY")
 	shapes["ShardFilterType"] = enum("AFTER_SHARD_ID", "AT_TRIM_HORIZON", "FROM_TRIM_HORIZON", "AT_LATEST", "AT_TIMESTAMP", "FROM_TIMESTAMP")
+	shapes["QueuePositionType"] = enum("TRIM_HORIZON", "LATEST", "AT_TIMESTAMP")
 	shapes["CommitmentStatus"] = enum("ENABLED", "DISABLED")
+	maps.Copy(shapes, channelShapes())
+}
+
+func channelShapes() map[string]shape {
+	structure := func(valid m) shape { return shape{kind: aStructure, valid: valid} }
+	structures := func(item m, most int) shape {
+		return shape{kind: aList, valid: list{item}, bad: []violation{
+			{list{}, "", []string{notLess("length", 1)}},
+			{repeated(most+1, item), "", []string{notMore("length", most)}},
+		}}
+	}
+	// bounded is like text, for a pattern that also limits the length.
+	bounded := func(valid string, longest int, p string) shape {
+		s := text(valid, valid, longest, p, "x")
+		s.bad[1].constraints = []string{pattern(p), notMore("length", longest)}
+		return s
+	}
+	const (
+		arn    = "arn:aws:kinesis:us-east-1:000000000000:channel/c"
+		role   = "arn:aws:iam::000000000000:role/r"
+		schema = "arn:aws:glue:us-east-1:000000000000:schema/r/s"
+	)
+	owner := bounded("000000000000", 12, `\d{12}`)
+	for _, i := range []int{0, 2} { // the short values
+		owner.bad[i].constraints = []string{pattern(`\d{12}`), notLess("length", 12)}
+	}
+	logStream := text("s", "s", 512, `[^:*]*`, "a:b")
+	logStream.bad[2].constraints = []string{notLess("length", 1)} // the pattern matches the empty string
+	record, hour := m{"RecordFormatType": "GSR_JSON"}, m{"Transform": "TIME_HOUR", "SourceName": "time"}
+	objects, logs := with(lake(), "CompressionType", "NONE"), m{"Enabled": false}
+	return map[string]shape{
+		"ChannelName":             shapes["QueueName"],
+		"ChannelARN":              text(arn, arn, 2048, `arn:aws.*:kinesis:.*:\d{12}:channel/\S+`, "<ARN>"),
+		"ServiceExecutionRoleARN": text(role, role, 512, `arn:aws[-a-z0-9]*:iam::\d{12}:role/[a-zA-Z_0-9+=,.@\-_/]+`, "r"),
+		"GSRSchemaARN":            text(schema, schema, 512, `arn:aws[-a-z0-9]*:glue:[-a-z0-9]+:\d{12}:schema/[-a-zA-Z0-9_$#.]+/[-a-zA-Z0-9_$#.]+`, "r/s"),
+		"BucketARN":               bounded("arn:aws:s3:::lake", 2048, `arn:aws[-a-z0-9]*:s3:::[a-z0-9._-]{3,63}`),
+		"TableBucketARN":          bounded("arn:aws:s3tables:r:000000000000:bucket/lake", 2048, `arn:aws[-a-z0-9]*:s3tables:[-a-z0-9]+:\d{12}:bucket/[a-z0-9_-]{3,63}`),
+		"ExpectedBucketOwner":     owner,
+		"OutputKeyTemplate":       text("k", "k", 1024, `[0-9A-Za-z!\-_'.*()\/=:{}]+`, "a b"),
+		"ErrorOutputPrefix":       text("k", "k", 512, `[0-9A-Za-z!\-_'.*()\/]+`, "a=b"),
+		"TableName":               text("t", "t", 255, `[0-9a-z_]+`, "T"),
+		"SourceName":              text("c", "c", 255, `[a-zA-Z0-9\.\_]+`, "a-b"),
+		"LogGroupName":            text("g", "g", 512, `[\.\-_/#A-Za-z0-9]+`, "a b"),
+		"LogStreamName":           logStream,
+		"DataFreshnessInSeconds":  number(300, -1, -1),
+
+		"RecordFormatType":  enum("GSR_JSON", "JSON", "STRING", "BYTE_ARRAY"),
+		"StorageClass":      enum("STANDARD", "INTELLIGENT_TIERING", "GLACIER_IR"),
+		"CompressionType":   enum("NONE", "GZIP", "ZSTD"),
+		"TableCompression":  enum("NONE", "ZSTD", "SNAPPY"),
+		"Transform":         enum("TIME_HOUR"),
+		"ChannelEncryption": enum("KMS"),
+
+		"StreamFilter":                     structures(m{"StreamARN": "<ARN>"}, 10000),
+		"ChannelStreams":                   structures(m{"StreamARN": "<ARN>", "RecordConfiguration": record}, 10000),
+		"RecordConfiguration":              structure(record),
+		"S3DestinationConfiguration":       structure(m{"StorageConfiguration": objects}),
+		"StorageConfiguration":             structure(objects),
+		"DeadLetterQueueS3Configuration":   structure(lake()),
+		"S3TablesDestinationConfiguration": structure(m{"DeadLetterQueueS3Configuration": lake(), "S3TablesConfigurationList": list{clickTable()}}),
+		"S3TablesConfigurationList":        structures(clickTable(), 10000),
+		"PartitionSpec":                    structure(m{"PartitionFields": list{hour}}),
+		"PartitionFields":                  structures(hour, 10),
+		"EncryptionConfiguration":          structure(m{"EncryptionType": "KMS", "KeyId": "key"}),
+		"LoggingConfiguration":             structure(m{"CloudWatchLogs": logs}),
+		"CloudWatchLogs":                   structure(logs),
+		"DestinationUpdate":                structure(m{"DataFreshnessInSeconds": 300}),
+	}
 }
 
 // operation describes the input of an operation. Members with "*" are required. The shape of a
 // member is named after ":", or has the name of the member.
 type operation struct {
 	name    string
-	address string // optional member that a valid call needs to name its resource, or ""
+	address string // optional member that a valid call needs, mostly to name its resource, or ""
 	members string
 	class   string // exception for a valid call; "": the call succeeds
 }
@@ -251,14 +336,18 @@ var operations = []operation{
 	{"AcknowledgeDeadLetterQueueRecords", "", "QueueARN* Entries*", notFound},
 	{"AcknowledgeQueueRecords", "", "QueueARN* Entries*", notFound},
 	{"AddTagsToStream", "StreamName", "StreamName Tags*:TagMap StreamARN StreamId", notFound},
+	// The call is refused after the model's checks, because GSR_JSON without a schema fits no destination.
+	{"CreateChannel", "", "ChannelName* ServiceExecutionRoleARN* StreamConfigurationList*:ChannelStreams S3DestinationConfiguration S3TablesDestinationConfiguration EncryptionConfiguration Tags:TagMap LoggingConfiguration", validation},
 	{"CreateQueue", "", "QueueName* StreamConfigurationList*:QueueStreams QueueAttributes Tags:TagMap", notFound},
 	{"CreateStream", "", "StreamName* ShardCount StreamModeDetails Tags:TagMap WarmThroughputMiBps:Throughput MaxRecordSizeInKiB RecordDistributionStrategy", resourceInUse},
 	{"DecreaseStreamRetentionPeriod", "StreamName", "StreamName RetentionPeriodHours*:RetentionHours StreamARN StreamId", notFound},
+	{"DeleteChannel", "", "ChannelARN*", notFound},
 	{"DeleteQueue", "", "QueueARN*", notFound},
 	{"DeleteResourcePolicy", "", "ResourceARN* StreamId", notFound},
 	{"DeleteStream", "StreamName", "StreamName EnforceConsumerDeletion:Boolean StreamARN StreamId", notFound},
 	{"DeregisterStreamConsumer", "ConsumerARN", "StreamARN ConsumerName ConsumerARN StreamId", notFound},
 	{"DescribeAccountSettings", "", "", ""},
+	{"DescribeChannel", "", "ChannelARN*", notFound},
 	{"DescribeLimits", "", "", ""},
 	{"DescribeQueue", "", "QueueARN*", notFound},
 	{"DescribeStream", "StreamName", "StreamName Limit:Limit10000 ExclusiveStartShardId:ShardId StreamARN StreamId", notFound},
@@ -270,7 +359,8 @@ var operations = []operation{
 	{"GetResourcePolicy", "", "ResourceARN* StreamId", notFound},
 	{"GetShardIterator", "StreamName", "StreamName ShardId* ShardIteratorType* StartingSequenceNumber:SequenceNumber Timestamp StreamARN StreamId", notFound},
 	{"IncreaseStreamRetentionPeriod", "StreamName", "StreamName RetentionPeriodHours*:RetentionHours StreamARN StreamId", notFound},
-	{"ListQueues", "", "MaxResults:Limit10000 NextToken StreamFilter:QueueStreams", ""},
+	{"ListChannels", "", "MaxResults:Limit10000 NextToken StreamFilter", ""},
+	{"ListQueues", "", "MaxResults:Limit10000 NextToken StreamFilter", ""},
 	{"ListShards", "StreamName", "StreamName NextToken ExclusiveStartShardId:ShardId MaxResults:Limit10000 StreamCreationTimestamp:Timestamp ShardFilter StreamARN StreamId", notFound},
 	{"ListStreamConsumers", "", "StreamARN* NextToken MaxResults:Limit10000 StreamCreationTimestamp:Timestamp StreamId", notFound},
 	{"ListStreams", "", "Limit:Limit10000 ExclusiveStartStreamName:StreamName NextToken", ""},
@@ -292,6 +382,7 @@ var operations = []operation{
 	{"TagResource", "", "Tags*:TagMap ResourceARN* StreamId", notFound},
 	{"UntagResource", "", "TagKeys*:TagKeyList ResourceARN* StreamId", notFound},
 	{"UpdateAccountSettings", "", "MinimumThroughputBillingCommitment*", ""},
+	{"UpdateChannel", "LoggingConfiguration", "ChannelARN* S3DestinationConfiguration:DestinationUpdate S3TablesDestinationConfiguration:DestinationUpdate LoggingConfiguration", notFound},
 	{"UpdateDeadLetterQueueRecordsVisibility", "", "QueueARN* Entries*", notFound},
 	{"UpdateMaxRecordSize", "StreamARN", "StreamARN StreamId MaxRecordSizeInKiB*", notFound},
 	{"UpdateQueue", "", "QueueARN* QueueAttributes*", notFound},
@@ -307,6 +398,7 @@ type field struct {
 	name     string
 	required bool
 	shape    shape
+	members  string // of a nested structure
 }
 
 func fields(members string) (all []field) {
@@ -320,7 +412,7 @@ func fields(members string) (all []field) {
 		if !known {
 			panic("no shape " + shapeName)
 		}
-		all = append(all, field{name, required, s})
+		all = append(all, field{name, required, s, inner[shapeName]})
 	}
 	return all
 }
@@ -423,19 +515,6 @@ func checkModel(c *caller, op operation) {
 	check.same("an unknown member", with(valid, "Unknown", m{"x": list{nil}}))
 	for _, f := range all {
 		check.member(f, f.name, pathOf(f.name))
-		if members, nested := inner[f.name]; nested {
-			if !f.required {
-				check.valid = with(valid, f.name, f.shape.valid)
-			}
-			path := pathOf(f.name)
-			if f.shape.kind == aList {
-				path += ".1.member"
-			}
-			for _, in := range fields(members) {
-				check.member(in, f.name+"."+in.name, path+"."+pathOf(in.name))
-			}
-			check.valid = valid
-		}
 	}
 }
 
@@ -452,12 +531,13 @@ type modelCheck struct {
 func (c *modelCheck) same(what string, in m) {
 	c.Helper()
 	a := c.call(c.op.name, in)
-	if c.op.class == "" && a.status != http.StatusOK || c.op.class != "" && (a.status != http.StatusBadRequest || a.body["__type"] != c.op.class) {
+	if c.op.class == "" && a.status != http.StatusOK || c.op.class != "" && (a.status != http.StatusBadRequest || a.body["__type"] != c.op.class) ||
+		strings.Contains(string(a.raw), "failed to satisfy constraint") {
 		c.Errorf("%s: %d %s, want %s", what, a.status, a.raw, c.op.class)
 	}
 }
 
-// member sends a member in each invalid form.
+// member sends a member, and each member inside it, in each invalid form.
 func (c *modelCheck) member(f field, at, path string) {
 	c.Helper()
 	null := with(c.valid, at, nil)
@@ -490,5 +570,15 @@ func (c *modelCheck) member(f field, at, path string) {
 			text = "1 validation error detected: "
 		}
 		c.refusal(fmt.Sprintf("%s = %.40v", at, bad.value), c.call(c.op.name, with(c.valid, at, bad.value)), validation, text+strings.Join(entries, "; "))
+	}
+	inside := *c
+	if !f.required {
+		inside.valid = with(c.valid, at, f.shape.valid)
+	}
+	if f.shape.kind == aList {
+		path += ".1.member"
+	}
+	for _, in := range fields(f.members) {
+		inside.member(in, at+"."+in.name, path+"."+pathOf(in.name))
 	}
 }

@@ -1,0 +1,23 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"shardstream/lag"
+)
+
+func TestChannelStatusNamesTheProblem(t *testing.T) {
+	for want, p := range map[string]*lag.Channel{
+		// The failures are old, because no gateway has tried since.
+		"no gateway delivers: start one without --no-deliver": {Unattended: true, Failures: 2, Error: "refused"},
+		"2 failures in a row: refused":                        {Failures: 2, Error: "refused"},
+		"shardId-000000000003 is unreadable: offline":         {Shards: []lag.ChannelShard{{Number: 3, Problem: "offline"}}},
+	} {
+		var out strings.Builder
+		err := printChannel(&out, &channelRow{Name: "raw", Status: "ACTIVE", Progress: p})
+		if line := strings.Split(out.String(), "\n")[1]; err != nil || strings.Join(strings.Fields(line), " ") != "PROBLEM "+want {
+			t.Errorf("got %q and %v, want the problem %q", line, err, want)
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package lag
+
+import (
+	"testing"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+func TestChannelIsUnattendedIfDueWorkWaitsForAMinute(t *testing.T) {
+	const recentMs = 40_000 // exactly a minute ago
+	w := newWorld(t)
+	for name, c := range map[string]struct {
+		change func(*pb.Channel)
+		want   bool
+	}{
+		"records are overdue":     {func(*pb.Channel) {}, true},
+		"records may still wait":  {func(c *pb.Channel) { c.Settings.FreshnessS = 40 }, false},
+		"nothing waits":           {func(c *pb.Channel) { c.Cursors = map[uint32]*pb.ChannelCursor{0: {Offset: 10}} }, false},
+		"the channel is new":      {func(c *pb.Channel) { c.CreatedMs = recentMs }, false},
+		"a gateway has delivered": {func(c *pb.Channel) { c.DeliveredMs = recentMs }, false},
+		"a gateway has failed":    {func(c *pb.Channel) { c.Error = &pb.ChannelError{AtMs: recentMs} }, false},
+		"a claim has just lapsed": {func(c *pb.Channel) { c.Round = &pb.ChannelRound{ClaimedUntilMs: recentMs} }, false},
+		"a round is abandoned": {func(c *pb.Channel) {
+			c.Round, c.Settings.FreshnessS = &pb.ChannelRound{ClaimedUntilMs: recentMs - 1}, 900
+		}, true},
+		"nobody checks the channel": {func(c *pb.Channel) { c.Status, c.Settings.FreshnessS = pb.ChannelStatus_CHANNEL_STATUS_CREATING, 900 }, true},
+		"the channel is FAILED":     {func(c *pb.Channel) { c.Status = pb.ChannelStatus_CHANNEL_STATUS_FAILED }, false},
+	} {
+		ch := &pb.Channel{Status: pb.ChannelStatus_CHANNEL_STATUS_ACTIVE, Settings: &pb.ChannelSettings{FreshnessS: 39}}
+		c.change(ch)
+		if got := w.MeasureChannel(t.Context(), w.Meta.ByName["left"], ch, w.nowMs); got.Unattended != c.want {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}

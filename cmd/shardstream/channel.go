@@ -82,7 +82,7 @@ type channelCreateCmd struct {
 
 func (channelCreateCmd) Help() string {
 	return `Waits until the channel is ACTIVE, which means that a gateway has checked the destination. If the check fails,
-the command prints the reason and deletes the channel. Objects of the formats json and string have one record per line.
+the command prints the reason and deletes the channel. The formats json and string end each record with a newline.
 
 AWS, and a server with --account-limits aws, need an on-demand stream and a freshness of 5 to 15 minutes.
 

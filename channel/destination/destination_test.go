@@ -2,14 +2,11 @@ package destination
 
 import (
 	"errors"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -34,37 +31,11 @@ func TestMistakesGetOneLineWithoutSecrets(t *testing.T) {
 		{"access-key", "aws-credentials: true, access-key", "give either"},
 		{"[lake, team-*]", "[]", "list the allowed buckets"},
 		{"team-*", "s3://team", "not a bucket's name"},
-		{"buckets", "checksum: sha1, buckets", "md5 or crc32c"},
 		{"buckets", "catalog: {token: hush}, buckets", "the catalog's URLs"},
 	} {
 		_, err := Parse(t.Context(), []byte(strings.Replace(roles, c[0], c[1], 1)), "")
 		if err == nil || !strings.Contains(err.Error(), c[2]) || strings.Contains(err.Error(), "hush") || strings.Contains(err.Error(), "\n") {
 			t.Errorf("with %q: got %v, want %q", c[1], err, c[2])
-		}
-	}
-}
-
-func TestRoleChoosesTheChecksum_D3(t *testing.T) {
-	headers := make(chan http.Header, 1)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("X-Amz-Checksum-Crc32c", r.Header.Get("X-Amz-Checksum-Crc32c"))
-		headers <- r.Header
-	}))
-	defer server.Close()
-	const md5, crc32c = "JfnnlDI7RTiF9RgfG2JNCw==", "4waSgw==" // of 123456789
-	for option, want := range map[string]string{"": md5, ", checksum: md5": md5, ", checksum: crc32c": crc32c} {
-		set, err := Parse(t.Context(), []byte(strings.Replace(roles, `"http://s3"`, `"`+server.URL+`"`+option, 1)), "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		u := set.roles[lake].server.Open("lake", "").Upload(t.Context(), "k", bucket.Options{})
-		_, err = u.Write([]byte("123456789"))
-		if err := errors.Join(err, u.Commit(true)); err != nil {
-			t.Fatal(err)
-		}
-		u.Close()
-		if h := <-headers; h.Get("Content-MD5")+h.Get("X-Amz-Checksum-Crc32c") != want {
-			t.Errorf("with %q: got %v, want only the checksum %s", option, h, want)
 		}
 	}
 }

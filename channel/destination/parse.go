@@ -2,7 +2,6 @@ package destination
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +26,6 @@ import (
 //	    secret-key: 3dUyGkq...
 //	    buckets: [lake, team-a-*]            # also those that hold the files of tables
 //	    check-owner: true                    # send ExpectedBucketOwner; default: only to aws
-//	    checksum: crc32c                     # of uploads; default: crc32c at aws, else md5
 //	    catalog: {url: "https://catalog.example.org", token: ..., warehouse: lake}  # default: none
 //
 // For OAuth2, a catalog has credential, and optionally token-url and scope, in place of token.
@@ -44,7 +42,6 @@ type entry struct {
 	AWSCredentials bool     `yaml:"aws-credentials"`
 	Buckets        []string `yaml:"buckets"`
 	CheckOwner     *bool    `yaml:"check-owner"`
-	Checksum       string   `yaml:"checksum"`
 	Catalog        Catalog  `yaml:"catalog"`
 }
 
@@ -100,8 +97,6 @@ func (e entry) role(ctx context.Context) (_ *Role, err error) {
 		return nil, errors.New("the endpoint must be aws, http://HOST:PORT, https://HOST:PORT or file:///DIR")
 	case hasKeys != (e.SecretKey != "") || !isDir && hasKeys == e.AWSCredentials:
 		return nil, errors.New("give either access-key and secret-key, or aws-credentials: true")
-	case e.Checksum != "" && e.Checksum != "md5" && e.Checksum != "crc32c":
-		return nil, errors.New("the checksum must be md5 or crc32c")
 	case len(e.Buckets) == 0:
 		return nil, errors.New(`list the allowed buckets, or give buckets: ["*"]`)
 	case e.Catalog != Catalog{} && !isServer(e.Catalog.URL) || e.Catalog.TokenURL != "" && !isServer(e.Catalog.TokenURL):
@@ -121,9 +116,9 @@ func (e entry) role(ctx context.Context) (_ *Role, err error) {
 		return r, nil
 	}
 	if e.Endpoint == "aws" {
-		e.Endpoint, e.Checksum = "", cmp.Or(e.Checksum, "crc32c")
+		e.Endpoint = ""
 	}
-	r.server, err = bucket.NewS3(ctx, bucket.S3Config{Endpoint: e.Endpoint, Region: e.Region, AccessKey: e.AccessKey, SecretKey: e.SecretKey, CRC32C: e.Checksum == "crc32c"})
+	r.server, err = bucket.NewS3(ctx, bucket.S3Config{Endpoint: e.Endpoint, Region: e.Region, AccessKey: e.AccessKey, SecretKey: e.SecretKey})
 	return r, err
 }
 

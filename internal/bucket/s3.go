@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/md5"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -35,9 +33,9 @@ const (
 
 type s3Bucket struct {
 	client       *s3.Client
-	name, prefix string // prefix is empty or ends with a slash
-	maxGet       int64  // in bytes
-	crc32c       bool   // see S3Config
+	name, prefix string          // prefix is empty or ends with a slash
+	maxGet       int64           // in bytes
+	sums         *checksumChoice // of the server
 }
 
 func openS3(ctx context.Context, location, endpoint string) (Bucket, error) {
@@ -49,30 +47,28 @@ func openS3(ctx context.Context, location, endpoint string) (Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &s3Bucket{name: name, prefix: prefix, client: client, maxGet: math.MaxInt64 - 1}, nil
+	return &s3Bucket{name: name, prefix: prefix, client: client, maxGet: math.MaxInt64 - 1, sums: new(checksumChoice)}, nil
 }
 
 // S3Config names an S3-compatible server. Empty fields come from AWS's variables and profiles.
 type S3Config struct {
 	Endpoint, Region     string
 	AccessKey, SecretKey string
-	// CRC32C protects an Upload with that checksum, and not with MD5. It is much faster, but not all servers know it.
-	CRC32C bool
 }
 
 // NewS3 returns a server for callers that have their own backoff. It makes three attempts per request.
 func NewS3(ctx context.Context, c S3Config) (Server, error) {
 	client, err := newClient(ctx, c, 3)
-	return s3Server{client, c.CRC32C}, err
+	return s3Server{client, new(checksumChoice)}, err
 }
 
 type s3Server struct {
 	client *s3.Client
-	crc32c bool
+	sums   *checksumChoice
 }
 
 func (s s3Server) Open(name, owner string) Store {
-	b := &s3Bucket{client: s.client, name: name, maxGet: maxStoreGet, crc32c: s.crc32c}
+	b := &s3Bucket{client: s.client, name: name, maxGet: maxStoreGet, sums: s.sums}
 	if owner != "" {
 		b.client = s3.New(s.client.Options(), s3.WithAPIOptions(smithyhttp.SetHeaderValue("X-Amz-Expected-Bucket-Owner", owner)))
 	}
@@ -131,15 +127,12 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 			r.status = answer.HTTPStatusCode()
 		}
 		err = r
+	} else if _, cause, ok := strings.Cut(err.Error(), "get identity: "); ok { // the SDK has no type for this error
+		err = fmt.Errorf("found no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a profile (%s)", cause)
 	} else if call, ok := errors.AsType[*url.Error](err); ok {
 		err = call.Err
 	}
 	return fmt.Errorf("can't %s s3://%s/%s%s: %w", action, b.name, b.prefix, key, err)
-}
-
-func contentMD5(content []byte) *string {
-	sum := md5.Sum(content)
-	return new(base64.StdEncoding.EncodeToString(sum[:]))
 }
 
 func (b *s3Bucket) Put(ctx context.Context, key string, content []byte) error {

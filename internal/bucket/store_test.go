@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -74,9 +75,15 @@ func TestUploadsToDirectory(t *testing.T) {
 }
 
 func TestLakeUploads(t *testing.T) {
-	url := lake.StartS3(t, "data").URL
+	url := lake.StartS3(t, "data", "md5").URL
 	s := newS3Server(t, url, lake.SecretKey).Open("data", "")
 	checkUploads(t, s)
+	if s.(*s3Bucket).sums.next() != onlyCRC32C {
+		t.Error("the uploads did not change to CRC32C")
+	}
+	withMD5 := newS3Server(t, url, lake.SecretKey).Open("md5", "")
+	withMD5.(*s3Bucket).sums.Store(int32(onlyMD5))
+	checkUploads(t, withMD5)
 	if left, err := s.(*s3Bucket).client.ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: new("data")}); err != nil || len(left.Uploads) > 0 {
 		t.Errorf("unfinished uploads: %v, %v", left, err)
 	}
@@ -92,26 +99,55 @@ func TestLakeUploads(t *testing.T) {
 	}
 }
 
-func withCRC32C(s Store) Store {
-	s.(*s3Bucket).crc32c = true
-	return s
-}
-
-func TestLakeUploadsWithCRC32C(t *testing.T) {
-	checkUploads(t, withCRC32C(newS3Server(t, lake.StartS3(t, "data").URL, lake.SecretKey).Open("data", "")))
-}
-
-func TestUploadFailsIfTheServerIgnoresCRC32C_D3(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body)
-		_, _ = io.WriteString(w, "<Result><UploadId>1</UploadId></Result>")
-	}))
-	defer server.Close()
-	s := withCRC32C(newS3Server(t, server.URL, "secret").Open("b", ""))
-	for _, size := range []int{1, PartSize + 1} {
-		if err := upload(t, s, "k", make([]byte, size), Options{}, true); err == nil || !strings.Contains(err.Error(), "ignores CRC32C") {
-			t.Errorf("%d bytes: got %v", size, err)
+// Each step is an upload to a server that confirms, ignores or refuses CRC32C.
+func TestUploadsUseAChecksumThatTheServerVerifies_D3(t *testing.T) {
+	type step struct {
+		server, sent string
+		fails        bool
+	}
+	const md5, crc32c = "JfnnlDI7RTiF9RgfG2JNCw==", "4waSgw==" // of 123456789
+	for _, steps := range [][]step{
+		{{"confirms", md5 + crc32c, false}, {"confirms", crc32c, false}, {"ignores", crc32c, true}, {"confirms", md5, false}, {"confirms", md5, false}},
+		{{"ignores", md5 + crc32c, false}, {"ignores", md5, false}},
+		{{"refuses", md5 + crc32c, true}, {"refuses", md5, false}},
+	} {
+		behaviour, sent := make(chan string, 1), make(chan string, 1)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			crc := r.Header.Get("X-Amz-Checksum-Crc32c")
+			sent <- r.Header.Get("Content-MD5") + crc
+			if b := <-behaviour; b == "confirms" {
+				w.Header().Set("X-Amz-Checksum-Crc32c", crc)
+			} else if b == "refuses" && crc != "" {
+				w.WriteHeader(http.StatusBadRequest)
+			}
+		}))
+		defer server.Close()
+		s := newS3Server(t, server.URL, "secret")
+		for i, step := range steps {
+			behaviour <- step.server
+			err := upload(t, s.Open("b", ""), "k", []byte("123456789"), Options{}, true)
+			if got := <-sent; got != step.sent || (err != nil) != step.fails {
+				t.Errorf("step %d of %v: sent %s, and got %v", i, steps, got, err)
+			}
 		}
+	}
+}
+
+func TestMissingCredentialsAreNamed(t *testing.T) {
+	for _, v := range os.Environ() {
+		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
+	t.Setenv("AWS_CONFIG_FILE", os.DevNull)
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", os.DevNull)
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	b, err := Open(t.Context(), "s3://b", "http://127.0.0.1:1")
+	if err == nil {
+		_, err = b.Get(t.Context(), "k")
+	}
+	if err == nil || !strings.Contains(err.Error(), "set AWS_ACCESS_KEY_ID") {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -3,10 +3,7 @@ package bucket
 import (
 	"bytes"
 	"context"
-	"encoding/base64"
-	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"io/fs"
 	"sync"
 	"time"
@@ -25,23 +22,6 @@ var partBuffers = sync.Pool{New: func() any { return new([PartSize]byte) }}
 // unsignedBody saves the SHA-256 of a body. The signature covers the body's checksum.
 var unsignedBody = s3.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
 
-// checksum returns the value for one of the two headers that protect a body.
-func (b *s3Bucket) checksum(body []byte) (md5, crc32c *string) {
-	if !b.crc32c {
-		return contentMD5(body), nil
-	}
-	sum := crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli))
-	return nil, new(base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, sum)))
-}
-
-// verified returns an error if the server has not checked the CRC32C that it got (D3).
-func verified(sent, answered *string) error {
-	if sent != nil && *sent != aws.ToString(answered) {
-		return errors.New("the server ignores CRC32C: give the role checksum: md5")
-	}
-	return nil
-}
-
 func (b *s3Bucket) Check(ctx context.Context) error {
 	// Unlike the answer to HEAD, this one has the store's reason for a refusal.
 	_, err := b.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: &b.name, MaxKeys: new(int32(1))})
@@ -57,7 +37,7 @@ func (b *s3Bucket) Head(ctx context.Context, key string) (Head, error) {
 }
 
 func (b *s3Bucket) Upload(ctx context.Context, key string, o Options) Upload {
-	u := &s3Upload{ctx: ctx, b: b, key: key, buffer: partBuffers.Get().(*[PartSize]byte)}
+	u := &s3Upload{ctx: ctx, b: b, key: key, sums: b.sums.next(), buffer: partBuffers.Get().(*[PartSize]byte)}
 	u.put = s3.PutObjectInput{Bucket: &b.name, Key: new(b.prefix + key), Metadata: o.Metadata}
 	if o.StorageClass != "STANDARD" { // some stores know no classes
 		u.put.StorageClass = types.StorageClass(o.StorageClass)
@@ -73,6 +53,7 @@ type s3Upload struct {
 	b      *s3Bucket
 	key    string
 	put    s3.PutObjectInput
+	sums   checksums
 	buffer *[PartSize]byte
 	used   int
 	id     *string // of the unfinished multipart upload
@@ -99,7 +80,7 @@ func (u *s3Upload) sendPart() error {
 			Bucket: u.put.Bucket, Key: u.put.Key, Metadata: u.put.Metadata, StorageClass: u.put.StorageClass,
 			ServerSideEncryption: u.put.ServerSideEncryption, SSEKMSKeyId: u.put.SSEKMSKeyId,
 		}
-		if u.b.crc32c {
+		if u.sums != onlyMD5 {
 			in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
 		}
 		out, err := u.b.client.CreateMultipartUpload(u.ctx, in)
@@ -109,7 +90,7 @@ func (u *s3Upload) sendPart() error {
 		u.id = out.UploadId
 	}
 	part, number := u.buffer[:u.used], new(int32(len(u.parts)+1))
-	md5, crc := u.b.checksum(part)
+	md5, crc := u.sums.of(part)
 	out, err := u.b.client.UploadPart(u.ctx, &s3.UploadPartInput{
 		Bucket: u.put.Bucket, Key: u.put.Key, UploadId: u.id, PartNumber: number, Body: bytes.NewReader(part), ContentMD5: md5, ChecksumCRC32C: crc,
 	}, unsignedBody)
@@ -117,7 +98,7 @@ func (u *s3Upload) sendPart() error {
 		return err
 	}
 	u.parts, u.used = append(u.parts, types.CompletedPart{PartNumber: number, ETag: out.ETag, ChecksumCRC32C: crc}), 0
-	return verified(crc, out.ChecksumCRC32C)
+	return u.b.sums.stored(u.sums, crc, out.ChecksumCRC32C)
 }
 
 func (u *s3Upload) Commit(replace bool) error {
@@ -136,12 +117,12 @@ func (u *s3Upload) Commit(replace bool) error {
 func (u *s3Upload) commit() error {
 	if u.id == nil {
 		u.put.Body = bytes.NewReader(u.buffer[:u.used])
-		u.put.ContentMD5, u.put.ChecksumCRC32C = u.b.checksum(u.buffer[:u.used])
+		u.put.ContentMD5, u.put.ChecksumCRC32C = u.sums.of(u.buffer[:u.used])
 		out, err := u.b.client.PutObject(u.ctx, &u.put, unsignedBody)
 		if err != nil {
 			return err
 		}
-		return verified(u.put.ChecksumCRC32C, out.ChecksumCRC32C)
+		return u.b.sums.stored(u.sums, u.put.ChecksumCRC32C, out.ChecksumCRC32C)
 	}
 	if err := u.sendPart(); err != nil {
 		return err
@@ -177,6 +158,7 @@ func (u *s3Upload) abort(ctx context.Context, id *string) {
 }
 
 func (u *s3Upload) Close() {
+	u.b.sums.failed(u.err)
 	if u.id != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), abortTimeout)
 		defer cancel()

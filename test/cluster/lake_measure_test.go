@@ -189,7 +189,9 @@ func discard(w http.ResponseWriter, r *http.Request) {
 	for err := error(nil); err == nil; {
 		_, err = r.Body.Read(buffer)
 	}
-	w.Header().Set("X-Amz-Checksum-Crc32c", r.Header.Get("X-Amz-Checksum-Crc32c"))
+	if !strings.HasPrefix(r.URL.Path, "/md5/") { // below that path, the store does not know CRC32C
+		w.Header().Set("X-Amz-Checksum-Crc32c", r.Header.Get("X-Amz-Checksum-Crc32c"))
+	}
 	if r.Method != http.MethodPut {
 		_, _ = io.WriteString(w, "<Result><UploadId>1</UploadId></Result>")
 	}
@@ -201,8 +203,8 @@ func discard(w http.ResponseWriter, r *http.Request) {
 func TestMeasureLakeDelivery(t *testing.T) {
 	s3, elsewhere := startMeasuredS3(t), httptest.NewServer(http.HandlerFunc(discard))
 	defer elsewhere.Close()
-	const role = "- {arn: 'arn:aws:iam::000000000000:role/%s', endpoint: '%s', aws-credentials: true, buckets: [lake], checksum: %s}\n"
-	text := fmt.Appendf(nil, "roles:\n"+role+role+role, "discard-crc32c", elsewhere.URL, "crc32c", "discard-md5", elsewhere.URL, "md5", "versitygw", s3.URL, "crc32c")
+	const role = "- {arn: 'arn:aws:iam::000000000000:role/%s', endpoint: '%s', aws-credentials: true, buckets: [lake]}\n"
+	text := fmt.Appendf(nil, "roles:\n"+role+role+role, "discard-crc32c", elsewhere.URL, "discard-md5", elsewhere.URL+"/md5", "versitygw", s3.URL)
 	roles := filepath.Join(t.TempDir(), "roles.yaml")
 	if err := os.WriteFile(roles, text, 0o600); err != nil {
 		t.Fatal(err)

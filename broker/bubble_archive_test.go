@@ -587,6 +587,24 @@ func TestBubbleArchiveRecoveredShard(t *testing.T) {
 	}, withArchive(b, testLocalTime))
 }
 
+// refound recovers the cluster from the first node's logs and a copy of its raft directory. It returns
+// the successor's id.
+func (a *archived) refound(oldRaft string) string {
+	c, n := a.c, a.c.nodes[0]
+	replica := metadata.ReplicaOn(a.meta(), stream.NodeID(n.name)).Id
+	c.nodes[1].killAndWait()
+	c.nodes[2].killAndWait()
+	n.expectErrors()
+	node := n.broker()
+	order := &pb.RefoundRequest{SuccessorId: uuid.NewString(), Founder: true, DiskId: node.identity.DiskID}
+	c.await("the node accepts the order", func() bool { _, err := node.recovery.Refound(a.ctx, order); return err == nil })
+	n.process.Wait()
+	must(c.t, errors.Join(os.RemoveAll(n.dir+"/raft"), os.CopyFS(n.dir+"/raft", os.DirFS(oldRaft))))
+	bringUp(n)
+	a.recoverFrom(n, replica)
+	return order.SuccessorId
+}
+
 // TestBubbleArchiveSuccessor_T2 recovers a cluster from metadata that is older than the log's start.
 // The successor must read all records, and delete none of the previous cluster's chunks.
 func TestBubbleArchiveSuccessor_T2(t *testing.T) {
@@ -600,18 +618,9 @@ func TestBubbleArchiveSuccessor_T2(t *testing.T) {
 		must(c.t, os.CopyFS(oldRaft, os.DirFS(n.dir+"/raft")))
 		a.add(50, time.Millisecond)
 		a.awaitTrimmed(60)
-		replica, previous := metadata.ReplicaOn(a.meta(), "n1").Id, c.state()
-		c.nodes[1].killAndWait()
-		c.nodes[2].killAndWait()
-		n.expectErrors()
-		node := n.broker()
-		order := &pb.RefoundRequest{SuccessorId: uuid.NewString(), Founder: true, DiskId: node.identity.DiskID}
-		c.await("the node accepts the order", func() bool { _, err := node.recovery.Refound(a.ctx, order); return err == nil })
-		n.process.Wait()
-		must(c.t, errors.Join(os.RemoveAll(n.dir+"/raft"), os.CopyFS(n.dir+"/raft", os.DirFS(oldRaft))))
+		previous := c.state()
 		b.setFault(func(context.Context, string, string) error { return errBucket })
-		bringUp(n)
-		a.recoverFrom(n, replica)
+		successor := a.refound(oldRaft)
 		time.Sleep(time.Second)
 		a.expectRefusal(40, "has not found the archive's end")
 		b.setFault(nil)
@@ -619,13 +628,53 @@ func TestBubbleArchiveSuccessor_T2(t *testing.T) {
 		inherited := b.keys("chunks/" + previous.Cluster().Id)
 		a.awaitTrimmed(75)
 		a.expect(0)
-		if len(b.keys("chunks/"+order.SuccessorId)) != 1 || len(b.keys("archives/"+previous.Cluster().Archive.Id+".")) != 1 {
+		if len(b.keys("chunks/"+successor)) != 1 || len(b.keys("archives/"+previous.Cluster().Archive.Id+".")) != 1 {
 			c.t.Errorf("the successor has not stored its chunk and its claim: %v", b.keys(""))
 		}
 		if !slices.Equal(b.keys("chunks/"+previous.Cluster().Id), inherited) {
 			c.t.Error("the successor has changed the previous cluster's chunks")
 		}
 	}, withArchive(b, testLocalTime))
+}
+
+// TestBubbleArchiveSuccessorLacksChunks_T3 loses chunks that the successor's metadata does not know.
+// Readers must wait for their records, and get them when the chunks are back.
+func TestBubbleArchiveSuccessorLacksChunks_T3(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(keys []string) []string{
+		"first": func(keys []string) []string { return keys[:1] },
+		"last":  func(keys []string) []string { return keys[len(keys)-1:] },
+		"all":   func(keys []string) []string { return keys },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := new(memBucket)
+			inBubbleCluster(t, 3, func(c *bubbleCluster) {
+				a, oldRaft := c.archivedShard(), c.t.TempDir()
+				a.add(1, testLocalTime)
+				synctest.Wait()
+				must(c.t, os.CopyFS(oldRaft, os.DirFS(c.nodes[0].dir+"/raft")))
+				a.add(34, time.Millisecond)
+				time.Sleep(3 * testLocalTime)
+				a.awaitTrimmed(20)
+				lost, saved := lose(b.keys("chunks/")), make(map[string][]byte)
+				b.edit(func() {
+					for _, key := range lost {
+						saved[key] = b.objects[key]
+						delete(b.objects, key)
+					}
+				})
+				a.refound(oldRaft)
+				c.await("the successor has found the archive's end", func() bool {
+					time.Sleep(100 * time.Millisecond)
+					return !a.meta().Archive.Unsure
+				})
+				a.expectRefusal(int(stream.Batch(saved[lost[0]]).Base()), "is missing")
+				b.edit(func() { maps.Copy(b.objects, saved) })
+				a.expect(0)
+			}, withArchive(b, testLocalTime))
+		})
+	}
 }
 
 // TestBubbleArchiveReplacedCluster_T2 checks that a cluster deletes nothing after a successor's claim.
@@ -827,6 +876,7 @@ func TestArchiveMutants(t *testing.T) {
 		{"no grace", "Expires", mutants.Edit{sweep, "a.sweep(ctx, old)", "a.sweep(ctx, cmp.Or(a.control.Meta.State(), old))"}},
 		{"no claim", "Replaced", mutants.Edit{sweep, "newest > claimOf(cluster)", "false"}},
 		{"sure successor", "Successor", mutants.Edit{"metadata/archive.go", "Unsure: true", "Unsure: false"}},
+		{"successor skips", "SuccessorLacks", mutants.Edit{upload, "case afterMs >= j.Cutoff:", "case false:"}},
 		{"one era", "RecoveredShard", mutants.Edit{"metadata/archive.go", "if r.BehindEnd {", "if r == nil {"}},
 		{"no comparison", "BackInTime", mutants.Edit{upload, "err == nil && differs", "err == nil && differs && false"}},
 		{"marks of the log", "Readers", mutants.Edit{"broker/shards/marks.go", "h.Archive.Start(h.whole(s))", "s.Start(h.cutoff(s))"}},

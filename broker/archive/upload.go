@@ -294,24 +294,50 @@ func (a *Archive) eachObject(ctx context.Context, dir string, o uint64, f func(o
 }
 
 // findEnd finds the chunks that the previous cluster has archived after the end in the metadata, as
-// far as the log lacks their records.
+// far as the log lacks their records. The archive also gets the offsets of missing chunks, so that
+// readers do not skip them (T3).
 func (a *Archive) findEnd(ctx context.Context, j *job) error {
 	old, end := j.meta.Archive, metadata.ArchivedEnd(j.meta)
 	if j.edit().Found = true; j.start <= end {
 		return nil
 	}
 	span, change := old.Spans[len(old.Spans)-1], j.change
-	err := a.eachObject(ctx, dirOf(span.ClusterId, j.id, span.Era), end, func(c object) (bool, error) {
-		if change.To == 0 && old.Start == end && c.From > end { // the shard's first chunk
-			change.Start, change.FirstMs = min(c.From, j.start), c.firstMs
+	dir, afterMs := dirOf(span.ClusterId, j.id, span.Era), max(span.LastMs, old.FirstMs, j.meta.CreatedMs)
+	err := a.eachObject(ctx, dir, end, func(c object) (bool, error) {
+		// The archive may begin with this chunk.
+		if from := min(c.From, j.start); change.To == 0 && old.Start == end && from > end && !a.missing(j, dir, end, from, afterMs) {
+			change.Start, change.FirstMs = from, c.firstMs
 		}
 		change.From, change.To, change.LastMs = end, min(c.To, j.start), c.LastMs
 		return c.To < j.start, nil
 	})
+	if found := max(end, change.To); err == nil && found < j.start && a.missing(j, dir, found, j.start, max(afterMs, change.LastMs)) {
+		// The missing records arrived before the recovery, and before the log's first record.
+		change.From, change.To, change.LastMs = end, j.start, a.control.Meta.State().Cluster().GetRefoundedMs()
+		if first, _ := j.Log.Read(stream.Offset(j.start), j.Log.End(), 1); len(first) > 0 {
+			change.LastMs = first[0].Arrival()
+		}
+	}
 	if err != nil {
 		j.change = nil
 	}
 	return err
+}
+
+// missing reports whether the offsets [from, to), which neither the log nor a chunk has, belong to
+// records that can't have expired. None of them arrived before afterMs. missing logs a possible loss.
+func (a *Archive) missing(j *job, dir string, from, to uint64, afterMs int64) bool {
+	logger := a.logger.With("shard", j.id, "from", from, "to", to, "directory", dir)
+	switch {
+	case slices.ContainsFunc(j.meta.Recoveries, func(r *pb.Recovery) bool { return !r.BehindEnd && r.Start <= from && to <= r.End }):
+		// An operator has given up these records.
+	case afterMs >= j.Cutoff:
+		logger.Warn("the archive lacks chunks of the previous cluster; readers wait until you restore them")
+		return true
+	case j.wanted:
+		logger.Warn("the archive lacks records that have expired or are lost; readers skip them")
+	}
+	return false
 }
 
 // expire moves the archive's start past the expired chunks. That is the first step of their deletion (T2).

@@ -197,12 +197,13 @@ func (t *Tail) readShard(ctx context.Context, id string, from Position) (ended b
 	last := "" // sequence number of the last record printed
 	began, backoff := time.Now(), time.Duration(0)
 	for {
-		if iterator == nil {
-			if iterator, err = t.iterator(ctx, id, from, last); err != nil {
-				return false, t.plain(ctx, err)
-			}
+		var out *kinesis.GetRecordsOutput
+		if err = nil; iterator == nil {
+			iterator, err = t.iterator(ctx, id, from, last)
 		}
-		out, err := t.Client.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: iterator, Limit: &t.Limit}, FewAttempts)
+		if err == nil {
+			out, err = t.Client.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: iterator, Limit: &t.Limit}, FewAttempts)
+		}
 		if err != nil {
 			switch code := ErrorCode(err); {
 			case code == "ExpiredIteratorException":
@@ -253,7 +254,7 @@ func (t *Tail) iterator(ctx context.Context, id string, from Position, last stri
 	if last != "" {
 		in.ShardIteratorType, in.StartingSequenceNumber, in.Timestamp = types.ShardIteratorTypeAfterSequenceNumber, &last, nil
 	}
-	out, err := t.Client.GetShardIterator(ctx, in)
+	out, err := t.Client.GetShardIterator(ctx, in, FewAttempts)
 	if err != nil {
 		return nil, err
 	}

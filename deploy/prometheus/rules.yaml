@@ -318,7 +318,12 @@ groups:
           runbook_url: docs/alerts.md#shardstreamchannelrecordsexpired
 
       - alert: ShardstreamChannelDeadLetters
-        expr: max by (job, stream, channel) (increase(shardstream_channel_dead_letters_total[1h])) > 0
+        # increase() misses what a new channel has refused before the first scrape. The second part covers that.
+        expr: >-
+          max by (job, stream, channel) (increase(shardstream_channel_dead_letters_total[1h])) > 0
+          or (max by (job, stream, channel) (shardstream_channel_dead_letters_total) > 0
+            unless on (job, stream, channel) shardstream_channel_dead_letters_total offset 1h)
+          and on (job) up offset 1h == 1
         labels: {severity: ticket}
         annotations:
           summary: "Channel {{ $labels.channel }} has refused about {{ $value | humanize }} records in the last hour."

@@ -70,7 +70,7 @@ func metrics(t *testing.T) []string {
 
 // unknownMetrics returns the names in an expression that are neither known metrics nor PromQL words.
 func unknownMetrics(expr string, known []string) (unknown []string) {
-	bare := regexp.MustCompile(`\[[^\]]*\]`).ReplaceAllString(selectors.ReplaceAllString(quoted.ReplaceAllString(expr, ""), ""), "")
+	bare := regexp.MustCompile(`\[[^\]]*\]|\boffset \w+`).ReplaceAllString(selectors.ReplaceAllString(quoted.ReplaceAllString(expr, ""), ""), "")
 	for _, name := range metricName.FindAllString(bare, -1) {
 		base := name
 		for _, suffix := range []string{"_bucket", "_sum", "_count"} {

@@ -117,6 +117,11 @@ func (a *Archive) shardOf(id stream.ShardID) *pb.Shard {
 	return a.control.Meta.State().Shard(uint64(id.Stream), id.Number)
 }
 
+// title returns the names by which operators know a shard.
+func (a *Archive) title(id stream.ShardID) string {
+	return fmt.Sprintf("%s of stream %s", stream.ShardName(id.Number), a.control.Meta.State().Stream(uint64(id.Stream)).GetName())
+}
+
 // usable returns an error unless the metadata says that this node's bucket is the cluster's archive.
 func (a *Archive) usable() error {
 	switch known := a.control.Meta.State().Cluster().GetArchive(); {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"time"
 
 	"shardstream/broker/replica"
 	"shardstream/metadata"
@@ -175,7 +176,7 @@ func (a *Archive) readError(p part, err error) error {
 		return nil
 	}
 	if !errors.Is(err, errSlow) && !errors.Is(err, errBusy) && !errors.Is(err, context.Canceled) {
-		a.fail(&a.readFailure, fmt.Errorf("can't read shard %s: %w", p.id, err))
+		a.fail(&a.readFailure, fmt.Errorf("can't read %s: %w", a.title(p.id), err))
 	}
 	return stream.Errorf(stream.Unavailable, "archive.Read", "the archive does not return the records of shard %s now: %v", p.id, err)
 }
@@ -305,9 +306,14 @@ func (a *Archive) objectAt(ctx context.Context, p part, o uint64) (object, error
 
 func (a *Archive) load(ctx context.Context, c object) (*entry, error) {
 	if c.key == "" {
-		return nil, fmt.Errorf("the chunk for offset %d is missing below %s: restore it from a copy of the bucket", c.From, c.dir)
+		return nil, fmt.Errorf("the chunk for the offsets %d-%d is missing below %s: %s", c.From, c.To-1, c.dir, remedy(c))
 	}
 	return a.cache.get(ctx, a.loadOf(c))
+}
+
+// remedy returns what an operator can do about a missing or damaged chunk.
+func remedy(c object) string {
+	return "restore it from a copy of the bucket, or move the consumers to " + time.UnixMilli(c.LastMs+1).UTC().Format(time.RFC3339Nano)
 }
 
 func (a *Archive) loadOf(c object) load {
@@ -320,7 +326,7 @@ func (a *Archive) loadOf(c object) load {
 		var ok bool
 		e.bytes = len(content)
 		if e.batches, ok = c.Batches(content); !ok {
-			return 0, fmt.Errorf("%s fails its checksum: restore it from a copy of the bucket", c.key)
+			return 0, fmt.Errorf("%s fails its checksum: %s", c.key, remedy(c))
 		}
 		return int64(cap(content) + cap(e.batches)*batchCost), nil
 	}}

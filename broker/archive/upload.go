@@ -87,7 +87,7 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 			j.err = fmt.Errorf("broker %s has a replica, but no access to the archive: give all brokers the same --archive", node)
 		}
 		if j.err != nil && stream.KindOf(j.err) != stream.NotLeader {
-			err = fmt.Errorf("can't archive shard %s: %w", j.id, j.err)
+			err = fmt.Errorf("can't archive %s: %w", a.title(j.id), j.err)
 		}
 		if more = more || j.more; j.change != nil {
 			changes = append(changes, j.change)

@@ -36,15 +36,17 @@ func Parse(name string) (c Chunk, ok bool) {
 
 // Batches splits the chunk's content, and reports whether all checksums are right (I14).
 func (c Chunk) Batches(content []byte) (batches []stream.Batch, ok bool) {
-	if Checksum(content) != c.CRC {
-		return nil, false
-	}
+	var sum uint32
 	for len(content) > 0 {
 		b, err := stream.CheckBatch(content)
 		if err != nil {
 			return nil, false
 		}
+		sum = crc32.Update(sum, castagnoli, b) // while the batch is in the processor's cache
 		batches, content = append(batches, b), content[len(b):]
+	}
+	if sum != c.CRC {
+		return nil, false
 	}
 	return batches, true
 }

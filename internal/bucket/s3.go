@@ -148,7 +148,7 @@ func (b *s3Bucket) Get(ctx context.Context, key string) (content []byte, err err
 		}
 		// A buffer of the right size saves readers of the archive a copy, and half of their garbage.
 		buffer := bytes.NewBuffer(make([]byte, 0, min(max(aws.ToInt64(out.ContentLength), 0), 2*PartSize)+bytes.MinRead))
-		_, err = buffer.ReadFrom(io.LimitReader(out.Body, b.maxGet+1))
+		_, err = buffer.ReadFrom(&pacedReader{Reader: io.LimitReader(out.Body, b.maxGet+1)})
 		content = buffer.Bytes()
 		if _ = out.Body.Close(); err == nil {
 			break
@@ -158,6 +158,23 @@ func (b *s3Bucket) Get(ctx context.Context, key string) (content []byte, err err
 		content, err = nil, fmt.Errorf("the object has more than %d bytes", b.maxGet)
 	}
 	return content, b.explain("read", key, err)
+}
+
+// pacedReader pauses for a millisecond before each 512 KiB. Otherwise a chunk from a fast server occupies
+// a core for several milliseconds in a row, and puts wait for that core.
+type pacedReader struct {
+	io.Reader
+	left int // bytes until the next pause
+}
+
+func (r *pacedReader) Read(p []byte) (int, error) {
+	if r.left == 0 {
+		r.left = 512 << 10
+		time.Sleep(time.Millisecond)
+	}
+	n, err := r.Reader.Read(p[:min(len(p), r.left)])
+	r.left -= n
+	return n, err
 }
 
 func (b *s3Bucket) List(ctx context.Context, prefix string) (objects []Object, err error) {

@@ -35,7 +35,7 @@ import (
 const (
 	recordSize     = 1024
 	recordsPerCall = 500
-	lakeRounds     = 5
+	lakeRounds     = 7
 	lakePeriod     = 6 * time.Second
 )
 
@@ -310,8 +310,9 @@ func TestMeasureLakeHistory(t *testing.T) {
 	}
 }
 
-// TestMeasureLakeLatency prints the latency of puts alone, beside a reader of the archive, and beside a
-// reader of a node without an archive. It uses an ordinary disk, because the syncs of a loop device vary too much.
+// TestMeasureLakeLatency prints the latency of puts alone, and beside a reader of 105 MB/s. Puts to a node
+// that the reader does not use show how much of the difference comes from the shared machine. The test
+// uses an ordinary disk, because the syncs of a loop device vary too much.
 func TestMeasureLakeLatency(t *testing.T) {
 	s3, dir := startMeasuredS3(t), t.TempDir()
 	archived, local := startLakeNode(t, dir, 1, archiveFlags(s3)...), startLakeNode(t, t.TempDir(), 1)
@@ -325,24 +326,28 @@ func TestMeasureLakeLatency(t *testing.T) {
 	})
 	cases := []struct {
 		name          string
-		node          lakeNode
-		reads         bool
+		puts, reads   *lakeNode
 		p99s, reached []float64
-	}{{name: "nothing", node: archived}, {name: "the archive", node: archived, reads: true}, {name: "the disk", node: local, reads: true}}
-	for range lakeRounds {
+	}{
+		{name: "nothing", puts: &archived},
+		{name: "another node's archive", puts: &local, reads: &archived},
+		{name: "this node's archive", puts: &archived, reads: &archived},
+		{name: "this node's disk", puts: &local, reads: &local},
+	}
+	for range 17 { // one round's p99 varies by a factor of ten
 		for i := range cases {
 			c := &cases[i]
 			var readers []func() int
-			if c.reads {
-				readers = append(readers, c.node.reader(t, new(atomic.Int64), new(atomic.Bool)))
+			if c.reads != nil {
+				readers = append(readers, c.reads.reader(t, new(atomic.Int64), new(atomic.Bool)))
 			}
 			syscall.Sync()
 			stop := flow(t, 105, readers...)
-			_, p99 := c.node.bench(t, "put", "--rate", "1000")
+			_, p99 := c.puts.bench(t, "put", "--rate", "1000", "-d", "3s")
 			c.p99s, c.reached = append(c.p99s, p99), append(c.reached, stop())
 		}
 	}
 	for _, c := range cases {
-		t.Logf("while a client reads %-11s at %3.0f MB/s, 1,000 puts/s have a p99 of %.2f ms, the median of %.2f", c.name, middle(c.reached), middle(c.p99s), c.p99s)
+		t.Logf("while a client reads %-22s at %3.0f MB/s, 1,000 puts/s have a p99 of %.2f ms, the median of %.1f", c.name, middle(c.reached), middle(c.p99s), c.p99s)
 	}
 }

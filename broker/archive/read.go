@@ -128,10 +128,10 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			if err != nil {
 				return replica.ReadResult{}, a.readError(p, err)
 			}
-			if first > uint64(from) {
-				r.Start = stream.Offset(first)
-			}
 			if len(r.Batches) > 0 {
+				if first > uint64(from) { // a chunk can begin with offsets that had expired before its upload
+					r.Start = max(stream.Offset(first), r.Batches[0].Base())
+				}
 				return r, nil
 			}
 		}

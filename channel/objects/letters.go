@@ -75,8 +75,8 @@ func (l Letters) Check(ctx context.Context) error {
 	return err
 }
 
-// checkBucket returns an error unless the bucket can take the keys that a member of the settings gives.
-// One key is enough, because all have the same length.
+// checkBucket returns an error unless the bucket can take the keys from keyOf. One key is enough, because
+// all have the same length. member is the request's member that makes the keys.
 func checkBucket(ctx context.Context, b bucket.Store, member string, keyOf func(*pb.ChannelRange) (string, error)) error {
 	if err := b.Check(ctx); err != nil {
 		return definite(err)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"net/http"
+	"slices"
 	"sync/atomic"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -19,7 +20,7 @@ type checksums int32
 const (
 	bothChecksums checksums = iota // until the server has shown what it supports
 	onlyCRC32C
-	onlyMD5 // for the rest of the server's use
+	onlyMD5 // final
 )
 
 // of returns the values of the two headers.
@@ -56,9 +57,11 @@ func (c *checksumChoice) stored(used checksums, sent, answered *string) error {
 	return nil
 }
 
+var checksumRefusals = []int{http.StatusBadRequest, http.StatusInternalServerError, http.StatusNotImplemented}
+
 // failed learns from an upload's error. Servers refuse CRC32C with many codes, and a wrong guess only costs time.
 func (c *checksumChoice) failed(err error) {
-	if r, ok := errors.AsType[*refusal](err); ok && r.code != "RequestTimeout" && (r.status == http.StatusBadRequest || r.status == http.StatusNotImplemented) {
+	if r, ok := errors.AsType[*refusal](err); ok && r.code != "RequestTimeout" && slices.Contains(checksumRefusals, r.status) {
 		c.Store(int32(onlyMD5))
 	}
 }

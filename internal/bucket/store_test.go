@@ -102,14 +102,15 @@ func TestLakeUploads(t *testing.T) {
 // Each step is an upload to a server that confirms, ignores or refuses CRC32C.
 func TestUploadsUseAChecksumThatTheServerVerifies_D3(t *testing.T) {
 	type step struct {
-		server, sent string
-		fails        bool
+		server, key, sent string // the key "once" must not be replaced
+		fails             bool
 	}
 	const md5, crc32c = "JfnnlDI7RTiF9RgfG2JNCw==", "4waSgw==" // of 123456789
 	for _, steps := range [][]step{
-		{{"confirms", md5 + crc32c, false}, {"confirms", crc32c, false}, {"ignores", crc32c, true}, {"confirms", md5, false}, {"confirms", md5, false}},
-		{{"ignores", md5 + crc32c, false}, {"ignores", md5, false}},
-		{{"refuses", md5 + crc32c, true}, {"refuses", md5, false}},
+		{{"confirms", "k", md5 + crc32c, false}, {"confirms", "k", crc32c, false}, {"ignores", "k", crc32c, true}, {"confirms", "k", md5, false}, {"confirms", "k", md5, false}},
+		{{"confirms", "k", md5 + crc32c, false}, {"ignores", "once", md5 + crc32c, false}},
+		{{"ignores", "k", md5 + crc32c, false}, {"ignores", "k", md5, false}},
+		{{"refuses", "k", md5 + crc32c, true}, {"refuses", "k", md5, false}},
 	} {
 		behaviour, sent := make(chan string, 1), make(chan string, 1)
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -125,7 +126,7 @@ func TestUploadsUseAChecksumThatTheServerVerifies_D3(t *testing.T) {
 		s := newS3Server(t, server.URL, "secret")
 		for i, step := range steps {
 			behaviour <- step.server
-			err := upload(t, s.Open("b", ""), "k", []byte("123456789"), Options{}, true)
+			err := upload(t, s.Open("b", ""), step.key, []byte("123456789"), Options{}, step.key != "once")
 			if got := <-sent; got != step.sent || (err != nil) != step.fails {
 				t.Errorf("step %d of %v: sent %s, and got %v", i, steps, got, err)
 			}

@@ -116,6 +116,9 @@ func (u *s3Upload) Commit(replace bool) error {
 
 func (u *s3Upload) commit() error {
 	if u.id == nil {
+		if u.put.IfNoneMatch != nil && u.sums == onlyCRC32C {
+			u.sums = bothChecksums // no retry would replace an object that the server has stored unchecked
+		}
 		u.put.Body = bytes.NewReader(u.buffer[:u.used])
 		u.put.ContentMD5, u.put.ChecksumCRC32C = u.sums.of(u.buffer[:u.used])
 		out, err := u.b.client.PutObject(u.ctx, &u.put, unsignedBody)

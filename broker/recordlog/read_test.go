@@ -13,9 +13,14 @@ func TestDrainReadsSegmentsAboutOnce(t *testing.T) {
 		fs := countingFS{vfs.NewMem(), new(atomic.Int64)}
 		r := create(t, open(t, Config{Dir: "/data", FS: fs, DiskReserve: -1, JournalFileSize: 1 << 20}), key(1))
 		stored := 0
-		for stored < 6<<20 {
-			stored += len(add(t, r, 1000, batchSize))
-		}
+		func() {
+			// Keep the flusher away. Each of its spills ends in padding, where a read can load one batch in vain.
+			r.log.segMu.Lock()
+			defer r.log.segMu.Unlock()
+			for stored < 6<<20 {
+				stored += len(add(t, r, 1000, batchSize))
+			}
+		}()
 		onlyOnDisk(t, r)
 		fs.read.Store(0)
 		for from := stream.Offset(0); from < r.End(); {

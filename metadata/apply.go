@@ -132,6 +132,8 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.noteDemand(op.NoteDemand)
 	case *pb.Command_SetQuotas:
 		return d.setQuotas(op.SetQuotas)
+	case *pb.Command_NoteBackup:
+		return d.noteBackup(op.NoteBackup)
 	case *pb.Command_CreateChannel:
 		return d.createChannel(op.CreateChannel)
 	case *pb.Command_ChangeChannel:

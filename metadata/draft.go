@@ -54,7 +54,7 @@ func (d *draft) editCluster() *pb.ClusterInfo {
 		NextStreamId: c.GetNextStreamId(), NextReplicaId: c.GetNextReplicaId(),
 		AccountId: c.GetAccountId(), Limits: c.GetLimits(), RebalancingSinceMs: c.GetRebalancingSinceMs(),
 		Commitment: c.GetCommitment(), GapsMs: c.GetGapsMs(), LatestMs: c.GetLatestMs(), Quotas: c.GetQuotas(),
-		OriginId: c.GetOriginId(), RefoundedMs: c.GetRefoundedMs(), Archive: c.GetArchive(),
+		OriginId: c.GetOriginId(), RefoundedMs: c.GetRefoundedMs(), Archive: c.GetArchive(), Backups: c.GetBackups(),
 	}
 	return d.cluster
 }

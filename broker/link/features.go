@@ -14,7 +14,7 @@ import (
 // proposes such a command until all brokers have registered with the feature level that it needs.
 
 // FeatureLevel is the feature level of this release. Package metadata lists the levels.
-const FeatureLevel = metadata.FeatureChannels
+const FeatureLevel = metadata.FeatureCopies
 
 // CommandName returns a command's name for logs and errors.
 func CommandName(c *pb.Command) string {
@@ -63,6 +63,8 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 		newer, level = true, metadata.FeatureRecovery
 	case *pb.Command_JoinArchive, *pb.Command_ArchiveShards:
 		newer, level = true, metadata.FeatureChannels
+	case *pb.Command_NoteBackup:
+		newer, level = true, metadata.FeatureCopies
 	case *pb.Command_SetQuotas:
 		newer, level = true, metadata.FeatureQuotas
 	}

@@ -74,6 +74,8 @@ func Examine(v *View) *Report {
 	x.barred()
 	x.progress()
 	x.channels()
+	x.archives()
+	x.backups()
 	if v.Lost != nil && v.Lost.needsRecovery() { // the other remedies can't work
 		x.h.Findings = []Finding{v.Lost.Finding()}
 	}
@@ -218,7 +220,6 @@ func (x *examiner) nodes() {
 		if n.Status.DiskStalled {
 			x.find(Critical, "look at the disk and the kernel's log; the node stops by itself if this lasts", "the disk of %s does not answer", name)
 		}
-		x.archive(name, n.Status.Archive)
 		x.disk(b.NodeId, time.Duration(n.Status.FsyncNs))
 		x.clock(name, time.Duration(n.Status.ClockAheadMs)*time.Millisecond)
 	}
@@ -226,18 +227,6 @@ func (x *examiner) nodes() {
 		if x.brokers[m.NodeId] == nil && m.State == "alive" {
 			x.find(Warning, "look at its log", "broker %s is up (gossip at %s), but has not joined the cluster yet", m.NodeId, m.Address)
 		}
-	}
-}
-
-// maxArchiveDelay is how long an upload may be overdue without a finding.
-const maxArchiveDelay = 15 * time.Minute
-
-func (x *examiner) archive(name string, s *pb.ArchiveStatus) {
-	if s.GetProblem() != "" {
-		x.find(Warning, "repair the bucket or the broker's flags; meanwhile, disks can fill up and readers of archived records can wait",
-			"the archive fails at %s: %s", name, s.Problem)
-	} else if behind := time.Duration(s.GetBehindMs()) * time.Millisecond; behind > maxArchiveDelay {
-		x.find(Note, "if this does not shrink, look at the speed of the bucket and the network", "%s is %v behind with its uploads to the archive", name, behind.Round(time.Minute))
 	}
 }
 

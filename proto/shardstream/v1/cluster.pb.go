@@ -507,7 +507,8 @@ type NodeStatusResponse struct {
 	Lag                 *LagTotals       `protobuf:"bytes,17,opt,name=lag,proto3" json:"lag,omitempty"`                                                               // only from the raft leader, and only if it has measured lately
 	// Median time of the journal's recent syncs. 0: the node was idle lately, or its release is older.
 	FsyncNs       int64          `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
-	Archive       *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"` // absent if neither the node nor the cluster has an archive
+	Archive       *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                  // absent if neither the node nor the cluster has an archive
+	MetadataCheck *MetadataCheck `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"` // absent on a lone node, and if the node's release is older
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -671,6 +672,13 @@ func (x *NodeStatusResponse) GetFsyncNs() int64 {
 func (x *NodeStatusResponse) GetArchive() *ArchiveStatus {
 	if x != nil {
 		return x.Archive
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetMetadataCheck() *MetadataCheck {
+	if x != nil {
+		return x.MetadataCheck
 	}
 	return nil
 }
@@ -1695,7 +1703,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xe9\x05\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xaf\x06\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1718,7 +1726,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x15certificate_expiry_ms\x18\x10 \x01(\x03R\x13certificateExpiryMs\x12+\n" +
 	"\x03lag\x18\x11 \x01(\v2\x19.shardstream.v1.LagTotalsR\x03lag\x12\x19\n" +
 	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\x127\n" +
-	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\"F\n" +
+	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\x12D\n" +
+	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\"F\n" +
 	"\rArchiveStatus\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x1b\n" +
 	"\tbehind_ms\x18\x02 \x01(\x03R\bbehindMs\"w\n" +
@@ -1869,8 +1878,9 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*Stream)(nil),               // 25: shardstream.v1.Stream
 	(*Shard)(nil),                // 26: shardstream.v1.Shard
 	(*Broker)(nil),               // 27: shardstream.v1.Broker
-	(*ReplicaRef)(nil),           // 28: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 29: shardstream.v1.EpochStart
+	(*MetadataCheck)(nil),        // 28: shardstream.v1.MetadataCheck
+	(*ReplicaRef)(nil),           // 29: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 30: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	22, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
@@ -1885,33 +1895,34 @@ var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	15, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
 	10, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
 	9,  // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
-	11, // 12: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	13, // 13: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	28, // 14: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 15: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	16, // 16: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	29, // 17: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	19, // 18: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	28, // 19: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	19, // 20: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	19, // 21: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	1,  // 22: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 23: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 24: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 25: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	17, // 26: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	20, // 27: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	2,  // 28: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 29: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 30: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 31: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	18, // 32: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	21, // 33: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	28, // [28:34] is the sub-list for method output_type
-	22, // [22:28] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	28, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
+	11, // 13: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	13, // 14: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	29, // 15: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 16: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	16, // 17: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	30, // 18: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	19, // 19: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	29, // 20: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	19, // 21: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	19, // 22: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	1,  // 23: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 24: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 25: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 26: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	17, // 27: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	20, // 28: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	2,  // 29: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 30: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 31: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 32: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	18, // 33: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	21, // 34: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	29, // [29:35] is the sub-list for method output_type
+	23, // [23:29] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }

@@ -273,6 +273,7 @@ type Command struct {
 	//	*Command_ChangeChannel
 	//	*Command_JoinArchive
 	//	*Command_ArchiveShards
+	//	*Command_NoteBackup
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -761,6 +762,15 @@ func (x *Command) GetArchiveShards() *ArchiveShards {
 	return nil
 }
 
+func (x *Command) GetNoteBackup() *NoteBackup {
+	if x != nil {
+		if x, ok := x.Op.(*Command_NoteBackup); ok {
+			return x.NoteBackup
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -957,6 +967,10 @@ type Command_ArchiveShards struct {
 	ArchiveShards *ArchiveShards `protobuf:"bytes,57,opt,name=archive_shards,json=archiveShards,proto3,oneof"`
 }
 
+type Command_NoteBackup struct {
+	NoteBackup *NoteBackup `protobuf:"bytes,58,opt,name=note_backup,json=noteBackup,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1052,6 +1066,8 @@ func (*Command_ChangeChannel) isCommand_Op() {}
 func (*Command_JoinArchive) isCommand_Op() {}
 
 func (*Command_ArchiveShards) isCommand_Op() {}
+
+func (*Command_NoteBackup) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -5730,7 +5746,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\xa3\x1a\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\xe2\x1a\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -5792,7 +5808,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x0ecreate_channel\x186 \x01(\v2\x1d.shardstream.v1.CreateChannelH\x00R\rcreateChannel\x12F\n" +
 	"\x0echange_channel\x187 \x01(\v2\x1d.shardstream.v1.ChangeChannelH\x00R\rchangeChannel\x12@\n" +
 	"\fjoin_archive\x188 \x01(\v2\x1b.shardstream.v1.JoinArchiveH\x00R\vjoinArchive\x12F\n" +
-	"\x0earchive_shards\x189 \x01(\v2\x1d.shardstream.v1.ArchiveShardsH\x00R\rarchiveShardsB\x04\n" +
+	"\x0earchive_shards\x189 \x01(\v2\x1d.shardstream.v1.ArchiveShardsH\x00R\rarchiveShards\x12=\n" +
+	"\vnote_backup\x18: \x01(\v2\x1a.shardstream.v1.NoteBackupH\x00R\n" +
+	"noteBackupB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -6289,18 +6307,19 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	nil,                        // 75: shardstream.v1.RegisterConsumer.TagsEntry
 	(*CreateChannel)(nil),      // 76: shardstream.v1.CreateChannel
 	(*ChangeChannel)(nil),      // 77: shardstream.v1.ChangeChannel
-	(*Limits)(nil),             // 78: shardstream.v1.Limits
-	(*Broker)(nil),             // 79: shardstream.v1.Broker
-	(StreamMode)(0),            // 80: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 81: shardstream.v1.Queue
-	(ShardMetric)(0),           // 82: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 83: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 84: shardstream.v1.DemandPeak
-	(ErrorKind)(0),             // 85: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 86: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 87: shardstream.v1.Stream
-	(*Shard)(nil),              // 88: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 89: shardstream.v1.ClusterInfo
+	(*NoteBackup)(nil),         // 78: shardstream.v1.NoteBackup
+	(*Limits)(nil),             // 79: shardstream.v1.Limits
+	(*Broker)(nil),             // 80: shardstream.v1.Broker
+	(StreamMode)(0),            // 81: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 82: shardstream.v1.Queue
+	(ShardMetric)(0),           // 83: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 84: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 85: shardstream.v1.DemandPeak
+	(ErrorKind)(0),             // 86: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 87: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 88: shardstream.v1.Stream
+	(*Shard)(nil),              // 89: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 90: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -6351,61 +6370,62 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	77, // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
 	58, // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
 	59, // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	78, // 48: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	79, // 49: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,  // 50: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	80, // 51: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	73, // 52: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,  // 53: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	81, // 54: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,  // 55: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	74, // 56: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	19, // 57: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	19, // 58: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	75, // 59: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	19, // 60: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	19, // 61: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	26, // 62: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	25, // 63: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	27, // 64: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	28, // 65: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	29, // 66: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	30, // 67: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	80, // 68: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	82, // 69: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	83, // 70: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,  // 71: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	36, // 72: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,  // 73: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	40, // 74: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	42, // 75: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	44, // 76: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	42, // 77: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	48, // 78: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	50, // 79: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,  // 80: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,  // 81: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	52, // 82: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	54, // 83: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	84, // 84: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	57, // 85: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	60, // 86: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	36, // 87: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	85, // 88: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	86, // 89: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	85, // 90: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,  // 91: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	71, // 92: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	87, // 93: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	88, // 94: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	79, // 95: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	72, // 96: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	89, // 97: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	98, // [98:98] is the sub-list for method output_type
-	98, // [98:98] is the sub-list for method input_type
-	98, // [98:98] is the sub-list for extension type_name
-	98, // [98:98] is the sub-list for extension extendee
-	0,  // [0:98] is the sub-list for field type_name
+	78, // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	79, // 49: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	80, // 50: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,  // 51: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	81, // 52: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	73, // 53: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,  // 54: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	82, // 55: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,  // 56: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	74, // 57: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	19, // 58: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	19, // 59: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	75, // 60: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	19, // 61: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	19, // 62: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	26, // 63: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	25, // 64: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	27, // 65: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	28, // 66: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	29, // 67: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	30, // 68: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	81, // 69: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	83, // 70: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	84, // 71: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,  // 72: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	36, // 73: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,  // 74: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	40, // 75: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	42, // 76: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	44, // 77: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	42, // 78: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	48, // 79: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	50, // 80: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,  // 81: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,  // 82: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	52, // 83: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	54, // 84: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	85, // 85: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	57, // 86: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	60, // 87: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	36, // 88: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	86, // 89: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	87, // 90: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	86, // 91: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,  // 92: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	71, // 93: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	88, // 94: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	89, // 95: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	80, // 96: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	72, // 97: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	90, // 98: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	99, // [99:99] is the sub-list for method output_type
+	99, // [99:99] is the sub-list for method input_type
+	99, // [99:99] is the sub-list for extension type_name
+	99, // [99:99] is the sub-list for extension extendee
+	0,  // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -6413,6 +6433,7 @@ func file_shardstream_v1_command_proto_init() {
 	if File_shardstream_v1_command_proto != nil {
 		return
 	}
+	file_shardstream_v1_backup_proto_init()
 	file_shardstream_v1_channel_proto_init()
 	file_shardstream_v1_metadata_proto_init()
 	file_shardstream_v1_command_proto_msgTypes[0].OneofWrappers = []any{
@@ -6464,6 +6485,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_ChangeChannel)(nil),
 		(*Command_JoinArchive)(nil),
 		(*Command_ArchiveShards)(nil),
+		(*Command_NoteBackup)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}

@@ -533,9 +533,10 @@ type ClusterInfo struct {
 	LatestMs int64    `protobuf:"varint,12,opt,name=latest_ms,json=latestMs,proto3" json:"latest_ms,omitempty"` // the largest now_ms that was corrected to an earlier time
 	Quotas   []*Quota `protobuf:"bytes,13,rep,name=quotas,proto3" json:"quotas,omitempty"`
 	// If this cluster is the result of a recovery or a restore: the id of the first cluster.
-	OriginId      string   `protobuf:"bytes,14,opt,name=origin_id,json=originId,proto3" json:"origin_id,omitempty"`
-	RefoundedMs   int64    `protobuf:"varint,15,opt,name=refounded_ms,json=refoundedMs,proto3" json:"refounded_ms,omitempty"` // when that recovery or restore took place
-	Archive       *Archive `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`                             // absent: no broker has had --archive. Feature level 10.
+	OriginId      string        `protobuf:"bytes,14,opt,name=origin_id,json=originId,proto3" json:"origin_id,omitempty"`
+	RefoundedMs   int64         `protobuf:"varint,15,opt,name=refounded_ms,json=refoundedMs,proto3" json:"refounded_ms,omitempty"` // when that recovery or restore took place
+	Archive       *Archive      `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`                             // absent: no broker has had --archive. Feature level 10.
+	Backups       []*BackupNote `protobuf:"bytes,21,rep,name=backups,proto3" json:"backups,omitempty"`                             // by location. Feature level 11.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -678,6 +679,13 @@ func (x *ClusterInfo) GetRefoundedMs() int64 {
 func (x *ClusterInfo) GetArchive() *Archive {
 	if x != nil {
 		return x.Archive
+	}
+	return nil
+}
+
+func (x *ClusterInfo) GetBackups() []*BackupNote {
+	if x != nil {
+		return x.Backups
 	}
 	return nil
 }
@@ -2512,7 +2520,7 @@ var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\"\xdb\x04\n" +
+	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\"\x91\x05\n" +
 	"\vClusterInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\rR\rformatVersion\x12\x1b\n" +
@@ -2533,7 +2541,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x06quotas\x18\r \x03(\v2\x15.shardstream.v1.QuotaR\x06quotas\x12\x1b\n" +
 	"\torigin_id\x18\x0e \x01(\tR\boriginId\x12!\n" +
 	"\frefounded_ms\x18\x0f \x01(\x03R\vrefoundedMs\x121\n" +
-	"\aarchive\x18\x14 \x01(\v2\x17.shardstream.v1.ArchiveR\aarchive\"K\n" +
+	"\aarchive\x18\x14 \x01(\v2\x17.shardstream.v1.ArchiveR\aarchive\x124\n" +
+	"\abackups\x18\x15 \x03(\v2\x1a.shardstream.v1.BackupNoteR\abackups\"K\n" +
 	"\aArchive\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x14\n" +
@@ -2841,41 +2850,43 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	nil,                  // 28: shardstream.v1.Stream.TagsEntry
 	nil,                  // 29: shardstream.v1.Queue.StartsEntry
 	nil,                  // 30: shardstream.v1.Consumer.TagsEntry
-	(*Channel)(nil),      // 31: shardstream.v1.Channel
+	(*BackupNote)(nil),   // 31: shardstream.v1.BackupNote
+	(*Channel)(nil),      // 32: shardstream.v1.Channel
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	14, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
 	13, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
 	12, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
 	9,  // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
-	11, // 4: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
-	5,  // 5: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
-	1,  // 6: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
-	2,  // 7: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	28, // 8: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	23, // 9: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	21, // 10: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
-	7,  // 11: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	22, // 12: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	20, // 13: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	18, // 14: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
-	17, // 15: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	31, // 16: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	29, // 17: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	6,  // 18: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	30, // 19: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 20: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	24, // 21: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 22: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	25, // 23: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	27, // 24: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	10, // 25: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	19, // 26: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	31, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
+	11, // 5: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
+	5,  // 6: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
+	1,  // 7: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
+	2,  // 8: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
+	28, // 9: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	23, // 10: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	21, // 11: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	7,  // 12: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
+	22, // 13: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	20, // 14: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	18, // 15: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	17, // 16: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
+	32, // 17: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	29, // 18: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	6,  // 19: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	30, // 20: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 21: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	24, // 22: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 23: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	25, // 24: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	27, // 25: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	10, // 26: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	19, // 27: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -2883,6 +2894,7 @@ func file_shardstream_v1_metadata_proto_init() {
 	if File_shardstream_v1_metadata_proto != nil {
 		return
 	}
+	file_shardstream_v1_backup_proto_init()
 	file_shardstream_v1_channel_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

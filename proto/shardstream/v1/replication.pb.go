@@ -1603,6 +1603,51 @@ func (x *BeatAnswer) GetFenced() bool {
 	return false
 }
 
+// MetadataCheck is the result of a broker's last comparison of its metadata with that of the voters.
+type MetadataCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // of the compared metadata; 0: nothing was compared yet
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MetadataCheck) Reset() {
+	*x = MetadataCheck{}
+	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MetadataCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MetadataCheck) ProtoMessage() {}
+
+func (x *MetadataCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MetadataCheck.ProtoReflect.Descriptor instead.
+func (*MetadataCheck) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *MetadataCheck) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type JoinRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty: the node has no cluster yet
@@ -1616,7 +1661,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1628,7 +1673,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1641,7 +1686,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JoinRequest) GetClusterId() string {
@@ -1689,7 +1734,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1746,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1759,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -1741,7 +1786,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1753,7 +1798,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1766,7 +1811,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -1794,7 +1839,7 @@ type Founder struct {
 
 func (x *Founder) Reset() {
 	*x = Founder{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1806,7 +1851,7 @@ func (x *Founder) String() string {
 func (*Founder) ProtoMessage() {}
 
 func (x *Founder) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1819,7 +1864,7 @@ func (x *Founder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founder.ProtoReflect.Descriptor instead.
 func (*Founder) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Founder) GetNodeId() string {
@@ -1854,7 +1899,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1866,7 +1911,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1879,7 +1924,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PromiseResponse) GetPromised() bool {
@@ -2047,7 +2092,9 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"cluster_ms\x18\x02 \x01(\x03R\tclusterMs\x12\x1d\n" +
 	"\n" +
 	"raft_index\x18\x03 \x01(\x04R\traftIndex\x12\x16\n" +
-	"\x06fenced\x18\x04 \x01(\bR\x06fenced\"\xa6\x01\n" +
+	"\x06fenced\x18\x04 \x01(\bR\x06fenced\"%\n" +
+	"\rMetadataCheck\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xa6\x01\n" +
 	"\vJoinRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2096,7 +2143,7 @@ func file_shardstream_v1_replication_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_replication_proto_rawDescData
 }
 
-var file_shardstream_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_shardstream_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_shardstream_v1_replication_proto_goTypes = []any{
 	(*PushFrame)(nil),        // 0: shardstream.v1.PushFrame
 	(*PushHello)(nil),        // 1: shardstream.v1.PushHello
@@ -2118,16 +2165,17 @@ var file_shardstream_v1_replication_proto_goTypes = []any{
 	(*SubmitResponse)(nil),   // 17: shardstream.v1.SubmitResponse
 	(*Beat)(nil),             // 18: shardstream.v1.Beat
 	(*BeatAnswer)(nil),       // 19: shardstream.v1.BeatAnswer
-	(*JoinRequest)(nil),      // 20: shardstream.v1.JoinRequest
-	(*JoinResponse)(nil),     // 21: shardstream.v1.JoinResponse
-	(*PromiseRequest)(nil),   // 22: shardstream.v1.PromiseRequest
-	(*Founder)(nil),          // 23: shardstream.v1.Founder
-	(*PromiseResponse)(nil),  // 24: shardstream.v1.PromiseResponse
-	(ErrorKind)(0),           // 25: shardstream.v1.ErrorKind
-	(*Command)(nil),          // 26: shardstream.v1.Command
-	(*CommandResult)(nil),    // 27: shardstream.v1.CommandResult
-	(*MarksRequest)(nil),     // 28: shardstream.v1.MarksRequest
-	(*MarksEvent)(nil),       // 29: shardstream.v1.MarksEvent
+	(*MetadataCheck)(nil),    // 20: shardstream.v1.MetadataCheck
+	(*JoinRequest)(nil),      // 21: shardstream.v1.JoinRequest
+	(*JoinResponse)(nil),     // 22: shardstream.v1.JoinResponse
+	(*PromiseRequest)(nil),   // 23: shardstream.v1.PromiseRequest
+	(*Founder)(nil),          // 24: shardstream.v1.Founder
+	(*PromiseResponse)(nil),  // 25: shardstream.v1.PromiseResponse
+	(ErrorKind)(0),           // 26: shardstream.v1.ErrorKind
+	(*Command)(nil),          // 27: shardstream.v1.Command
+	(*CommandResult)(nil),    // 28: shardstream.v1.CommandResult
+	(*MarksRequest)(nil),     // 29: shardstream.v1.MarksRequest
+	(*MarksEvent)(nil),       // 30: shardstream.v1.MarksEvent
 }
 var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	1,  // 0: shardstream.v1.PushFrame.hello:type_name -> shardstream.v1.PushHello
@@ -2139,25 +2187,25 @@ var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	3,  // 6: shardstream.v1.AnswerFrame.replies:type_name -> shardstream.v1.HandReply
 	9,  // 7: shardstream.v1.AnswerFrame.acks:type_name -> shardstream.v1.Ack
 	10, // 8: shardstream.v1.AnswerFrame.nacks:type_name -> shardstream.v1.Nack
-	25, // 9: shardstream.v1.Nack.error:type_name -> shardstream.v1.ErrorKind
+	26, // 9: shardstream.v1.Nack.error:type_name -> shardstream.v1.ErrorKind
 	12, // 10: shardstream.v1.LoadReport.loads:type_name -> shardstream.v1.ShardLoad
-	26, // 11: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
-	27, // 12: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
-	23, // 13: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
-	28, // 14: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
+	27, // 11: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
+	28, // 12: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
+	24, // 13: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
+	29, // 14: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
 	0,  // 15: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
 	16, // 16: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
 	18, // 17: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
-	20, // 18: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
-	22, // 19: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
+	21, // 18: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
+	23, // 19: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
 	14, // 20: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
 	11, // 21: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
-	29, // 22: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
+	30, // 22: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
 	8,  // 23: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
 	17, // 24: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
 	19, // 25: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
-	21, // 26: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
-	24, // 27: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
+	22, // 26: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
+	25, // 27: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
 	15, // 28: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
 	13, // 29: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
 	22, // [22:30] is the sub-list for method output_type
@@ -2181,7 +2229,7 @@ func file_shardstream_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_replication_proto_rawDesc), len(file_shardstream_v1_replication_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

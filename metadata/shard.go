@@ -19,7 +19,7 @@ func NewHashRange(r stream.HashRange) *pb.HashRange {
 	return &pb.HashRange{StartHi: r.Start.Hi, StartLo: r.Start.Lo, EndHi: r.End.Hi, EndLo: r.End.Lo}
 }
 
-// LeaderNode returns the node of the shard's leader, or "" while the shard is offline.
+// LeaderNode returns the node of the shard's leader, or "" if it has none. See IsOffline.
 func LeaderNode(s *pb.Shard) string {
 	for _, r := range s.GetReplicas() {
 		if r.Id == s.Leader {
@@ -27,6 +27,32 @@ func LeaderNode(s *pb.Shard) string {
 		}
 	}
 	return ""
+}
+
+// IsOffline reports whether a shard needs a leader and has none. Expired shards and the passing
+// shards of a reshard need none. Neither does a CREATING shard whose first replicas are not on disk yet.
+func IsOffline(s *pb.Shard) bool {
+	return s.Leader == 0 && !finished(s) && (IsFormed(s) || s.State != pb.ShardState_SHARD_STATE_CREATING)
+}
+
+// IsClosedEmpty reports whether a shard was closed without a record, as every passing shard is.
+// Readers must not ask for its leader.
+func IsClosedEmpty(s *pb.Shard) bool {
+	return s.State == pb.ShardState_SHARD_STATE_CLOSED && s.FinalOffset == 0
+}
+
+// restoredReason is the Reason of the Recovery that a restore adds to a shard. It is stored data.
+const restoredReason = "restored from a backup"
+
+// LastRecovery returns the last recovery or restore that chose a copy for a shard, or nil. That copy
+// ended at Start. restored reports whether the copy came from a backup.
+func LastRecovery(s *pb.Shard) (r *pb.Recovery, restored bool) {
+	for _, r := range slices.Backward(s.Recoveries) {
+		if r.BehindEnd {
+			return r, r.By == "" && r.Reason == restoredReason
+		}
+	}
+	return nil, false
 }
 
 // IsFormed reports whether a shard has an in-sync set. A shard gets the set once all its initial

@@ -74,6 +74,29 @@ func Lived(c *pb.ClusterInfo, fromMs, toMs int64) time.Duration {
 	return time.Duration(lived) * time.Millisecond
 }
 
+// LivedUntil adds a duration to fromMs, skipping gaps. The result is in Unix ms, and a later gap
+// postpones it. If the metadata is much older than nowMs, the cluster is in an outage that the next
+// command will record, so that span counts as a gap too.
+func LivedUntil(c *pb.ClusterInfo, fromMs int64, lived time.Duration, nowMs int64) int64 {
+	gaps := c.GetGapsMs()
+	if last := c.GetNowMs(); last != 0 && nowMs-last > MaxStep.Milliseconds() {
+		gaps = append(slices.Clip(gaps), last, nowMs)
+	}
+	until := fromMs + lived.Milliseconds()
+	for gap := range slices.Chunk(gaps, 2) {
+		if gap[0] < until {
+			until += max(0, gap[1]-max(gap[0], fromMs))
+		}
+	}
+	return until
+}
+
+// RetentionUsed returns the share of its stream's retention that a record has used up. ageMs is the
+// time from the record's arrival to nowMs, including gaps.
+func RetentionUsed(c *pb.ClusterInfo, s *pb.Stream, ageMs, nowMs int64) float64 {
+	return Lived(c, nowMs-ageMs, nowMs).Hours() / float64(s.GetRetentionHours())
+}
+
 // livedSince subtracts livedMs from nowMs, skipping gaps. gapsMs holds sorted
 // pairs of start and end.
 func livedSince(nowMs, livedMs int64, gapsMs []int64) int64 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -241,5 +242,25 @@ func TestRetentionLoweredAndRaised(t *testing.T) {
 	if expired := ExpiredBefore(w.s.Cluster(), w.s.Stream(id), w.now); fmt.Sprint(keys) != "[two three]" || expired <= first {
 		t.Errorf("keys %v; records of the last %d min are visible, and the first key was used until %d min ago",
 			keys, (w.now-expired)/minuteMs, (w.now-first)/minuteMs)
+	}
+}
+
+func TestLivedUntil(t *testing.T) {
+	c := &pb.ClusterInfo{NowMs: 60 * hourMs, GapsMs: []int64{10 * hourMs, 20 * hourMs, 30 * hourMs, 50 * hourMs}}
+	for name, h := range map[string]struct{ from, lived, now, want int64 }{
+		"before the gaps":             {1, 5, 60, 6},
+		"across one gap":              {5, 10, 60, 25},
+		"a gap leads into the next":   {5, 16, 60, 51},
+		"from within a gap":           {15, 5, 60, 25},
+		"after the gaps":              {55, 24, 60, 79},
+		"an outage is in progress":    {55, 24, 100, 119},
+		"over before the last outage": {55, 2, 100, 57},
+	} {
+		if got := LivedUntil(c, h.from*hourMs, time.Duration(h.lived)*time.Hour, h.now*hourMs); got != h.want*hourMs {
+			t.Errorf("%s: got hour %v, want %d", name, float64(got)/hourMs, h.want)
+		}
+	}
+	if got := RetentionUsed(c, &pb.Stream{RetentionHours: 40}, 60*hourMs, 60*hourMs); got != 0.75 {
+		t.Errorf("after 30 hours of life and 30 of gaps, a record has used %v of 40 hours", got)
 	}
 }

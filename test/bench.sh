@@ -23,4 +23,4 @@ run put-batch --batch 100 --shards 1000
 run get
 run e2e
 # The upper limit on this machine: a server that stores nothing.
-go run ./test/ceiling -batch 100 -duration "$duration"
+run ceiling --batch 100

@@ -20,6 +20,7 @@ type benchCmd struct {
 	E2E       benchE2E       `cmd:"" name:"e2e" help:"Time from put to get, with readers that poll."`
 	Subscribe benchSubscribe `cmd:"" help:"Time from put to event, with any number of subscriptions (enhanced fan-out)."`
 	Queue     benchQueue     `cmd:"" help:"Receive and acknowledge the records of a queue, and check that each comes once."`
+	Ceiling   benchCeiling   `cmd:"" help:"Puts to a server that stores nothing: the maximum for this client and machine."`
 }
 
 func (benchCmd) Help() string {
@@ -35,7 +36,8 @@ Examples:
   shardstream bench put-batch --batch 500 --shards 8 --verify
   shardstream bench queue --workers 256 --batch 1
   shardstream bench e2e --rate 200 --json
-  shardstream bench subscribe --consumers 20 --shards 50 --rate 500`
+  shardstream bench subscribe --consumers 20 --shards 50 --rate 500
+  shardstream bench ceiling --batch 500`
 }
 
 type benchTarget struct {
@@ -226,5 +228,45 @@ func (c *benchSubscribe) Run(e *env) error {
 	}
 	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
 		return s.Subscribe(ctx, bench.Load(l), c.Consumers, c.HTTP2)
+	})
+}
+
+type benchCeiling struct {
+	benchTarget
+	benchLoad
+	Batch int  `default:"100" help:"Records in one PutRecords, 1 to 500. 0 measures PutRecord (${default})."`
+	Alone bool `help:"Measure only the ceiling, not the endpoint."`
+}
+
+func (benchCeiling) Help() string {
+	return `First puts to a server inside this process, which reads, decodes and answers like a gateway but stores nothing. Then
+puts to the endpoint with the same client. The ratio shows how close the endpoint comes to the limit of this client,
+HTTP and this machine.`
+}
+
+func (c *benchCeiling) Run(e *env) error {
+	switch {
+	case c.Batch < 0 || c.Batch > pipe.MaxBatch:
+		return usagef("--batch %d: want 0 to %d", c.Batch, pipe.MaxBatch)
+	case c.Verify:
+		return usagef("--verify: the ceiling stores nothing that could be verified")
+	}
+	if err := c.check(); err != nil {
+		return err
+	}
+	load := bench.Load(c.benchLoad)
+	ceiling, err := bench.Ceiling(e.ctx, bench.Config{Name: c.StreamName, Auto: c.Auto, Progress: e.progress(!c.JSON)}, load, c.Batch)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(ceiling.Print(e.stdout, c.JSON), ceiling.Err()); err != nil || c.Alone || e.ctx.Err() != nil {
+		return err
+	}
+	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
+		r, err := s.Put(ctx, load, c.Batch)
+		if err == nil {
+			r.OfCeiling = r.RecordsPerSecond / ceiling.RecordsPerSecond
+		}
+		return r, err
 	})
 }

@@ -29,8 +29,9 @@ type Result struct {
 	Records          int64            `json:"records"`
 	Bytes            int64            `json:"bytes"` // of data
 	RecordsPerSecond float64          `json:"recordsPerSecond"`
-	MBPerSecond      float64          `json:"mbPerSecond"` // 1 MB is 1,000,000 bytes
-	Latency          Latency          `json:"latency"`     // of a request
+	MBPerSecond      float64          `json:"mbPerSecond"`         // 1 MB is 1,000,000 bytes
+	Latency          Latency          `json:"latency"`             // of a request
+	OfCeiling        float64          `json:"ofCeiling,omitempty"` // RecordsPerSecond as a share of the ceiling's
 	EndToEnd         *Arrivals        `json:"endToEnd,omitempty"`
 	Subscriptions    int              `json:"subscriptions,omitempty"`
 	Errors           map[string]int64 `json:"errors"` // by code
@@ -135,6 +136,9 @@ func (r *Result) Print(w io.Writer, asJSON bool) error {
 	} else {
 		fmt.Fprintf(&b, "  requests    %12s  %10s/s\n", text.Count(r.Requests), text.Count(perSecond(r.Requests)))
 		fmt.Fprintf(&b, "  latency ms  %s\n", r.Latency)
+	}
+	if r.OfCeiling > 0 {
+		fmt.Fprintf(&b, "  of ceiling  %.1f %%\n", 100*r.OfCeiling)
 	}
 	if r.EndToEnd != nil {
 		to := "get"

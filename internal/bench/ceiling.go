@@ -1,70 +1,46 @@
-// Command ceiling measures puts to a server that decodes and answers like a gateway, but stores
-// nothing. The result is an upper bound for a gateway with the same client and machine. `make
-// bench` runs this command.
-package main
+package bench
 
 import (
 	"context"
-	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
 	"shardstream/stream"
 )
 
-func main() {
-	batch := flag.Int("batch", 100, "records in one PutRecords; 0 measures PutRecord")
-	load := bench.Load{Keys: 1000}
-	flag.IntVar(&load.Connections, "connections", 4, "connections, each with one request in flight")
-	flag.IntVar(&load.Size, "size", 1024, "size of a record's data in bytes")
-	flag.DurationVar(&load.Duration, "duration", 10*time.Second, "how long to put")
-	flag.Parse()
-	if err := run(load, *batch); err != nil {
-		fmt.Fprintln(os.Stderr, "ceiling:", err)
-		os.Exit(1)
-	}
-}
-
-func run(l bench.Load, batch int) error {
+// Ceiling measures puts to a server in this process that decodes and answers like a gateway, but
+// stores nothing. The result is an upper bound for a gateway with the same client and machine. Of
+// cfg, only Name, Auto and Progress count.
+func Ceiling(ctx context.Context, cfg Config, l Load, batch int) (*Result, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	server := &http.Server{Handler: http.HandlerFunc(handle), ReadHeaderTimeout: 10 * time.Second}
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(listener) }()
-	endpoint := "http://" + listener.Addr().String()
-	target, err := client.NewTarget(endpoint)
-	if err != nil {
-		return err
+	server := &http.Server{Handler: http.HandlerFunc(discardPut), ReadHeaderTimeout: 10 * time.Second}
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = server.Serve(listener) }) // if it fails, the puts fail
+	defer serving.Wait()
+	defer server.Close()
+
+	cfg.Endpoint = "http://" + listener.Addr().String()
+	if cfg.Target, err = client.NewTarget(cfg.Endpoint); err != nil {
+		return nil, err
 	}
-	ctx := context.Background()
-	s, err := bench.Open(ctx, bench.Config{Target: target, Endpoint: endpoint, Name: "ceiling", Keep: true})
-	if err != nil {
-		return err
+	p := (&Stream{Config: cfg}).newPuts(l, batch)
+	p.run(ctx, "ceiling")
+	r, err := p.result(ctx, "ceiling")
+	if err == nil {
+		r.Stream = ""
 	}
-	defer s.Close(ctx)
-	r, err := s.Put(ctx, l, batch)
-	if err != nil {
-		return err
-	}
-	r.Mode = "ceiling"
-	err = errors.Join(r.Print(os.Stdout, false), r.Err(), server.Shutdown(ctx))
-	if e := <-served; !errors.Is(e, http.ErrServerClosed) {
-		err = errors.Join(err, e)
-	}
-	return err
+	return r, err
 }
 
 // scratch holds the buffers of a request, which later requests reuse.
@@ -75,14 +51,9 @@ type scratch struct {
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
-// handle decodes a put, hashes its partition keys and reports success. It answers all other
-// operations with the summary of an ACTIVE stream.
-func handle(w http.ResponseWriter, r *http.Request) {
+// discardPut decodes a put, hashes its partition keys and reports success.
+func discardPut(w http.ResponseWriter, r *http.Request) {
 	op := strings.TrimPrefix(r.Header.Get("X-Amz-Target"), "Kinesis_20131202.")
-	if !strings.HasPrefix(op, "Put") {
-		_, _ = io.WriteString(w, `{"StreamDescriptionSummary":{"StreamStatus":"ACTIVE"}}`)
-		return
-	}
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	size := int(r.ContentLength)

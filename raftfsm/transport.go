@@ -279,7 +279,7 @@ func (b addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 // transport passes on only heartbeats that change neither term nor role. A node learns of a new
 // leader from that leader's first entry, which the main loop handles.
 //
-// See receive, forgetLeader, retryBroken, AppendEntries and newTransport for the other defects.
+// See receive, limitCommit, forgetLeader, retryBroken, AppendEntries and newTransport for the other defects.
 type transport struct {
 	*raft.NetworkTransport
 	id       raft.ServerID
@@ -329,6 +329,9 @@ func (t *transport) receive() {
 		case <-t.closed:
 			return
 		}
+		if c, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+			limitCommit(c)
+		}
 		if r := t.raft.Load(); r != nil {
 			switch c := rpc.Command.(type) {
 			case *raft.RequestVoteRequest:
@@ -354,6 +357,13 @@ func (t *transport) receive() {
 		}
 		t.deliver(rpc)
 	}
+}
+
+// limitCommit lowers a request's commit index to the last entry that the request matches. Raft's
+// follower commits up to its own last entry, which may be a deposed leader's. Sender and receiver both
+// call limitCommit, because either of them may run an older release.
+func limitCommit(c *raft.AppendEntriesRequest) {
+	c.LeaderCommitIndex = min(c.LeaderCommitIndex, c.PrevLogEntry+uint64(len(c.Entries)))
 }
 
 // forgetLeader clears a candidate's leader with a heartbeat that names no sender. The successor in a
@@ -422,6 +432,7 @@ const callAgain = 100 * time.Millisecond
 // AppendEntries retries a failed call while this node leads the follower. Raft's own retries back
 // off for up to 10 s, even if the follower has returned. Heartbeats are not retried.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	limitCommit(args)
 	for {
 		err := t.appendEntries(id, target, args, resp)
 		if err == nil || isHeartbeat(args) || !t.leads(id, args.Term) {

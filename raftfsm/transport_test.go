@@ -228,3 +228,45 @@ func TestSuccessorThatLostVotesAgain(t *testing.T) {
 		}
 	})
 }
+
+// TestFollowerCommitsOnlyMatchedEntries sends a commit index that is beyond the request's entries, as
+// a leader of an older release can. The follower's own entries after the request may be a deposed
+// leader's, so it must not commit them.
+func TestFollowerCommitsOnlyMatchedEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 0)
+		l := newFakeLeader(c)
+		l.add(1, 1, 5, 0)
+		req := &raft.AppendEntriesRequest{RPCHeader: l.header, Term: 2, PrevLogEntry: 4, PrevLogTerm: 1, LeaderCommitIndex: 5}
+		must(t, l.NetworkTransport.AppendEntries(l.id, l.at, req, new(raft.AppendEntriesResponse)))
+		if got := c.nodes[0].raft.CommitIndex(); got != 4 {
+			t.Errorf("the follower has committed up to entry %d, but the leader has matched only entry 4", got)
+		}
+	})
+}
+
+// TestLeaderCommitsOnlyMatchedEntries checks the same rule for the sender, whose follower may run an
+// older release.
+func TestLeaderCommitsOnlyMatchedEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newMemNet()
+		open := func(name string) *transport {
+			cfg := Config{NodeID: name, DiskID: "0123456789abcdef", Listener: n.listen(name), Dial: n.dialer(name)}.withDefaults()
+			trans := newTransport(cfg, newLayer(cfg))
+			t.Cleanup(func() { _ = trans.Close() })
+			return trans
+		}
+		leader, follower := open("a"), open("b")
+		sent := make(chan uint64, 1)
+		go func() {
+			rpc := <-follower.Consumer()
+			sent <- rpc.Command.(*raft.AppendEntriesRequest).LeaderCommitIndex
+			rpc.Respond(new(raft.AppendEntriesResponse), nil)
+		}()
+		req := &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 4, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 5, Term: 2}}, LeaderCommitIndex: 6}
+		must(t, leader.AppendEntries(follower.id, follower.LocalAddr(), req, new(raft.AppendEntriesResponse)))
+		if got := <-sent; got != 5 {
+			t.Errorf("the leader has sent the commit index %d with entries up to 5", got)
+		}
+	})
+}

@@ -74,6 +74,7 @@ type Broker struct {
 	founding *founding.Node
 	recalls  *recalls
 	session  *link.Session
+	comparer *comparer
 
 	watchdog *watchdog
 	stopping atomic.Bool   // set when the hand-over begins; beats report it
@@ -408,6 +409,8 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 			LeaderSuspect: b.meta.LeaderSuspect, Superseded: b.fail, Logger: b.logger,
 		})
 		cfg.Answered = b.session.SinceAnswered
+		b.comparer = newComparer(b.meta, b.control, b.cfg.Version, b.logger)
+		b.controller.DigestAt, b.cluster.comparer = b.comparer.digestAt, b.comparer
 	}
 	var err error
 	if b.host, err = shards.Open(ctx, running, cfg); err != nil {
@@ -428,8 +431,12 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 
 // serve starts the background goroutines and marks the node ready.
 func (b *Broker) serve(running context.Context) {
+	trusted := running // ends if this node's metadata is wrong
 	if b.group != nil {
-		b.running.Go(func() { b.session.Run(running) })
+		var distrust context.CancelFunc
+		trusted, distrust = context.WithCancel(running)
+		b.running.Go(func() { b.comparer.run(running, distrust) })
+		b.running.Go(func() { b.session.Run(trusted) })
 		b.running.Go(func() { b.recalls.run(running, b.meta, b.fail) })
 	}
 	if b.cfg.Registerer != nil {
@@ -447,7 +454,7 @@ func (b *Broker) serve(running context.Context) {
 		controls.Lag = b.session.Lag
 	}
 	b.running.Go(func() {
-		b.controller.Lead(running, controls)
+		b.controller.Lead(trusted, controls)
 	})
 	if b.cfg.Lone && b.cfg.GRPCListener != nil {
 		b.serveGRPC(b.cfg.GRPCListener)

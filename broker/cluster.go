@@ -56,6 +56,7 @@ type clusterService struct {
 	// is nil on a lone node.
 	votersWait func() string
 	lags       lag.Exporter
+	comparer   *comparer // nil on a lone node
 }
 
 // maxCallerCommand limits a command from a gateway or an operator, in bytes. The metadata does not
@@ -303,7 +304,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		Version: s.version, StartedMs: s.startedMs, Raft: s.raftStatus(),
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
-		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(),
+		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
 	}
 	if s.tls != nil {
 		response.TlsMode, response.CertificateExpiryMs = string(s.tls.Mode()), s.tls.Expiry().UnixMilli()

@@ -18,6 +18,8 @@ type fsm struct {
 	// seen is the last log index that state reflects. Unlike the state's own
 	// index, it also advances for entries that are not commands.
 	seen   *latest[uint64]
+	// samples has the newest samples, the oldest first.
+	samples *latest[[]*Sample]
 	broken error // set by an undecodable command; stops all later entries
 	fatal  func(error)
 	limit  int           // bytes of entries between two snapshots
@@ -31,7 +33,10 @@ var (
 )
 
 func newFSM(fatal func(error), limit int) *fsm {
-	return &fsm{state: newLatest(metadata.NewState()), seen: newLatest(uint64(0)), fatal: fatal, limit: limit, large: make(chan struct{}, 1)}
+	return &fsm{
+		state: newLatest(metadata.NewState()), seen: newLatest(uint64(0)), samples: newLatest[[]*Sample](nil),
+		fatal: fatal, limit: limit, large: make(chan struct{}, 1),
+	}
 }
 
 func (f *fsm) Apply(log *raft.Log) any { return f.ApplyBatch([]*raft.Log{log})[0] }
@@ -75,7 +80,11 @@ func (f *fsm) applyOne(s *metadata.State, log *raft.Log) (*metadata.State, *pb.C
 		f.fatal(f.broken)
 		return s, nil
 	}
-	return s.Apply(log.Index, c)
+	s, result := s.Apply(log.Index, c)
+	if isSampled(c) {
+		f.keepSample(s)
+	}
+	return s, result
 }
 
 // StoreConfiguration advances seen past an entry that changes raft's membership.

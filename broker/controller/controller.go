@@ -89,6 +89,7 @@ type controller struct {
 	scaling     chan struct{} // closed when the running scale goroutine ends; nil if none runs
 	nextScale   time.Time
 	refreshedAt time.Time // when the metadata's time was refreshed last
+	notedAt     time.Time // when the last NoteFrames was proposed
 }
 
 // schedule decides when the next plan of one kind is due: when the state has changed, or at a time
@@ -145,7 +146,7 @@ func newController(ctl *link.Control, servers raftServers, cfg Config, previousL
 		control: ctl, servers: servers, cfg: cfg, term: ctl.Meta.Status().Term, previousLeader: previousLeader,
 		done: make(chan struct{}), wakes: make(chan struct{}, 1), probes: make(chan struct{}, probesAtOnce),
 		detector: newDetector(ctl.Node, now), clocks: clockTable{}, sessions: make(map[string]uint64),
-		balancedAt: now, voters: newVoterKeeper(), votersLock: make(chan struct{}, 1), scaler: newScaler(cfg.OnDemand),
+		balancedAt: now, notedAt: now, voters: newVoterKeeper(), votersLock: make(chan struct{}, 1), scaler: newScaler(cfg.OnDemand),
 	}
 }
 

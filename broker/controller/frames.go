@@ -54,6 +54,9 @@ const (
 	refreshEvery = metadata.MaxStep * 2 / 3
 	// refreshPause is the shortest time between two refreshes.
 	refreshPause = time.Second
+	// SampleEvery is the longest time between two NoteFrames in a cluster of several brokers. Brokers
+	// compare their metadata after each of these commands (raftfsm.Sample).
+	SampleEvery = 20 * time.Second
 )
 
 // timeIsDue reports whether the metadata's time needs a refresh: it is old, or it was ahead
@@ -64,19 +67,21 @@ func (c *controller) timeIsDue(now time.Time, state *metadata.State) bool {
 	return wrong && now.Sub(c.refreshedAt) >= refreshPause
 }
 
-// noteFrames stores the brokers' durable frames in the metadata if that is due. Otherwise
-// it refreshes the metadata's time if that is due. The same command does both.
+// noteFrames stores the brokers' durable frames in the metadata if that is due. The same command,
+// possibly without frames, refreshes the metadata's time and makes the brokers take a sample.
 func (c *controller) noteFrames(ctx context.Context, now time.Time, state *metadata.State) {
 	c.mu.Lock()
 	notes := c.frames.take(now, state)
 	c.mu.Unlock()
 	if notes == nil {
-		if !c.timeIsDue(now, state) {
+		sampleIsDue := len(state.Brokers()) > 1 && now.Sub(c.notedAt) >= SampleEvery
+		if !sampleIsDue && !c.timeIsDue(now, state) {
 			return
 		}
 		notes = &pb.NoteFrames{}
 		c.refreshedAt = now
 	}
+	c.notedAt = now
 	c.tasks.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, link.ProposeTimeout)
 		defer cancel()

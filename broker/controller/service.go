@@ -42,6 +42,8 @@ type Service struct {
 	// Remembered returns what this node remembers about another node's disk. It is nil if
 	// this node has no peers.
 	Remembered func(node string) (*pb.RecallResponse, error)
+	// DigestAt answers Digest. It is nil if this node has no peers.
+	DigestAt func(context.Context, *pb.DigestRequest) ([]byte, error)
 	Stopped    <-chan struct{} // closed when this node stops
 	// KeepDeleted is how long the cluster keeps the streams that clients delete while this node is
 	// the raft leader.
@@ -369,4 +371,17 @@ func (s *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 		}
 	}
 	return remembered, nil
+}
+
+// Digest returns the digest of this node's metadata at a raft index.
+func (s *Service) Digest(ctx context.Context, req *pb.DigestRequest) (*pb.DigestResponse, error) {
+	const op = "broker.Digest"
+	if err := s.sameCluster(op, req.ClusterId); err != nil {
+		return nil, err
+	}
+	if s.DigestAt == nil {
+		return nil, stream.Errorf(stream.Unavailable, op, "this node has no peers")
+	}
+	digest, err := s.DigestAt(ctx, req)
+	return &pb.DigestResponse{Digest: digest}, err
 }

@@ -997,6 +997,110 @@ func (x *Nack) GetDetail() string {
 	return ""
 }
 
+type DigestRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Release       string                 `protobuf:"bytes,3,opt,name=release,proto3" json:"release,omitempty"` // of the caller; only brokers of one release compare digests
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DigestRequest) Reset() {
+	*x = DigestRequest{}
+	mi := &file_shardstream_v1_replication_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DigestRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DigestRequest) ProtoMessage() {}
+
+func (x *DigestRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_replication_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
+func (*DigestRequest) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DigestRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *DigestRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *DigestRequest) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
+type DigestResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Digest        []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"` // empty: the node runs another release, or has no sample at this index
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DigestResponse) Reset() {
+	*x = DigestResponse{}
+	mi := &file_shardstream_v1_replication_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DigestResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DigestResponse) ProtoMessage() {}
+
+func (x *DigestResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_replication_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DigestResponse.ProtoReflect.Descriptor instead.
+func (*DigestResponse) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DigestResponse) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
 // LoadReport covers the time since the last report that was answered. A shard that the
 // node leads but does not list got no records.
 type LoadReport struct {
@@ -1012,7 +1116,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[11]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1128,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[11]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1141,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LoadReport) GetClusterId() string {
@@ -1087,7 +1191,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[12]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1099,7 +1203,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[12]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1112,7 +1216,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ShardLoad) GetStreamId() uint64 {
@@ -1151,7 +1255,7 @@ type LoadReportAnswer struct {
 
 func (x *LoadReportAnswer) Reset() {
 	*x = LoadReportAnswer{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[13]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1267,7 @@ func (x *LoadReportAnswer) String() string {
 func (*LoadReportAnswer) ProtoMessage() {}
 
 func (x *LoadReportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[13]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1280,7 @@ func (x *LoadReportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReportAnswer.ProtoReflect.Descriptor instead.
 func (*LoadReportAnswer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{15}
 }
 
 type RecallRequest struct {
@@ -1190,7 +1294,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[14]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1306,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[14]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1319,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RecallRequest) GetClusterId() string {
@@ -1252,7 +1356,7 @@ type RecallResponse struct {
 
 func (x *RecallResponse) Reset() {
 	*x = RecallResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[15]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1264,7 +1368,7 @@ func (x *RecallResponse) String() string {
 func (*RecallResponse) ProtoMessage() {}
 
 func (x *RecallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[15]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1277,7 +1381,7 @@ func (x *RecallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallResponse.ProtoReflect.Descriptor instead.
 func (*RecallResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RecallResponse) GetIncarnation() uint64 {
@@ -1326,7 +1430,7 @@ type SubmitRequest struct {
 
 func (x *SubmitRequest) Reset() {
 	*x = SubmitRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[16]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1442,7 @@ func (x *SubmitRequest) String() string {
 func (*SubmitRequest) ProtoMessage() {}
 
 func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[16]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1455,7 @@ func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitRequest.ProtoReflect.Descriptor instead.
 func (*SubmitRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SubmitRequest) GetClusterId() string {
@@ -1384,7 +1488,7 @@ type SubmitResponse struct {
 
 func (x *SubmitResponse) Reset() {
 	*x = SubmitResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[17]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1500,7 @@ func (x *SubmitResponse) String() string {
 func (*SubmitResponse) ProtoMessage() {}
 
 func (x *SubmitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[17]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1513,7 @@ func (x *SubmitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResponse.ProtoReflect.Descriptor instead.
 func (*SubmitResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SubmitResponse) GetResult() *CommandResult {
@@ -1437,7 +1541,7 @@ type Beat struct {
 
 func (x *Beat) Reset() {
 	*x = Beat{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[18]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1449,7 +1553,7 @@ func (x *Beat) String() string {
 func (*Beat) ProtoMessage() {}
 
 func (x *Beat) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[18]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1462,7 +1566,7 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Beat) GetClusterId() string {
@@ -1547,7 +1651,7 @@ type BeatAnswer struct {
 
 func (x *BeatAnswer) Reset() {
 	*x = BeatAnswer{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[19]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1663,7 @@ func (x *BeatAnswer) String() string {
 func (*BeatAnswer) ProtoMessage() {}
 
 func (x *BeatAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[19]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1676,7 @@ func (x *BeatAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatAnswer.ProtoReflect.Descriptor instead.
 func (*BeatAnswer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BeatAnswer) GetNumber() uint64 {
@@ -1605,15 +1709,18 @@ func (x *BeatAnswer) GetFenced() bool {
 
 // MetadataCheck is the result of a broker's last comparison of its metadata with that of the voters.
 type MetadataCheck struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // of the compared metadata; 0: nothing was compared yet
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // of the compared metadata; 0: nothing was compared yet
+	// The voters that had other metadata. Empty if a majority of the voters had this broker's.
+	DiffersFrom   []string `protobuf:"bytes,2,rep,name=differs_from,json=differsFrom,proto3" json:"differs_from,omitempty"`
+	Outvoted      bool     `protobuf:"varint,3,opt,name=outvoted,proto3" json:"outvoted,omitempty"` // a majority of the voters agreed on other metadata, so the broker leads nothing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MetadataCheck) Reset() {
 	*x = MetadataCheck{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1732,7 @@ func (x *MetadataCheck) String() string {
 func (*MetadataCheck) ProtoMessage() {}
 
 func (x *MetadataCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1745,7 @@ func (x *MetadataCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataCheck.ProtoReflect.Descriptor instead.
 func (*MetadataCheck) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MetadataCheck) GetIndex() uint64 {
@@ -1646,6 +1753,20 @@ func (x *MetadataCheck) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *MetadataCheck) GetDiffersFrom() []string {
+	if x != nil {
+		return x.DiffersFrom
+	}
+	return nil
+}
+
+func (x *MetadataCheck) GetOutvoted() bool {
+	if x != nil {
+		return x.Outvoted
+	}
+	return false
 }
 
 type JoinRequest struct {
@@ -1661,7 +1782,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1794,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1807,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JoinRequest) GetClusterId() string {
@@ -1734,7 +1855,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +1867,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +1880,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -1786,7 +1907,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1919,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1932,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -1839,7 +1960,7 @@ type Founder struct {
 
 func (x *Founder) Reset() {
 	*x = Founder{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1851,7 +1972,7 @@ func (x *Founder) String() string {
 func (*Founder) ProtoMessage() {}
 
 func (x *Founder) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1864,7 +1985,7 @@ func (x *Founder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founder.ProtoReflect.Descriptor instead.
 func (*Founder) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Founder) GetNodeId() string {
@@ -1899,7 +2020,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2032,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2045,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PromiseResponse) GetPromised() bool {
@@ -2039,7 +2160,14 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\x05error\x18\x06 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12#\n" +
 	"\rcurrent_epoch\x18\a \x01(\rR\fcurrentEpoch\x12\x1a\n" +
 	"\bexpected\x18\b \x01(\x04R\bexpected\x12\x16\n" +
-	"\x06detail\x18\t \x01(\tR\x06detail\"\xb0\x01\n" +
+	"\x06detail\x18\t \x01(\tR\x06detail\"^\n" +
+	"\rDigestRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
+	"\arelease\x18\x03 \x01(\tR\arelease\"(\n" +
+	"\x0eDigestResponse\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\fR\x06digest\"\xb0\x01\n" +
 	"\n" +
 	"LoadReport\x12\x1d\n" +
 	"\n" +
@@ -2092,9 +2220,11 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"cluster_ms\x18\x02 \x01(\x03R\tclusterMs\x12\x1d\n" +
 	"\n" +
 	"raft_index\x18\x03 \x01(\x04R\traftIndex\x12\x16\n" +
-	"\x06fenced\x18\x04 \x01(\bR\x06fenced\"%\n" +
+	"\x06fenced\x18\x04 \x01(\bR\x06fenced\"d\n" +
 	"\rMetadataCheck\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xa6\x01\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
+	"\fdiffers_from\x18\x02 \x03(\tR\vdiffersFrom\x12\x1a\n" +
+	"\boutvoted\x18\x03 \x01(\bR\boutvoted\"\xa6\x01\n" +
 	"\vJoinRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2120,7 +2250,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\aoutside\x18\x03 \x01(\bR\aoutside2\x96\x01\n" +
 	"\vReplication\x12C\n" +
 	"\x05Marks\x12\x1c.shardstream.v1.MarksRequest\x1a\x1a.shardstream.v1.MarksEvent0\x01\x12B\n" +
-	"\x04Push\x12\x19.shardstream.v1.PushFrame\x1a\x1b.shardstream.v1.AnswerFrame(\x010\x012\xbb\x03\n" +
+	"\x04Push\x12\x19.shardstream.v1.PushFrame\x1a\x1b.shardstream.v1.AnswerFrame(\x010\x012\x84\x04\n" +
 	"\n" +
 	"Controller\x12G\n" +
 	"\x06Submit\x12\x1d.shardstream.v1.SubmitRequest\x1a\x1e.shardstream.v1.SubmitResponse\x12?\n" +
@@ -2128,7 +2258,8 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\x04Join\x12\x1b.shardstream.v1.JoinRequest\x1a\x1c.shardstream.v1.JoinResponse\x12J\n" +
 	"\aPromise\x12\x1e.shardstream.v1.PromiseRequest\x1a\x1f.shardstream.v1.PromiseResponse\x12G\n" +
 	"\x06Recall\x12\x1d.shardstream.v1.RecallRequest\x1a\x1e.shardstream.v1.RecallResponse\x12K\n" +
-	"\vReportLoads\x12\x1a.shardstream.v1.LoadReport\x1a .shardstream.v1.LoadReportAnswerB\xaf\x01\n" +
+	"\vReportLoads\x12\x1a.shardstream.v1.LoadReport\x1a .shardstream.v1.LoadReportAnswer\x12G\n" +
+	"\x06Digest\x12\x1d.shardstream.v1.DigestRequest\x1a\x1e.shardstream.v1.DigestResponseB\xaf\x01\n" +
 	"\x12com.shardstream.v1B\x10ReplicationProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -2143,7 +2274,7 @@ func file_shardstream_v1_replication_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_replication_proto_rawDescData
 }
 
-var file_shardstream_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_shardstream_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_shardstream_v1_replication_proto_goTypes = []any{
 	(*PushFrame)(nil),        // 0: shardstream.v1.PushFrame
 	(*PushHello)(nil),        // 1: shardstream.v1.PushHello
@@ -2156,26 +2287,28 @@ var file_shardstream_v1_replication_proto_goTypes = []any{
 	(*AnswerFrame)(nil),      // 8: shardstream.v1.AnswerFrame
 	(*Ack)(nil),              // 9: shardstream.v1.Ack
 	(*Nack)(nil),             // 10: shardstream.v1.Nack
-	(*LoadReport)(nil),       // 11: shardstream.v1.LoadReport
-	(*ShardLoad)(nil),        // 12: shardstream.v1.ShardLoad
-	(*LoadReportAnswer)(nil), // 13: shardstream.v1.LoadReportAnswer
-	(*RecallRequest)(nil),    // 14: shardstream.v1.RecallRequest
-	(*RecallResponse)(nil),   // 15: shardstream.v1.RecallResponse
-	(*SubmitRequest)(nil),    // 16: shardstream.v1.SubmitRequest
-	(*SubmitResponse)(nil),   // 17: shardstream.v1.SubmitResponse
-	(*Beat)(nil),             // 18: shardstream.v1.Beat
-	(*BeatAnswer)(nil),       // 19: shardstream.v1.BeatAnswer
-	(*MetadataCheck)(nil),    // 20: shardstream.v1.MetadataCheck
-	(*JoinRequest)(nil),      // 21: shardstream.v1.JoinRequest
-	(*JoinResponse)(nil),     // 22: shardstream.v1.JoinResponse
-	(*PromiseRequest)(nil),   // 23: shardstream.v1.PromiseRequest
-	(*Founder)(nil),          // 24: shardstream.v1.Founder
-	(*PromiseResponse)(nil),  // 25: shardstream.v1.PromiseResponse
-	(ErrorKind)(0),           // 26: shardstream.v1.ErrorKind
-	(*Command)(nil),          // 27: shardstream.v1.Command
-	(*CommandResult)(nil),    // 28: shardstream.v1.CommandResult
-	(*MarksRequest)(nil),     // 29: shardstream.v1.MarksRequest
-	(*MarksEvent)(nil),       // 30: shardstream.v1.MarksEvent
+	(*DigestRequest)(nil),    // 11: shardstream.v1.DigestRequest
+	(*DigestResponse)(nil),   // 12: shardstream.v1.DigestResponse
+	(*LoadReport)(nil),       // 13: shardstream.v1.LoadReport
+	(*ShardLoad)(nil),        // 14: shardstream.v1.ShardLoad
+	(*LoadReportAnswer)(nil), // 15: shardstream.v1.LoadReportAnswer
+	(*RecallRequest)(nil),    // 16: shardstream.v1.RecallRequest
+	(*RecallResponse)(nil),   // 17: shardstream.v1.RecallResponse
+	(*SubmitRequest)(nil),    // 18: shardstream.v1.SubmitRequest
+	(*SubmitResponse)(nil),   // 19: shardstream.v1.SubmitResponse
+	(*Beat)(nil),             // 20: shardstream.v1.Beat
+	(*BeatAnswer)(nil),       // 21: shardstream.v1.BeatAnswer
+	(*MetadataCheck)(nil),    // 22: shardstream.v1.MetadataCheck
+	(*JoinRequest)(nil),      // 23: shardstream.v1.JoinRequest
+	(*JoinResponse)(nil),     // 24: shardstream.v1.JoinResponse
+	(*PromiseRequest)(nil),   // 25: shardstream.v1.PromiseRequest
+	(*Founder)(nil),          // 26: shardstream.v1.Founder
+	(*PromiseResponse)(nil),  // 27: shardstream.v1.PromiseResponse
+	(ErrorKind)(0),           // 28: shardstream.v1.ErrorKind
+	(*Command)(nil),          // 29: shardstream.v1.Command
+	(*CommandResult)(nil),    // 30: shardstream.v1.CommandResult
+	(*MarksRequest)(nil),     // 31: shardstream.v1.MarksRequest
+	(*MarksEvent)(nil),       // 32: shardstream.v1.MarksEvent
 }
 var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	1,  // 0: shardstream.v1.PushFrame.hello:type_name -> shardstream.v1.PushHello
@@ -2187,29 +2320,31 @@ var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	3,  // 6: shardstream.v1.AnswerFrame.replies:type_name -> shardstream.v1.HandReply
 	9,  // 7: shardstream.v1.AnswerFrame.acks:type_name -> shardstream.v1.Ack
 	10, // 8: shardstream.v1.AnswerFrame.nacks:type_name -> shardstream.v1.Nack
-	26, // 9: shardstream.v1.Nack.error:type_name -> shardstream.v1.ErrorKind
-	12, // 10: shardstream.v1.LoadReport.loads:type_name -> shardstream.v1.ShardLoad
-	27, // 11: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
-	28, // 12: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
-	24, // 13: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
-	29, // 14: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
+	28, // 9: shardstream.v1.Nack.error:type_name -> shardstream.v1.ErrorKind
+	14, // 10: shardstream.v1.LoadReport.loads:type_name -> shardstream.v1.ShardLoad
+	29, // 11: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
+	30, // 12: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
+	26, // 13: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
+	31, // 14: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
 	0,  // 15: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
-	16, // 16: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
-	18, // 17: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
-	21, // 18: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
-	23, // 19: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
-	14, // 20: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
-	11, // 21: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
-	30, // 22: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
-	8,  // 23: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
-	17, // 24: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
-	19, // 25: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
-	22, // 26: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
-	25, // 27: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
-	15, // 28: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
-	13, // 29: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
+	18, // 16: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
+	20, // 17: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
+	23, // 18: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
+	25, // 19: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
+	16, // 20: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
+	13, // 21: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
+	11, // 22: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
+	32, // 23: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
+	8,  // 24: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
+	19, // 25: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
+	21, // 26: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
+	24, // 27: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
+	27, // 28: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
+	17, // 29: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
+	15, // 30: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
+	12, // 31: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
+	23, // [23:32] is the sub-list for method output_type
+	14, // [14:23] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
 	14, // [14:14] is the sub-list for extension extendee
 	0,  // [0:14] is the sub-list for field type_name
@@ -2229,7 +2364,7 @@ func file_shardstream_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_replication_proto_rawDesc), len(file_shardstream_v1_replication_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

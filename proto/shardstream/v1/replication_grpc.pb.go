@@ -175,6 +175,7 @@ const (
 	Controller_Promise_FullMethodName     = "/shardstream.v1.Controller/Promise"
 	Controller_Recall_FullMethodName      = "/shardstream.v1.Controller/Recall"
 	Controller_ReportLoads_FullMethodName = "/shardstream.v1.Controller/ReportLoads"
+	Controller_Digest_FullMethodName      = "/shardstream.v1.Controller/Digest"
 )
 
 // ControllerClient is the client API for Controller service.
@@ -200,6 +201,8 @@ type ControllerClient interface {
 	Recall(ctx context.Context, in *RecallRequest, opts ...grpc.CallOption) (*RecallResponse, error)
 	// ReportLoads reports what clients wrote to the on-demand shards that a node leads.
 	ReportLoads(ctx context.Context, in *LoadReport, opts ...grpc.CallOption) (*LoadReportAnswer, error)
+	// Digest returns the digest of this node's metadata at a raft index. Any node answers for itself.
+	Digest(ctx context.Context, in *DigestRequest, opts ...grpc.CallOption) (*DigestResponse, error)
 }
 
 type controllerClient struct {
@@ -273,6 +276,16 @@ func (c *controllerClient) ReportLoads(ctx context.Context, in *LoadReport, opts
 	return out, nil
 }
 
+func (c *controllerClient) Digest(ctx context.Context, in *DigestRequest, opts ...grpc.CallOption) (*DigestResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DigestResponse)
+	err := c.cc.Invoke(ctx, Controller_Digest_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ControllerServer is the server API for Controller service.
 // All implementations must embed UnimplementedControllerServer
 // for forward compatibility.
@@ -296,6 +309,8 @@ type ControllerServer interface {
 	Recall(context.Context, *RecallRequest) (*RecallResponse, error)
 	// ReportLoads reports what clients wrote to the on-demand shards that a node leads.
 	ReportLoads(context.Context, *LoadReport) (*LoadReportAnswer, error)
+	// Digest returns the digest of this node's metadata at a raft index. Any node answers for itself.
+	Digest(context.Context, *DigestRequest) (*DigestResponse, error)
 	mustEmbedUnimplementedControllerServer()
 }
 
@@ -323,6 +338,9 @@ func (UnimplementedControllerServer) Recall(context.Context, *RecallRequest) (*R
 }
 func (UnimplementedControllerServer) ReportLoads(context.Context, *LoadReport) (*LoadReportAnswer, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportLoads not implemented")
+}
+func (UnimplementedControllerServer) Digest(context.Context, *DigestRequest) (*DigestResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Digest not implemented")
 }
 func (UnimplementedControllerServer) mustEmbedUnimplementedControllerServer() {}
 func (UnimplementedControllerServer) testEmbeddedByValue()                    {}
@@ -442,6 +460,24 @@ func _Controller_ReportLoads_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Controller_Digest_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DigestRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServer).Digest(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Controller_Digest_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServer).Digest(ctx, req.(*DigestRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Controller_ServiceDesc is the grpc.ServiceDesc for Controller service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -468,6 +504,10 @@ var Controller_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReportLoads",
 			Handler:    _Controller_ReportLoads_Handler,
+		},
+		{
+			MethodName: "Digest",
+			Handler:    _Controller_Digest_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -51,7 +51,13 @@ type Record struct {
 type Result struct {
 	Totals     *pb.ChannelTotals
 	LastObject string
+	// Warning names a cause and a cure if the destination has shown that something else delivers to it.
+	Warning string
 }
+
+// Forked is the cause and the cure if a destination has deliveries of this cluster that the cluster does not know.
+const Forked = "This cluster was started from an older copy of its disks, or a copy of it delivers too. " +
+	"Some records can be in the destination twice. If a copy runs, restart its gateways with --no-deliver."
 
 // Fatal is an error that no retry and no operator can mend. It makes the channel FAILED.
 type Fatal struct{ Reason string }
@@ -66,5 +72,5 @@ type DeadLetter struct {
 	Message   string
 }
 
-// DeadLetters stores the dead letters of a range. Every attempt of a round writes the same object.
+// DeadLetters stores the dead letters of a range. It stores no letter twice.
 type DeadLetters func(ctx context.Context, r *pb.ChannelRange, letters []DeadLetter) error

@@ -37,12 +37,18 @@ type Namer struct {
 	Stream  string // the stream's name
 	Channel *pb.Channel
 	Version uint32 // the plan's key_version
+	// Choice is above 0 if the keys of all lower choices have objects with other records.
+	Choice int
 }
 
 // DefaultErrorPrefix returns the ErrorOutputPrefix of a channel that was created without one.
 func DefaultErrorPrefix(name, id string) string {
 	return "kinesis-channel/errors/" + segment(name) + "/" + id + "/"
 }
+
+// Marks returns the prefix of the empty objects whose names record a channel's last rounds. Query
+// engines skip a directory that begins with an underscore.
+func Marks(id string) string { return "kinesis-channel/_marks/of-" + id + "/" }
 
 // Check returns an error if the channel's template or its prefix for dead letters is invalid. The
 // error's text is the API's message.
@@ -86,7 +92,11 @@ func (n Namer) suffix(r *pb.ChannelRange) (string, error) {
 	if n.Version != Version {
 		return "", fmt.Errorf("this release does not know version %d of object keys: update the gateway", n.Version)
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d", n.Channel.GetId(), n.Cluster, r.GetRecoveries()))
+	plan := fmt.Appendf(nil, "%s %s %d", n.Channel.GetId(), n.Cluster, r.GetRecoveries())
+	if n.Choice > 0 {
+		plan = fmt.Appendf(plan, " %d", n.Choice)
+	}
+	sum := sha256.Sum256(plan)
 	return fmt.Sprintf("-%x-%06d-%020d", sum[:4], r.GetShard(), r.GetStart()), nil
 }
 

@@ -1,16 +1,13 @@
 package objects
 
 import (
-	"context"
-	"errors"
+	"bytes"
 	"io"
-	"io/fs"
+	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
-
-	"shardstream/internal/bucket"
 )
 
 type compressor interface {
@@ -31,60 +28,142 @@ var compressors = map[string]*sync.Pool{
 	}},
 }
 
-// object is an upload with its compression.
-type object struct {
-	io.Writer // takes the uncompressed content
-	store     bucket.Store
-	key       string
-	upload    countedUpload
-	pool      *sync.Pool // of Writer; nil without compression
+var newline = []byte{'\n'}
+
+// encoder turns records into the bytes of an object.
+type encoder struct {
+	content io.Writer // takes the uncompressed bytes
+	lines   bool
+	out     countingWriter
+	pool    *sync.Pool // of content; nil without compression
 }
 
-type countedUpload struct {
-	bucket.Upload
+type countingWriter struct {
+	io.Writer
 	bytes uint64
 }
 
-func (u *countedUpload) Write(p []byte) (int, error) {
-	u.bytes += uint64(len(p))
-	return u.Upload.Write(p)
+func (w *countingWriter) Write(p []byte) (int, error) {
+	w.bytes += uint64(len(p))
+	return w.Writer.Write(p)
 }
 
-// newObject begins an object. The caller must call close.
-func newObject(ctx context.Context, store bucket.Store, key, compression string, options bucket.Options) *object {
-	o := &object{store: store, key: key, upload: countedUpload{Upload: store.Upload(ctx, key, options)}, pool: compressors[compression]}
-	o.Writer = &o.upload
-	if o.pool != nil {
-		c := o.pool.Get().(compressor)
-		c.Reset(&o.upload)
-		o.Writer = c
+// newEncoder begins an object. The caller must call release.
+func newEncoder(out io.Writer, compression string, lines bool) *encoder {
+	e := &encoder{lines: lines, out: countingWriter{Writer: out}, pool: compressors[compression]}
+	e.content = &e.out
+	if e.pool != nil {
+		c := e.pool.Get().(compressor)
+		c.Reset(&e.out)
+		e.content = c
 	}
-	return o
+	return e
 }
 
-// commit stores the object. Unless replace is true, it leaves an existing object as it is (D5).
-func (o *object) commit(ctx context.Context, replace bool) error {
-	if o.pool != nil {
-		if err := o.Writer.(compressor).Close(); err != nil {
-			return err
-		}
-	}
-	if !replace { // some stores ignore the condition of Commit
-		if _, err := o.store.Head(ctx, o.key); !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	err := o.upload.Commit(replace)
-	if !replace && errors.Is(err, fs.ErrExist) {
-		return nil
+func (e *encoder) add(data []byte) error {
+	_, err := e.content.Write(data)
+	if err == nil && e.lines && at(data, len(data)-1) != '\n' {
+		_, err = e.content.Write(newline)
 	}
 	return err
 }
 
-func (o *object) close() {
-	o.upload.Close()
-	if o.pool != nil {
-		o.Writer.(compressor).Reset(io.Discard)
-		o.pool.Put(o.Writer)
+func (e *encoder) finish() error {
+	if e.pool == nil {
+		return nil
 	}
+	return e.content.(compressor).Close()
+}
+
+func (e *encoder) release() {
+	if e.pool != nil {
+		e.content.(compressor).Reset(io.Discard)
+		e.pool.Put(e.content)
+	}
+}
+
+// matcher searches an existing object for records, in their order.
+type matcher struct {
+	source  failureReader
+	content io.Reader // nil at the end, and if the object is not in its format
+	lines   bool
+	unread  []byte // with lines, it begins at the newline before the next record
+	wanted  []byte
+	missing bool // the object lacks a record
+	surplus bool // the object has more than the records
+}
+
+// failureReader keeps a failure of the store, which says nothing about the object's content.
+type failureReader struct {
+	io.Reader
+	err error
+}
+
+func (r *failureReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if err != nil && err != io.EOF {
+		r.err = err
+	}
+	return n, err
+}
+
+func newMatcher(object io.Reader, compression string, lines bool) *matcher {
+	m := &matcher{source: failureReader{Reader: object}, lines: lines}
+	var err error
+	switch m.content = &m.source; compression {
+	case "GZIP":
+		m.content, err = gzip.NewReader(m.content)
+	case "ZSTD": // without concurrency, the decoder needs no Close
+		m.content, err = zstd.NewReader(m.content, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
+	}
+	if err != nil {
+		m.content, m.missing = nil, true
+	}
+	if lines {
+		m.unread = slices.Clone(newline)
+	}
+	return m
+}
+
+func (m *matcher) add(data []byte) error {
+	wanted, overlap := data, 0
+	if m.lines {
+		m.wanted = append(append(append(m.wanted[:0], '\n'), bytes.TrimSuffix(data, newline)...), '\n')
+		wanted, overlap = m.wanted, 1
+	}
+	for !m.missing {
+		if i := bytes.Index(m.unread, wanted); i >= 0 {
+			m.surplus, m.unread = m.surplus || i > 0, m.unread[i+len(wanted)-overlap:]
+			break
+		}
+		if passed := len(m.unread) - len(wanted); passed > 0 {
+			m.surplus, m.unread = true, m.unread[passed:]
+		}
+		if !m.fill(len(wanted)) {
+			m.missing = true
+		}
+	}
+	return m.source.err
+}
+
+// fill reads at least n more bytes, unless the object ends before. It reports whether it has read any.
+func (m *matcher) fill(n int) bool {
+	if m.content == nil {
+		return false
+	}
+	buffer := bytes.NewBuffer(m.unread)
+	read, err := io.CopyN(buffer, m.content, int64(max(n, 64<<10)))
+	if m.unread = buffer.Bytes(); err != nil {
+		m.content, m.missing = nil, m.missing || err != io.EOF
+	}
+	return read > 0
+}
+
+// result reports whether the object has all added records. If exactly is true, it must have nothing else.
+func (m *matcher) result(exactly bool) (bool, error) {
+	if m.lines {
+		m.unread = bytes.TrimPrefix(m.unread, newline)
+	}
+	surplus := m.surplus || len(m.unread) > 0 || m.fill(1)
+	return !m.missing && !(exactly && surplus), m.source.err
 }

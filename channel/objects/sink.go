@@ -3,7 +3,11 @@
 package objects
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"io"
+	"io/fs"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -22,13 +26,11 @@ import (
 // count from the range's start, so that all attempts put a letter into the same object (D4).
 const letterSpan = 10_000
 
-var newline = []byte{'\n'}
-
-// Sink is a channel.Sink. All attempts of a round write the same records to the same keys (D4), so
-// a repeat does no harm.
+// Sink is a channel.Sink. All attempts of a round try the same keys (D4), and keep an object that has
+// the records already, so a repeat does no harm.
 type Sink struct {
 	Keys        keys.Namer // with the key version of the round
-	Bucket      bucket.Store
+	Bucket      Bucket
 	DeadLetters channel.DeadLetters
 }
 
@@ -44,18 +46,18 @@ func (s Sink) Deliver(ctx context.Context, round channel.Round) (channel.Result,
 	jobs.SetLimit(max(1, round.Jobs))
 	for _, r := range round.Plan.Ranges {
 		jobs.Go(func() error {
-			t := &pb.ChannelTotals{}
-			key, err := s.deliver(ctx, round, r, t)
+			d := &delivery{Sink: s, round: round, r: r}
+			key, err := d.run(ctx)
 			for try := 1; err != nil && try < channel.Tries && stored.Load() && ctx.Err() == nil; try++ {
-				t.Reset()
-				key, err = s.deliver(ctx, round, r, t)
+				key, err = d.run(ctx)
 			}
 			if err == nil && key != "" {
 				stored.Store(true)
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			sum.LastObject = max(sum.LastObject, key)
+			t := &d.totals
+			sum.LastObject, sum.Warning = max(sum.LastObject, key), cmp.Or(sum.Warning, d.warning)
 			sum.Totals.Records += t.Records
 			sum.Totals.BytesIn += t.BytesIn
 			sum.Totals.BytesOut += t.BytesOut
@@ -68,53 +70,100 @@ func (s Sink) Deliver(ctx context.Context, round channel.Round) (channel.Result,
 	return sum, err
 }
 
-// deliver writes a range's dead letters and then its object, and counts them in t. It returns the
-// object's key, or "" if the range has no valid record.
-func (s Sink) deliver(ctx context.Context, round channel.Round, r *pb.ChannelRange, t *pb.ChannelTotals) (string, error) {
-	key, err := s.Keys.Object(r)
-	if err != nil {
-		return "", err
+// delivery stores one range.
+type delivery struct {
+	Sink
+	round   channel.Round
+	r       *pb.ChannelRange
+	totals  pb.ChannelTotals // of the last pass over the range
+	warning string
+}
+
+// run writes the range's dead letters and then its object. It returns the object's key, or "" if the
+// range has no valid record.
+func (d *delivery) run(ctx context.Context) (string, error) {
+	key, err := place(d.Keys, keys.Namer.Object, d.r,
+		func(key string) error { return d.write(ctx, key) },
+		func(key string) (bool, error) { return d.isIn(ctx, key) })
+	if d.totals.Records == 0 {
+		key = ""
 	}
-	settings := s.Keys.Channel.Settings
-	letters := pendingLetters{write: s.DeadLetters, r: r}
-	var o *object
-	defer func() {
-		if o != nil {
-			o.close()
-		}
-	}()
-	for record, err := range round.Read(ctx, r) {
-		if err != nil {
-			return "", err
-		}
-		data := record.Data
-		t.BytesIn += uint64(len(data))
-		if code, message := check(settings.Format, data); code != "" {
-			t.DeadLetters++
-			if err := letters.add(ctx, channel.DeadLetter{Offset: record.Offset, ArrivalMs: record.ArrivalMs, Code: code, Message: message}); err != nil {
-				return "", err
-			}
-			continue
-		}
-		if t.Records++; o == nil {
-			o = newObject(ctx, s.Bucket, key, settings.Compression, options(settings, r))
-		}
-		_, err = o.Write(data)
-		if err == nil && settings.Format != "BYTE_ARRAY" && at(data, len(data)-1) != '\n' {
-			_, err = o.Write(newline)
-		}
-		if err != nil {
-			return "", err
-		}
-	}
-	t.Expired = r.End - r.Start - t.Records - t.DeadLetters
-	if err := letters.flush(ctx); err != nil || o == nil {
-		return "", err
-	}
-	complete := t.Expired == 0
-	err = o.commit(ctx, complete)
-	t.BytesOut = o.upload.bytes
 	return key, err
+}
+
+func (d *delivery) lines() bool { return d.Keys.Channel.Settings.Format != "BYTE_ARRAY" }
+
+// pass reads the range and counts it. It writes the dead letters, and gives the other records to add.
+func (d *delivery) pass(ctx context.Context, add func([]byte) error) error {
+	t, letters := &d.totals, pendingLetters{write: d.DeadLetters, r: d.r}
+	t.Reset()
+	for record, err := range d.round.Read(ctx, d.r) {
+		if err != nil {
+			return err
+		}
+		t.BytesIn += uint64(len(record.Data))
+		if code, message := check(d.Keys.Channel.Settings.Format, record.Data); code != "" {
+			t.DeadLetters++
+			err = letters.add(ctx, channel.DeadLetter{Offset: record.Offset, ArrivalMs: record.ArrivalMs, Code: code, Message: message})
+		} else {
+			t.Records++
+			err = add(record.Data)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	t.Expired = d.r.End - d.r.Start - t.Records - t.DeadLetters
+	return letters.flush(ctx)
+}
+
+// encode makes a pass whose object goes to out.
+func (d *delivery) encode(ctx context.Context, out io.Writer) error {
+	e := newEncoder(out, d.Keys.Channel.Settings.Compression, d.lines())
+	defer e.release()
+	err := d.pass(ctx, e.add)
+	if err == nil && d.totals.Records > 0 {
+		err = e.finish()
+	}
+	d.totals.BytesOut = e.out.bytes
+	return err
+}
+
+func (d *delivery) write(ctx context.Context, key string) error {
+	upload := d.Bucket.Upload(ctx, key, options(d.Keys.Channel.Settings, d.r))
+	defer upload.Close()
+	if err := d.encode(ctx, upload); err != nil || d.totals.Records == 0 {
+		return err
+	}
+	return d.Bucket.commit(ctx, key, upload)
+}
+
+// isIn reports whether an existing object has the range's records (D10). It reads the range again:
+// records only ever leave a range, so another attempt's object has all records that remain now.
+func (d *delivery) isIn(ctx context.Context, key string) (same bool, err error) {
+	object, err := bucket.Read(ctx, d.Bucket.Store, key)
+	if errors.Is(err, fs.ErrPermission) {
+		want := bucket.NewPrediction()
+		if err = d.encode(ctx, want); err == nil {
+			same, err = d.Bucket.resembles(ctx, key, want.Found(), d.Keys.Channel, false)
+		}
+		if err == nil && !same {
+			d.warning = "the role may not read " + key + ", which seems to have other records, so the channel has used another key. " +
+				"Let the role read objects. " + channel.Forked
+		}
+		return same, err
+	} else if err != nil {
+		return false, err
+	}
+	defer object.Close()
+	m, size := newMatcher(object, d.Keys.Channel.Settings.Compression, d.lines()), d.totals.BytesOut
+	if err = d.pass(ctx, m.add); err == nil {
+		same, err = m.result(d.totals.Expired == 0)
+	}
+	if d.totals.BytesOut = size; err == nil && !same {
+		d.warning = key + " has other records, so the channel has used another key. " + channel.Forked
+	}
+	return same, err
 }
 
 // check returns why a record does not have the format, or "" twice.

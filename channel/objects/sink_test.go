@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"unicode/utf8"
 
@@ -36,8 +37,8 @@ func newSink(dir, format, compression string) (Sink, Letters) {
 	namer := keys.Namer{Version: keys.Version, Channel: &pb.Channel{Id: "id", Settings: &pb.ChannelSettings{
 		Format: format, Compression: compression, Destination: &pb.ChannelSettings_Objects{Objects: &pb.ChannelObjects{KeyTemplate: "o!{extension}"}},
 	}}}
-	letters := Letters{Keys: namer, Bucket: bucket.Directory(dir).Open("errors", ""), StreamARN: "arn", CreatedSecond: func(uint32) int64 { return 1 }}
-	return Sink{Keys: namer, Bucket: bucket.Directory(dir).Open("data", ""), DeadLetters: letters.Write}, letters
+	letters := Letters{Keys: namer, Bucket: Bucket{bucket.Directory(dir).Open("errors", ""), new(atomic.Bool)}, StreamARN: "arn", CreatedSecond: func(uint32) int64 { return 1 }}
+	return Sink{Keys: namer, Bucket: Bucket{bucket.Directory(dir).Open("data", ""), new(atomic.Bool)}, DeadLetters: letters.Write}, letters
 }
 
 // roundOf returns a round with one range, whose first records have expired.
@@ -59,7 +60,7 @@ func roundOf(expired int, data ...string) channel.Round {
 
 // contents returns the uncompressed objects of a bucket, in the order of their keys.
 func contents(t *testing.T, dir, name string) (all []string) {
-	paths, _ := filepath.Glob(filepath.Join(dir, name, "*"))
+	paths, _ := filepath.Glob(filepath.Join(dir, name, "*-*-*"))
 	for _, path := range paths {
 		raw, err := os.ReadFile(path)
 		must(t, err)
@@ -124,7 +125,7 @@ func TestIncompleteRangeReplacesNothing_D5(t *testing.T) {
 	for _, c := range []struct {
 		expired int
 		want    string
-	}{{4, ""}, {3, "4\n"}, {0, "1\n4\n"}, {2, "1\n4\n"}} {
+	}{{4, ""}, {0, "1\n4\n"}, {2, "1\n4\n"}, {3, "1\n4\n"}} {
 		result, err := sink.Deliver(t.Context(), roundOf(c.expired, "1", "b", "c", "4"))
 		must(t, err)
 		if got := strings.Join(contents(t, dir, "data"), ""); got != c.want || result.Totals.Expired != uint64(c.expired) {

@@ -139,6 +139,9 @@ func (a *attempt) report(result channel.Result, took time.Duration) {
 	if c.Error.GetFailures() > 0 {
 		log.Info("a channel delivers again", "failures", c.Error.Failures)
 	}
+	if result.Warning != "" {
+		log.Warn("a channel's destination does not match its history", "warning", result.Warning)
+	}
 	if t.GetExpired() > 0 {
 		log.Error("records expired or were lost before a channel delivered them", "records", t.Expired, "ranges", offsets(c.Round.Ranges))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"shardstream/channel"
@@ -30,6 +31,8 @@ type follower struct {
 	*worker
 	streamID uint64
 	id       string
+
+	noConditions atomic.Bool // see objects.Bucket
 
 	// These fields describe the due work that this gateway has left to the others.
 	leftWork  [2]uint64 // the channel's rounds and failures

@@ -23,7 +23,7 @@ var allMutants = []mutants.Mutant{
 	{Name: "cursor-before-upload", Rule: "D3", Edits: []mutants.Edit{{
 		"gateway/rounds/attempt.go", "	result, err := sink.Deliver(work,", "	_ = a.finish(ctx, work, channel.Result{})\n	result, err := sink.Deliver(ctx,",
 	}}},
-	{Name: "incomplete-range-replaces", Rule: "D5", Edits: []mutants.Edit{{"channel/objects/sink.go", "complete := t.Expired == 0", "complete := true"}}},
+	{Name: "incomplete-range-replaces", Rule: "D5", Edits: []mutants.Edit{{"channel/objects/sink.go", "d.Bucket.commit(ctx, key, upload)", "upload.Commit(true)"}}},
 	{Name: "settling-is-expiry", Rule: "D3", Edits: []mutants.Edit{{
 		"gateway/rounds/shards.go", "	p := page{end: response.LogStart}\n", "	p := page{end: end}\n",
 	}}},

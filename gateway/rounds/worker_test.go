@@ -128,7 +128,8 @@ func TestBackfillDoesNotWaitForFreshness(t *testing.T) {
 	})
 }
 
-func TestRefusingStoreGetsOneCallPerMinute(t *testing.T) {
+func TestRefusingStoreGetsOneAttemptPerMinute(t *testing.T) {
+	const callsPerAttempt = 2
 	scenario(t, 1, func(w *world, _ *process) {
 		w.do(func() {
 			w.refusal = fs.ErrPermission
@@ -137,7 +138,7 @@ func TestRefusingStoreGetsOneCallPerMinute(t *testing.T) {
 		})
 		w.after(2*time.Minute, func() { w.calls = 0 })
 		w.after(10*time.Minute, func() {
-			if e := w.channel("lake").Error; w.calls < 9 || w.calls > 10 || e.GetText() != "permission denied" {
+			if e := w.channel("lake").Error; w.calls < 9*callsPerAttempt || w.calls > 10*callsPerAttempt || e.GetText() != "permission denied" {
 				w.t.Errorf("got %d calls in 10 minutes, and the error %v", w.calls, e)
 			}
 			w.refusal = nil

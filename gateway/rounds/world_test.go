@@ -368,6 +368,14 @@ func (s store) Head(ctx context.Context, key string) (bucket.Head, error) {
 	})
 }
 
+func (s store) Get(ctx context.Context, key string) (content []byte, _ error) {
+	err := s.call(ctx, func(w *world) error {
+		content = w.objects[s.name+"/"+key]
+		return nil
+	})
+	return content, err
+}
+
 func (s store) Upload(ctx context.Context, key string, _ bucket.Options) bucket.Upload {
 	return &upload{ctx: ctx, s: s, key: s.name + "/" + key}
 }
@@ -387,7 +395,7 @@ func (u *upload) Commit(replace bool) error {
 		switch {
 		case old != nil && !replace:
 			return fs.ErrExist
-		case len(old) > u.Len():
+		case old != nil && !bytes.Equal(old, u.Bytes()):
 			w.t.Errorf("D5: %s had %q, and now has %q", u.key, old, u.String())
 		case strings.Contains(u.key, "/data/") && !w.planned[u.key]:
 			w.t.Errorf("D2: no committed plan has %s", u.key)

@@ -1,0 +1,117 @@
+package bucket
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"shardstream/internal/durable"
+)
+
+// Found describes an object to a writer that must not replace it.
+type Found struct {
+	Size int64
+	ETag string // without quotes; empty if the store has none
+}
+
+// Find describes a durable object. Unlike Head, it also works for a caller that may list but not read.
+func Find(ctx context.Context, s Store, key string) (Found, error) {
+	if b, ok := s.(*s3Bucket); ok {
+		return b.find(ctx, key)
+	}
+	head, err := s.Head(ctx, key)
+	if d, ok := s.(dirStore); ok && err == nil {
+		err = durable.SyncDir(filepath.Dir(d.path(key))) // the writer may have died before it did that
+	}
+	return Found{Size: head.Size}, err
+}
+
+func (b *s3Bucket) find(ctx context.Context, key string) (Found, error) {
+	head, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.name, Key: new(b.prefix + key)})
+	if err == nil {
+		return Found{aws.ToInt64(head.ContentLength), strings.Trim(aws.ToString(head.ETag), `"`)}, nil
+	}
+	if err = b.explain("find", key, err); !errors.Is(err, fs.ErrPermission) {
+		return Found{}, err
+	}
+	page, err := b.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: new(b.prefix + key)})
+	if err != nil {
+		return Found{}, b.explain("list", key, err)
+	}
+	for _, o := range page.Contents {
+		if aws.ToString(o.Key) == b.prefix+key {
+			return Found{aws.ToInt64(o.Size), strings.Trim(aws.ToString(o.ETag), `"`)}, nil
+		}
+	}
+	return Found{}, b.explain("find", key, fs.ErrNotExist)
+}
+
+// Read opens an object. Unlike Get, it does not hold the object in memory.
+func Read(ctx context.Context, s Store, key string) (io.ReadCloser, error) {
+	switch s := s.(type) {
+	case *s3Bucket:
+		out, err := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.name, Key: new(s.prefix + key)})
+		if err != nil {
+			return nil, s.explain("read", key, err)
+		}
+		return out.Body, nil
+	case dirStore:
+		if err := checkKey(key); err != nil {
+			return nil, err
+		}
+		return os.Open(s.path(key))
+	}
+	content, err := s.Get(ctx, key)
+	return io.NopCloser(bytes.NewReader(content)), err
+}
+
+// LacksConditions reports whether an error of Commit(false) means that the store can't commit on a condition.
+func LacksConditions(err error) bool {
+	if r, ok := errors.AsType[*refusal](err); ok {
+		return r.status == http.StatusNotImplemented || r.code == "NotImplemented"
+	}
+	link, ok := errors.AsType[*os.LinkError](err) // some file systems have no hard links
+	return ok && (errors.Is(link, errors.ErrUnsupported) || errors.Is(link, fs.ErrPermission))
+}
+
+// Prediction computes what Find returns after an Upload of the same bytes, if the store's ETags are MD5 sums.
+type Prediction struct {
+	size  int64
+	part  hash.Hash
+	parts []byte // the sums of the previous parts
+}
+
+func NewPrediction() *Prediction { return &Prediction{part: md5.New()} }
+
+func (p *Prediction) Write(b []byte) (int, error) {
+	for rest := b; len(rest) > 0; {
+		used := int(p.size % PartSize)
+		if used == 0 && p.size > 0 {
+			p.parts = p.part.Sum(p.parts)
+			p.part.Reset()
+		}
+		n, _ := p.part.Write(rest[:min(len(rest), PartSize-used)])
+		p.size, rest = p.size+int64(n), rest[n:]
+	}
+	return len(b), nil
+}
+
+func (p *Prediction) Found() Found {
+	sums := p.part.Sum(p.parts)
+	if len(sums) == md5.Size {
+		return Found{p.size, fmt.Sprintf("%x", sums)}
+	}
+	return Found{p.size, fmt.Sprintf("%x-%d", md5.Sum(sums), len(sums)/md5.Size)}
+}

@@ -17,14 +17,14 @@ type fsm struct {
 	state *latest[*metadata.State]
 	// seen is the last log index that state reflects. Unlike the state's own
 	// index, it also advances for entries that are not commands.
-	seen   *latest[uint64]
+	seen *latest[uint64]
 	// samples has the newest samples, the oldest first.
 	samples *latest[[]*Sample]
-	broken error // set by an undecodable command; stops all later entries
-	fatal  func(error)
-	limit  int           // bytes of entries between two snapshots
-	bytes  int           // bytes applied since the last signal on large
-	large  chan struct{} // wakes compactLoop when bytes reaches limit
+	broken  error // set by an undecodable command; stops all later entries
+	fatal   func(error)
+	limit   int           // bytes of entries between two snapshots
+	bytes   int           // bytes applied since the last signal on large
+	large   chan struct{} // wakes compactLoop when bytes reaches limit
 }
 
 var (

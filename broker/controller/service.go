@@ -44,7 +44,7 @@ type Service struct {
 	Remembered func(node string) (*pb.RecallResponse, error)
 	// DigestAt answers Digest. It is nil if this node has no peers.
 	DigestAt func(context.Context, *pb.DigestRequest) ([]byte, error)
-	Stopped    <-chan struct{} // closed when this node stops
+	Stopped  <-chan struct{} // closed when this node stops
 	// KeepDeleted is how long the cluster keeps the streams that clients delete while this node is
 	// the raft leader.
 	KeepDeleted time.Duration

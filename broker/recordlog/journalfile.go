@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -36,6 +37,38 @@ func parseJournalName(name string) (seq uint64, ok bool) {
 	}
 	seq, err := strconv.ParseUint(digits, 10, 64)
 	return seq, err == nil && name == journalName(seq)
+}
+
+// newestPrefix and a journal file's number form the name of an empty file, the marker. It shows that
+// the journal reaches this file. Otherwise recovery could not notice that the newest file is gone (I13).
+const newestPrefix = "NEWEST-"
+
+func parseMarkerName(name string) (seq uint64, ok bool) {
+	digits, found := strings.CutPrefix(name, newestPrefix)
+	seq, err := strconv.ParseUint(digits, 10, 64)
+	return seq, found && err == nil
+}
+
+// markNewest moves the marker to a journal file whose name is durable. A marker that names an older
+// file does no harm, so markNewest needs no sync, and gives up on a full disk.
+func (j *journal) markNewest(seq uint64) error {
+	fsys, dir := j.log.fs, j.log.journalDir()
+	name := path.Join(dir, newestPrefix+strconv.FormatUint(seq, 10))
+	entries, err := fsys.List(dir)
+	if i := slices.IndexFunc(entries, func(e vfs.Entry) bool { _, ok := parseMarkerName(e.Name); return ok }); i >= 0 {
+		if old := path.Join(dir, entries[i].Name); old != name {
+			err = fsys.Rename(old, name)
+		}
+	} else if err == nil {
+		var file vfs.File
+		if file, err = fsys.Open(name, vfs.Write|vfs.Create); err == nil {
+			err = file.Close()
+		}
+	}
+	if vfs.IsNoSpace(err) {
+		return nil
+	}
+	return err
 }
 
 func isSpareName(name string) bool {
@@ -75,6 +108,7 @@ func (j *journal) roll(need int64, wait bool) error {
 	for i, step := range []func() error{
 		func() error { return j.log.fs.Rename(path.Join(dir, spare.name), name) },
 		func() error { return j.log.fs.SyncDir(dir) },
+		func() error { return j.markNewest(seq) },
 		func() (err error) { file, err = j.log.fs.Open(name, vfs.Write|vfs.Direct); return err },
 	} {
 		for err := step(); err != nil; err = step() {

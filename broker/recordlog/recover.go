@@ -54,6 +54,10 @@ type rebuilt struct {
 	suspectEnd   stream.Offset
 	suspectEpoch stream.Epoch // epoch of the record before suspectEnd; 0 if there is none
 	suspectAt    Damage
+	// A lost frame may also have held a cut, if the replica has adopted a newer epoch than that of its
+	// last record. Such a cut is at or after suspectHW (I7).
+	suspectCut bool
+	suspectHW  stream.Offset
 }
 
 // pendingBatch locates a batch that recovery found in the journal.
@@ -177,13 +181,10 @@ func (s *state) applyFrame(f *scannedFrame) error {
 			if !p.lost {
 				p.arrival = f.batches[i].Arrival()
 			}
-			r.pending = append(r.pending, p)
-			if r.suspect && e.base >= r.suspectEnd {
-				// The replica lost nothing if its next batch follows without a gap and
-				// in the same epoch. With another epoch, the lost frame may have held a
-				// cut.
-				r.suspect = e.base > r.suspectEnd || r.suspectEpoch != 0 && e.epoch != r.suspectEpoch
+			if r.suspect {
+				r.judgeLoss(e, f.h.frame)
 			}
+			r.pending = append(r.pending, p)
 			r.end = max(r.end, e.end)
 			r.meta.epoch = max(r.meta.epoch, e.epoch) // the adoption may be in a lost frame
 		case entryCut:
@@ -203,6 +204,22 @@ func (s *state) applyFrame(f *scannedFrame) error {
 		}
 	}
 	return nil
+}
+
+// judgeLoss concludes from a batch after a lost frame what that frame has held of a suspect replica.
+func (r *rebuilt) judgeLoss(e *entry, frame uint64) {
+	restarted := r.suspectEpoch == 0 && r.suspectEnd > 0  // empty since a Restart
+	r.suspectCut = r.suspectCut || e.epoch > r.meta.epoch // the adoption is lost too
+	switch {
+	case restarted && e.base < r.meta.start && frame > r.known:
+		// Another Restart went to an unknown, lower offset. The offsets before e are missing, not trimmed.
+		r.applyRestart(0, frame)
+		r.suspect = true
+	case e.base == r.suspectEnd && !restarted:
+		// The replica lost nothing if its next batch follows without a gap and in the same epoch.
+		// With another epoch, the lost frame may have held a cut.
+		r.suspect = r.suspectEpoch != 0 && e.epoch != r.suspectEpoch
+	}
 }
 
 func (r *rebuilt) applyOffset(e *entry) {
@@ -279,9 +296,14 @@ func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 		}
 		if r.suspect {
 			r.suspectAt.Range.End += most
+			r.suspectCut = r.suspectCut || r.meta.epoch > r.suspectEpoch
 			continue
 		}
 		r.suspect, r.suspectEnd, r.suspectEpoch = true, r.end, r.lastEpoch()
+		r.suspectCut, r.suspectHW = r.meta.epoch > r.suspectEpoch, r.meta.hw
+		if frame <= r.known { // the manifest has the result of any cut in the frame
+			r.suspectHW = r.end
+		}
 		r.suspectAt = Damage{
 			Key: r.meta.key, File: file, Pos: pos, Range: stream.OffsetRange{Start: r.end, End: r.end + most},
 			Reason: fmt.Sprintf("journal frame %d is unreadable and may have held records of this replica", frame),
@@ -327,11 +349,7 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 	})
 	end := m.flushed
 	missing := func(to stream.Offset, d Damage) {
-		for _, lost := range subtract(stream.OffsetRange{Start: max(end, m.start), End: to}, m.holes, m.damage) {
-			d.Key, d.Range = m.key, lost
-			m.damage = append(m.damage, d)
-			s.report.Damage = append(s.report.Damage, d)
-		}
+		s.addDamage(m, end, to, d)
 		end = max(end, to)
 	}
 	after := int64(0)
@@ -369,10 +387,23 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 		d.Range = stream.OffsetRange{Start: max(end, d.Range.Start), End: max(end, d.Range.Start) + d.Range.End - d.Range.Start}
 		d.AfterMs = after
 		missing(d.Range.End, d)
+		if r.suspectCut {
+			d.AfterMs, d.Reason = 0, "an unreadable journal frame may have replaced these records"
+			s.addDamage(m, r.suspectHW, r.suspectEnd, d)
+		}
 	}
 	m.end = end
 	sort.SliceStable(m.damage, func(i, j int) bool { return m.damage[i].Range.Start < m.damage[j].Range.Start })
 	return live
+}
+
+// addDamage records the offsets [from, to) as damage, unless they are trimmed, holes or known damage.
+func (s *state) addDamage(m *replicaMeta, from, to stream.Offset, d Damage) {
+	for _, lost := range subtract(stream.OffsetRange{Start: max(from, m.start), End: to}, m.holes, m.damage) {
+		d.Key, d.Range = m.key, lost
+		m.damage = append(m.damage, d)
+		s.report.Damage = append(s.report.Damage, d)
+	}
 }
 
 // noteTrimmed keeps the epoch and the arrival time of a batch that recovery
@@ -439,13 +470,7 @@ func (s *state) checkSegments(r *rebuilt) error {
 			}
 		}
 		seg.end = cutAt
-		if from < cutAt {
-			for _, lost := range subtract(stream.OffsetRange{Start: max(from, m.start), End: cutAt}, m.holes, m.damage) {
-				d.Range = lost
-				m.damage = append(m.damage, d)
-				s.report.Damage = append(s.report.Damage, d)
-			}
-		}
+		s.addDamage(m, from, cutAt, d)
 	}
 	return nil
 }
@@ -619,6 +644,10 @@ func (l *Log) continueJournal(s *state) error {
 	used := len(files)
 	for used > 0 && s.fileHas[files[used-1].seq] == 0 {
 		used--
+	}
+	// The marker must not name a surplus file when that file becomes a spare.
+	if err := errors.Join(j.markNewest(files[min(used, len(files)-1)].seq), l.fs.SyncDir(l.journalDir())); err != nil {
+		return err
 	}
 	// Turn unneeded files into spares: surplus files after the last frame, and old
 	// files that an interrupted checkpoint did not retire.

@@ -335,20 +335,24 @@ func openScan(fsys vfs.FS, dir string, uuid [16]byte, first uint64, sync bool) (
 	if err != nil {
 		return s, err
 	}
+	newest := first
 	for _, e := range entries {
 		if seq, ok := parseJournalName(e.Name); ok && seq >= first {
 			s.files = append(s.files, scanFile{seq: seq, name: path.Join(dir, e.Name), size: e.Size / pageSize * pageSize})
+		} else if seq, ok := parseMarkerName(e.Name); ok {
+			newest = max(newest, seq)
 		}
 	}
 	slices.SortFunc(s.files, func(a, b scanFile) int { return cmp.Compare(a.seq, b.seq) })
-	if len(s.files) == 0 {
-		s.files = append(s.files, scanFile{}) // makes the loop report the first file as missing
+	if first+uint64(len(s.files)) <= newest {
+		s.files = append(s.files, scanFile{}) // makes the loop report a file as missing
 	}
 	for i := range s.files {
 		f := &s.files[i]
 		want := first + uint64(i)
-		if f.seq != want {
-			return s, stream.Errorf(stream.Corrupt, "recordlog.Open", "%s is missing: put it back, or restore the directory from a backup", path.Join(dir, journalName(want)))
+		if f.seq != want || f.size == 0 {
+			return s, stream.Errorf(stream.Corrupt, "recordlog.Open", "%s is missing or empty: put it back, or restore the directory from a backup; "+
+				"if other brokers have the records, start with an empty directory", path.Join(dir, journalName(want)))
 		}
 		mode := vfs.ReadOnly
 		if sync {

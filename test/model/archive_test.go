@@ -1,0 +1,162 @@
+package model
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// archive gives most seeds an archive, which gets the records of closed shards within seconds. The
+// operator moves the archive, and loses chunks.
+func archive(w *world) {
+	var previous string // the location of the straggler
+	if !w.chance(5) {
+		w.setArchive(w.path("copies", w.newName("archive")))
+	}
+	intact := func() bool { return w.archive() != "" && w.intact() }
+	archivable := func(s *stream) bool { return w.archive() != "" && s.closed && w.readable(s) }
+
+	w.offerOn("await the archive", 3, archivable, func(s *stream) { w.awaitArchived(s) })
+
+	move := func() {
+		previous = w.archive()
+		w.killAll()
+		w.setArchive(w.path("copies", w.newName("archive")))
+		w.copyMissing(previous, w.archive())
+	}
+	w.offer("move the archive", 0.5, intact, func() {
+		move()
+		w.must(os.RemoveAll(previous))
+		w.start()
+	})
+	w.offer("mistake: move the archive, but for one broker", 1.5, func() bool { return intact() && w.isCluster() }, func() {
+		move()
+		w.straggler = w.brokers[1+w.rand.IntN(2)]
+		w.straggler.archive = previous
+		w.note("%s", w.straggler.name)
+		w.start()
+	})
+	finishMove := func() {
+		warned := false
+		for _, s := range w.live() {
+			warned = warned || !w.awaitArchived(s)
+		}
+		w.note("warned: %v", warned)
+		w.kill(w.straggler)
+		if warned { // otherwise the operator has no reason to look at the previous location again
+			w.copyMissing(previous, w.archive())
+		}
+		w.must(os.RemoveAll(previous))
+		w.straggler.archive, w.straggler = w.archive(), nil
+		w.start()
+	}
+	w.offer("delete the archive's previous location", 4, func() bool { return w.straggler != nil }, finishMove)
+
+	hidden := map[string][]byte{} // the lost chunks, by path
+	w.offerOn("mistake: lose a shard's chunks", 2, func(s *stream) bool { return archivable(s) && w.intact() }, func(s *stream) {
+		if !w.awaitArchived(s) {
+			return
+		}
+		shard := pick(w, w.inClosedShards(s)).ShardID
+		number, err := strconv.Atoi(strings.TrimPrefix(shard, "shardId-"))
+		w.must(err)
+		dirs, err := filepath.Glob(filepath.Join(w.archive(), "chunks", "*", fmt.Sprint(w.describe(s).ID), fmt.Sprint(number, ".*")))
+		w.must(err)
+		w.note("%s", shard)
+		w.killAll() // so that no cache has the chunks
+		clear(hidden)
+		for _, dir := range dirs {
+			maps.Copy(hidden, w.objects(dir))
+			w.must(os.RemoveAll(dir))
+		}
+		if len(hidden) == 0 {
+			w.failf("%s has left the disks, but the archive has no chunk of it", shard)
+		}
+		w.lost[s.name] = s.filter(func(r record) bool { return r.ShardID == shard })
+		w.start()
+	})
+	putBack := func() {
+		w.killAll() // running brokers would notice within a minute
+		for path, content := range hidden {
+			w.write(path, content)
+		}
+		clear(w.lost)
+		w.start()
+	}
+	w.offer("put the lost chunks back", 3, func() bool { return len(w.lost) > 0 }, putBack)
+
+	w.atEnd(func() {
+		if w.straggler != nil {
+			finishMove()
+		} else if len(w.lost) > 0 {
+			putBack()
+		}
+	})
+}
+
+// archive returns the archive's location, or "".
+func (s *site) archive() string { return s.brokers[0].archive }
+
+func (s *site) setArchive(location string) {
+	if location != "" {
+		s.w.must(os.MkdirAll(location, 0o755))
+	}
+	for _, n := range s.brokers {
+		n.archive = location
+	}
+}
+
+// intact reports whether no mistake with the archive is in effect.
+func (w *world) intact() bool { return len(w.lost) == 0 && w.straggler == nil }
+
+type description struct {
+	ID        uint64
+	ShardList []shardDescription
+}
+
+type shardDescription struct {
+	State, Leader string
+	Start, End    uint64
+}
+
+func (w *world) describe(s *stream) (d description) {
+	w.await(func() error { return w.ask(&d, "stream", "describe", s.name) })
+	return d
+}
+
+// awaitArchived waits until the records of a stream's closed shards have left the disks. It returns
+// false if a mistake prevents that, and `cluster status` warns of the archive.
+func (w *world) awaitArchived(s *stream) (archived bool) {
+	w.await(func() error {
+		st, err := w.status()
+		if err != nil || (w.straggler != nil || w.rollbacks > 0) && st.warnsOf("archive") {
+			return err
+		}
+		if archived = !slices.ContainsFunc(w.describe(s).ShardList, func(shard shardDescription) bool {
+			return shard.State == "closed" && shard.Start < shard.End
+		}); !archived {
+			return fmt.Errorf("closed shards of %s stay on the disks; findings: %v", s.name, st.Findings)
+		}
+		return nil
+	})
+	return archived
+}
+
+// copyMissing copies the files that the directory to lacks.
+func (w *world) copyMissing(from, to string) {
+	for path, content := range w.objects(from) {
+		path = to + strings.TrimPrefix(path, from)
+		if _, err := os.Stat(path); err != nil {
+			w.write(path, content)
+		}
+	}
+}
+
+func (w *world) write(path string, content []byte) {
+	w.must(os.MkdirAll(filepath.Dir(path), 0o755))
+	w.must(os.WriteFile(path, content, 0o644))
+}

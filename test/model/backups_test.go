@@ -1,0 +1,250 @@
+package model
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// location is the model of a place for backups.
+type location struct {
+	path      string
+	rollbacks int  // those of the world, when the location was new
+	drilled   bool // a drill has tried to back up to it
+	branched  bool // production was restored from a backup that was not the newest
+}
+
+// backup is the model of a backup of production that has reported success.
+type backup struct {
+	*location
+	name          string
+	step, returns int
+	goBack        func()
+}
+
+// vault holds the backups of a world.
+type vault struct {
+	*world
+	current *location // of production's job
+	made    []backup
+	drill   *site // its process runs only during its steps
+}
+
+// backups backs production up, restores it, and runs drills beside it.
+func backups(w *world) {
+	v := &vault{world: w}
+	v.moveOn()
+	restorable := func() bool { return len(v.made) > 0 && w.straggler == nil }
+
+	w.offer("back up", 6, v.canBackUp, v.backUp)
+	w.offer("restore the newest backup", 2, restorable, func() { v.restore(v.newest(), nil) })
+	w.offer("restore a point in time", 1, restorable, func() {
+		b := pick(w, v.made)
+		until := b.step - w.rand.IntN(min(b.step, 10))
+		w.note("up to step %d", until)
+		v.current.branched = true
+		v.restore(b, nil, "--backup", b.name, "--until", w.began[until].Format(time.RFC3339Nano))
+		for _, s := range w.streams {
+			s.records = s.filter(func(r record) bool { return r.step < until })
+		}
+	})
+	w.offer("mistake: restore all brokers but one", 1.5, func() bool { return restorable() && w.isCluster() }, func() {
+		v.restore(v.newest(), pick(w, w.brokers))
+	})
+	w.offer("restore for a drill", 2, func() bool { return restorable() && v.drill == nil }, func() {
+		v.drill = newSite(w, "drill", false)
+		v.drill.gatewayFlags = append(v.drill.gatewayFlags, "--no-deliver")
+		b := v.newest()
+		_, err := run("restore", b.path, "--backup", b.name, "--node-id", "drill", "--data-dir", v.drill.gateway.dir)
+		w.must(err)
+	})
+	w.offer("mistake: the drill backs up to production's location", 4, func() bool { return v.drill != nil }, func() {
+		v.drill.start()
+		_, err := v.drill.operate("backup", v.current.path)
+		w.note("error %v", err)
+		v.current.drilled = true
+		v.drill.killAll()
+	})
+	w.atEnd(func() { // success must mean restorable, even if no step has tried it
+		if len(v.made) > 0 {
+			_, err := run("restore", v.newest().path, "--backup", v.newest().name, "--dry-run")
+			w.must(err)
+		}
+	})
+}
+
+func (v *vault) newest() backup { return v.made[len(v.made)-1] }
+
+func (v *vault) moveOn() {
+	v.current = &location{path: v.path("copies", v.newName("backups")), rollbacks: v.rollbacks}
+}
+
+// inDoubt reports whether a location may have backups of two histories.
+func (v *vault) inDoubt(l *location) bool { return l.branched || l.rollbacks < v.rollbacks }
+
+// canBackUp reports whether the cluster or the location has each record. Otherwise a backup would wait a minute.
+func (v *vault) canBackUp() bool {
+	if v.intact() || v.straggler != nil || len(v.made) == 0 {
+		return v.intact() && len(v.streams) > 0
+	}
+	last := v.newest()
+	for _, lost := range v.lost {
+		if slices.ContainsFunc(lost, func(r record) bool { return r.step >= last.step }) {
+			return false
+		}
+	}
+	return last.returns == v.returns && !v.inDoubt(v.current)
+}
+
+// backUp makes a backup. The product may refuse it only if it can't know which history the location should keep.
+func (v *vault) backUp() {
+	var made struct{ Name string }
+	mayRefuse := v.inDoubt(v.current) || v.current.drilled && v.newest().returns < v.returns
+	v.await(func() error {
+		err := v.ask(&made, "backup", v.current.path, "--verify")
+		if err != nil && mayRefuse {
+			v.note("takes a new location after %v", err)
+			v.moveOn()
+			mayRefuse = false
+		}
+		return err
+	})
+	v.made = append(v.made, backup{v.current, made.Name, v.step(), v.returns, v.snapshot()})
+}
+
+// restore destroys production's disks, and restores the backup b. Unless the flags name b, the product
+// must choose b, or ask for a name. If forgotten is not nil, that broker starts on an empty directory.
+func (v *vault) restore(b backup, forgotten *node, flags ...string) {
+	v.note("of step %d", b.step)
+	v.killAll()
+	v.wipe(v.brokers...)
+	var names []string
+	for _, n := range v.brokers {
+		names = append(names, n.name)
+	}
+	if flags = append(flags, "--json", "--nodes", strings.Join(names, ",")); v.archive() != "" && !v.chance(3) {
+		v.note("into the archive")
+		flags = append(flags, "--archive", v.archive())
+	}
+	restore := func(n *node) (string, error) {
+		return run(append([]string{"restore", b.path, "--node-id", n.name, "--data-dir", n.dir}, flags...)...)
+	}
+	out, err := restore(v.brokers[0])
+	if err != nil && (b.drilled || v.inDoubt(b.location)) && strings.Contains(err.Error(), "--backup") {
+		v.note("by its name")
+		flags = append(flags, "--backup", b.name)
+		out, err = restore(v.brokers[0])
+	}
+	v.must(err)
+	var first struct{ Name, ClusterID string }
+	v.must(json.Unmarshal([]byte(out), &first))
+	if first.Name != b.name {
+		v.note("the product chooses another backup")
+	}
+	flags = append(flags, "--backup", first.Name, "--cluster-id", first.ClusterID)
+	for _, n := range v.brokers[1:] {
+		_, err := restore(n)
+		v.must(err)
+	}
+	b.goBack()
+	clear(v.lost)
+	if forgotten != nil {
+		v.startWithout(forgotten, restore)
+	}
+	v.start()
+}
+
+// startWithout starts a restored cluster in which one broker lacks its share. `cluster recover` must
+// count the records that it would give up. The operator then accepts that loss, or restores the broker.
+func (v *vault) startWithout(forgotten *node, restore func(*node) (string, error)) {
+	v.note("without %s", forgotten.name)
+	v.wipe(forgotten)
+	v.launch(v.processes()...)
+	plan := v.awaitLosses()
+	ledgers := false
+	for _, l := range plan.Shards {
+		if s := v.streams[l.Stream]; s == nil {
+			ledgers = true // or a deleted stream
+		} else if n := len(s.filter(func(r record) bool { return r.ShardID == l.Shard })); l.KnownLost > n {
+			v.failf("`cluster recover` says that %s/%s certainly loses %d records, but it had %d", l.Stream, l.Shard, l.KnownLost, n)
+		}
+	}
+	if ledgers || v.chance(3) {
+		v.note("restores it after all")
+		v.kill(forgotten)
+		v.wipe(forgotten)
+		_, err := restore(forgotten)
+		v.must(err)
+		v.launch(forgotten)
+		v.recoverAll()
+		return
+	}
+	v.note("accepts the loss of %d records", plan.AcceptLoss)
+	plan = v.recoverAll()
+	v.start()
+	for _, s := range v.live() {
+		reads, _ := v.read(s)
+		left := set{}
+		for _, r := range reads {
+			left[r.Value] = true
+		}
+		for _, l := range plan.Shards {
+			if l.Stream != s.name {
+				continue
+			}
+			before := len(s.records)
+			s.records = s.filter(func(r record) bool { return r.ShardID != l.Shard || left[r.Value] })
+			if lost := before - len(s.records); lost < l.KnownLost || lost > l.LostAtMost {
+				v.failf("%s/%s has lost %d records, but `cluster recover` announced %d to %d", l.Stream, l.Shard, lost, l.KnownLost, l.LostAtMost)
+			}
+		}
+	}
+}
+
+// losses is what `cluster recover --json` prints.
+type losses struct {
+	Silent     []string
+	AcceptLoss int
+	Shards     []struct {
+		Stream, Shard         string
+		WaitsFor              []string
+		KnownLost, LostAtMost int
+	}
+}
+
+// awaitLosses waits until all brokers answer, and each offline shard needs the operator.
+func (w *world) awaitLosses() (plan losses) {
+	w.await(func() error {
+		plan = losses{}
+		st, err := w.status()
+		if err = errors.Join(err, w.ask(&plan, "cluster", "recover")); err != nil {
+			return err
+		}
+		ready := len(st.Nodes) == len(w.brokers) && len(plan.Silent) == 0 && len(plan.Shards) == st.Shards.Offline
+		for _, l := range plan.Shards {
+			ready = ready && len(l.WaitsFor) == 0
+		}
+		if !ready {
+			return fmt.Errorf("cluster status: %+v; cluster recover: %+v", st, plan)
+		}
+		return nil
+	})
+	return plan
+}
+
+// recoverAll accepts the loss that `cluster recover` announces, and returns that announcement.
+func (w *world) recoverAll() (accepted losses) {
+	w.await(func() error {
+		plan := w.awaitLosses()
+		if len(plan.Shards) == 0 {
+			return nil
+		}
+		_, err := w.operate("cluster", "recover", "--accept-loss", fmt.Sprint(plan.AcceptLoss))
+		accepted.Shards = append(accepted.Shards, plan.Shards...)
+		return errors.Join(err, errors.New("shards are offline after their recovery"))
+	})
+	return accepted
+}

@@ -1,0 +1,107 @@
+package model
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+)
+
+// disks restarts and kills processes, loses their disks, and starts them from old copies.
+func disks(w *world) {
+	w.offer("restart a process", 1.5, always, func() {
+		n := pick(w, w.processes())
+		w.note("%s", n.name)
+		w.http.CloseIdleConnections()
+		n.Stop(w.t, syscall.SIGTERM)
+		w.start()
+	})
+	w.offerOn("kill -9 during puts", 3, anyStream, w.crash)
+	w.offer("lose one disk", 1, w.isCluster, func() {
+		n := pick(w, w.brokers)
+		w.note("%s", n.name)
+		w.kill(n)
+		w.wipe(n)
+		w.start()
+	})
+	w.offer("lose two disks, and recover", 1, func() bool { return w.isCluster() && w.straggler == nil }, w.forceMajority)
+
+	var copied struct {
+		dir     string
+		returns int // a copy is outdated after a restore or a recovery
+		goBack  func()
+	}
+	w.offer("copy the data directories", 2.5, func() bool { return w.intact() && len(w.streams) > 0 }, func() {
+		w.killAll()
+		copied.dir, copied.returns, copied.goBack = w.path(w.newName("copy")), w.returns, w.snapshot()
+		for _, n := range w.brokers {
+			w.copyMissing(n.dir, copied.dir+n.name)
+		}
+		w.start()
+	})
+	w.offer("mistake: start from the old copy", 2.5, func() bool { return w.intact() && copied.goBack != nil && copied.returns == w.returns }, func() {
+		w.killAll()
+		w.wipe(w.brokers...)
+		for _, n := range w.brokers {
+			w.must(os.Rename(copied.dir+n.name, n.dir))
+		}
+		copied.goBack()
+		w.rollbacks++
+		w.start()
+	})
+}
+
+// crash kills one broker or all processes while a producer puts.
+func (w *world) crash(s *stream) {
+	victims := w.processes()
+	if !w.chance(3) {
+		victims = []*node{pick(w, w.brokers)}
+	}
+	w.note("%d processes, first %s", len(victims), victims[0].name)
+	keys := []string{"key-0", "key-1", "key-2", "key-3"}
+	began := make(chan struct{})
+	var producer sync.WaitGroup
+	defer producer.Wait()
+	producer.Go(func() {
+		for i := range 8 {
+			if _, err := w.tryPut(s, keys); i == 0 {
+				close(began)
+			} else if err != nil {
+				return
+			}
+		}
+	})
+	<-began
+	w.kill(victims...)
+	if slices.Contains(victims, w.gateway) {
+		producer.Wait()
+	}
+	w.start()
+	producer.Wait()
+	w.putKeys(s, keys)
+}
+
+// forceMajority destroys two disks of a cluster whose replicas are in sync. That must lose nothing.
+func (w *world) forceMajority() {
+	survivor := pick(w, w.brokers)
+	gone := slices.DeleteFunc(slices.Clone(w.brokers), func(n *node) bool { return n == survivor })
+	w.note("%s is left", survivor.name)
+	w.kill(gone...)
+	w.wipe(gone...)
+	w.returns++
+	recovery := []string{"cluster", "recover", "--gone", gone[0].name, "--gone", gone[1].name}
+	w.await(func() error { // the survivor may still believe in the raft leader
+		out, err := w.operate(append(recovery, "--json")...)
+		if !strings.Contains(out, `"founder"`) {
+			return fmt.Errorf("cluster recover: %s%v", out, err)
+		}
+		return nil
+	})
+	w.await(func() error {
+		_, err := w.operate(append(recovery, "--force-majority", "--accept-loss", "0")...)
+		return err
+	})
+	w.start()
+}

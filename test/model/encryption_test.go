@@ -1,0 +1,67 @@
+package model
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/test/proctest"
+)
+
+// secretMark ends the value of each record that was put into an encrypted stream.
+const secretMark = "/secret"
+
+// encryption starts and stops the encryption of streams, and rotates their key.
+func encryption(w *world) {
+	ctx, keyring, key := w.t.Context(), w.path("keyring.yaml"), "alias/model"
+	_, err := run("keyring", "init", keyring, "--alias", key)
+	w.must(err)
+	w.gatewayFlags = append(w.gatewayFlags, "--kms-keyring", keyring)
+
+	encrypt := func(s *stream) {
+		_, err := w.api.StartStreamEncryption(ctx, &kinesis.StartStreamEncryptionInput{StreamName: &s.name, EncryptionType: types.EncryptionTypeKms, KeyId: &key})
+		w.must(err)
+		proctest.AwaitActive(w.t, w.api, s.name)
+		s.encrypted = true
+	}
+	isEncrypted := func(s *stream) bool { return s.encrypted }
+	w.offerOn("encrypt a stream", 2, func(s *stream) bool { return !s.encrypted }, encrypt)
+	w.offerOn("rotate a stream's key", 2, isEncrypted, func(s *stream) {
+		_, err := run("keyring", "rotate", keyring, key)
+		w.must(err)
+		encrypt(s)
+	})
+	w.offerOn("stop encrypting a stream", 0.5, isEncrypted, func(s *stream) {
+		_, err := w.api.StopStreamEncryption(ctx, &kinesis.StopStreamEncryptionInput{StreamName: &s.name, EncryptionType: types.EncryptionTypeKms, KeyId: &key})
+		w.must(err)
+		s.encrypted = false
+	})
+	w.promise("backups and the archive never have an encrypted record in plain form", func() {
+		for path, content := range w.objects(w.path("copies")) {
+			if bytes.Contains(content, []byte(secretMark)) {
+				w.failf("%s has one", path)
+			}
+		}
+	})
+}
+
+// objects returns the content of the files below a directory, by path. Files may come and go meanwhile.
+func (w *world) objects(dir string) map[string][]byte {
+	found := map[string][]byte{}
+	w.must(filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			found[path], err = os.ReadFile(path)
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			delete(found, path)
+			return nil
+		}
+		return err
+	}))
+	return found
+}

@@ -1,0 +1,154 @@
+package model
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/test/proctest"
+)
+
+// application is the model of a consumer that keeps its checkpoints as the KCL does.
+type application struct {
+	table string
+	done  set // the records that its checkpoints cover
+}
+
+type members = map[string]any
+
+// leases gives a stream one application, which consumes it and is rewound.
+func leases(w *world) {
+	apps := newTable[application](w)
+	has := func(s *stream) bool { return apps[s.name] != nil && !s.deleted && w.readable(s) }
+
+	w.offerOn("start an application", 2, func(s *stream) bool { return apps[s.name] == nil && w.readable(s) }, func(s *stream) {
+		app := &application{table: w.newName("app")}
+		w.must(w.dynamoDB("CreateTable", nil, members{
+			"TableName": app.table, "BillingMode": "PAY_PER_REQUEST", "Tags": []members{{"Key": "shardstream:stream", "Value": s.name}},
+			"KeySchema":            []members{{"AttributeName": "leaseKey", "KeyType": "HASH"}},
+			"AttributeDefinitions": []members{{"AttributeName": "leaseKey", "AttributeType": "S"}},
+		}))
+		apps[s.name] = app
+		w.consume(s, app)
+	})
+	w.offerOn("consume from checkpoints", 3, has, func(s *stream) { w.consume(s, apps[s.name]) })
+	w.offerOn("rewind an application", 3, has, func(s *stream) {
+		step := w.rand.IntN(w.step() + 1)
+		to := w.began[step].Format(time.RFC3339Nano)
+		if w.chance(4) {
+			step, to = 0, "trim-horizon"
+		} else if w.chance(4) {
+			step, to = w.step(), "latest"
+		}
+		w.note("to step %d", step)
+		w.await(func() error {
+			_, err := w.operate("consumers", "rewind", apps[s.name].table, "--to", to, "--yes")
+			return err
+		})
+		apps[s.name].done = set{}.with(values(s.filter(func(r record) bool { return r.step < step }))...)
+	})
+	w.atEnd(func() {
+		for _, s := range w.where(has) {
+			w.consume(s, apps[s.name])
+		}
+	})
+	w.promise("an application's lag is its number of records after the checkpoints", func() {
+		for _, s := range w.where(has) {
+			w.awaitLag(apps[s.name].table, len(s.except(apps[s.name].done)))
+		}
+	})
+}
+
+// consume reads each shard from its checkpoint to its end, and stores the new checkpoints.
+func (w *world) consume(s *stream, app *application) {
+	var table struct {
+		Items []struct{ LeaseKey, Checkpoint struct{ S string } }
+	}
+	w.await(func() error { return w.dynamoDB("Scan", &table, members{"TableName": app.table}) })
+	checkpoints := map[string]string{}
+	for _, item := range table.Items {
+		checkpoints[item.LeaseKey.S] = item.Checkpoint.S
+	}
+	for _, shard := range proctest.Shards(w.t, w.api, s.name) {
+		var got []string
+		var next string
+		id := *shard.ShardId
+		w.await(func() (err error) {
+			got, next, err = w.readAfter(s, id, checkpoints[id])
+			return err
+		})
+		if want := values(s.filter(func(r record) bool { return r.ShardID == id && !app.done[r.Value] })); !slices.Equal(got, want) {
+			w.failf("after its checkpoint %q in %s, %s gets %v, want %v", checkpoints[id], id, app.table, got, want)
+		}
+		if next != checkpoints[id] {
+			w.await(func() error {
+				return w.dynamoDB("PutItem", nil, members{"TableName": app.table, "Item": members{
+					"leaseKey": members{"S": id}, "checkpoint": members{"S": next}, "leaseCounter": members{"N": "1"}, "checkpointSubSequenceNumber": members{"N": "0"},
+				}})
+			})
+		}
+		app.done = app.done.with(got...)
+	}
+}
+
+// readAfter returns the values of a shard after a checkpoint, and the next checkpoint.
+func (w *world) readAfter(s *stream, shard, checkpoint string) (got []string, next string, err error) {
+	from := &kinesis.GetShardIteratorInput{StreamName: &s.name, ShardId: &shard, ShardIteratorType: types.ShardIteratorTypeTrimHorizon}
+	switch next = checkpoint; checkpoint {
+	case "SHARD_END":
+		return nil, next, nil
+	case "", "TRIM_HORIZON":
+		next = "TRIM_HORIZON"
+	default:
+		from.ShardIteratorType, from.StartingSequenceNumber = types.ShardIteratorTypeAfterSequenceNumber, &checkpoint
+	}
+	first, err := w.api.GetShardIterator(w.t.Context(), from)
+	if err != nil {
+		return nil, "", err
+	}
+	for iterator := first.ShardIterator; iterator != nil; {
+		out, err := w.api.GetRecords(w.t.Context(), &kinesis.GetRecordsInput{ShardIterator: iterator})
+		if err != nil {
+			return nil, "", err
+		}
+		for _, r := range out.Records {
+			got, next = append(got, string(r.Data)), *r.SequenceNumber
+		}
+		if iterator = out.NextShardIterator; iterator != nil && len(out.Records) == 0 && *out.MillisBehindLatest == 0 {
+			return got, next, nil
+		}
+	}
+	return got, "SHARD_END", nil
+}
+
+// dynamoDB calls the lease store as admin. answer may be nil.
+func (w *world) dynamoDB(operation string, answer any, request members) error {
+	body, err := json.Marshal(request)
+	w.must(err)
+	r, err := http.NewRequestWithContext(w.t.Context(), http.MethodPost, w.endpoint, bytes.NewReader(body))
+	w.must(err)
+	r.Header.Set("Content-Type", "application/x-amz-json-1.0")
+	r.Header.Set("X-Amz-Target", "DynamoDB_20120810."+operation)
+	r.Header.Set("X-Nonce", fmt.Sprint(time.Now().UnixNano())) // an equal write in the same second would count as a replay
+	key := aws.Credentials{AccessKeyID: admin, SecretAccessKey: admin}
+	w.must(v4.NewSigner().SignHTTP(r.Context(), key, r, fmt.Sprintf("%x", sha256.Sum256(body)), "dynamodb", "us-east-1", time.Now()))
+	response, err := w.http.Do(r)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if body, err = io.ReadAll(response.Body); err != nil || response.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s %s: %v", operation, response.Status, body, err)
+	}
+	return json.Unmarshal(body, &answer)
+}

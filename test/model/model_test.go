@@ -1,0 +1,110 @@
+// Package model draws operations and operators' mistakes across all features, runs them on the real
+// program, and checks the product's promises against a model after each step. See DESIGN.md.
+package model
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"shardstream/test/proctest"
+)
+
+// features lists the functions that add operations and promises to a world. Promises are checked in
+// this order.
+var features = []func(*world){
+	streams,
+	records,
+	encryption,
+	archive,
+	queues,
+	leases,
+	channels,
+	keys,
+	backups,
+	disks,
+}
+
+// shortSeeds are the seeds of the short form. An even seed runs `dev`, and an odd seed a cluster.
+var shortSeeds = []uint64{1, 2}
+
+// program is the path of the shardstream program.
+var program = os.Getenv("SHARDSTREAM_PROGRAM")
+
+func TestMain(m *testing.M) {
+	if program != "" {
+		os.Exit(m.Run())
+	}
+	os.Exit(proctest.Run(&program, m.Run))
+}
+
+// TestModel runs the seed in SHARDSTREAM_SEED, or with SHARDSTREAM_LONG new seeds for
+// SHARDSTREAM_MINUTES, or else shortSeeds.
+func TestModel(t *testing.T) {
+	var ran tally
+	t.Cleanup(func() { t.Log(ran.String()) })
+	play := func(seed uint64, parallel bool) bool {
+		return t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			if parallel {
+				t.Parallel()
+			}
+			w := newWorld(t, seed)
+			defer ran.add(w)
+			w.play(proctest.Count(t, "SHARDSTREAM_STEPS", 60))
+		})
+	}
+	switch {
+	case os.Getenv("SHARDSTREAM_SEED") != "":
+		play(proctest.Seed(t), false)
+	case os.Getenv("SHARDSTREAM_LONG") != "":
+		end := time.Now().Add(time.Duration(proctest.Count(t, "SHARDSTREAM_MINUTES", 30)) * time.Minute)
+		var players sync.WaitGroup
+		for range proctest.Count(t, "SHARDSTREAM_JOBS", 3) { // a world mostly waits
+			players.Go(func() {
+				for !t.Failed() && time.Now().Before(end) {
+					play(uint64(rand.Uint32()), false)
+				}
+			})
+		}
+		players.Wait()
+	default:
+		for _, seed := range shortSeeds {
+			play(seed, true)
+		}
+	}
+}
+
+// tally counts how often each operation ran. It is safe for concurrent use.
+type tally struct {
+	mu    sync.Mutex
+	seeds int
+	runs  map[string]int
+	took  map[string]time.Duration
+}
+
+func (c *tally) add(w *world) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.seeds++; c.runs == nil {
+		c.runs, c.took = map[string]int{}, map[string]time.Duration{}
+	}
+	for _, op := range w.operations {
+		c.runs[op.name] += op.runs
+		c.took[op.name] += op.took
+	}
+}
+
+func (c *tally) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "seeds: %d", c.seeds)
+	for _, name := range slices.Sorted(maps.Keys(c.runs)) {
+		fmt.Fprintf(&b, "\n%6d %8.1f s  %s", c.runs[name], c.took[name].Seconds(), name)
+	}
+	return b.String()
+}

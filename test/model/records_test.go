@@ -1,0 +1,170 @@
+package model
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/test/history"
+)
+
+// record is the model of a record. Its value is unique. Its place is empty after a put that has failed,
+// until a read shows whether the stream has the record.
+type record struct {
+	history.Read
+	step    int // of its put
+	returns int // world.returns at its put
+}
+
+func (s *stream) filter(keep func(record) bool) []record {
+	return slices.DeleteFunc(slices.Clone(s.records), func(r record) bool { return !keep(r) })
+}
+
+// except returns the values of the stream's records that are not in a set.
+func (s *stream) except(done set) []string {
+	return values(s.filter(func(r record) bool { return !done[r.Value] }))
+}
+
+func values(records []record) (all []string) {
+	for _, r := range records {
+		all = append(all, r.Value)
+	}
+	return all
+}
+
+// readable reports whether all records of a stream must be readable. Otherwise a mistake is in
+// effect, and a reader may get an error.
+func (w *world) readable(s *stream) bool { return w.lost[s.name] == nil && w.straggler == nil }
+
+// records puts records, and reads them all after each step.
+func records(w *world) {
+	w.offerOn("put records", 14, anyStream, func(s *stream) { w.put(s, 1+w.rand.IntN(20)) })
+	w.offerOn("subscribe to a shard", 1, func(s *stream) bool { return w.readable(s) && len(s.records) > 0 }, func(s *stream) {
+		shard := pick(w, s.records).ShardID
+		want := values(s.filter(func(r record) bool { return r.ShardID == shard }))
+		var got []string
+		w.await(func() (err error) {
+			got, err = w.subscribe(w.api, s, shard, len(want))
+			return err
+		})
+		if !slices.Equal(got, want) {
+			w.failf("a subscriber of %s gets %v, want %v", shard, got, want)
+		}
+	})
+	w.promise("a reader gets each acknowledged record once and in order, or an error", func() {
+		for _, s := range w.live() {
+			w.verify(s)
+			s.closed = len(w.inClosedShards(s)) > 0
+		}
+	})
+}
+
+// put puts n records with random keys.
+func (w *world) put(s *stream, n int) {
+	var keys []string
+	for range n {
+		keys = append(keys, fmt.Sprint("key-", w.rand.IntN(16)))
+	}
+	w.putKeys(s, keys)
+}
+
+// putKeys puts a record for each key. If a record fails, it puts another with the same key. Once that
+// one is acknowledged, the shard has either stored or dropped the first.
+func (w *world) putKeys(s *stream, keys []string) {
+	w.await(func() (err error) {
+		keys, err = w.tryPut(s, keys)
+		return err
+	})
+}
+
+// tryPut makes one attempt to put a new record for each key, and returns the keys that have failed.
+func (w *world) tryPut(s *stream, keys []string) (failed []string, err error) {
+	in, batch := &kinesis.PutRecordsInput{StreamName: &s.name}, make([]record, len(keys))
+	for i, key := range keys {
+		value := fmt.Sprintf("%s/step-%d/%d", s.name, w.step(), len(s.records)+i)
+		if s.encrypted {
+			value += secretMark
+		}
+		batch[i] = record{history.Read{Key: key, Value: value}, w.step(), w.returns}
+		in.Records = append(in.Records, types.PutRecordsRequestEntry{PartitionKey: &key, Data: []byte(value)})
+	}
+	out, err := w.client(admin).PutRecords(w.t.Context(), in)
+	for i, key := range keys {
+		if out != nil && out.Records[i].ErrorCode == nil {
+			batch[i].Place = history.Place{ShardID: *out.Records[i].ShardId, SequenceNumber: *out.Records[i].SequenceNumber}
+			continue
+		}
+		if failed = append(failed, key); out != nil {
+			err = errors.New(*out.Records[i].ErrorMessage)
+		}
+	}
+	s.records = slices.Concat(s.records, batch)
+	return failed, err
+}
+
+// read returns all records of a stream. If the stream need not be readable, read makes one short
+// attempt, and reports whether it has succeeded.
+func (w *world) read(s *stream) (reads []history.Read, ok bool) {
+	if !w.readable(s) {
+		ctx, cancel := context.WithTimeout(w.t.Context(), 300*time.Millisecond)
+		defer cancel()
+		reads, err := history.ReadAll(ctx, w.client(admin), s.name)
+		return reads, err == nil
+	}
+	w.await(func() (err error) {
+		reads, err = history.ReadAll(w.t.Context(), w.client(admin), s.name)
+		return err
+	})
+	return reads, true
+}
+
+// verify compares a stream with its model, and learns the outcome of the puts that have failed.
+func (w *world) verify(s *stream) {
+	reads, ok := w.read(s)
+	if !ok {
+		return
+	}
+	h, places := history.New(), map[string]history.Place{}
+	for _, r := range s.records {
+		if h.Attempt(r.Key, r.Value); r.ShardID != "" {
+			h.Acknowledged(r.Value, r.Place)
+		}
+	}
+	if wrong := h.Check(reads); len(wrong) > 0 {
+		w.failf("%d of %d records are wrong, such as: %s", len(wrong), len(s.records), wrong[0])
+	}
+	for _, r := range reads {
+		places[r.Value] = r.Place
+	}
+	s.records = s.filter(func(r record) bool { return places[r.Value].ShardID != "" })
+	for i, r := range s.records {
+		s.records[i].Place = places[r.Value]
+	}
+}
+
+// subscribe returns the first n values of a shard, or a few more, through the stream's fan-out consumer.
+func (w *world) subscribe(client *kinesis.Client, s *stream, shard string, n int) (got []string, err error) {
+	out, err := client.SubscribeToShard(w.t.Context(), &kinesis.SubscribeToShardInput{
+		ConsumerARN: &s.consumer, ShardId: &shard, StartingPosition: &types.StartingPosition{Type: types.ShardIteratorTypeTrimHorizon},
+	})
+	if err != nil {
+		return nil, err
+	}
+	events := out.GetStream()
+	defer events.Close()
+	for len(got) < n {
+		event, ok := (<-events.Events()).(*types.SubscribeToShardEventStreamMemberSubscribeToShardEvent)
+		if !ok {
+			return got, events.Err()
+		}
+		for _, r := range event.Value.Records {
+			got = append(got, string(r.Data))
+		}
+	}
+	return got, nil
+}

@@ -31,8 +31,6 @@ import (
 
 // memBucket is a bucket in memory that can fail.
 type memBucket struct {
-	bucket.Bucket // nil; the archive does not call List
-
 	mu      sync.Mutex
 	objects map[string][]byte
 	// fault runs before and after each call. op is "put", "get", "list" or "delete", or that and " done".
@@ -80,6 +78,17 @@ func (b *memBucket) Get(ctx context.Context, key string) (content []byte, err er
 
 func (b *memBucket) Delete(ctx context.Context, key string) error {
 	return b.call(ctx, "delete", key, func() { delete(b.objects, key) })
+}
+
+func (b *memBucket) List(ctx context.Context, prefix string) (objects []bucket.Object, err error) {
+	err = b.call(ctx, "list", prefix, func() {
+		for key, content := range b.objects {
+			if strings.HasPrefix(key, prefix) {
+				objects = append(objects, bucket.Object{Key: key, Size: int64(len(content))})
+			}
+		}
+	})
+	return objects, err
 }
 
 // ListAfter returns short pages, so that small tests need several.
@@ -285,7 +294,9 @@ func TestBubbleArchiveFailovers_T1(t *testing.T) {
 			reach, upload := sync.OnceFunc(func() { close(reached) }), sync.OnceFunc(func() { close(uploaded) })
 			a.add(25, time.Millisecond)
 			b.setFault(func(ctx context.Context, op, key string) error {
-				if op == "put done" {
+				if strings.HasPrefix(key, "stamps/") {
+					return nil
+				} else if op == "put done" {
 					upload()
 				}
 				select {
@@ -437,6 +448,11 @@ func TestBubbleArchiveFaults_T1(t *testing.T) {
 			{"read-only", "", true, func() {
 				b.fault = func(_ context.Context, op, _ string) error { return map[string]error{"put": errBucket}[op] }
 			}},
+			{"refuses chunks", "", true, func() {
+				b.fault = func(_ context.Context, op, key string) error {
+					return map[string]error{"put chunks": errBucket}[op+" "+key[:6]]
+				}
+			}},
 			{"emptied", "has not found the marker", true, func() { clear(b.objects) }},
 			{"first missing", "is missing", false, func() { delete(b.objects, chunks[0]) }},
 			{"damaged", "fails its checksum", false, func() { b.objects[chunks[0]] = b.objects[chunks[1]] }},
@@ -491,6 +507,7 @@ func TestBubbleArchiveExpires_T2(t *testing.T) {
 		for a.meta().Archive.Start == 0 {
 			time.Sleep(time.Minute)
 		}
+		a.expectStored(b, 0)
 		time.Sleep(58 * time.Minute)
 		if now := b.keys("chunks/"); !slices.Equal(now, all) {
 			c.t.Fatalf("within an hour, %d of %d chunks are left (T2)", len(now), len(all))
@@ -500,6 +517,7 @@ func TestBubbleArchiveExpires_T2(t *testing.T) {
 			c.t.Errorf("%d of %d chunks are left, want half", len(now), len(all))
 		}
 		a.expect(35)
+		a.expectStored(b, 0)
 
 		if os.Getenv("SHARDSTREAM_LONG") != "" { // each simulated day takes seconds
 			b.setFault(func(context.Context, string, string) error { return errBucket })
@@ -568,7 +586,9 @@ func TestBubbleArchiveRecoveredShard(t *testing.T) {
 		a.add(30, time.Millisecond)
 		a.awaitTrimmed(15)
 		time.Sleep(testLocalTime)
-		b.setFault(func(_ context.Context, op, _ string) error { return map[string]error{"put done": errBucket}[op] })
+		b.setFault(func(_ context.Context, op, key string) error {
+			return map[string]error{"put done chunks": errBucket}[op+" "+key[:6]]
+		})
 		a.add(20, time.Millisecond)
 		time.Sleep(testLocalTime)
 		c.node(replicas[0].NodeId).killAndWait()
@@ -697,6 +717,7 @@ func TestBubbleArchiveReplacedCluster_T2(t *testing.T) {
 // TestBubbleArchiveBackInTime_T3 starts a lone node from an old copy, so new records get the offsets of archived ones.
 func TestBubbleArchiveBackInTime_T3(t *testing.T) {
 	t.Parallel()
+	b := new(memBucket)
 	inBubbleCluster(t, 1, func(c *bubbleCluster) {
 		a, n := c.archivedShard(), c.nodes[0]
 		a.add(15, time.Millisecond)
@@ -711,10 +732,17 @@ func TestBubbleArchiveBackInTime_T3(t *testing.T) {
 		bringUp(n)
 		a.times, a.values = a.times[:15], a.values[:15]
 		a.add(20, time.Millisecond)
-		a.awaitProblem(n, "gone back in time")
+		a.awaitProblem(n, "delete the objects below stamps/")
+		for _, key := range b.keys("stamps/") {
+			must(c.t, b.Delete(a.ctx, key))
+		}
+		a.awaitProblem(n, "has records that the shard lacks")
 		time.Sleep(2 * time.Minute)
 		a.expect(0)
-	}, withArchive(new(memBucket), testLocalTime))
+		must(c.t, b.Delete(a.ctx, slices.Max(b.keys("chunks/"))))
+		a.awaitTrimmed(35)
+		a.expect(0)
+	}, withArchive(b, testLocalTime))
 }
 
 // TestBubbleArchiveDivergedCopy_T3 recovers a shard from a deposed leader's copy. That copy has
@@ -846,7 +874,7 @@ func TestBubbleArchiveOneShardFails(t *testing.T) {
 		b.setFault(func(ctx context.Context, op, key string) error {
 			if op == "put" && strings.Contains(key, fmt.Sprintf("/%d/0.0/", broken.stream.Id)) {
 				return errBucket
-			} else if op == "put" {
+			} else if op == "put" && strings.HasPrefix(key, "chunks/") {
 				link.Pause(ctx, time.Second)
 			}
 			return nil
@@ -864,11 +892,12 @@ func TestBubbleArchiveOneShardFails(t *testing.T) {
 // SHARDSTREAM_LONG, it only checks that the edits match the code.
 func TestArchiveMutants(t *testing.T) {
 	const read, upload, sweep = "broker/archive/read.go", "broker/archive/upload.go", "broker/archive/sweep.go"
+	const stamps, check, keys = "broker/archive/stamps.go", "broker/archive/check.go", "broker/archive/keys.go"
 	for _, m := range []struct {
 		name, test string
 		edit       mutants.Edit
 	}{
-		{"trim before commit", "Failovers", mutants.Edit{upload, "change.To, change.LastMs = c.To, c.LastMs\n", "change.To, change.LastMs = c.To, c.LastMs\nj.TrimTo(last.End())\n"}},
+		{"trim before commit", "Failovers", mutants.Edit{upload, "j.uploaded += bytes\n", "j.uploaded += bytes\nj.TrimTo(last.End())\n"}},
 		{"commit without upload", "Faults", mutants.Edit{upload, "firstMs), content); err != nil {", "firstMs), content); false {"}},
 		{"gap taken for expiry", "Faults", mutants.Edit{read, "if maxRecords > 1 {", `if c.key == "" { from = c.To; continue } else {`}},
 		{"half on", "HalfOn", mutants.Edit{upload, "lacking[id] = r.NodeId", ""}},
@@ -876,10 +905,18 @@ func TestArchiveMutants(t *testing.T) {
 		{"no grace", "Expires", mutants.Edit{sweep, "a.sweep(ctx, old)", "a.sweep(ctx, cmp.Or(a.control.Meta.State(), old))"}},
 		{"no claim", "Replaced", mutants.Edit{sweep, "newest > claimOf(cluster)", "false"}},
 		{"sure successor", "Successor", mutants.Edit{"metadata/archive.go", "Unsure: true", "Unsure: false"}},
-		{"successor skips", "SuccessorLacks", mutants.Edit{upload, "case afterMs >= j.Cutoff:", "case false:"}},
+		{"successor skips", "SuccessorLacks", mutants.Edit{upload, "case afterMs >= j.Cutoff || j.wanted:", "case false:"}},
 		{"one era", "RecoveredShard", mutants.Edit{"metadata/archive.go", "if r.BehindEnd {", "if r == nil {"}},
 		{"no comparison", "BackInTime", mutants.Edit{upload, "err == nil && differs", "err == nil && differs && false"}},
 		{"marks of the log", "Readers", mutants.Edit{"broker/shards/marks.go", "h.Archive.Start(h.whole(s))", "s.Start(h.cutoff(s))"}},
+		{"copy taken for the bucket", "RollingMove", mutants.Edit{stamps, `case answer.GetProblem() != "":`, "case false:"}},
+		{"newest chunks unchecked", "MoveLacks", mutants.Edit{check, `case c.key != "":`, "case true:"}},
+		{"copy of the disks uploads", "CopyOfDisks", mutants.Edit{stamps, `if unknownStamp(cluster, keys) != "" {`, "if false {"}},
+		{"copy of the disks deletes", "CopyOfDisks", mutants.Edit{sweep, "return false, nil // the rounds", "return true, nil // the rounds"}},
+		{"objection ignored", "Objection", mutants.Edit{sweep, "rival == nil || time.Since(rival.at) >= grace", "rival == nil || true"}},
+		{"archive unknown to a successor", "OlderMetadata", mutants.Edit{"broker/refound.go", "b.cfg.Archive.Bucket != nil", "false"}},
+		{"outage taken for a loss", "GiveUp", mutants.Edit{check, "err = a.noMarker(cluster)", "err = nil"}},
+		{"more skipped than given up", "GiveUp", mutants.Edit{keys, "min(c.To, span.End, until)", "min(c.To, span.End, max(until, c.To))"}},
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			root, err := filepath.Abs("..")

@@ -164,7 +164,9 @@ func (b *Broker) seedSuccessor(dir string, next identity) error {
 	if state.Broker(node) == nil {
 		return fmt.Errorf("the metadata on this disk does not know node %s: delete %s, and recover without this node", node, refoundFile)
 	}
-	state = state.Refound(metadata.Refounding{ClusterID: next.ClusterID, NowMs: b.clock.Wall(), FeatureLevel: link.FeatureLevel, Founder: node})
+	state = state.Refound(metadata.Refounding{
+		ClusterID: next.ClusterID, NowMs: b.clock.Wall(), FeatureLevel: link.FeatureLevel, Founder: node, HasArchive: b.cfg.Archive.Bucket != nil,
+	})
 	return raftfsm.Seed(dir, raftfsm.ServerID(node, next.DiskID), state)
 }
 

@@ -100,6 +100,10 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.joinArchive(op.JoinArchive)
 	case *pb.Command_ArchiveShards:
 		return d.archiveShards(op.ArchiveShards)
+	case *pb.Command_StampArchive:
+		return d.stampArchive(op.StampArchive)
+	case *pb.Command_GiveUpChunks:
+		return d.giveUpChunks(op.GiveUpChunks)
 	case *pb.Command_DrainBroker:
 		return d.drainBroker(op.DrainBroker)
 	case *pb.Command_UndrainBroker:

@@ -96,7 +96,7 @@ func (s *State) HasHole(sh *pb.Shard) bool {
 }
 
 func leavesHole(sh *pb.Shard, r *pb.Recovery) bool {
-	return !r.GetBehindEnd() && r.GetReplicaId() == sh.GetLeader() && r.GetStart() < r.GetEnd()
+	return !r.GetBehindEnd() && r.GetReplicaId() != 0 && r.GetReplicaId() == sh.GetLeader() && r.GetStart() < r.GetEnd()
 }
 
 // hasEnd reports whether a shard's final offset is known.

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"math"
 	"slices"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -53,7 +54,7 @@ func (d *draft) joinArchive(c *pb.JoinArchive) *pb.CommandResult {
 		return res
 	}
 	old, id := d.cluster.GetArchive(), c.GetArchiveId()
-	a := &pb.Archive{Id: old.GetId(), Location: old.GetLocation()}
+	a := &pb.Archive{Id: old.GetId(), Location: old.GetLocation(), Stamps: old.GetStamps(), Unmarked: old.GetUnmarked() && id == ""}
 	switch {
 	case id == "" && old == nil:
 		return &pb.CommandResult{}
@@ -70,6 +71,71 @@ func (d *draft) joinArchive(c *pb.JoinArchive) *pb.CommandResult {
 	}
 	d.editCluster().Archive = a
 	return &pb.CommandResult{}
+}
+
+// StampOf returns a node's newest stamp, or nil.
+func StampOf(c *pb.ClusterInfo, node string) *pb.ArchiveStamp {
+	for _, s := range c.GetArchive().GetStamps() {
+		if s.GetNodeId() == node {
+			return s
+		}
+	}
+	return nil
+}
+
+// stampArchive records a stamp before the bucket has it. So a stamp that only the bucket has comes from
+// another copy of the cluster (T4).
+func (d *draft) stampArchive(c *pb.StampArchive) *pb.CommandResult {
+	stamp, old := c.GetStamp(), d.cluster.GetArchive()
+	if res := d.checkIncarnation(stamp.GetNodeId(), c.GetIncarnation()); res != nil {
+		return res
+	}
+	previous := StampOf(d.cluster, stamp.GetNodeId())
+	if !slices.Contains(old.GetNodes(), stamp.GetNodeId()) || stamp.GetNumber() != previous.GetNumber()+1 {
+		return refuse(stream.Stale, "broker %q has left the archive, or has a newer stamp", stamp.GetNodeId())
+	}
+	others := slices.DeleteFunc(slices.Clone(old.GetStamps()), func(s *pb.ArchiveStamp) bool { return s == previous })
+	d.editCluster().Archive = &pb.Archive{Id: old.GetId(), Location: c.GetLocation(), Nodes: old.GetNodes(), Stamps: append(others, stamp)}
+	return &pb.CommandResult{}
+}
+
+// GiveUpCommand is the command that ends the errors for a lost chunk. Only those errors name it.
+const GiveUpCommand = "shardstream archive give-up"
+
+// giveUpChunks records the loss of archived ranges. The leader must measure the shard's archive again.
+func (d *draft) giveUpChunks(c *pb.GiveUpChunks) *pb.CommandResult {
+	for _, lost := range c.GetRanges() {
+		sh := d.Shard(lost.GetStreamId(), lost.GetShard())
+		old := sh.GetArchive()
+		if lost.GetStart() >= lost.GetEnd() || lost.GetEnd() > ArchivedEnd(sh) {
+			return refuse(stream.Stale, "the offsets [%d,%d) of shard %d/%d are not archived", lost.GetStart(), lost.GetEnd(), lost.GetStreamId(), lost.GetShard())
+		}
+		if given, until := GivenUp(sh, lost.GetStart()); given && until >= lost.GetEnd() {
+			continue // the command is a repeat
+		}
+		sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
+		sh.Archive = &pb.ShardArchive{Start: old.GetStart(), FirstMs: old.GetFirstMs(), Spans: old.GetSpans(), Unsure: old.GetUnsure()}
+		sh.Recoveries = append(slices.Clip(sh.GetRecoveries()), &pb.Recovery{
+			AtMs: d.now, By: c.GetBy(), Start: lost.GetStart(), End: lost.GetEnd(), Reason: c.GetReason(), Archived: true,
+		})
+	}
+	return &pb.CommandResult{}
+}
+
+// GivenUp reports whether an operator has given up the archived record at an offset. The answer also
+// holds for the later offsets below until.
+func GivenUp(sh *pb.Shard, o uint64) (given bool, until uint64) {
+	until = math.MaxUint64
+	for _, r := range sh.GetRecoveries() {
+		switch {
+		case !r.GetArchived() || r.GetEnd() <= o:
+		case r.GetStart() <= o:
+			return true, r.GetEnd()
+		default:
+			until = min(until, r.GetStart())
+		}
+	}
+	return false, until
 }
 
 // archiveShards applies the changes that shards' leaders report. A refused item does not fail the command.
@@ -104,7 +170,7 @@ func (d *draft) archiveShard(node string, c *pb.ArchiveChange) stream.Kind {
 	}
 	a := &pb.ShardArchive{Start: old.GetStart(), FirstMs: old.GetFirstMs(), Spans: slices.Clone(old.GetSpans())}
 	if c.GetStart() >= a.Start {
-		a.Start, a.FirstMs = c.GetStart(), c.GetFirstMs()
+		a.Start, a.FirstMs, a.Size = c.GetStart(), c.GetFirstMs(), c.GetSize()
 	}
 	if c.GetTo() > end {
 		span := &pb.ArchiveSpan{ClusterId: d.cluster.GetId(), Era: Era(sh), End: c.GetTo(), LastMs: max(c.GetLastMs(), ArchivedMs(sh))}

@@ -67,3 +67,36 @@ func TestChildrenStartAfterArchivedRecords_I21(t *testing.T) {
 		t.Errorf("the parent closes at %d, and its child opens at %d, but a record arrived at %d", closed, opened, lastMs)
 	}
 }
+
+// TestGivenUpChunks checks that a given-up range is no hole in a log, and that it does not hide the records
+// of a restored archive.
+func TestGivenUpChunks(t *testing.T) {
+	w := newCluster(t, "a")
+	id := w.active("s", 1, "a")
+	w.must(&pb.Command{Op: &pb.Command_JoinArchive{JoinArchive: &pb.JoinArchive{NodeId: "a", Incarnation: 1, ArchiveId: "x"}}})
+	w.must(&pb.Command{Op: &pb.Command_ArchiveShards{ArchiveShards: &pb.ArchiveShards{
+		NodeId: "a", Incarnation: 1, ArchiveId: "x", Changes: []*pb.ArchiveChange{{StreamId: id, Epoch: w.s.Shard(id, 0).GetEpoch(), To: 10}},
+	}}})
+	giveUp := func(shard uint32, start, end uint64) *pb.Command {
+		return &pb.Command{Op: &pb.Command_GiveUpChunks{GiveUpChunks: &pb.GiveUpChunks{Ranges: []*pb.LostChunks{{StreamId: id, Shard: shard, Start: start, End: end}}}}}
+	}
+	w.refuses(stream.Stale, giveUp(0, 5, 11))
+	w.refuses(stream.Stale, giveUp(1, 2, 5))
+	w.must(giveUp(0, 2, 5))
+	w.must(giveUp(0, 2, 5))
+	sh := w.s.Shard(id, 0)
+	if given, until := GivenUp(sh, 2); !given || until != 5 || len(sh.Recoveries) != 1 || Era(sh) != 0 || w.s.HasHole(sh) {
+		t.Errorf("the shard is %v", sh)
+	}
+	for _, archive := range []*pb.ShardArchive{nil, sh.Archive} {
+		restored := w.s.Refound(Refounding{
+			ClusterID: "next", NowMs: w.s.now(), Founder: "a", Nodes: []string{"a"}, Restored: func(*pb.Shard) (string, uint64) { return "a", 10 },
+			Archived: map[stream.ShardID]*pb.ShardArchive{{Stream: stream.StreamID(id)}: archive},
+		})
+		sh := copyShard(restored.Shard(id, 0))
+		sh.Leader = sh.InSync[0]
+		if given, _ := GivenUp(sh, 2); given || restored.HasHole(sh) != (archive == nil) {
+			t.Errorf("the restored shard is %v", sh)
+		}
+	}
+}

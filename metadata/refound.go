@@ -24,6 +24,8 @@ type Refounding struct {
 	NowMs        int64
 	FeatureLevel uint32
 	Founder      string // the node that stores the successor's first state
+	// HasArchive is set if the founder runs with an archive. Its metadata may be older than that archive.
+	HasArchive bool
 
 	// Only a restore from a backup sets the other fields.
 	TokenKey []byte
@@ -52,6 +54,9 @@ func (s *State) Refound(r Refounding) *State {
 	}
 	if r.Restored != nil || s.ArchiveIsFree("") {
 		c.Archive = r.Archive // a backup has all records, and the previous cluster may still delete its chunks
+		if r.HasArchive {
+			c.Archive = &pb.Archive{Id: r.ClusterID, Unmarked: true}
+		}
 	}
 	d.refoundBrokers(r)
 
@@ -202,7 +207,11 @@ func (d *draft) refoundShard(sh *pb.Shard, ledger bool, r Refounding) {
 	var recoveries []*pb.Recovery
 	for _, old := range sh.GetRecoveries() {
 		old = proto.CloneOf(old)
-		old.ReplicaId = only.GetId() // the restored copy may have the same holes
+		// The restored copy may have the same holes. A restored archive has chunks for its holes.
+		if !old.GetArchived() || sh.GetArchive() == nil {
+			old.ReplicaId = only.GetId()
+		}
+		old.Archived = false
 		recoveries = append(recoveries, old)
 	}
 	sh.Recoveries = append(recoveries, &pb.Recovery{

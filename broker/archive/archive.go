@@ -1,5 +1,5 @@
 // Package archive moves the older records of shards to a bucket, and reads them from there. It works
-// for the shards that its node leads. DESIGN.md describes the design and the invariants T1 to T3.
+// for the shards that its node leads. DESIGN.md describes the design and the invariants T1 to T4.
 package archive
 
 import (
@@ -28,9 +28,13 @@ const (
 	// callTimeout limits one call to the bucket.
 	callTimeout = time.Minute
 	// failureMemory is how long the status shows a failed read.
-	failureMemory     = time.Minute
+	failureMemory = time.Minute
+	// rivalMemory is how long the status shows another cluster's objection or claim. Some rounds miss an objection.
+	rivalMemory       = 3 * time.Minute
 	defaultChunkBytes = 8 << 20
 	markerText        = "This object identifies the archive of a Shardstream cluster. Do not delete it.\n"
+	stampText         = "A broker of a Shardstream cluster has stored this object, to notice copies of the archive and of the cluster.\n"
+	objectionText     = "Two running copies of a Shardstream cluster use this archive. See 'shardstream cluster status'.\n"
 )
 
 type Config struct {
@@ -56,10 +60,16 @@ type Archive struct {
 	incarnation uint64
 	logger      *slog.Logger
 	cache       *cache
+	damaged     damagedKeys
 
 	// Owned by the goroutine that runs the rounds.
 	newID    string // the id that this node proposes if the cluster has no archive
 	progress map[stream.ShardID]*progress
+	stamping stamping
+
+	doubt  atomic.Pointer[failure]  // why the last round has not vouched for the bucket, or nil
+	rival  atomic.Pointer[failure]  // the last sign of another cluster that may need this cluster's chunks
+	others atomic.Pointer[[]string] // the other clusters that have lately written to the bucket
 
 	roundFailure, readFailure, sweepFailure atomic.Pointer[failure]
 	dueMs                                   atomic.Int64 // when the most overdue upload was due, or 0
@@ -73,7 +83,9 @@ type failure struct {
 
 func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Logger) *Archive {
 	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, defaultChunkBytes)
-	return &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes), newID: uuid.NewString()}
+	a := &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes), newID: uuid.NewString()}
+	a.doubt.Store(&failure{err: postponed("it has just started")})
+	return a
 }
 
 // Run archives the shards that leading returns, and deletes expired chunks, until ctx ends.
@@ -89,7 +101,11 @@ func (a *Archive) Run(ctx context.Context, leading func() []Shard) {
 		if ctx.Err() != nil {
 			return
 		}
-		a.fail(&a.roundFailure, err)
+		if isPostponed(err) {
+			a.fail(&a.roundFailure, nil)
+		} else {
+			a.fail(&a.roundFailure, err)
+		}
 		a.cache.expire()
 		// Each round can cost a raft entry, so rounds are as rare as the local time allows.
 		pause = min(max(a.cfg.After/4, time.Second), time.Minute)
@@ -124,14 +140,25 @@ func (a *Archive) title(id stream.ShardID) string {
 
 // usable returns an error unless the metadata says that this node's bucket is the cluster's archive.
 func (a *Archive) usable() error {
-	switch known := a.control.Meta.State().Cluster().GetArchive(); {
+	switch cluster := a.control.Meta.State().Cluster(); {
 	case a.cfg.Bucket == nil:
-		return fmt.Errorf("broker %s runs without the cluster's archive: start it with --archive %s", a.control.Node, known.GetLocation())
-	case !slices.Contains(known.GetNodes(), a.control.Node):
-		return fmt.Errorf("broker %s has not found the marker %s%s at %s: set --archive to the cluster's archive, which began at %s",
-			a.control.Node, markersDir, known.GetId(), a.cfg.Location, known.GetLocation())
+		return fmt.Errorf("broker %s runs without the cluster's archive: start it with --archive %s", a.control.Node, whereabouts(cluster))
+	case !slices.Contains(cluster.GetArchive().GetNodes(), a.control.Node):
+		return a.noMarker(cluster)
 	}
 	return nil
+}
+
+func (a *Archive) noMarker(cluster *pb.ClusterInfo) error {
+	return fmt.Errorf("broker %s has not found the marker %s at %s: start it with --archive %s", a.control.Node, markerOf(cluster), a.cfg.Location, whereabouts(cluster))
+}
+
+// whereabouts names the archive's location for messages. Without a stamp, the location in the metadata may be outdated.
+func whereabouts(cluster *pb.ClusterInfo) string {
+	if len(cluster.GetArchive().GetStamps()) == 0 {
+		return "and the archive's present location"
+	}
+	return cluster.Archive.Location + ", which the cluster has used last, unless you have moved the archive since"
 }
 
 // markers returns the keys of the cluster's markers in this node's bucket.
@@ -152,6 +179,12 @@ func (a *Archive) put(ctx context.Context, key string, content []byte) error {
 	return a.cfg.Bucket.Put(ctx, key, content)
 }
 
+func (a *Archive) delete(ctx context.Context, key string) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return a.cfg.Bucket.Delete(ctx, key)
+}
+
 // join looks for the cluster's marker in the bucket, and tells the metadata whether it is there. If
 // the cluster has no archive, join founds one. It returns nil if the bucket is the cluster's archive now.
 func (a *Archive) join(ctx context.Context) error {
@@ -167,6 +200,9 @@ func (a *Archive) join(ctx context.Context) error {
 		if c.ArchiveId = cluster.Archive.Id; cluster.RefoundedMs != 0 && !slices.Contains(markers, claimOf(cluster)) {
 			err = a.put(ctx, claimOf(cluster), []byte(markerText))
 		}
+		a.noteClaims(cluster, markers)
+	case a.cfg.Bucket != nil && cluster.GetArchive().GetUnmarked():
+		c.ArchiveId, err = cluster.Archive.Id, a.put(ctx, markerOf(cluster), []byte(markerText))
 	case a.cfg.Bucket != nil && state.ArchiveIsFree(a.control.Node):
 		if a.newID == cluster.GetArchive().GetId() {
 			a.newID = uuid.NewString() // the bucket was emptied, so it is another archive

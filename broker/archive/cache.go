@@ -252,6 +252,17 @@ func (c *cache) listed(dir string, o uint64) (object, bool) {
 	return object{}, false
 }
 
+// forgetPages drops the listings of a directory, because its chunks may have changed.
+func (c *cache) forgetPages(dir string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, page := range slices.Clone(c.pages[dir]) {
+		if page.loaded() {
+			c.removeLocked(page)
+		}
+	}
+}
+
 // expire frees the outdated entries, and returns the size of the others.
 func (c *cache) expire() int64 {
 	c.mu.Lock()

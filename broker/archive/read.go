@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sort"
-	"time"
 
 	"shardstream/broker/replica"
 	"shardstream/metadata"
@@ -276,57 +275,64 @@ func spanAt(sh *pb.Shard, o uint64) (_ *pb.ArchiveSpan, from uint64) {
 	return spans[i], from
 }
 
-// objectAt returns the chunk that has an offset, or the missing chunks from there on. It limits the
-// range to the offset's span, because a recovery has replaced the chunk's later records.
+var (
+	errUnsure  = errors.New("the recovered cluster has not found the archive's end yet")
+	errDamaged = errors.New("fails its checksum")
+)
+
+// remedy is what an operator can do about a missing or damaged chunk.
+const remedy = "restore it from a copy of the bucket, or give up its records with `" + metadata.GiveUpCommand + "`"
+
+// objectAt is like pick, and takes the listing from the cache.
 func (a *Archive) objectAt(ctx context.Context, p part, o uint64) (object, error) {
-	span, from := spanAt(p.shard, o)
+	span, _ := spanAt(p.shard, o)
 	if err := a.usable(); err != nil {
 		return object{}, err
 	} else if span == nil {
-		return object{}, errors.New("the recovered cluster has not found the archive's end yet")
+		return object{}, errUnsure
 	}
 	dir := dirOf(span.ClusterId, p.id, span.Era)
-	c, ok := a.cache.listed(dir, o)
-	if !ok {
-		page, err := a.cache.get(ctx, load{key: keyAfter(dir, o), dir: dir, fill: func(ctx context.Context, e *entry) (int64, error) {
-			keys, err := a.cfg.Bucket.ListAfter(ctx, dir, e.key)
-			e.objects = parseKeys(dir, keys)
-			return int64(len(keys)) * keyCost, err
-		}})
-		if err != nil {
-			return object{}, err
-		}
-		if c, ok = covering(page.objects, o); !ok {
-			c = missingAt(page.objects, o, span)
-		}
+	if c, ok := a.cache.listed(dir, o); ok {
+		return pick([]object{c}, dir, p.shard, o), nil
 	}
-	c.dir, c.From, c.To = dir, max(c.From, from), min(c.To, span.End)
-	return c, nil
+	page, err := a.cache.get(ctx, load{key: keyAfter(dir, o), dir: dir, fill: func(ctx context.Context, e *entry) (int64, error) {
+		keys, err := a.cfg.Bucket.ListAfter(ctx, dir, e.key)
+		e.objects = parseKeys(dir, keys)
+		return int64(len(keys)) * keyCost, err
+	}})
+	if err != nil {
+		return object{}, err
+	}
+	return pick(page.objects, dir, p.shard, o), nil
 }
 
-func (a *Archive) load(ctx context.Context, c object) (*entry, error) {
+// load returns a chunk's batches. If the chunk is missing or damaged, and an operator has given it up,
+// the entry has no batches.
+func (a *Archive) load(ctx context.Context, c object) (e *entry, err error) {
 	if c.key == "" {
-		return nil, fmt.Errorf("the chunk for the offsets %d-%d is missing below %s: %s", c.From, c.To-1, c.dir, remedy(c))
+		err = fmt.Errorf("the chunk for the offsets %d-%d is missing below %s: %s", c.From, c.To-1, c.dir, remedy)
+	} else if e, err = a.cache.get(ctx, a.loadOf(c)); !errors.Is(err, errDamaged) {
+		return e, err
 	}
-	return a.cache.get(ctx, a.loadOf(c))
-}
-
-// remedy returns what an operator can do about a missing or damaged chunk.
-func remedy(c object) string {
-	return "restore it from a copy of the bucket, or move the consumers to " + time.UnixMilli(c.LastMs+1).UTC().Format(time.RFC3339Nano)
+	if c.givenUp {
+		return new(entry), nil
+	}
+	return nil, err
 }
 
 func (a *Archive) loadOf(c object) load {
 	return load{key: c.key, size: int64(a.cfg.ChunkBytes), fill: func(ctx context.Context, e *entry) (int64, error) {
 		content, err := a.cfg.Bucket.Get(ctx, c.key)
 		if err != nil {
+			a.cache.forgetPages(c.dir) // the chunk may have vanished since the listing
 			return 0, err
 		}
 		a.downloaded.Add(int64(len(content)))
 		var ok bool
 		e.bytes = len(content)
-		if e.batches, ok = c.Batches(content); !ok {
-			return 0, fmt.Errorf("%s fails its checksum: %s", c.key, remedy(c))
+		e.batches, ok = c.Batches(content)
+		if a.damaged.set(c.key, !ok); !ok {
+			return 0, fmt.Errorf("%s %w: %s", c.key, errDamaged, remedy)
 		}
 		return int64(cap(content) + cap(e.batches)*batchCost), nil
 	}}

@@ -10,8 +10,11 @@ import (
 
 // Status returns nil if neither the node nor the cluster uses an archive.
 func (a *Archive) Status() *pb.ArchiveStatus {
-	s := new(pb.ArchiveStatus)
+	doubt := a.doubt.Load()
+	s := &pb.ArchiveStatus{Location: a.cfg.Location, Shared: doubt == nil}
 	if f := a.roundFailure.Load(); f != nil {
+		s.Problem = f.err.Error()
+	} else if f := a.rival.Load(); f != nil && time.Since(f.at) < rivalMemory {
 		s.Problem = f.err.Error()
 	} else if f := a.readFailure.Load(); f != nil && time.Since(f.at) < failureMemory {
 		s.Problem = f.err.Error()
@@ -22,6 +25,12 @@ func (a *Archive) Status() *pb.ArchiveStatus {
 	}
 	if due := a.dueMs.Load(); due != 0 {
 		s.BehindMs = max(0, a.control.Clock.ArrivalMs()-due)
+	}
+	if doubt != nil && isPostponed(doubt.err) && s.BehindMs > 0 {
+		s.Waiting = doubt.err.Error()
+	}
+	if others := a.others.Load(); others != nil {
+		s.OtherClusters = *others
 	}
 	return s
 }

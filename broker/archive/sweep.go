@@ -3,12 +3,14 @@ package archive
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"shardstream/broker/link"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 const (
@@ -38,17 +40,32 @@ func (a *Archive) sweepForever(ctx context.Context) {
 	}
 }
 
-// sweep deletes the chunks that state does not name. It deletes only this cluster's chunks, and none
-// after a successor has claimed the archive: both clusters may run, and share the older chunks.
-func (a *Archive) sweep(ctx context.Context, state *metadata.State) error {
-	cluster := state.Cluster()
+// noteClaims notes if a successor has claimed the archive. Both clusters may run, and share the older chunks.
+func (a *Archive) noteClaims(cluster *pb.ClusterInfo, markers []string) {
+	if newest := slices.Max(markers); newest > claimOf(cluster) {
+		a.fail(&a.rival, fmt.Errorf("%s shows that a recovered cluster has replaced this cluster, so no chunk is deleted: stop this cluster. If the recovery was only a drill, stop the recovered cluster, and delete that object", newest))
+	}
+}
+
+// mayDelete reports whether no other cluster has lately shown that it may need this cluster's chunks (T2, T4).
+func (a *Archive) mayDelete(ctx context.Context, cluster *pb.ClusterInfo) (bool, error) {
 	markers, err := a.markers(ctx, cluster)
 	if err != nil || len(markers) == 0 {
-		return err
+		return false, err
 	}
-	if newest := slices.Max(markers); newest > claimOf(cluster) {
-		return fmt.Errorf("%s shows that a recovered cluster has replaced this cluster: stop this cluster", newest)
+	a.noteClaims(cluster, markers)
+	if _, err := a.survey(ctx); errors.Is(err, errCopy) {
+		return false, nil // the rounds report it
+	} else if err != nil {
+		return false, err
 	}
+	rival := a.rival.Load()
+	return rival == nil || time.Since(rival.at) >= grace, nil
+}
+
+// sweep deletes the chunks that state does not name. It deletes only this cluster's chunks.
+func (a *Archive) sweep(ctx context.Context, state *metadata.State) error {
+	cluster := state.Cluster()
 	for after := ""; ; {
 		keys, err := a.list(ctx, chunksDir+cluster.GetId()+"/", after)
 		if err != nil || len(keys) == 0 {
@@ -63,11 +80,15 @@ func (a *Archive) sweep(ctx context.Context, state *metadata.State) error {
 				after = dir + afterAll
 			}
 		}
+		if len(gone) == 0 {
+			continue
+		}
+		if may, err := a.mayDelete(ctx, cluster); !may {
+			return err
+		}
 		errs := make([]error, len(gone))
 		each(len(gone), deletesAtOnce, func(i int) {
-			ctx, cancel := context.WithTimeout(ctx, callTimeout)
-			defer cancel()
-			if errs[i] = a.cfg.Bucket.Delete(ctx, gone[i]); errs[i] == nil {
+			if errs[i] = a.delete(ctx, gone[i]); errs[i] == nil {
 				a.deleted.Add(1)
 			}
 		})

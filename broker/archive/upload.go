@@ -35,6 +35,12 @@ type progress struct {
 	epoch     uint32
 	compared  bool // the bucket's newest chunks match the log
 	expiredAt time.Time
+	// verify has found the chunks below the offset reached, and all of them if verified is set. lack is
+	// its last error, from the time lackAt.
+	verified bool
+	reached  uint64
+	lack     error
+	lackAt   time.Time
 	// The first record from the offset oldest on arrived at oldestMs. oldestMs is 0 if that is unknown.
 	oldest   uint64
 	oldestMs int64
@@ -44,14 +50,15 @@ type progress struct {
 type job struct {
 	Shard
 	*progress
-	id     stream.ShardID
-	meta   *pb.Shard
-	start  uint64 // of the log, from before meta was read
-	dir    string // for new chunks
-	wanted bool   // the stream keeps records for longer than the local time
-	change *pb.ArchiveChange
-	more   bool // the round ended before the shard's work
-	err    error
+	id       stream.ShardID
+	meta     *pb.Shard
+	start    uint64 // of the log, from before meta was read
+	dir      string // for new chunks
+	wanted   bool   // the stream keeps records for longer than the local time
+	change   *pb.ArchiveChange
+	uploaded uint64 // bytes of the change's chunks
+	more     bool   // the round ended before the shard's work
+	err      error
 }
 
 // round uploads the records that are due, commits them to the metadata, and then trims the logs (T1).
@@ -63,18 +70,30 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 	unusable := a.join(ctx)
 	id := a.control.Meta.State().Cluster().GetArchive().GetId()
 	jobs, lacking := a.jobs(leading())
-	until := time.Now().Add(uploadTime)
 	each(len(jobs), workers, func(i int) {
 		if j := jobs[i]; ctx.Err() == nil {
-			if j.err = a.findOldest(j); j.err == nil && unusable == nil && lacking[j.id] == "" {
-				j.err = a.work(ctx, j, until)
-			}
+			j.err = a.findOldest(j)
+		}
+	})
+	due := slices.ContainsFunc(jobs, func(j *job) bool { return lacking[j.id] == "" && j.lack == nil && a.isDue(j) })
+	if unusable == nil {
+		unusable = a.vouch(ctx, due)
+	}
+	if unusable == nil {
+		a.doubt.Store(nil)
+	} else {
+		a.doubt.Store(&failure{err: unusable})
+	}
+	until := time.Now().Add(uploadTime)
+	each(len(jobs), workers, func(i int) {
+		if j := jobs[i]; ctx.Err() == nil && j.err == nil && unusable == nil && lacking[j.id] == "" {
+			j.err = a.work(ctx, j, due, until)
 		}
 	})
 	until = time.Now().Add(expireTime)
 	each(len(jobs), workers, func(i int) {
 		if j := jobs[i]; ctx.Err() == nil && unusable == nil && lacking[j.id] == "" {
-			j.err = cmp.Or(j.err, a.expire(ctx, j, until))
+			j.err = cmp.Or(j.err, a.expire(ctx, j, until), a.measure(ctx, j, until))
 		}
 	})
 	var changes []*pb.ArchiveChange
@@ -86,7 +105,7 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 		if node := lacking[j.id]; node != "" && j.oldestMs != 0 {
 			j.err = fmt.Errorf("broker %s has a replica, but no access to the archive: give all brokers the same --archive", node)
 		}
-		if j.err != nil && stream.KindOf(j.err) != stream.NotLeader {
+		if j.err != nil && stream.KindOf(j.err) != stream.NotLeader && !isPostponed(j.err) {
 			err = fmt.Errorf("can't archive %s: %w", a.title(j.id), j.err)
 		}
 		if more = more || j.more; j.change != nil {
@@ -95,7 +114,10 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 	}
 	a.dueMs.Store(dueMs)
 	if unusable == nil && len(changes) > 0 {
-		unusable = a.join(ctx) // the bucket may have been emptied or unmounted during the uploads
+		// The bucket may have been emptied, unmounted or replaced during the uploads.
+		if unusable = a.join(ctx); unusable == nil {
+			unusable = a.findOwnStamp(ctx)
+		}
 	}
 	if unusable != nil {
 		return false, unusable
@@ -107,7 +129,7 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 		}
 	}
 	for _, j := range jobs {
-		if lacking[j.id] == "" && ctx.Err() == nil {
+		if lacking[j.id] == "" && j.verified && ctx.Err() == nil {
 			a.trim(j)
 		}
 	}
@@ -167,7 +189,7 @@ func (j *job) next() uint64 { return max(metadata.ArchivedEnd(j.meta), j.start, 
 func (j *job) edit() *pb.ArchiveChange {
 	if j.change == nil {
 		old := j.meta.GetArchive()
-		j.change = &pb.ArchiveChange{StreamId: uint64(j.id.Stream), Shard: j.id.Number, Epoch: j.epoch, Start: old.GetStart(), FirstMs: old.GetFirstMs()}
+		j.change = &pb.ArchiveChange{StreamId: uint64(j.id.Stream), Shard: j.id.Number, Epoch: j.epoch, Start: old.GetStart(), FirstMs: old.GetFirstMs(), Size: old.GetSize()}
 	}
 	return j.change
 }
@@ -187,24 +209,39 @@ func (a *Archive) findOldest(j *job) error {
 	return err
 }
 
-// work prepares a shard's change. The change is valid even if work returns an error.
-func (a *Archive) work(ctx context.Context, j *job, until time.Time) error {
+// mayBeIncomplete reports whether a shard's next chunk must not wait for more records.
+func (a *Archive) mayBeIncomplete(j *job) bool {
+	return j.meta.State == pb.ShardState_SHARD_STATE_CLOSED || a.control.Clock.ArrivalMs()-j.oldestMs >= a.quiet().Milliseconds()
+}
+
+// isDue reports whether a shard's next chunk should be uploaded now.
+func (a *Archive) isDue(j *job) bool {
+	if j.oldestMs == 0 {
+		return false
+	}
+	status := j.Status()
+	waiting := float64(j.Log.Bytes()) * float64(uint64(status.HighWatermark)-j.next()) / float64(max(1, status.End-status.Start))
+	return a.mayBeIncomplete(j) || waiting >= float64(a.cfg.ChunkBytes)
+}
+
+// work prepares a shard's change. The change is valid even if work returns an error. It uploads only
+// if stamped is set, which means that this round has stored a stamp.
+func (a *Archive) work(ctx context.Context, j *job, stamped bool, until time.Time) error {
 	if j.meta.GetArchive().GetUnsure() {
 		err := a.findEnd(ctx, j)
 		j.more = err == nil
 		return err
 	}
-	for j.oldestMs != 0 {
-		status := j.Status()
-		waiting := float64(j.Log.Bytes()) * float64(uint64(status.HighWatermark)-j.next()) / float64(max(1, status.End-status.Start))
-		incomplete := j.meta.State == pb.ShardState_SHARD_STATE_CLOSED || a.control.Clock.ArrivalMs()-j.oldestMs >= a.quiet().Milliseconds()
-		if !incomplete && waiting < float64(a.cfg.ChunkBytes) {
-			break
+	if !j.verified {
+		if err := a.verify(ctx, j, until); !j.verified {
+			return err
 		}
+	}
+	for stamped && a.isDue(j) {
 		if j.more = !time.Now().Before(until); j.more {
 			break
 		}
-		uploaded, err := a.upload(ctx, j, incomplete)
+		uploaded, err := a.upload(ctx, j, a.mayBeIncomplete(j))
 		if err == nil {
 			err = a.findOldest(j)
 		}
@@ -242,21 +279,33 @@ func (a *Archive) upload(ctx context.Context, j *job, incomplete bool) (bool, er
 	if first {
 		from = next
 	}
-	c, content, firstMs := chunk.Chunk{From: from, To: uint64(last.End()), LastMs: last.Arrival()}, slices.Concat(r.Batches...), r.Batches[0].Arrival()
-	c.CRC = chunk.Checksum(content)
-	if err := a.put(ctx, keyOf(j.dir, c, firstMs), content); err != nil {
+	bytes, err := a.store(ctx, j.dir, chunk.Chunk{From: from, To: uint64(last.End())}, r.Batches)
+	if err != nil {
 		return false, err
 	}
-	a.uploaded.Add(int64(len(content)))
+	j.uploaded += bytes
 	change := j.edit()
 	if first {
-		change.Start, change.FirstMs = from, firstMs
+		change.Start, change.FirstMs, change.Size = from, r.Batches[0].Arrival(), nil
 	}
 	if change.To == 0 {
 		change.From = from
 	}
-	change.To, change.LastMs = c.To, c.LastMs
+	change.To, change.LastMs = uint64(last.End()), last.Arrival()
 	return true, nil
+}
+
+// store uploads the chunk of a range of offsets, and returns its size.
+func (a *Archive) store(ctx context.Context, dir string, c chunk.Chunk, batches []stream.Batch) (uint64, error) {
+	content, firstMs := slices.Concat(batches...), int64(0)
+	if c.CRC = chunk.Checksum(content); len(batches) > 0 {
+		firstMs, c.LastMs = batches[0].Arrival(), batches[len(batches)-1].Arrival()
+	}
+	if err := a.put(ctx, keyOf(dir, c, firstMs), content); err != nil {
+		return 0, err
+	}
+	a.uploaded.Add(int64(len(content)))
+	return uint64(len(content)), nil
 }
 
 // compare checks the chunks that earlier leaders have stored but not committed. They differ from the
@@ -305,17 +354,20 @@ func (a *Archive) findEnd(ctx context.Context, j *job) error {
 	dir, afterMs := dirOf(span.ClusterId, j.id, span.Era), max(span.LastMs, old.FirstMs, j.meta.CreatedMs)
 	err := a.eachObject(ctx, dir, end, func(c object) (bool, error) {
 		// The archive may begin with this chunk.
-		if from := min(c.From, j.start); change.To == 0 && old.Start == end && from > end && !a.missing(j, dir, end, from, afterMs) {
+		if from := min(c.From, j.start); change.To == 0 && old.Start == end && from > end && !a.missing(j, dir, end, from, afterMs, c.firstMs) {
 			change.Start, change.FirstMs = from, c.firstMs
 		}
-		change.From, change.To, change.LastMs = end, min(c.To, j.start), c.LastMs
+		change.From, change.To, change.LastMs = end, min(c.To, j.start), max(change.LastMs, c.LastMs)
 		return c.To < j.start, nil
 	})
-	if found := max(end, change.To); err == nil && found < j.start && a.missing(j, dir, found, j.start, max(afterMs, change.LastMs)) {
-		// The missing records arrived before the recovery, and before the log's first record.
-		change.From, change.To, change.LastMs = end, j.start, a.control.Meta.State().Cluster().GetRefoundedMs()
+	if found := max(end, change.To); err == nil && found < j.start {
+		// Missing records arrived before the recovery, and before the log's first record.
+		beforeMs := a.control.Meta.State().Cluster().GetRefoundedMs()
 		if first, _ := j.Log.Read(stream.Offset(j.start), j.Log.End(), 1); len(first) > 0 {
-			change.LastMs = first[0].Arrival()
+			beforeMs = first[0].Arrival()
+		}
+		if a.missing(j, dir, found, j.start, max(afterMs, change.LastMs), beforeMs) {
+			change.From, change.To, change.LastMs = end, j.start, beforeMs
 		}
 	}
 	if err != nil {
@@ -324,18 +376,16 @@ func (a *Archive) findEnd(ctx context.Context, j *job) error {
 	return err
 }
 
-// missing reports whether the offsets [from, to), which neither the log nor a chunk has, belong to
-// records that can't have expired. None of them arrived before afterMs. missing logs a possible loss.
-func (a *Archive) missing(j *job, dir string, from, to uint64, afterMs int64) bool {
-	logger := a.logger.With("shard", j.id, "from", from, "to", to, "directory", dir)
+// missing reports whether the offsets [from, to), which neither the log nor a chunk has, may belong to
+// records that have not expired. They arrived between afterMs and beforeMs, which is 0 if unknown.
+func (a *Archive) missing(j *job, dir string, from, to uint64, afterMs, beforeMs int64) bool {
 	switch {
 	case slices.ContainsFunc(j.meta.Recoveries, func(r *pb.Recovery) bool { return !r.BehindEnd && r.Start <= from && to <= r.End }):
 		// An operator has given up these records.
-	case afterMs >= j.Cutoff:
-		logger.Warn("the archive lacks chunks of the previous cluster; readers wait until you restore them")
+	case beforeMs != 0 && beforeMs < j.Cutoff:
+	case afterMs >= j.Cutoff || j.wanted: // records that are not archived leave the log only when they expire
+		a.logger.Warn("the archive lacks chunks of the previous cluster, and readers wait for them: "+remedy, "shard", j.id, "from", from, "to", to, "directory", dir)
 		return true
-	case j.wanted:
-		logger.Warn("the archive lacks records that have expired or are lost; readers skip them")
 	}
 	return false
 }
@@ -343,6 +393,10 @@ func (a *Archive) missing(j *job, dir string, from, to uint64, afterMs int64) bo
 // expire moves the archive's start past the expired chunks. That is the first step of their deletion (T2).
 func (a *Archive) expire(ctx context.Context, j *job, until time.Time) error {
 	old, end := j.meta.GetArchive(), metadata.ArchivedEnd(j.meta)
+	if len(old.GetSpans()) == 0 && j.wanted && j.start > end && j.change == nil {
+		// These records have expired before their upload. A successor must not take them for lost chunks.
+		j.edit().Start = j.start
+	}
 	if len(old.GetSpans()) == 0 || old.Unsure || old.FirstMs >= j.Cutoff || time.Since(j.expiredAt) < expireEvery {
 		return nil
 	}
@@ -359,10 +413,15 @@ func (a *Archive) expire(ctx context.Context, j *job, until time.Time) error {
 		}
 		firstMs = a.Examine(ctx, j.id, stream.Offset(start), false).ArrivalMs
 	}
-	if j.expiredAt = time.Now(); start > old.Start {
+	if start > old.Start {
+		size, err := a.sizeFrom(ctx, j, start)
+		if err != nil {
+			return err
+		}
 		change := j.edit()
-		change.Start, change.FirstMs = start, firstMs
+		change.Start, change.FirstMs, change.Size = start, firstMs, size
 	}
+	j.expiredAt = time.Now()
 	return nil
 }
 

@@ -60,7 +60,7 @@ func ForCallers(c *pb.Command) bool {
 // ForOperators reports whether a command needs an operator's certificate.
 func ForOperators(c *pb.Command) bool {
 	switch o := c.GetOp().(type) {
-	case *pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance, *pb.Command_RecoverShard:
+	case *pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance, *pb.Command_RecoverShard, *pb.Command_GiveUpChunks:
 		return true
 	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
 		return true
@@ -93,6 +93,8 @@ func (c *controller) checkProposal(node string, cmd *pb.Command) error {
 		about = o.JoinArchive.GetNodeId()
 	case *pb.Command_ArchiveShards:
 		about = o.ArchiveShards.GetNodeId()
+	case *pb.Command_StampArchive:
+		about = o.StampArchive.GetStamp().GetNodeId()
 	case *pb.Command_StopBroker:
 		about = o.StopBroker.GetNodeId()
 	case *pb.Command_AcceptLoss: // an operator accepts damage on the broker's disk

@@ -63,7 +63,7 @@ func CheckFeature(state *metadata.State, c *pb.Command) error {
 		newer, level = true, metadata.FeatureRecovery
 	case *pb.Command_JoinArchive, *pb.Command_ArchiveShards:
 		newer, level = true, metadata.FeatureChannels
-	case *pb.Command_NoteBackup:
+	case *pb.Command_NoteBackup, *pb.Command_StampArchive, *pb.Command_GiveUpChunks:
 		newer, level = true, metadata.FeatureCopies
 	case *pb.Command_SetQuotas:
 		newer, level = true, metadata.FeatureQuotas
@@ -93,6 +93,11 @@ func ClearUnknown(state *metadata.State, c *pb.Command) {
 	}
 	if d := c.GetDeleteStream(); d != nil && !AllHave(state, metadata.FeatureRecovery) {
 		d.KeepMs = 0
+	}
+	if a := c.GetArchiveShards(); a != nil && !AllHave(state, metadata.FeatureCopies) {
+		for _, change := range a.Changes {
+			change.Size = nil
+		}
 	}
 	if !AllHave(state, metadata.FeatureGaps) {
 		if f := c.GetFenceBroker(); f != nil {

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/broker/archive"
 	"shardstream/broker/link"
 	"shardstream/broker/replica"
 	"shardstream/metadata"
@@ -338,15 +339,15 @@ func (s *Data) findRepeat(req *pb.FindRepeatRequest) (stream.Batch, error) {
 	return h.FindRepeat(request, invocation, uint16(req.Attempt))
 }
 
-// Stored returns about how many bytes some streams have in the shards that this node leads. It reads
-// nothing from the disk.
+// Stored returns about how many bytes some streams have in the shards that this node leads, including
+// their archived records. It reads nothing from the disk or the archive.
 func (s *Data) Stored(_ context.Context, req *pb.StoredRequest) (*pb.StoredResponse, error) {
 	response, state := &pb.StoredResponse{Bytes: make(map[uint64]uint64)}, s.Host.meta.State()
 	for _, id := range req.StreamIds {
 		for _, shard := range state.Shards(id) {
 			leader := stream.ReplicaKey{Shard: stream.ShardID{Stream: stream.StreamID(id), Number: shard.Number}, Replica: stream.ReplicaID(shard.Leader)}
 			if log := s.Host.records.Replica(leader); log != nil {
-				response.Bytes[id] += uint64(max(0, log.Bytes()))
+				response.Bytes[id] += archive.Bytes(shard, log)
 			}
 		}
 	}

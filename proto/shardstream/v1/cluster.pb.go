@@ -685,8 +685,12 @@ func (x *NodeStatusResponse) GetMetadataCheck() *MetadataCheck {
 
 type ArchiveStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`                    // why the node can't use the archive; empty if it can
-	BehindMs      int64                  `protobuf:"varint,2,opt,name=behind_ms,json=behindMs,proto3" json:"behind_ms,omitempty"` // how long the upload of the node's oldest record is overdue
+	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`                                  // why the node can't use the archive; empty if it can
+	BehindMs      int64                  `protobuf:"varint,2,opt,name=behind_ms,json=behindMs,proto3" json:"behind_ms,omitempty"`               // how long the upload of the node's oldest record is overdue
+	Location      string                 `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`                                // its --archive; empty without that flag, and if the node's release is older
+	Shared        bool                   `protobuf:"varint,4,opt,name=shared,proto3" json:"shared,omitempty"`                                   // the other brokers have seen the node's newest stamp
+	Waiting       string                 `protobuf:"bytes,5,opt,name=waiting,proto3" json:"waiting,omitempty"`                                  // why the node postpones its uploads, although nothing has failed
+	OtherClusters []string               `protobuf:"bytes,6,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"` // ids of the other clusters that have lately written to the location
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -733,6 +737,34 @@ func (x *ArchiveStatus) GetBehindMs() int64 {
 		return x.BehindMs
 	}
 	return 0
+}
+
+func (x *ArchiveStatus) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *ArchiveStatus) GetShared() bool {
+	if x != nil {
+		return x.Shared
+	}
+	return false
+}
+
+func (x *ArchiveStatus) GetWaiting() string {
+	if x != nil {
+		return x.Waiting
+	}
+	return ""
+}
+
+func (x *ArchiveStatus) GetOtherClusters() []string {
+	if x != nil {
+		return x.OtherClusters
+	}
+	return nil
 }
 
 // LagTotals is the raft leader's latest measurement of all consumers.
@@ -1727,10 +1759,14 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x03lag\x18\x11 \x01(\v2\x19.shardstream.v1.LagTotalsR\x03lag\x12\x19\n" +
 	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\x127\n" +
 	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\x12D\n" +
-	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\"F\n" +
+	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\"\xbb\x01\n" +
 	"\rArchiveStatus\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x1b\n" +
-	"\tbehind_ms\x18\x02 \x01(\x03R\bbehindMs\"w\n" +
+	"\tbehind_ms\x18\x02 \x01(\x03R\bbehindMs\x12\x1a\n" +
+	"\blocation\x18\x03 \x01(\tR\blocation\x12\x16\n" +
+	"\x06shared\x18\x04 \x01(\bR\x06shared\x12\x18\n" +
+	"\awaiting\x18\x05 \x01(\tR\awaiting\x12%\n" +
+	"\x0eother_clusters\x18\x06 \x03(\tR\rotherClusters\"w\n" +
 	"\tLagTotals\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +

@@ -274,6 +274,8 @@ type Command struct {
 	//	*Command_JoinArchive
 	//	*Command_ArchiveShards
 	//	*Command_NoteBackup
+	//	*Command_StampArchive
+	//	*Command_GiveUpChunks
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -771,6 +773,24 @@ func (x *Command) GetNoteBackup() *NoteBackup {
 	return nil
 }
 
+func (x *Command) GetStampArchive() *StampArchive {
+	if x != nil {
+		if x, ok := x.Op.(*Command_StampArchive); ok {
+			return x.StampArchive
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetGiveUpChunks() *GiveUpChunks {
+	if x != nil {
+		if x, ok := x.Op.(*Command_GiveUpChunks); ok {
+			return x.GiveUpChunks
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -971,6 +991,14 @@ type Command_NoteBackup struct {
 	NoteBackup *NoteBackup `protobuf:"bytes,58,opt,name=note_backup,json=noteBackup,proto3,oneof"`
 }
 
+type Command_StampArchive struct {
+	StampArchive *StampArchive `protobuf:"bytes,59,opt,name=stamp_archive,json=stampArchive,proto3,oneof"`
+}
+
+type Command_GiveUpChunks struct {
+	GiveUpChunks *GiveUpChunks `protobuf:"bytes,60,opt,name=give_up_chunks,json=giveUpChunks,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1068,6 +1096,10 @@ func (*Command_JoinArchive) isCommand_Op() {}
 func (*Command_ArchiveShards) isCommand_Op() {}
 
 func (*Command_NoteBackup) isCommand_Op() {}
+
+func (*Command_StampArchive) isCommand_Op() {}
+
+func (*Command_GiveUpChunks) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -4770,10 +4802,11 @@ type ArchiveChange struct {
 	Start    uint64                 `protobuf:"varint,4,opt,name=start,proto3" json:"start,omitempty"` // as in ShardArchive
 	FirstMs  int64                  `protobuf:"varint,5,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`
 	// The bucket has the offsets [from, to). They must join the archived offsets without a gap.
-	From          uint64 `protobuf:"varint,6,opt,name=from,proto3" json:"from,omitempty"`
-	To            uint64 `protobuf:"varint,7,opt,name=to,proto3" json:"to,omitempty"`
-	LastMs        int64  `protobuf:"varint,8,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
-	Found         bool   `protobuf:"varint,9,opt,name=found,proto3" json:"found,omitempty"` // the offsets continue the last span of an unsure archive
+	From          uint64       `protobuf:"varint,6,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64       `protobuf:"varint,7,opt,name=to,proto3" json:"to,omitempty"`
+	LastMs        int64        `protobuf:"varint,8,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
+	Found         bool         `protobuf:"varint,9,opt,name=found,proto3" json:"found,omitempty"` // the offsets continue the last span of an unsure archive
+	Size          *ArchiveSize `protobuf:"bytes,10,opt,name=size,proto3" json:"size,omitempty"`   // from start on; absent: unknown. Feature level 11.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4871,6 +4904,239 @@ func (x *ArchiveChange) GetFound() bool {
 	return false
 }
 
+func (x *ArchiveChange) GetSize() *ArchiveSize {
+	if x != nil {
+		return x.Size
+	}
+	return nil
+}
+
+// StampArchive announces a stamp, which the broker then stores in the archive. Its number must follow
+// that of the broker's previous stamp. Feature level 11.
+type StampArchive struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stamp         *ArchiveStamp          `protobuf:"bytes,1,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Location      string                 `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StampArchive) Reset() {
+	*x = StampArchive{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StampArchive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StampArchive) ProtoMessage() {}
+
+func (x *StampArchive) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StampArchive.ProtoReflect.Descriptor instead.
+func (*StampArchive) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *StampArchive) GetStamp() *ArchiveStamp {
+	if x != nil {
+		return x.Stamp
+	}
+	return nil
+}
+
+func (x *StampArchive) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *StampArchive) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+// GiveUpChunks is an operator's decision to give up archived records, either all ranges or none. Each
+// shard keeps a Recovery. Readers skip a range only while its chunk is missing or damaged. Feature level 11.
+type GiveUpChunks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Ranges        []*LostChunks          `protobuf:"bytes,3,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GiveUpChunks) Reset() {
+	*x = GiveUpChunks{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GiveUpChunks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GiveUpChunks) ProtoMessage() {}
+
+func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GiveUpChunks.ProtoReflect.Descriptor instead.
+func (*GiveUpChunks) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *GiveUpChunks) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *GiveUpChunks) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *GiveUpChunks) GetRanges() []*LostChunks {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+// LostChunks is a range of archived offsets that can't be read.
+type LostChunks struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	StreamId uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Shard    uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	Start    uint64                 `protobuf:"varint,3,opt,name=start,proto3" json:"start,omitempty"`
+	End      uint64                 `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`
+	// Only the operator's listing uses the other fields.
+	AfterMs       int64  `protobuf:"varint,5,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"`    // no record arrived before this time; 0: unknown
+	BeforeMs      int64  `protobuf:"varint,6,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"` // no record arrived after this time
+	Object        string `protobuf:"bytes,7,opt,name=object,proto3" json:"object,omitempty"`                      // the key of a damaged chunk, or the directory of missing chunks
+	Damaged       bool   `protobuf:"varint,8,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostChunks) Reset() {
+	*x = LostChunks{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostChunks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostChunks) ProtoMessage() {}
+
+func (x *LostChunks) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostChunks.ProtoReflect.Descriptor instead.
+func (*LostChunks) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *LostChunks) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *LostChunks) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *LostChunks) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *LostChunks) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *LostChunks) GetAfterMs() int64 {
+	if x != nil {
+		return x.AfterMs
+	}
+	return 0
+}
+
+func (x *LostChunks) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
+func (x *LostChunks) GetObject() string {
+	if x != nil {
+		return x.Object
+	}
+	return ""
+}
+
+func (x *LostChunks) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
+	}
+	return false
+}
+
 // ExpireShards ends shards that have been closed for longer than the retention. They
 // keep their numbers but have no replicas. EXPIRED tells brokers that they may delete
 // their copies (I16).
@@ -4884,7 +5150,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4896,7 +5162,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4909,7 +5175,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -4938,7 +5204,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4950,7 +5216,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4963,7 +5229,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -4982,7 +5248,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4994,7 +5260,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5007,7 +5273,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -5029,7 +5295,7 @@ type EnterMaintenance struct {
 
 func (x *EnterMaintenance) Reset() {
 	*x = EnterMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5307,7 @@ func (x *EnterMaintenance) String() string {
 func (*EnterMaintenance) ProtoMessage() {}
 
 func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5320,7 @@ func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterMaintenance.ProtoReflect.Descriptor instead.
 func (*EnterMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *EnterMaintenance) GetNodeId() string {
@@ -5074,7 +5340,7 @@ type LeaveMaintenance struct {
 
 func (x *LeaveMaintenance) Reset() {
 	*x = LeaveMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5352,7 @@ func (x *LeaveMaintenance) String() string {
 func (*LeaveMaintenance) ProtoMessage() {}
 
 func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5365,7 @@ func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMaintenance.ProtoReflect.Descriptor instead.
 func (*LeaveMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LeaveMaintenance) GetNodeId() string {
@@ -5122,7 +5388,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5134,7 +5400,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5147,7 +5413,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -5178,7 +5444,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5190,7 +5456,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5203,7 +5469,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -5244,7 +5510,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5256,7 +5522,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5269,7 +5535,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -5371,7 +5637,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5383,7 +5649,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5396,7 +5662,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -5508,7 +5774,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +5786,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +5799,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -5633,7 +5899,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5645,7 +5911,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5658,7 +5924,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -5693,7 +5959,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5705,7 +5971,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5718,7 +5984,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -5746,7 +6012,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\xe2\x1a\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\xed\x1b\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -5810,7 +6076,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\fjoin_archive\x188 \x01(\v2\x1b.shardstream.v1.JoinArchiveH\x00R\vjoinArchive\x12F\n" +
 	"\x0earchive_shards\x189 \x01(\v2\x1d.shardstream.v1.ArchiveShardsH\x00R\rarchiveShards\x12=\n" +
 	"\vnote_backup\x18: \x01(\v2\x1a.shardstream.v1.NoteBackupH\x00R\n" +
-	"noteBackupB\x04\n" +
+	"noteBackup\x12C\n" +
+	"\rstamp_archive\x18; \x01(\v2\x1c.shardstream.v1.StampArchiveH\x00R\fstampArchive\x12D\n" +
+	"\x0egive_up_chunks\x18< \x01(\v2\x1c.shardstream.v1.GiveUpChunksH\x00R\fgiveUpChunksB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -6099,7 +6367,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1d\n" +
 	"\n" +
 	"archive_id\x18\x03 \x01(\tR\tarchiveId\x127\n" +
-	"\achanges\x18\x04 \x03(\v2\x1d.shardstream.v1.ArchiveChangeR\achanges\"\xdc\x01\n" +
+	"\achanges\x18\x04 \x03(\v2\x1d.shardstream.v1.ArchiveChangeR\achanges\"\x8d\x02\n" +
 	"\rArchiveChange\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
@@ -6109,7 +6377,27 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x04from\x18\x06 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\a \x01(\x04R\x02to\x12\x17\n" +
 	"\alast_ms\x18\b \x01(\x03R\x06lastMs\x12\x14\n" +
-	"\x05found\x18\t \x01(\bR\x05found\"C\n" +
+	"\x05found\x18\t \x01(\bR\x05found\x12/\n" +
+	"\x04size\x18\n" +
+	" \x01(\v2\x1b.shardstream.v1.ArchiveSizeR\x04size\"\x80\x01\n" +
+	"\fStampArchive\x122\n" +
+	"\x05stamp\x18\x01 \x01(\v2\x1c.shardstream.v1.ArchiveStampR\x05stamp\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1a\n" +
+	"\blocation\x18\x03 \x01(\tR\blocation\"j\n" +
+	"\fGiveUpChunks\x12\x0e\n" +
+	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x122\n" +
+	"\x06ranges\x18\x03 \x03(\v2\x1a.shardstream.v1.LostChunksR\x06ranges\"\xd1\x01\n" +
+	"\n" +
+	"LostChunks\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\x04R\x05start\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\x04R\x03end\x12\x19\n" +
+	"\bafter_ms\x18\x05 \x01(\x03R\aafterMs\x12\x1b\n" +
+	"\tbefore_ms\x18\x06 \x01(\x03R\bbeforeMs\x12\x16\n" +
+	"\x06object\x18\a \x01(\tR\x06object\x12\x18\n" +
+	"\adamaged\x18\b \x01(\bR\adamaged\"C\n" +
 	"\fExpireShards\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\rR\x06shards\"&\n" +
@@ -6227,7 +6515,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -6290,142 +6578,152 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*JoinArchive)(nil),        // 58: shardstream.v1.JoinArchive
 	(*ArchiveShards)(nil),      // 59: shardstream.v1.ArchiveShards
 	(*ArchiveChange)(nil),      // 60: shardstream.v1.ArchiveChange
-	(*ExpireShards)(nil),       // 61: shardstream.v1.ExpireShards
-	(*DrainBroker)(nil),        // 62: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 63: shardstream.v1.UndrainBroker
-	(*EnterMaintenance)(nil),   // 64: shardstream.v1.EnterMaintenance
-	(*LeaveMaintenance)(nil),   // 65: shardstream.v1.LeaveMaintenance
-	(*RemoveBroker)(nil),       // 66: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 67: shardstream.v1.Rebalance
-	(*RecoverShard)(nil),       // 68: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 69: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 70: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 71: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 72: shardstream.v1.SnapshotEnd
-	nil,                        // 73: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 74: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 75: shardstream.v1.RegisterConsumer.TagsEntry
-	(*CreateChannel)(nil),      // 76: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 77: shardstream.v1.ChangeChannel
-	(*NoteBackup)(nil),         // 78: shardstream.v1.NoteBackup
-	(*Limits)(nil),             // 79: shardstream.v1.Limits
-	(*Broker)(nil),             // 80: shardstream.v1.Broker
-	(StreamMode)(0),            // 81: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 82: shardstream.v1.Queue
-	(ShardMetric)(0),           // 83: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 84: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 85: shardstream.v1.DemandPeak
-	(ErrorKind)(0),             // 86: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 87: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 88: shardstream.v1.Stream
-	(*Shard)(nil),              // 89: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 90: shardstream.v1.ClusterInfo
+	(*StampArchive)(nil),       // 61: shardstream.v1.StampArchive
+	(*GiveUpChunks)(nil),       // 62: shardstream.v1.GiveUpChunks
+	(*LostChunks)(nil),         // 63: shardstream.v1.LostChunks
+	(*ExpireShards)(nil),       // 64: shardstream.v1.ExpireShards
+	(*DrainBroker)(nil),        // 65: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 66: shardstream.v1.UndrainBroker
+	(*EnterMaintenance)(nil),   // 67: shardstream.v1.EnterMaintenance
+	(*LeaveMaintenance)(nil),   // 68: shardstream.v1.LeaveMaintenance
+	(*RemoveBroker)(nil),       // 69: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 70: shardstream.v1.Rebalance
+	(*RecoverShard)(nil),       // 71: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 72: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 73: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 74: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 75: shardstream.v1.SnapshotEnd
+	nil,                        // 76: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 77: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 78: shardstream.v1.RegisterConsumer.TagsEntry
+	(*CreateChannel)(nil),      // 79: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 80: shardstream.v1.ChangeChannel
+	(*NoteBackup)(nil),         // 81: shardstream.v1.NoteBackup
+	(*Limits)(nil),             // 82: shardstream.v1.Limits
+	(*Broker)(nil),             // 83: shardstream.v1.Broker
+	(StreamMode)(0),            // 84: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 85: shardstream.v1.Queue
+	(ShardMetric)(0),           // 86: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 87: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 88: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 89: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 90: shardstream.v1.ArchiveStamp
+	(ErrorKind)(0),             // 91: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 92: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 93: shardstream.v1.Stream
+	(*Shard)(nil),              // 94: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 95: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
-	3,  // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
-	4,  // 1: shardstream.v1.Command.register_broker:type_name -> shardstream.v1.RegisterBroker
-	5,  // 2: shardstream.v1.Command.create_stream:type_name -> shardstream.v1.CreateStream
-	8,  // 3: shardstream.v1.Command.replicas_created:type_name -> shardstream.v1.ReplicasCreated
-	10, // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
-	11, // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
-	12, // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
-	16, // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
-	17, // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
-	18, // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
-	34, // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
-	35, // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
-	37, // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
-	38, // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
-	39, // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
-	41, // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
-	43, // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
-	45, // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
-	46, // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
-	49, // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
-	47, // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
-	51, // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
-	55, // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
-	56, // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	61, // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	62, // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	63, // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	66, // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	67, // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	68, // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
-	20, // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
-	21, // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
-	22, // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
-	23, // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
-	24, // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
-	31, // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
-	32, // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
-	53, // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
-	33, // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	64, // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
-	65, // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
-	13, // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
-	14, // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
-	15, // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	76, // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	77, // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
-	58, // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
-	59, // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	78, // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
-	79, // 49: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	80, // 50: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,  // 51: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	81, // 52: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	73, // 53: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,  // 54: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	82, // 55: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,  // 56: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	74, // 57: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	19, // 58: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	19, // 59: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	75, // 60: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	19, // 61: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	19, // 62: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	26, // 63: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	25, // 64: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	27, // 65: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	28, // 66: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	29, // 67: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	30, // 68: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	81, // 69: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	83, // 70: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	84, // 71: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,  // 72: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	36, // 73: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,  // 74: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	40, // 75: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	42, // 76: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	44, // 77: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	42, // 78: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	48, // 79: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	50, // 80: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,  // 81: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,  // 82: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	52, // 83: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	54, // 84: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	85, // 85: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	57, // 86: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	60, // 87: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	36, // 88: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	86, // 89: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	87, // 90: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	86, // 91: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,  // 92: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	71, // 93: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	88, // 94: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	89, // 95: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	80, // 96: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	72, // 97: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	90, // 98: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	99, // [99:99] is the sub-list for method output_type
-	99, // [99:99] is the sub-list for method input_type
-	99, // [99:99] is the sub-list for extension type_name
-	99, // [99:99] is the sub-list for extension extendee
-	0,  // [0:99] is the sub-list for field type_name
+	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
+	4,   // 1: shardstream.v1.Command.register_broker:type_name -> shardstream.v1.RegisterBroker
+	5,   // 2: shardstream.v1.Command.create_stream:type_name -> shardstream.v1.CreateStream
+	8,   // 3: shardstream.v1.Command.replicas_created:type_name -> shardstream.v1.ReplicasCreated
+	10,  // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
+	11,  // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
+	12,  // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
+	16,  // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
+	17,  // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
+	18,  // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
+	34,  // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
+	35,  // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
+	37,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
+	38,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
+	39,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
+	41,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
+	43,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
+	45,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
+	46,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
+	49,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
+	47,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
+	51,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
+	55,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
+	56,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
+	64,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	65,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	66,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	69,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	70,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	71,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	20,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
+	21,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
+	22,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
+	23,  // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
+	24,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
+	31,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
+	32,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
+	53,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
+	33,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
+	67,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
+	68,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
+	13,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
+	14,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
+	15,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
+	79,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	80,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	58,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
+	59,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
+	81,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	61,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
+	62,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
+	82,  // 51: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	83,  // 52: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,   // 53: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	84,  // 54: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	76,  // 55: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,   // 56: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	85,  // 57: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,   // 58: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	77,  // 59: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	19,  // 60: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	19,  // 61: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	78,  // 62: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	19,  // 63: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	19,  // 64: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	26,  // 65: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	25,  // 66: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	27,  // 67: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	28,  // 68: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	29,  // 69: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	30,  // 70: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	84,  // 71: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	86,  // 72: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	87,  // 73: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,   // 74: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	36,  // 75: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,   // 76: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	40,  // 77: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	42,  // 78: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	44,  // 79: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	42,  // 80: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	48,  // 81: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	50,  // 82: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 83: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,   // 84: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	52,  // 85: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	54,  // 86: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	88,  // 87: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	57,  // 88: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	60,  // 89: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	89,  // 90: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	90,  // 91: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	63,  // 92: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	36,  // 93: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	91,  // 94: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	92,  // 95: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	91,  // 96: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 97: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	74,  // 98: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	93,  // 99: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	94,  // 100: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	83,  // 101: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	75,  // 102: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	95,  // 103: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	104, // [104:104] is the sub-list for method output_type
+	104, // [104:104] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -6486,6 +6784,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_JoinArchive)(nil),
 		(*Command_ArchiveShards)(nil),
 		(*Command_NoteBackup)(nil),
+		(*Command_StampArchive)(nil),
+		(*Command_GiveUpChunks)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
@@ -6500,7 +6800,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_AutoDistribution)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[24].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[68].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[71].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -6513,7 +6813,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   74,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1758,11 +1758,243 @@ func (x *ReaderProgress) GetSubscribedMs() int64 {
 	return 0
 }
 
+type FindStampRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindStampRequest) Reset() {
+	*x = FindStampRequest{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindStampRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindStampRequest) ProtoMessage() {}
+
+func (x *FindStampRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindStampRequest.ProtoReflect.Descriptor instead.
+func (*FindStampRequest) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *FindStampRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+type FindStampResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Location      string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"` // the node's --archive
+	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`   // empty if the node has read the stamp
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindStampResponse) Reset() {
+	*x = FindStampResponse{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindStampResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindStampResponse) ProtoMessage() {}
+
+func (x *FindStampResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindStampResponse.ProtoReflect.Descriptor instead.
+func (*FindStampResponse) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *FindStampResponse) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *FindStampResponse) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+type CheckArchiveRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"` // where to begin
+	Read          bool                   `protobuf:"varint,3,opt,name=read,proto3" json:"read,omitempty"`     // read all chunks, and not only those that readers have found damaged
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckArchiveRequest) Reset() {
+	*x = CheckArchiveRequest{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckArchiveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckArchiveRequest) ProtoMessage() {}
+
+func (x *CheckArchiveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckArchiveRequest.ProtoReflect.Descriptor instead.
+func (*CheckArchiveRequest) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *CheckArchiveRequest) GetShard() *ShardRef {
+	if x != nil {
+		return x.Shard
+	}
+	return nil
+}
+
+func (x *CheckArchiveRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *CheckArchiveRequest) GetRead() bool {
+	if x != nil {
+		return x.Read
+	}
+	return false
+}
+
+type CheckArchiveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Error         ErrorKind              `protobuf:"varint,1,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"`
+	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	Lost          []*LostChunks          `protobuf:"bytes,3,rep,name=lost,proto3" json:"lost,omitempty"`      // without the ranges that have expired or were given up
+	Chunks        uint64                 `protobuf:"varint,4,opt,name=chunks,proto3" json:"chunks,omitempty"` // how many chunks the call has found
+	Next          uint64                 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"`     // the offset for the next call; 0: the check is complete
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckArchiveResponse) Reset() {
+	*x = CheckArchiveResponse{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckArchiveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckArchiveResponse) ProtoMessage() {}
+
+func (x *CheckArchiveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckArchiveResponse.ProtoReflect.Descriptor instead.
+func (*CheckArchiveResponse) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *CheckArchiveResponse) GetError() ErrorKind {
+	if x != nil {
+		return x.Error
+	}
+	return ErrorKind_ERROR_KIND_NONE
+}
+
+func (x *CheckArchiveResponse) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *CheckArchiveResponse) GetLost() []*LostChunks {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *CheckArchiveResponse) GetChunks() uint64 {
+	if x != nil {
+		return x.Chunks
+	}
+	return 0
+}
+
+func (x *CheckArchiveResponse) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
 var File_shardstream_v1_data_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\n" +
-	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1ashardstream/v1/lease.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"C\n" +
+	"\x19shardstream/v1/data.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x1ashardstream/v1/lease.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"C\n" +
 	"\vAppendFrame\x124\n" +
 	"\abatches\x18\x01 \x03(\v2\x1a.shardstream.v1.ShardBatchR\abatches\"_\n" +
 	"\vResultFrame\x12\x18\n" +
@@ -1897,13 +2129,28 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"span_bytes\x18\b \x01(\x04R\tspanBytes\x12\x1a\n" +
 	"\bconsumer\x18\x04 \x01(\tR\bconsumer\x12\x18\n" +
 	"\arunning\x18\x05 \x01(\bR\arunning\x12#\n" +
-	"\rsubscribed_ms\x18\x06 \x01(\x03R\fsubscribedMs*y\n" +
+	"\rsubscribed_ms\x18\x06 \x01(\x03R\fsubscribedMs\"$\n" +
+	"\x10FindStampRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\"I\n" +
+	"\x11FindStampResponse\x12\x1a\n" +
+	"\blocation\x18\x01 \x01(\tR\blocation\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\"q\n" +
+	"\x13CheckArchiveRequest\x12.\n" +
+	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
+	"\x04read\x18\x03 \x01(\bR\x04read\"\xbb\x01\n" +
+	"\x14CheckArchiveResponse\x12/\n" +
+	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\x12.\n" +
+	"\x04lost\x18\x03 \x03(\v2\x1a.shardstream.v1.LostChunksR\x04lost\x12\x16\n" +
+	"\x06chunks\x18\x04 \x01(\x04R\x06chunks\x12\x12\n" +
+	"\x04next\x18\x05 \x01(\x04R\x04next*y\n" +
 	"\bPosition\x12\x14\n" +
 	"\x10POSITION_UNKNOWN\x10\x00\x12\x19\n" +
 	"\x15POSITION_TRIM_HORIZON\x10\x01\x12\x13\n" +
 	"\x0fPOSITION_LATEST\x10\x02\x12\x14\n" +
 	"\x10POSITION_AT_TIME\x10\x03\x12\x11\n" +
-	"\rPOSITION_NONE\x10\x042\xfd\x06\n" +
+	"\rPOSITION_NONE\x10\x042\xaa\b\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12@\n" +
@@ -1917,7 +2164,9 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\aBacklog\x12\x1e.shardstream.v1.BacklogRequest\x1a\x1f.shardstream.v1.BacklogResponse\x12D\n" +
 	"\x05Lease\x12\x1c.shardstream.v1.LeaseRequest\x1a\x1d.shardstream.v1.LeaseResponse\x12M\n" +
 	"\bProgress\x12\x1f.shardstream.v1.ProgressRequest\x1a .shardstream.v1.ProgressResponse\x12J\n" +
-	"\aTraffic\x12\x1e.shardstream.v1.TrafficRequest\x1a\x1f.shardstream.v1.TrafficResponse2S\n" +
+	"\aTraffic\x12\x1e.shardstream.v1.TrafficRequest\x1a\x1f.shardstream.v1.TrafficResponse\x12P\n" +
+	"\tFindStamp\x12 .shardstream.v1.FindStampRequest\x1a!.shardstream.v1.FindStampResponse\x12Y\n" +
+	"\fCheckArchive\x12#.shardstream.v1.CheckArchiveRequest\x1a$.shardstream.v1.CheckArchiveResponse2S\n" +
 	"\aAppends\x12H\n" +
 	"\bExchange\x12\x1b.shardstream.v1.AppendFrame\x1a\x1b.shardstream.v1.ResultFrame(\x010\x01B\xa8\x01\n" +
 	"\x12com.shardstream.v1B\tDataProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
@@ -1935,98 +2184,110 @@ func file_shardstream_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_shardstream_v1_data_proto_goTypes = []any{
-	(Position)(0),              // 0: shardstream.v1.Position
-	(*AppendFrame)(nil),        // 1: shardstream.v1.AppendFrame
-	(*ResultFrame)(nil),        // 2: shardstream.v1.ResultFrame
-	(*TrafficRequest)(nil),     // 3: shardstream.v1.TrafficRequest
-	(*TrafficResponse)(nil),    // 4: shardstream.v1.TrafficResponse
-	(*StoredRequest)(nil),      // 5: shardstream.v1.StoredRequest
-	(*StoredResponse)(nil),     // 6: shardstream.v1.StoredResponse
-	(*FindRepeatRequest)(nil),  // 7: shardstream.v1.FindRepeatRequest
-	(*FindRepeatResponse)(nil), // 8: shardstream.v1.FindRepeatResponse
-	(*ShardRef)(nil),           // 9: shardstream.v1.ShardRef
-	(*ShardBatch)(nil),         // 10: shardstream.v1.ShardBatch
-	(*AppendRequest)(nil),      // 11: shardstream.v1.AppendRequest
-	(*AppendResponse)(nil),     // 12: shardstream.v1.AppendResponse
-	(*AppendResult)(nil),       // 13: shardstream.v1.AppendResult
-	(*ReadRequest)(nil),        // 14: shardstream.v1.ReadRequest
-	(*ReadResponse)(nil),       // 15: shardstream.v1.ReadResponse
-	(*TailRequest)(nil),        // 16: shardstream.v1.TailRequest
-	(*Subscription)(nil),       // 17: shardstream.v1.Subscription
-	(*TailEvent)(nil),          // 18: shardstream.v1.TailEvent
-	(*LocateRequest)(nil),      // 19: shardstream.v1.LocateRequest
-	(*LocateResponse)(nil),     // 20: shardstream.v1.LocateResponse
-	(*ProgressRequest)(nil),    // 21: shardstream.v1.ProgressRequest
-	(*ProgressQuery)(nil),      // 22: shardstream.v1.ProgressQuery
-	(*ProgressResponse)(nil),   // 23: shardstream.v1.ProgressResponse
-	(*ShardProgress)(nil),      // 24: shardstream.v1.ShardProgress
-	(*ReaderProgress)(nil),     // 25: shardstream.v1.ReaderProgress
-	nil,                        // 26: shardstream.v1.StoredResponse.BytesEntry
-	(ErrorKind)(0),             // 27: shardstream.v1.ErrorKind
-	(*ReceiveRequest)(nil),     // 28: shardstream.v1.ReceiveRequest
-	(*SettleRequest)(nil),      // 29: shardstream.v1.SettleRequest
-	(*BacklogRequest)(nil),     // 30: shardstream.v1.BacklogRequest
-	(*LeaseRequest)(nil),       // 31: shardstream.v1.LeaseRequest
-	(*ReceiveResponse)(nil),    // 32: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),     // 33: shardstream.v1.SettleResponse
-	(*BacklogResponse)(nil),    // 34: shardstream.v1.BacklogResponse
-	(*LeaseResponse)(nil),      // 35: shardstream.v1.LeaseResponse
+	(Position)(0),                // 0: shardstream.v1.Position
+	(*AppendFrame)(nil),          // 1: shardstream.v1.AppendFrame
+	(*ResultFrame)(nil),          // 2: shardstream.v1.ResultFrame
+	(*TrafficRequest)(nil),       // 3: shardstream.v1.TrafficRequest
+	(*TrafficResponse)(nil),      // 4: shardstream.v1.TrafficResponse
+	(*StoredRequest)(nil),        // 5: shardstream.v1.StoredRequest
+	(*StoredResponse)(nil),       // 6: shardstream.v1.StoredResponse
+	(*FindRepeatRequest)(nil),    // 7: shardstream.v1.FindRepeatRequest
+	(*FindRepeatResponse)(nil),   // 8: shardstream.v1.FindRepeatResponse
+	(*ShardRef)(nil),             // 9: shardstream.v1.ShardRef
+	(*ShardBatch)(nil),           // 10: shardstream.v1.ShardBatch
+	(*AppendRequest)(nil),        // 11: shardstream.v1.AppendRequest
+	(*AppendResponse)(nil),       // 12: shardstream.v1.AppendResponse
+	(*AppendResult)(nil),         // 13: shardstream.v1.AppendResult
+	(*ReadRequest)(nil),          // 14: shardstream.v1.ReadRequest
+	(*ReadResponse)(nil),         // 15: shardstream.v1.ReadResponse
+	(*TailRequest)(nil),          // 16: shardstream.v1.TailRequest
+	(*Subscription)(nil),         // 17: shardstream.v1.Subscription
+	(*TailEvent)(nil),            // 18: shardstream.v1.TailEvent
+	(*LocateRequest)(nil),        // 19: shardstream.v1.LocateRequest
+	(*LocateResponse)(nil),       // 20: shardstream.v1.LocateResponse
+	(*ProgressRequest)(nil),      // 21: shardstream.v1.ProgressRequest
+	(*ProgressQuery)(nil),        // 22: shardstream.v1.ProgressQuery
+	(*ProgressResponse)(nil),     // 23: shardstream.v1.ProgressResponse
+	(*ShardProgress)(nil),        // 24: shardstream.v1.ShardProgress
+	(*ReaderProgress)(nil),       // 25: shardstream.v1.ReaderProgress
+	(*FindStampRequest)(nil),     // 26: shardstream.v1.FindStampRequest
+	(*FindStampResponse)(nil),    // 27: shardstream.v1.FindStampResponse
+	(*CheckArchiveRequest)(nil),  // 28: shardstream.v1.CheckArchiveRequest
+	(*CheckArchiveResponse)(nil), // 29: shardstream.v1.CheckArchiveResponse
+	nil,                          // 30: shardstream.v1.StoredResponse.BytesEntry
+	(ErrorKind)(0),               // 31: shardstream.v1.ErrorKind
+	(*LostChunks)(nil),           // 32: shardstream.v1.LostChunks
+	(*ReceiveRequest)(nil),       // 33: shardstream.v1.ReceiveRequest
+	(*SettleRequest)(nil),        // 34: shardstream.v1.SettleRequest
+	(*BacklogRequest)(nil),       // 35: shardstream.v1.BacklogRequest
+	(*LeaseRequest)(nil),         // 36: shardstream.v1.LeaseRequest
+	(*ReceiveResponse)(nil),      // 37: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),       // 38: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),      // 39: shardstream.v1.BacklogResponse
+	(*LeaseResponse)(nil),        // 40: shardstream.v1.LeaseResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
 	10, // 0: shardstream.v1.AppendFrame.batches:type_name -> shardstream.v1.ShardBatch
 	13, // 1: shardstream.v1.ResultFrame.results:type_name -> shardstream.v1.AppendResult
-	26, // 2: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
+	30, // 2: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
 	9,  // 3: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
-	27, // 4: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
+	31, // 4: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
 	9,  // 5: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
 	10, // 6: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
 	13, // 7: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
-	27, // 8: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
+	31, // 8: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
 	9,  // 9: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
-	27, // 10: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
+	31, // 10: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
 	9,  // 11: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
 	17, // 12: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
 	9,  // 13: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
 	0,  // 14: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
-	27, // 15: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
+	31, // 15: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
 	22, // 16: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
 	9,  // 17: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
 	24, // 18: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
 	25, // 19: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
 	25, // 20: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
-	11, // 21: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
-	14, // 22: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
-	16, // 23: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
-	19, // 24: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
-	7,  // 25: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
-	5,  // 26: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
-	28, // 27: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
-	29, // 28: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
-	30, // 29: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
-	31, // 30: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
-	21, // 31: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
-	3,  // 32: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
-	1,  // 33: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
-	12, // 34: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	15, // 35: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	18, // 36: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	20, // 37: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	8,  // 38: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	6,  // 39: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	32, // 40: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	33, // 41: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	34, // 42: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	35, // 43: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
-	23, // 44: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
-	4,  // 45: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
-	2,  // 46: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
-	34, // [34:47] is the sub-list for method output_type
-	21, // [21:34] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	9,  // 21: shardstream.v1.CheckArchiveRequest.shard:type_name -> shardstream.v1.ShardRef
+	31, // 22: shardstream.v1.CheckArchiveResponse.error:type_name -> shardstream.v1.ErrorKind
+	32, // 23: shardstream.v1.CheckArchiveResponse.lost:type_name -> shardstream.v1.LostChunks
+	11, // 24: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
+	14, // 25: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
+	16, // 26: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
+	19, // 27: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
+	7,  // 28: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
+	5,  // 29: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
+	33, // 30: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
+	34, // 31: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
+	35, // 32: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
+	36, // 33: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
+	21, // 34: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
+	3,  // 35: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
+	26, // 36: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
+	28, // 37: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
+	1,  // 38: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
+	12, // 39: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	15, // 40: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	18, // 41: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
+	20, // 42: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	8,  // 43: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	6,  // 44: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	37, // 45: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	38, // 46: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	39, // 47: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	40, // 48: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	23, // 49: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
+	4,  // 50: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
+	27, // 51: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
+	29, // 52: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
+	2,  // 53: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
+	39, // [39:54] is the sub-list for method output_type
+	24, // [24:39] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_data_proto_init() }
@@ -2034,6 +2295,7 @@ func file_shardstream_v1_data_proto_init() {
 	if File_shardstream_v1_data_proto != nil {
 		return
 	}
+	file_shardstream_v1_command_proto_init()
 	file_shardstream_v1_lease_proto_init()
 	file_shardstream_v1_metadata_proto_init()
 	file_shardstream_v1_queue_proto_init()
@@ -2043,7 +2305,7 @@ func file_shardstream_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_data_proto_rawDesc), len(file_shardstream_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

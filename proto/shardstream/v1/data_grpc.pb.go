@@ -21,18 +21,20 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Data_Append_FullMethodName     = "/shardstream.v1.Data/Append"
-	Data_Read_FullMethodName       = "/shardstream.v1.Data/Read"
-	Data_Tail_FullMethodName       = "/shardstream.v1.Data/Tail"
-	Data_Locate_FullMethodName     = "/shardstream.v1.Data/Locate"
-	Data_FindRepeat_FullMethodName = "/shardstream.v1.Data/FindRepeat"
-	Data_Stored_FullMethodName     = "/shardstream.v1.Data/Stored"
-	Data_Receive_FullMethodName    = "/shardstream.v1.Data/Receive"
-	Data_Settle_FullMethodName     = "/shardstream.v1.Data/Settle"
-	Data_Backlog_FullMethodName    = "/shardstream.v1.Data/Backlog"
-	Data_Lease_FullMethodName      = "/shardstream.v1.Data/Lease"
-	Data_Progress_FullMethodName   = "/shardstream.v1.Data/Progress"
-	Data_Traffic_FullMethodName    = "/shardstream.v1.Data/Traffic"
+	Data_Append_FullMethodName       = "/shardstream.v1.Data/Append"
+	Data_Read_FullMethodName         = "/shardstream.v1.Data/Read"
+	Data_Tail_FullMethodName         = "/shardstream.v1.Data/Tail"
+	Data_Locate_FullMethodName       = "/shardstream.v1.Data/Locate"
+	Data_FindRepeat_FullMethodName   = "/shardstream.v1.Data/FindRepeat"
+	Data_Stored_FullMethodName       = "/shardstream.v1.Data/Stored"
+	Data_Receive_FullMethodName      = "/shardstream.v1.Data/Receive"
+	Data_Settle_FullMethodName       = "/shardstream.v1.Data/Settle"
+	Data_Backlog_FullMethodName      = "/shardstream.v1.Data/Backlog"
+	Data_Lease_FullMethodName        = "/shardstream.v1.Data/Lease"
+	Data_Progress_FullMethodName     = "/shardstream.v1.Data/Progress"
+	Data_Traffic_FullMethodName      = "/shardstream.v1.Data/Traffic"
+	Data_FindStamp_FullMethodName    = "/shardstream.v1.Data/FindStamp"
+	Data_CheckArchive_FullMethodName = "/shardstream.v1.Data/CheckArchive"
 )
 
 // DataClient is the client API for Data service.
@@ -55,7 +57,7 @@ type DataClient interface {
 	// gateway first asks the parents (I22).
 	FindRepeat(ctx context.Context, in *FindRepeatRequest, opts ...grpc.CallOption) (*FindRepeatResponse, error)
 	// Stored returns about how many bytes some streams have in the shards that the node
-	// leads. The sum over all nodes counts each record once.
+	// leads, including their archived records. The sum over all nodes counts each record once.
 	Stored(ctx context.Context, in *StoredRequest, opts ...grpc.CallOption) (*StoredResponse, error)
 	// Receive grants visible records of a queue, at the leader of its ledger. It returns when the
 	// grant is committed, or without records after the wait. The caller reads the records' data.
@@ -74,6 +76,11 @@ type DataClient interface {
 	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
 	// Traffic returns what the node has served as the leader of shards.
 	Traffic(ctx context.Context, in *TrafficRequest, opts ...grpc.CallOption) (*TrafficResponse, error)
+	// FindStamp looks for another broker's stamp in the node's archive. Feature level 11.
+	FindStamp(ctx context.Context, in *FindStampRequest, opts ...grpc.CallOption) (*FindStampResponse, error)
+	// CheckArchive looks for a shard's missing and damaged chunks, at its leader. It returns after a few
+	// seconds, and the caller continues with another call. Feature level 11.
+	CheckArchive(ctx context.Context, in *CheckArchiveRequest, opts ...grpc.CallOption) (*CheckArchiveResponse, error)
 }
 
 type dataClient struct {
@@ -213,6 +220,26 @@ func (c *dataClient) Traffic(ctx context.Context, in *TrafficRequest, opts ...gr
 	return out, nil
 }
 
+func (c *dataClient) FindStamp(ctx context.Context, in *FindStampRequest, opts ...grpc.CallOption) (*FindStampResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FindStampResponse)
+	err := c.cc.Invoke(ctx, Data_FindStamp_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *dataClient) CheckArchive(ctx context.Context, in *CheckArchiveRequest, opts ...grpc.CallOption) (*CheckArchiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckArchiveResponse)
+	err := c.cc.Invoke(ctx, Data_CheckArchive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DataServer is the server API for Data service.
 // All implementations must embed UnimplementedDataServer
 // for forward compatibility.
@@ -233,7 +260,7 @@ type DataServer interface {
 	// gateway first asks the parents (I22).
 	FindRepeat(context.Context, *FindRepeatRequest) (*FindRepeatResponse, error)
 	// Stored returns about how many bytes some streams have in the shards that the node
-	// leads. The sum over all nodes counts each record once.
+	// leads, including their archived records. The sum over all nodes counts each record once.
 	Stored(context.Context, *StoredRequest) (*StoredResponse, error)
 	// Receive grants visible records of a queue, at the leader of its ledger. It returns when the
 	// grant is committed, or without records after the wait. The caller reads the records' data.
@@ -252,6 +279,11 @@ type DataServer interface {
 	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
 	// Traffic returns what the node has served as the leader of shards.
 	Traffic(context.Context, *TrafficRequest) (*TrafficResponse, error)
+	// FindStamp looks for another broker's stamp in the node's archive. Feature level 11.
+	FindStamp(context.Context, *FindStampRequest) (*FindStampResponse, error)
+	// CheckArchive looks for a shard's missing and damaged chunks, at its leader. It returns after a few
+	// seconds, and the caller continues with another call. Feature level 11.
+	CheckArchive(context.Context, *CheckArchiveRequest) (*CheckArchiveResponse, error)
 	mustEmbedUnimplementedDataServer()
 }
 
@@ -297,6 +329,12 @@ func (UnimplementedDataServer) Progress(context.Context, *ProgressRequest) (*Pro
 }
 func (UnimplementedDataServer) Traffic(context.Context, *TrafficRequest) (*TrafficResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Traffic not implemented")
+}
+func (UnimplementedDataServer) FindStamp(context.Context, *FindStampRequest) (*FindStampResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FindStamp not implemented")
+}
+func (UnimplementedDataServer) CheckArchive(context.Context, *CheckArchiveRequest) (*CheckArchiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckArchive not implemented")
 }
 func (UnimplementedDataServer) mustEmbedUnimplementedDataServer() {}
 func (UnimplementedDataServer) testEmbeddedByValue()              {}
@@ -528,6 +566,42 @@ func _Data_Traffic_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Data_FindStamp_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindStampRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).FindStamp(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_FindStamp_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).FindStamp(ctx, req.(*FindStampRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Data_CheckArchive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckArchiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).CheckArchive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_CheckArchive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).CheckArchive(ctx, req.(*CheckArchiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Data_ServiceDesc is the grpc.ServiceDesc for Data service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -578,6 +652,14 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Traffic",
 			Handler:    _Data_Traffic_Handler,
+		},
+		{
+			MethodName: "FindStamp",
+			Handler:    _Data_FindStamp_Handler,
+		},
+		{
+			MethodName: "CheckArchive",
+			Handler:    _Data_CheckArchive_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -692,10 +692,16 @@ func (x *ClusterInfo) GetBackups() []*BackupNote {
 
 // Archive identifies the bucket that has the older records of shards.
 type Archive struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`             // random; the bucket has a marker with this name
-	Location      string                 `protobuf:"bytes,2,opt,name=location,proto3" json:"location,omitempty"` // as the first broker named it; only for messages
-	Nodes         []string               `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`       // the brokers that have found the marker in their bucket, sorted
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // random; the bucket has a marker with this name
+	// Only for messages: the location of the newest stamp. Without stamps, it is the first location,
+	// and the archive may have moved since.
+	Location string          `protobuf:"bytes,2,opt,name=location,proto3" json:"location,omitempty"`
+	Nodes    []string        `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`   // the brokers that have found the marker in their bucket, sorted
+	Stamps   []*ArchiveStamp `protobuf:"bytes,4,rep,name=stamps,proto3" json:"stamps,omitempty"` // the newest of each node, even of a removed one. Feature level 11.
+	// The cluster was recovered from metadata that is older than its archive, and no broker has stored
+	// the marker yet. Feature level 11.
+	Unmarked      bool `protobuf:"varint,5,opt,name=unmarked,proto3" json:"unmarked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -751,6 +757,81 @@ func (x *Archive) GetNodes() []string {
 	return nil
 }
 
+func (x *Archive) GetStamps() []*ArchiveStamp {
+	if x != nil {
+		return x.Stamps
+	}
+	return nil
+}
+
+func (x *Archive) GetUnmarked() bool {
+	if x != nil {
+		return x.Unmarked
+	}
+	return false
+}
+
+// ArchiveStamp names an object that a broker stores in the archive before it uploads chunks.
+type ArchiveStamp struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"` // counts the node's stamps, from 1
+	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`   // random
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveStamp) Reset() {
+	*x = ArchiveStamp{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveStamp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveStamp) ProtoMessage() {}
+
+func (x *ArchiveStamp) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveStamp.ProtoReflect.Descriptor instead.
+func (*ArchiveStamp) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ArchiveStamp) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ArchiveStamp) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *ArchiveStamp) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
 // ShardArchive describes the records that the archive has of one shard. They begin at start, and end
 // with the last span.
 type ShardArchive struct {
@@ -760,14 +841,15 @@ type ShardArchive struct {
 	Spans   []*ArchiveSpan         `protobuf:"bytes,3,rep,name=spans,proto3" json:"spans,omitempty"`                     // by offset; only a recovery adds another span
 	// The last span may reach further than this metadata knows, because the cluster was recovered from
 	// older metadata. The shard's leader finds the end in the bucket.
-	Unsure        bool `protobuf:"varint,4,opt,name=unsure,proto3" json:"unsure,omitempty"`
+	Unsure        bool         `protobuf:"varint,4,opt,name=unsure,proto3" json:"unsure,omitempty"`
+	Size          *ArchiveSize `protobuf:"bytes,5,opt,name=size,proto3" json:"size,omitempty"` // absent: the leader has not measured it yet. Feature level 11.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardArchive) Reset() {
 	*x = ShardArchive{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -779,7 +861,7 @@ func (x *ShardArchive) String() string {
 func (*ShardArchive) ProtoMessage() {}
 
 func (x *ShardArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -792,7 +874,7 @@ func (x *ShardArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardArchive.ProtoReflect.Descriptor instead.
 func (*ShardArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ShardArchive) GetStart() uint64 {
@@ -823,6 +905,66 @@ func (x *ShardArchive) GetUnsure() bool {
 	return false
 }
 
+func (x *ShardArchive) GetSize() *ArchiveSize {
+	if x != nil {
+		return x.Size
+	}
+	return nil
+}
+
+// ArchiveSize is the size of a shard's archived batches, from the archive's start up to an offset.
+type ArchiveSize struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	End           uint64                 `protobuf:"varint,1,opt,name=end,proto3" json:"end,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveSize) Reset() {
+	*x = ArchiveSize{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveSize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveSize) ProtoMessage() {}
+
+func (x *ArchiveSize) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveSize.ProtoReflect.Descriptor instead.
+func (*ArchiveSize) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ArchiveSize) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *ArchiveSize) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // ArchiveSpan is a range of offsets whose chunks share a directory. It begins where the previous span ends.
 type ArchiveSpan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -836,7 +978,7 @@ type ArchiveSpan struct {
 
 func (x *ArchiveSpan) Reset() {
 	*x = ArchiveSpan{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +990,7 @@ func (x *ArchiveSpan) String() string {
 func (*ArchiveSpan) ProtoMessage() {}
 
 func (x *ArchiveSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +1003,7 @@ func (x *ArchiveSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveSpan.ProtoReflect.Descriptor instead.
 func (*ArchiveSpan) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ArchiveSpan) GetClusterId() string {
@@ -906,7 +1048,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1060,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1073,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Quota) GetTenant() string {
@@ -977,7 +1119,7 @@ type Commitment struct {
 
 func (x *Commitment) Reset() {
 	*x = Commitment{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1131,7 @@ func (x *Commitment) String() string {
 func (*Commitment) ProtoMessage() {}
 
 func (x *Commitment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +1144,7 @@ func (x *Commitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commitment.ProtoReflect.Descriptor instead.
 func (*Commitment) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Commitment) GetEnabled() bool {
@@ -1044,7 +1186,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1198,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1211,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Limits) GetShards() uint32 {
@@ -1113,7 +1255,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1125,7 +1267,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1138,7 +1280,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Broker) GetNodeId() string {
@@ -1305,7 +1447,7 @@ type Stream struct {
 
 func (x *Stream) Reset() {
 	*x = Stream{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1459,7 @@ func (x *Stream) String() string {
 func (*Stream) ProtoMessage() {}
 
 func (x *Stream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1472,7 @@ func (x *Stream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stream.ProtoReflect.Descriptor instead.
 func (*Stream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Stream) GetId() uint64 {
@@ -1572,7 +1714,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1726,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1739,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Deletion) GetName() string {
@@ -1648,7 +1790,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1802,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1815,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Queue) GetName() string {
@@ -1742,7 +1884,7 @@ type QueueStart struct {
 
 func (x *QueueStart) Reset() {
 	*x = QueueStart{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1896,7 @@ func (x *QueueStart) String() string {
 func (*QueueStart) ProtoMessage() {}
 
 func (x *QueueStart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1909,7 @@ func (x *QueueStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStart.ProtoReflect.Descriptor instead.
 func (*QueueStart) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *QueueStart) GetOffset() uint64 {
@@ -1797,7 +1939,7 @@ type DemandPeak struct {
 
 func (x *DemandPeak) Reset() {
 	*x = DemandPeak{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1951,7 @@ func (x *DemandPeak) String() string {
 func (*DemandPeak) ProtoMessage() {}
 
 func (x *DemandPeak) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +1964,7 @@ func (x *DemandPeak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandPeak.ProtoReflect.Descriptor instead.
 func (*DemandPeak) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DemandPeak) GetFromMs() int64 {
@@ -1862,7 +2004,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1874,7 +2016,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1887,7 +2029,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Consumer) GetName() string {
@@ -1947,7 +2089,7 @@ type DataKey struct {
 
 func (x *DataKey) Reset() {
 	*x = DataKey{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1959,7 +2101,7 @@ func (x *DataKey) String() string {
 func (*DataKey) ProtoMessage() {}
 
 func (x *DataKey) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1972,7 +2114,7 @@ func (x *DataKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKey.ProtoReflect.Descriptor instead.
 func (*DataKey) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DataKey) GetId() uint32 {
@@ -2026,7 +2168,7 @@ type Resharding struct {
 
 func (x *Resharding) Reset() {
 	*x = Resharding{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +2180,7 @@ func (x *Resharding) String() string {
 func (*Resharding) ProtoMessage() {}
 
 func (x *Resharding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,7 +2193,7 @@ func (x *Resharding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resharding.ProtoReflect.Descriptor instead.
 func (*Resharding) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Resharding) GetParents() []uint32 {
@@ -2094,7 +2236,7 @@ type HashRange struct {
 
 func (x *HashRange) Reset() {
 	*x = HashRange{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +2248,7 @@ func (x *HashRange) String() string {
 func (*HashRange) ProtoMessage() {}
 
 func (x *HashRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +2261,7 @@ func (x *HashRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRange.ProtoReflect.Descriptor instead.
 func (*HashRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HashRange) GetStartHi() uint64 {
@@ -2161,7 +2303,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2315,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2328,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -2243,7 +2385,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2397,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2410,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Shard) GetStreamId() uint64 {
@@ -2425,14 +2567,16 @@ type Recovery struct {
 	Ended []uint64 `protobuf:"varint,7,rep,packed,name=ended,proto3" json:"ended,omitempty"`
 	// The lost range was after the end of the copy. The copy itself has no damage there,
 	// and gets new records at these offsets.
-	BehindEnd     bool `protobuf:"varint,8,opt,name=behind_end,json=behindEnd,proto3" json:"behind_end,omitempty"`
+	BehindEnd bool `protobuf:"varint,8,opt,name=behind_end,json=behindEnd,proto3" json:"behind_end,omitempty"`
+	// The archive has lost the range, and replica_id is 0. Feature level 11.
+	Archived      bool `protobuf:"varint,9,opt,name=archived,proto3" json:"archived,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2588,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2601,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Recovery) GetAtMs() int64 {
@@ -2516,6 +2660,13 @@ func (x *Recovery) GetBehindEnd() bool {
 	return false
 }
 
+func (x *Recovery) GetArchived() bool {
+	if x != nil {
+		return x.Archived
+	}
+	return false
+}
+
 var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
@@ -2542,16 +2693,26 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\torigin_id\x18\x0e \x01(\tR\boriginId\x12!\n" +
 	"\frefounded_ms\x18\x0f \x01(\x03R\vrefoundedMs\x121\n" +
 	"\aarchive\x18\x14 \x01(\v2\x17.shardstream.v1.ArchiveR\aarchive\x124\n" +
-	"\abackups\x18\x15 \x03(\v2\x1a.shardstream.v1.BackupNoteR\abackups\"K\n" +
+	"\abackups\x18\x15 \x03(\v2\x1a.shardstream.v1.BackupNoteR\abackups\"\x9d\x01\n" +
 	"\aArchive\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x14\n" +
-	"\x05nodes\x18\x03 \x03(\tR\x05nodes\"\x8a\x01\n" +
+	"\x05nodes\x18\x03 \x03(\tR\x05nodes\x124\n" +
+	"\x06stamps\x18\x04 \x03(\v2\x1c.shardstream.v1.ArchiveStampR\x06stamps\x12\x1a\n" +
+	"\bunmarked\x18\x05 \x01(\bR\bunmarked\"U\n" +
+	"\fArchiveStamp\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\"\xbb\x01\n" +
 	"\fShardArchive\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x19\n" +
 	"\bfirst_ms\x18\x02 \x01(\x03R\afirstMs\x121\n" +
 	"\x05spans\x18\x03 \x03(\v2\x1b.shardstream.v1.ArchiveSpanR\x05spans\x12\x16\n" +
-	"\x06unsure\x18\x04 \x01(\bR\x06unsure\"i\n" +
+	"\x06unsure\x18\x04 \x01(\bR\x06unsure\x12/\n" +
+	"\x04size\x18\x05 \x01(\v2\x1b.shardstream.v1.ArchiveSizeR\x04size\"5\n" +
+	"\vArchiveSize\x12\x10\n" +
+	"\x03end\x18\x01 \x01(\x04R\x03end\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"i\n" +
 	"\vArchiveSpan\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x10\n" +
@@ -2724,7 +2885,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x0flast_arrival_ms\x18\x12 \x01(\x03R\rlastArrivalMs\x12 \n" +
 	"\flast_in_sync\x18\x13 \x03(\x04R\n" +
 	"lastInSync\x126\n" +
-	"\aarchive\x18\x14 \x01(\v2\x1c.shardstream.v1.ShardArchiveR\aarchive\"\xc3\x01\n" +
+	"\aarchive\x18\x14 \x01(\v2\x1c.shardstream.v1.ShardArchiveR\aarchive\"\xdf\x01\n" +
 	"\bRecovery\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x1d\n" +
@@ -2735,7 +2896,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05ended\x18\a \x03(\x04R\x05ended\x12\x1d\n" +
 	"\n" +
-	"behind_end\x18\b \x01(\bR\tbehindEnd*\xa2\x03\n" +
+	"behind_end\x18\b \x01(\bR\tbehindEnd\x12\x1a\n" +
+	"\barchived\x18\t \x01(\bR\barchived*\xa2\x03\n" +
 	"\tErrorKind\x12\x13\n" +
 	"\x0fERROR_KIND_NONE\x10\x00\x12\x17\n" +
 	"\x13ERROR_KIND_INTERNAL\x10\x01\x12\x18\n" +
@@ -2817,7 +2979,7 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ErrorKind)(0),       // 0: shardstream.v1.ErrorKind
 	(StreamStatus)(0),    // 1: shardstream.v1.StreamStatus
@@ -2829,64 +2991,68 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ShardMetric)(0),     // 7: shardstream.v1.ShardMetric
 	(*ClusterInfo)(nil),  // 8: shardstream.v1.ClusterInfo
 	(*Archive)(nil),      // 9: shardstream.v1.Archive
-	(*ShardArchive)(nil), // 10: shardstream.v1.ShardArchive
-	(*ArchiveSpan)(nil),  // 11: shardstream.v1.ArchiveSpan
-	(*Quota)(nil),        // 12: shardstream.v1.Quota
-	(*Commitment)(nil),   // 13: shardstream.v1.Commitment
-	(*Limits)(nil),       // 14: shardstream.v1.Limits
-	(*Broker)(nil),       // 15: shardstream.v1.Broker
-	(*Stream)(nil),       // 16: shardstream.v1.Stream
-	(*Deletion)(nil),     // 17: shardstream.v1.Deletion
-	(*Queue)(nil),        // 18: shardstream.v1.Queue
-	(*QueueStart)(nil),   // 19: shardstream.v1.QueueStart
-	(*DemandPeak)(nil),   // 20: shardstream.v1.DemandPeak
-	(*Consumer)(nil),     // 21: shardstream.v1.Consumer
-	(*DataKey)(nil),      // 22: shardstream.v1.DataKey
-	(*Resharding)(nil),   // 23: shardstream.v1.Resharding
-	(*HashRange)(nil),    // 24: shardstream.v1.HashRange
-	(*Replica)(nil),      // 25: shardstream.v1.Replica
-	(*Shard)(nil),        // 26: shardstream.v1.Shard
-	(*Recovery)(nil),     // 27: shardstream.v1.Recovery
-	nil,                  // 28: shardstream.v1.Stream.TagsEntry
-	nil,                  // 29: shardstream.v1.Queue.StartsEntry
-	nil,                  // 30: shardstream.v1.Consumer.TagsEntry
-	(*BackupNote)(nil),   // 31: shardstream.v1.BackupNote
-	(*Channel)(nil),      // 32: shardstream.v1.Channel
+	(*ArchiveStamp)(nil), // 10: shardstream.v1.ArchiveStamp
+	(*ShardArchive)(nil), // 11: shardstream.v1.ShardArchive
+	(*ArchiveSize)(nil),  // 12: shardstream.v1.ArchiveSize
+	(*ArchiveSpan)(nil),  // 13: shardstream.v1.ArchiveSpan
+	(*Quota)(nil),        // 14: shardstream.v1.Quota
+	(*Commitment)(nil),   // 15: shardstream.v1.Commitment
+	(*Limits)(nil),       // 16: shardstream.v1.Limits
+	(*Broker)(nil),       // 17: shardstream.v1.Broker
+	(*Stream)(nil),       // 18: shardstream.v1.Stream
+	(*Deletion)(nil),     // 19: shardstream.v1.Deletion
+	(*Queue)(nil),        // 20: shardstream.v1.Queue
+	(*QueueStart)(nil),   // 21: shardstream.v1.QueueStart
+	(*DemandPeak)(nil),   // 22: shardstream.v1.DemandPeak
+	(*Consumer)(nil),     // 23: shardstream.v1.Consumer
+	(*DataKey)(nil),      // 24: shardstream.v1.DataKey
+	(*Resharding)(nil),   // 25: shardstream.v1.Resharding
+	(*HashRange)(nil),    // 26: shardstream.v1.HashRange
+	(*Replica)(nil),      // 27: shardstream.v1.Replica
+	(*Shard)(nil),        // 28: shardstream.v1.Shard
+	(*Recovery)(nil),     // 29: shardstream.v1.Recovery
+	nil,                  // 30: shardstream.v1.Stream.TagsEntry
+	nil,                  // 31: shardstream.v1.Queue.StartsEntry
+	nil,                  // 32: shardstream.v1.Consumer.TagsEntry
+	(*BackupNote)(nil),   // 33: shardstream.v1.BackupNote
+	(*Channel)(nil),      // 34: shardstream.v1.Channel
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
-	14, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
-	13, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
-	12, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
+	16, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
+	15, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
+	14, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
 	9,  // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
-	31, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
-	11, // 5: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
-	5,  // 6: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
-	1,  // 7: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
-	2,  // 8: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	28, // 9: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	23, // 10: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	21, // 11: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
-	7,  // 12: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	22, // 13: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	20, // 14: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	18, // 15: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
-	17, // 16: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	32, // 17: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	29, // 18: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	6,  // 19: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	30, // 20: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 21: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	24, // 22: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 23: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	25, // 24: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	27, // 25: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	10, // 26: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	19, // 27: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	33, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
+	10, // 5: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
+	13, // 6: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
+	12, // 7: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
+	5,  // 8: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
+	1,  // 9: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
+	2,  // 10: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
+	30, // 11: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	25, // 12: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	23, // 13: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	7,  // 14: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
+	24, // 15: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	22, // 16: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	20, // 17: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	19, // 18: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
+	34, // 19: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	31, // 20: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	6,  // 21: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	32, // 22: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 23: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	26, // 24: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 25: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	27, // 26: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	29, // 27: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	11, // 28: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	21, // 29: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	30, // [30:30] is the sub-list for method output_type
+	30, // [30:30] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -2902,7 +3068,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,189 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"shardstream/chunk"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// This file finds missing and damaged chunks, and stores them again if the log has their records.
+
+const (
+	// checkTime is how long a call of Check starts work on more chunks.
+	checkTime = 2 * time.Second
+	// verifyAgain is the pause before a leader looks again for a missing chunk.
+	verifyAgain = 5 * time.Second
+	// maxDamaged limits the damaged chunks that a node remembers.
+	maxDamaged = 1000
+)
+
+// damagedKeys has the keys of the chunks that failed their checksums at their last load.
+type damagedKeys struct {
+	mu   sync.Mutex
+	keys []string
+}
+
+func (d *damagedKeys) set(key string, damaged bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.keys = slices.DeleteFunc(d.keys, func(k string) bool { return k == key }); damaged {
+		d.keys = append(d.keys[max(0, len(d.keys)+1-maxDamaged):], key)
+	}
+}
+
+func (d *damagedKeys) has(key string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Contains(d.keys, key)
+}
+
+// walk calls f for a shard's chunks and missing chunks from an offset on, until the archived end or a
+// time. It bypasses the cache, and leaves out what has expired or was given up. It returns the offset
+// that it has reached.
+func (a *Archive) walk(ctx context.Context, s Shard, sh *pb.Shard, o uint64, until time.Time, f func(object) error) (uint64, error) {
+	var page []object
+	for o = max(o, sh.GetArchive().GetStart()); o < metadata.ArchivedEnd(sh) && time.Now().Before(until); {
+		span, _ := spanAt(sh, o)
+		dir := dirOf(span.ClusterId, s.Key().Shard, span.Era)
+		if c, ok := covering(page, o); !ok || c.dir != dir {
+			keys, err := a.list(ctx, dir, keyAfter(dir, o))
+			if err != nil {
+				return o, err
+			}
+			page = parseKeys(dir, keys)
+		}
+		c := pick(page, dir, sh, o)
+		if c.From = o; !c.givenUp && c.LastMs >= s.Cutoff {
+			if err := f(c); err != nil {
+				return o, err
+			}
+		}
+		o = c.To
+	}
+	return o, nil
+}
+
+// verify looks for the chunks whose records are still in the log, and for the chunk before them. A
+// copy of the bucket may lack these newest chunks. The leader trims and uploads only after that (T1).
+func (a *Archive) verify(ctx context.Context, j *job, until time.Time) (err error) {
+	if j.lack != nil && time.Since(j.lackAt) < verifyAgain {
+		return j.lack
+	}
+	end := metadata.ArchivedEnd(j.meta)
+	j.reached, err = a.walk(ctx, j.Shard, j.meta, max(j.reached, max(1, min(j.start, end))-1), until, func(c object) error {
+		switch {
+		case c.key != "":
+			return nil
+		case c.From >= j.start:
+			return a.mend(ctx, j.Shard, c)
+		}
+		return fmt.Errorf("the chunk with the offset %d is missing below %s. If you have moved the archive, copy the rest from the previous location. Otherwise %s", c.From, c.dir, remedy)
+	})
+	j.lack, j.lackAt = err, time.Now()
+	j.verified = err == nil && j.reached >= end
+	j.more = err == nil && !j.verified
+	return err
+}
+
+// mend stores the records of a missing or damaged chunk again. The log must have all its offsets.
+func (a *Archive) mend(ctx context.Context, s Shard, c object) error {
+	defer a.cache.forgetPages(c.dir)
+	for from := c.From; from < c.To; {
+		r, err := s.Replica.Read(stream.Offset(from), 0, a.cfg.ChunkBytes, a.cfg.ChunkBytes)
+		if err != nil {
+			return err
+		}
+		if uint64(s.Log.Start()) > from || uint64(r.HighWatermark) < c.To {
+			return postponed("the shard's log has changed during a repair of its chunks")
+		}
+		next := chunk.Chunk{From: from, To: c.To}
+		if i := slices.IndexFunc(r.Batches, func(b stream.Batch) bool { return uint64(b.Base()) >= c.To }); i >= 0 {
+			r.Batches = r.Batches[:i]
+		} else if n := len(r.Batches); n > 0 {
+			next.To = uint64(r.Batches[n-1].End())
+		}
+		if _, err := a.store(ctx, c.dir, next, r.Batches); err != nil {
+			return err
+		}
+		from = next.To
+	}
+	a.logger.Warn("stored a missing or damaged chunk again from the log", "directory", c.dir, "from", c.From, "to", c.To)
+	return nil
+}
+
+// Check returns the ranges that neither the archive nor the log can return. It fails unless the bucket
+// works and is the one that all brokers use, because an operator gives these ranges up.
+func (a *Archive) Check(ctx context.Context, s Shard, req *pb.CheckArchiveRequest) (*pb.CheckArchiveResponse, error) {
+	if err := a.trusted(ctx); err != nil {
+		return nil, err
+	}
+	id, logStart := s.Key().Shard, uint64(s.Log.Start())
+	sh, answer := a.shardOf(id), new(pb.CheckArchiveResponse)
+	if sh.GetArchive().GetUnsure() {
+		return nil, errUnsure
+	}
+	afterMs := sh.GetArchive().GetFirstMs()
+	reached, err := a.walk(ctx, s, sh, req.Offset, time.Now().Add(checkTime), func(c object) error {
+		if c.key != "" {
+			answer.Chunks++
+			afterMs = c.firstMs
+			if err := a.readBack(ctx, c, req.Read); !errors.Is(err, errDamaged) {
+				afterMs = c.LastMs
+				return err
+			}
+		}
+		if c.From < logStart {
+			lost := &pb.LostChunks{StreamId: uint64(id.Stream), Shard: id.Number, Start: c.From, End: min(c.To, logStart), AfterMs: afterMs, BeforeMs: c.LastMs, Object: c.dir}
+			if c.key != "" {
+				lost.Object, lost.Damaged = c.key, true
+			}
+			answer.Lost = append(answer.Lost, lost)
+		}
+		if c.From = max(c.From, logStart); c.From < c.To {
+			return a.mend(ctx, s, c)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if reached < metadata.ArchivedEnd(sh) {
+		answer.Next = reached
+	}
+	return answer, a.trusted(ctx) // an unmounted directory looks empty
+}
+
+// readBack verifies a chunk's checksums if a reader has found it damaged, or if always is set.
+func (a *Archive) readBack(ctx context.Context, c object, always bool) error {
+	if !always && !a.damaged.has(c.key) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	_, err := a.loadOf(c).fill(ctx, new(entry))
+	return err
+}
+
+// trusted returns nil if the last round has vouched for the bucket, and the bucket still has the marker.
+func (a *Archive) trusted(ctx context.Context) error {
+	if err := a.usable(); err != nil {
+		return err
+	}
+	if f := a.doubt.Load(); f != nil {
+		return f.err
+	}
+	cluster := a.control.Meta.State().Cluster()
+	markers, err := a.markers(ctx, cluster)
+	if err == nil && !slices.Contains(markers, markerOf(cluster)) {
+		err = a.noMarker(cluster)
+	}
+	return err
+}

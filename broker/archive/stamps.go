@@ -1,0 +1,238 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"shardstream/broker/link"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// A copy of the bucket has the marker too, and a copy of the disks has the cluster's id. Stamps tell
+// them from the originals. A broker announces a new stamp in the metadata, stores it, and asks the
+// other brokers to read it. A broker that can't read the stamp has another copy of the bucket (T1). A
+// stamp that the metadata does not know comes from another copy of the cluster (T4).
+
+const (
+	// stampEvery is the longest time between two stamps of a node. A copy of the disks that is older
+	// than this finds an unknown stamp before it writes one, so the original continues.
+	stampEvery = 10 * time.Minute
+	// askTimeout limits the question to another broker, and fencedTimeout to a fenced broker.
+	askTimeout    = 10 * time.Second
+	fencedTimeout = time.Second
+)
+
+// postponed is the reason for which a node waits, although nothing has failed.
+type postponed string
+
+func (p postponed) Error() string { return string(p) }
+
+func isPostponed(err error) bool { return errors.As(err, new(postponed)) }
+
+// stamping is what the rounds remember of this node's stamps.
+type stamping struct {
+	token uint64 // of the next stamp; it stays until the bucket has that stamp
+	key   string // of the newest stamp in the bucket
+	at    time.Time
+	// seenBy describes the brokers that have read the newest stamp. It is empty unless all have.
+	seenBy string
+}
+
+// vouch returns nil if all brokers share this node's bucket, and no other copy of the cluster writes to
+// it. If uploads is set, an earlier stamp does not count as proof.
+func (a *Archive) vouch(ctx context.Context, uploads bool) error {
+	if err := a.findOwnStamp(ctx); err != nil && !isPostponed(err) {
+		return err
+	}
+	state := a.control.Meta.State()
+	peers, description := a.peers(state)
+	if !uploads && a.stamping.seenBy == description && time.Since(a.stamping.at) < stampEvery {
+		return nil
+	}
+	a.stamping.seenBy = ""
+	if err := a.stamp(ctx, state); err != nil {
+		return err
+	}
+	errs := make([]error, len(peers))
+	each(len(peers), len(peers), func(i int) { errs[i] = a.ask(ctx, state, peers[i]) })
+	if err := cmp.Or(cmp.Or(slices.DeleteFunc(slices.Clone(errs), isPostponed)...), cmp.Or(errs...)); err != nil {
+		return err
+	}
+	a.stamping.seenBy = description
+	return nil
+}
+
+// findOwnStamp returns nil if the bucket has this node's newest stamp, and no stamp of another copy of
+// the cluster. Otherwise the chunks may have changed too, so the node forgets what it has checked.
+func (a *Archive) findOwnStamp(ctx context.Context) error {
+	keys, err := a.survey(ctx)
+	if err == nil && !slices.Contains(keys, a.stamping.key) {
+		err = postponed("its stamp has vanished from the archive")
+	} else if !errors.Is(err, errCopy) {
+		return err
+	}
+	a.stamping.seenBy = ""
+	for _, p := range a.progress {
+		*p = progress{epoch: p.epoch, oldest: p.oldest, oldestMs: p.oldestMs}
+	}
+	return err
+}
+
+// peers returns the other brokers that have found the marker, and a text that changes when one of them
+// joins, restarts or returns.
+func (a *Archive) peers(state *metadata.State) (peers []*pb.Broker, description string) {
+	description = fmt.Sprintln(link.AllHave(state, metadata.FeatureCopies))
+	for _, b := range state.Brokers() {
+		if b.NodeId != a.control.Node && b.State != pb.BrokerState_BROKER_STATE_GONE && slices.Contains(state.Cluster().GetArchive().GetNodes(), b.NodeId) {
+			peers, description = append(peers, b), description+fmt.Sprintln(b.NodeId, b.Incarnation, isDown(b))
+		}
+	}
+	return peers, description
+}
+
+func isDown(b *pb.Broker) bool {
+	return b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_STOPPING
+}
+
+// stamp replaces this node's stamp. If two copies of the cluster do that at once, at least one of them
+// finds the other's stamp afterwards. While some broker runs an older release, the metadata can't know
+// stamps, and they have the number 0.
+func (a *Archive) stamp(ctx context.Context, state *metadata.State) error {
+	node, known := a.control.Node, metadata.StampOf(state.Cluster(), a.control.Node)
+	a.stamping.token = cmp.Or(a.stamping.token, rand.Uint64())
+	s := &pb.ArchiveStamp{NodeId: node, Token: a.stamping.token}
+	if known.GetToken() == s.Token {
+		s = known
+	} else if link.AllHave(state, metadata.FeatureCopies) {
+		s.Number = known.GetNumber() + 1
+		c := &pb.StampArchive{Stamp: s, Incarnation: a.incarnation, Location: a.cfg.Location}
+		if err := a.propose(ctx, &pb.Command{Op: &pb.Command_StampArchive{StampArchive: c}}); err != nil {
+			return postponed("the metadata has not recorded its stamp: " + err.Error())
+		}
+	}
+	key := stampKey(state.Cluster().GetId(), s)
+	if err := a.put(ctx, key, []byte(stampText)); err != nil {
+		return err
+	}
+	a.stamping = stamping{key: key, at: time.Now()}
+	keys, err := a.survey(ctx)
+	for _, old := range keys {
+		if _, s := parseStamp(old); old != key && s.NodeId == node {
+			if err := a.delete(ctx, old); err != nil {
+				a.fail(&a.sweepFailure, err)
+				break
+			}
+		}
+	}
+	return err
+}
+
+// ask returns nil if another broker can read this node's stamp, or is down.
+func (a *Archive) ask(ctx context.Context, state *metadata.State, b *pb.Broker) error {
+	if b.FeatureLevel < metadata.FeatureCopies {
+		if isDown(b) || a.cfg.Location == state.Cluster().GetArchive().GetLocation() {
+			return nil
+		}
+		return postponed(fmt.Sprintf("the archive has moved, and the older release of broker %s does not report its location", b.NodeId))
+	}
+	timeout := askTimeout
+	if isDown(b) {
+		timeout = fencedTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var answer *pb.FindStampResponse
+	conn, err := a.control.Conns.To(ctx, b.NodeId, b.GrpcAddress)
+	if err == nil {
+		answer, err = pb.NewDataClient(conn).FindStamp(ctx, &pb.FindStampRequest{Key: a.stamping.key})
+	}
+	switch {
+	case err != nil && !isDown(b):
+		return postponed(fmt.Sprintf("broker %s has not confirmed that it has the same archive", b.NodeId))
+	case answer.GetProblem() != "":
+		return fmt.Errorf("broker %s, with --archive %q, can't read what broker %s writes to %q, so records stay on the disks: give all brokers the same --archive, and not copies of it (%s)",
+			b.NodeId, answer.Location, a.control.Node, a.cfg.Location, answer.Problem)
+	}
+	return nil
+}
+
+// FindStamp reads another broker's stamp from this node's bucket.
+func (a *Archive) FindStamp(ctx context.Context, key string) *pb.FindStampResponse {
+	answer := &pb.FindStampResponse{Location: a.cfg.Location}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout/2)
+	defer cancel()
+	if cluster, _ := parseStamp(key); cluster != a.control.Meta.State().Cluster().GetId() {
+		answer.Problem = "the key is not a stamp of this cluster"
+	} else if a.cfg.Bucket == nil {
+		answer.Problem = "it has no archive"
+	} else if _, err := a.cfg.Bucket.Get(ctx, key); err != nil {
+		answer.Problem = err.Error()
+	}
+	return answer
+}
+
+var errCopy = errors.New("a copy of this cluster's disks has written to the archive, or the cluster has gone back in time")
+
+// survey returns the keys of this cluster's stamps. If the metadata does not know one of them, survey
+// returns errCopy, and stores an objection, which stops the deletions of the stamp's writer (T4).
+func (a *Archive) survey(ctx context.Context) (keys []string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	objects, err := a.cfg.Bucket.List(ctx, stampsDir)
+	if err != nil {
+		return nil, err
+	}
+	cluster := a.control.Meta.State().Cluster()
+	dir := stampsDir + cluster.GetId() + "/"
+	objection, objected := dir+objectionName, false
+	var others []string
+	for _, o := range objects {
+		switch id, _ := parseStamp(o.Key); {
+		case id == cluster.GetId():
+			keys = append(keys, o.Key)
+		case o.Key == objection:
+			objected = true
+		case id != "" && time.Since(o.Modified) < 2*stampEvery && o.Modified.UnixMilli() > cluster.GetRefoundedMs():
+			others = append(others, id)
+		}
+	}
+	slices.Sort(others)
+	a.others.Store(new(slices.Compact(others)))
+	if unknownStamp(cluster, keys) != "" { // this node's metadata may be behind
+		state, err := a.control.Newest(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("can't compare the archive's stamps with the metadata: %w", err)
+		}
+		if key := unknownStamp(state.Cluster(), keys); key != "" {
+			_ = a.put(ctx, objection, []byte(objectionText)) // the next round repeats it
+			return nil, fmt.Errorf("%w: the metadata does not know %s. This cluster neither uploads nor deletes. If it is the copy, stop it. Otherwise stop the copy, and then delete the objects below %s",
+				errCopy, strings.TrimPrefix(key, dir), dir)
+		}
+	}
+	if objected {
+		a.fail(&a.rival, errors.New("a copy of this cluster's disks runs with the same archive, so no chunk is deleted: stop the copy"))
+		if a.control.Meta.IsLeader() { // only the raft leader deletes chunks, and it has seen the objection now
+			_ = a.delete(ctx, objection) // the next round repeats it
+		}
+	}
+	return keys, nil
+}
+
+// unknownStamp returns the key of a stamp that the metadata has not announced, or "".
+func unknownStamp(cluster *pb.ClusterInfo, keys []string) string {
+	for _, key := range keys {
+		_, s := parseStamp(key)
+		known := metadata.StampOf(cluster, s.NodeId)
+		if s.Number > known.GetNumber() || s.Number != 0 && s.Number == known.GetNumber() && s.Token != known.Token {
+			return key
+		}
+	}
+	return ""
+}

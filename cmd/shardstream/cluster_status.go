@@ -112,12 +112,20 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 	fmt.Fprintf(w, "\nmetadata: leader %s, term %d, voters %s%s\n", dash(r.Raft.Leader), r.Raft.Term, dash(strings.Join(r.Raft.Voters, ", ")), nonvoters(r.Raft.Nonvoters))
 	fmt.Fprintf(w, "tls:      %s\n", tlsSummary(r.Nodes))
 	if r.Archive != "" {
-		fmt.Fprintf(w, "archive:  %s\n", r.Archive)
+		fmt.Fprintf(w, "archive:  %s; needs %s of earlier clusters\n", r.Archive, cmp.Or(strings.Join(r.EarlierChunks, " and "), "no chunks"))
 	}
 	fmt.Fprintf(w, "shards:   %d of %s; %d offline, %d below min-in-sync, %d under-replicated\n\n", r.Shards.Total,
 		text.Plural(r.Streams, "stream"), r.Shards.Offline, r.Shards.BelowMinInSync, r.Shards.UnderReplicated)
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "NODE\tSTATE\tANSWERS\tRAFT\tLEADS\tIN SYNC\tREPLICAS\tDISK FREE\tUP\tZONE\tADDRESS\tVERSION")
+	// endRow adds the last column, which only a cluster with an archive has.
+	endRow := func(archive string) {
+		if r.Archive != "" {
+			fmt.Fprint(table, "\t", archive)
+		}
+		fmt.Fprintln(table)
+	}
+	fmt.Fprint(table, "NODE\tSTATE\tANSWERS\tRAFT\tLEADS\tIN SYNC\tREPLICAS\tDISK FREE\tUP\tZONE\tADDRESS\tVERSION")
+	endRow("ARCHIVE")
 	for _, n := range r.Nodes {
 		answers, free, up := "yes", text.Bytes(max(0, n.DiskFree)), age(n.StartedMs)
 		if !n.Reachable {
@@ -126,8 +134,9 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 		if n.Maintenance {
 			n.State += ", maintenance"
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\t%s\t%s\t%s\n", n.Node, n.State, answers, dash(n.RaftRole),
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\t%s\t%s\t%s", n.Node, n.State, answers, dash(n.RaftRole),
 			n.Leads, n.InSync, n.Replicas, free, up, dash(n.Zone), dash(n.Address), dash(n.Version))
+		endRow(dash(n.Archive))
 	}
 	return table.Flush()
 }

@@ -57,6 +57,7 @@ type cli struct {
 	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`
 	Stream     streamCmd     `cmd:"" help:"List, protect and undelete streams, and show where their shards are."`
 	Consumers  consumersCmd  `cmd:"" help:"Show how far consumers are behind, and rewind them."`
+	Archive    archiveCmd    `cmd:"" help:"Check the archive, and give up its lost chunks."`
 	Backup     backupCmd     `cmd:"" help:"Copy a running cluster to a directory or an S3 bucket."`
 	Restore    restoreCmd    `cmd:"" help:"Create the data directories of a new cluster from a backup."`
 	Certs      certsCmd      `cmd:"" help:"Create and renew the certificates of a cluster."`

@@ -1,6 +1,10 @@
 package health
 
 import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -13,6 +17,8 @@ func (x *examiner) archive(name string, s *pb.ArchiveStatus) {
 	if s.GetProblem() != "" {
 		x.find(Warning, "repair the bucket or the broker's flags; meanwhile, disks can fill up and readers of archived records can wait",
 			"the archive fails at %s: %s", name, s.Problem)
+	} else if s.GetWaiting() != "" {
+		x.find(Note, "if this lasts, look at the free disk space", "%s postpones its uploads to the archive: %s", name, s.Waiting)
 	} else if behind := time.Duration(s.GetBehindMs()) * time.Millisecond; behind > maxArchiveDelay {
 		x.find(Note, "if this does not shrink, look at the speed of the bucket and the network", "%s is %v behind with its uploads to the archive", name, behind.Round(time.Minute))
 	}
@@ -20,7 +26,66 @@ func (x *examiner) archive(name string, s *pb.ArchiveStatus) {
 
 // archives reports the problems of the brokers with the archive.
 func (x *examiner) archives() {
+	var others []string
+	shared := true
 	for _, b := range x.v.Meta.Brokers {
-		x.archive("broker "+b.NodeId, x.v.Nodes[b.NodeId].Status.GetArchive())
+		s := x.v.Nodes[b.NodeId].Status.GetArchive()
+		x.archive("broker "+b.NodeId, s)
+		others, shared = append(others, s.GetOtherClusters()...), shared && (s.GetLocation() == "" || s.Shared)
 	}
+	if locations, nodes := x.v.archiveLocations(); len(locations) > 1 {
+		for i, l := range locations {
+			locations[i] = fmt.Sprintf("%s at %s", strings.Join(nodes[l], ", "), l)
+		}
+		if list := strings.Join(locations, "; "); shared {
+			x.find(Note, "", "the brokers reach the same archive by different names: %s", list)
+		} else {
+			x.find(Warning, "give all brokers the same --archive, copy the other locations' objects there, and run `shardstream archive check` before you delete a location",
+				"the brokers have different locations of the archive: %s", list)
+		}
+	}
+	slices.Sort(others)
+	for _, id := range slices.Compact(others) {
+		x.find(Note, "do not delete chunks/"+id+"/ while that cluster runs", "cluster %s has lately written to the archive's location too", id)
+	}
+}
+
+// archiveLocations returns the locations that the brokers report, the most common first, and each location's brokers.
+func (v *View) archiveLocations() (locations []string, nodes map[string][]string) {
+	nodes = make(map[string][]string)
+	for _, b := range v.Meta.Brokers {
+		if l := v.Nodes[b.NodeId].Status.GetArchive().GetLocation(); l != "" {
+			nodes[l] = append(nodes[l], b.NodeId)
+		}
+	}
+	locations = slices.Sorted(maps.Keys(nodes))
+	slices.SortStableFunc(locations, func(a, b string) int { return len(nodes[b]) - len(nodes[a]) })
+	return locations, nodes
+}
+
+// archiveLocation returns the location that most brokers report. Brokers of an older release report
+// none, and the metadata then has the only hint.
+func (v *View) archiveLocation() string {
+	if locations, _ := v.archiveLocations(); len(locations) > 0 {
+		return locations[0]
+	}
+	if a := v.Meta.Cluster.GetArchive(); len(a.GetNodes()) > 0 {
+		return a.Location
+	}
+	return ""
+}
+
+// earlierChunks returns the directories of earlier clusters that some shard still needs, sorted.
+func (v *View) earlierChunks() []string {
+	dirs := make(map[string]bool)
+	for _, s := range v.Meta.ByID {
+		for _, shard := range s.Shards {
+			for _, span := range shard.GetArchive().GetSpans() {
+				if span.ClusterId != v.Meta.Cluster.GetId() {
+					dirs["chunks/"+span.ClusterId+"/"] = true
+				}
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(dirs))
 }

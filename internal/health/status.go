@@ -9,17 +9,19 @@ import (
 
 // Status is what `cluster status --json` prints and the console shows.
 type Status struct {
-	Healthy  bool         `json:"healthy"`
-	Cluster  string       `json:"cluster"`
-	AskedAt  string       `json:"askedAt"`
-	Index    uint64       `json:"metadataIndex"`
-	Raft     RaftStatus   `json:"raft"`
-	Nodes    []NodeStatus `json:"nodes"`
-	Archive  string       `json:"archive,omitempty"` // its location
-	Streams  int          `json:"streams"`
-	Shards   ShardCounts  `json:"shards"`
-	CatchUp  []CatchUp    `json:"catchingUp"`
-	Findings []Finding    `json:"findings"`
+	Healthy bool         `json:"healthy"`
+	Cluster string       `json:"cluster"`
+	AskedAt string       `json:"askedAt"`
+	Index   uint64       `json:"metadataIndex"`
+	Raft    RaftStatus   `json:"raft"`
+	Nodes   []NodeStatus `json:"nodes"`
+	Archive string       `json:"archive,omitempty"` // its location, as most brokers name it
+	// EarlierChunks lists the archive's directories of earlier clusters from which this cluster still reads.
+	EarlierChunks []string    `json:"archiveNeeds,omitempty"`
+	Streams       int         `json:"streams"`
+	Shards        ShardCounts `json:"shards"`
+	CatchUp       []CatchUp   `json:"catchingUp"`
+	Findings      []Finding   `json:"findings"`
 }
 
 type RaftStatus struct {
@@ -50,6 +52,7 @@ type NodeStatus struct {
 
 	Maintenance bool    `json:"maintenance,omitempty"`
 	FsyncMs     float64 `json:"fsyncMs,omitempty"` // median of the recent syncs
+	Archive     string  `json:"archive,omitempty"` // its --archive
 }
 
 // StatusOf combines a view and its diagnosis.
@@ -60,9 +63,7 @@ func StatusOf(v *View, h *Report) Status {
 		Raft: RaftStatus{Leader: raft.Leader, Term: raft.Term, Voters: []string{}, Nonvoters: []string{}}, Nodes: []NodeStatus{},
 		Streams: len(v.Meta.Names), Shards: h.Shards, CatchUp: append([]CatchUp{}, h.CatchUp...), Findings: append([]Finding{}, h.Findings...),
 	}
-	if a := v.Meta.Cluster.GetArchive(); len(a.GetNodes()) > 0 {
-		r.Archive = a.Location
-	}
+	r.Archive, r.EarlierChunks = v.archiveLocation(), v.earlierChunks()
 	for _, s := range raft.Servers {
 		if s.Voter {
 			r.Raft.Voters = append(r.Raft.Voters, s.NodeId)
@@ -84,7 +85,7 @@ func StatusOf(v *View, h *Report) Status {
 			Leads: leads[b.NodeId], Replicas: replicas[b.NodeId], InSync: inSync[b.NodeId],
 			DiskFree: n.Status.GetDiskFree(), Applied: n.Status.GetRaft().GetAppliedIndex(), Version: n.Status.GetVersion(), StartedMs: n.Status.GetStartedMs(),
 			TLS: n.Status.GetTlsMode(), ExpiryMs: n.Status.GetCertificateExpiryMs(), Maintenance: b.Maintenance,
-			FsyncMs: float64(n.Status.GetFsyncNs()/1000) / 1000,
+			FsyncMs: float64(n.Status.GetFsyncNs()/1000) / 1000, Archive: n.Status.GetArchive().GetLocation(),
 		})
 	}
 	return r

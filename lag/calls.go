@@ -163,7 +163,7 @@ func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*
 type probe struct {
 	query  pb.ProgressQuery
 	answer *pb.ShardProgress
-	nowMs  int64
+	nowMs  int64 // 0 if no leader has answered
 }
 
 type probes map[*pb.Shard]*probe
@@ -191,10 +191,15 @@ func (p *probe) contradicts(sample *Shard) bool {
 	return r.Offset >= p.answer.Start && !r.Estimated && r.ArrivalMs/1000 != sample.afterMs/1000
 }
 
-// ask sets the answer of each probe. A silent node affects only its own shards.
+// ask sets the answer of each probe. A silent node affects only its own shards. The answer for a
+// shard that was closed without a record has no readers.
 func (c Cluster) ask(ctx context.Context, all probes, consumer string) {
 	byNode := make(map[string][]*probe)
 	for shard, p := range all {
+		if metadata.IsClosedEmpty(shard) {
+			p.answer = &pb.ShardProgress{}
+			continue
+		}
 		node := metadata.LeaderNode(shard)
 		byNode[node] = append(byNode[node], p)
 	}

@@ -70,6 +70,8 @@ type Consumer struct {
 	// sample is a shard whose checkpoint must match its record, or nil. It is set if the stream was
 	// inferred, because a deleted stream may have had the same second of creation.
 	sample *Shard
+	// lost becomes the Problem, unless there is another one. It does not prevent a rewind, which is its remedy.
+	lost string
 }
 
 // Shard is the state of a consumer in one shard.
@@ -85,6 +87,7 @@ type Shard struct {
 	next    uint64 // the offset of the first unfinished record
 	afterMs int64  // that record did not arrive before this time
 	reader  int    // index in the shard's ProgressQuery.Offsets
+	lost    bool   // see shardLease.isLost
 }
 
 // State is what is known about a consumer's position in a shard.
@@ -218,18 +221,26 @@ func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only s
 			n.Shards = complete(s, subscribed[s][n.Name], false)
 		}
 		for i := range n.Shards {
-			n.setLag(&n.Shards[i], probes[s.Shards[n.Shards[i].Number]])
+			shard := s.Shards[n.Shards[i].Number]
+			n.setLag(&n.Shards[i], shard, probes[shard])
 		}
 	}
 }
 
-func (n *Consumer) setLag(row *Shard, p *probe) {
+func (n *Consumer) setLag(row *Shard, shard *pb.Shard, p *probe) {
 	switch {
 	case row.Lag != nil:
 	case row.State == Finished || row.State == Latest:
 		row.Lag = &Lag{}
 	case p.answer.Problem != "":
 		n.Problem = fmt.Sprintf("shard %d is unreadable: %s", row.Number, p.answer.Problem)
+	case row.lost || row.next > p.answer.HighWatermark && slices.ContainsFunc(shard.Recoveries, func(r *pb.Recovery) bool { return endsBelow(r, row.next) }):
+		if !row.lost && shard.State == pb.ShardState_SHARD_STATE_SEALING { // the shard ends before the checkpoint
+			row.Lag = &Lag{}
+		} else {
+			n.lost = fmt.Sprintf("a recovery has given up the record of its checkpoint in shard %d, so it skips new records: "+
+				"stop it, and rewind it to a time before the loss", row.Number)
+		}
 	case row.State == Foreign || row.next > p.answer.HighWatermark || row == n.sample && p.contradicts(row):
 		row.State, n.Problem = Foreign, foreignProblem(row.Number, n.Stream)
 	case p.answer.Start == p.answer.HighWatermark:
@@ -262,7 +273,7 @@ func (n *Consumer) sum() {
 			total.Seconds, total.Estimated = row.Lag.Seconds, row.Lag.Estimated
 		}
 	}
-	if !located && n.UnknownShards > 0 {
+	if n.Problem = cmp.Or(n.Problem, n.lost); !located && n.UnknownShards > 0 {
 		n.Problem = cmp.Or(n.Problem, NoPosition)
 	}
 	if n.Workers = len(owners); n.Problem == "" {

@@ -57,6 +57,21 @@ func (l shardLease) fits(s *metadata.Stream) bool {
 	return !l.hasSequence() || l.sequence.Shard == l.shard && l.sequence.Created == metadata.CreatedSecond(shard)
 }
 
+// isLost reports whether a recovery has given up the checkpoint's record, and new records take its
+// offset. The consumer would skip these records.
+func (l shardLease) isLost(s *pb.Shard) bool {
+	return !l.sequence.Behind && slices.ContainsFunc(s.Recoveries, func(r *pb.Recovery) bool {
+		reused := s.State == pb.ShardState_SHARD_STATE_OPEN || s.FinalOffset > r.Start
+		// A new record's arrival time can be a second behind the cluster's time.
+		return reused && endsBelow(r, l.sequence.Counter) && l.sequence.Arrival+1 < r.AtMs/1000
+	})
+}
+
+// endsBelow reports whether a recovery or a restore has chosen a copy that ended below an offset.
+func endsBelow(r *pb.Recovery, offset uint64) bool {
+	return r.BehindEnd && r.ReplicaId != 0 && r.Start < offset
+}
+
 // rows returns a Shard without a Lag for each lease.
 func (a *application) rows() []Shard {
 	rows := make([]Shard, len(a.leases))
@@ -66,6 +81,8 @@ func (a *application) rows() []Shard {
 		case a.stream == nil:
 		case !l.fits(a.stream):
 			row.State = Foreign
+		case l.isLost(a.stream.Shards[l.shard]):
+			row.State, row.next, row.lost = Started, l.sequence.Counter, true
 		case l.checkpoint == shardEnd || l.hasSequence() && isEnd(a.stream.Shards[l.shard], l.sequence.Counter):
 			row.State = Finished
 		case l.checkpoint == trimHorizon:

@@ -62,7 +62,7 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.
 			if p.answer.Problem != "" {
 				return nil, fmt.Errorf("shard %d is unreadable: %s", shard.Number, p.answer.Problem)
 			}
-			if to != ToLatest && int64(to) > p.nowMs {
+			if to != ToLatest && p.nowMs != 0 && int64(to) > p.nowMs {
 				return nil, fmt.Errorf("%s is in the future: to skip all records, rewind to latest", time.UnixMilli(int64(to)).UTC().Format(time.RFC3339))
 			}
 		}
@@ -106,6 +106,8 @@ func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Dura
 //   - It reads a child at once if the parent has no lease.
 //   - It does not pass a merge if only one parent has a lease.
 //   - It deletes a finished parent's lease unless a child is still at TRIM_HORIZON.
+//   - It waits only for a shard's own parents. So a passing shard must stay unfinished as long as its
+//     parent, although it has no records.
 func (a *application) plan(oldest, targets probes) (steps []Step) {
 	leases, rows := make(map[uint32]shardLease), make(map[uint32]Shard)
 	for _, l := range a.leases {

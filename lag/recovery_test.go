@@ -1,0 +1,95 @@
+package lag
+
+import (
+	"fmt"
+	"testing"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// newRestoredWorld returns a world in which the shards 1 and 2 of orders are passing shards.
+func newRestoredWorld(t *testing.T) *world {
+	w := newWorld(t)
+	for _, shard := range w.Meta.ByName["orders"].Shards[1:3] {
+		shard.Replicas, shard.FinalOffset = nil, 0
+	}
+	return w
+}
+
+func TestLagAcrossPassingShards(t *testing.T) {
+	for want, lease := range map[string]*pb.Item{
+		": 16 in 96s started unread unread unread":      kcl(0, after(0, 4)),
+		": 10 in 70s finished unread unread unread":     kcl(0, after(0, 12)), // the restore has cut the shard
+		": 10 in 70s finished finished finished unread": kcl(3, trimHorizon),
+		": 1 in 61s finished finished finished started": kcl(3, after(3, 9)),
+	} {
+		w := newRestoredWorld(t)
+		w.put("app", KCL, "orders", lease)
+		w.expect(Filter{}, want)
+	}
+	w := newRestoredWorld(t)
+	w.Meta.ByName["orders"].Consumers, w.subscriptions = []*pb.Consumer{{Name: "c0"}}, map[uint32][]uint64{0: {4}}
+	w.expect(Filter{}, ": 16 in 96s")
+}
+
+// TestRewindAcrossPassingShards checks that a passing shard is finished exactly if its parent is.
+// Otherwise the KCL would read shard 3 before shard 0, or never.
+func TestRewindAcrossPassingShards(t *testing.T) {
+	at := func(shard uint32, next stream.Offset) string {
+		return stream.ContinuationSequence(shard, 1, next, 1).String()
+	}
+	for to, want := range map[Target][]string{
+		ToTrimHorizon: {at(0, 0), trimHorizon, trimHorizon, trimHorizon},
+		5_000:         {at(0, 5), trimHorizon, trimHorizon, trimHorizon},
+		20_000:        {shardEnd, shardEnd, shardEnd, at(3, 0)},
+		ToLatest:      {shardEnd, shardEnd, shardEnd, at(3, 10)},
+	} {
+		w := newRestoredWorld(t)
+		w.put("app", KCL, "", kcl(0, after(0, 4)))
+		steps, err := w.PlanRewind(t.Context(), Filter{Name: "app"}, to, 0)
+		var got []string
+		for _, s := range steps {
+			got = append(got, s.To)
+		}
+		if err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("to %d: got %v, %v; want %v", to, got, err, want)
+		}
+	}
+}
+
+// TestCheckpointInLostRecords has a recovery that gave up the records of shard 3 from offset 5 on.
+// The shard has since used these offsets again.
+func TestCheckpointInLostRecords(t *testing.T) {
+	const lost = "a recovery has given up the record of its checkpoint in shard 3"
+	for name, c := range map[string]struct {
+		checkpoint stream.SequenceNumber
+		state      pb.ShardState
+		want       string
+	}{
+		"a surviving record":        {after(3, 5), pb.ShardState_SHARD_STATE_OPEN, ": 5 in"},
+		"a new record":              {after(3, 7), pb.ShardState_SHARD_STATE_OPEN, ": 3 in"},
+		"after a rewind":            {stream.ContinuationSequence(3, 1, 7, 1), pb.ShardState_SHARD_STATE_OPEN, ": 3 in"},
+		"an offset that is in use":  {stream.RecordSequence(3, 1, 6, 33), pb.ShardState_SHARD_STATE_OPEN, lost},
+		"after the end":             {stream.RecordSequence(3, 1, 20, 33), pb.ShardState_SHARD_STATE_OPEN, lost},
+		"a position after the end":  {stream.ContinuationSequence(3, 1, 20, 1), pb.ShardState_SHARD_STATE_OPEN, lost},
+		"a shard that is to close":  {stream.RecordSequence(3, 1, 20, 33), pb.ShardState_SHARD_STATE_SEALING, ": 0 in"},
+		"a shard that closed later": {stream.RecordSequence(3, 1, 20, 33), pb.ShardState_SHARD_STATE_CLOSED, lost},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			shard := w.Meta.ByName["orders"].Shards[3]
+			shard.State, shard.FinalOffset, shard.Recoveries = c.state, 10, []*pb.Recovery{{AtMs: 35_000, ReplicaId: 1, Start: 5, BehindEnd: true}}
+			if c.state == pb.ShardState_SHARD_STATE_SEALING { // as after a restore
+				shard.Recoveries[0].Start = 10
+			}
+			w.put("app", KCL, "", kcl(3, c.checkpoint))
+			w.expect(Filter{}, c.want)
+			steps, err := w.PlanRewind(t.Context(), Filter{Name: "app"}, 35_000, 0)
+			if err != nil || w.Rewind(t.Context(), steps) != nil {
+				t.Fatal(err)
+			}
+			w.expect(Filter{}, ": 5 in")
+		})
+	}
+}

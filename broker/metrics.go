@@ -35,7 +35,7 @@ var metrics = []struct {
 	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},
 	{"shardstream_damaged_ranges", "Ranges of stored records that failed their checksum and await `shardstream cluster recover`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.records.Damage())) }},
 	{"shardstream_shards_leading", "Shards that this node leads.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Leading()) }},
-	{"shardstream_shards_offline", "Shards of the cluster that have no leader.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.leaderless) }},
+	{"shardstream_shards_offline", "Shards of the cluster that need a leader and have none, including closed shards.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.leaderless) }},
 	{"shardstream_shards_below_min_in_sync", "Shards of the cluster with fewer live in-sync replicas than puts need. Their puts wait.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.belowFloor) }},
 	{"shardstream_shards_under_replicated", "Shards of the cluster with fewer in-sync replicas than wanted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.under) }},
 	{"shardstream_catch_up_remaining_bytes", "About how many bytes the followers of this node's shards are behind.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Remaining()) }},
@@ -80,10 +80,10 @@ func countShards(state *metadata.State) (f shardCounts) {
 	for _, s := range state.Streams() {
 		for _, shard := range state.Shards(s.Id) {
 			f.epochs += int(shard.Epoch)
+			f.leaderless += toInt(metadata.IsOffline(shard) && s.Status != pb.StreamStatus_STREAM_STATUS_DELETING)
 			if shard.State != pb.ShardState_SHARD_STATE_OPEN && shard.State != pb.ShardState_SHARD_STATE_SEALING {
 				continue
 			}
-			f.leaderless += toInt(shard.Leader == 0)
 			f.belowFloor += toInt(metadata.LiveInSync(shard, live) < int(shard.MinInSync))
 			f.under += toInt(metadata.IsUnderReplicated(shard, live))
 		}

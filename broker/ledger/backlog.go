@@ -3,6 +3,7 @@ package ledger
 import (
 	"github.com/google/btree"
 
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -19,7 +20,7 @@ type shardSnapshot struct {
 	number uint32
 	runs   *btree.BTreeG[*run]
 	mark   *pb.Mark
-	served bool
+	known  bool // the shard's end is known
 }
 
 // Snapshot returns the current state without copying its runs. It fails during the replay, and
@@ -30,9 +31,9 @@ func (l *Leader) Snapshot() (Snapshot, error) {
 	}
 	s := Snapshot{now: l.now, full: l.roomForFresh() == 0}
 	for _, meta := range l.cfg.Shards {
-		if meta.State != pb.ShardState_SHARD_STATE_EXPIRED && meta.State != pb.ShardState_SHARD_STATE_CREATING {
+		if metadata.IsListed(meta) {
 			h := l.shard(meta.Number)
-			s.shards = append(s.shards, shardSnapshot{h.number, h.runs.Clone(), h.mark, h.served()})
+			s.shards = append(s.shards, shardSnapshot{h.number, h.runs.Clone(), h.mark, h.served() || metadata.IsClosedEmpty(meta)})
 		}
 	}
 	return s, nil
@@ -42,7 +43,7 @@ func (l *Leader) Snapshot() (Snapshot, error) {
 func (s Snapshot) Backlog() *pb.Backlog {
 	b := &pb.Backlog{Total: &pb.BacklogFigures{}}
 	for _, h := range s.shards {
-		of := &pb.ShardBacklog{Shard: h.number, Figures: &pb.BacklogFigures{Incomplete: !h.served}}
+		of := &pb.ShardBacklog{Shard: h.number, Figures: &pb.BacklogFigures{Incomplete: !h.known}}
 		h.runs.Ascend(func(r *run) bool {
 			to, oldest := r.to, &of.OldestOffset
 			switch r.phase {
@@ -63,7 +64,7 @@ func (s Snapshot) Backlog() *pb.Backlog {
 			return true
 		})
 		b.Shards = append(b.Shards, of)
-		b.Total.Incomplete = b.Total.Incomplete || !h.served
+		b.Total.Incomplete = b.Total.Incomplete || !h.known
 	}
 	return b
 }

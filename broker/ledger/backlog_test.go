@@ -51,3 +51,13 @@ func TestBacklog(t *testing.T) {
 		t.Error("a leader reports a backlog before its replay")
 	}
 }
+
+func TestBacklogNeedsNoLeaderOfAPassingShard(t *testing.T) {
+	r := newRig(t, DefaultLimits, 4)
+	r.SetMetadata(r.cfg.Queue, []*pb.Shard{r.cfg.Shards[0], {Number: 1, State: pb.ShardState_SHARD_STATE_CLOSED}})
+	r.pass(0)
+	s, err := r.Snapshot()
+	if got := s.Backlog().Total; err != nil || got.Incomplete || got.Visible != 4 {
+		t.Errorf("got %v, %v", got, err)
+	}
+}

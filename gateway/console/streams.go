@@ -115,7 +115,7 @@ func mapShards(v *metadata.Stream, withNodes bool) []mapShard {
 		keys := metadata.HashRange(s)
 		shard := mapShard{
 			Number: s.Number, Start: keys.Start.String(), End: keys.End.String(), Parents: s.Parents,
-			CreatedMs: s.CreatedMs, ClosedMs: s.ClosedMs, Offline: s.Leader == 0,
+			CreatedMs: s.CreatedMs, ClosedMs: s.ClosedMs, Offline: metadata.IsOffline(s),
 		}
 		if withNodes {
 			shard.setNodes(s)

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/broker/ledger"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -22,15 +23,16 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descReceived     = desc("shardstream_queue_received_records_total", "Records that the queue leader has granted to receives.", "path")
-	descAcknowledged = desc("shardstream_queue_acknowledged_records_total", "Successful acknowledgements, including repeated ones.", "path")
-	descEmpty        = desc("shardstream_queue_empty_receives_total", "Receives whose wait ended without a record.", "path")
-	descRestored     = desc("shardstream_queue_restored_records_total", "Successful restores of dead letters, including repeated ones.")
-	descVisible      = desc("shardstream_queue_visible_records", "Records that wait for a receive.", "path")
-	descInFlight     = desc("shardstream_queue_in_flight_records", "Received records whose visibility timeout is running.", "path")
-	descOldest       = desc("shardstream_queue_oldest_record_seconds", "Age of the oldest record that is neither acknowledged nor a dead letter; 0 if there is none.")
-	descRetention    = desc("shardstream_queue_retention_seconds", "Age at which the records of the queue's stream expire.")
-	descHeldBack     = desc("shardstream_queue_held_back", "1 while new records wait because too many records are unacknowledged or dead letters.")
+	descReceived      = desc("shardstream_queue_received_records_total", "Records that the queue leader has granted to receives.", "path")
+	descAcknowledged  = desc("shardstream_queue_acknowledged_records_total", "Successful acknowledgements, including repeated ones.", "path")
+	descEmpty         = desc("shardstream_queue_empty_receives_total", "Receives whose wait ended without a record.", "path")
+	descRestored      = desc("shardstream_queue_restored_records_total", "Successful restores of dead letters, including repeated ones.")
+	descVisible       = desc("shardstream_queue_visible_records", "Records that wait for a receive.", "path")
+	descInFlight      = desc("shardstream_queue_in_flight_records", "Received records whose visibility timeout is running.", "path")
+	descOldest        = desc("shardstream_queue_oldest_record_seconds", "Age of the oldest record that is neither acknowledged nor a dead letter; 0 if there is none.")
+	descRetention     = desc("shardstream_queue_retention_seconds", "Retention period of the queue's stream.")
+	descRetentionUsed = desc("shardstream_queue_retention_used_ratio", "Share of the retention that the oldest record has used up; it expires at 1. Outages do not count.")
+	descHeldBack      = desc("shardstream_queue_held_back", "1 while new records wait because too many records are unacknowledged or dead letters.")
 )
 
 // counters count the successful calls of one path, since this node became the queue leader.
@@ -57,7 +59,7 @@ func (q *queue) count(c *ledger.Call) {
 
 // Describe implements prometheus.Collector.
 func (s *Service) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descReceived, descAcknowledged, descEmpty, descRestored, descVisible, descInFlight, descOldest, descRetention, descHeldBack} {
+	for _, d := range []*prometheus.Desc{descReceived, descAcknowledged, descEmpty, descRestored, descVisible, descInFlight, descOldest, descRetention, descRetentionUsed, descHeldBack} {
 		out <- d
 	}
 }
@@ -78,14 +80,14 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 		measuring.Go(func() {
 			defer func() { <-slots }()
 			if b, err := s.measure(ctx, q); err == nil {
-				q.export(out, source, settings.Name, b)
+				q.export(out, state.Cluster(), source, settings.Name, b)
 			}
 		})
 	}
 	measuring.Wait()
 }
 
-func (q *queue) export(out chan<- prometheus.Metric, source *pb.Stream, name string, b *pb.Backlog) {
+func (q *queue) export(out chan<- prometheus.Metric, cluster *pb.ClusterInfo, source *pb.Stream, name string, b *pb.Backlog) {
 	const counter, gauge = prometheus.CounterValue, prometheus.GaugeValue
 	send := func(d *prometheus.Desc, kind prometheus.ValueType, n uint64, path ...string) {
 		out <- prometheus.MustNewConstMetric(d, kind, float64(n), append([]string{source.Name, name}, path...)...)
@@ -103,6 +105,8 @@ func (q *queue) export(out chan<- prometheus.Metric, source *pb.Stream, name str
 	send(descRetention, gauge, uint64(source.RetentionHours)*3600)
 	if b.Total.OldestAgeMs > 0 || !b.Total.Incomplete { // an unknown age must not look like an empty queue
 		send(descOldest, gauge, uint64(b.Total.OldestAgeMs/1000))
+		used := metadata.RetentionUsed(cluster, source, b.Total.OldestAgeMs, q.service.control.Clock.ArrivalMs())
+		out <- prometheus.MustNewConstMetric(descRetentionUsed, gauge, used, source.Name, name)
 	}
 	var heldBack uint64
 	if b.HeldBack {

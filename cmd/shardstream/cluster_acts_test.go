@@ -133,7 +133,8 @@ func TestClusterRecover(t *testing.T) {
 	v := healthtest.LostShard()
 	at := serveView(t, v)["node-1"]
 	code, out, errs := runCLI(t, "7\n", "cluster", "recover", "--broker", at.address)
-	if code != exitFailure || !strings.Contains(out, "at most 10 records") || !strings.Contains(errs, "not confirmed, nothing was changed") || len(at.proposed) != 0 {
+	if code != exitFailure || !strings.Contains(out, "up to 10 of those that can be counted") || !strings.Contains(out, "10 records, and any that only lost disks had,") ||
+		!strings.Contains(errs, "not confirmed, nothing was changed") || len(at.proposed) != 0 {
 		t.Errorf("status %d, %d commands:\n%s%s", code, len(at.proposed), out, errs)
 	}
 	code, out, errs = runCLI(t, "10\n", "cluster", "recover", "--broker", at.address, "--by", "op")
@@ -148,5 +149,14 @@ func TestClusterRecover(t *testing.T) {
 	code, _, errs = runCLI(t, "", "cluster", "recover", "--broker", at.address, "--yes")
 	if code != exitUsage || !strings.Contains(errs, "--accept-loss") {
 		t.Errorf("status %d: %s", code, errs)
+	}
+}
+
+func TestRecoverCountsAMissingShareOfARestore(t *testing.T) {
+	at := serveView(t, healthtest.MissingShare())["node-1"]
+	code, out, errs := runCLI(t, "", "cluster", "recover", "--broker", at.address, "--accept-loss", "0")
+	if code != exitFailure || len(at.proposed) != 0 || !strings.Contains(errs, "gives up 50 records for good") ||
+		!strings.Contains(out, "at most 50 records") || !strings.Contains(out, "--cluster-id cluster-1") {
+		t.Errorf("status %d, %d commands:\n%s%s", code, len(at.proposed), out, errs)
 	}
 }

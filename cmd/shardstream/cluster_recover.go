@@ -46,6 +46,8 @@ trash/ in their data directories.
 If the metadata has lost its majority, as when two of three disks are lost, recover first shows what each disk has. Once
 you confirm, the surviving brokers form a new majority. Then start the other brokers with empty data directories.
 
+If a broker lacks its share of a restore, restore that broker again first. Then recover loses nothing.
+
 Records that you give up are lost for good, so first copy the disks if the data matters.
 
 Examples:
@@ -124,7 +126,7 @@ func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
 		for _, d := range report.Damage {
 			records += d.Records
 		}
-		if err := confirm(e, records); err != nil {
+		if err := confirm(e, records, ""); err != nil {
 			return err
 		}
 	}
@@ -143,8 +145,9 @@ func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
 }
 
 // confirm makes the operator type the number of records, so that nobody confirms by accident.
-func confirm(e *env, records uint64) error {
-	fmt.Fprintf(e.stdout, "\nThis gives up %s for good. Type %d to confirm: ", text.Plural(records, "record"), records)
+// more describes records that the number omits.
+func confirm(e *env, records uint64, more string) error {
+	fmt.Fprintf(e.stdout, "\nThis gives up %s%s for good. Type %d to confirm: ", text.Plural(records, "record"), more, records)
 	return expectAnswer(e, strconv.FormatUint(records, 10))
 }
 
@@ -246,6 +249,8 @@ type clusterRecovery struct {
 	Shards    []*health.Loss `json:"shards"`
 	Accepting uint64         `json:"acceptLoss"` // the number that --accept-loss must give
 	Recovered []string       `json:"recovered"`
+
+	cluster string
 }
 
 // recoverCluster examines all copies of the shards that can't recover without an operator. Once the
@@ -260,7 +265,7 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 		}
 	}
 	v.AskNodes(e.ctx, &pb.NodeStatusRequest{Replicas: true, OnDisk: true})
-	report := clusterRecovery{Silent: []string{}, Reading: []string{}, Recovered: []string{}}
+	report := clusterRecovery{cluster: v.Meta.Cluster.GetId(), Silent: []string{}, Reading: []string{}, Recovered: []string{}}
 	damage := make(map[string][]*pb.Damage)
 	for _, b := range v.Meta.Brokers {
 		if b.State == pb.BrokerState_BROKER_STATE_GONE {
@@ -279,10 +284,13 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 	}
 	report.Shards = health.Losses(v, damage, c.Gone)
 	var ready []*health.Loss
+	uncounted := ""
 	for _, l := range report.Shards {
 		if l.Recoverable() {
 			ready = append(ready, l)
-			report.Accepting += l.Most
+			if report.Accepting += l.Most; !l.EndKnown {
+				uncounted = ", and any that only lost disks had,"
+			}
 		}
 	}
 	if !c.JSON {
@@ -294,11 +302,11 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 		return c.printJSON(e.stdout, report)
 	}
 	if c.AcceptLoss == nil {
-		if err := confirm(e, report.Accepting); err != nil {
+		if err := confirm(e, report.Accepting, uncounted); err != nil {
 			return err
 		}
 	} else if *c.AcceptLoss != report.Accepting {
-		return fmt.Errorf("--accept-loss %d, but up to %s would be lost; nothing was changed", *c.AcceptLoss, text.Plural(report.Accepting, "record"))
+		return fmt.Errorf("--accept-loss %d, but this gives up %s%s for good; nothing was changed", *c.AcceptLoss, text.Plural(report.Accepting, "record"), uncounted)
 	}
 	acts := actFlags{brokerFlags: c.brokerFlags}
 	for _, l := range ready {
@@ -340,6 +348,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		return err
 	}
 	complete, newest := 0, ""
+	var unrestored []string
 	for _, l := range report.Shards {
 		if len(l.Copies) > 0 {
 			newest = max(newest, l.Copies[0].Last)
@@ -355,8 +364,10 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 				strings.Join(l.Waits, " and on broker "), strings.Join(l.Waits, " --gone "))
 		case len(l.Copies) == 0:
 			fmt.Fprintln(w, ", and no broker that answers has a copy of it")
-		default:
+		case l.EndKnown:
 			fmt.Fprintf(w, ": the best copy certainly lacks %s, and at most %s\n", text.Plural(l.Known, "record"), text.Plural(l.Most, "record"))
+		default:
+			fmt.Fprintf(w, ": the best copy certainly lacks %s, and up to %s of those that can be counted; the shard's end is unknown\n", text.Plural(l.Known, "record"), text.Count(l.Most))
 		}
 		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		for i, c := range l.Copies {
@@ -370,7 +381,13 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		if err := table.Flush(); err != nil {
 			return err
 		}
-		if l.Refounded && l.Recoverable() && !l.Copies[0].WasInSync {
+		if l.SomeExpired {
+			fmt.Fprintln(w, "  Some of these records may have expired already.")
+		}
+		if l.Unrestored != "" && !slices.Contains(unrestored, l.Unrestored) {
+			unrestored = append(unrestored, l.Unrestored)
+		}
+		if l.Refounded && l.Recoverable() && !l.Copies[0].WasInSync && !l.EndKnown {
 			fmt.Fprintln(w, "  The best copy was not in sync. Only the lost disks had the records after its end, so they can't be counted.")
 		}
 		if l.Queue != "" || l.Stream == metadata.LeaseLedger {
@@ -392,8 +409,11 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 	if len(report.Reading) > 0 {
 		fmt.Fprintf(w, "Not all files are read yet by broker %s: there may be more damage.\n", strings.Join(report.Reading, ", "))
 	}
-	if slices.ContainsFunc(report.Shards, (*health.Loss).Recoverable) {
+	if slices.ContainsFunc(report.Shards, func(l *health.Loss) bool { return l.Recoverable() && !l.EndKnown }) {
 		fmt.Fprintln(w, "Records that arrived after the last record of a best copy may have been acknowledged. Records that only lost disks had can't be counted.")
+	}
+	for _, node := range unrestored {
+		fmt.Fprintf(w, "Broker %s lacks its share of the restore. THE BACKUP HAS THESE RECORDS: %s\n", node, health.RestoreAgain(node, report.cluster))
 	}
 	return nil
 }

@@ -70,6 +70,7 @@ func Examine(v *View) *Report {
 	x.nodes()
 	x.certificates()
 	x.limits()
+	x.shares()
 	x.shards()
 	x.barred()
 	x.progress()
@@ -400,26 +401,27 @@ func (x *examiner) shards() {
 	for _, name := range x.v.Meta.AllNames() {
 		s := x.v.Meta.ByName[name]
 		for _, shard := range s.Shards {
-			if len(shard.Replicas) == 0 || s.Status == pb.StreamStatus_STREAM_STATUS_DELETING || shard.State == pb.ShardState_SHARD_STATE_CREATING {
+			isOffline := metadata.IsOffline(shard)
+			if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING || !isOffline && (len(shard.Replicas) == 0 || !metadata.IsListed(shard)) {
 				continue
 			}
-			x.h.Shards.Total++
+			if x.h.Shards.Total++; isOffline {
+				x.h.Shards.Offline++
+			}
 			name := x.v.shardTitle(shard)
 			p, leader, live := x.placeOf(shard), metadata.LeaderNode(shard), metadata.LiveInSync(shard, x.live)
 			switch {
 			case metadata.AwaitsCopy(shard):
-				x.h.Shards.Offline++
 				unfinished.add("finish the recovery: "+RecoverCommand(x.fencedNodes()), name)
 				continue
 			case !metadata.IsFormed(shard): // a recovery has opened the shard
-				x.h.Shards.Offline++
 				unfinished.add("start a second broker, with an empty data directory if its disk is lost", name)
 				continue
-			case leader == "" && len(p.electable) == 0:
-				x.h.Shards.Offline++
+			case missingRestored(shard) != nil: // see shares
+				continue
+			case isOffline && len(p.electable) == 0:
 				lost.add(strings.Join(p.inSync, ", "), name)
-			case leader == "":
-				x.h.Shards.Offline++
+			case isOffline:
 				offline.add(strings.Join(p.electable, ", "), name)
 			case !x.answers[leader]:
 				leaderSilent.add(leader, name)

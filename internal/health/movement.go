@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/internal/text"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -45,7 +46,7 @@ func Drain(v *View, node string) Movement {
 		if mine.Id == shard.Leader {
 			m.Leaders++
 		}
-		if shard.Leader == 0 {
+		if metadata.IsOffline(shard) {
 			offline++
 		}
 		need[shard.ReplicationFactor]++
@@ -98,10 +99,13 @@ func Rebalance(v *View) Movement {
 	var bytes, shards uint64
 	offline, total := 0, 0
 	eachShard(v, func(shard *pb.Shard) {
+		if len(shard.Replicas) == 0 {
+			return
+		}
 		report := leaders[shard.Leader]
 		bytes += report.GetBytes()
 		shards++
-		if shard.Leader == 0 {
+		if metadata.IsOffline(shard) {
 			offline++
 		}
 		for _, r := range shard.Replicas {

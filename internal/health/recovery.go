@@ -20,15 +20,21 @@ type Loss struct {
 	// until the operator declares them all gone.
 	Waits  []string `json:"waitsFor"`
 	Copies []Copy   `json:"copies"` // the best first
-	// Known is the number of committed records that the best copy lacks. Most also counts
-	// records of other copies that may not have been committed. Neither counts records
-	// that only lost disks had.
+	// Known is the number of committed records that the best copy lacks. Most also counts records
+	// that may not have been committed. Neither counts records that only lost disks knew of.
 	Known uint64 `json:"knownLost"`
 	Most  uint64 `json:"lostAtMost"`
+	// EndKnown means that the shard's end is known. Only then is Most an upper bound.
+	EndKnown bool `json:"endKnown"`
+	// SomeExpired means that the counts may include records that have expired.
+	SomeExpired bool `json:"someExpired,omitempty"`
+	// Unrestored names the broker that lacks this shard of its share of a restore. The backup has the records.
+	Unrestored string `json:"unrestored,omitempty"`
 	// Refounded means that the whole cluster is being recovered. Any broker may then have a copy.
 	Refounded bool `json:"refounded,omitempty"`
 
 	shard *pb.Shard
+	end   uint64 // the highest offset that the metadata or a copy knows
 }
 
 // Copy is a copy of a shard on a broker that answers.
@@ -42,13 +48,14 @@ type Copy struct {
 	End       uint64   `json:"end"`
 	Last      string   `json:"lastArrival,omitempty"`
 	Damaged   []uint64 `json:"damaged,omitempty"` // pairs of start and end
-	Lacks     uint64   `json:"lacks"`             // missing records, up to the highest End of any copy
+	Lacks     uint64   `json:"lacks"`             // missing records, up to the highest known end
 	// WasInSync means that the copy had every committed record when the cluster lost its majority.
 	WasInSync bool `json:"wasInSync,omitempty"`
 
 	// Shared is the offset up to which this copy agrees with the copy that has the newest epoch.
 	Shared uint64 `json:"-"`
 
+	lastMs      int64
 	incarnation uint64
 	epochs      []*pb.EpochStart
 	damage      []*pb.Damage
@@ -75,7 +82,7 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 	losses := []*Loss{}
 	copies := copiesOf(v, damage)
 	eachShard(v, func(s *pb.Shard) {
-		if s.Leader != 0 || !metadata.IsFormed(s) || s.State == pb.ShardState_SHARD_STATE_EXPIRED {
+		if !metadata.IsOffline(s) || !metadata.IsFormed(s) {
 			return
 		}
 		l := &Loss{
@@ -91,6 +98,7 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 			l.Waits = append(l.Waits, absentBrokers(v, gone)...)
 		}
 		l.compare()
+		l.qualify(v.Meta)
 		losses = append(losses, l)
 	})
 	return losses
@@ -143,14 +151,18 @@ func (l *Loss) compare() {
 	for i := range l.Copies {
 		l.Copies[i].Shared = l.Copies[i].sharedWith(&newest)
 	}
-	final := l.shard.GetFinalOffset() // 0 unless the shard is sealed
-	end := max(final, l.highest(func(c *Copy) uint64 { return c.End }))
+	committed, final := recordedEnd(l.shard)
+	if l.end = committed; !final {
+		l.end = max(committed, l.highest(func(c *Copy) uint64 { return c.End }))
+		committed = max(committed, l.highest(func(c *Copy) uint64 { return min(c.HW, c.Shared) }))
+	}
+	l.EndKnown = final || slices.ContainsFunc(l.Copies, l.showsEnd)
 	start := metadata.ArchivedEnd(l.shard) // archived records are not lost
 	if !l.shard.GetArchive().GetUnsure() { // otherwise the chosen copy's start decides which chunks count
 		start = max(start, newest.Start)
 	}
 	for i := range l.Copies {
-		l.Copies[i].Lacks = l.Copies[i].lacks(start, end)
+		l.Copies[i].Lacks = l.Copies[i].lacks(start, l.end)
 	}
 	slices.SortFunc(l.Copies, func(x, y Copy) int {
 		// In a tie, less damage wins, because followers can't copy a hole.
@@ -158,7 +170,47 @@ func (l *Loss) compare() {
 			cmp.Compare(x.rank(), y.rank()), cmp.Compare(x.Node, y.Node), cmp.Compare(x.Replica, y.Replica))
 	})
 	l.Most = l.Copies[0].Lacks
-	l.Known = l.Copies[0].lacks(start, max(final, l.highest(func(c *Copy) uint64 { return min(c.HW, c.Shared) })))
+	l.Known = l.Copies[0].lacks(start, committed)
+	for _, r := range l.shard.Recoveries {
+		if !r.BehindEnd { // an operator has given up this range before
+			l.Known -= min(l.Known, Records(max(r.Start, start, l.Copies[0].Shared), min(r.End, committed)))
+		}
+	}
+}
+
+// recordedEnd returns the offset up to which the metadata knows of a shard's records. final reports
+// whether the shard has no later records.
+func recordedEnd(s *pb.Shard) (end uint64, final bool) {
+	if s.Sealed || s.State == pb.ShardState_SHARD_STATE_CLOSED || s.State == pb.ShardState_SHARD_STATE_CREATING {
+		return s.FinalOffset, true
+	}
+	r, restored := metadata.LastRecovery(s)
+	// A restored shard takes no more records (I24). A ledger does, once it has a second copy.
+	return r.GetStart(), restored && (s.State == pb.ShardState_SHARD_STATE_SEALING || len(s.InSync) < int(s.MinInSync))
+}
+
+// showsEnd reports whether no committed record is after the end of a copy. That holds for a damaged
+// in-sync copy (I2), unless the damage hides its end.
+func (l *Loss) showsEnd(c Copy) bool {
+	return slices.Contains(l.shard.InSync, c.Replica) && c.State == ReplicaState(pb.ReplicaState_REPLICA_STATE_SUSPECT) &&
+		!slices.ContainsFunc(c.damage, func(d *pb.Damage) bool { return d.End > c.End })
+}
+
+// qualify notes where the records that the best copy lacks may be: in a backup, or expired.
+func (l *Loss) qualify(m *metadata.View) {
+	if len(l.Copies) == 0 {
+		return
+	}
+	best := &l.Copies[0]
+	r := missingRestored(l.shard)
+	if r != nil && !slices.ContainsFunc(l.Copies, func(c Copy) bool { return c.Replica == r.Id && len(c.damage) == 0 }) {
+		// The broker's restore also writes the shard's chunks, so the archive may lack them.
+		l.Unrestored = r.NodeId
+		l.Most += metadata.ArchivedEnd(l.shard) - l.shard.Archive.GetStart()
+	}
+	of := m.ByID[l.shard.StreamId].Stream
+	compacted := metadata.IsLedger(of) && best.End == 0 // no copy may show where the ledger starts
+	l.SomeExpired = l.Most > 0 && (compacted || max(l.shard.CreatedMs, best.lastMs) < metadata.ExpiredBefore(m.Cluster, of, m.Cluster.GetNowMs()))
 }
 
 func (c *Copy) rank() int {
@@ -224,12 +276,12 @@ func copiesOf(v *View, damage map[string][]*pb.Damage) map[*pb.Shard][]Copy {
 				continue
 			}
 			shard := of.Shard(r.Replica.Shard)
-			if shard == nil || shard.Leader != 0 {
+			if shard == nil || !metadata.IsOffline(shard) {
 				continue
 			}
 			c := Copy{
 				Node: b.NodeId, Replica: r.Replica.ReplicaId, LastEpoch: r.LastEpoch, Start: r.Start, HW: r.HighWatermark, End: r.DurableEnd,
-				Last: text.Time(r.LastArrivalMs), incarnation: b.Incarnation, epochs: r.Epochs,
+				Last: text.Time(r.LastArrivalMs), lastMs: r.LastArrivalMs, incarnation: b.Incarnation, epochs: r.Epochs,
 				WasInSync: slices.Contains(shard.LastInSync, r.Replica.ReplicaId),
 			}
 			if len(c.epochs) == 0 && c.LastEpoch != 0 { // an older release sends no epochs
@@ -258,7 +310,7 @@ func (l *Loss) Command(by, reason string) *pb.Command {
 	c := &pb.RecoverShard{
 		StreamId: l.shard.StreamId, Shard: l.shard.Number, Version: l.shard.Version, ReplicaId: best.Replica, NodeId: best.Node,
 		Incarnation: best.incarnation, By: by, Reason: reason, LostFrom: best.End,
-		LostTo: max(l.shard.FinalOffset, l.highest(func(c *Copy) uint64 { return c.End })),
+		LostTo: max(l.end, l.highest(func(c *Copy) uint64 { return c.End })),
 	}
 	for _, d := range best.damage {
 		c.Damage = append(c.Damage, &pb.LostRange{Replica: d.Replica, Start: d.Start, End: d.End, Reason: d.Reason})

@@ -69,3 +69,18 @@ func LostShard() *health.View {
 	v.Nodes["node-3"].Status.Replicas = []*pb.ReplicaStatus{copyOf(3, 3, 60, 80)}
 	return v
 }
+
+// MissingShare returns a restored cluster whose node-3 has joined without the 50 restored records of
+// shard 0.
+func MissingShare() *health.View {
+	v := ThreeNodes(2)
+	s := v.Meta.ByID[1].Shards[0]
+	s.State, s.Leader, s.InSync, s.MinInSync = pb.ShardState_SHARD_STATE_SEALING, 0, []uint64{3}, 1
+	s.Replicas = []*pb.Replica{
+		{Id: 9, NodeId: "node-1", State: pb.ReplicaState_REPLICA_STATE_CREATED},
+		{Id: 3, NodeId: "node-3", State: pb.ReplicaState_REPLICA_STATE_SUSPECT},
+	}
+	s.Recoveries = []*pb.Recovery{{ReplicaId: 3, Start: 50, End: 50, Reason: "restored from a backup", BehindEnd: true}}
+	v.Nodes["node-1"].Status.Replicas = []*pb.ReplicaStatus{{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: 9}}}
+	return v
+}

@@ -1,0 +1,47 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"shardstream/internal/text"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// missingRestored returns the copy that a restore has given a shard, if that copy is missing or
+// damaged, and no other broker has copied it. Otherwise it returns nil.
+func missingRestored(s *pb.Shard) *pb.Replica {
+	if r, restored := metadata.LastRecovery(s); restored && s.ReplicationFactor > 1 && slices.Equal(s.InSync, []uint64{r.ReplicaId}) {
+		for _, replica := range s.Replicas {
+			if replica.Id == r.ReplicaId && replica.State != pb.ReplicaState_REPLICA_STATE_CREATED {
+				return replica
+			}
+		}
+	}
+	return nil
+}
+
+// RestoreAgain returns the remedy for a broker that lacks its share of a restore.
+func RestoreAgain(node, cluster string) string {
+	return fmt.Sprintf("while the other brokers run, stop broker %s, move its data directory aside, run its 'shardstream restore' again "+
+		"with the same --backup and with --cluster-id %s, and start it; when all brokers have their shares, run: shardstream cluster recover", node, cluster)
+}
+
+// shares reports the brokers that lack their shares of a restore.
+func (x *examiner) shares() {
+	missing, newDisk := groups{}, make(map[string]bool)
+	eachShard(x.v, func(s *pb.Shard) {
+		if r := missingRestored(s); r != nil {
+			missing.add(r.NodeId, x.v.shardTitle(s))
+			newDisk[r.NodeId] = r.State == pb.ReplicaState_REPLICA_STATE_LOST
+		}
+	})
+	for _, node := range sortedKeys(missing) {
+		t, cause, do := missing[node], "lacks its share of the restore", "the backup has the records: "+RestoreAgain(node, x.v.Meta.Cluster.GetId())
+		if newDisk[node] { // the metadata can't know whether the operator has restored this disk
+			cause, do = "has a new disk, and no broker has copied its share of the restore", "if you have restored this disk, run: shardstream cluster recover; otherwise "+do
+		}
+		x.find(Critical, do, "broker %s %s, so %s %s offline: %s", node, cause, text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
+	}
+}

@@ -65,7 +65,7 @@ func rowOf(s *metadata.Stream) streamRow {
 		if shard.State == pb.ShardState_SHARD_STATE_OPEN {
 			r.Open++
 		}
-		if shard.Leader == 0 && shard.State != pb.ShardState_SHARD_STATE_CREATING && len(shard.Replicas) > 0 {
+		if metadata.IsOffline(shard) {
 			r.Offline++
 		}
 	}
@@ -127,7 +127,8 @@ type shardRow struct {
 	Parents   []string     `json:"parents"`
 	Factor    uint32       `json:"replicationFactor"`
 	MinInSync uint32       `json:"minInSync"`
-	Leader    string       `json:"leader"` // node id; empty while the shard is offline
+	Leader    string       `json:"leader"` // node id; empty if the shard has none
+	Offline   bool         `json:"offline"`
 	Epoch     uint32       `json:"epoch"`
 	InSync    []string     `json:"inSync"`
 	Replicas  []replicaRow `json:"replicas"`
@@ -161,15 +162,16 @@ func (c *streamDescribeCmd) Run(e *env) error {
 	}
 	v.AskNodes(e.ctx, &pb.NodeStatusRequest{Replicas: true, StreamId: s.Id})
 	rows, queues := shardRows(v, s), streamQueueRows(e.ctx, v, s)
+	keys := dataKeyRows(v.Meta.Cluster, s.Stream, time.Now())
 	if c.JSON {
 		return printJSON(e.stdout, struct {
 			streamRow
 			DataKeys  []dataKeyRow      `json:"dataKeys"`
 			ShardList []shardRow        `json:"shardList"`
 			Queues    []*streamQueueRow `json:"queues"`
-		}{rowOf(s), dataKeyRows(s.Stream), rows, queues})
+		}{rowOf(s), keys, rows, queues})
 	}
-	if err := c.print(e.stdout, rowOf(s), dataKeyRows(s.Stream), rows); err != nil {
+	if err := c.print(e.stdout, rowOf(s), keys, rows); err != nil {
 		return err
 	}
 	return printStreamQueues(e.stdout, queues)
@@ -183,7 +185,7 @@ func shardRows(v *health.View, s *metadata.Stream) []shardRow {
 		r := shardRow{
 			HashRange: [2]string{keys.Start.String(), keys.End.String()},
 			Shard:     stream.ShardName(shard.Number), State: strings.ToLower(strings.TrimPrefix(shard.State.String(), "SHARD_STATE_")), Factor: shard.ReplicationFactor,
-			MinInSync: shard.MinInSync, Leader: metadata.LeaderNode(shard), Epoch: shard.Epoch, InSync: []string{}, Parents: []string{}, Replicas: []replicaRow{},
+			MinInSync: shard.MinInSync, Leader: metadata.LeaderNode(shard), Offline: metadata.IsOffline(shard), Epoch: shard.Epoch, InSync: []string{}, Parents: []string{}, Replicas: []replicaRow{},
 		}
 		for _, p := range shard.Parents {
 			r.Parents = append(r.Parents, stream.ShardName(p))
@@ -235,7 +237,7 @@ func (c *streamDescribeCmd) print(w io.Writer, s streamRow, keys []dataKeyRow, r
 	fmt.Fprintln(table, header)
 	for _, r := range rows {
 		leader := r.Leader
-		if leader == "" && len(r.Replicas) > 0 {
+		if r.Offline {
 			leader = "OFFLINE"
 		}
 		var others []string
@@ -273,20 +275,20 @@ type dataKeyRow struct {
 	KeyID   string `json:"keyId"` // of the wrapping key
 	Created string `json:"created"`
 	Retired string `json:"retired,omitempty"`     // absent while the key is in use
-	Needed  string `json:"neededUntil,omitempty"` // Retired plus the retention and keyMargin; absent while the key is in use
+	Needed  string `json:"neededUntil,omitempty"` // Retired plus the retention, keyMargin and outages; absent while the key is in use
 }
 
 // keyMargin covers puts in flight and brokers that lag behind. The metadata uses the same
 // margin.
 const keyMargin = 24 * time.Hour
 
-func dataKeyRows(s *pb.Stream) []dataKeyRow {
+func dataKeyRows(c *pb.ClusterInfo, s *pb.Stream, now time.Time) []dataKeyRow {
 	rows := []dataKeyRow{}
 	for _, k := range s.DataKeys {
 		r := dataKeyRow{ID: k.Id, KeyID: k.KeyId, Created: text.Time(k.CreatedMs)}
 		if k.RetiredMs != 0 {
 			needed := time.Duration(s.RetentionHours)*time.Hour + keyMargin
-			r.Retired, r.Needed = text.Time(k.RetiredMs), text.Time(k.RetiredMs+needed.Milliseconds())
+			r.Retired, r.Needed = text.Time(k.RetiredMs), text.Time(metadata.LivedUntil(c, k.RetiredMs, needed, now.UnixMilli()))
 		}
 		rows = append(rows, r)
 	}
@@ -300,6 +302,9 @@ func printDataKeys(w io.Writer, rows []dataKeyRow) {
 		} else {
 			fmt.Fprintf(w, "data key %d, wrapped by %s: used until %s, needed until %s\n", r.ID, r.KeyID, r.Retired, r.Needed)
 		}
+	}
+	if slices.ContainsFunc(rows, func(r dataKeyRow) bool { return r.Retired != "" }) {
+		fmt.Fprintln(w, "An outage or a longer retention postpones these dates. Backups need their keys for as long as they exist.")
 	}
 	if len(rows) > 0 {
 		fmt.Fprintln(w)

@@ -76,7 +76,8 @@ type deletedRow struct {
 func (c *streamListCmd) printDeleted(w io.Writer, m *metadata.View) error {
 	rows := []deletedRow{}
 	for _, s := range keptStreams(m) {
-		r := deletedRow{rowOf(s), text.Time(s.Deletion.AtMs), text.Time(metadata.KeptUntil(m.Cluster, s.Stream, m.Cluster.GetNowMs()))}
+		until := metadata.LivedUntil(m.Cluster, s.Deletion.AtMs, time.Duration(s.Deletion.KeepMs)*time.Millisecond, time.Now().UnixMilli())
+		r := deletedRow{rowOf(s), text.Time(s.Deletion.AtMs), text.Time(until)}
 		r.Name, r.Status = s.Deletion.Name, "DELETED"
 		rows = append(rows, r)
 	}

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"shardstream/broker/link"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -171,4 +173,11 @@ func (c *comparer) refuseLeadership(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// gauge returns the metric of the last comparison. It is 0 on a lone node.
+func (c *comparer) gauge() prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "shardstream_metadata_differs", Help: "1 while this node's metadata differs from that of other voters at the same raft index.",
+	}, func() float64 { return float64(toInt(len(c.last().GetDiffersFrom()) > 0)) })
 }

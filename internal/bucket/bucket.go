@@ -31,6 +31,7 @@ type Object struct {
 	Key      string
 	Size     int64
 	Modified time.Time
+	Class    string // S3's storage class; empty in a directory
 }
 
 // Open returns the bucket at a location: a directory, or s3://BUCKET/PREFIX. endpoint is the URL of
@@ -79,7 +80,7 @@ func (d Dir) List(_ context.Context, prefix string) (objects []Object, err error
 		var info fs.FileInfo
 		if err == nil && !e.IsDir() {
 			if info, err = e.Info(); err == nil {
-				objects = append(objects, Object{prefix + filepath.ToSlash(strings.TrimPrefix(path, root+"/")), info.Size(), info.ModTime()})
+				objects = append(objects, Object{Key: prefix + filepath.ToSlash(strings.TrimPrefix(path, root+"/")), Size: info.Size(), Modified: info.ModTime()})
 			}
 		}
 		if errors.Is(err, fs.ErrNotExist) {

@@ -102,7 +102,15 @@ type refusal struct {
 	code, message string
 }
 
-func (r *refusal) Error() string { return r.code + ": " + r.message }
+// coldCode is S3's answer to a GET of an object in cold storage.
+const coldCode = "InvalidObjectState"
+
+func (r *refusal) Error() string {
+	if r.code == coldCode {
+		return r.code + ": " + r.message + " (it is in cold storage: thaw it with 'aws s3api restore-object', and check the bucket's lifecycle rules)"
+	}
+	return r.code + ": " + r.message
+}
 
 func (r *refusal) Is(target error) bool {
 	switch r.status {
@@ -184,7 +192,7 @@ func (b *s3Bucket) List(ctx context.Context, prefix string) (objects []Object, e
 			return nil, b.explain("list", prefix, err)
 		}
 		for _, o := range page.Contents {
-			objects = append(objects, Object{strings.TrimPrefix(aws.ToString(o.Key), b.prefix), aws.ToInt64(o.Size), aws.ToTime(o.LastModified)})
+			objects = append(objects, Object{strings.TrimPrefix(aws.ToString(o.Key), b.prefix), aws.ToInt64(o.Size), aws.ToTime(o.LastModified), string(o.StorageClass)})
 		}
 	}
 	return objects, nil

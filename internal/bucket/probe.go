@@ -1,0 +1,67 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+)
+
+// Cold reports whether the listing shows that the object must be thawed before it can be read. Other
+// objects may be unreadable too; see Probe.
+func (o Object) Cold() bool {
+	return o.Class == string(types.ObjectStorageClassGlacier) || o.Class == string(types.ObjectStorageClassDeepArchive)
+}
+
+// Refused reports whether the error of a read is about the object, so that a retry would fail too.
+func Refused(err error) bool {
+	r, answered := errors.AsType[*refusal](err)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || answered && strings.HasPrefix(r.code, "KMS.")
+}
+
+// Probe returns the error that a Get of a listed object would return, without a download.
+func Probe(ctx context.Context, b Bucket, o Object) error {
+	if p, ok := b.(interface {
+		probe(context.Context, Object) error
+	}); ok {
+		return p.probe(ctx, o)
+	}
+	_, err := b.Get(ctx, o.Key)
+	return err
+}
+
+func (d Dir) probe(_ context.Context, o Object) error {
+	f, err := os.Open(d.path(o.Key))
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+func (b *s3Bucket) probe(ctx context.Context, o Object) error {
+	key := b.prefix + o.Key
+	if o.Class == string(types.ObjectStorageClassIntelligentTiering) {
+		// A GET would keep this object out of the archive tiers, and so hide that its neighbours are there.
+		head, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.name, Key: &key})
+		if err == nil && head.ArchiveStatus != "" {
+			err = &refusal{http.StatusForbidden, coldCode, "the object is in the tier " + string(head.ArchiveStatus)}
+		}
+		return b.explain("read", o.Key, err)
+	}
+	in := &s3.GetObjectInput{Bucket: &b.name, Key: &key}
+	if o.Size > 0 { // an empty object has no first byte
+		in.Range = new("bytes=0-0")
+	}
+	out, err := b.client.GetObject(ctx, in)
+	if err == nil {
+		_, _ = io.CopyN(io.Discard, out.Body, 2) // so that the connection is used again
+		_ = out.Body.Close()
+	}
+	return b.explain("read", o.Key, err)
+}

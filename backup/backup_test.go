@@ -45,7 +45,10 @@ type node struct {
 	stop   func()
 }
 
-var first = stream.ShardID{Stream: 1}
+var (
+	first = stream.ShardID{Stream: 1}
+	here  = Options{Location: "here"}
+)
 
 func start(t *testing.T, dir string) *node {
 	t.Helper()
@@ -126,14 +129,14 @@ func (n *node) has(want string) {
 func create(t *testing.T, b bucket.Bucket, source Source) (name string, copied int64) {
 	t.Helper()
 	var p Progress
-	s, err := Create(t.Context(), b, source, false, &p)
+	s, err := Create(t.Context(), b, source, here, &p)
 	must(t, err)
 	return s.Name, p.Done.Load()
 }
 
 func restore(t *testing.T, b bucket.Bucket, name string, until time.Time) *node {
 	t.Helper()
-	k, err := Open(t.Context(), b, name, until)
+	k, err := Open(t.Context(), b, Choice{Name: name, Until: until})
 	must(t, err)
 	id, err := k.ClusterID("", []string{"n"})
 	must(t, err)
@@ -185,7 +188,7 @@ func TestBackupsAreIncrementalAndRestoreToAnyTime_I24(t *testing.T) {
 	n.put(first, "e")
 	restore(t, b, older, time.Time{}).has("0a 1b|")
 	restore(t, b, "", time.UnixMilli(ms)).has("0a 1b 2c|")
-	_, err := Open(t.Context(), b, "", time.Now().Add(time.Hour))
+	_, err := Open(t.Context(), b, Choice{Until: time.Now().Add(time.Hour)})
 	fails(t, err, "older than --until")
 
 	// The restored cluster continues in a child shard, and in the same bucket.
@@ -198,8 +201,8 @@ func TestBackupsAreIncrementalAndRestoreToAnyTime_I24(t *testing.T) {
 	if m, err := readManifest(t.Context(), b, name); err != nil || bytes.Contains(m.Metadata, next.view().Cluster.TokenKey) {
 		t.Errorf("the backup has the token key, or %v", err)
 	}
-	if backups, size, err := Prune(t.Context(), b, time.Now().Add(time.Hour), false); backups != 2 || size == 0 || len(chunkFiles(t, b)) != 2 {
-		t.Errorf("deleted %d backups and %d bytes, %v; left %v", backups, size, err, chunkFiles(t, b))
+	if d, err := Drop(t.Context(), b, n.view().Cluster.Id, false); d.Backups != 2 || d.Bytes == 0 || len(chunkFiles(t, b)) != 2 {
+		t.Errorf("deleted %+v, %v; left %v", d, err, chunkFiles(t, b))
 	}
 	restore(t, b, "", time.Time{}).has("0a 1b 2c 3d|0x|")
 }
@@ -276,7 +279,7 @@ func TestDamageIsNamedAndRepaired(t *testing.T) {
 	}
 	middle := chunkFiles(t, b)[1]
 	must(t, os.Truncate(middle, 0))
-	k, err := Open(t.Context(), b, "", time.Time{})
+	k, err := Open(t.Context(), b, Choice{})
 	must(t, err)
 	fails(t, k.Verify(t.Context(), new(Progress)), filepath.Base(middle)+" fails its checksum")
 	dir, id := t.TempDir(), "any"
@@ -285,29 +288,21 @@ func TestDamageIsNamedAndRepaired(t *testing.T) {
 	fails(t, err, "no identity.json")
 
 	must(t, os.Remove(middle))
-	_, err = Open(t.Context(), b, "", time.Time{})
+	_, err = Open(t.Context(), b, Choice{})
 	fails(t, err, "lacks the records of s/shardId-000000000000 from offset 1 on")
-	create(t, b, n)
+	if _, copied := create(t, b, n); copied != 1 {
+		t.Errorf("the repair copied %d records", copied)
+	}
 	restore(t, b, "", time.Time{}).has("0a 1b 2c|")
 }
 
-func TestAnotherHistoryIsRefused(t *testing.T) {
-	dir, copied, b := t.TempDir(), t.TempDir(), bucket.Dir(t.TempDir())
-	start(t, dir).stop()
-	must(t, os.CopyFS(copied, os.DirFS(dir)))
-	n := start(t, dir)
-	passed(t, n.put(first, "a"))
+func TestUnrelatedClustersAndWrongClocksAreRefused(t *testing.T) {
+	n, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	create(t, b, n)
-	n = start(t, copied)
-	for range 2 { // with fewer records, and with another record
-		_, err := Create(t.Context(), b, n, false, new(Progress))
-		fails(t, err, "gone back in time")
-		n.put(first, "b")
-	}
-	_, err := Create(t.Context(), b, start(t, t.TempDir()), false, new(Progress))
+	_, err := Create(t.Context(), b, start(t, t.TempDir()), here, new(Progress))
 	fails(t, err, "backups of another cluster")
 	must(t, b.Put(t.Context(), manifestsDir+time.Now().Add(time.Hour).UTC().Format(nameLayout), nil))
-	_, err = Create(t.Context(), b, n, false, new(Progress))
+	_, err = Create(t.Context(), b, n, here, new(Progress))
 	fails(t, err, "from the future")
 }
 
@@ -322,11 +317,11 @@ func (s vanishing) Read(ctx context.Context, _ stream.ShardID, _ uint64) (*pb.Re
 func TestStreamDeletedDuringABackupIsLeftOut(t *testing.T) {
 	n, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	n.put(first, "a")
-	s, err := Create(t.Context(), b, vanishing{n}, false, new(Progress))
+	s, err := Create(t.Context(), b, vanishing{n}, here, new(Progress))
 	if err != nil || !slices.Equal(s.Deleted, []string{"s"}) {
 		t.Fatalf("%+v, %v", s, err)
 	}
-	if k, err := Open(t.Context(), b, "", time.Time{}); err != nil || k.Summary().Streams != 0 {
+	if k, err := Open(t.Context(), b, Choice{}); err != nil || k.Summary().Streams != 0 {
 		t.Errorf("the backup has the stream without its record, or %v", err)
 	}
 }

@@ -5,89 +5,105 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/chunk"
 	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-// chunkBytes is the size at which a chunk is complete. Tests lower it.
-var chunkBytes = 16 << 20
-
-// Summary describes a backup.
-type Summary struct {
-	Name    string `json:"name"`
-	Streams int    `json:"streams"`
-	Shards  int    `json:"shards"`
-	Records uint64 `json:"records"` // without the entries of ledgers
-	// Deleted names the streams that the backup lacks because they were deleted while it ran.
-	Deleted []string `json:"deleted,omitempty"`
+// Options are the settings of a run of Create.
+type Options struct {
+	Location string // the bucket's name in the cluster's notes; see LocationName
+	DryRun   bool   // only count the records that the bucket lacks
 }
 
-func summarize(name string, m *metadata.View, parts []*part) Summary {
-	s := Summary{Name: name}
-	for _, name := range m.Names {
-		if m.ByName[name].Status != pb.StreamStatus_STREAM_STATUS_DELETING {
-			s.Streams++
-		}
-	}
-	for _, p := range parts {
-		if !metadata.IsLedger(m.ByID[uint64(p.Shard.Stream)].Stream) {
-			s.Shards++
-			s.Records += p.End - p.Start
-		}
-	}
-	return s
+// Result describes a new backup, and what else the run has noticed.
+type Result struct {
+	Summary
+	// Warnings are about the location. They do not make the backup incomplete.
+	Warnings []string `json:"warnings,omitempty"`
+	// Others are the location's other series.
+	Others []string `json:"otherClusters,omitempty"`
+	// Rival is one of the others that is probably still running, or empty.
+	Rival string `json:"-"`
 }
 
 // creator is one run of Create.
 type creator struct {
+	Options
 	bucket   bucket.Bucket
 	source   Source
-	dryRun   bool
 	progress *Progress
-	cluster  string
-	have     inventory // at the start
+
+	series   string
+	have     inventory       // the readable chunks of the series at the start
+	previous map[string]part // the parts of the series' last backup, by directory
+
+	archiveFails atomic.Bool
+	written      atomic.Pointer[bucket.Object] // one of the new chunks
 }
 
-// Create copies the records that the bucket lacks, and then writes the manifest. A dry run only
-// counts those records.
-//
-// The order of the steps makes the backup consistent (I25). The ledgers come first, so no checkpoint
-// is ahead of the records. The metadata comes after the shards' ends, so it has every shard and data
-// key that a record needs.
-func Create(ctx context.Context, b bucket.Bucket, source Source, dryRun bool, progress *Progress) (Summary, error) {
+// Create copies the records that the bucket lacks, and then writes the manifest. If shards are
+// unreadable, it writes a backup with gaps and returns no error; see Summary.Incomplete.
+func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, progress *Progress) (r Result, err error) {
+	c := &creator{Options: o, bucket: b, source: source, progress: progress}
+	// The catalog comes before the metadata, so that it has no backup that is newer than the metadata.
+	all, err := readCatalog(ctx, b)
+	if err != nil {
+		return r, err
+	}
 	view, err := source.Metadata(ctx)
 	if err != nil {
-		return Summary{}, err
+		return r, err
 	}
-	c := &creator{bucket: b, source: source, dryRun: dryRun, progress: progress, cluster: view.Cluster.GetId()}
-	if err := checkNewest(ctx, b, view.Cluster); err != nil {
-		return Summary{}, err
+	warnings, err := c.chooseSeries(ctx, all, view)
+	if err == nil {
+		err = c.have.dropUnreadable(ctx, b)
 	}
-	if c.have, err = listChunks(ctx, b, recordsDir+c.cluster+"/"); err != nil {
-		return Summary{}, err
+	if err == nil && !o.DryRun {
+		err = all.addLabels(ctx, b)
 	}
+	if err == nil {
+		r.Summary, err = c.run(ctx, view)
+	}
+	if err != nil {
+		return Result{}, err
+	}
+	r.Warnings = warnings
+	r.addOthers(all)
+	return r, nil
+}
+
+// run makes the backup. The order of its steps makes the backup consistent (I25). The ledgers come
+// first, so no checkpoint is ahead of the records. The metadata comes after the shards' ends, so it has
+// every shard and data key that a record needs.
+func (c *creator) run(ctx context.Context, view *metadata.View) (Summary, error) {
 	ledgers, err := c.locate(ctx, view, true)
 	if err == nil {
 		err = c.copyAll(ctx, view, ledgers)
 	}
 	name := time.Now().UTC().Format(nameLayout)
+	m := &manifest{Format: formatVersion, Cluster: c.series, Origin: metadata.OriginID(view.Cluster)}
+	if err == nil && !c.DryRun {
+		start := &pb.NoteBackup_Start{Start: &pb.BackupStart{Series: c.series, Name: name}}
+		m.Announced = c.source.Note(ctx, &pb.NoteBackup{Location: c.Location, Step: start}) == nil
+	}
 	if err == nil {
-		view, err = source.Metadata(ctx)
+		view, err = c.source.Metadata(ctx)
 	}
 	var shards []*part
 	if err == nil {
 		shards, err = c.locate(ctx, view, false)
 	}
 	if err == nil {
-		view, err = source.Metadata(ctx)
+		view, err = c.source.Metadata(ctx)
 	}
 	if err != nil {
 		return Summary{}, err
@@ -97,16 +113,16 @@ func Create(ctx context.Context, b bucket.Bucket, source Source, dryRun bool, pr
 		return Summary{}, err
 	}
 	parts := append(ledgers, shards...)
-	now, err := source.Metadata(ctx)
+	now, err := c.source.Metadata(ctx)
 	if err != nil {
 		return Summary{}, err
 	}
 	view, deleted := withoutDeleted(view, now, parts)
-	parts = slices.DeleteFunc(parts, func(p *part) bool { return shardOf(view, p.Shard) == nil })
-	if !dryRun {
-		err = c.finish(ctx, name, view, now, parts)
+	m.Parts = slices.DeleteFunc(parts, func(p *part) bool { return shardOf(view, p.Shard) == nil })
+	if !c.DryRun {
+		name, err = c.finish(ctx, name, view, now, m)
 	}
-	s := summarize(name, view, parts)
+	s := summarize(name, c.series, view, m.Parts)
 	s.Deleted = deleted
 	return s, err
 }
@@ -131,24 +147,6 @@ func withoutDeleted(view, now *metadata.View, parts []*part) (_ *metadata.View, 
 	return view.Apply([]*pb.MetadataEvent{changes}), names
 }
 
-// checkNewest refuses a bucket whose newest backup is of an unrelated cluster, or from the future. A
-// restore would take that backup.
-func checkNewest(ctx context.Context, b bucket.Bucket, cluster *pb.ClusterInfo) error {
-	names, err := Names(ctx, b)
-	if err != nil || len(names) == 0 {
-		return err
-	}
-	name := names[len(names)-1]
-	if time.Until(TimeOf(name)) > clockSlack {
-		return fmt.Errorf("%s%s is from the future: set this machine's clock right, or delete that object", manifestsDir, name)
-	}
-	newest, err := readManifest(ctx, b, name)
-	if err == nil && newest.Origin != metadata.OriginID(cluster) {
-		err = fmt.Errorf("this location has backups of another cluster, %s: name an empty directory or another prefix", newest.Cluster)
-	}
-	return err
-}
-
 // partsOf returns an empty part for each shard of the ledgers, or of the other streams.
 func partsOf(view *metadata.View, ledgers bool) (parts []*part) {
 	for _, s := range view.ByID {
@@ -161,16 +159,73 @@ func partsOf(view *metadata.View, ledgers bool) (parts []*part) {
 	return parts
 }
 
-// locate returns the present offsets of the shards of the ledgers, or of the other streams.
+// locate returns the present offsets of the shards of the ledgers, or of the other streams. The part of
+// an unreadable shard has a gap, and no end yet.
 func (c *creator) locate(ctx context.Context, view *metadata.View, ledgers bool) ([]*part, error) {
 	parts := partsOf(view, ledgers)
 	return parts, each(ctx, parts, func(ctx context.Context, p *part) (err error) {
 		// The start comes first: a ledger's entries from its start to any later end are a whole state.
-		if p.Start, err = c.source.Locate(ctx, p.Shard, pb.Position_POSITION_TRIM_HORIZON); err == nil {
+		if p.Start, err = c.start(ctx, view, p); err == nil {
 			p.End, err = c.source.Locate(ctx, p.Shard, pb.Position_POSITION_LATEST)
+			c.keepLost(view, p)
+		}
+		if errors.Is(err, ErrUnreadable) {
+			p.Start, p.End, p.Gap, err = c.knownStart(view, p), math.MaxUint64, err.Error(), nil
 		}
 		return p.emptyIfGone(err)
 	})
+}
+
+// start returns the first offset that a part needs. If the archive does not answer, some expired
+// records may follow that offset.
+func (c *creator) start(ctx context.Context, view *metadata.View, p *part) (start uint64, err error) {
+	locate := func(ctx context.Context) (err error) {
+		start, err = c.source.Locate(ctx, p.Shard, pb.Position_POSITION_TRIM_HORIZON)
+		return err
+	}
+	if len(shardOf(view, p.Shard).GetArchive().GetSpans()) == 0 {
+		err = locate(ctx)
+	} else if !c.tryArchive(ctx, locate) {
+		start = c.knownStart(view, p)
+	}
+	return start, err
+}
+
+// tryArchive runs a call that may need the cluster's archive, and reports whether it has succeeded in
+// time. After one failure, it makes no more calls.
+func (c *creator) tryArchive(ctx context.Context, call func(context.Context) error) bool {
+	if c.archiveFails.Load() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, shortPatience)
+	defer cancel()
+	err := call(ctx)
+	if err != nil && !errors.Is(err, ErrGone) {
+		c.archiveFails.Store(true)
+	}
+	return err == nil
+}
+
+// knownStart returns an offset below which a shard's records have expired, without a call to its leader.
+func (c *creator) knownStart(view *metadata.View, p *part) uint64 {
+	return max(c.previous[p.dir(c.series)].Start, shardOf(view, p.Shard).GetArchive().GetStart())
+}
+
+// keepLost moves a part's start back if it follows records that the cluster has lost, and that the
+// bucket has. Those records stay in the backups until they expire.
+func (c *creator) keepLost(view *metadata.View, p *part) {
+	s, start := view.ByID[uint64(p.Shard.Stream)].Stream, p.Start
+	endsHole := func(r *pb.Recovery) bool { return !r.BehindEnd && r.Start < start && start <= r.End }
+	if metadata.IsLedger(s) || !slices.ContainsFunc(shardOf(view, p.Shard).GetRecoveries(), endsHole) {
+		return
+	}
+	expired := metadata.ExpiredBefore(view.Cluster, s, view.Cluster.GetNowMs())
+	for _, o := range c.have[p.dir(c.series)] {
+		if o.From < start && o.Size > 0 && o.LastMs >= expired {
+			p.Start, p.holeEnd = o.From, start
+			return
+		}
+	}
 }
 
 func (p *part) emptyIfGone(err error) error {
@@ -199,108 +254,28 @@ func match(view *metadata.View, located []*part, ledgers bool) []*part {
 	return parts
 }
 
-func (c *creator) copyAll(ctx context.Context, view *metadata.View, parts []*part) error {
-	for _, p := range parts {
-		_, from := cover(c.have[p.dir(c.cluster)], p.Start, p.End)
-		c.progress.Total.Add(int64(p.End - min(from, p.End)))
-	}
-	return each(ctx, parts, func(ctx context.Context, p *part) error {
-		err := c.checkHistory(ctx, view, p)
-		if err == nil && !c.dryRun {
-			err = c.copy(ctx, p, metadata.IsLedger(view.ByID[uint64(p.Shard.Stream)].Stream))
-		}
-		return p.emptyIfGone(err)
-	})
-}
-
-// checkHistory compares the bucket's last record of a shard with the cluster's. They differ if the
-// cluster was started from old copies of all its disks, which nothing else can notice.
-func (c *creator) checkHistory(ctx context.Context, view *metadata.View, p *part) error {
-	chunks := c.have[p.dir(c.cluster)]
-	if len(chunks) == 0 {
-		return nil
-	}
-	last := chunks[len(chunks)-1]
-	r, err := c.source.Read(ctx, p.Shard, last.To-1)
-	if err != nil {
-		return err
-	}
-	differs := r.HighWatermark < last.To
-	if len(r.Batches) > 0 {
-		b, err := stream.CheckBatch(r.Batches[0])
-		if err != nil {
-			return err
-		}
-		differs = uint64(b.Base()) < last.To && (uint64(b.End()) != last.To || b.Arrival() != last.LastMs)
-	}
-	if differs {
-		return fmt.Errorf("%s lacks records that this location has, so the cluster has gone back in time: name an empty directory or another prefix", title(view, p.Shard))
-	}
-	return nil
-}
-
-// copy stores the records of a part that the bucket lacks. It moves the part's start if the shard's
-// start passes the copy.
-func (c *creator) copy(ctx context.Context, p *part, ledger bool) error {
-	_, next := cover(c.have[p.dir(c.cluster)], p.Start, p.End)
-	open, content := chunk.Chunk{From: next}, []byte(nil)
-	for next < p.End {
-		r, err := c.source.Read(ctx, p.Shard, next)
-		if err != nil {
-			return err
-		}
-		if r.LogStart > next { // the records were trimmed, or the rest of the shard is a hole
-			start, err := c.source.Locate(ctx, p.Shard, pb.Position_POSITION_TRIM_HORIZON)
-			if err == nil && ledger && start > next {
-				p.End, err = c.source.Locate(ctx, p.Shard, pb.Position_POSITION_LATEST)
-			}
-			if err != nil {
-				return err
-			}
-			if start > next {
-				p.Start = min(start, p.End)
-				next, open, content = p.Start, chunk.Chunk{From: p.Start}, content[:0]
-				continue
-			}
-		}
-		if len(r.Batches) == 0 && r.HighWatermark < p.End {
-			return fmt.Errorf("shard %s has lost records during the backup: run the backup again", p.Shard)
-		}
-		reached := p.End // if no batch comes before the end, the rest is a hole
-		for _, raw := range r.Batches {
-			b, err := stream.CheckBatch(raw)
-			if err != nil {
-				return err
-			}
-			if uint64(b.Base()) < p.End {
-				content, reached, open.LastMs = append(content, b...), uint64(b.End()), b.Arrival()
-			}
-		}
-		c.progress.Done.Add(int64(reached - next))
-		if next = reached; next >= p.End || len(content) >= chunkBytes {
-			open.To, open.CRC = next, chunk.Checksum(content)
-			if err := c.bucket.Put(ctx, p.dir(c.cluster)+open.Name(), content); err != nil {
-				return err
-			}
-			c.progress.Bytes.Add(int64(len(content)))
-			open, content = chunk.Chunk{From: next, LastMs: open.LastMs}, content[:0]
-		}
-	}
-	return nil
-}
-
 // finish checks that the bucket has all parts and that they are still valid, and writes the manifest.
-func (c *creator) finish(ctx context.Context, name string, view, now *metadata.View, parts []*part) error {
-	have, err := listChunks(ctx, c.bucket, recordsDir+c.cluster+"/")
+// It returns the manifest's name, which is a little earlier than name if another cluster has taken that.
+func (c *creator) finish(ctx context.Context, name string, view, now *metadata.View, m *manifest) (string, error) {
+	have, err := listChunks(ctx, c.bucket, c.series)
 	if err != nil {
-		return err
+		return "", err
 	}
-	for _, p := range parts {
+	have.dropCold()
+	for _, p := range m.Parts {
 		if shard := shardOf(now, p.Shard); shard != nil && metadata.Era(shard) != p.Era {
-			return fmt.Errorf("%s was recovered during the backup: run the backup again", title(view, p.Shard))
+			return "", fmt.Errorf("%s was recovered during the backup: run the backup again", title(view, p.Shard))
 		}
-		if _, reached := cover(have[p.dir(c.cluster)], p.Start, p.End); reached < p.End {
-			return fmt.Errorf("objects below %s have vanished during the backup: run the backup again", p.dir(c.cluster))
+		if _, reached := p.cover(have[p.dir(c.series)]); reached < p.End {
+			return "", fmt.Errorf("objects below %s have vanished or gone to cold storage during the backup: run the backup again", p.dir(c.series))
+		}
+		if p.Gap != "" {
+			m.Format = formatWithGaps
+		}
+	}
+	if o := c.written.Load(); o != nil {
+		if err := bucket.Probe(ctx, c.bucket, *o); err != nil {
+			return "", fmt.Errorf("a restore could not read what this backup has written: %w", err)
 		}
 	}
 	stored := *view
@@ -308,52 +283,11 @@ func (c *creator) finish(ctx context.Context, name string, view, now *metadata.V
 	stored.Cluster.TokenKey = nil // it would let a reader of the backup forge iterators
 	var snapshot bytes.Buffer
 	if err := stored.State().WriteSnapshot(&snapshot); err != nil {
-		return err
+		return "", err
 	}
-	m := manifest{Format: formatVersion, Cluster: c.cluster, Origin: metadata.OriginID(view.Cluster), Metadata: snapshot.Bytes(), Parts: parts}
-	return m.write(ctx, c.bucket, name)
-}
-
-// Prune deletes the backups from before a time, except the newest backup. It then deletes chunks
-// from before that time that no backup needs; newer chunks may belong to a running backup. A dry
-// run only counts.
-func Prune(ctx context.Context, b bucket.Bucket, before time.Time, dryRun bool) (backups int, bytes int64, err error) {
-	names, err := Names(ctx, b)
-	if err != nil || len(names) == 0 {
-		return 0, 0, err
+	m.Metadata = snapshot.Bytes()
+	for bucket.Probe(ctx, c.bucket, bucket.Object{Key: manifestsDir + name}) == nil {
+		name = TimeOf(name).Add(-time.Millisecond).Format(nameLayout)
 	}
-	for backups < len(names)-1 && TimeOf(names[backups]).Before(before) {
-		backups++
-	}
-	needed := make(map[string][]*part)
-	for _, name := range names[backups:] {
-		m, err := readManifest(ctx, b, name)
-		if err != nil {
-			return 0, 0, err
-		}
-		for _, p := range m.Parts {
-			needed[p.dir(m.Cluster)] = append(needed[p.dir(m.Cluster)], p)
-		}
-	}
-	have, err := listChunks(ctx, b, recordsDir)
-	if err != nil {
-		return 0, 0, err
-	}
-	var manifests, chunks []string
-	for _, name := range names[:backups] {
-		manifests = append(manifests, manifestsDir+name)
-	}
-	for dir, all := range have {
-		for _, c := range all {
-			if c.Modified.Before(before) && !slices.ContainsFunc(needed[dir], func(p *part) bool { return c.From < p.End && p.Start < c.To }) {
-				chunks, bytes = append(chunks, c.Key), bytes+c.Size
-			}
-		}
-	}
-	if !dryRun {
-		if err = each(ctx, manifests, b.Delete); err == nil {
-			err = each(ctx, chunks, b.Delete)
-		}
-	}
-	return backups, bytes, err
+	return name, m.write(ctx, c.bucket, name)
 }

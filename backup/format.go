@@ -1,13 +1,20 @@
 // Package backup copies a running cluster to a bucket, and restores a new cluster from that copy.
 //
-// A bucket has two kinds of objects, and neither ever changes:
+// A bucket has three kinds of objects, and none ever changes:
 //
-//	backups/TIME                                  a manifest: the metadata, and each shard's offsets
-//	records/CLUSTER/STREAM/SHARD.ERA/FROM-TO-LAST-CRC  a chunk: the batches of the offsets [FROM, TO)
+//	backups/TIME                                      a manifest: the metadata, and each shard's offsets
+//	records/SERIES/STREAM/SHARD.ERA/FROM-TO-LAST-CRC  a chunk: the batches of the offsets [FROM, TO)
+//	series/SERIES/TIME                                empty; saves reading a manifest to learn its series
 //
-// Package chunk defines the chunks. A manifest names no chunks: any
-// chunks that cover its offsets will do, because committed records never change within an era. So all
-// backups share their chunks, and an interrupted backup continues where it stopped.
+// Package chunk defines the chunks. Any chunks that cover a manifest's offsets will do, because committed
+// records never change within an era. So the backups of a series share their chunks, and an interrupted
+// backup continues where it stopped.
+//
+// A series is the backups of one cluster, and has the cluster's id as its name. Copies of a cluster's
+// disks have the same id. So a cluster that lacks something of its series starts another series, whose
+// name has a random suffix (history.go). Nobody can tell production from its copy, so no cluster is
+// refused, a run changes only its own series, and a restore does not choose between series that have
+// diverged (catalog.go).
 package backup
 
 import (
@@ -16,25 +23,28 @@ import (
 	"compress/gzip"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
-	"path"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"shardstream/chunk"
 	"shardstream/internal/bucket"
+	"shardstream/metadata"
 	"shardstream/stream"
 )
 
 const (
 	formatVersion = 1
-	manifestsDir  = "backups/"
-	recordsDir    = "records/"
-	nameLayout    = "20060102T150405.000Z"
+	// formatWithGaps marks an incomplete backup, which earlier releases would restore without a warning.
+	formatWithGaps = 2
+	seriesDir      = "series/"
+	manifestsDir   = "backups/"
+	recordsDir     = "records/"
+	nameLayout     = "20060102T150405.000Z"
 	// shardsAtOnce limits the memory: each shard in progress holds about two chunks.
 	shardsAtOnce = 8
 )
@@ -42,10 +52,21 @@ const (
 // manifest describes one backup. It is stored as JSON with gzip, which adds a checksum.
 type manifest struct {
 	Format   int
-	Cluster  string
+	Cluster  string // the series
 	Origin   string // see metadata.OriginID
 	Metadata []byte // a snapshot without the token key
 	Parts    []*part
+	// Announced reports that the cluster's metadata had this backup's name before the manifest existed.
+	Announced bool `json:",omitempty"`
+}
+
+// state returns the metadata of the backup, also as a view.
+func (m *manifest) state() (*metadata.State, *metadata.View, error) {
+	state, err := metadata.ReadSnapshot(bytes.NewReader(m.Metadata))
+	if err != nil {
+		return nil, nil, err
+	}
+	return state, new(metadata.View).Apply(metadata.Diff(nil, state)), nil
 }
 
 // part is what a backup has of one shard: the offsets [Start, End).
@@ -53,12 +74,18 @@ type part struct {
 	Shard      stream.ShardID
 	Era        uint32
 	Start, End uint64
+	// Gap is why the backup lacks the shard's records from End on. It is empty if the part is complete.
+	Gap string `json:",omitempty"`
+	// Pins are the checksums of the newest chunks. They decide between chunks for the same offsets,
+	// which differ if two copies of a cluster have written them at the same time.
+	Pins []uint32 `json:",omitempty"`
 
-	gone bool // the shard has vanished during the backup
+	gone    bool   // the shard has vanished during the backup
+	holeEnd uint64 // the cluster has lost the records from Start up to here, but the bucket has some
 }
 
-func (p *part) dir(cluster string) string {
-	return fmt.Sprintf("%s%s/%d/%d.%d/", recordsDir, cluster, p.Shard.Stream, p.Shard.Number, p.Era)
+func (p *part) dir(series string) string {
+	return fmt.Sprintf("%s%s/%d/%d.%d/", recordsDir, series, p.Shard.Stream, p.Shard.Number, p.Era)
 }
 
 // Names returns the names of a bucket's backups, the oldest first. A name is the backup's time.
@@ -86,8 +113,18 @@ func (m *manifest) write(ctx context.Context, b bucket.Bucket, name string) erro
 	if err := cmp.Or(json.NewEncoder(z).Encode(m), z.Close()); err != nil {
 		return err
 	}
-	return b.Put(ctx, manifestsDir+name, content.Bytes())
+	if err := b.Put(ctx, manifestsDir+name, content.Bytes()); err != nil {
+		return err
+	}
+	return b.Put(ctx, labelOf(m.Cluster, name), nil)
 }
+
+func labelOf(series, name string) string { return seriesDir + series + "/" + name }
+
+var errDamaged = errors.New("is damaged")
+
+// isLost reports whether a manifest can't be read, now or at a retry.
+func isLost(err error) bool { return errors.Is(err, errDamaged) || bucket.Refused(err) }
 
 func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest, error) {
 	content, err := b.Get(ctx, manifestsDir+name)
@@ -104,58 +141,11 @@ func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest,
 	}
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%s%s is damaged: %w; delete it, and use another backup", manifestsDir, name, err)
-	case m.Format > formatVersion:
+		return nil, fmt.Errorf("%s%s %w: %w; delete it, and use another backup", manifestsDir, name, errDamaged, err)
+	case m.Format > formatWithGaps:
 		return nil, fmt.Errorf("a newer release wrote the backup %s: use that release", name)
 	}
 	return &m, nil
-}
-
-// object is a chunk in the bucket.
-type object struct {
-	bucket.Object
-	chunk.Chunk
-}
-
-// inventory has the chunks of each directory, sorted by their first offset.
-type inventory map[string][]object
-
-func listChunks(ctx context.Context, b bucket.Bucket, prefix string) (inventory, error) {
-	objects, err := b.List(ctx, prefix)
-	slices.SortFunc(objects, func(x, y bucket.Object) int { return cmp.Compare(x.Key, y.Key) })
-	all := make(inventory)
-	for _, o := range objects {
-		dir, name := path.Split(o.Key)
-		if c, ok := chunk.Parse(name); ok {
-			all[dir] = append(all[dir], object{o, c})
-		}
-	}
-	return all, err
-}
-
-// cover returns chunks that have the offsets from start on without a gap, and the offset that they
-// reach. That offset is at least end if the chunks are complete.
-func cover(chunks []object, start, end uint64) (chain []object, reached uint64) {
-	reached = start
-	for _, c := range chunks {
-		if reached < end && c.From <= reached && reached < c.To {
-			chain, reached = append(chain, c), c.To
-		}
-	}
-	return chain, reached
-}
-
-// read returns a chunk's batches, and verifies all checksums (I14).
-func (c object) read(ctx context.Context, b bucket.Bucket) (batches []stream.Batch, err error) {
-	content, err := b.Get(ctx, c.Key)
-	if err != nil {
-		return nil, err
-	}
-	batches, ok := c.Batches(content)
-	if !ok {
-		return nil, fmt.Errorf("%s fails its checksum: delete it, and the next backup copies these records again if the cluster still has them", c.Key)
-	}
-	return batches, nil
 }
 
 // Progress counts the records of a running call. Other goroutines may read it.

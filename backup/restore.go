@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -24,6 +23,7 @@ import (
 type Backup struct {
 	bucket bucket.Bucket
 	name   string
+	series string
 	until  time.Time
 	state  *metadata.State
 	view   *metadata.View
@@ -51,30 +51,25 @@ func (k *Backup) goesToArchive(p *part) bool { return k.archive != nil && k.wasA
 
 // archived describes a part that goes to a cluster's archive.
 func (k *Backup) archived(p *part, cluster string) *pb.ShardArchive {
-	lastMs := k.chunks[p][len(k.chunks[p])-1].LastMs
+	var lastMs int64
+	for _, c := range k.chunks[p] { // the last chunk may be empty
+		lastMs = max(lastMs, c.LastMs)
+	}
 	if !k.until.IsZero() {
 		lastMs = min(lastMs, k.until.UnixMilli())
 	}
 	return &pb.ShardArchive{Start: p.Start, Spans: []*pb.ArchiveSpan{{ClusterId: cluster, Era: p.Era, End: p.End, LastMs: lastMs}}}
 }
 
-// Open returns a backup. If until is not zero, the backup omits the records that arrived after that
-// time. If name is empty, Open takes the first backup that reaches until, or else the newest.
+// Open returns a backup. If the choice has a time, the backup omits the records that arrived after it.
 //
 // Ledgers are never cut, because a compaction may have removed their state at that time.
-func Open(ctx context.Context, b bucket.Bucket, name string, until time.Time) (*Backup, error) {
-	names, err := Names(ctx, b)
-	switch {
-	case err != nil:
+func Open(ctx context.Context, b bucket.Bucket, choice Choice) (*Backup, error) {
+	name, err := choice.resolve(ctx, b)
+	if err != nil {
 		return nil, err
-	case len(names) == 0:
-		return nil, errors.New("there is no backup at this location")
-	case name != "" && !slices.Contains(names, name):
-		return nil, fmt.Errorf("there is no backup %s: see 'shardstream restore --list'", name)
-	case name == "":
-		i := slices.IndexFunc(names, func(n string) bool { return !until.IsZero() && !TimeOf(n).Before(until) })
-		name = names[(i+len(names))%len(names)]
 	}
+	until := choice.Until
 	if TimeOf(name).Before(until) {
 		return nil, fmt.Errorf("the backup %s is older than --until: leave --until out to restore all of it", name)
 	}
@@ -82,18 +77,17 @@ func Open(ctx context.Context, b bucket.Bucket, name string, until time.Time) (*
 	if err != nil {
 		return nil, err
 	}
-	k := &Backup{bucket: b, name: name, until: until, parts: m.Parts, chunks: make(map[*part][]object)}
-	if k.state, err = metadata.ReadSnapshot(bytes.NewReader(m.Metadata)); err != nil {
+	k := &Backup{bucket: b, name: name, series: m.Cluster, until: until, parts: m.Parts, chunks: make(map[*part][]object)}
+	if k.state, k.view, err = m.state(); err != nil {
 		return nil, err
 	}
-	k.view = new(metadata.View).Apply(metadata.Diff(nil, k.state))
-	have, err := listChunks(ctx, b, recordsDir+m.Cluster+"/")
+	have, err := listChunks(ctx, b, m.Cluster)
 	if err != nil {
 		return nil, err
 	}
 	for _, p := range k.parts {
 		var reached uint64
-		if k.chunks[p], reached = cover(have[p.dir(m.Cluster)], p.Start, p.End); reached < p.End {
+		if k.chunks[p], reached = p.cover(have[p.dir(m.Cluster)]); reached < p.End {
 			return nil, fmt.Errorf("the backup %s lacks the records of %s from offset %d on: an object below %s is missing; try an older backup",
 				name, title(k.view, p.Shard), reached, p.dir(m.Cluster))
 		}
@@ -107,7 +101,7 @@ func Open(ctx context.Context, b bucket.Bucket, name string, until time.Time) (*
 // cut ends a part before its first record that arrived after k.until.
 func (k *Backup) cut(ctx context.Context, p *part) error {
 	ms := k.until.UnixMilli()
-	i := slices.IndexFunc(k.chunks[p], func(c object) bool { return c.LastMs > ms })
+	i := slices.IndexFunc(k.chunks[p], func(c object) bool { return c.Size > 0 && c.LastMs > ms })
 	if i < 0 || metadata.IsLedger(k.state.Stream(uint64(p.Shard.Stream))) {
 		return nil
 	}
@@ -120,7 +114,7 @@ func (k *Backup) cut(ctx context.Context, p *part) error {
 	return err
 }
 
-func (k *Backup) Summary() Summary { return summarize(k.name, k.view, k.parts) }
+func (k *Backup) Summary() Summary { return summarize(k.name, k.series, k.view, k.parts) }
 
 // Encrypted reports whether the restored cluster needs the keys of the previous cluster.
 func (k *Backup) Encrypted() bool { return k.view.HasDataKeys() }
@@ -228,7 +222,11 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 			r.Archive, r.Archived[p.Shard] = &pb.Archive{Id: cluster, Location: k.archiveLocation}, k.archived(p, cluster)
 		}
 	}
-	return broker.Restore(dir, node, k.state, r, func(state *metadata.State) error {
+	from := &pb.RestoredFrom{Series: k.series, Name: k.name}
+	if !k.until.IsZero() {
+		from.UntilMs = k.until.UnixMilli()
+	}
+	return broker.Restore(dir, node, k.state.AsRestored(from), r, func(state *metadata.State) error {
 		if r.Archive != nil && node == r.Founder { // only once, so that brokers notice if they do not share the location
 			if err := archive.Mark(ctx, k.archive, state.Cluster()); err != nil {
 				return err

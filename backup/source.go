@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -19,8 +20,11 @@ import (
 
 const (
 	// patience is how long a backup waits for a raft leader, or for the leader of a shard.
-	patience   = time.Minute
-	retryPause = 250 * time.Millisecond
+	patience = time.Minute
+	// shortPatience replaces patience for shards after the first that was unreadable. Otherwise a run
+	// with many offline shards would take hours.
+	shortPatience = 5 * time.Second
+	retryPause    = 250 * time.Millisecond
 	// clockSlack is how far this machine's clock may be wrong. It names the backups, and decides which are old.
 	clockSlack = 2 * time.Minute
 	readBytes  = 4 << 20
@@ -31,17 +35,26 @@ type Source interface {
 	// Metadata returns metadata that has every change from before the call.
 	Metadata(context.Context) (*metadata.View, error)
 	// Locate and Read call a shard's leader. They return ErrGone if the shard has expired, or its
-	// stream was deleted.
+	// stream was deleted. An error matches ErrUnreadable if it concerns only this shard.
 	Locate(context.Context, stream.ShardID, pb.Position) (uint64, error)
 	Read(ctx context.Context, id stream.ShardID, from uint64) (*pb.ReadResponse, error)
+	// Note stores a note in the metadata. It returns ErrNoNotes if a broker's release is too old.
+	Note(context.Context, *pb.NoteBackup) error
 }
 
-var ErrGone = errors.New("the shard no longer exists")
+var (
+	ErrGone       = errors.New("the shard no longer exists")
+	ErrUnreadable = errors.New("it is unreadable")
+	ErrNoNotes    = errors.New("the cluster keeps no notes of its backups until all brokers run this release")
+	errOffline    = errors.New("it is offline")
+)
 
 // Cluster is the Source for running brokers. It follows failovers.
 type Cluster struct {
 	TLS     *mtls.Identity
 	Brokers []string // gRPC addresses
+
+	impatient atomic.Bool // a shard was unreadable
 
 	mu    sync.Mutex
 	view  *health.View
@@ -129,7 +142,7 @@ func (c *Cluster) leader(ctx context.Context, id stream.ShardID, failed *health.
 		return nil, c.view, ErrGone
 	}
 	if shard.Leader == 0 {
-		return nil, c.view, errors.New("it is offline")
+		return nil, c.view, errOffline
 	}
 	conn, err := c.connLocked(c.view.Address(c.view.Meta.Broker(metadata.LeaderNode(shard))))
 	return pb.NewDataClient(conn), c.view, err
@@ -169,8 +182,9 @@ func (c *Cluster) atLeader(ctx context.Context, id stream.ShardID, call func(con
 		switch {
 		case err == nil, errors.Is(err, ErrGone):
 			return err
-		case time.Since(began) > patience:
-			return fmt.Errorf("can't read %s: %w; see 'shardstream cluster status'", title(v.Meta, id), err)
+		case time.Since(began) > patience, c.impatient.Load() && (errors.Is(err, errOffline) || time.Since(began) > shortPatience):
+			c.impatient.Store(true)
+			return fmt.Errorf("%w: %w", ErrUnreadable, err)
 		}
 		if err := wait.For(ctx, retryPause); err != nil {
 			return err

@@ -71,6 +71,8 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 	}
 	if r, ok := request.(*pb.ProposeRequest); ok && controller.ForOperators(r.GetCommand()) {
 		roles = operators
+	} else if r.GetCommand().GetNoteBackup() != nil {
+		roles = mtls.Roles
 	}
 	lease, _ := request.(*pb.LeaseRequest)
 	switch lease.GetCall().(type) {

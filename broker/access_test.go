@@ -105,7 +105,7 @@ func TestRoles_I23(t *testing.T) {
 			must(t, err)
 			_ = call.SendMsg(request)
 			err = call.RecvMsg(&emptypb.Empty{})
-			if (status.Code(err) == codes.PermissionDenied) == regexp.MustCompile(allowed).MatchString(name) {
+			if (status.Code(err) == codes.PermissionDenied) == regexp.MustCompile(allowed+"|NoteBackup").MatchString(name) {
 				t.Errorf("%s calls %s: %v", role, name, err)
 			}
 		}
@@ -115,6 +115,8 @@ func TestRoles_I23(t *testing.T) {
 				check(method, method, &emptypb.Empty{})
 			}
 		}
+		check("NoteBackup", pb.Cluster_Propose_FullMethodName, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_NoteBackup{NoteBackup: &pb.NoteBackup{}}}})
+		check("Cluster/Propose DeleteStream", pb.Cluster_Propose_FullMethodName, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{}}}})
 		check("Data/DeleteTable", pb.Data_Lease_FullMethodName, &pb.LeaseRequest{Call: &pb.LeaseRequest_DeleteTable{}})
 		for _, c := range []*pb.Command{
 			{Op: &pb.Command_DrainBroker{}},

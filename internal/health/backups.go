@@ -1,10 +1,24 @@
 package health
 
-// backups reports the locations whose last backup has failed.
+import (
+	"time"
+
+	"shardstream/metadata"
+)
+
+// backups reports the locations whose backups fail, are too old, or are shared with another cluster.
+// The findings are only notes, because a rolling update waits for a healthy cluster.
 func (x *examiner) backups() {
-	for _, n := range x.v.Meta.Cluster.GetBackups() {
-		if n.Problem != "" {
-			x.find(Note, "repair the cause, and run the backup again", "the last backup to %s has failed: %s", n.Location, n.Problem)
+	const orForget = "; if the location is no longer used: shardstream backup LOCATION --forget"
+	for _, n := range metadata.BackupNotes(x.v.Meta.Cluster) {
+		age, limit := metadata.BackupAge(n, x.v.Meta.Cluster.GetNowMs()), n.Outcome.GetMaxAgeMs()
+		if problem := n.Outcome.GetProblem(); problem != "" {
+			x.find(Note, "repair the cause, and run the backup again"+orForget, "the last backup to %s has failed: %s", n.Location, problem)
+		} else if limit > 0 && age.Milliseconds() > limit {
+			x.find(Note, "look at the job that runs the backups"+orForget, "%s has had no complete backup for %v", n.Location, age.Round(time.Minute))
+		}
+		if rival := n.Outcome.GetRival(); rival != "" {
+			x.find(Note, "give each cluster its own location; see 'shardstream restore LOCATION --list --long'", "cluster %s also backs up to %s", rival, n.Location)
 		}
 	}
 }

@@ -23,11 +23,16 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// NoteBackup reports the outcome of a run of `shardstream backup`. Feature level 11.
+// NoteBackup reports a step of a run of `shardstream backup`. Feature level 11.
 type NoteBackup struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Location      string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
-	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"` // why the backup failed or is incomplete; empty if it is complete
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Location string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
+	// Types that are valid to be assigned to Step:
+	//
+	//	*NoteBackup_Start
+	//	*NoteBackup_Outcome
+	//	*NoteBackup_Forget
+	Step          isNoteBackup_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -69,27 +74,201 @@ func (x *NoteBackup) GetLocation() string {
 	return ""
 }
 
-func (x *NoteBackup) GetProblem() string {
+func (x *NoteBackup) GetStep() isNoteBackup_Step {
+	if x != nil {
+		return x.Step
+	}
+	return nil
+}
+
+func (x *NoteBackup) GetStart() *BackupStart {
+	if x != nil {
+		if x, ok := x.Step.(*NoteBackup_Start); ok {
+			return x.Start
+		}
+	}
+	return nil
+}
+
+func (x *NoteBackup) GetOutcome() *BackupOutcome {
+	if x != nil {
+		if x, ok := x.Step.(*NoteBackup_Outcome); ok {
+			return x.Outcome
+		}
+	}
+	return nil
+}
+
+func (x *NoteBackup) GetForget() bool {
+	if x != nil {
+		if x, ok := x.Step.(*NoteBackup_Forget); ok {
+			return x.Forget
+		}
+	}
+	return false
+}
+
+type isNoteBackup_Step interface {
+	isNoteBackup_Step()
+}
+
+type NoteBackup_Start struct {
+	Start *BackupStart `protobuf:"bytes,2,opt,name=start,proto3,oneof"`
+}
+
+type NoteBackup_Outcome struct {
+	Outcome *BackupOutcome `protobuf:"bytes,3,opt,name=outcome,proto3,oneof"`
+}
+
+type NoteBackup_Forget struct {
+	Forget bool `protobuf:"varint,4,opt,name=forget,proto3,oneof"` // the location is no longer used
+}
+
+func (*NoteBackup_Start) isNoteBackup_Step() {}
+
+func (*NoteBackup_Outcome) isNoteBackup_Step() {}
+
+func (*NoteBackup_Forget) isNoteBackup_Step() {}
+
+// BackupStart announces a backup before its manifest exists.
+type BackupStart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Series        string                 `protobuf:"bytes,1,opt,name=series,proto3" json:"series,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupStart) Reset() {
+	*x = BackupStart{}
+	mi := &file_shardstream_v1_backup_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStart) ProtoMessage() {}
+
+func (x *BackupStart) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_backup_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStart.ProtoReflect.Descriptor instead.
+func (*BackupStart) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_backup_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *BackupStart) GetSeries() string {
+	if x != nil {
+		return x.Series
+	}
+	return ""
+}
+
+func (x *BackupStart) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type BackupOutcome struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`                      // why the run failed or the backup is incomplete; empty if it is complete
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                            // of the backup; empty if the run wrote none
+	Rival         string                 `protobuf:"bytes,3,opt,name=rival,proto3" json:"rival,omitempty"`                          // another cluster that has lately made a backup to the location
+	MaxAgeMs      int64                  `protobuf:"varint,4,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"` // the age at which the last complete backup is too old; 0: never
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupOutcome) Reset() {
+	*x = BackupOutcome{}
+	mi := &file_shardstream_v1_backup_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupOutcome) ProtoMessage() {}
+
+func (x *BackupOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_backup_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupOutcome.ProtoReflect.Descriptor instead.
+func (*BackupOutcome) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_backup_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *BackupOutcome) GetProblem() string {
 	if x != nil {
 		return x.Problem
 	}
 	return ""
 }
 
-// BackupNote is the outcome of the latest backups to one location.
+func (x *BackupOutcome) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *BackupOutcome) GetRival() string {
+	if x != nil {
+		return x.Rival
+	}
+	return ""
+}
+
+func (x *BackupOutcome) GetMaxAgeMs() int64 {
+	if x != nil {
+		return x.MaxAgeMs
+	}
+	return 0
+}
+
+// BackupNote describes the cluster's backups to one location. The note without a location describes
+// the cluster itself, and has only the last two fields.
 type BackupNote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Location      string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
-	TriedMs       int64                  `protobuf:"varint,2,opt,name=tried_ms,json=triedMs,proto3" json:"tried_ms,omitempty"`             // when the last run ended
-	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`                             // of the last run
-	CompletedMs   int64                  `protobuf:"varint,4,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"` // when the last complete backup ended; 0: never
+	Series        string                 `protobuf:"bytes,2,opt,name=series,proto3" json:"series,omitempty"`                                 // the name under which the cluster writes there
+	Outcome       *BackupOutcome         `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`                               // of the last run that has ended
+	FirstMs       int64                  `protobuf:"varint,4,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`               // when the first run was noted
+	CompletedMs   int64                  `protobuf:"varint,5,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"`   // when the last complete backup ended; 0: never
+	LatestName    string                 `protobuf:"bytes,6,opt,name=latest_name,json=latestName,proto3" json:"latest_name,omitempty"`       // the greatest name that the cluster has announced, to any location
+	RestoredFrom  *RestoredFrom          `protobuf:"bytes,7,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"` // absent unless a restore of feature level 11 created the cluster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupNote) Reset() {
 	*x = BackupNote{}
-	mi := &file_shardstream_v1_backup_proto_msgTypes[1]
+	mi := &file_shardstream_v1_backup_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -101,7 +280,7 @@ func (x *BackupNote) String() string {
 func (*BackupNote) ProtoMessage() {}
 
 func (x *BackupNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_backup_proto_msgTypes[1]
+	mi := &file_shardstream_v1_backup_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -114,7 +293,7 @@ func (x *BackupNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupNote.ProtoReflect.Descriptor instead.
 func (*BackupNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_backup_proto_rawDescGZIP(), []int{1}
+	return file_shardstream_v1_backup_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *BackupNote) GetLocation() string {
@@ -124,18 +303,25 @@ func (x *BackupNote) GetLocation() string {
 	return ""
 }
 
-func (x *BackupNote) GetTriedMs() int64 {
+func (x *BackupNote) GetSeries() string {
 	if x != nil {
-		return x.TriedMs
-	}
-	return 0
-}
-
-func (x *BackupNote) GetProblem() string {
-	if x != nil {
-		return x.Problem
+		return x.Series
 	}
 	return ""
+}
+
+func (x *BackupNote) GetOutcome() *BackupOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *BackupNote) GetFirstMs() int64 {
+	if x != nil {
+		return x.FirstMs
+	}
+	return 0
 }
 
 func (x *BackupNote) GetCompletedMs() int64 {
@@ -145,21 +331,116 @@ func (x *BackupNote) GetCompletedMs() int64 {
 	return 0
 }
 
+func (x *BackupNote) GetLatestName() string {
+	if x != nil {
+		return x.LatestName
+	}
+	return ""
+}
+
+func (x *BackupNote) GetRestoredFrom() *RestoredFrom {
+	if x != nil {
+		return x.RestoredFrom
+	}
+	return nil
+}
+
+// RestoredFrom names the backup from which a cluster was restored.
+type RestoredFrom struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Series        string                 `protobuf:"bytes,1,opt,name=series,proto3" json:"series,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // the restore omitted later records; 0: it omitted none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredFrom) Reset() {
+	*x = RestoredFrom{}
+	mi := &file_shardstream_v1_backup_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredFrom) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredFrom) ProtoMessage() {}
+
+func (x *RestoredFrom) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_backup_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredFrom.ProtoReflect.Descriptor instead.
+func (*RestoredFrom) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_backup_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RestoredFrom) GetSeries() string {
+	if x != nil {
+		return x.Series
+	}
+	return ""
+}
+
+func (x *RestoredFrom) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RestoredFrom) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 var File_shardstream_v1_backup_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x1bshardstream/v1/backup.proto\x12\x0eshardstream.v1\"B\n" +
+	"\x1bshardstream/v1/backup.proto\x12\x0eshardstream.v1\"\xba\x01\n" +
 	"\n" +
 	"NoteBackup\x12\x1a\n" +
-	"\blocation\x18\x01 \x01(\tR\blocation\x12\x18\n" +
-	"\aproblem\x18\x02 \x01(\tR\aproblem\"\x80\x01\n" +
+	"\blocation\x18\x01 \x01(\tR\blocation\x123\n" +
+	"\x05start\x18\x02 \x01(\v2\x1b.shardstream.v1.BackupStartH\x00R\x05start\x129\n" +
+	"\aoutcome\x18\x03 \x01(\v2\x1d.shardstream.v1.BackupOutcomeH\x00R\aoutcome\x12\x18\n" +
+	"\x06forget\x18\x04 \x01(\bH\x00R\x06forgetB\x06\n" +
+	"\x04step\"9\n" +
+	"\vBackupStart\x12\x16\n" +
+	"\x06series\x18\x01 \x01(\tR\x06series\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"q\n" +
+	"\rBackupOutcome\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05rival\x18\x03 \x01(\tR\x05rival\x12\x1c\n" +
+	"\n" +
+	"max_age_ms\x18\x04 \x01(\x03R\bmaxAgeMs\"\x9b\x02\n" +
 	"\n" +
 	"BackupNote\x12\x1a\n" +
-	"\blocation\x18\x01 \x01(\tR\blocation\x12\x19\n" +
-	"\btried_ms\x18\x02 \x01(\x03R\atriedMs\x12\x18\n" +
-	"\aproblem\x18\x03 \x01(\tR\aproblem\x12!\n" +
-	"\fcompleted_ms\x18\x04 \x01(\x03R\vcompletedMsB\xaa\x01\n" +
+	"\blocation\x18\x01 \x01(\tR\blocation\x12\x16\n" +
+	"\x06series\x18\x02 \x01(\tR\x06series\x127\n" +
+	"\aoutcome\x18\x03 \x01(\v2\x1d.shardstream.v1.BackupOutcomeR\aoutcome\x12\x19\n" +
+	"\bfirst_ms\x18\x04 \x01(\x03R\afirstMs\x12!\n" +
+	"\fcompleted_ms\x18\x05 \x01(\x03R\vcompletedMs\x12\x1f\n" +
+	"\vlatest_name\x18\x06 \x01(\tR\n" +
+	"latestName\x12A\n" +
+	"\rrestored_from\x18\a \x01(\v2\x1c.shardstream.v1.RestoredFromR\frestoredFrom\"U\n" +
+	"\fRestoredFrom\x12\x16\n" +
+	"\x06series\x18\x01 \x01(\tR\x06series\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMsB\xaa\x01\n" +
 	"\x12com.shardstream.v1B\vBackupProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -174,17 +455,24 @@ func file_shardstream_v1_backup_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_backup_proto_rawDescData
 }
 
-var file_shardstream_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_shardstream_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_shardstream_v1_backup_proto_goTypes = []any{
-	(*NoteBackup)(nil), // 0: shardstream.v1.NoteBackup
-	(*BackupNote)(nil), // 1: shardstream.v1.BackupNote
+	(*NoteBackup)(nil),    // 0: shardstream.v1.NoteBackup
+	(*BackupStart)(nil),   // 1: shardstream.v1.BackupStart
+	(*BackupOutcome)(nil), // 2: shardstream.v1.BackupOutcome
+	(*BackupNote)(nil),    // 3: shardstream.v1.BackupNote
+	(*RestoredFrom)(nil),  // 4: shardstream.v1.RestoredFrom
 }
 var file_shardstream_v1_backup_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	1, // 0: shardstream.v1.NoteBackup.start:type_name -> shardstream.v1.BackupStart
+	2, // 1: shardstream.v1.NoteBackup.outcome:type_name -> shardstream.v1.BackupOutcome
+	2, // 2: shardstream.v1.BackupNote.outcome:type_name -> shardstream.v1.BackupOutcome
+	4, // 3: shardstream.v1.BackupNote.restored_from:type_name -> shardstream.v1.RestoredFrom
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_backup_proto_init() }
@@ -192,13 +480,18 @@ func file_shardstream_v1_backup_proto_init() {
 	if File_shardstream_v1_backup_proto != nil {
 		return
 	}
+	file_shardstream_v1_backup_proto_msgTypes[0].OneofWrappers = []any{
+		(*NoteBackup_Start)(nil),
+		(*NoteBackup_Outcome)(nil),
+		(*NoteBackup_Forget)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_backup_proto_rawDesc), len(file_shardstream_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -112,7 +112,10 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 	fmt.Fprintf(w, "\nmetadata: leader %s, term %d, voters %s%s\n", dash(r.Raft.Leader), r.Raft.Term, dash(strings.Join(r.Raft.Voters, ", ")), nonvoters(r.Raft.Nonvoters))
 	fmt.Fprintf(w, "tls:      %s\n", tlsSummary(r.Nodes))
 	if r.Archive != "" {
-		fmt.Fprintf(w, "archive:  %s; needs %s of earlier clusters\n", r.Archive, cmp.Or(strings.Join(r.EarlierChunks, " and "), "no chunks"))
+		fmt.Fprintf(w, "archive:  %s\n", r.Archive)
+		if v.Meta.Cluster.GetOriginId() != "" {
+			fmt.Fprintf(w, "          of earlier clusters, this cluster needs %s\n", cmp.Or(strings.Join(r.EarlierChunks, " and "), "no chunks"))
+		}
 	}
 	fmt.Fprintf(w, "shards:   %d of %s; %d offline, %d below min-in-sync, %d under-replicated\n\n", r.Shards.Total,
 		text.Plural(r.Streams, "stream"), r.Shards.Offline, r.Shards.BelowMinInSync, r.Shards.UnderReplicated)

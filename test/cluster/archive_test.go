@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,6 +29,64 @@ func TestLakeArchiveInDisasters(t *testing.T) {
 		t.Setenv(name, value)
 	}
 	playArchive(t, filepath.Join(s3.Dir, "history", "p"), true, "--archive", "s3://history/p", "--archive-endpoint", s3.URL)
+}
+
+// TestArchiveGiveUp loses the only chunk of a closed shard. Each kind of reader must pass that shard once an
+// operator has given up its records.
+func TestArchiveGiveUp(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	d := &disaster{cluster: startClusterOf(t, 1, []string{"--archive", dir, "--archive-after", "1s"}, "--request-timeout", "3s", "--queues-on-provisioned"), t: t}
+	k := d.client()
+	d.createStream(t, stream, 1)
+	put := func(data string) {
+		succeed(t, k.PutRecord, &kinesis.PutRecordInput{StreamName: new(stream), PartitionKey: new("k"), Data: []byte(data)})
+	}
+	put("lost")
+	proctest.Split(t, k, stream, "shardId-000000000000", "1000")
+	proctest.AwaitActive(t, k, stream)
+	put("kept")
+	d.awaitArchived()
+	if err := os.RemoveAll(filepath.Join(dir, "chunks")); err != nil {
+		t.Fatal(err)
+	}
+	queue := strings.TrimSpace(d.run("queue", "create", "q", stream, "--from", "trim-horizon", "--endpoint", d.endpoint))
+	iterator := succeed(t, k.GetShardIterator, &kinesis.GetShardIteratorInput{
+		StreamName: new(stream), ShardId: new("shardId-000000000000"), ShardIteratorType: types.ShardIteratorTypeTrimHorizon,
+	}).ShardIterator
+	for _, args := range [][]string{{"check"}, {"give-up"}, {"give-up", "--accept-loss", "2"}} {
+		out, errs, code := shardstream(t, slices.Concat([]string{"archive"}, args, []string{"--broker", d.brokers()})...)
+		if code != 1 || !strings.Contains(out, "0-0") || !strings.Contains(out, "missing: chunks/") {
+			t.Fatalf("%v: status %d: %s%s", args, code, out, errs)
+		}
+	}
+	if _, err := k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: iterator}); err == nil {
+		t.Fatal("a reader skips the lost record")
+	}
+
+	d.run("archive", "give-up", stream, "--accept-loss", "1", "--broker", d.brokers())
+	d.run("archive", "check", "--read", "--broker", d.brokers())
+	if out := succeed(t, k.GetRecords, &kinesis.GetRecordsInput{ShardIterator: iterator}); len(out.Records) > 0 || len(out.ChildShards) != 2 {
+		t.Errorf("a reader gets %+v, want the shard's end", out)
+	}
+	events, ended := proctest.Subscribe(t, k, proctest.RegisterConsumer(t, k, stream, "c"), types.ShardIteratorTypeTrimHorizon), false
+	defer events.Close()
+	for e := range events.Events() {
+		ended = len(e.(*types.SubscribeToShardEventStreamMemberSubscribeToShardEvent).Value.ChildShards) == 2
+	}
+	if !ended {
+		t.Errorf("a subscription does not reach the shard's end: %v", events.Err())
+	}
+	proctest.Eventually(t, func() error {
+		if _, err := k.ReceiveQueueRecords(t.Context(), &kinesis.ReceiveQueueRecordsInput{QueueARN: &queue, VisibilityTimeoutSeconds: new(int32(600))}); err != nil {
+			return err
+		}
+		if out := d.run("queue", "describe", "q", "--endpoint", d.endpoint); !strings.Contains(out, "0 visible, 1 in flight, 0 dead") {
+			return fmt.Errorf("the queue has not passed the lost record: %s", out)
+		}
+		return nil
+	})
+	d.run("backup", t.TempDir(), "--broker", d.brokers(), "--verify")
 }
 
 // playArchive archives closed shards while brokers are killed. Their records must then survive a lost
@@ -56,6 +115,7 @@ func playArchive(t *testing.T, dir string, long bool, flags ...string) {
 		d.recover("node-3", "--gone", "node-1", "--gone", "node-2")
 		d.startAll(d.nodes[:2]...)
 		d.check("a lost majority")
+		d.awaitDiagnosis("this cluster needs chunks/")
 		d.awaitArchived()
 	}
 

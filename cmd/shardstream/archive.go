@@ -111,7 +111,7 @@ const rangesAtOnce = 10_000
 
 func (c *archiveGiveUpCmd) giveUp(e *env, report *archiveReport) error {
 	if c.AcceptLoss == nil {
-		if err := confirm(e, report.Records); err != nil {
+		if err := confirm(e, report.Records, ""); err != nil {
 			return err
 		}
 	}

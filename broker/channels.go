@@ -21,6 +21,7 @@ func channelDesc(name, help string, labels ...string) *prometheus.Desc {
 var (
 	descChannelStatus      = channelDesc("shardstream_channel_status", "1 for the channel's current status.", "status")
 	descChannelFailures    = channelDesc("shardstream_channel_failures", "Failed attempts in a row; 0 after a success.")
+	descChannelWarning     = channelDesc("shardstream_channel_warning", "1 if the channel has noticed another cluster at its destination, or another copy of the destination.")
 	descChannelRecords     = channelDesc("shardstream_channel_delivered_records_total", "Records that the channel has delivered.")
 	descChannelBytesIn     = channelDesc("shardstream_channel_read_bytes_total", "Data of the records that finished rounds have read.")
 	descChannelBytesOut    = channelDesc("shardstream_channel_written_bytes_total", "Bytes that finished rounds have written, after compression.")
@@ -37,7 +38,7 @@ type channelCollector struct{ b *Broker }
 
 func (channelCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descChannelStatus, descChannelFailures, descChannelRecords, descChannelBytesIn, descChannelBytesOut,
+		descChannelStatus, descChannelFailures, descChannelWarning, descChannelRecords, descChannelBytesIn, descChannelBytesOut,
 		descChannelDeadLetters, descChannelExpired, descChannelRetention, descChannelOldest, descChannelPending,
 	} {
 		out <- d
@@ -56,6 +57,7 @@ func (cc channelCollector) Collect(out chan<- prometheus.Metric) {
 			}
 			send(descChannelStatus, gauge, 1, strings.TrimPrefix(c.Status.String(), "CHANNEL_STATUS_"))
 			send(descChannelFailures, gauge, uint64(c.Error.GetFailures()))
+			send(descChannelWarning, gauge, uint64(min(1, len(metadata.ChannelWarning(c)))))
 			send(descChannelRecords, counter, c.Totals.GetRecords())
 			send(descChannelBytesIn, counter, c.Totals.GetBytesIn())
 			send(descChannelBytesOut, counter, c.Totals.GetBytesOut())

@@ -38,6 +38,12 @@ type Round struct {
 	Read func(context.Context, *pb.ChannelRange) iter.Seq2[Record, error]
 	// Progress reports that the attempt is not stuck. A read of records also counts as progress.
 	Progress func()
+	// LastMark is the Mark of the previous round's Result.
+	LastMark *pb.ChannelMark
+	// Warn shows a cause and its cure in the channel's status. forked means that another history of this
+	// cluster has delivered. Warn succeeds only while the round is unfinished, so whatever the sink has
+	// seen before the call does not come from a later round of this cluster.
+	Warn func(ctx context.Context, text string, forked bool) error
 }
 
 // Record is a decrypted record. Data is valid until the iterator continues.
@@ -51,13 +57,8 @@ type Record struct {
 type Result struct {
 	Totals     *pb.ChannelTotals
 	LastObject string
-	// Warning names a cause and a cure if the destination has shown that something else delivers to it.
-	Warning string
+	Mark       *pb.ChannelMark // the channel's newest mark in the destination; nil if unknown
 }
-
-// Forked is the cause and the cure if a destination has deliveries of this cluster that the cluster does not know.
-const Forked = "This cluster was started from an older copy of its disks, or a copy of it delivers too. " +
-	"Some records can be in the destination twice. If a copy runs, restart its gateways with --no-deliver."
 
 // Fatal is an error that no retry and no operator can mend. It makes the channel FAILED.
 type Fatal struct{ Reason string }

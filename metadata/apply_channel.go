@@ -208,7 +208,7 @@ func (d *draft) claimRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResult
 		return channelState(ch)
 	case c.GetNumber() != ch.GetRounds()+1:
 		return wrongRound(ch, c.GetNumber())
-	case holds && round.GetClaimedUntilMs() == c.GetClaimedUntilMs() && (c.GetError() == "" || clip(c.GetError()) == ch.GetError().GetText()):
+	case holds && c.GetWarning() == "" && round.GetClaimedUntilMs() == c.GetClaimedUntilMs() && (c.GetError() == "" || clip(c.GetError()) == ch.GetError().GetText()):
 		return nil // the command is a repeat
 	case c.GetAttempt() != round.GetAttempt() && (!holds || c.GetAttempt()+1 != round.GetAttempt()): // the worker may not know that its takeover succeeded
 		return refuse(stream.Stale, "round %d of channel %q is in attempt %d", c.GetNumber(), ch.GetName(), round.GetAttempt())
@@ -218,6 +218,9 @@ func (d *draft) claimRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResult
 			round.Attempt++
 		}
 		round.Worker, round.ClaimedUntilMs = c.GetWorker(), c.GetClaimedUntilMs()
+	}
+	if c.GetWarning() != "" {
+		ch.Reason = clip(c.GetWarning())
 	}
 	if c.GetError() != "" {
 		ch.Error = &pb.ChannelError{AtMs: d.now, Text: clip(c.GetError()), Failures: ch.GetError().GetFailures() + 1}
@@ -239,6 +242,7 @@ func (d *draft) finishRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelFinish) *
 	}
 	addTotals(ch, c.GetTotals())
 	ch.Rounds, ch.Round, ch.DeliveredMs, ch.Error = c.GetNumber(), nil, d.now, mended(ch.GetError())
+	ch.Mark = c.GetMark()
 	if c.GetLastObject() != "" {
 		ch.LastObject = clip(c.GetLastObject())
 	}

@@ -46,14 +46,23 @@ func (m *View) Channel(id string) (*Stream, *pb.Channel) {
 	return nil, nil
 }
 
-// UpdateChannel applies an update to ch, which no state may refer to.
+// UpdateChannel applies an update to ch, which no state may refer to. Every update clears the warning.
 func UpdateChannel(ch *pb.Channel, u *pb.ChannelUpdate) {
 	ch.Status, ch.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_UPDATING, u.GetTransitionAfterMs()
+	ch.Reason = ""
 	s := ch.GetSettings()
 	s.FreshnessS = cmp.Or(u.GetFreshnessS(), s.GetFreshnessS())
 	if u != nil && u.Logging != nil {
 		s.Logging, s.LogGroup, s.LogStream = u.GetLogging(), u.GetLogGroup(), u.GetLogStream()
 	}
+}
+
+// ChannelWarning returns what a channel that still delivers has noticed at its destination, or "".
+func ChannelWarning(c *pb.Channel) string {
+	if !Delivers(c) {
+		return ""
+	}
+	return c.GetReason()
 }
 
 // Delivers reports whether a channel's status allows rounds.

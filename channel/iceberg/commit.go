@@ -1,17 +1,18 @@
 package iceberg
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"shardstream/channel"
 	"shardstream/channel/iceberg/catalog"
 	"shardstream/channel/iceberg/manifest"
 	pb "shardstream/proto/shardstream/v1"
@@ -26,32 +27,34 @@ const (
 
 // mark is the value of the table property that names the last committed round (D6).
 type mark struct {
-	round    uint64
+	*pb.ChannelMark
 	snapshot int64
-	plan     uint64 // a hash of the round's ranges
+	ranges   uint64 // their hash
 	totals   *pb.ChannelTotals
 }
 
-const markFormat = "%d/%d/%x/%d/%d/%d/%d/%d"
+// An older release writes and reads only the first shortMark values of markFormat.
+const (
+	markFormat = "%d/%d/%x/%d/%d/%d/%d/%d/%d/%x"
+	shortMark  = 8
+)
 
 func (m *mark) String() string {
 	t := m.totals
-	return fmt.Sprintf(markFormat, m.round, m.snapshot, m.plan, t.Records, t.BytesIn, t.BytesOut, t.DeadLetters, t.Expired)
+	return fmt.Sprintf(markFormat, m.Round, m.snapshot, m.ranges, t.Records, t.BytesIn, t.BytesOut, t.DeadLetters, t.Expired, m.Sequence, m.Plan)
 }
 
-func parseMark(text string) (*mark, error) {
+// parseMark returns nil if the text is invalid. A short mark has the sequence 0.
+func parseMark(cluster, text string) *mark {
 	t := new(pb.ChannelTotals)
-	m := &mark{totals: t}
-	_, err := fmt.Sscanf(text, markFormat, &m.round, &m.snapshot, &m.plan, &t.Records, &t.BytesIn, &t.BytesOut, &t.DeadLetters, &t.Expired)
-	return m, err
-}
-
-func hashPlan(plan *pb.ChannelRound) uint64 {
-	h := sha256.New()
-	for _, r := range plan.GetRanges() {
-		fmt.Fprintln(h, r.GetShard(), r.GetStart(), r.GetEnd(), r.GetFirstMs(), r.GetRecoveries())
+	m := &mark{ChannelMark: &pb.ChannelMark{Cluster: cluster}, totals: t}
+	n, err := fmt.Sscanf(text, markFormat, &m.Round, &m.snapshot, &m.ranges, &t.Records, &t.BytesIn, &t.BytesOut, &t.DeadLetters, &t.Expired, &m.Sequence, &m.Plan)
+	if n == shortMark {
+		m.Plan = m.ranges
+	} else if err != nil {
+		return nil
 	}
-	return binary.BigEndian.Uint64(h.Sum(nil))
+	return m
 }
 
 // markProperty has the cluster's id, because two restores of one backup use the same numbers for their rounds.
@@ -59,26 +62,30 @@ func (s *sink) markProperty(cluster string) string {
 	return "shardstream.commit." + s.Channel.GetId() + "." + cluster
 }
 
-// committed returns the round's mark if the table has the round, and nil if the table lacks it.
-func (a *attempt) committed() (*mark, error) {
-	if a.table == nil {
-		return nil, nil
+// committed returns the round's mark if the table has the round. Otherwise it returns nil, and sets a.next.
+func (a *attempt) committed(ctx context.Context) (_ *mark, err error) {
+	table, key, ranges := cmp.Or(a.table, new(catalog.Table)), a.markProperty(a.round.Cluster), channel.HashRanges(a.round.Plan)
+	texts := []string{table.Properties[key]}
+	for _, s := range table.Snapshots { // a copy of the cluster may have overwritten the property
+		texts = append(texts, s.Summary[key])
 	}
-	key := a.markProperty(a.round.Cluster)
-	if text, ok := a.table.Properties[key]; ok {
-		switch m, err := parseMark(text); {
-		case err != nil:
-			return nil, fmt.Errorf("the property %s of %s is invalid; restore its value from the summary of the channel's last snapshot", key, a.name())
-		case m.round == a.round.Number && m.plan == hashPlan(a.round.Plan):
+	for _, text := range texts {
+		if m := parseMark(a.round.Cluster, text); m != nil && m.Round == a.round.Number && m.ranges == ranges && (m.Sequence == 0 || m.Plan == a.round.PlanID()) {
 			return m, nil
-		case m.round >= a.round.Number:
-			// If a later round has overtaken this attempt, the round has finished, and nobody sees the error.
-			// Otherwise success would skip records.
-			return nil, fmt.Errorf("%s has round %d already, and the channel is at another round %d; if the cluster's disks were set back, remove the table property %s",
-				a.name(), m.round, a.round.Number, key)
 		}
 	}
-	return nil, nil
+	var found []*pb.ChannelMark
+	for name, text := range table.Properties {
+		if cluster, ok := strings.CutPrefix(name, a.markProperty("")); ok {
+			if m := parseMark(cluster, text); m != nil {
+				found = append(found, m.ChannelMark)
+			} else if name == key {
+				return nil, fmt.Errorf("the property %s of %s is invalid; restore its value from the summary of the channel's last snapshot", key, a.name())
+			}
+		}
+	}
+	a.next, err = a.round.Inspect(ctx, found, a.name(), "remove the table properties that begin with "+a.markProperty(""))
+	return nil, err
 }
 
 // try is one commit request, with the metadata files that only it names.
@@ -99,7 +106,7 @@ func (a *attempt) commit(ctx context.Context) (done *mark, err error) {
 	}()
 	var failure error
 	for failures := 0; ; {
-		if done, err = a.committed(); done != nil || err != nil {
+		if done, err = a.committed(ctx); done != nil || err != nil {
 			return done, err
 		}
 		if len(tries) == maxTries || failures == maxFailures {
@@ -128,7 +135,7 @@ func (a *attempt) commit(ctx context.Context) (done *mark, err error) {
 }
 
 func (a *attempt) mark(t *try) *mark {
-	return &mark{a.round.Number, t.snapshot.ID, hashPlan(a.round.Plan), a.totals}
+	return &mark{a.next, t.snapshot.ID, channel.HashRanges(a.round.Plan), a.totals}
 }
 
 // prepare uploads the manifests and the manifest list of a snapshot that follows the table's head.

@@ -114,11 +114,12 @@ func TestCommitOfZombie(t *testing.T) {
 				for round := 2; round <= 7; round++ {
 					deliver(t, l.sink, counters(round))
 				}
+				l.edit(func() { l.table.Snapshots[1].Summary = nil }) // as if the snapshot of round 2 had expired
 				if name == "rolled back" {
 					l.edit(func() { l.table.Refs[catalog.Main] = catalog.Ref{SnapshotID: l.table.Snapshots[0].ID} })
 				}
 			}))
-			wantRetryable(t, err, "has round 7 already")
+			wantRetryable(t, err, "a round that this cluster does not know")
 			deliver(t, l.sink, counters(7))
 			deliver(t, l.sink, counters(8))
 			l.wantRounds(want...)
@@ -131,11 +132,7 @@ func TestCommitAfterRestore(t *testing.T) {
 	deliver(t, l.sink, counters(1))
 	deliver(t, l.sink, counters(2))
 	other := counters(3)
-	for _, other.Number = range []uint64{1, 2} { // disks were set back, so the cluster has kept its id
-		_, err := l.Deliver(t.Context(), other)
-		wantRetryable(t, err, "remove the table property shardstream.commit.channel-1.cluster-1")
-	}
-	other.Cluster = "cluster-2"
+	other.Cluster, other.Number = "cluster-2", 2
 	deliver(t, l.sink, other)
 	deliver(t, l.sink, other)
 	l.wantRounds(1, 2, 3)

@@ -62,6 +62,7 @@ func newSink(t *testing.T, url, name, schema string, b bucket.Store) *sink {
 func roundOf(number, start uint64, records ...string) channel.Round {
 	return channel.Round{
 		Cluster: "cluster-1", Number: number, Jobs: 1, Progress: func() {},
+		Warn: func(_ context.Context, text string, _ bool) error { return errors.New(text) }, // as for a finished round
 		Plan: &pb.ChannelRound{Ranges: []*pb.ChannelRange{{Start: start, End: start + uint64(len(records))}}},
 		Read: func(context.Context, *pb.ChannelRange) iter.Seq2[channel.Record, error] {
 			return func(yield func(channel.Record, error) bool) {

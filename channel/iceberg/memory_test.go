@@ -7,6 +7,7 @@ import (
 
 	"shardstream/channel/iceberg/catalog"
 	"shardstream/channel/iceberg/manifest"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // begun returns an attempt on a table that has one round.
@@ -53,6 +54,7 @@ func TestManyFilesAreSpreadOverManifests(t *testing.T) {
 	for n := range 2*fullManifest + 1 {
 		a.files = append(a.files, manifest.DataFile{Path: fmt.Sprint(n), Hour: int32(n)})
 	}
+	a.next = new(pb.ChannelMark)
 	commit := new(try)
 	_ = must(0, a.prepare(t.Context(), commit, true))
 	for _, m := range must(a.store.list(t.Context(), commit.snapshot.ManifestList)) {

@@ -69,6 +69,7 @@ type attempt struct {
 	store  store
 	files  []manifest.DataFile // uploaded
 	totals *pb.ChannelTotals
+	next   *pb.ChannelMark // for a commit on top of table
 }
 
 func (s *sink) begin(ctx context.Context, r channel.Round) (a *attempt, err error) {
@@ -89,7 +90,7 @@ func (s *sink) Deliver(ctx context.Context, r channel.Round) (channel.Result, er
 	if err != nil {
 		return channel.Result{}, err
 	}
-	done, err := a.committed()
+	done, err := a.committed(ctx)
 	if err != nil || done != nil {
 		return a.result(done), err
 	}
@@ -98,7 +99,7 @@ func (s *sink) Deliver(ctx context.Context, r channel.Round) (channel.Result, er
 		return channel.Result{}, err
 	}
 	if len(a.files) == 0 {
-		return channel.Result{Totals: a.totals}, nil
+		return channel.Result{Totals: a.totals, Mark: r.LastMark}, nil
 	}
 	done, err = a.commit(ctx)
 	return a.result(done), err
@@ -108,7 +109,11 @@ func (s *sink) result(m *mark) channel.Result {
 	if m == nil {
 		return channel.Result{}
 	}
-	return channel.Result{Totals: m.totals, LastObject: fmt.Sprintf("%s, snapshot %d", s.name(), m.snapshot)}
+	result := channel.Result{Totals: m.totals, LastObject: fmt.Sprintf("%s, snapshot %d", s.name(), m.snapshot)}
+	if m.Sequence > 0 {
+		result.Mark = m.ChannelMark
+	}
+	return result
 }
 
 func (s *sink) name() string {

@@ -269,13 +269,22 @@ func TestMutants(t *testing.T) {
 			{client, `{"type": "assert-ref-snapshot-id", "ref": Main, "snapshot-id": s.Parent},`, ""},
 		}},
 		{Name: "no-look", Rule: "after an unknown outcome, the property decides (D6)", Edits: []mutants.Edit{
-			{commit, "done, err = a.committed(); done != nil || err != nil", "done, err = a.committed(); failures == 0 && (done != nil || err != nil)"},
+			{commit, "done, err = a.committed(ctx); done != nil || err != nil", "done, err = a.committed(ctx); failures == 0 && (done != nil || err != nil)"},
 		}},
 		{Name: "eager-delete", Rule: "files stay while a commit may still arrive (D5)", Edits: []mutants.Edit{
 			{commit, "if done != nil || !uncertain {", "if true {"},
 		}},
 		{Name: "any-plan", Rule: "a round's number counts only with its ranges (D1)", Edits: []mutants.Edit{
-			{commit, " && m.plan == hashPlan(a.round.Plan)", ""},
+			{commit, " && m.ranges == ranges && (m.Sequence == 0 || m.Plan == a.round.PlanID())", " && ranges > 0"},
+		}},
+		{Name: "same-ranges", Rule: "a copy's round does not count, even with the same ranges (D10)", Edits: []mutants.Edit{
+			{commit, " && (m.Sequence == 0 || m.Plan == a.round.PlanID())", ""},
+		}},
+		{Name: "only-property", Rule: "a round counts after a copy has overwritten its mark (D6)", Edits: []mutants.Edit{
+			{commit, "texts = append(texts, s.Summary[key])", "_ = s"},
+		}},
+		{Name: "zombie-goes-on", Rule: "only an unfinished round commits after a later one (D1)", Edits: []mutants.Edit{
+			{"channel/marks.go", "return cmp.Or(own, next), err", "return cmp.Or(own, next), nil"},
 		}},
 		{Name: "shared-manifests", Rule: "a manifest stays while a snapshot uses it", Edits: []mutants.Edit{
 			{growth, "delete(manifests, m.Path())", "_ = m"},

@@ -35,6 +35,9 @@ func TestKeysOfVersion1_D4(t *testing.T) {
 	if got, err := n.DeadLetters(r); got != "kinesis-channel/errors/c/id/failed"+suffix+"-errors.jsonl" || err != nil {
 		t.Error(got, err)
 	}
+	if got, _ := (Namer{Cluster: n.Cluster, Channel: n.Channel, Version: Version, Choice: 1}).Object(r); got != "x-0f1a32d8-000007-00000000000000000042" {
+		t.Error(got)
+	}
 	n.Version++
 	if _, err := n.Object(r); err == nil {
 		t.Error("an unknown version gave a key")

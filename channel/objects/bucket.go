@@ -23,8 +23,14 @@ var (
 // Bucket stores objects without replacing any (D5).
 type Bucket struct {
 	bucket.Store
-	// NoConditions becomes true when the store refuses a conditional write. It should outlast a round.
-	NoConditions *atomic.Bool
+	*Memory
+}
+
+// Memory holds what a gateway has learned about one channel's store.
+type Memory struct {
+	noConditions atomic.Bool // the store has refused a conditional write
+	// Forked is true once the current attempt has met another history of the cluster.
+	Forked atomic.Bool
 }
 
 // commit returns errTaken if the key has an object. After errNoConditions, a second upload can succeed.
@@ -35,12 +41,12 @@ func (b Bucket) commit(ctx context.Context, key string, upload bucket.Upload) er
 	} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	plain := b.NoConditions.Load()
+	plain := b.noConditions.Load()
 	switch err := upload.Commit(plain); {
 	case errors.Is(err, fs.ErrExist):
 		return errTaken
 	case !plain && bucket.LacksConditions(err):
-		b.NoConditions.Store(true)
+		b.noConditions.Store(true)
 		return errNoConditions
 	default:
 		return err
@@ -70,10 +76,10 @@ func place(n keys.Namer, keyOf func(keys.Namer, *pb.ChannelRange) (string, error
 }
 
 // resembles reports whether an object that the role may not read has the predicted content. If the
-// store's ETags are not checksums, as with KMS, the size must do, unless the round is contested.
-func (b Bucket) resembles(ctx context.Context, key string, want bucket.Found, c *pb.Channel, contested bool) (bool, error) {
+// store's ETags are not checksums, as with KMS, the size must do, unless the cluster's history has forked.
+func (b Bucket) resembles(ctx context.Context, key string, want bucket.Found, c *pb.Channel) (bool, error) {
 	found, err := bucket.Find(ctx, b.Store, key)
-	if err != nil || found.Size != want.Size || found == want || contested {
+	if err != nil || found.Size != want.Size || found == want || b.Forked.Load() {
 		return err == nil && found == want, unlessRefused(err)
 	}
 	probe := keys.Marks(c.Id) + "etag-test"

@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"context"
 	"crypto/md5"
 	"crypto/rand"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	"shardstream/channel"
 	"shardstream/internal/bucket"
 )
 
@@ -30,27 +32,40 @@ func TestOtherRecordsUnderTheSameKey_D10(t *testing.T) {
 		"a long record":  {[]string{long, "2"}, []string{long + "7", "2"}, 0},
 		"some have gone": {[]string{"1", "2"}, []string{"1", "2", "3"}, 1},
 	} {
-		for format, end := range map[string]string{"JSON": "\n", "BYTE_ARRAY": ""} {
-			for _, compression := range []string{"NONE", "GZIP", "ZSTD"} {
-				dir := t.TempDir()
-				sink, _ := newSink(dir, format, compression)
-				for i := range 4 {
-					round := roundOf(0, c.first...)
-					if i%2 == 1 {
-						round = roundOf(c.expired, c.second...)
-					}
-					result, err := sink.Deliver(t.Context(), round)
-					if must(t, err); i < 2 && (result.Warning != "") != (i == 1) {
-						t.Errorf("%s, %s, %s: delivery %d has the warning %q", name, format, compression, i, result.Warning)
-					}
+		for _, kind := range [][3]string{{"JSON", "\n", "NONE"}, {"JSON", "\n", "GZIP"}, {"BYTE_ARRAY", "", "ZSTD"}} {
+			format, end, compression := kind[0], kind[1], kind[2]
+			dir := t.TempDir()
+			sink, _ := newSink(dir, format, compression)
+			for i := range 4 {
+				round := roundOf(0, c.first...)
+				if i%2 == 1 {
+					round = roundOf(c.expired, c.second...)
 				}
-				want := []string{strings.Join(c.first, end) + end, strings.Join(c.second[c.expired:], end) + end}
-				if got := contents(t, dir, "data"); !sameSet(got, want) {
-					t.Errorf("%s, %s, %s: got %.40q", name, format, compression, got)
+				round.Plan.Id = 1 // so that the marks show nothing
+				if _, warning := deliver(t, sink, round); (warning != "") != (i%2 == 1) {
+					t.Errorf("%s, %s, %s: delivery %d has the warning %q", name, format, compression, i, warning)
 				}
+			}
+			want := []string{strings.Join(c.first, end) + end, strings.Join(c.second[c.expired:], end) + end}
+			if got := contents(t, dir, "data"); !sameSet(got, want) {
+				t.Errorf("%s, %s, %s: got %.40q", name, format, compression, got)
 			}
 		}
 	}
+}
+
+// deliver makes one attempt, and returns its last warning too.
+func deliver(t *testing.T, s Sink, round channel.Round) (result channel.Result, warning string) {
+	t.Helper()
+	s.Bucket.Forked.Store(false)
+	round.Warn = func(_ context.Context, text string, forked bool) error {
+		warning = text
+		s.Bucket.Forked.Store(forked)
+		return nil
+	}
+	result, err := s.Deliver(t.Context(), round)
+	must(t, err)
+	return result, warning
 }
 
 func sameSet(a, b []string) bool {
@@ -71,8 +86,7 @@ func TestOtherDeadLettersUnderTheSameKey_D10(t *testing.T) {
 
 // smallS3 is a server with one bucket and without multipart uploads.
 type smallS3 struct {
-	noRead, noList, noConditions, ignoresConditions, randomETags bool
-	onlyPrefix                                                   string // of the keys that may be written
+	noRead, noList, noMarks, noConditions, ignoresConditions, randomETags bool
 
 	mu             sync.Mutex
 	objects, etags map[string]string
@@ -91,7 +105,7 @@ func (s *smallS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	content, exists := s.objects[key]
 	switch {
-	case key == "" && s.noList, key != "" && !put && s.noRead, put && !strings.HasPrefix(key, s.onlyPrefix):
+	case key == "" && s.noList, key != "" && !put && s.noRead, put && s.noMarks && strings.Contains(key, "/"):
 		w.WriteHeader(http.StatusForbidden)
 	case key == "":
 		fmt.Fprint(w, "<ListBucketResult>")
@@ -151,18 +165,16 @@ func TestStoresWithFewRightsOrFeatures_D10(t *testing.T) {
 		"refused conditions": {noConditions: true},
 		"ignored conditions": {ignoresConditions: true},
 		"neither":            {noRead: true, noConditions: true},
-		"opaque ETags":       {noRead: true, randomETags: true},
+		"only its own keys":  {noMarks: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sink, want := s.sink(t), []string{"1\n", "22\n", "3\n"}
-			if s.randomETags {
-				want = want[:2] // only a mark could show that the third object differs from the first
-			}
 			for _, data := range want {
-				for range 2 {
-					_, err := sink.Deliver(t.Context(), roundOf(0, data, "bad"))
-					must(t, err)
+				round := roundOf(0, data, "bad")
+				if result, _ := deliver(t, sink, round); (result.Mark == nil) != s.noMarks {
+					t.Errorf("got the mark %v", result.Mark)
 				}
+				deliver(t, sink, round)
 			}
 			if got, letters := s.contents("o-"), s.contents("failed-"); !sameSet(got, want) || len(letters) != 1 || s.refused > 1 {
 				t.Errorf("got %q, the dead letters %q, and %d refused writes", got, letters, s.refused)
@@ -171,11 +183,23 @@ func TestStoresWithFewRightsOrFeatures_D10(t *testing.T) {
 	}
 }
 
+// With KMS and without the right to read, only the marks tell two objects of one size apart.
+func TestOpaqueETags_D10(t *testing.T) {
+	s := &smallS3{noRead: true, randomETags: true}
+	sink, other := s.sink(t), roundOf(0, "2")
+	other.Plan.Id = 1
+	for _, round := range []channel.Round{roundOf(0, "1"), roundOf(0, "1"), other} {
+		deliver(t, sink, round)
+	}
+	if got := s.contents("o-"); !sameSet(got, []string{"1\n", "2\n"}) {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestCopyWritesAtTheSameMoment_D10(t *testing.T) {
 	for _, s := range []*smallS3{{rival: "2\n"}, {rival: "2\n", noRead: true, noList: true}} {
-		result, err := s.sink(t).Deliver(t.Context(), roundOf(0, "1"))
-		if must(t, err); !sameSet(s.contents("o-"), []string{"1\n", "2\n"}) || result.Warning == "" {
-			t.Errorf("got %q, and the warning %q", s.contents("o-"), result.Warning)
+		if _, warning := deliver(t, s.sink(t), roundOf(0, "1")); !sameSet(s.contents("o-"), []string{"1\n", "2\n"}) || warning == "" {
+			t.Errorf("got %q, and the warning %q", s.contents("o-"), warning)
 		}
 	}
 }

@@ -61,7 +61,7 @@ func (l Letters) Write(ctx context.Context, r *pb.ChannelRange, letters []channe
 		if errors.Is(err, fs.ErrPermission) {
 			want := bucket.NewPrediction()
 			_ = encodeLetters(want, left) // write has encoded them before
-			return l.Bucket.resembles(ctx, key, want.Found(), l.Keys.Channel, false)
+			return l.Bucket.resembles(ctx, key, want.Found(), l.Keys.Channel)
 		}
 		left = slices.DeleteFunc(left, func(d letter) bool { return stored[d.record()] })
 		return len(left) == 0, err

@@ -3,7 +3,6 @@
 package objects
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -38,7 +37,18 @@ func (s Sink) Check(ctx context.Context) error {
 	return checkBucket(ctx, s.Bucket, "OutputKeyTemplate", s.Keys.Object)
 }
 
-func (s Sink) Deliver(ctx context.Context, round channel.Round) (channel.Result, error) {
+func (s Sink) Deliver(ctx context.Context, round channel.Round) (result channel.Result, err error) {
+	marks, err := s.inspect(ctx, round)
+	if err == nil {
+		result, err = s.deliverRanges(ctx, round)
+	}
+	if err == nil {
+		result.Mark = marks.add(ctx)
+	}
+	return result, err
+}
+
+func (s Sink) deliverRanges(ctx context.Context, round channel.Round) (channel.Result, error) {
 	var mu sync.Mutex
 	var stored atomic.Bool
 	sum := channel.Result{Totals: &pb.ChannelTotals{}}
@@ -57,7 +67,7 @@ func (s Sink) Deliver(ctx context.Context, round channel.Round) (channel.Result,
 			mu.Lock()
 			defer mu.Unlock()
 			t := &d.totals
-			sum.LastObject, sum.Warning = max(sum.LastObject, key), cmp.Or(sum.Warning, d.warning)
+			sum.LastObject = max(sum.LastObject, key)
 			sum.Totals.Records += t.Records
 			sum.Totals.BytesIn += t.BytesIn
 			sum.Totals.BytesOut += t.BytesOut
@@ -73,10 +83,9 @@ func (s Sink) Deliver(ctx context.Context, round channel.Round) (channel.Result,
 // delivery stores one range.
 type delivery struct {
 	Sink
-	round   channel.Round
-	r       *pb.ChannelRange
-	totals  pb.ChannelTotals // of the last pass over the range
-	warning string
+	round  channel.Round
+	r      *pb.ChannelRange
+	totals pb.ChannelTotals // of the last pass over the range
 }
 
 // run writes the range's dead letters and then its object. It returns the object's key, or "" if the
@@ -145,11 +154,10 @@ func (d *delivery) isIn(ctx context.Context, key string) (same bool, err error) 
 	if errors.Is(err, fs.ErrPermission) {
 		want := bucket.NewPrediction()
 		if err = d.encode(ctx, want); err == nil {
-			same, err = d.Bucket.resembles(ctx, key, want.Found(), d.Keys.Channel, false)
+			same, err = d.Bucket.resembles(ctx, key, want.Found(), d.Keys.Channel)
 		}
 		if err == nil && !same {
-			d.warning = "the role may not read " + key + ", which seems to have other records, so the channel has used another key. " +
-				"Let the role read objects. " + channel.Forked
+			err = d.warn(ctx, key+" seems to have other records. Let the role read objects, so that the channel can compare them.")
 		}
 		return same, err
 	} else if err != nil {
@@ -161,9 +169,16 @@ func (d *delivery) isIn(ctx context.Context, key string) (same bool, err error) 
 		same, err = m.result(d.totals.Expired == 0)
 	}
 	if d.totals.BytesOut = size; err == nil && !same {
-		d.warning = key + " has other records, so the channel has used another key. " + channel.Forked
+		err = d.warn(ctx, key+" has other records.")
 	}
 	return same, err
+}
+
+func (d *delivery) warn(ctx context.Context, text string) error {
+	if d.Bucket.Forked.Load() {
+		return nil // one warning is enough for a round
+	}
+	return d.round.Warn(ctx, text+" The channel uses another key. "+channel.Forked, true)
 }
 
 // check returns why a record does not have the format, or "" twice.

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"unicode/utf8"
 
@@ -37,13 +36,14 @@ func newSink(dir, format, compression string) (Sink, Letters) {
 	namer := keys.Namer{Version: keys.Version, Channel: &pb.Channel{Id: "id", Settings: &pb.ChannelSettings{
 		Format: format, Compression: compression, Destination: &pb.ChannelSettings_Objects{Objects: &pb.ChannelObjects{KeyTemplate: "o!{extension}"}},
 	}}}
-	letters := Letters{Keys: namer, Bucket: Bucket{bucket.Directory(dir).Open("errors", ""), new(atomic.Bool)}, StreamARN: "arn", CreatedSecond: func(uint32) int64 { return 1 }}
-	return Sink{Keys: namer, Bucket: Bucket{bucket.Directory(dir).Open("data", ""), new(atomic.Bool)}, DeadLetters: letters.Write}, letters
+	letters := Letters{Keys: namer, Bucket: Bucket{bucket.Directory(dir).Open("errors", ""), new(Memory)}, StreamARN: "arn", CreatedSecond: func(uint32) int64 { return 1 }}
+	return Sink{Keys: namer, Bucket: Bucket{bucket.Directory(dir).Open("data", ""), new(Memory)}, DeadLetters: letters.Write}, letters
 }
 
 // roundOf returns a round with one range, whose first records have expired.
 func roundOf(expired int, data ...string) channel.Round {
 	return channel.Round{
+		Cluster: "cluster", Number: 1, Warn: func(context.Context, string, bool) error { return nil },
 		Plan: &pb.ChannelRound{Ranges: []*pb.ChannelRange{{Shard: 3, End: uint64(len(data))}}},
 		Read: func(context.Context, *pb.ChannelRange) iter.Seq2[channel.Record, error] {
 			return func(yield func(channel.Record, error) bool) {

@@ -20,7 +20,7 @@ type channelCmd struct {
 	Create channelCreateCmd `cmd:"" help:"Create a channel from a stream to a bucket or a table, and print its ARN."`
 	List   channelListCmd   `cmd:"" help:"List the channels and their lag."`
 	Status channelStatusCmd `cmd:"" help:"Show a channel's settings, lag, totals and last error."`
-	Update channelUpdateCmd `cmd:"" help:"Change a channel's freshness or logging."`
+	Update channelUpdateCmd `cmd:"" help:"Change a channel's freshness or logging, or clear its warning."`
 	Delete channelDeleteCmd `cmd:"" help:"Delete a channel. Its stream and its destination keep their data."`
 }
 
@@ -231,8 +231,9 @@ func unlessEmpty(s string) *string {
 
 type channelUpdateCmd struct {
 	channelFlags
-	Freshness *time.Duration `help:"How long a record may wait for its delivery."`
-	Logging   *bool          `negatable:"" help:"Log each delivery."`
+	Freshness    *time.Duration `help:"How long a record may wait for its delivery."`
+	Logging      *bool          `negatable:"" help:"Log each delivery."`
+	ClearWarning bool           `env:"-" help:"Only clear the channel's warning. Any other update clears it too."`
 }
 
 func (channelUpdateCmd) Help() string {
@@ -244,8 +245,8 @@ Examples:
 }
 
 func (c *channelUpdateCmd) Run(e *env) error {
-	if c.Freshness == nil && c.Logging == nil {
-		return usagef("give --freshness, --logging or --no-logging")
+	if c.Freshness == nil && c.Logging == nil && !c.ClearWarning {
+		return usagef("give --freshness, --logging or --no-logging, or --clear-warning")
 	}
 	if c.Freshness != nil {
 		if err := checkFreshness(*c.Freshness); err != nil {
@@ -255,6 +256,9 @@ func (c *channelUpdateCmd) Run(e *env) error {
 	ch, err := c.find(e)
 	if err != nil {
 		return err
+	}
+	if c.Freshness == nil && c.Logging == nil { // the API needs a setting
+		c.Freshness = new(ageOf(float64(channelRowOf(ch).Freshness)))
 	}
 	in := &kinesis.UpdateChannelInput{}
 	if c.Logging != nil {

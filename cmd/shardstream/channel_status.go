@@ -65,8 +65,9 @@ func channelRowOf(c *channels.Channel) *channelRow {
 // problem returns why the channel does not deliver, or "".
 func (r *channelRow) problem() string {
 	switch p := r.Progress; {
-	case r.Reason != "" || p == nil:
+	case r.Reason != r.warning():
 		return r.Reason
+	case p == nil:
 	case p.Unattended:
 		return "no gateway delivers: start one without --no-deliver"
 	case p.Failures > 0:
@@ -75,6 +76,14 @@ func (r *channelRow) problem() string {
 		return fmt.Sprintf("%s is unreadable: %s", stream.ShardName(p.Shards[0].Number), p.Shards[0].Problem)
 	}
 	return ""
+}
+
+// warning returns what a channel that still delivers has noticed at its destination, or "".
+func (r *channelRow) warning() string {
+	if r.Status != "ACTIVE" && r.Status != "UPDATING" {
+		return ""
+	}
+	return r.Reason
 }
 
 func ageOf(seconds float64) time.Duration { return time.Duration(seconds) * time.Second }
@@ -134,7 +143,7 @@ func (c *channelListCmd) Run(e *env) error {
 		if p := r.Progress; p != nil {
 			figures = fmt.Sprintf("%s\t%s\t%s\t%v", text.Count(p.Records), text.Count(p.DeadLetters), text.Count(p.Lag.Records), ageOf(p.Lag.Seconds))
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, dash(r.Destination), figures, cmp.Or(r.problem(), "none"))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, dash(r.Destination), figures, cmp.Or(r.problem(), r.warning(), "none"))
 	}
 	return table.Flush()
 }
@@ -189,6 +198,9 @@ func printChannel(w io.Writer, r *channelRow) error {
 	}
 	fmt.Fprintf(table, "channel %s: %s, created %s\n", r.Name, r.Status, r.Created)
 	line("PROBLEM", r.problem())
+	if line("WARNING", r.warning()); r.warning() != "" {
+		line("", "Then run: shardstream channel update "+r.Name+" --clear-warning")
+	}
 	line("ARN", r.ARN)
 	line("stream", fmt.Sprintf("%s, format %s", r.Stream, r.Format))
 	line("destination", fmt.Sprintf("%s, compression %s, freshness %v", r.Destination, r.Compression, ageOf(float64(r.Freshness))))

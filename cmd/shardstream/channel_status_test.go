@@ -21,3 +21,12 @@ func TestChannelStatusNamesTheProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestChannelStatusShowsWarningBesideProblem(t *testing.T) {
+	var out strings.Builder
+	err := printChannel(&out, &channelRow{Name: "raw", Status: "ACTIVE", Reason: "a copy delivers", Progress: &lag.Channel{Failures: 1, Error: "refused"}})
+	const want = "PROBLEM 1 failure in a row: refused WARNING a copy delivers Then run: shardstream channel update raw --clear-warning"
+	if err != nil || !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
+		t.Errorf("got %q and %v", out.String(), err)
+	}
+}

@@ -71,6 +71,7 @@ func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int
 	if err != nil {
 		return channel.Result{}, err
 	}
+	a.store.Forked.Store(false)
 	var renewing sync.WaitGroup
 	defer renewing.Wait()
 	work, stop := context.WithCancelCause(ctx)
@@ -78,6 +79,7 @@ func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int
 	renewing.Go(func() { stop(a.renew(work)) })
 	result, err := sink.Deliver(work, channel.Round{
 		Cluster: a.cluster, Number: a.channel.Rounds + 1, Plan: a.channel.Round, Jobs: jobs, Read: a.records, Progress: func() { a.steps.Add(1) },
+		LastMark: a.channel.Mark, Warn: a.warn,
 	})
 	if err == nil {
 		err = a.finish(ctx, work, result)
@@ -91,7 +93,7 @@ func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int
 // finish tries to move the cursors until work ends. Its proposals use ctx, because their success ends work.
 func (a *attempt) finish(ctx, work context.Context, result channel.Result) error {
 	for {
-		finish := &pb.ChannelFinish{Number: a.channel.Rounds + 1, Totals: result.Totals, LastObject: strings.ToValidUTF8(result.LastObject, "")}
+		finish := &pb.ChannelFinish{Number: a.channel.Rounds + 1, Totals: result.Totals, LastObject: strings.ToValidUTF8(result.LastObject, ""), Mark: result.Mark}
 		err := a.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Finish{Finish: finish}})
 		if errors.Is(err, errRefused) {
 			return errLost
@@ -133,14 +135,26 @@ func (a *attempt) hold(ctx context.Context, d time.Duration, failure string) err
 	return a.propose(ctx, a.claim(a.channel.Rounds+1, a.channel.Round.Attempt, a.NowMs()+d.Milliseconds(), failure))
 }
 
+// warn is channel.Round.Warn. The metadata refuses the claim of a finished round.
+func (a *attempt) warn(ctx context.Context, text string, forked bool) error {
+	now := a.NowMs()
+	change := a.claim(a.channel.Rounds+1, a.channel.Round.Attempt, now+claimTime.Milliseconds(), "")
+	change.GetClaim().Warning = time.UnixMilli(now).UTC().Format(time.RFC3339) + ": " + describe(errors.New(text))
+	if err := a.propose(ctx, change); errors.Is(err, errRefused) {
+		return errLost
+	} else if err != nil {
+		return err
+	}
+	a.store.Forked.CompareAndSwap(false, forked)
+	a.Log.Warn("a channel's destination does not match its history", "channel", a.channel.Name, "warning", text)
+	return nil
+}
+
 func (a *attempt) report(result channel.Result, took time.Duration) {
 	c, t := a.channel, result.Totals
 	log := a.Log.With("channel", c.Name, "round", c.Rounds+1)
 	if c.Error.GetFailures() > 0 {
 		log.Info("a channel delivers again", "failures", c.Error.Failures)
-	}
-	if result.Warning != "" {
-		log.Warn("a channel's destination does not match its history", "warning", result.Warning)
 	}
 	if t.GetExpired() > 0 {
 		log.Error("records expired or were lost before a channel delivered them", "records", t.Expired, "ranges", offsets(c.Round.Ranges))

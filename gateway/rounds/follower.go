@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"sync/atomic"
 	"time"
 
 	"shardstream/channel"
 	"shardstream/channel/keys"
+	"shardstream/channel/objects"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -31,8 +31,7 @@ type follower struct {
 	*worker
 	streamID uint64
 	id       string
-
-	noConditions atomic.Bool // see objects.Bucket
+	store    objects.Memory
 
 	// These fields describe the due work that this gateway has left to the others.
 	leftWork  [2]uint64 // the channel's rounds and failures
@@ -143,7 +142,7 @@ func (f *follower) deliver(ctx context.Context, c *pb.Channel, ranges []*pb.Chan
 	number, claimedUntil := c.Rounds+1, f.NowMs()+claimTime.Milliseconds()
 	change := f.claim(number, c.Round.GetAttempt(), claimedUntil, "")
 	if c.Round == nil {
-		round := &pb.ChannelRound{Ranges: ranges, KeyVersion: keys.Version, Worker: f.Name, ClaimedUntilMs: claimedUntil}
+		round := &pb.ChannelRound{Id: rand.Uint64(), Ranges: ranges, KeyVersion: keys.Version, Worker: f.Name, ClaimedUntilMs: claimedUntil}
 		change.Change = &pb.ChangeChannel_Plan{Plan: &pb.ChannelPlan{Number: number, Round: round}}
 	}
 	if err := f.propose(ctx, change); err != nil {

@@ -10,7 +10,7 @@ import (
 	"shardstream/test/mutants"
 )
 
-// The rule of each mutant is the invariant that TestEachRecordOnce must report.
+// The rule of each mutant is the invariant that TestEachRecordOnce or a test of copies must report.
 var allMutants = []mutants.Mutant{
 	{Name: "upload-before-plan", Rule: "D2", Edits: []mutants.Edit{{
 		"gateway/rounds/follower.go", "Number: number, Round: round}}\n", `Number: number, Round: round}}
@@ -29,6 +29,11 @@ var allMutants = []mutants.Mutant{
 	}}},
 	{Name: "reads-past-recovery", Rule: "D1", Edits: []mutants.Edit{{"gateway/rounds/shards.go", "end := metadata.RangeEnd(r, sh)", "end := r.End"}}},
 	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/rounds/shards.go", "uint32(b.Epoch()) > sh.Epoch", "false"}}},
+	{Name: "any-object-counts", Rule: "D10", Edits: []mutants.Edit{{"channel/objects/sink.go", "return d.isIn(ctx, key)", "return true, nil"}}},
+	{Name: "any-letters-count", Rule: "D10", Edits: []mutants.Edit{{"channel/objects/letters.go", "return stored[d.record()]", "return stored != nil"}}},
+	{Name: "repeat-takes-next-key", Rule: "D1", Edits: []mutants.Edit{{"channel/objects/sink.go", "m.result(d.totals.Expired == 0)", "m.result(true)"}}},
+	{Name: "older-copy-accepted", Rule: "D11", Edits: []mutants.Edit{{"channel/marks.go", "case behind && len(found) > 0:", "case false:"}}},
+	{Name: "fork-unnoticed", Rule: "D11", Edits: []mutants.Edit{{"channel/marks.go", "case forked:", "case false:"}}},
 }
 
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
@@ -46,7 +51,7 @@ func TestMutants(t *testing.T) {
 			if os.Getenv("SHARDSTREAM_LONG") == "" {
 				return
 			}
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-run=^TestEachRecordOnce$", ".", "-runs=2000").CombinedOutput()
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-run=^TestEachRecordOnce$|^TestCopies", ".", "-runs=2000").CombinedOutput()
 			if !strings.Contains(string(out), m.Rule+": ") {
 				t.Errorf("the simulation reports no violation of %s:\n%s", m.Rule, out)
 			}

@@ -24,7 +24,7 @@ func (f *follower) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ 
 	letters = objects.Letters{
 		Keys:          keys.Namer{Cluster: m.Cluster.GetId(), Stream: v.Name, Channel: c, Version: cmp.Or(c.Round.GetKeyVersion(), keys.Version)},
 		StreamARN:     fmt.Sprintf("arn:aws:kinesis:%s:%s:stream/%s", f.Region, m.Cluster.GetAccountId(), v.Name),
-		Bucket:        objects.Bucket{NoConditions: &f.noConditions},
+		Bucket:        objects.Bucket{Memory: &f.store},
 		CreatedSecond: func(shard uint32) int64 { return metadata.CreatedSecond(v.Shard(shard)) },
 	}
 	target := c.Settings.GetObjects().GetBucket()
@@ -42,5 +42,5 @@ func (f *follower) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ 
 		return s, letters, err
 	}
 	store, err := role.Bucket(target.GetName(), target.GetOwner())
-	return objects.Sink{Keys: letters.Keys, Bucket: objects.Bucket{Store: store, NoConditions: &f.noConditions}, DeadLetters: letters.Write}, letters, err
+	return objects.Sink{Keys: letters.Keys, Bucket: objects.Bucket{Store: store, Memory: &f.store}, DeadLetters: letters.Write}, letters, err
 }

@@ -129,7 +129,7 @@ func TestBackfillDoesNotWaitForFreshness(t *testing.T) {
 }
 
 func TestRefusingStoreGetsOneAttemptPerMinute(t *testing.T) {
-	const callsPerAttempt = 2
+	const callsPerAttempt = 3
 	scenario(t, 1, func(w *world, _ *process) {
 		w.do(func() {
 			w.refusal = fs.ErrPermission

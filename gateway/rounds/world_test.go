@@ -30,22 +30,24 @@ import (
 type world struct {
 	t *testing.T
 
-	mu         sync.Mutex
-	rng        *rand.Rand
-	state      *metadata.State
-	view       *metadata.View
-	changed    chan struct{} // closed when view is replaced
-	id         uint64        // of the stream
-	logs       map[uint32]*shardLog
-	all        []*record
-	objects    map[string][]byte
-	planned    map[string]bool // the keys of all committed plans
-	faults     int             // how many of 100 calls meet a fault
-	refusal    error           // of each call to the store
-	hanging    string          // the bucket that never answers
-	calls      int             // to the store
-	commands   int             // from workers
-	unreliable int             // how many of 100 calls to the store fail
+	mu            sync.Mutex
+	rng           *rand.Rand
+	state         *metadata.State
+	view          *metadata.View
+	changed       chan struct{} // closed when view is replaced
+	id            uint64        // of the stream
+	logs          map[uint32]*shardLog
+	all           []*record
+	objects       map[string][]byte
+	marks         map[string]bool // the keys of those objects, which objects lacks
+	planned       map[string]bool // the keys of all committed plans
+	faults        int             // how many of 100 calls meet a fault
+	refusal       error           // of each call to the store
+	hanging       string          // the bucket that never answers
+	calls         int             // to the store
+	commands      int             // from workers
+	refusedCopies int             // attempts that took the bucket for an older copy
+	unreliable    int             // how many of 100 calls to the store fail
 }
 
 type shardLog struct {
@@ -65,7 +67,7 @@ func (r *record) bad() bool { return strings.HasPrefix(r.data, "bad") }
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)), state: metadata.NewState(), view: &metadata.View{}, changed: make(chan struct{}),
-		logs: map[uint32]*shardLog{}, objects: map[string][]byte{}, planned: map[string]bool{},
+		logs: map[uint32]*shardLog{}, objects: map[string][]byte{}, marks: map[string]bool{}, planned: map[string]bool{},
 	}
 	w.must(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{ClusterId: "sim", TokenKey: make([]byte, 32), AccountId: "000000000000"}}})
 	w.must(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "n", DiskId: "d"}}}})
@@ -97,8 +99,10 @@ func (w *world) apply(c *pb.Command) (result *pb.CommandResult) {
 	w.changed = make(chan struct{})
 	for _, c := range w.view.Channels {
 		for _, r := range c.Round.GetRanges() {
-			key, _ := keys.Namer{Cluster: "sim", Stream: "orders", Channel: c, Version: keys.Version}.Object(r)
-			w.planned[c.Name+"/"+key] = true
+			for choice := range 2 {
+				key, _ := keys.Namer{Cluster: "sim", Stream: "orders", Channel: c, Version: keys.Version, Choice: choice}.Object(r)
+				w.planned[c.Name+"/"+key] = true
+			}
 		}
 	}
 	return result
@@ -282,7 +286,11 @@ func (p *process) Propose(ctx context.Context, c *pb.Command) (result *pb.Comman
 		p.w.commands++
 		result = p.w.apply(c)
 		p.seen = p.w.view
-		if change := c.GetChangeChannel(); change.GetFinish() != nil {
+		change := c.GetChangeChannel()
+		if result.Error == 0 && strings.Contains(change.GetClaim().GetError(), "older copy") {
+			p.w.refusedCopies++
+		}
+		if change.GetFinish() != nil {
 			p.w.checkCursors(change.ChannelId)
 		}
 		return nil
@@ -376,6 +384,26 @@ func (s store) Get(ctx context.Context, key string) (content []byte, _ error) {
 	return content, err
 }
 
+func (s store) ListAfter(ctx context.Context, prefix, _ string) (listed []string, _ error) {
+	err := s.call(ctx, func(w *world) error {
+		for key := range w.marks {
+			if strings.HasPrefix(key, s.name+"/"+prefix) {
+				listed = append(listed, strings.TrimPrefix(key, s.name+"/"))
+			}
+		}
+		return nil
+	})
+	slices.Sort(listed)
+	return listed, err
+}
+
+func (s store) Delete(ctx context.Context, key string) error {
+	return s.call(ctx, func(w *world) error {
+		delete(w.marks, s.name+"/"+key)
+		return nil
+	})
+}
+
 func (s store) Upload(ctx context.Context, key string, _ bucket.Options) bucket.Upload {
 	return &upload{ctx: ctx, s: s, key: s.name + "/" + key}
 }
@@ -393,6 +421,9 @@ func (u *upload) Commit(replace bool) error {
 	return u.s.call(u.ctx, func(w *world) error {
 		old := w.objects[u.key]
 		switch {
+		case u.Len() == 0:
+			w.marks[u.key] = true
+			return nil
 		case old != nil && !replace:
 			return fs.ErrExist
 		case old != nil && !bytes.Equal(old, u.Bytes()):
@@ -438,6 +469,9 @@ func (w *world) checkCursors(name string) {
 func (w *world) checkDelivered(name string) {
 	w.t.Helper()
 	stored, totals := w.stored(name), w.channel(name).GetTotals()
+	if warning := w.channel(name).Reason; warning != "" || w.refusedCopies > 0 {
+		w.t.Errorf("D11: without any copy, channel %s has refused its bucket %d times, and warns %q", name, w.refusedCopies, warning)
+	}
 	var gone, bad uint64
 	for _, r := range w.all {
 		if n := stored[r.data]; n > 1 || n == 0 && !r.gone {

@@ -5,7 +5,7 @@
 // source: shardstream/v1/channel.proto
 
 // Channels and their commands. These messages are on disk, so fields may be added, but
-// never renumbered. All of them need feature level 10.
+// never renumbered. All of them need feature level 10, and some fields level 11.
 
 package shardstreamv1
 
@@ -88,7 +88,7 @@ type Channel struct {
 	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // UUID
 	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Status    ChannelStatus          `protobuf:"varint,3,opt,name=status,proto3,enum=shardstream.v1.ChannelStatus" json:"status,omitempty"`
-	Reason    string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // of FAILED
+	Reason    string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // of FAILED; otherwise the last warning, until the next update
 	CreatedMs int64                  `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	// CREATING, UPDATING or DELETING does not end before this time, Unix ms.
 	TransitionAfterMs int64             `protobuf:"varint,6,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"`
@@ -103,6 +103,7 @@ type Channel struct {
 	DeliveredMs   int64                     `protobuf:"varint,13,opt,name=delivered_ms,json=deliveredMs,proto3" json:"delivered_ms,omitempty"` // when the last round finished
 	LastObject    string                    `protobuf:"bytes,14,opt,name=last_object,json=lastObject,proto3" json:"last_object,omitempty"`     // what the last round wrote, for people
 	Error         *ChannelError             `protobuf:"bytes,15,opt,name=error,proto3" json:"error,omitempty"`                                 // the last failure; absent if there never was one
+	Mark          *ChannelMark              `protobuf:"bytes,16,opt,name=mark,proto3" json:"mark,omitempty"`                                   // the last one that the channel has left; absent: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -242,6 +243,82 @@ func (x *Channel) GetError() *ChannelError {
 	return nil
 }
 
+func (x *Channel) GetMark() *ChannelMark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
+// ChannelMark is what a round leaves in the destination, so that later rounds recognise it (D11).
+type ChannelMark struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"` // above those of all marks that the round has seen, of any cluster
+	Cluster       string                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`    // the cluster's id
+	Round         uint64                 `protobuf:"varint,3,opt,name=round,proto3" json:"round,omitempty"`
+	Plan          uint64                 `protobuf:"fixed64,4,opt,name=plan,proto3" json:"plan,omitempty"` // the plan's id, or else a hash of its ranges
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChannelMark) Reset() {
+	*x = ChannelMark{}
+	mi := &file_shardstream_v1_channel_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChannelMark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChannelMark) ProtoMessage() {}
+
+func (x *ChannelMark) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_channel_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChannelMark.ProtoReflect.Descriptor instead.
+func (*ChannelMark) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ChannelMark) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *ChannelMark) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *ChannelMark) GetRound() uint64 {
+	if x != nil {
+		return x.Round
+	}
+	return 0
+}
+
+func (x *ChannelMark) GetPlan() uint64 {
+	if x != nil {
+		return x.Plan
+	}
+	return 0
+}
+
 // ChannelSettings is what CreateChannel asked for, with all defaults filled in. Strings hold the
 // API's words.
 type ChannelSettings struct {
@@ -267,7 +344,7 @@ type ChannelSettings struct {
 
 func (x *ChannelSettings) Reset() {
 	*x = ChannelSettings{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[1]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -279,7 +356,7 @@ func (x *ChannelSettings) String() string {
 func (*ChannelSettings) ProtoMessage() {}
 
 func (x *ChannelSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[1]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -292,7 +369,7 @@ func (x *ChannelSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelSettings.ProtoReflect.Descriptor instead.
 func (*ChannelSettings) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{1}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ChannelSettings) GetRoleArn() string {
@@ -416,7 +493,7 @@ type ChannelBucket struct {
 
 func (x *ChannelBucket) Reset() {
 	*x = ChannelBucket{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[2]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -428,7 +505,7 @@ func (x *ChannelBucket) String() string {
 func (*ChannelBucket) ProtoMessage() {}
 
 func (x *ChannelBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[2]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -441,7 +518,7 @@ func (x *ChannelBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelBucket.ProtoReflect.Descriptor instead.
 func (*ChannelBucket) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ChannelBucket) GetName() string {
@@ -469,7 +546,7 @@ type ChannelObjects struct {
 
 func (x *ChannelObjects) Reset() {
 	*x = ChannelObjects{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[3]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +558,7 @@ func (x *ChannelObjects) String() string {
 func (*ChannelObjects) ProtoMessage() {}
 
 func (x *ChannelObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[3]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +571,7 @@ func (x *ChannelObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelObjects.ProtoReflect.Descriptor instead.
 func (*ChannelObjects) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ChannelObjects) GetBucket() *ChannelBucket {
@@ -532,7 +609,7 @@ type ChannelTable struct {
 
 func (x *ChannelTable) Reset() {
 	*x = ChannelTable{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[4]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +621,7 @@ func (x *ChannelTable) String() string {
 func (*ChannelTable) ProtoMessage() {}
 
 func (x *ChannelTable) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[4]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +634,7 @@ func (x *ChannelTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelTable.ProtoReflect.Descriptor instead.
 func (*ChannelTable) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChannelTable) GetBucketArn() string {
@@ -612,7 +689,7 @@ type ChannelCursor struct {
 
 func (x *ChannelCursor) Reset() {
 	*x = ChannelCursor{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[5]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -624,7 +701,7 @@ func (x *ChannelCursor) String() string {
 func (*ChannelCursor) ProtoMessage() {}
 
 func (x *ChannelCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[5]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -637,7 +714,7 @@ func (x *ChannelCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelCursor.ProtoReflect.Descriptor instead.
 func (*ChannelCursor) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ChannelCursor) GetOffset() uint64 {
@@ -664,13 +741,14 @@ type ChannelRound struct {
 	Attempt        uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`                                       // from 1; each claim by another worker raises it
 	Worker         string `protobuf:"bytes,4,opt,name=worker,proto3" json:"worker,omitempty"`                                          // the gateway of this attempt
 	ClaimedUntilMs int64  `protobuf:"varint,5,opt,name=claimed_until_ms,json=claimedUntilMs,proto3" json:"claimed_until_ms,omitempty"` // other gateways leave the round alone until then
+	Id             uint64 `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"`                                                // random, so that copies of the cluster make different plans; level 11
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ChannelRound) Reset() {
 	*x = ChannelRound{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[6]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +760,7 @@ func (x *ChannelRound) String() string {
 func (*ChannelRound) ProtoMessage() {}
 
 func (x *ChannelRound) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[6]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +773,7 @@ func (x *ChannelRound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelRound.ProtoReflect.Descriptor instead.
 func (*ChannelRound) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ChannelRound) GetRanges() []*ChannelRange {
@@ -733,6 +811,13 @@ func (x *ChannelRound) GetClaimedUntilMs() int64 {
 	return 0
 }
 
+func (x *ChannelRound) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
 // ChannelRange is the offsets [start, end) of a shard.
 type ChannelRange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -747,7 +832,7 @@ type ChannelRange struct {
 
 func (x *ChannelRange) Reset() {
 	*x = ChannelRange{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[7]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +844,7 @@ func (x *ChannelRange) String() string {
 func (*ChannelRange) ProtoMessage() {}
 
 func (x *ChannelRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[7]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +857,7 @@ func (x *ChannelRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelRange.ProtoReflect.Descriptor instead.
 func (*ChannelRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChannelRange) GetShard() uint32 {
@@ -823,7 +908,7 @@ type ChannelTotals struct {
 
 func (x *ChannelTotals) Reset() {
 	*x = ChannelTotals{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[8]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +920,7 @@ func (x *ChannelTotals) String() string {
 func (*ChannelTotals) ProtoMessage() {}
 
 func (x *ChannelTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[8]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +933,7 @@ func (x *ChannelTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelTotals.ProtoReflect.Descriptor instead.
 func (*ChannelTotals) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ChannelTotals) GetRecords() uint64 {
@@ -897,7 +982,7 @@ type ChannelError struct {
 
 func (x *ChannelError) Reset() {
 	*x = ChannelError{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[9]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +994,7 @@ func (x *ChannelError) String() string {
 func (*ChannelError) ProtoMessage() {}
 
 func (x *ChannelError) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[9]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +1007,7 @@ func (x *ChannelError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelError.ProtoReflect.Descriptor instead.
 func (*ChannelError) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ChannelError) GetAtMs() int64 {
@@ -960,7 +1045,7 @@ type CreateChannel struct {
 
 func (x *CreateChannel) Reset() {
 	*x = CreateChannel{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[10]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -972,7 +1057,7 @@ func (x *CreateChannel) String() string {
 func (*CreateChannel) ProtoMessage() {}
 
 func (x *CreateChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[10]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -985,7 +1070,7 @@ func (x *CreateChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateChannel.ProtoReflect.Descriptor instead.
 func (*CreateChannel) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateChannel) GetStreamId() uint64 {
@@ -1038,7 +1123,7 @@ type ChangeChannel struct {
 
 func (x *ChangeChannel) Reset() {
 	*x = ChangeChannel{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[11]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1135,7 @@ func (x *ChangeChannel) String() string {
 func (*ChangeChannel) ProtoMessage() {}
 
 func (x *ChangeChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[11]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1148,7 @@ func (x *ChangeChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeChannel.ProtoReflect.Descriptor instead.
 func (*ChangeChannel) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChangeChannel) GetStreamId() uint64 {
@@ -1210,7 +1295,7 @@ type ChannelUpdate struct {
 
 func (x *ChannelUpdate) Reset() {
 	*x = ChannelUpdate{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[12]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1222,7 +1307,7 @@ func (x *ChannelUpdate) String() string {
 func (*ChannelUpdate) ProtoMessage() {}
 
 func (x *ChannelUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[12]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1235,7 +1320,7 @@ func (x *ChannelUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelUpdate.ProtoReflect.Descriptor instead.
 func (*ChannelUpdate) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChannelUpdate) GetFreshnessS() uint32 {
@@ -1282,7 +1367,7 @@ type ChannelDelete struct {
 
 func (x *ChannelDelete) Reset() {
 	*x = ChannelDelete{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[13]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1379,7 @@ func (x *ChannelDelete) String() string {
 func (*ChannelDelete) ProtoMessage() {}
 
 func (x *ChannelDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[13]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1392,7 @@ func (x *ChannelDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelDelete.ProtoReflect.Descriptor instead.
 func (*ChannelDelete) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChannelDelete) GetTransitionAfterMs() int64 {
@@ -1329,7 +1414,7 @@ type ChannelEndTransition struct {
 
 func (x *ChannelEndTransition) Reset() {
 	*x = ChannelEndTransition{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[14]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1426,7 @@ func (x *ChannelEndTransition) String() string {
 func (*ChannelEndTransition) ProtoMessage() {}
 
 func (x *ChannelEndTransition) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[14]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1439,7 @@ func (x *ChannelEndTransition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelEndTransition.ProtoReflect.Descriptor instead.
 func (*ChannelEndTransition) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChannelEndTransition) GetFrom() ChannelStatus {
@@ -1378,7 +1463,7 @@ type ChannelFail struct {
 
 func (x *ChannelFail) Reset() {
 	*x = ChannelFail{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[15]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1475,7 @@ func (x *ChannelFail) String() string {
 func (*ChannelFail) ProtoMessage() {}
 
 func (x *ChannelFail) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[15]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1488,7 @@ func (x *ChannelFail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelFail.ProtoReflect.Descriptor instead.
 func (*ChannelFail) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChannelFail) GetReason() string {
@@ -1439,7 +1524,7 @@ type ChannelPlan struct {
 
 func (x *ChannelPlan) Reset() {
 	*x = ChannelPlan{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[16]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1536,7 @@ func (x *ChannelPlan) String() string {
 func (*ChannelPlan) ProtoMessage() {}
 
 func (x *ChannelPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[16]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1549,7 @@ func (x *ChannelPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelPlan.ProtoReflect.Descriptor instead.
 func (*ChannelPlan) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ChannelPlan) GetNumber() uint64 {
@@ -1491,13 +1576,14 @@ type ChannelClaim struct {
 	Worker         string                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
 	ClaimedUntilMs int64                  `protobuf:"varint,4,opt,name=claimed_until_ms,json=claimedUntilMs,proto3" json:"claimed_until_ms,omitempty"`
 	Error          string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	Warning        string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // becomes the channel's reason; level 11
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ChannelClaim) Reset() {
 	*x = ChannelClaim{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[17]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1509,7 +1595,7 @@ func (x *ChannelClaim) String() string {
 func (*ChannelClaim) ProtoMessage() {}
 
 func (x *ChannelClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[17]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1522,7 +1608,7 @@ func (x *ChannelClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelClaim.ProtoReflect.Descriptor instead.
 func (*ChannelClaim) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ChannelClaim) GetNumber() uint64 {
@@ -1560,19 +1646,27 @@ func (x *ChannelClaim) GetError() string {
 	return ""
 }
 
+func (x *ChannelClaim) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
 // ChannelFinish moves the cursors to the ends of the planned round (D3). Any attempt may finish it.
 type ChannelFinish struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	Totals        *ChannelTotals         `protobuf:"bytes,2,opt,name=totals,proto3" json:"totals,omitempty"` // of this round
 	LastObject    string                 `protobuf:"bytes,3,opt,name=last_object,json=lastObject,proto3" json:"last_object,omitempty"`
+	Mark          *ChannelMark           `protobuf:"bytes,4,opt,name=mark,proto3" json:"mark,omitempty"` // level 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChannelFinish) Reset() {
 	*x = ChannelFinish{}
-	mi := &file_shardstream_v1_channel_proto_msgTypes[18]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1678,7 @@ func (x *ChannelFinish) String() string {
 func (*ChannelFinish) ProtoMessage() {}
 
 func (x *ChannelFinish) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_channel_proto_msgTypes[18]
+	mi := &file_shardstream_v1_channel_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1691,7 @@ func (x *ChannelFinish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelFinish.ProtoReflect.Descriptor instead.
 func (*ChannelFinish) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_channel_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ChannelFinish) GetNumber() uint64 {
@@ -1621,11 +1715,18 @@ func (x *ChannelFinish) GetLastObject() string {
 	return ""
 }
 
+func (x *ChannelFinish) GetMark() *ChannelMark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
 var File_shardstream_v1_channel_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\x8e\x06\n" +
+	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\xbf\x06\n" +
 	"\aChannel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
@@ -1644,13 +1745,19 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\fdelivered_ms\x18\r \x01(\x03R\vdeliveredMs\x12\x1f\n" +
 	"\vlast_object\x18\x0e \x01(\tR\n" +
 	"lastObject\x122\n" +
-	"\x05error\x18\x0f \x01(\v2\x1c.shardstream.v1.ChannelErrorR\x05error\x1a7\n" +
+	"\x05error\x18\x0f \x01(\v2\x1c.shardstream.v1.ChannelErrorR\x05error\x12/\n" +
+	"\x04mark\x18\x10 \x01(\v2\x1b.shardstream.v1.ChannelMarkR\x04mark\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aY\n" +
 	"\fCursorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x123\n" +
-	"\x05value\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x05value:\x028\x01\"\xec\x03\n" +
+	"\x05value\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x05value:\x028\x01\"m\n" +
+	"\vChannelMark\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x18\n" +
+	"\acluster\x18\x02 \x01(\tR\acluster\x12\x14\n" +
+	"\x05round\x18\x03 \x01(\x04R\x05round\x12\x12\n" +
+	"\x04plan\x18\x04 \x01(\x06R\x04plan\"\xec\x03\n" +
 	"\x0fChannelSettings\x12\x19\n" +
 	"\brole_arn\x18\x01 \x01(\tR\aroleArn\x12\x16\n" +
 	"\x06format\x18\x02 \x01(\tR\x06format\x12 \n" +
@@ -1689,14 +1796,15 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1e\n" +
 	"\n" +
 	"recoveries\x18\x02 \x01(\rR\n" +
-	"recoveries\"\xc1\x01\n" +
+	"recoveries\"\xd1\x01\n" +
 	"\fChannelRound\x124\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x1c.shardstream.v1.ChannelRangeR\x06ranges\x12\x1f\n" +
 	"\vkey_version\x18\x02 \x01(\rR\n" +
 	"keyVersion\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06worker\x18\x04 \x01(\tR\x06worker\x12(\n" +
-	"\x10claimed_until_ms\x18\x05 \x01(\x03R\x0eclaimedUntilMs\"\x87\x01\n" +
+	"\x10claimed_until_ms\x18\x05 \x01(\x03R\x0eclaimedUntilMs\x12\x0e\n" +
+	"\x02id\x18\x06 \x01(\x06R\x02id\"\x87\x01\n" +
 	"\fChannelRange\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x10\n" +
@@ -1752,18 +1860,20 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x06rounds\x18\x03 \x01(\x04R\x06rounds\"Y\n" +
 	"\vChannelPlan\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x122\n" +
-	"\x05round\x18\x02 \x01(\v2\x1c.shardstream.v1.ChannelRoundR\x05round\"\x98\x01\n" +
+	"\x05round\x18\x02 \x01(\v2\x1c.shardstream.v1.ChannelRoundR\x05round\"\xb2\x01\n" +
 	"\fChannelClaim\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06worker\x18\x03 \x01(\tR\x06worker\x12(\n" +
 	"\x10claimed_until_ms\x18\x04 \x01(\x03R\x0eclaimedUntilMs\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\x7f\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
+	"\awarning\x18\x06 \x01(\tR\awarning\"\xb0\x01\n" +
 	"\rChannelFinish\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x125\n" +
 	"\x06totals\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelTotalsR\x06totals\x12\x1f\n" +
 	"\vlast_object\x18\x03 \x01(\tR\n" +
-	"lastObject*\xb8\x01\n" +
+	"lastObject\x12/\n" +
+	"\x04mark\x18\x04 \x01(\v2\x1b.shardstream.v1.ChannelMarkR\x04mark*\xb8\x01\n" +
 	"\rChannelStatus\x12\x1a\n" +
 	"\x16CHANNEL_STATUS_UNKNOWN\x10\x00\x12\x1b\n" +
 	"\x17CHANNEL_STATUS_CREATING\x10\x01\x12\x19\n" +
@@ -1786,62 +1896,65 @@ func file_shardstream_v1_channel_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_channel_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_channel_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_shardstream_v1_channel_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_shardstream_v1_channel_proto_goTypes = []any{
 	(ChannelStatus)(0),           // 0: shardstream.v1.ChannelStatus
 	(*Channel)(nil),              // 1: shardstream.v1.Channel
-	(*ChannelSettings)(nil),      // 2: shardstream.v1.ChannelSettings
-	(*ChannelBucket)(nil),        // 3: shardstream.v1.ChannelBucket
-	(*ChannelObjects)(nil),       // 4: shardstream.v1.ChannelObjects
-	(*ChannelTable)(nil),         // 5: shardstream.v1.ChannelTable
-	(*ChannelCursor)(nil),        // 6: shardstream.v1.ChannelCursor
-	(*ChannelRound)(nil),         // 7: shardstream.v1.ChannelRound
-	(*ChannelRange)(nil),         // 8: shardstream.v1.ChannelRange
-	(*ChannelTotals)(nil),        // 9: shardstream.v1.ChannelTotals
-	(*ChannelError)(nil),         // 10: shardstream.v1.ChannelError
-	(*CreateChannel)(nil),        // 11: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),        // 12: shardstream.v1.ChangeChannel
-	(*ChannelUpdate)(nil),        // 13: shardstream.v1.ChannelUpdate
-	(*ChannelDelete)(nil),        // 14: shardstream.v1.ChannelDelete
-	(*ChannelEndTransition)(nil), // 15: shardstream.v1.ChannelEndTransition
-	(*ChannelFail)(nil),          // 16: shardstream.v1.ChannelFail
-	(*ChannelPlan)(nil),          // 17: shardstream.v1.ChannelPlan
-	(*ChannelClaim)(nil),         // 18: shardstream.v1.ChannelClaim
-	(*ChannelFinish)(nil),        // 19: shardstream.v1.ChannelFinish
-	nil,                          // 20: shardstream.v1.Channel.TagsEntry
-	nil,                          // 21: shardstream.v1.Channel.CursorsEntry
+	(*ChannelMark)(nil),          // 2: shardstream.v1.ChannelMark
+	(*ChannelSettings)(nil),      // 3: shardstream.v1.ChannelSettings
+	(*ChannelBucket)(nil),        // 4: shardstream.v1.ChannelBucket
+	(*ChannelObjects)(nil),       // 5: shardstream.v1.ChannelObjects
+	(*ChannelTable)(nil),         // 6: shardstream.v1.ChannelTable
+	(*ChannelCursor)(nil),        // 7: shardstream.v1.ChannelCursor
+	(*ChannelRound)(nil),         // 8: shardstream.v1.ChannelRound
+	(*ChannelRange)(nil),         // 9: shardstream.v1.ChannelRange
+	(*ChannelTotals)(nil),        // 10: shardstream.v1.ChannelTotals
+	(*ChannelError)(nil),         // 11: shardstream.v1.ChannelError
+	(*CreateChannel)(nil),        // 12: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),        // 13: shardstream.v1.ChangeChannel
+	(*ChannelUpdate)(nil),        // 14: shardstream.v1.ChannelUpdate
+	(*ChannelDelete)(nil),        // 15: shardstream.v1.ChannelDelete
+	(*ChannelEndTransition)(nil), // 16: shardstream.v1.ChannelEndTransition
+	(*ChannelFail)(nil),          // 17: shardstream.v1.ChannelFail
+	(*ChannelPlan)(nil),          // 18: shardstream.v1.ChannelPlan
+	(*ChannelClaim)(nil),         // 19: shardstream.v1.ChannelClaim
+	(*ChannelFinish)(nil),        // 20: shardstream.v1.ChannelFinish
+	nil,                          // 21: shardstream.v1.Channel.TagsEntry
+	nil,                          // 22: shardstream.v1.Channel.CursorsEntry
 }
 var file_shardstream_v1_channel_proto_depIdxs = []int32{
 	0,  // 0: shardstream.v1.Channel.status:type_name -> shardstream.v1.ChannelStatus
-	20, // 1: shardstream.v1.Channel.tags:type_name -> shardstream.v1.Channel.TagsEntry
-	2,  // 2: shardstream.v1.Channel.settings:type_name -> shardstream.v1.ChannelSettings
-	21, // 3: shardstream.v1.Channel.cursors:type_name -> shardstream.v1.Channel.CursorsEntry
-	7,  // 4: shardstream.v1.Channel.round:type_name -> shardstream.v1.ChannelRound
-	9,  // 5: shardstream.v1.Channel.totals:type_name -> shardstream.v1.ChannelTotals
-	10, // 6: shardstream.v1.Channel.error:type_name -> shardstream.v1.ChannelError
-	4,  // 7: shardstream.v1.ChannelSettings.objects:type_name -> shardstream.v1.ChannelObjects
-	5,  // 8: shardstream.v1.ChannelSettings.table:type_name -> shardstream.v1.ChannelTable
-	3,  // 9: shardstream.v1.ChannelSettings.dead_letters:type_name -> shardstream.v1.ChannelBucket
-	3,  // 10: shardstream.v1.ChannelObjects.bucket:type_name -> shardstream.v1.ChannelBucket
-	8,  // 11: shardstream.v1.ChannelRound.ranges:type_name -> shardstream.v1.ChannelRange
-	1,  // 12: shardstream.v1.CreateChannel.channel:type_name -> shardstream.v1.Channel
-	13, // 13: shardstream.v1.ChangeChannel.update:type_name -> shardstream.v1.ChannelUpdate
-	14, // 14: shardstream.v1.ChangeChannel.delete:type_name -> shardstream.v1.ChannelDelete
-	15, // 15: shardstream.v1.ChangeChannel.end_transition:type_name -> shardstream.v1.ChannelEndTransition
-	16, // 16: shardstream.v1.ChangeChannel.fail:type_name -> shardstream.v1.ChannelFail
-	17, // 17: shardstream.v1.ChangeChannel.plan:type_name -> shardstream.v1.ChannelPlan
-	18, // 18: shardstream.v1.ChangeChannel.claim:type_name -> shardstream.v1.ChannelClaim
-	19, // 19: shardstream.v1.ChangeChannel.finish:type_name -> shardstream.v1.ChannelFinish
-	0,  // 20: shardstream.v1.ChannelEndTransition.from:type_name -> shardstream.v1.ChannelStatus
-	0,  // 21: shardstream.v1.ChannelFail.from:type_name -> shardstream.v1.ChannelStatus
-	7,  // 22: shardstream.v1.ChannelPlan.round:type_name -> shardstream.v1.ChannelRound
-	9,  // 23: shardstream.v1.ChannelFinish.totals:type_name -> shardstream.v1.ChannelTotals
-	6,  // 24: shardstream.v1.Channel.CursorsEntry.value:type_name -> shardstream.v1.ChannelCursor
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	21, // 1: shardstream.v1.Channel.tags:type_name -> shardstream.v1.Channel.TagsEntry
+	3,  // 2: shardstream.v1.Channel.settings:type_name -> shardstream.v1.ChannelSettings
+	22, // 3: shardstream.v1.Channel.cursors:type_name -> shardstream.v1.Channel.CursorsEntry
+	8,  // 4: shardstream.v1.Channel.round:type_name -> shardstream.v1.ChannelRound
+	10, // 5: shardstream.v1.Channel.totals:type_name -> shardstream.v1.ChannelTotals
+	11, // 6: shardstream.v1.Channel.error:type_name -> shardstream.v1.ChannelError
+	2,  // 7: shardstream.v1.Channel.mark:type_name -> shardstream.v1.ChannelMark
+	5,  // 8: shardstream.v1.ChannelSettings.objects:type_name -> shardstream.v1.ChannelObjects
+	6,  // 9: shardstream.v1.ChannelSettings.table:type_name -> shardstream.v1.ChannelTable
+	4,  // 10: shardstream.v1.ChannelSettings.dead_letters:type_name -> shardstream.v1.ChannelBucket
+	4,  // 11: shardstream.v1.ChannelObjects.bucket:type_name -> shardstream.v1.ChannelBucket
+	9,  // 12: shardstream.v1.ChannelRound.ranges:type_name -> shardstream.v1.ChannelRange
+	1,  // 13: shardstream.v1.CreateChannel.channel:type_name -> shardstream.v1.Channel
+	14, // 14: shardstream.v1.ChangeChannel.update:type_name -> shardstream.v1.ChannelUpdate
+	15, // 15: shardstream.v1.ChangeChannel.delete:type_name -> shardstream.v1.ChannelDelete
+	16, // 16: shardstream.v1.ChangeChannel.end_transition:type_name -> shardstream.v1.ChannelEndTransition
+	17, // 17: shardstream.v1.ChangeChannel.fail:type_name -> shardstream.v1.ChannelFail
+	18, // 18: shardstream.v1.ChangeChannel.plan:type_name -> shardstream.v1.ChannelPlan
+	19, // 19: shardstream.v1.ChangeChannel.claim:type_name -> shardstream.v1.ChannelClaim
+	20, // 20: shardstream.v1.ChangeChannel.finish:type_name -> shardstream.v1.ChannelFinish
+	0,  // 21: shardstream.v1.ChannelEndTransition.from:type_name -> shardstream.v1.ChannelStatus
+	0,  // 22: shardstream.v1.ChannelFail.from:type_name -> shardstream.v1.ChannelStatus
+	8,  // 23: shardstream.v1.ChannelPlan.round:type_name -> shardstream.v1.ChannelRound
+	10, // 24: shardstream.v1.ChannelFinish.totals:type_name -> shardstream.v1.ChannelTotals
+	2,  // 25: shardstream.v1.ChannelFinish.mark:type_name -> shardstream.v1.ChannelMark
+	7,  // 26: shardstream.v1.Channel.CursorsEntry.value:type_name -> shardstream.v1.ChannelCursor
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_channel_proto_init() }
@@ -1849,11 +1962,11 @@ func file_shardstream_v1_channel_proto_init() {
 	if File_shardstream_v1_channel_proto != nil {
 		return
 	}
-	file_shardstream_v1_channel_proto_msgTypes[1].OneofWrappers = []any{
+	file_shardstream_v1_channel_proto_msgTypes[2].OneofWrappers = []any{
 		(*ChannelSettings_Objects)(nil),
 		(*ChannelSettings_Table)(nil),
 	}
-	file_shardstream_v1_channel_proto_msgTypes[11].OneofWrappers = []any{
+	file_shardstream_v1_channel_proto_msgTypes[12].OneofWrappers = []any{
 		(*ChangeChannel_Update)(nil),
 		(*ChangeChannel_Delete)(nil),
 		(*ChangeChannel_EndTransition)(nil),
@@ -1862,14 +1975,14 @@ func file_shardstream_v1_channel_proto_init() {
 		(*ChangeChannel_Claim)(nil),
 		(*ChangeChannel_Finish)(nil),
 	}
-	file_shardstream_v1_channel_proto_msgTypes[12].OneofWrappers = []any{}
+	file_shardstream_v1_channel_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_channel_proto_rawDesc), len(file_shardstream_v1_channel_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

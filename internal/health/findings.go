@@ -417,7 +417,7 @@ func (x *examiner) shards() {
 			case !metadata.IsFormed(shard): // a recovery has opened the shard
 				unfinished.add("start a second broker, with an empty data directory if its disk is lost", name)
 				continue
-			case missingRestored(shard) != nil: // see shares
+			case lacksShare(shard): // see shares
 				continue
 			case isOffline && len(p.electable) == 0:
 				lost.add(strings.Join(p.inSync, ", "), name)

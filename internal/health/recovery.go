@@ -198,17 +198,16 @@ func (l *Loss) showsEnd(c Copy) bool {
 
 // qualify notes where the records that the best copy lacks may be: in a backup, or expired.
 func (l *Loss) qualify(m *metadata.View) {
+	r := onlyRestored(l.shard)
+	if r != nil && len(l.Waits) == 0 && !slices.ContainsFunc(l.Copies, func(c Copy) bool { return c.Replica == r.Id && len(c.damage) == 0 }) {
+		l.Unrestored = r.NodeId
+		// The broker's restore also writes the shard's chunks, so the archive may lack them.
+		l.Most += metadata.ArchivedEnd(l.shard) - l.shard.Archive.GetStart()
+	}
 	if len(l.Copies) == 0 {
 		return
 	}
-	best := &l.Copies[0]
-	r := missingRestored(l.shard)
-	if r != nil && !slices.ContainsFunc(l.Copies, func(c Copy) bool { return c.Replica == r.Id && len(c.damage) == 0 }) {
-		// The broker's restore also writes the shard's chunks, so the archive may lack them.
-		l.Unrestored = r.NodeId
-		l.Most += metadata.ArchivedEnd(l.shard) - l.shard.Archive.GetStart()
-	}
-	of := m.ByID[l.shard.StreamId].Stream
+	best, of := &l.Copies[0], m.ByID[l.shard.StreamId].Stream
 	compacted := metadata.IsLedger(of) && best.End == 0 // no copy may show where the ledger starts
 	l.SomeExpired = l.Most > 0 && (compacted || max(l.shard.CreatedMs, best.lastMs) < metadata.ExpiredBefore(m.Cluster, of, m.Cluster.GetNowMs()))
 }

@@ -23,6 +23,12 @@ func TestLossesUseWhatTheMetadataKnows(t *testing.T) {
 		"a share that went to the archive": {healthtest.MissingShare, func(_ *health.View, s *pb.Shard) {
 			s.Archive = &pb.ShardArchive{Start: 10, Spans: []*pb.ArchiveSpan{{End: 50}}}
 		}, "0 to 40, end known, restore node-3"},
+		"the broker of the share is down": {healthtest.MissingShare, func(_ *health.View, s *pb.Shard) {
+			s.Replicas[1].State = pb.ReplicaState_REPLICA_STATE_CREATED
+		}, "50 to 50, end known"},
+		"the broker of the share is gone": {healthtest.MissingShare, func(_ *health.View, s *pb.Shard) {
+			s.Replicas[1].State, s.Replicas[1].NodeId = pb.ReplicaState_REPLICA_STATE_CREATED, "gone"
+		}, "50 to 50, end known, restore gone"},
 		"a share with a hole": {healthtest.MissingShare, func(_ *health.View, s *pb.Shard) {
 			s.Recoveries = append([]*pb.Recovery{{Start: 5, End: 8}}, s.Recoveries...)
 		}, "47 to 50, end known, restore node-3"},
@@ -48,7 +54,7 @@ func TestLossesUseWhatTheMetadataKnows(t *testing.T) {
 	} {
 		v := c.view()
 		c.change(v, v.Meta.ByID[1].Shards[0])
-		l := health.Losses(v, nil, nil)[0]
+		l := health.Losses(v, nil, []string{"gone"})[0]
 		got := fmt.Sprint(l.Known, " to ", l.Most)
 		if l.EndKnown {
 			got += ", end known"

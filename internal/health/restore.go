@@ -9,17 +9,23 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// missingRestored returns the copy that a restore has given a shard, if that copy is missing or
-// damaged, and no other broker has copied it. Otherwise it returns nil.
-func missingRestored(s *pb.Shard) *pb.Replica {
+// onlyRestored returns the copy that a restore has given a shard, or nil if there is none or if
+// another broker has copied it.
+func onlyRestored(s *pb.Shard) *pb.Replica {
 	if r, restored := metadata.LastRecovery(s); restored && s.ReplicationFactor > 1 && slices.Equal(s.InSync, []uint64{r.ReplicaId}) {
 		for _, replica := range s.Replicas {
-			if replica.Id == r.ReplicaId && replica.State != pb.ReplicaState_REPLICA_STATE_CREATED {
+			if replica.Id == r.ReplicaId {
 				return replica
 			}
 		}
 	}
 	return nil
+}
+
+// lacksShare reports whether a shard's only copy is from a restore, and is missing or damaged.
+func lacksShare(s *pb.Shard) bool {
+	r := onlyRestored(s)
+	return r != nil && r.State != pb.ReplicaState_REPLICA_STATE_CREATED
 }
 
 // RestoreAgain returns the remedy for a broker that lacks its share of a restore.
@@ -32,7 +38,7 @@ func RestoreAgain(node, cluster string) string {
 func (x *examiner) shares() {
 	missing, newDisk := groups{}, make(map[string]bool)
 	eachShard(x.v, func(s *pb.Shard) {
-		if r := missingRestored(s); r != nil {
+		if r := onlyRestored(s); lacksShare(s) {
 			missing.add(r.NodeId, x.v.shardTitle(s))
 			newDisk[r.NodeId] = r.State == pb.ReplicaState_REPLICA_STATE_LOST
 		}

@@ -128,6 +128,14 @@ groups:
           summary: "The metadata of {{ $labels.instance }} is {{ $value }} entries behind."
           runbook_url: docs/alerts.md#shardstreammetadatabehind
 
+      - alert: ShardstreamMetadataDiffers
+        expr: shardstream_metadata_differs > 0
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: "The metadata of {{ $labels.instance }} differs from that of other voters."
+          runbook_url: docs/alerts.md#shardstreammetadatadiffers
+
       - alert: ShardstreamLeadsNothing
         expr: >-
           shardstream_shards_leading == 0
@@ -328,6 +336,33 @@ groups:
         annotations:
           summary: "Channel {{ $labels.channel }} has refused about {{ $value | humanize }} records in the last hour."
           runbook_url: docs/alerts.md#shardstreamchanneldeadletters
+
+  # All brokers report the same backups. "min by" ignores a broker with old metadata.
+  - name: shardstream-backups
+    rules:
+      - alert: ShardstreamBackupFails
+        expr: min by (job, location) (shardstream_backup_failed) > 0
+        # A job that runs every 15 minutes gets a second attempt.
+        for: 20m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The last backup to {{ $labels.location }} has failed or is incomplete."
+          runbook_url: docs/alerts.md#shardstreambackupfails
+
+      - alert: ShardstreamBackupTooOld
+        expr: min by (job, location) (shardstream_backup_age_seconds) > max by (job, location) (shardstream_backup_max_age_seconds)
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.location }} has had no complete backup for {{ $value | humanizeDuration }}."
+          runbook_url: docs/alerts.md#shardstreambackuptooold
+
+      - alert: ShardstreamBackupLocationShared
+        expr: min by (job, location) (shardstream_backup_location_shared) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Another cluster also backs up to {{ $labels.location }}, or this cluster has gone back in time."
+          runbook_url: docs/alerts.md#shardstreambackuplocationshared
 
   - name: shardstream-security
     rules:

@@ -3,8 +3,13 @@ package bucket
 import (
 	"bytes"
 	"crypto/rand"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"path"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -53,5 +58,43 @@ func TestBuckets(t *testing.T) {
 				t.Error("a deleted object can be read")
 			}
 		})
+	}
+}
+
+func TestColdObjectsAreRefused(t *testing.T) {
+	classes := map[string]string{"warm": "STANDARD", "glacier": "GLACIER", "tiered": "INTELLIGENT_TIERING", "disabled": "STANDARD"}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		refuse := func(status int, code string) {
+			w.WriteHeader(status)
+			fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", code)
+		}
+		switch name := path.Base(r.URL.Path); {
+		case name == "b":
+			fmt.Fprint(w, "<ListBucketResult>")
+			for name, class := range classes {
+				fmt.Fprintf(w, "<Contents><Key>a/%s</Key><Size>5</Size><StorageClass>%s</StorageClass></Contents>", name, class)
+			}
+			fmt.Fprint(w, "</ListBucketResult>")
+		case name == "tiered" && r.Method == http.MethodHead:
+			w.Header().Set("X-Amz-Archive-Status", "ARCHIVE_ACCESS")
+		case name == "glacier":
+			refuse(http.StatusForbidden, coldCode)
+		case name == "disabled":
+			refuse(http.StatusBadRequest, "KMS.DisabledException")
+		case r.Header.Get("Range") != "bytes=0-0":
+			t.Errorf("%s %s downloads the object", r.Method, name)
+		}
+	}))
+	defer server.Close()
+	b := newS3Server(t, server.URL, "secret").Open("b", "")
+	objects, err := b.List(t.Context(), "a/")
+	if err != nil || len(objects) != len(classes) {
+		t.Fatalf("got %v, %v", objects, err)
+	}
+	for _, o := range objects {
+		err := Probe(t.Context(), b, o)
+		if o.Cold() != (o.Key == "a/glacier") || Refused(err) == (o.Key == "a/warm") || o.Cold() && !strings.Contains(err.Error(), "thaw it") {
+			t.Errorf("%+v: %v", o, err)
+		}
 	}
 }

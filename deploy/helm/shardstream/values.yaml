@@ -102,6 +102,10 @@ backup:
   schedule: "*/15 * * * *"
   # The job deletes older backups. Empty keeps all.
   keep: 168h
+  # An alert fires if there was no complete backup for this long. Choose more than the schedule's interval.
+  alertAfter: 25h
+  # More flags of "shardstream backup", such as [--verify] or [--drop-cluster=ID].
+  extraArgs: []
   s3:
     # Such as s3://backups/shardstream.
     url: ""

@@ -46,6 +46,18 @@ metadata:
   labels: {{ merge (dict) $m.prometheusRule.labels $labels | toJson }}
 spec:
   {{- regexReplaceAll "(job=~?\")shardstream-" (.Files.Get "files/rules.yaml") (printf "${1}%s-" $m.jobPrefix) | trim | nindent 2 }}
+  {{- if .Values.backup.enabled }}
+    # The brokers export nothing about backups until a job has reached them.
+    - name: shardstream-backup-job
+      rules:
+        - alert: ShardstreamBackupTooOld
+          expr: absent(shardstream_backup_age_seconds{job="{{ $m.jobPrefix }}-broker"})
+          for: {{ include "shardstream.alertAfter" . }}
+          labels: {severity: ticket}
+          annotations:
+            summary: Backups are enabled, but no job has reported one to the cluster.
+            runbook_url: docs/alerts.md#shardstreambackuptooold
+  {{- end }}
 {{- end }}
 {{- if $m.dashboard.enabled }}
 ---

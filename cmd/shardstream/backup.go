@@ -130,7 +130,7 @@ func (c *backupCmd) Run(e *env) (err error) {
 }
 
 // backUp makes the backup, and the steps after it. The report has a name if the backup was written.
-func (c *backupCmd) backUp(e *env, b bucket.Bucket, cluster *backup.Cluster, location string, r *backupReport) error {
+func (c *backupCmd) backUp(e *env, b bucket.Bucket, cluster backup.Source, location string, r *backupReport) error {
 	var made backup.Result
 	copied, err := c.withProgress(e, "copied", func(p *backup.Progress) (err error) {
 		made, err = backup.Create(e.ctx, b, cluster, backup.Options{Location: location, DryRun: c.DryRun}, p)

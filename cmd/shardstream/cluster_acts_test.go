@@ -160,3 +160,12 @@ func TestRecoverCountsAMissingShareOfARestore(t *testing.T) {
 		t.Errorf("status %d, %d commands:\n%s%s", code, len(at.proposed), out, errs)
 	}
 }
+
+func TestRecoverFailsIfNoShardHasACopy(t *testing.T) {
+	v := healthtest.MissingShare()
+	v.Nodes["node-1"].Status.Replicas = nil
+	code, out, errs := runCLI(t, "", "cluster", "recover", "--broker", serveView(t, v)["node-1"].address, "--accept-loss", "0")
+	if code != exitFailure || !strings.Contains(errs, "1 offline shard can't be recovered") || !strings.Contains(out, "knows of 50 records") {
+		t.Errorf("status %d:\n%s%s", code, out, errs)
+	}
+}

@@ -298,6 +298,9 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 			return err
 		}
 	}
+	if len(ready) == 0 && len(report.Shards) > 0 && c.AcceptLoss != nil {
+		return cmp.Or(c.printJSON(e.stdout, report), fmt.Errorf("%s can't be recovered yet; nothing was changed", text.Plural(len(report.Shards), "offline shard")))
+	}
 	if len(ready) == 0 || c.JSON && c.AcceptLoss == nil {
 		return c.printJSON(e.stdout, report)
 	}
@@ -363,7 +366,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 			fmt.Fprintf(w, " and can't be recovered yet: every record is on broker %s, which is down. Start it. If its disk is lost for good, use --gone %s\n",
 				strings.Join(l.Waits, " and on broker "), strings.Join(l.Waits, " --gone "))
 		case len(l.Copies) == 0:
-			fmt.Fprintln(w, ", and no broker that answers has a copy of it")
+			fmt.Fprintf(w, ", and no broker that answers has a copy of it; the metadata knows of %s\n", text.Plural(l.Most, "record"))
 		case l.EndKnown:
 			fmt.Fprintf(w, ": the best copy certainly lacks %s, and at most %s\n", text.Plural(l.Known, "record"), text.Plural(l.Most, "record"))
 		default:

@@ -142,8 +142,9 @@ func (l *Loss) ReadOnly() bool {
 // an older epoch may end in uncommitted records, so it counts only up to the offset where the two
 // copies diverge.
 func (l *Loss) compare() {
-	if len(l.Copies) == 0 {
-		return
+	if len(l.Copies) == 0 { // count as for an empty copy
+		l.Copies = []Copy{{}}
+		defer func() { l.Copies = l.Copies[:0] }()
 	}
 	newest := slices.MaxFunc(l.Copies, func(x, y Copy) int {
 		return cmp.Or(cmp.Compare(x.LastEpoch, y.LastEpoch), cmp.Compare(x.End, y.End))
@@ -204,10 +205,11 @@ func (l *Loss) qualify(m *metadata.View) {
 		// The broker's restore also writes the shard's chunks, so the archive may lack them.
 		l.Most += metadata.ArchivedEnd(l.shard) - l.shard.Archive.GetStart()
 	}
-	if len(l.Copies) == 0 {
-		return
+	var best Copy
+	if len(l.Copies) > 0 {
+		best = l.Copies[0]
 	}
-	best, of := &l.Copies[0], m.ByID[l.shard.StreamId].Stream
+	of := m.ByID[l.shard.StreamId].Stream
 	compacted := metadata.IsLedger(of) && best.End == 0 // no copy may show where the ledger starts
 	l.SomeExpired = l.Most > 0 && (compacted || max(l.shard.CreatedMs, best.lastMs) < metadata.ExpiredBefore(m.Cluster, of, m.Cluster.GetNowMs()))
 }

@@ -23,6 +23,9 @@ var ErrRole = errors.New("the gateway does not know the role")
 
 // Set is an immutable set of roles. The zero value has none.
 type Set struct {
+	// Gaps says what the roles file lacks. A role that lacks a value is not in the set.
+	Gaps []error
+
 	roles   map[string]*Role // by ARN
 	anyRole *Role            // serves all ARNs; nil with a roles file
 	schemas string           // a directory; empty: none
@@ -38,13 +41,13 @@ type Role struct {
 
 // Catalog is an Iceberg REST catalog.
 type Catalog struct {
-	URL       string `yaml:"url"`
-	Token     string `yaml:"token"` // a secret
-	Warehouse string `yaml:"warehouse"`
+	URL       string
+	Token     string // a secret
+	Warehouse string
 	// Credential is CLIENT_ID:SECRET, with which the gateway gets its tokens by OAuth2.
-	Credential string `yaml:"credential"`
-	TokenURL   string `yaml:"token-url"`
-	Scope      string `yaml:"scope"`
+	Credential string
+	TokenURL   string
+	Scope      string
 }
 
 // Directory returns a set in which each bucket of each role is a subdirectory of dir.

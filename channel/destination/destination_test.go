@@ -29,13 +29,42 @@ func TestMistakesGetOneLineWithoutSecrets(t *testing.T) {
 		{"access-key: a, ", "", "give either"},
 		{"access-key: a, secret-key: hush, ", "", "give either"},
 		{"access-key", "aws-credentials: true, access-key", "give either"},
-		{"[lake, team-*]", "[]", "list the allowed buckets"},
+		{", buckets: [lake, team-*]", "", "list the allowed buckets"},
+		{"buckets", "check-owner: ~, buckets", "check-owner has no value"},
+		{"buckets", `catalog: {url: "http://c", warehouse: ""}, buckets`, "warehouse has no value"},
 		{"team-*", "s3://team", "not a bucket's name"},
 		{"buckets", "catalog: {token: hush}, buckets", "the catalog's URLs"},
 	} {
 		_, err := Parse(t.Context(), []byte(strings.Replace(roles, c[0], c[1], 1)), "")
 		if err == nil || !strings.Contains(err.Error(), c[2]) || strings.Contains(err.Error(), "hush") || strings.Contains(err.Error(), "\n") {
 			t.Errorf("with %q: got %v, want %q", c[1], err, c[2])
+		}
+	}
+}
+
+func TestRemovalsTakeEffect(t *testing.T) {
+	previous, err := Parse(t.Context(), []byte(roles), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range [][2]string{
+		{role, "#" + role},
+		{"[lake, team-*]", ""},
+		{"[lake, team-*]", "[]"},
+		{"[lake, team-*]", `""`},
+		{"[lake, team-*]", `[~, ""]`},
+		{", buckets: [lake, team-*]", ""},
+		{"hush", ""},
+		{"access-key: a, secret-key: hush, ", ""},
+		{`"http://s3"`, ""},
+		{`"` + lake + `"`, ""},
+	} {
+		s, err := previous.Next(t.Context(), []byte(strings.Replace(roles, c[0], c[1], 1)))
+		if err == nil {
+			_, err = s.Role(&pb.ChannelSettings{RoleArn: lake, DeadLetters: &pb.ChannelBucket{Name: "lake"}})
+		}
+		if s == nil || err == nil {
+			t.Errorf("with %q for %q, the role keeps its bucket: %v", c[1], c[0], err)
 		}
 	}
 }

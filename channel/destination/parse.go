@@ -1,11 +1,10 @@
 package destination
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"path"
 	"regexp"
@@ -14,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"shardstream/internal/bucket"
+	"shardstream/internal/yamlfile"
 )
 
 // file is a roles file in YAML:
@@ -30,96 +30,136 @@ import (
 //
 // For OAuth2, a catalog has credential, and optionally token-url and scope, in place of token.
 type file struct {
-	Roles *[]entry `yaml:"roles"`
+	Roles []entry `yaml:"roles"`
 }
 
 type entry struct {
-	ARN            string   `yaml:"arn"`
-	Endpoint       string   `yaml:"endpoint"`
-	Region         string   `yaml:"region"`
-	AccessKey      string   `yaml:"access-key"`
-	SecretKey      string   `yaml:"secret-key"`
-	AWSCredentials bool     `yaml:"aws-credentials"`
-	Buckets        []string `yaml:"buckets"`
-	CheckOwner     *bool    `yaml:"check-owner"`
-	Catalog        Catalog  `yaml:"catalog"`
+	ARN            string       `yaml:"arn"`
+	Endpoint       string       `yaml:"endpoint"`
+	Region         string       `yaml:"region"`
+	AccessKey      string       `yaml:"access-key"`
+	SecretKey      string       `yaml:"secret-key"`
+	AWSCredentials bool         `yaml:"aws-credentials"`
+	Buckets        yaml.Node    `yaml:"buckets"`
+	CheckOwner     yaml.Node    `yaml:"check-owner"`
+	Catalog        catalogEntry `yaml:"catalog"`
 }
 
-var (
-	roleARN = regexp.MustCompile(`^arn:aws[-a-z]*:iam::\d{12}:role/\S+$`)
-	// yamlNoise matches the values, which may be secrets, and the Go types in YAML's errors.
-	yamlNoise = regexp.MustCompile("^yaml: (unmarshal errors: )?| `.*`| (in type|into) \\S+")
-)
+type catalogEntry struct {
+	URL        string    `yaml:"url"`
+	Token      string    `yaml:"token"`
+	Warehouse  yaml.Node `yaml:"warehouse"` // without it, a channel chooses the warehouse
+	Credential string    `yaml:"credential"`
+	TokenURL   string    `yaml:"token-url"`
+	Scope      string    `yaml:"scope"`
+}
 
-// Parse parses a roles file. schemas is the directory of schemas, or empty. Errors have one line and
-// contain no secrets.
+// gap is a mistake that an operator can make by removing something from a valid file.
+type gap string
+
+func (g gap) Error() string { return string(g) }
+
+var roleARN = regexp.MustCompile(`^arn:aws[-a-z]*:iam::\d{12}:role/\S+$`)
+
+// Parse parses the roles file with which a gateway starts. Unlike Set.Next, it refuses gaps. schemas is
+// the directory of schemas, or empty. Errors have one line and contain no secrets.
 func Parse(ctx context.Context, text []byte, schemas string) (*Set, error) {
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
+	s, err := (&Set{schemas: schemas}).Next(ctx, text)
+	if err == nil && len(s.Gaps) > 0 {
+		return nil, s.Gaps[0]
+	}
+	return s, err
+}
+
+// Next parses the file that replaces the file of s. A gateway keeps s if Next fails, so Next never
+// fails because something was removed. It omits the roles that lack a value, and lists them in Gaps.
+func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 	var f file
-	if err := d.Decode(&f); err != nil && err != io.EOF {
-		return nil, errors.New(yamlNoise.ReplaceAllString(strings.Join(strings.Fields(err.Error()), " "), ""))
+	if err := yamlfile.Decode(text, "roles", &f); err != nil {
+		return nil, err
 	}
-	if f.Roles == nil {
-		return nil, errors.New(`there is no list "roles" in the file`)
-	}
-	if err := d.Decode(new(any)); err != io.EOF {
-		return nil, errors.New("the file has more than one document")
-	}
-	s := &Set{roles: make(map[string]*Role), schemas: schemas}
-	for i, e := range *f.Roles {
-		r, err := e.role(ctx)
+	next := &Set{roles: make(map[string]*Role), schemas: s.schemas}
+	for i, e := range f.Roles {
+		r, err := e.parse(ctx)
 		switch {
+		case e.ARN == "":
+			err = gap("arn is missing")
 		case !roleARN.MatchString(e.ARN):
 			err = errors.New("arn must look like arn:aws:iam::000000000000:role/NAME")
-		case s.roles[e.ARN] != nil:
+		case next.roles[e.ARN] != nil:
 			err = fmt.Errorf("%s occurs twice", e.ARN)
 		}
-		if err != nil {
-			return nil, fmt.Errorf("role %d: %w", i+1, err)
+		if err == nil {
+			next.roles[e.ARN] = r
+			continue
 		}
-		s.roles[e.ARN] = r
+		if err = fmt.Errorf("role %d: %w", i+1, err); !errors.As(err, new(gap)) {
+			return nil, err
+		}
+		next.Gaps = append(next.Gaps, err)
 	}
-	return s, nil
+	return next, nil
+}
+
+func (e entry) parse(ctx context.Context) (*Role, error) {
+	c := e.Catalog
+	r := &Role{checkOwner: e.Endpoint == "aws", catalog: Catalog{URL: c.URL, Token: c.Token, Credential: c.Credential, TokenURL: c.TokenURL, Scope: c.Scope}}
+	switch err := cmp.Or(yamlfile.List(e.Buckets, &r.buckets), yamlfile.Value(e.CheckOwner, &r.checkOwner), yamlfile.Value(c.Warehouse, &r.catalog.Warehouse)); {
+	case err != nil:
+		return nil, err
+	case yamlfile.IsBlank(e.CheckOwner):
+		return nil, gap("check-owner has no value: give true or false, or remove the member")
+	case yamlfile.IsBlank(c.Warehouse) && c.URL != "":
+		return nil, gap("warehouse has no value: give it one, or remove the member to let channels choose")
+	}
+	return r, e.connect(ctx, r)
 }
 
 // ForAllRoles returns a set in which every role may use every bucket at an endpoint, with the usual
 // AWS credentials.
 func ForAllRoles(ctx context.Context, endpoint string, catalog Catalog, schemas string) (*Set, error) {
-	r, err := entry{Endpoint: endpoint, AWSCredentials: true, Buckets: []string{"*"}, Catalog: catalog}.role(ctx)
-	return &Set{anyRole: r, schemas: schemas}, err
+	r := &Role{buckets: []string{"*"}, catalog: catalog, checkOwner: endpoint == "aws"}
+	return &Set{anyRole: r, schemas: schemas}, entry{Endpoint: endpoint, AWSCredentials: true}.connect(ctx, r)
 }
 
-func (e entry) role(ctx context.Context) (_ *Role, err error) {
+// connect checks a role, and gives it the entry's server.
+func (e entry) connect(ctx context.Context, r *Role) (err error) {
+	const (
+		wantEndpoint = "the endpoint must be aws, http://HOST:PORT, https://HOST:PORT or file:///DIR"
+		wantKeys     = "give either access-key and secret-key, or aws-credentials: true"
+		wantCatalog  = "the catalog's URLs must be http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH]"
+	)
 	dir, isDir := strings.CutPrefix(e.Endpoint, "file:///")
-	switch hasKeys := e.AccessKey != ""; {
+	switch hasKeys, c := e.AccessKey != "", r.catalog; {
+	case e.Endpoint == "":
+		return gap(wantEndpoint)
 	case !isDir && e.Endpoint != "aws" && !isServer(e.Endpoint):
-		return nil, errors.New("the endpoint must be aws, http://HOST:PORT, https://HOST:PORT or file:///DIR")
-	case hasKeys != (e.SecretKey != "") || !isDir && hasKeys == e.AWSCredentials:
-		return nil, errors.New("give either access-key and secret-key, or aws-credentials: true")
-	case len(e.Buckets) == 0:
-		return nil, errors.New(`list the allowed buckets, or give buckets: ["*"]`)
-	case e.Catalog != Catalog{} && !isServer(e.Catalog.URL) || e.Catalog.TokenURL != "" && !isServer(e.Catalog.TokenURL):
-		return nil, errors.New("the catalog's URLs must be http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH]")
+		return errors.New(wantEndpoint)
+	case hasKeys != (e.SecretKey != "") || !isDir && !hasKeys && !e.AWSCredentials:
+		return gap(wantKeys)
+	case !isDir && hasKeys && e.AWSCredentials:
+		return errors.New(wantKeys)
+	case r.buckets == nil:
+		return gap(`list the allowed buckets, or give buckets: ["*"]`)
+	case c != Catalog{} && c.URL == "":
+		return gap(wantCatalog)
+	case c != Catalog{} && !isServer(c.URL) || c.TokenURL != "" && !isServer(c.TokenURL):
+		return errors.New(wantCatalog)
 	}
-	for _, pattern := range e.Buckets {
+	for _, pattern := range r.buckets {
 		if !plainName.MatchString(strings.ReplaceAll(pattern, "*", "x")) {
-			return nil, fmt.Errorf("buckets: %q is not a bucket's name, with * for any text", pattern)
+			return fmt.Errorf("buckets: %q is not a bucket's name, with * for any text", pattern)
 		}
-	}
-	r := &Role{buckets: e.Buckets, catalog: e.Catalog, checkOwner: e.Endpoint == "aws"}
-	if e.CheckOwner != nil {
-		r.checkOwner = *e.CheckOwner
 	}
 	if isDir {
 		r.server = bucket.Directory(path.Join("/", dir))
-		return r, nil
+		return nil
 	}
 	if e.Endpoint == "aws" {
 		e.Endpoint = ""
 	}
 	r.server, err = bucket.NewS3(ctx, bucket.S3Config{Endpoint: e.Endpoint, Region: e.Region, AccessKey: e.AccessKey, SecretKey: e.SecretKey})
-	return r, err
+	return err
 }
 
 // isServer refuses user information and queries, because they may hold secrets, and errors show URLs.

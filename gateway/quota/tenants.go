@@ -131,15 +131,22 @@ func (e Entry) tenant() (*Tenant, error) {
 		if k < 0 {
 			return nil, fmt.Errorf("quota %q is unknown: use %s", name, strings.Join(names[:], ", "))
 		}
-		if !k.IsRate() && len(e.Streams) == 0 {
-			return nil, fmt.Errorf("quota %s needs a list of the tenant's streams, such as streams: [%s-*]", k, e.Name)
-		}
 		var err error
 		if t.Limits[k], err = k.parse(e.Quotas[name]); err != nil {
 			return nil, err
 		}
 	}
-	return t, nil
+	return t, e.CheckStreams()
+}
+
+// CheckStreams returns an error if the tenant has a quota of streams, but not even an empty list of them.
+func (e Entry) CheckStreams() error {
+	for k := range WriteBytes {
+		if _, ok := e.Quotas[k.String()]; ok && e.Streams == nil {
+			return fmt.Errorf("quota %s needs a list of the tenant's streams, such as streams: [%s-*]", k, e.Name)
+		}
+	}
+	return nil
 }
 
 // parse parses a limit, such as 100 or 5GiB.

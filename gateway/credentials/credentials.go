@@ -13,7 +13,14 @@ import (
 // Set is the content of a credentials file. It is immutable.
 type Set struct {
 	Tenants quota.Tenants
-	byKey   map[string]*Credential
+	// Gaps says what the file lacks. A key that lacks a value is disabled.
+	Gaps  []error
+	byKey map[string]*Credential
+
+	// Next compares a changed file with these.
+	text     []byte
+	previous []byte           // the text that text has replaced
+	entries  map[string]entry // by access key
 }
 
 // Find returns the credential of an access key, nil if there is none.
@@ -73,7 +80,13 @@ func (c *Credential) IsUnrestricted(account string) bool {
 
 // AllowsAction reports whether the credential's list of actions allows an action.
 func (c *Credential) AllowsAction(action string) bool {
-	return c.actions == nil || slices.ContainsFunc(c.actions, func(p string) bool { return policy.MatchAction(p, action) })
+	return c.actions == nil || slices.ContainsFunc(c.actions, func(p string) bool { return policy.Grants(p, action) })
+}
+
+// LacksFullName reports whether the credential may not use an action only because its list of actions
+// matches it by a partial pattern.
+func (c *Credential) LacksFullName(action string) bool {
+	return !c.AllowsAction(action) && slices.ContainsFunc(c.actions, func(p string) bool { return policy.MatchAction(p, action) })
 }
 
 // Allows reports whether the credential's lists allow an action, such as

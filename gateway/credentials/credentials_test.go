@@ -34,6 +34,10 @@ func TestAllows(t *testing.T) {
 		{"action with its service", `actions: ["kinesis:PutRecord"]`, "PutRecord", stream("orders"), true},
 		{"another action", `actions: [PutRecord]`, "PutRecords", stream("orders"), false},
 		{"pattern of actions", `actions: [ListShards, "Put*"]`, "PutRecords", stream("orders"), true},
+		{"pattern that matches a change of the policy", `actions: [Put*, "*Policy"]`, "PutResourcePolicy", stream("orders"), false},
+		{"pattern that matches its deletion", `actions: [Delete*, "*e*"]`, "DeleteResourcePolicy", stream("orders"), false},
+		{"change of the policy in full", `actions: [putresourcepolicy]`, "PutResourcePolicy", stream("orders"), true},
+		{"change of the policy among all", `actions: ["kinesis:*"]`, "PutResourcePolicy", stream("orders"), true},
 		{"any action", `actions: ["*"]`, "PutRecords", stream("orders"), true},
 		{"stream", `streams: [orders]`, "PutRecords", stream("orders"), true},
 		{"another stream", `streams: [orders]`, "PutRecords", stream("orders2"), false},
@@ -107,7 +111,6 @@ keys:
 func TestMistakes(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                              `there is no list "keys"`,
-		"keys:":                         `there is no list "keys"`,
 		"key: []":                       "field key not found",
 		"keys: hunter2":                 "line 1",
 		"keys: [hunter2]":               "line 1",

@@ -1,11 +1,9 @@
 package credentials
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,6 +15,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/policy"
 	"shardstream/gateway/quota"
+	"shardstream/internal/yamlfile"
 )
 
 // file is a credentials file in YAML. Only access-key and secret-key are required:
@@ -27,30 +26,51 @@ import (
 //	    session-token: ...               # each request must have it; default: none
 //	    expires: 2027-01-01T00:00:00Z    # default: never
 //	    user: orders-writer              # name or ARN; default: the access key
-//	    actions: [Put*, kinesis:ListShards]                          # default: all
+//	    actions: [PutRecord*, kinesis:ListShards]                    # default: all
 //	    streams: [orders, team-a-*, "arn:aws:kinesis:*:*:stream/x"]  # default: the tenant's, or all
 //	    leases: [team-a-*]               # default: none if streams are limited, else all
 //	    roles: [team-a-lake]             # for channels; names or ARNs; default: as for leases
 //	    tenant: team-a                   # default: none
 //	tenants:
 //	  - {name: team-a, streams: [team-a-*], quotas: {shards: 100}}
+//
+// A member without a value never gets its default. A list is then empty, and any other member is a gap.
 type file struct {
-	Keys    *[]entry      `yaml:"keys"`
-	Tenants []quota.Entry `yaml:"tenants"`
+	Keys    []entry       `yaml:"keys"`
+	Tenants []tenantEntry `yaml:"tenants"`
 }
 
 type entry struct {
 	AccessKey    string    `yaml:"access-key"`
 	SecretKey    string    `yaml:"secret-key"`
-	SessionToken string    `yaml:"session-token"`
-	Expires      string    `yaml:"expires"`
-	User         string    `yaml:"user"`
-	Tenant       string    `yaml:"tenant"`
-	Actions      *[]string `yaml:"actions"`
-	Streams      *[]string `yaml:"streams"`
-	Leases       *[]string `yaml:"leases"`
-	Roles        *[]string `yaml:"roles"`
+	SessionToken yaml.Node `yaml:"session-token"`
+	Expires      yaml.Node `yaml:"expires"`
+	User         yaml.Node `yaml:"user"`
+	Tenant       yaml.Node `yaml:"tenant"`
+	Actions      yaml.Node `yaml:"actions"`
+	Streams      yaml.Node `yaml:"streams"`
+	Leases       yaml.Node `yaml:"leases"`
+	Roles        yaml.Node `yaml:"roles"`
 }
+
+// limits returns the optional members by their names.
+func (e *entry) limits() map[string]*yaml.Node {
+	return map[string]*yaml.Node{
+		"session-token": &e.SessionToken, "expires": &e.Expires, "user": &e.User, "tenant": &e.Tenant,
+		"actions": &e.Actions, "streams": &e.Streams, "leases": &e.Leases, "roles": &e.Roles,
+	}
+}
+
+type tenantEntry struct {
+	Name    string    `yaml:"name"`
+	Streams yaml.Node `yaml:"streams"`
+	Quotas  yaml.Node `yaml:"quotas"`
+}
+
+// gap is a mistake that an operator can make by removing something from a valid file.
+type gap struct{ error }
+
+func gapf(format string, args ...any) error { return gap{fmt.Errorf(format, args...)} }
 
 const actionPrefix = "kinesis:"
 
@@ -64,126 +84,164 @@ var (
 	streamARNForm = regexp.MustCompile(`^arn:[^:]+:[^:]+:[^:]*:[^:]*:.+$`)
 )
 
-// Parse parses the text of a credentials file. Its errors have one line and contain no
-// secrets.
+// Parse parses the credentials file with which a gateway starts. Unlike Set.Next, it refuses gaps.
+// Its errors have one line and contain no secrets.
 func Parse(text []byte) (*Set, error) {
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	var f file
-	if err := d.Decode(&f); err != nil && err != io.EOF {
-		return nil, oneLine(err)
+	s, err := new(Set).Next(text, false)
+	if err == nil && len(s.Gaps) > 0 {
+		return nil, s.Gaps[0]
 	}
-	if f.Keys == nil {
-		return nil, errors.New("there is no list \"keys\" of access keys in the file")
-	}
-	if err := d.Decode(new(any)); err != io.EOF {
-		return nil, errors.New("the file has more than one document")
-	}
-	tenants, err := quota.Parse(f.Tenants)
-	if err != nil {
+	return s, err
+}
+
+// set returns the keys and tenants of a decoded file.
+func (f *file) set() (*Set, error) {
+	s := &Set{byKey: make(map[string]*Credential), entries: make(map[string]entry)}
+	if err := s.setTenants(f.Tenants); err != nil {
 		return nil, err
 	}
-	s := &Set{Tenants: tenants, byKey: make(map[string]*Credential, len(*f.Keys))}
-	for i, e := range *f.Keys {
-		c, err := e.credential(&tenants)
+	for i, e := range f.Keys {
+		if _, twice := s.entries[e.AccessKey]; twice && e.AccessKey != "" {
+			return nil, fmt.Errorf("key %d: access-key %s occurs twice", i+1, e.AccessKey)
+		}
+		s.entries[e.AccessKey] = e
+		c, err := e.credential(&s.Tenants)
+		if err == nil {
+			s.byKey[c.AccessKey] = c
+			err = c.checkUnused()
+		}
 		if err != nil {
-			return nil, fmt.Errorf("key %d: %w", i+1, err)
+			err = fmt.Errorf("key %d: %w", i+1, err)
+			if !errors.As(err, new(gap)) {
+				return nil, err
+			}
+			s.Gaps = append(s.Gaps, err)
 		}
-		if s.byKey[c.AccessKey] != nil {
-			return nil, fmt.Errorf("key %d: access-key %s occurs twice", i+1, c.AccessKey)
-		}
-		s.byKey[c.AccessKey] = c
 	}
 	return s, nil
+}
+
+func (s *Set) setTenants(entries []tenantEntry) (err error) {
+	all := make([]quota.Entry, len(entries))
+	for i, e := range entries {
+		t := &all[i]
+		t.Name = e.Name
+		if yamlfile.IsBlank(e.Quotas) {
+			return fmt.Errorf("tenant %q: quotas has no value; leave it out for no limit", e.Name)
+		}
+		if err := cmp.Or(yamlfile.List(e.Streams, &t.Streams), yamlfile.Value(e.Quotas, &t.Quotas)); err != nil {
+			return err
+		}
+		if err := t.CheckStreams(); err != nil {
+			s.Gaps, t.Streams = append(s.Gaps, fmt.Errorf("tenant %q: %w", e.Name, err)), []string{}
+		}
+	}
+	s.Tenants, err = quota.Parse(all)
+	return err
 }
 
 func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 	switch {
 	case e.AccessKey == "":
-		return nil, errors.New("access-key is missing")
+		return nil, gapf("access-key is missing")
 	case !accessKeyForm.MatchString(e.AccessKey):
 		return nil, errors.New("access-key must be 1 to 128 letters, digits, '_', '.' or '-'")
 	case e.SecretKey == "":
-		return nil, fmt.Errorf("secret-key of %s is missing", e.AccessKey)
+		return nil, gapf("secret-key of %s is missing", e.AccessKey)
 	}
-	c := &Credential{AccessKey: e.AccessKey, user: e.User}
-	c.Secret.Key, c.Secret.Token = e.SecretKey, e.SessionToken
-	if e.Expires != "" {
-		var err error
-		if c.Secret.Expires, err = time.Parse(time.RFC3339, e.Expires); err != nil {
-			return nil, fmt.Errorf("expires of %s must be a time such as 2027-01-01T00:00:00Z", e.AccessKey)
+	for _, name := range []string{"session-token", "expires", "user", "tenant"} {
+		if yamlfile.IsBlank(*e.limits()[name]) {
+			return nil, gapf("%s of %s has no value: give it one, or remove the member", name, e.AccessKey)
 		}
 	}
-	c.user = cmp.Or(c.user, e.AccessKey)
-	if strings.HasPrefix(c.user, "arn:") {
-		if !userARNForm.MatchString(c.user) {
-			return nil, fmt.Errorf("user %q of %s is not the ARN of a user or role", c.user, e.AccessKey)
-		}
-	} else if !userForm.MatchString(c.user) {
-		return nil, fmt.Errorf("user %q of %s must be letters, digits and _+=,.@/-", c.user, e.AccessKey)
+	c := &Credential{AccessKey: e.AccessKey, user: e.AccessKey}
+	c.Secret.Key = e.SecretKey
+	var expires string
+	if err := cmp.Or(
+		yamlfile.Value(e.SessionToken, &c.Secret.Token), yamlfile.Value(e.Expires, &expires),
+		yamlfile.Value(e.User, &c.user), yamlfile.Value(e.Tenant, &c.Tenant),
+		yamlfile.List(e.Actions, &c.actions), yamlfile.List(e.Streams, &c.streams),
+		yamlfile.List(e.Leases, &c.leases), yamlfile.List(e.Roles, &c.roles),
+	); err != nil {
+		return nil, err
 	}
-	if e.Actions != nil {
-		c.actions = make([]string, 0, len(*e.Actions))
-		for _, a := range *e.Actions {
-			if !strings.Contains(a, ":") && a != "*" {
-				a = actionPrefix + a
-			}
-			if !isAction(a) {
-				return nil, fmt.Errorf("action %q of %s matches no operation; valid ones are for example PutRecord, kinesis:Get*, dynamodb:* and *", a, e.AccessKey)
-			}
-			c.actions = append(c.actions, a)
+	for i, a := range c.actions {
+		if !strings.Contains(a, ":") && a != "*" {
+			c.actions[i] = actionPrefix + a
 		}
 	}
-	if e.Tenant != "" {
-		t := tenants.ByName[e.Tenant]
-		if t == nil {
-			return nil, fmt.Errorf("tenant %q of %s is not in the list \"tenants\"", e.Tenant, e.AccessKey)
-		}
-		if t.Patterns == nil && e.Streams == nil {
-			return nil, fmt.Errorf("%s or its tenant %q needs a list of streams; for all streams, give the key streams: [\"*\"]", e.AccessKey, t.Name)
-		}
-		c.Tenant, c.streams = t.Name, t.Patterns
-	}
-	if e.Streams != nil {
-		c.streams = make([]string, 0, len(*e.Streams))
-		for _, p := range *e.Streams {
-			if !streamForm.MatchString(p) && !streamARNForm.MatchString(p) {
-				return nil, fmt.Errorf("stream %q of %s must be a name or an ARN; it may contain the wildcards * and ?", p, e.AccessKey)
-			}
-			c.streams = append(c.streams, p)
-		}
-	}
-	return c, cmp.Or(e.setLeases(c), e.setRoles(c))
+	return c, cmp.Or(c.setExpires(expires), c.checkUser(), c.checkLists(), c.joinTenant(tenants))
 }
 
-func (e *entry) setRoles(c *Credential) error {
-	if e.Roles == nil {
+func (c *Credential) setExpires(text string) (err error) {
+	if text == "" {
 		return nil
 	}
-	c.roles = append([]string{}, *e.Roles...)
-	for _, p := range c.roles {
-		if !roleForm.MatchString(p) {
-			return fmt.Errorf("role %q of %s must be the name or the ARN of a role; it may contain the wildcards * and ?", p, e.AccessKey)
-		}
+	if c.Secret.Expires, err = time.Parse(time.RFC3339, text); err != nil {
+		return fmt.Errorf("expires of %s must be a time such as 2027-01-01T00:00:00Z", c.AccessKey)
 	}
-	if len(c.roles) > 0 && !c.AllowsAction(passRole) {
-		return fmt.Errorf("%s has roles but no action for them; add %s to its actions", e.AccessKey, passRole)
+	if c.Secret.Expires.IsZero() { // templates write this for an unset time, and sigv4 reads it as "never"
+		return gapf("expires of %s is the zero time: give it a value, or remove the member", c.AccessKey)
 	}
 	return nil
 }
 
-func (e *entry) setLeases(c *Credential) error {
-	if e.Leases == nil {
-		return nil
+func (c *Credential) checkUser() error {
+	switch {
+	case c.hasARN() && !userARNForm.MatchString(c.user):
+		return fmt.Errorf("user %q of %s is not the ARN of a user or role", c.user, c.AccessKey)
+	case !c.hasARN() && !userForm.MatchString(c.user):
+		return fmt.Errorf("user %q of %s must be letters, digits and _+=,.@/-", c.user, c.AccessKey)
 	}
-	c.leases = append([]string{}, *e.Leases...)
-	for _, p := range c.leases {
-		if !leaseForm.MatchString(p) {
-			return fmt.Errorf("leases %q of %s must be the name of a table; it may contain the wildcards * and ?", p, e.AccessKey)
+	return nil
+}
+
+func (c *Credential) checkLists() error {
+	for _, a := range c.actions {
+		if !isAction(a) {
+			return fmt.Errorf("action %q of %s matches no operation; valid ones are for example PutRecord, kinesis:Get*, dynamodb:* and *", a, c.AccessKey)
 		}
 	}
-	if len(c.leases) > 0 && !slices.ContainsFunc(leaseActions, c.AllowsAction) {
-		return fmt.Errorf("%s has leases but no action for them; add dynamodb:* and cloudwatch:PutMetricData to its actions", e.AccessKey)
+	for _, p := range c.streams {
+		if !streamForm.MatchString(p) && !streamARNForm.MatchString(p) {
+			return fmt.Errorf("stream %q of %s must be a name or an ARN; it may contain the wildcards * and ?", p, c.AccessKey)
+		}
+	}
+	for _, p := range c.leases {
+		if !leaseForm.MatchString(p) {
+			return fmt.Errorf("leases %q of %s must be the name of a table; it may contain the wildcards * and ?", p, c.AccessKey)
+		}
+	}
+	for _, p := range c.roles {
+		if !roleForm.MatchString(p) {
+			return fmt.Errorf("role %q of %s must be the name or the ARN of a role; it may contain the wildcards * and ?", p, c.AccessKey)
+		}
+	}
+	return nil
+}
+
+// joinTenant gives a key without a list of streams the streams of its tenant.
+func (c *Credential) joinTenant(tenants *quota.Tenants) error {
+	switch t := tenants.ByName[c.Tenant]; {
+	case c.Tenant == "":
+	case t == nil:
+		return gapf("tenant %q of %s is not in the list \"tenants\"", c.Tenant, c.AccessKey)
+	case c.streams == nil && t.Patterns == nil:
+		return gapf("%s or its tenant %q needs a list of streams; for all streams, give the key streams: [\"*\"]", c.AccessKey, t.Name)
+	case c.streams == nil:
+		c.streams = t.Patterns
+	}
+	return nil
+}
+
+// checkUnused reports leases and roles that the key's actions make useless. The key still works.
+func (c *Credential) checkUnused() error {
+	switch {
+	case len(c.actions) == 0:
+	case len(c.leases) > 0 && !slices.ContainsFunc(leaseActions, c.AllowsAction):
+		return gapf("%s has leases but no action for them; add dynamodb:* and cloudwatch:PutMetricData to its actions, or remove its leases", c.AccessKey)
+	case len(c.roles) > 0 && !c.AllowsAction(passRole):
+		return gapf("%s has roles but no action for them; add %s to its actions, or remove its roles", c.AccessKey, passRole)
 	}
 	return nil
 }
@@ -202,21 +260,7 @@ func isAction(pattern string) bool {
 	if policy.MatchAction(pattern, passRole) || slices.ContainsFunc(leaseActions, func(action string) bool { return policy.MatchAction(pattern, action) }) {
 		return true
 	}
-	return slices.ContainsFunc(append(kinesis.Ops(), kinesis.AssociateStreamsWithQueue, kinesis.AssociateStreamsWithChannel), func(op kinesis.Op) bool {
+	return slices.ContainsFunc(kinesis.Actions(), func(op kinesis.Op) bool {
 		return policy.MatchAction(pattern, actionPrefix+string(op))
 	})
-}
-
-var (
-	goTypes = regexp.MustCompile(` (in type|into) \S+`)
-	values  = regexp.MustCompile("`[^`]*`")
-)
-
-// oneLine returns a YAML error as one line, without Go types, and without values, which may be
-// secret.
-func oneLine(err error) error {
-	text := strings.Join(strings.Fields(err.Error()), " ")
-	text = values.ReplaceAllString(goTypes.ReplaceAllString(text, ""), "value")
-	text = strings.TrimPrefix(text, "yaml: ")
-	return errors.New(strings.TrimPrefix(text, "unmarshal errors: "))
 }

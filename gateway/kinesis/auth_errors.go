@@ -75,6 +75,18 @@ func AccessForbidden(user string, op Op, resource string) *Error {
 	return accessDenied(user, op, resource, "with an explicit deny in a resource-based policy")
 }
 
+// FullNameNeeded returns the error for a change of a policy that only a pattern such as Put* matches.
+// The text is our own.
+func FullNameNeeded(user string, op Op, resource string) *Error {
+	return accessDenied(user, op, resource, "because the access key's actions must name "+string(op)+" in full")
+}
+
+// DenyWouldEnd returns the error for a deletion that would also delete a Deny in the policy of holder.
+// The text is our own.
+func DenyWouldEnd(user string, op Op, resource, holder string) *Error {
+	return accessDenied(user, op, resource, "because that would remove an explicit deny, which needs the kinesis:DeleteResourcePolicy action on "+shown(holder))
+}
+
 func accessDenied(user string, op Op, resource, why string) *Error {
 	return newError(CodeAccessDenied, "User: %s is not authorized to perform: %s on resource: %s %s", user, op.action(), shown(resource), why)
 }

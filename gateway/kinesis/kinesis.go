@@ -52,6 +52,9 @@ func LookupOp(name string) (Op, bool) {
 	return o.op, true
 }
 
+// Actions returns the operations, and the actions that have no operation.
+func Actions() []Op { return append(Ops(), AssociateStreamsWithQueue, AssociateStreamsWithChannel) }
+
 // Ops returns all operations, sorted by name.
 func Ops() []Op {
 	ops := make([]Op, len(operations))

@@ -31,6 +31,21 @@ func MatchAction(pattern, action string) bool {
 	return Match(strings.ToLower(pattern), strings.ToLower(action))
 }
 
+// IsPolicyChange reports whether an action replaces or deletes a policy. Whoever may do that can give
+// anyone every right to the resource.
+func IsPolicyChange(action string) bool {
+	return action == "kinesis:PutResourcePolicy" || action == "kinesis:DeleteResourcePolicy"
+}
+
+// Grants is like MatchAction, for a pattern that allows. Only the full name and the patterns for all
+// actions grant a change of a policy, because the author of Put* thinks of records.
+func Grants(pattern, action string) bool {
+	if IsPolicyChange(action) {
+		return pattern == "*" || pattern == "*:*" || strings.EqualFold(pattern, "kinesis:*") || strings.EqualFold(pattern, action)
+	}
+	return MatchAction(pattern, action)
+}
+
 // MatchARN is like Match, but ignores the partition and the region. The region in an ARN comes from
 // the caller's signature, and all regions are the same cluster. So a caller must not avoid a Deny
 // by signing for another region.

@@ -95,7 +95,8 @@ func parseStatement(raw json.RawMessage) (s statement, err error) {
 	return s, parseCondition(m, &s)
 }
 
-// parseCondition sets s.conditional if the statement has a Condition that is not empty.
+// parseCondition sets s.conditional if the statement has a Condition other than {}. A null is a
+// condition whose value got lost.
 func parseCondition(m map[string]json.RawMessage, s *statement) error {
 	raw, there := m["Condition"]
 	if !there {
@@ -105,7 +106,7 @@ func parseCondition(m map[string]json.RawMessage, s *statement) error {
 	if err := json.Unmarshal(raw, &condition); err != nil {
 		return errors.New("the Condition must be an object of objects")
 	}
-	s.conditional = len(condition) > 0
+	s.conditional = condition == nil || len(condition) > 0
 	return nil
 }
 

@@ -18,6 +18,12 @@ type Request struct {
 	Account   string // the caller's account, 12 digits
 	Action    string // such as kinesis:PutRecord
 	Resource  string // ARN
+
+	// Stream is set if the policy is a stream's, and Resource is a consumer, a queue or a channel of
+	// that stream. A statement that names this ARN then names Resource too.
+	Stream string
+	// Reads means that the call hands out records. A Deny of GetRecords or GetShardIterator then applies too.
+	Reads bool
 }
 
 type Decision int
@@ -73,6 +79,18 @@ func (d *Document) Evaluate(r Request) Decision {
 		}
 	}
 	return decision
+}
+
+// HasDenyFor reports whether a Deny names a caller, for any action and resource.
+func (d *Document) HasDenyFor(principal, account string) bool {
+	return slices.ContainsFunc(d.statements, func(s statement) bool {
+		return s.deny && s.names(Request{Principal: principal, Account: account}) != None
+	})
+}
+
+// HasDenyOf reports whether a Deny covers the action of a request, for any caller and resource.
+func (d *Document) HasDenyOf(r Request) bool {
+	return slices.ContainsFunc(d.statements, func(s statement) bool { return s.deny && s.coversAction(r) })
 }
 
 // CheckNarrow returns an error unless the policy names only these actions, without wildcards, and
@@ -133,7 +151,21 @@ func isSessionOf(principal, role string) bool {
 func lastPart(s string, separator byte) string { return s[strings.LastIndexByte(s, separator)+1:] }
 
 func (s *statement) isAbout(r Request) bool {
-	action := slices.ContainsFunc(s.actions, func(p string) bool { return MatchAction(p, r.Action) })
-	resource := slices.ContainsFunc(s.resources, func(p string) bool { return MatchARN(p, r.Resource) })
-	return action != s.notAction && resource != s.notResource
+	resource := slices.ContainsFunc(s.resources, func(p string) bool {
+		return MatchARN(p, r.Resource) || r.Stream != "" && MatchARN(p, r.Stream)
+	})
+	return resource != s.notResource && s.coversAction(r)
+}
+
+func (s *statement) coversAction(r Request) bool {
+	lists := func(match func(pattern, action string) bool, action string) bool {
+		return slices.ContainsFunc(s.actions, func(p string) bool { return match(p, action) })
+	}
+	switch {
+	case s.notAction:
+		return !lists(MatchAction, r.Action) && (s.deny || !IsPolicyChange(r.Action))
+	case s.deny:
+		return lists(MatchAction, r.Action) || r.Reads && (lists(MatchAction, "kinesis:GetRecords") || lists(MatchAction, "kinesis:GetShardIterator"))
+	}
+	return lists(Grants, r.Action)
 }

@@ -84,7 +84,7 @@ func TestEveryOperationIsAuthorized(t *testing.T) {
 			}
 			elsewhere := strings.ReplaceAll(string(body), "orders", "other")
 			for user, allowed := range map[string]func() bool{
-				"WRITER": func() bool { return op == kinesis.ListStreams || strings.HasPrefix(string(op), "Put") },
+				"WRITER": func() bool { return op == kinesis.ListStreams || strings.HasPrefix(string(op), "PutRecord") },
 				"READER": func() bool {
 					return strings.HasPrefix(string(op), "Get") || op == kinesis.ListShards || op == kinesis.DescribeStreamSummary
 				},
@@ -211,8 +211,8 @@ func TestResourcePolicies(t *testing.T) {
 	}
 }
 
-// TestPolicyOfConsumer checks that a consumer's policy covers only the consumer. A stream's policy
-// covers only the stream and its iterators.
+// TestPolicyOfConsumer checks that a consumer's policy covers only the consumer. A stream's Deny
+// covers the stream, its iterators and its consumers.
 func TestPolicyOfConsumer(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	iterator := e.iterator("orders", shard0, "TRIM_HORIZON", nil)
@@ -228,8 +228,8 @@ func TestPolicyOfConsumer(t *testing.T) {
 		t.Error("the policy covers an earlier consumer with the same name")
 	}
 	e.broker.editStream(id, func(s *pb.Stream) { s.Consumers[0].Policy, s.Policy = "", deny })
-	if denied("DescribeStreamConsumer", byARN) || !denied("DescribeStream", stream) || !denied("GetRecords", m{"ShardIterator": iterator}) || !denied("GetRecords", m{"ShardIterator": `"` + iterator + `"`}) {
-		t.Error("a stream's policy must cover exactly the stream and its iterators")
+	if !denied("DescribeStreamConsumer", byARN) || !denied("DescribeStream", stream) || !denied("GetRecords", m{"ShardIterator": iterator}) || !denied("GetRecords", m{"ShardIterator": `"` + iterator + `"`}) {
+		t.Error("a stream's Deny must cover the stream, its iterators and its consumers")
 	}
 }
 

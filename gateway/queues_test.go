@@ -65,6 +65,8 @@ func TestQueueRights(t *testing.T) {
 	setPolicy("other", "Deny")
 	check("ADMIN", kinesis.CreateQueue, queueOn("other"), false)
 	setPolicy(foreign, "Allow")
+	check("OTHER", kinesis.DescribeQueue, about(foreign), false)
+	setPolicy("other", "Allow")
 	check("OTHER", kinesis.DescribeQueue, about(foreign), true)
 	setPolicy(foreign, "Deny")
 	check("ADMIN", kinesis.DescribeQueue, about(foreign), false)

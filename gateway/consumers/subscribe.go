@@ -27,6 +27,9 @@ import (
 //     subscribes again.
 //   - Only an ACTIVE consumer may subscribe. If the consumer or the stream is
 //     deleted, the event stream ends with ResourceNotFound.
+//   - If the caller loses its key or its right, the event stream ends cleanly
+//     before the next record. SDKs know no such error within an event stream,
+//     and a client with a new key can continue.
 //   - A consumer has one subscription per shard. A second call within five
 //     seconds gets ResourceInUse as an event, as on AWS. A later call takes
 //     over, and the previous subscription ends with ResourceInUse. More than
@@ -209,6 +212,9 @@ func (s *subscription) run(w *transport.EventWriter) {
 		var m *metadata.View
 		if m, failure = s.look(); failure != nil {
 			break
+		}
+		if s.c.ReauthorizeConsumer(s.t, s.consumer) != nil {
+			return
 		}
 		if s.pending != nil {
 			failure = s.deliver(w)

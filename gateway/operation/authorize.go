@@ -28,8 +28,9 @@ import (
 //   - A key of the cluster's account needs permission from its lists or from
 //     the policy.
 //   - A key of another account needs permission from both.
-//   - A list of streams covers their queues and channels. A stream's policy
-//     does not, but it can deny new ones.
+//   - A list of streams covers their queues and channels. So does a Deny in
+//     a stream's policy, which also covers its consumers. An Allow does not.
+//   - Only a key's own actions can let it change a policy.
 //
 // The gateway checks every resource that a request names, even if the operation
 // ignores it: by name, by ARN, in an iterator or in a page token. A request
@@ -60,6 +61,16 @@ const anyQueue = "*"
 // isUnknown reports whether the mention is of a queue or a channel that does not exist.
 func (n mention) isUnknown() bool { return n.Name == "" && (n.queue != "" || n.channel != "") }
 
+// stream returns the stream, or the stream of the consumer, the queue or the channel. It returns nil
+// if there is none.
+func (n mention) stream(m *metadata.View) *metadata.Stream {
+	if n.id != 0 {
+		return m.ByID[n.id]
+	}
+	v, _ := n.Find(m)
+	return v
+}
+
 // policy returns the resource's policy, or "" if the resource has none or does
 // not exist.
 func (n mention) policy(m *metadata.View) string {
@@ -69,10 +80,7 @@ func (n mention) policy(m *metadata.View) string {
 		}
 		return ""
 	}
-	v, _ := n.Find(m)
-	if n.id != 0 {
-		v = m.ByID[n.id]
-	}
+	v := n.stream(m)
 	switch {
 	case v == nil || n.channel != "":
 		return ""
@@ -147,30 +155,59 @@ func (c *Call) permit(in any, failure *kinesis.Error) *kinesis.Error {
 	return failure
 }
 
+// authorizeAll authorizes the call for all mentions. It checks again with up-to-date metadata if m
+// is not enough.
 func (c *Call) authorizeAll(m *metadata.View, all []mention) *kinesis.Error {
 	if len(all) == 0 {
 		all = []mention{{}}
 	}
+	_, deletes := creators[c.Op]
+	again := deletes || c.Op == kinesis.PutResourcePolicy || c.Op == kinesis.DeleteResourcePolicy // these can end a new Deny for good
 	for _, n := range all {
 		if denied := c.authorize(m, n); denied != nil {
 			return denied
 		}
+		// The operation would find a stream that is newer than m. An undeleted stream has a policy at once.
+		again = again || n.Name != "" && c.Op != kinesis.CreateStream && n.stream(m) == nil
 	}
-	return nil
+	if !again {
+		return nil
+	}
+	m, failure := c.Linearizable()
+	for _, n := range all {
+		if failure == nil {
+			failure = c.authorize(m, n)
+		}
+		if failure == nil && deletes {
+			failure = c.keepDenies(m, n)
+		}
+	}
+	return failure
+}
+
+// authorizeOp is like authorize for another operation of the same caller.
+func (c *Call) authorizeOp(op kinesis.Op, m *metadata.View, n mention) *kinesis.Error {
+	other := *c
+	other.Op = op
+	return other.authorize(m, n)
 }
 
 func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
-	ours, text := m.Cluster.AccountId, n.policy(m)
-	if (text == "" || c.Op == kinesis.DeleteResourcePolicy) && c.who.IsFree(ours) {
+	ours, text, inherited := m.Cluster.AccountId, n.policy(m), n.inheritedPolicy(m)
+	if (text == "" && inherited == "" || c.Op == kinesis.DeleteResourcePolicy) && c.who.IsFree(ours) {
 		return nil
 	}
 	about := n.resource(c.Region(), ours)
 	about.Account = ofAccount[c.Op]
 	user, account := c.who.Principal(ours)
 	action := "kinesis:" + string(cmp.Or(n.association, c.Op))
+	request := policy.Request{Principal: user, Account: account, Action: action, Resource: about.ARN, Reads: handsOutRecords[c.Op]}
 	decision := policy.None
 	if text != "" {
-		decision = c.policies.of(text).Evaluate(policy.Request{Principal: user, Account: account, Action: action, Resource: about.ARN})
+		decision = c.policies.of(text).Evaluate(request)
+	}
+	if request.Stream = about.Stream; inherited != "" && c.policies.of(inherited).Evaluate(request) == policy.Deny {
+		decision = policy.Deny
 	}
 	own, same := c.who.Allows(action, about), account == ours
 	if c.Op == kinesis.ListQueues || c.Op == kinesis.ListChannels || n.isUnknown() {
@@ -185,6 +222,10 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 		return kinesis.AccessForbidden(user, cmp.Or(n.association, c.Op), about.ARN)
 	case n.association != "" && !own:
 		return kinesis.AccessDenied(user, n.association, about.ARN)
+	case policy.IsPolicyChange(action) && c.who.LacksFullName(action):
+		return kinesis.FullNameNeeded(user, c.Op, about.ARN)
+	case policy.IsPolicyChange(action) && !c.who.AllowsAction(action):
+		return kinesis.AccessDenied(user, c.Op, about.ARN)
 	case same && (own || decision == policy.Allow):
 		return nil
 	case same || !own:
@@ -198,6 +239,15 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 // Reauthorize refuses a long poll whose caller has lost its access key or its right to the queue
 // since the call began.
 func (c *Call) Reauthorize(q Queue) *kinesis.Error {
+	return c.reauthorize(q.Metadata, mention{Address: Address{Name: q.Source.Name, Account: q.Account}, queue: q.ID})
+}
+
+// ReauthorizeConsumer is like Reauthorize, for a subscription.
+func (c *Call) ReauthorizeConsumer(t Target, consumer *pb.ConsumerRef) *kinesis.Error {
+	return c.reauthorize(t.Metadata, mention{Address: Address{Name: t.Stream.Name, Account: t.Account}, consumer: consumer})
+}
+
+func (c *Call) reauthorize(m *metadata.View, n mention) *kinesis.Error {
 	if c.who == nil {
 		return nil
 	}
@@ -209,8 +259,15 @@ func (c *Call) Reauthorize(q Queue) *kinesis.Error {
 	if refusal := who.Secret.Admit([]byte(c.who.Secret.Token), now); refusal != nil {
 		return refusals[refusal.Reason](refusal, now)
 	}
-	c.who = who
-	return c.authorize(q.Metadata, mention{Address: Address{Name: q.Source.Name, Account: q.Account}, queue: q.ID})
+	if who == c.who && m == c.reauthorized {
+		return nil
+	}
+	c.who, c.reauthorized = who, nil
+	denied := c.authorize(m, n)
+	if denied == nil {
+		c.reauthorized = m
+	}
+	return denied
 }
 
 // MayList reports whether the caller's list of streams covers a queue.

@@ -50,6 +50,8 @@ type Call struct {
 	class  Class
 	// inSession means that a session of the console has authenticated the call. It has no signature.
 	inSession bool
+	// reauthorized is the metadata by which a long call has last found that who still has its rights.
+	reauthorized *metadata.View
 
 	// These fields are for the audit log. Most puts have no decoded input.
 	input                 any

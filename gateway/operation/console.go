@@ -82,9 +82,7 @@ func (c *Call) denial(op kinesis.Op, n mention) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
-	other := *c
-	other.Op = op
-	return other.authorize(m, n)
+	return c.authorizeOp(op, m, n)
 }
 
 // IsUnrestricted reports whether the caller's key belongs to the cluster's account and has no lists

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
+
+	"github.com/alecthomas/kong"
 
 	"shardstream/gateway/credentials"
 	"shardstream/internal/reload"
@@ -30,18 +33,74 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 	case f.Credentials == "":
 		return nil, usagef("--auth sigv4 needs --credentials FILE, with the access keys that may call")
 	}
-	file, err := reload.Open(func(c [][]byte) (*credentials.Set, error) { return credentials.Parse(c[0]) }, f.Credentials)
+	file, err := reload.Open(credentialsParser(f.Credentials), f.Credentials)
 	if err != nil {
 		return nil, usagef("--credentials %s: %w", f.Credentials, err)
 	}
-	warnIfReadable := func(*credentials.Set) {
+	warn := func(s *credentials.Set) {
+		logGaps(e, f.Credentials, s.Gaps)
 		if info, err := os.Stat(f.Credentials); err == nil && info.Mode().Perm()&0o004 != 0 {
 			e.log.Warn("every user of this machine can read the secret keys: chmod o-r the credentials file", "file", f.Credentials)
 		}
 	}
-	warnIfReadable(nil)
-	e.background(func(ctx context.Context) { file.Watch(ctx, e.log, warnIfReadable) })
+	warn(file.Current())
+	e.background(func(ctx context.Context) { file.Watch(ctx, e.log, warn) })
 	return file.Current, nil
+}
+
+// credentialsParser returns a function that parses the first content of a credentials file, and then
+// each change.
+func credentialsParser(path string) func([][]byte) (*credentials.Set, error) {
+	var inUse *credentials.Set
+	var itsFile os.FileInfo
+	return func(contents [][]byte) (s *credentials.Set, err error) {
+		file, _ := os.Stat(path) // nil is the same as no other file
+		if inUse == nil {
+			s, err = credentials.Parse(contents[0])
+		} else {
+			s, err = inUse.Next(contents[0], os.SameFile(file, itsFile))
+		}
+		if err == nil {
+			inUse, itsFile = s, file
+		}
+		return s, err
+	}
+}
+
+// logGaps logs what a changed file of keys or roles lacks.
+func logGaps(e *env, path string, gaps []error) {
+	for _, gap := range gaps {
+		e.log.Error("a changed file is incomplete, and its incomplete entries lose rights; correct it before the next start", "file", path, "error", gap)
+	}
+}
+
+// AfterApply refuses a server's setting that is empty in the environment or in the config file, if
+// its default has no limit. An unset variable in a template makes such settings. An empty flag is
+// the way to choose the default. kong calls AfterApply.
+func (f *authFlags) AfterApply(ctx *kong.Context) error {
+	given, empty := make(map[string]bool), make(map[string]bool)
+	for _, flag := range ctx.Flags() {
+		i := slices.IndexFunc(ctx.Path, func(p *kong.Path) bool { return p.Flag == flag })
+		onCommandLine := i >= 0 && !ctx.Path[i].Resolved
+		given[flag.Name] = i >= 0 || isInEnvironment(flag)
+		empty[flag.Name] = given[flag.Name] && !onCommandLine && flag.Target.IsZero()
+	}
+	openByDefault := !given["auth"] && !f.Insecure
+	for _, s := range []struct {
+		name, effect string
+		matters      bool
+	}{
+		{"config", "let anyone call", openByDefault},
+		{"credentials", "let anyone call", openByDefault},
+		{"certs", "turn off TLS within the cluster", !f.Insecure},
+		{"auth-region", "accept signatures for all regions", f.Auth != "none"},
+		{"delivery-roles", "let channels use any role", ctx.Command() == "dev" && !given["delivery-endpoint"]},
+	} {
+		if empty[s.name] && s.matters {
+			return fmt.Errorf("%s is empty in the environment or the config file, which would %s: give it a value, remove it, or confirm that with --%[1]s=", s.name, s.effect)
+		}
+	}
+	return nil
 }
 
 // checkOpenPort checks a port that does not authenticate its clients. If other machines can

@@ -61,6 +61,62 @@ func TestUnsafeStartsAreRefused(t *testing.T) {
 	startCommand(t, strings.Fields(gateway+"--listen :0 --insecure")...).printed(`(?s)endpoint: .*anyone who reaches this port`)
 }
 
+func TestEmptySettingsLiftNoLimit(t *testing.T) {
+	// A command that accepts its settings fails later, at --cors-origin.
+	const refused, accepted = "is empty in the environment or the config file", "--cors-origin x"
+	const gateway, dev = "gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen= ", "dev --ephemeral --listen 127.0.0.1:0 --grpc-listen 127.0.0.1:0 "
+	for _, c := range []struct{ setting, args, want string }{
+		{"credentials", gateway, refused},
+		{"credentials", gateway + "--auth none", accepted},
+		{"certs", gateway, refused},
+		{"certs", gateway + "--certs=", accepted},
+		{"certs", gateway + "--insecure", accepted},
+		{"auth-region", gateway + "--auth sigv4", refused},
+		{"auth-region", gateway, accepted},
+		{"delivery-roles", dev, refused},
+		{"delivery-roles", gateway, accepted},
+		{"config", gateway, refused},
+	} {
+		t.Run(c.setting, func(t *testing.T) {
+			check := func(more ...string) {
+				t.Helper()
+				if _, _, stderr := runCLI(t, "", append(strings.Fields(c.args+" --cors-origin x"), more...)...); !strings.Contains(stderr, c.want) {
+					t.Errorf("%s %s: %s", c.args, more, stderr)
+				}
+			}
+			if c.setting != "config" {
+				file := filepath.Join(t.TempDir(), "config.yaml")
+				writeFile(t, file, c.setting+`: ""`)
+				check("--config", file)
+			}
+			t.Setenv("SHARDSTREAM_"+strings.ToUpper(strings.ReplaceAll(c.setting, "-", "_")), "")
+			check()
+		})
+	}
+}
+
+// TestOnlyAnOverwrittenFileCanBeCutOff removes the last line of a credentials file in both ways.
+func TestOnlyAnOverwrittenFileCanBeCutOff(t *testing.T) {
+	const short = "keys:\n- access-key: A\n  secret-key: s\n"
+	path := filepath.Join(t.TempDir(), "keys.yaml")
+	parse := credentialsParser(path)
+	isFree := func(text string) bool {
+		s, err := parse([][]byte{[]byte(text)})
+		must(t, err)
+		return s.Find([]byte("A")).IsFree("")
+	}
+	writeFile(t, path, "")
+	if isFree(short+"  actions: []\n") || isFree(short) {
+		t.Error("the key of an overwritten file has lost its limit")
+	}
+	isFree(short + "  actions: []\n")
+	writeFile(t, path+".new", "")
+	must(t, os.Rename(path+".new", path))
+	if !isFree(short) {
+		t.Error("the key of a replaced file keeps its limit")
+	}
+}
+
 func TestProfilesNeedAFlag(t *testing.T) {
 	for flag, want := range map[string]int{"--log-level=info": http.StatusNotFound, "--pprof": http.StatusOK} {
 		g := startCommand(t, "gateway", "--brokers", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--shutdown-delay", "0", flag)

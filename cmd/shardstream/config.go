@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -10,6 +12,8 @@ import (
 
 	"github.com/alecthomas/kong"
 	"go.yaml.in/yaml/v3"
+
+	"shardstream/internal/yamlfile"
 )
 
 // configFile resolves flags from the YAML file that --config names:
@@ -41,13 +45,8 @@ func (f *configFile) Resolve(ctx *kong.Context, _ *kong.Path, flag *kong.Flag) (
 		f.loaded = true
 		f.values, f.err = readConfig(ctx)
 	}
-	if f.err != nil || !isSetting(flag) {
+	if f.err != nil || !isSetting(flag) || isInEnvironment(flag) {
 		return nil, nil
-	}
-	for _, name := range flag.Envs {
-		if _, set := os.LookupEnv(name); set {
-			return nil, nil
-		}
 	}
 	// The command's own section overrides those of its parents.
 	for n := ctx.Selected(); n != nil; n = n.Parent {
@@ -56,6 +55,13 @@ func (f *configFile) Resolve(ctx *kong.Context, _ *kong.Path, flag *kong.Flag) (
 		}
 	}
 	return nil, nil
+}
+
+func isInEnvironment(flag *kong.Flag) bool {
+	return slices.ContainsFunc(flag.Envs, func(name string) bool {
+		_, set := os.LookupEnv(name)
+		return set
+	})
 }
 
 // section returns the part of the file for a command, nil if there is none.
@@ -100,20 +106,28 @@ func readConfig(ctx *kong.Context) (map[string]any, error) {
 		return nil, fmt.Errorf("config file %s: %w", path, err)
 	}
 	values := map[string]any{}
-	if err := yaml.Unmarshal(text, &values); err != nil {
+	d := yaml.NewDecoder(bytes.NewReader(text))
+	if err = d.Decode(&values); err == nil {
+		err = yamlfile.CheckEnd(d)
+	}
+	if err != nil && err != io.EOF {
 		return nil, fmt.Errorf("config file %s: %s", path, strings.Join(strings.Fields(err.Error()), " "))
 	}
-	unknown := unknownKeys(values, ctx.Model.Node, "")
-	if len(unknown) > 0 {
-		slices.Sort(unknown)
+	unknown, blank := wrongKeys(values, ctx.Model.Node, "")
+	slices.Sort(unknown)
+	slices.Sort(blank)
+	switch {
+	case len(unknown) > 0:
 		return nil, fmt.Errorf("config file %s: unknown key %s", path, strings.Join(unknown, ", "))
+	case len(blank) > 0:
+		return nil, fmt.Errorf("config file %s: no value for %s: give one, or remove the key to get the default", path, strings.Join(blank, ", "))
 	}
 	return values, nil
 }
 
-// unknownKeys returns the keys that are neither a subcommand's section nor a flag of the
-// command, its parents or its subcommands.
-func unknownKeys(values map[string]any, n *kong.Node, prefix string) (unknown []string) {
+// wrongKeys returns the keys that are neither a subcommand's section nor a flag of the
+// command, its parents or its subcommands. It also returns the flags without a value.
+func wrongKeys(values map[string]any, n *kong.Node, prefix string) (unknown, blank []string) {
 next:
 	for key, value := range values {
 		for _, child := range n.Children {
@@ -124,15 +138,18 @@ next:
 			case nil:
 				continue next
 			case map[string]any:
-				unknown = append(unknown, unknownKeys(sub, child, prefix+key+".")...)
+				u, b := wrongKeys(sub, child, prefix+key+".")
+				unknown, blank = append(unknown, u...), append(blank, b...)
 				continue next
 			}
 		}
-		if _, isMap := value.(map[string]any); isMap || value == nil || !hasFlag(n, key) {
+		if _, isMap := value.(map[string]any); isMap || !hasFlag(n, key) {
 			unknown = append(unknown, prefix+key)
+		} else if value == nil {
+			blank = append(blank, prefix+key)
 		}
 	}
-	return unknown
+	return unknown, blank
 }
 
 func hasFlag(n *kong.Node, name string) bool {

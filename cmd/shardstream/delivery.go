@@ -38,11 +38,19 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 	set := &destination.Set{}
 	switch {
 	case f.DeliveryRoles != "":
-		file, err := reload.Open(func(c [][]byte) (*destination.Set, error) { return destination.Parse(e.ctx, c[0], f.Schemas) }, f.DeliveryRoles)
+		var file *reload.Files[destination.Set]
+		file, err := reload.Open(func(c [][]byte) (*destination.Set, error) {
+			if file == nil {
+				return destination.Parse(e.ctx, c[0], f.Schemas)
+			}
+			return file.Current().Next(e.ctx, c[0])
+		}, f.DeliveryRoles)
 		if err != nil {
 			return nil, usagef("--delivery-roles %s: %w", f.DeliveryRoles, err)
 		}
-		e.background(func(ctx context.Context) { file.Watch(ctx, e.log, nil) })
+		e.background(func(ctx context.Context) {
+			file.Watch(ctx, e.log, func(s *destination.Set) { logGaps(e, f.DeliveryRoles, s.Gaps) })
+		})
 		return file.Current, nil
 	case f.DeliveryEndpoint != "":
 		var err error

@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -153,7 +155,15 @@ func TestSubscriptionEndsWithItsRight(t *testing.T) {
 			s.delivers("before")
 			revoke(d)
 			d.put("orders", "k", "after")
-			s.over()
+			for {
+				f, err := s.d.Decode(s.resp.Body, nil)
+				if errors.Is(err, io.EOF) {
+					return
+				}
+				if err != nil || !strings.Contains(string(f.Payload), `"Records":[]`) {
+					t.Fatalf("the subscription continues: %s, %v", f.Payload, err)
+				}
+			}
 		})
 	}
 }

@@ -54,7 +54,7 @@ func credentialsParser(path string) func([][]byte) (*credentials.Set, error) {
 	var inUse *credentials.Set
 	var itsFile os.FileInfo
 	return func(contents [][]byte) (s *credentials.Set, err error) {
-		file, _ := os.Stat(path) // nil is the same as no other file
+		file, _ := os.Stat(path) // after an error, SameFile is false
 		if inUse == nil {
 			s, err = credentials.Parse(contents[0])
 		} else {

@@ -88,6 +88,10 @@ func TestEmptySettingsLiftNoLimit(t *testing.T) {
 				file := filepath.Join(t.TempDir(), "config.yaml")
 				writeFile(t, file, c.setting+`: ""`)
 				check("--config", file)
+				if c.setting == "certs" { // also the name of a command, so the key can have no value
+					writeFile(t, file, "certs:")
+					check("--config", file)
+				}
 			}
 			t.Setenv("SHARDSTREAM_"+strings.ToUpper(strings.ReplaceAll(c.setting, "-", "_")), "")
 			check()

@@ -82,6 +82,8 @@ func flagValue(v any) any {
 			words[i] = fmt.Sprint(w)
 		}
 		return words
+	case nil: // readConfig has taken the key for an empty section, as certs names a command too
+		return ""
 	case bool:
 		return v
 	}

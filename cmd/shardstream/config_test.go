@@ -10,7 +10,7 @@ func TestConfigFileLosesNoSetting(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yaml")
 	for text, want := range map[string]string{
 		"dev:\n  auth:\n":                     "no value for dev.auth",
-		"certs: ~\n":                          "no value for certs",
+		"gateway: {certs: ~}\n":               "no value for gateway.certs",
 		"log-level: info\n---\nauth: sigv4\n": "more than one document",
 		"---\nlog-level: info\ndev:\n---\n":   "",
 		"# nothing\n":                         "",

@@ -191,6 +191,7 @@ func (x *examiner) nodes() {
 		case hasExpired(n.Problem): // see expiredPeers
 		case !n.Answers():
 			x.find(Warning, "start it, or look at its log and its network", "%s at %s does not answer: %s%s", name, at, n.Problem, fenced(b))
+		case n.Status.GetMetadataCheck().GetOutvoted(): // see metadataCheck
 		case b.State == pb.BrokerState_BROKER_STATE_FENCED:
 			x.find(Warning, "it comes back by itself; if it does not within a minute, look at its log", "%s answers, but is fenced%s", name, reason(b))
 		case b.State == pb.BrokerState_BROKER_STATE_STOPPING:
@@ -221,6 +222,7 @@ func (x *examiner) nodes() {
 		if n.Status.DiskStalled {
 			x.find(Critical, "look at the disk and the kernel's log; the node stops by itself if this lasts", "the disk of %s does not answer", name)
 		}
+		x.metadataCheck(name, n.Status.MetadataCheck)
 		x.disk(b.NodeId, time.Duration(n.Status.FsyncNs))
 		x.clock(name, time.Duration(n.Status.ClockAheadMs)*time.Millisecond)
 	}
@@ -228,6 +230,17 @@ func (x *examiner) nodes() {
 		if x.brokers[m.NodeId] == nil && m.State == "alive" {
 			x.find(Warning, "look at its log", "broker %s is up (gossip at %s), but has not joined the cluster yet", m.NodeId, m.Address)
 		}
+	}
+}
+
+func (x *examiner) metadataCheck(name string, c *pb.MetadataCheck) {
+	switch others := strings.Join(c.GetDiffersFrom(), ", "); {
+	case c.GetOutvoted():
+		x.find(Critical, "stop it, move its data directory away, and start it with an empty one (docs/recovery.md)",
+			"the metadata of %s differs from that of %s at raft index %d, so it leads nothing", name, others, c.Index)
+	case others != "":
+		x.find(Critical, "start all voters with the same release; their majority then shows which broker is wrong (docs/recovery.md)",
+			"the metadata of %s differs from that of %s at raft index %d, and no majority of the voters agrees", name, others, c.Index)
 	}
 }
 

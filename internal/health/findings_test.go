@@ -46,6 +46,14 @@ func TestFindings(t *testing.T) {
 		{"limits on one broker only", func(v *health.View) { v.Meta.Brokers[1].ShardLimits = true }, []string{
 			"warning: brokers node-2 enforce shard limits, and node-1, node-3 do not|the same --shard-limits",
 		}, health.ShardCounts{Total: 6}},
+		{"wrong metadata", func(v *health.View) {
+			v.Meta.Brokers[2].State = pb.BrokerState_BROKER_STATE_FENCED
+			v.Meta.ByID[1].Shards = nil
+			v.Nodes["node-3"].Status.MetadataCheck = &pb.MetadataCheck{Index: 99, DiffersFrom: []string{"node-1", "node-2"}, Outvoted: true}
+		}, []string{"critical: broker node-3 differs from that of node-1, node-2 at raft index 99|an empty one"}, health.ShardCounts{}},
+		{"disputed metadata", func(v *health.View) {
+			v.Nodes["node-1"].Status.MetadataCheck = &pb.MetadataCheck{Index: 99, DiffersFrom: []string{"node-2"}}
+		}, []string{"critical: no majority of the voters agrees|start all voters"}, health.ShardCounts{Total: 6}},
 		{"channels", func(v *health.View) {
 			const active = pb.ChannelStatus_CHANNEL_STATUS_ACTIVE
 			v.Meta.ByID[1].Channels = []*pb.Channel{

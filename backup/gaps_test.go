@@ -60,6 +60,7 @@ func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64) (*pb.R
 }
 
 func TestUnreadableShardLeavesANamedGap(t *testing.T) {
+	t.Parallel()
 	n, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	must(t, n.broker.EnsureStream(t.Context(), "other", 1))
 	n.put(first, "a")
@@ -103,6 +104,7 @@ func TestUnreadableLedgerKeepsItsLastWholeState(t *testing.T) {
 }
 
 func TestOfflineShardIsUnreadable(t *testing.T) {
+	t.Parallel()
 	n := start(t, t.TempDir())
 	view, err := faulty{Source: n, edit: func(sh *pb.Shard) { sh.Leader = 0 }}.Metadata(t.Context())
 	must(t, err)
@@ -114,6 +116,7 @@ func TestOfflineShardIsUnreadable(t *testing.T) {
 }
 
 func TestBackupNeedsNoArchiveForRecordsThatItHas(t *testing.T) {
+	t.Parallel()
 	n, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	n.put(first, "a")
 	ms := n.put(first, "b")
@@ -130,6 +133,7 @@ func TestBackupNeedsNoArchiveForRecordsThatItHas(t *testing.T) {
 }
 
 func TestRecordsThatTheClusterGaveUpStayInTheBackups(t *testing.T) {
+	t.Parallel()
 	n, b, fresh := start(t, t.TempDir()), bucket.Dir(t.TempDir()), bucket.Dir(t.TempDir())
 	n.put(first, "a")
 	backUp(t, b, n)
@@ -146,6 +150,7 @@ func TestRecordsThatTheClusterGaveUpStayInTheBackups(t *testing.T) {
 }
 
 func TestEmptyChunksHaveNoTime(t *testing.T) {
+	t.Parallel()
 	n, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	ms := n.put(first, "ab")
 	backUp(t, b, n)
@@ -198,6 +203,7 @@ func (b frozen) List(ctx context.Context, prefix string) ([]bucket.Object, error
 }
 
 func TestUnreadableChunksAreCopiedAgain(t *testing.T) {
+	t.Parallel()
 	n, dir := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	var names []string
 	for _, letter := range "abcde" {

@@ -47,6 +47,7 @@ func pruneAll(t *testing.T, b bucket.Bucket, series string) int {
 }
 
 func TestDrillBesideProduction(t *testing.T) {
+	t.Parallel()
 	production, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	production.put(first, "a")
 	backUp(t, b, production)
@@ -130,6 +131,7 @@ type oldRelease struct{ Source }
 func (oldRelease) Note(context.Context, *pb.NoteBackup) error { return ErrNoNotes }
 
 func TestCopyOfTheDisksGetsItsOwnSeries(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name, theirs, ours, why string
 		notes                   bool
@@ -191,6 +193,7 @@ func letters(t *testing.T, b bucket.Bucket, name string) (all string) {
 }
 
 func TestCopiesThatBackUpAtTheSameTimeKeepTheirRecords(t *testing.T) {
+	t.Parallel()
 	b := bucket.Dir(t.TempDir())
 	x, y := twins(t, b)
 	passed(t, x.put(first, "x"))
@@ -210,6 +213,7 @@ func TestCopiesThatBackUpAtTheSameTimeKeepTheirRecords(t *testing.T) {
 }
 
 func TestClusterThatLostAStreamHasGoneBackInTime(t *testing.T) {
+	t.Parallel()
 	b := bucket.Dir(t.TempDir())
 	x, y := twins(t, b)
 	must(t, x.broker.EnsureStream(t.Context(), "new", 1))
@@ -223,6 +227,7 @@ func TestClusterThatLostAStreamHasGoneBackInTime(t *testing.T) {
 }
 
 func TestOlderCopyOfTheLocationIsNoticed(t *testing.T) {
+	t.Parallel()
 	n, b, copied := start(t, t.TempDir()), bucket.Dir(t.TempDir()), bucket.Dir(t.TempDir())
 	n.put(first, "a")
 	backUp(t, b, n)

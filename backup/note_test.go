@@ -29,6 +29,7 @@ func TestNotesHaveNoSecretsAndABoundedSize(t *testing.T) {
 }
 
 func TestOutcomesReachTheCluster(t *testing.T) {
+	t.Parallel()
 	n, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	_, err := Create(t.Context(), b, n, Options{Location: "here", DryRun: true}, new(Progress))
 	if must(t, err); len(n.view().Cluster.Backups) > 0 {

@@ -51,7 +51,7 @@ func TestMutants(t *testing.T) {
 			if os.Getenv("SHARDSTREAM_LONG") == "" {
 				return
 			}
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-run=^TestEachRecordOnce$|^TestCopies", ".", "-runs=2000").CombinedOutput()
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast", "-run=^TestEachRecordOnce$|^TestCopies", ".", "-runs=2000").CombinedOutput()
 			if !strings.Contains(string(out), m.Rule+": ") {
 				t.Errorf("the simulation reports no violation of %s:\n%s", m.Rule, out)
 			}

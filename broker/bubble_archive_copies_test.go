@@ -79,6 +79,10 @@ func TestBubbleArchiveRollingMove_T1(t *testing.T) {
 		if _, err := a.check(false); err == nil {
 			c.t.Error("an operator can give up chunks that another location may have")
 		}
+		other := &pb.FindStampRequest{Key: "stamps/other/1_0000000000000001_n1.stamp"}
+		if r, err := c.nodes[0].broker().Data().FindStamp(a.ctx, other); err == nil {
+			c.t.Errorf("another cluster gets the answer %v, which stops its uploads", r)
+		}
 		l.move("new", c.nodes[2])
 		a.awaitTrimmed(60)
 		a.expect(0)
@@ -103,12 +107,16 @@ func TestBubbleArchiveMoveLacksChunks_T1(t *testing.T) {
 		a.awaitTrimmed(50)
 		a.expect(0)
 
-		b, complete := l.buckets["new"], map[string][]byte(nil)
+		a.add(25, time.Millisecond)
+		c.await("the full chunks are archived", func() bool { time.Sleep(time.Second); return metadata.ArchivedEnd(a.meta()) >= 65 })
+		b, complete, archived := l.buckets["new"], map[string][]byte(nil), metadata.ArchivedEnd(a.meta())
 		b.edit(func() { complete, b.objects = b.objects, l.buckets["old"].objects }) // as after a remount
 		a.awaitProblem(n, "copy the rest")
-		a.add(25, time.Millisecond)
 		time.Sleep(2 * time.Minute)
-		if end := metadata.ArchivedEnd(a.meta()); end != 50 {
+		if _, high := a.logStarts(); high != 50 {
+			c.t.Errorf("the log begins at %d, but the bucket lacks the records from 50 on", high)
+		}
+		if end := metadata.ArchivedEnd(a.meta()); end != archived {
 			c.t.Errorf("the archive has grown to %d, which hides the missing chunks from the next leader", end)
 		}
 		b.edit(func() { maps.Copy(b.objects, complete) })

@@ -903,7 +903,7 @@ func TestArchiveMutants(t *testing.T) {
 		{"half on", "HalfOn", mutants.Edit{upload, "lacking[id] = r.NodeId", ""}},
 		{"no marker", "Faults", mutants.Edit{"broker/archive/archive.go", "case slices.Contains(markers, markerOf(cluster)):", "case cluster.Archive != nil:"}},
 		{"no grace", "Expires", mutants.Edit{sweep, "a.sweep(ctx, old)", "a.sweep(ctx, cmp.Or(a.control.Meta.State(), old))"}},
-		{"no claim", "Replaced", mutants.Edit{sweep, "newest > claimOf(cluster)", "false"}},
+		{"no claim", "Replaced", mutants.Edit{sweep, "key > claimOf(cluster)", "false"}},
 		{"sure successor", "Successor", mutants.Edit{"metadata/archive.go", "Unsure: true", "Unsure: false"}},
 		{"successor skips", "SuccessorLacks", mutants.Edit{upload, "case afterMs >= j.Cutoff || j.wanted:", "case false:"}},
 		{"one era", "RecoveredShard", mutants.Edit{"metadata/archive.go", "if r.BehindEnd {", "if r == nil {"}},
@@ -911,10 +911,12 @@ func TestArchiveMutants(t *testing.T) {
 		{"marks of the log", "Readers", mutants.Edit{"broker/shards/marks.go", "h.Archive.Start(h.whole(s))", "s.Start(h.cutoff(s))"}},
 		{"copy taken for the bucket", "RollingMove", mutants.Edit{stamps, `case answer.GetProblem() != "":`, "case false:"}},
 		{"newest chunks unchecked", "MoveLacks", mutants.Edit{check, `case c.key != "":`, "case true:"}},
+		{"trim without the check", "MoveLacks", mutants.Edit{upload, "&& j.verified && ctx.Err()", "&& ctx.Err()"}},
 		{"copy of the disks uploads", "CopyOfDisks", mutants.Edit{stamps, `if unknownStamp(cluster, keys) != "" {`, "if false {"}},
 		{"copy of the disks deletes", "CopyOfDisks", mutants.Edit{sweep, "return false, nil // the rounds", "return true, nil // the rounds"}},
 		{"objection ignored", "Objection", mutants.Edit{sweep, "rival == nil || time.Since(rival.at) >= grace", "rival == nil || true"}},
 		{"archive unknown to a successor", "OlderMetadata", mutants.Edit{"broker/refound.go", "b.cfg.Archive.Bucket != nil", "false"}},
+		{"loss taken for expiry", "MissingUnlessExpired", mutants.Edit{upload, "j.Cutoff || j.wanted:", "j.Cutoff:"}},
 		{"outage taken for a loss", "GiveUp", mutants.Edit{check, "err = a.noMarker(cluster)", "err = nil"}},
 		{"more skipped than given up", "GiveUp", mutants.Edit{keys, "min(c.To, span.End, until)", "min(c.To, span.End, max(until, c.To))"}},
 	} {
@@ -926,7 +928,7 @@ func TestArchiveMutants(t *testing.T) {
 			if os.Getenv("SHARDSTREAM_LONG") == "" {
 				return
 			}
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-run", "BubbleArchive"+m.test, ".").CombinedOutput()
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-run", "BubbleArchive"+m.test+"|Test"+m.test+"_T3", ".", "./archive").CombinedOutput()
 			found := regexp.MustCompile(`--- FAIL(?s:.*)\.go:\d+: (.*)`).FindSubmatch(out)
 			if found == nil {
 				t.Fatalf("no test has failed:\n%s", out)

@@ -13,6 +13,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // A copy of the bucket has the marker too, and a copy of the disks has the cluster's id. Stamps tell
@@ -163,19 +164,21 @@ func (a *Archive) ask(ctx context.Context, state *metadata.State, b *pb.Broker) 
 	return nil
 }
 
-// FindStamp reads another broker's stamp from this node's bucket.
-func (a *Archive) FindStamp(ctx context.Context, key string) *pb.FindStampResponse {
+// FindStamp reads another broker's stamp from this node's bucket. It refuses other clusters, because a
+// recovered cluster may know this node's address as that of a broker which is down.
+func (a *Archive) FindStamp(ctx context.Context, key string) (*pb.FindStampResponse, error) {
+	if cluster, _ := parseStamp(key); cluster != a.control.Meta.State().Cluster().GetId() {
+		return nil, stream.Errorf(stream.Invalid, "archive.FindStamp", "%q is not a stamp of this cluster", key)
+	}
 	answer := &pb.FindStampResponse{Location: a.cfg.Location}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout/2)
 	defer cancel()
-	if cluster, _ := parseStamp(key); cluster != a.control.Meta.State().Cluster().GetId() {
-		answer.Problem = "the key is not a stamp of this cluster"
-	} else if a.cfg.Bucket == nil {
+	if a.cfg.Bucket == nil {
 		answer.Problem = "it has no archive"
 	} else if _, err := a.cfg.Bucket.Get(ctx, key); err != nil {
 		answer.Problem = err.Error()
 	}
-	return answer
+	return answer, nil
 }
 
 var errCopy = errors.New("a copy of this cluster's disks has written to the archive, or the cluster has gone back in time")

@@ -42,8 +42,8 @@ func (a *Archive) sweepForever(ctx context.Context) {
 
 // noteClaims notes if a successor has claimed the archive. Both clusters may run, and share the older chunks.
 func (a *Archive) noteClaims(cluster *pb.ClusterInfo, markers []string) {
-	if newest := slices.Max(markers); newest > claimOf(cluster) {
-		a.fail(&a.rival, fmt.Errorf("%s shows that a recovered cluster has replaced this cluster, so no chunk is deleted: stop this cluster. If the recovery was only a drill, stop the recovered cluster, and delete that object", newest))
+	if i := slices.IndexFunc(markers, func(key string) bool { return key > claimOf(cluster) }); i >= 0 {
+		a.fail(&a.rival, fmt.Errorf("%s shows that a recovered cluster has replaced this cluster, so no chunk is deleted: stop this cluster. If the recovery was only a drill, stop the recovered cluster, and delete that object", markers[i]))
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 // FindStamp looks for another broker's stamp in this node's archive.
 func (s *Data) FindStamp(ctx context.Context, req *pb.FindStampRequest) (*pb.FindStampResponse, error) {
-	return s.Host.Archive.FindStamp(ctx, req.Key), nil
+	return s.Host.Archive.FindStamp(ctx, req.Key)
 }
 
 // CheckArchive looks for the missing and damaged chunks of a shard that this node leads.

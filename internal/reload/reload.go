@@ -32,17 +32,32 @@ func Open[T any](parse func(contents [][]byte) (*T, error), paths ...string) (*F
 // Current returns the latest valid value.
 func (f *Files[T]) Current() *T { return f.current.Load() }
 
+// settleTime is how long a changed file must stay the same. A file that is still being written can
+// be valid, and lack a limit.
+const settleTime = 200 * time.Millisecond
+
+func (f *Files[T]) read() (contents [][]byte, err error) {
+	contents = make([][]byte, len(f.paths))
+	for i, path := range f.paths {
+		if contents[i], err = os.ReadFile(path); err != nil {
+			return nil, err
+		}
+	}
+	return contents, nil
+}
+
 // load compares contents instead of modification times, because Kubernetes replaces a Secret by
 // swapping a link.
 func (f *Files[T]) load() (changed bool, err error) {
-	contents := make([][]byte, len(f.paths))
-	for i, path := range f.paths {
-		if contents[i], err = os.ReadFile(path); err != nil {
+	contents, err := f.read()
+	if err != nil || slices.EqualFunc(contents, f.inUse, bytes.Equal) {
+		return false, err
+	}
+	if f.inUse != nil {
+		time.Sleep(settleTime)
+		if again, err := f.read(); err != nil || !slices.EqualFunc(contents, again, bytes.Equal) {
 			return false, err
 		}
-	}
-	if slices.EqualFunc(contents, f.inUse, bytes.Equal) {
-		return false, nil
 	}
 	value, err := f.parse(contents)
 	if err != nil {

@@ -51,3 +51,28 @@ func TestWatch(t *testing.T) {
 		}
 	})
 }
+
+func TestWatchSkipsAFileThatIsBeingWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "text")
+		write := func(text string) {
+			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+				t.Error(err)
+			}
+		}
+		write("old")
+		f, err := Open(func(contents [][]byte) (*string, error) { return new(string(contents[0])), nil }, path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		write("ne")
+		time.AfterFunc(time.Second+settleTime/2, func() { write("new") })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		applied := ""
+		f.Watch(ctx, slog.New(slog.DiscardHandler), func(s *string) { applied += *s })
+		if applied != "new" {
+			t.Errorf("applied %q", applied)
+		}
+	})
+}

@@ -55,6 +55,8 @@ func TestValues(t *testing.T) {
 		{"{tls: {issuer: existing}, auth: {createAdminKey: false}}", job, "", "Job"},
 		{"{}", backup, "", "CronJob"},
 		{"{" + s3 + "}", backup, `"s3://b/p","--s3-endpoint=https://s3.example","--keep=168h"],"envFrom":[{"secretRef":{"name":"bucket"}}]`, "/backups"},
+		{"backup: {enabled: true, claim: c, alertAfter: 2h, extraArgs: [--verify]}", backup, `"--alert-after=2h","--verify"`, ""},
+		{"{" + s3 + ", monitoring: {prometheusRule: {enabled: true}}}", "PrometheusRule/shardstream", "absent(shardstream_backup_age_seconds", ""},
 		{"{" + s3 + ", tls: {issuer: cert-manager}}", "Certificate/shardstream-backup", `"organizationalUnits":["shardstream-backup"]`, ""},
 		{"{" + s3 + ", restore: {enabled: true}}", broker, `"--s3-endpoint=https://s3.example"]`, "--join"},
 		{"{" + s3 + ", restore: {enabled: true}}", broker, `"envFrom":[{"secretRef":{"name":"bucket"}}]`, "/backups"},

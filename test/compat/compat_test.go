@@ -1,0 +1,85 @@
+// Package compat tests the two promises to the users of a release: its data opens whole in the
+// program under test, and all that it offered to scripts and operators still works.
+//
+// The tests use the command line, HTTP and the files of the repository. They import no package of the
+// product and name none, so packages can move. docs/contributing.md has the steps for a new release.
+package compat
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"shardstream/test/proctest"
+)
+
+// repository is the root of the tree under test.
+const repository = "../.."
+
+// today is the program under test: SHARDSTREAM_PROGRAM, or else a build of the repository.
+var today = program(os.Getenv("SHARDSTREAM_PROGRAM"))
+
+func TestMain(m *testing.M) {
+	if today != "" {
+		os.Exit(m.Run())
+	}
+	os.Exit(proctest.Run((*string)(&today), m.Run))
+}
+
+// program is the path of a shardstream binary.
+type program string
+
+// command returns a command that has the variables env, and none of the developer's settings.
+func (p program) command(ctx context.Context, env []string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, string(p), args...)
+	cmd.Env = slices.Concat([]string{
+		"PATH=" + os.Getenv("PATH"), "TMPDIR=" + os.TempDir(), "AWS_EC2_METADATA_DISABLED=true",
+		"AWS_CONFIG_FILE=" + os.DevNull, "AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull,
+	}, env)
+	return cmd
+}
+
+// run runs a command, and returns its stdout. If the command fails, the error has both outputs.
+func (p program) run(t *testing.T, env []string, args ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), proctest.MaxWait)
+	defer cancel()
+	cmd := p.command(ctx, env, args...)
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("shardstream %s: %w\n%s%s", strings.Join(args, " "), err, out, &stderr)
+	}
+	return out, err
+}
+
+// features names the parts that the first release lacks.
+type features struct{ certs, tenants, queues, leases, channels, archive, backups, undelete bool }
+
+// features finds the program's features in its help. Tenants came with certificates.
+func (p program) features(t *testing.T) features {
+	t.Helper()
+	help := func(args ...string) string {
+		out, err := p.run(t, nil, append(args, "--help")...)
+		check(t, err)
+		return string(out)
+	}
+	commands, dev := help(), help("dev")
+	has := func(command string) bool { return strings.Contains(commands, "\n  "+command+" ") }
+	return features{
+		certs: has("certs"), tenants: has("certs"), queues: has("queue"), leases: has("consumers"), channels: has("channel"), backups: has("backup"),
+		archive: strings.Contains(dev, "--archive="), undelete: strings.Contains(dev, "--keep-deleted="),
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

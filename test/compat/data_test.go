@@ -1,0 +1,190 @@
+package compat
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+)
+
+var three = []string{"a", "b", "c"}
+
+// TestDataOfReleases lets each release store data, and opens that data with the program under test.
+// SHARDSTREAM_RELEASES names the releases' binaries.
+func TestDataOfReleases(t *testing.T) {
+	binaries := strings.Fields(os.Getenv("SHARDSTREAM_RELEASES"))
+	if len(binaries) == 0 {
+		t.Skip("run `make test-releases`, or set SHARDSTREAM_RELEASES to the full paths of the releases' binaries")
+	}
+	for _, binary := range binaries {
+		release := program(binary)
+		f := release.features(t)
+		run := func(name string, test func(*testing.T)) {
+			t.Run(filepath.Base(binary)+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				test(t)
+			})
+		}
+		run("cluster", func(t *testing.T) { takeOver(t, newSite(t, release, f, three...)) })
+		run("dev", func(t *testing.T) { takeOver(t, newSite(t, release, f)) })
+		if f.backups {
+			run("backup", func(t *testing.T) { restoreBackups(t, newSite(t, release, f)) })
+		}
+	}
+}
+
+// takeOver kills a release in mid-work, and starts the program under test on its directories. An
+// orderly stop has put the first records into segments, and the journal has the others. The brokers of
+// a cluster have raft snapshots and some later entries; `dev` replays raft's whole log.
+func takeOver(t *testing.T, s *site) {
+	s.start(t, s.program)
+	w := begin(t, s)
+	s.stop(t, syscall.SIGTERM)
+	s.start(t, s.program)
+	w.fill(t, s)
+	if len(s.nodes()) > 1 {
+		s.provokeSnapshots(t)
+	}
+	s.split(t, "orders")
+	w.put(t, s, "orders")
+	s.awaitArchived(t)
+	before := w.view(t, s)
+	position := text(s.call(t, kinesis+"GetShardIterator", iterator("again", shardID(0))), "ShardIterator")
+	s.stop(t, syscall.SIGKILL)
+
+	s.start(t, today)
+	sameData(t, "the release's iterator", dataOf(t, list(s.call(t, kinesis+"GetRecords", m{"ShardIterator": position}), "Records")), w.written["again"])
+	w.shows(t, s, before, false)
+	w.goOn(t, s)
+	if s.undelete {
+		s.run(t, "stream", "undelete", "again", "--as", "undeleted")
+		sameData(t, "the undeleted stream", dataOf(t, s.records(t, "undeleted")), w.deleted)
+	}
+
+	s.awaitHealthy(t) // the brokers have compared their metadata since their start
+
+	// The directories now have data of both programs.
+	before = w.view(t, s)
+	s.stop(t, syscall.SIGKILL)
+	s.start(t, today)
+	w.shows(t, s, before, false)
+	s.awaitHealthy(t)
+}
+
+// provokeSnapshots waits until each broker has a raft snapshot. Raft looks every 30 to 60 s whether
+// its log has 4,096 new entries.
+func (s *site) provokeSnapshots(t *testing.T) {
+	t.Helper()
+	var calls errgroup.Group
+	calls.SetLimit(64)
+	for i := range 4096 {
+		calls.Go(func() error {
+			answer, err := s.open(t, s.operation(admin, kinesis+"AddTagsToStream", m{"StreamName": "again", "Tags": m{"entry": fmt.Sprint(i)}}))
+			if err != nil {
+				return err
+			}
+			defer answer.Body.Close()
+			body, err := io.ReadAll(answer.Body)
+			if answer.StatusCode != http.StatusOK {
+				return fmt.Errorf("AddTagsToStream: %s", body)
+			}
+			return err
+		})
+	}
+	check(t, calls.Wait())
+	s.await(t, func() error {
+		for _, n := range s.nodes() {
+			if found, _ := filepath.Glob(s.path(n.name, "raft", "snapshots", "*.snap")); len(found) == 0 {
+				return fmt.Errorf("broker %s has no snapshot", n.name)
+			}
+		}
+		return nil
+	})
+}
+
+// awaitArchived waits until only the archive has the records of the closed shards of orders.
+func (s *site) awaitArchived(t *testing.T) {
+	t.Helper()
+	if !s.archive {
+		return
+	}
+	s.await(t, func() error {
+		for _, shard := range list(s.json(t, "stream", "describe", "orders"), "shardList") {
+			if text(shard, "state") == "closed" && text(shard, "start") != text(shard, "end") {
+				return fmt.Errorf("the disks still have records of %v", shard)
+			}
+		}
+		return nil
+	})
+}
+
+// restoreBackups lets a release with an archive make two backups, of which the second is incremental.
+// The program under test restores the second one with and without an archive, and adds a third.
+func restoreBackups(t *testing.T, s *site) {
+	location := s.path("backups")
+	s.start(t, s.program)
+	w := begin(t, s)
+	s.run(t, "backup", location)
+	w.fill(t, s)
+	s.awaitArchived(t)
+	name := text(s.json(t, "backup", location), "name")
+	before := w.view(t, s)
+	s.stop(t, syscall.SIGKILL)
+	w.handles = nil // a restored cluster accepts no receipt handle of its predecessor
+
+	// restore restores a backup of s as another site, which has copies of the keyring and of the channel's bucket.
+	restore := func(t *testing.T, name string, archive bool, nodes ...string) *site {
+		f := s.features
+		f.archive = archive
+		r := newSite(t, today, f, nodes...)
+		keyring, err := os.ReadFile(s.path("keyring.yaml"))
+		check(t, err)
+		check(t, os.WriteFile(r.path("keyring.yaml"), keyring, 0o600))
+		check(t, os.CopyFS(r.path("buckets"), os.DirFS(s.path("buckets"))))
+		args := []string{"restore", location, "--backup", name}
+		if archive {
+			args = append(args, "--archive", r.path("archive"))
+		}
+		if len(nodes) > 0 {
+			args = append(args, "--nodes", strings.Join(nodes, ","))
+		}
+		for i, n := range r.nodes() {
+			if report := r.json(t, append(args, "--node-id", n.name, "--data-dir", r.path(n.name))...); i == 0 {
+				args = append(args, "--cluster-id", text(report, "clusterId"))
+			}
+		}
+		return r
+	}
+	for name, r := range map[string]*site{"to disks": restore(t, name, false), "to an archive": restore(t, name, true, three...)} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if r.archive && len(linesBelow(t, r.path("archive", "chunks"))) == 0 {
+				t.Error("the restore has written no records to the archive")
+			}
+			r.start(t, today)
+			w.shows(t, r, before, true)
+			w.clone().goOn(t, r)
+			r.awaitHealthy(t)
+		})
+	}
+	t.Run("incremental", func(t *testing.T) {
+		t.Parallel()
+		w := w.clone()
+		s.start(t, today)
+		w.put(t, s, "orders")
+		report := s.json(t, "backup", location, "--verify")
+		if copied, _ := strconv.Atoi(text(report, "newBytes")); copied == 0 || copied >= largeRecord {
+			t.Errorf("the backup must copy only the new records, but reports %v", report)
+		}
+		r := restore(t, text(report, "name"), false)
+		r.start(t, today)
+		w.shows(t, r, w.view(t, s), true)
+	})
+}

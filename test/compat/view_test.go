@@ -1,0 +1,161 @@
+package compat
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// view returns all that the site shows of the work, by the call or command that shows it.
+func (w *work) view(t *testing.T, s *site) m {
+	t.Helper()
+	v := m{}
+	call := func(target, subject string, in m) {
+		v[strings.TrimSpace(target[strings.Index(target, ".")+1:]+" "+subject)] = s.call(t, target, in)
+	}
+	command := func(args ...string) { v[strings.Join(args, " ")] = s.json(t, args...) }
+
+	call(kinesis+"ListStreams", "", m{})
+	call(kinesis+"DescribeAccountSettings", "", m{})
+	command("stream", "list")
+	for _, stream := range w.streams() {
+		v["records of "+stream] = s.records(t, stream)
+		sameData(t, "stream "+stream, dataOf(t, list(v, "records of "+stream)), w.written[stream])
+		for _, op := range []string{"DescribeStream", "DescribeStreamSummary", "ListShards", "ListTagsForStream"} {
+			call(kinesis+op, stream, m{"StreamName": stream})
+		}
+		call(kinesis+"ListStreamConsumers", stream, m{"StreamARN": arnOf(stream)})
+		command("stream", "describe", stream)
+	}
+	call(kinesis+"GetResourcePolicy", "orders", m{"ResourceARN": arnOf("orders")})
+	call(kinesis+"GetResourcePolicy", "consumer", m{"ResourceARN": w.consumer})
+	call(kinesis+"ListTagsForResource", "consumer", m{"ResourceARN": w.consumer})
+	call(kinesis+"DescribeStreamConsumer", "", m{"ConsumerARN": w.consumer})
+	w.checkRights(t, s)
+
+	if s.undelete {
+		command("stream", "list", "--deleted")
+	}
+	if s.queues {
+		call(kinesis+"DescribeQueue", "", m{"QueueARN": w.queue})
+		call(kinesis+"ListTagsForResource", "queue", m{"ResourceARN": w.queue})
+		command("queue", "describe", "workers")
+		command("queue", "describe", "failing")
+		var letters []any
+		for line := range bytes.Lines(s.run(t, "queue", "dead-letters", "failing", "-n", fmt.Sprint(batch), "--json")) {
+			letters = append(letters, decode(t, line))
+		}
+		sortBy(letters, "data")
+		v["queue dead-letters"] = letters
+	}
+	if s.leases {
+		table := m{"TableName": "billing"}
+		call(dynamoDB+"DescribeTable", "", table)
+		call(dynamoDB+"ListTagsOfResource", "", m{"ResourceArn": text(v, "DescribeTable.Table.TableArn")})
+		call(dynamoDB+"Scan", "", table)
+		call(dynamoDB+"Scan", "owners", m{"TableName": "billing", "IndexName": "owners"})
+		command("consumers", "describe", "billing")
+	}
+	if s.channels {
+		command("channel", "status", "raw")
+		sortBy(list(v, "channel status raw.progress.shards"), "shard")
+		call(kinesis+"DescribeChannel", "", m{"ChannelARN": text(v, "channel status raw.arn")})
+	}
+	return v
+}
+
+func sortBy(objects []any, member string) {
+	slices.SortFunc(objects, func(a, b any) int { return strings.Compare(text(a, member), text(b, member)) })
+}
+
+// checkRights checks that the site enforces the policies, the protection and the tenant's quota.
+func (w *work) checkRights(t *testing.T, s *site) {
+	t.Helper()
+	want := func(want, key, op string, in m) {
+		t.Helper()
+		if answer, code := s.try(t, key, kinesis+op, in); code != want {
+			t.Errorf("%s with the key %s and %v: %v, want %s", op, key, in, answer, want)
+		}
+	}
+	const denied = "AccessDeniedException"
+	want(denied, outcast, "GetShardIterator", iterator("orders", shardID(0)))
+	want("ok", outcast, "GetShardIterator", iterator("jobs", shardID(0)))
+	want("ok", guest, "GetShardIterator", iterator("orders", shardID(0)))
+	want(denied, guest, "GetShardIterator", iterator("jobs", shardID(0)))
+	want("ok", guest, "DescribeStreamConsumer", m{"ConsumerARN": w.consumer})
+	if s.undelete {
+		want("ResourceInUseException", admin, "DeleteStream", m{"StreamName": "orders", "EnforceConsumerDeletion": true})
+	}
+	if s.tenants {
+		want("LimitExceededException", tenant, "CreateStream", m{"StreamName": "again-2", "ShardCount": 1})
+	}
+}
+
+var (
+	// passing matches the paths of a view whose values change with time, with a restart or by the view itself.
+	passing = regexp.MustCompile(`\.(leader|epoch|inSync|replicas|archived|oldestSeconds|seconds|estimated|active|workers|renewedMs|unattended|receiptHandle|receiveCount|neededUntil)$` +
+		`|shardList\[\d+\]\.start$`)
+	// restoreChanges matches what a restore changes. It closes the open shards, places all shards anew, and
+	// leaves out the deleted streams. A channel then delivers the closed shards at once.
+	restoreChanges = regexp.MustCompile(`^stream list --deleted|^stream .*\.(shards|state|replicationFactor|minInSync)$|\.(recordId|progress)$`)
+	// restoreExtends matches the arrays to which a restore adds shards.
+	restoreExtends = regexp.MustCompile(`\.(Shards|shards|shardList)$`)
+)
+
+// differences returns what a later view lacks of an earlier one. The later view may have more members.
+func differences(path string, was, is any, restored bool) (found []string) {
+	if passing.MatchString(path) {
+		return nil
+	}
+	switch was := was.(type) {
+	case m:
+		if is, ok := is.(m); ok {
+			for _, name := range slices.Sorted(maps.Keys(was)) {
+				if below := strings.TrimPrefix(path+"."+name, "."); !restored || !restoreChanges.MatchString(below) {
+					found = append(found, differences(below, was[name], is[name], restored)...)
+				}
+			}
+			return found
+		}
+	case []any:
+		if is, ok := is.([]any); ok {
+			if len(is) < len(was) || len(is) > len(was) && !(restored && restoreExtends.MatchString(path)) {
+				return []string{fmt.Sprintf("%s had %d elements, and has %d", path, len(was), len(is))}
+			}
+			for i := range was {
+				found = append(found, differences(fmt.Sprintf("%s[%d]", path, i), was[i], is[i], restored)...)
+			}
+			return found
+		}
+	default:
+		if was == is {
+			return nil
+		}
+	}
+	return []string{fmt.Sprintf("%s was %.200s, and is %.200s", path, fmt.Sprint(was), fmt.Sprint(is))}
+}
+
+// shows checks that the site shows all of an earlier view. It checks again after a change of each
+// stream, because a change copies the stream's metadata.
+func (w *work) shows(t *testing.T, s *site, earlier m, restored bool) {
+	t.Helper()
+	compare := func(when string) {
+		t.Helper()
+		if found := differences("", earlier, w.view(t, s), restored); len(found) > 0 {
+			t.Errorf("%s, %d values differ:\n%s", when, len(found), strings.Join(found[:min(len(found), 30)], "\n"))
+		}
+		if t.Failed() {
+			t.FailNow()
+		}
+	}
+	compare("after the start")
+	for _, stream := range w.streams() {
+		s.change(t, "AddTagsToStream", stream, m{"Tags": m{"passing": "tag"}})
+		s.change(t, "RemoveTagsFromStream", stream, m{"TagKeys": []string{"passing"}})
+	}
+	compare("after a change of each stream")
+}

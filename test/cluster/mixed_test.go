@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream"
 
+	"shardstream/broker/link"
 	"shardstream/gateway/kinesis"
 	"shardstream/test/history"
 	"shardstream/test/proctest"
@@ -117,7 +119,7 @@ func script() []apiCall {
 	calls = append(calls, apiCall{"UpdateShardCount", stream(m{"TargetShardCount": 6, "ScalingType": "UNIFORM_SCALING"})})
 	calls = append(calls, put("scaled")...)
 	calls = append(calls, read(all...)...)
-	return append(
+	calls = append(
 		calls,
 		apiCall{"ListShards", stream(nil)},
 		apiCall{"UpdateStreamMode", m{"StreamARN": "<ARN>", "StreamModeDetails": m{"StreamMode": "ON_DEMAND"}}},
@@ -125,10 +127,62 @@ func script() []apiCall {
 		apiCall{"UpdateStreamMode", m{"StreamARN": "<ARN>", "StreamModeDetails": m{"StreamMode": "PROVISIONED"}}}, // so that the load does not change the shards
 		apiCall{"DescribeStreamSummary", stream(nil)},
 		apiCall{"DescribeStream", stream(nil)},
-		apiCall{"CreateStream", m{"StreamName": "<S>-gone"}},
-		apiCall{"PutRecord", m{"StreamName": "<S>-gone", "PartitionKey": "k", "Data": []byte("gone")}},
-		apiCall{"DeleteStream", m{"StreamName": "<S>-gone"}},
+		apiCall{"CreateStream", m{"StreamName": "<S>-gone", "StreamModeDetails": m{"StreamMode": "ON_DEMAND"}}},
 	)
+	return slices.Concat(calls, queueScript(), channelScript(), []apiCall{
+		{"UpdateStreamRecordDistributionStrategy", m{"StreamARN": "<ARN>-gone", "RecordDistributionStrategy": "AUTO"}},
+		{"DeleteStream", m{"StreamName": "<S>-gone"}},
+	})
+}
+
+// queueScript returns the calls of queues. Of three records, the first two become dead letters.
+func queueScript() []apiCall {
+	put := func(text string) apiCall {
+		return apiCall{"PutRecord", m{"StreamName": "<S>-gone", "PartitionKey": "k", "Data": []byte(text)}}
+	}
+	receive := m{"QueueARN": "<QueueARN>", "Limit": 1, "WaitTimeSeconds": 20}
+	finish := m{"QueueARN": "<QueueARN>", "Entries": []m{{"ReceiptHandle": "<ReceiptHandle>"}}}
+	hide := func(seconds int) m {
+		return m{"QueueARN": "<QueueARN>", "Entries": []m{{"ReceiptHandle": "<ReceiptHandle>", "VisibilityTimeoutSeconds": seconds}}}
+	}
+	return []apiCall{
+		{"CreateQueue", m{"QueueName": "<S>", "StreamConfigurationList": []m{{"StreamARN": "<ARN>-gone", "StartingPosition": m{"Type": "TRIM_HORIZON"}}}}},
+		{"UpdateQueue", m{"QueueARN": "<QueueARN>", "QueueAttributes": m{
+			"VisibilityTimeoutSeconds": 3600, "DeadLetterConfiguration": m{"TargetType": "BUILT_IN", "MaxReceiveCount": 1},
+		}}},
+		{"DescribeQueue", m{"QueueARN": "<QueueARN>"}},
+		{"ListQueues", m{}},
+		put("first"),
+		{"ReceiveQueueRecords", receive},
+		{"UpdateQueueRecordsVisibility", hide(0)},
+		put("second"),
+		{"ReceiveQueueRecords", receive},
+		{"UpdateQueueRecordsVisibility", hide(0)},
+		put("third"),
+		{"ReceiveQueueRecords", receive},
+		{"AcknowledgeQueueRecords", finish},
+		{"ReceiveDeadLetterQueueRecords", receive},
+		{"UpdateDeadLetterQueueRecordsVisibility", hide(600)},
+		{"AcknowledgeDeadLetterQueueRecords", finish},
+		{"ReceiveDeadLetterQueueRecords", receive},
+		{"RestoreDeadLetterQueueRecords", finish},
+		{"DeleteQueue", m{"QueueARN": "<QueueARN>"}},
+	}
+}
+
+// channelScript returns the calls of channels. The gateways must have the bucket lake.
+func channelScript() []apiCall {
+	return []apiCall{
+		{"CreateChannel", m{
+			"ChannelName": "<S>", "ServiceExecutionRoleARN": "arn:aws:iam::000000000000:role/lake",
+			"StreamConfigurationList":    []m{{"StreamARN": "<ARN>-gone", "RecordConfiguration": m{"RecordFormatType": "STRING"}}},
+			"S3DestinationConfiguration": m{"StorageConfiguration": m{"BucketARN": "arn:aws:s3:::lake", "ExpectedBucketOwner": "000000000000", "CompressionType": "NONE"}},
+		}},
+		{"UpdateChannel", m{"ChannelARN": "<ChannelARN>", "S3DestinationConfiguration": m{"DataFreshnessInSeconds": 600}}},
+		{"DescribeChannel", m{"ChannelARN": "<ChannelARN>"}},
+		{"ListChannels", m{}},
+		{"DeleteChannel", m{"ChannelARN": "<ChannelARN>"}},
+	}
 }
 
 // TestScriptHasEveryOperation fails if an operation of the API is missing from
@@ -139,9 +193,7 @@ func TestScriptHasEveryOperation(t *testing.T) {
 		called[c.op] = true
 	}
 	for _, op := range kinesis.Ops() {
-		// The previous release lacks these operations, and each call of the script must succeed there.
-		isNew := strings.Contains(string(op), "Queue") || strings.Contains(string(op), "Channel") || op == "UpdateStreamRecordDistributionStrategy"
-		if !called[string(op)] && !isNew {
+		if !called[string(op)] {
 			t.Errorf("script does not call %s", op)
 		}
 	}
@@ -183,7 +235,7 @@ type rollout struct {
 //   - no process ends by itself,
 //   - each answer equals that of the old release alone or that of the new release alone,
 //   - after the update, both gateways return the same about each stream as before,
-//   - no broker of the old release can join after the update.
+//   - no broker of the old release can join after the update, if the feature level has risen.
 //
 // In the mixed phase, the raft leader runs first the old release and then the new release. Brokers
 // of both releases lead shards.
@@ -193,8 +245,13 @@ func TestTwoReleases(t *testing.T) {
 	if _, errs, code := shardstream(t, "keyring", "init", keyring); code != 0 {
 		t.Fatal(errs)
 	}
-	r := &rollout{cluster: startClusterFrom(t, before, 3, []string{"--on-demand-interval", "1s"}, "--kms-keyring", keyring), before: before}
-	newer, endpoint := r.startGateway(t, "newer-gateway", program, "--kms-keyring", keyring)
+	buckets := t.TempDir()
+	if err := os.Mkdir(filepath.Join(buckets, "lake"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	flags := append([]string{"--kms-keyring", keyring, "--delivery-endpoint", "file://" + buckets}, patientGateway...)
+	r := &rollout{cluster: startClusterFrom(t, before, 3, []string{"--on-demand-interval", "1s"}, flags...), before: before}
+	newer, endpoint := r.startGateway(t, "newer-gateway", program, flags...)
 	newer.awaitReady(t)
 	r.gateways = []*releaseGateway{{process: r.gateway, release: oldRelease, endpoint: r.endpoint}, {process: newer, release: newRelease, endpoint: endpoint}}
 
@@ -214,7 +271,9 @@ func TestTwoReleases(t *testing.T) {
 	r.play(t, "all brokers updated")
 
 	r.compare(t)
-	r.refusesOlder(t)
+	if link.FeatureLevel > previousLevel {
+		r.refusesOlder(t)
+	}
 	for _, p := range []*process{r.gateway, newer, &r.nodes[0].process, &r.nodes[1].process, &r.nodes[2].process} {
 		p.Stop(t, syscall.SIGTERM)
 	}
@@ -305,7 +364,7 @@ func (r *rollout) compare(t *testing.T) {
 	for _, n := range r.runs {
 		for i, got := range n.answers {
 			call := script()[i]
-			if !strings.HasPrefix(got, "200 ") || strings.Contains(got, exception) {
+			if !strings.HasPrefix(got, "200 ") || strings.Contains(got, exception) || strings.Contains(got, `"Failed":[{`) || strings.Contains(got, `"QueueRecords":[]`) {
 				t.Errorf("%s: call %d, %s, failed: %s", n.name, i, call.op, got)
 			}
 			if got != oldAlone.answers[i] && got != newAlone.answers[i] {
@@ -451,7 +510,7 @@ func (r *run) remember(answer any) {
 
 var (
 	// anyRun matches members whose values differ between runs.
-	anyRun = regexp.MustCompile(`^(.*(SequenceNumber|Iterator|Token|Timestamp|At)|MillisBehindLatest|OpenShardCount|OnDemandStreamCount)$`)
+	anyRun = regexp.MustCompile(`^(.*(SequenceNumber|Iterator|Token|Timestamp|At)|MillisBehindLatest|OpenShardCount|OnDemandStreamCount|(Queue|Channel)(ARN|Id)|ReceiptHandle|RecordId|ErrorOutputPrefix)$`)
 	// anyTime matches members whose values differ between calls.
 	anyTime = regexp.MustCompile(`^(.*(Iterator|Token)|MillisBehindLatest)$`)
 
@@ -492,9 +551,11 @@ func (r *run) text(answer any, leaveOut *regexp.Regexp) string {
 }
 
 // harmless matches operations that start no transition.
-var harmless = regexp.MustCompile(`^(Put|Get|List|Describe|Subscribe)|Tag`)
+var harmless = regexp.MustCompile(`^(Put|Get|List|Describe|Subscribe)|Tag|QueueRecords`)
 
-// settle waits until the run's streams and consumers have finished their transitions, and the
+var transition = regexp.MustCompile(`CREATING|UPDATING|DELETING`)
+
+// settle waits until the run's streams, consumers, queues and channels have finished their transitions, and the
 // streams have reached their warm throughput.
 func (r *run) settle(t *testing.T, d *releaseGateway) {
 	t.Helper()
@@ -518,13 +579,15 @@ func (r *run) settle(t *testing.T, d *releaseGateway) {
 			return nil
 		})
 	}
-	proctest.Eventually(t, func() error {
-		_, answer := r.send(t, d, apiCall{"ListStreamConsumers", m{"StreamARN": "<ARN>"}})
-		if text := fmt.Sprint(answer); strings.Contains(text, "CREATING") || strings.Contains(text, "DELETING") {
-			return errors.New(text)
-		}
-		return nil
-	})
+	for _, list := range []apiCall{{"ListStreamConsumers", m{"StreamARN": "<ARN>"}}, {"ListQueues", m{}}, {"ListChannels", m{}}} {
+		proctest.Eventually(t, func() error {
+			_, answer := r.send(t, d, list)
+			if text := fmt.Sprint(answer); transition.MatchString(text) {
+				return errors.New(text)
+			}
+			return nil
+		})
+	}
 }
 
 // show returns a gateway's view of the run's streams: settings, shards, consumers, policies, records.

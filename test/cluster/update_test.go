@@ -8,9 +8,15 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/broker/link"
+	"shardstream/metadata"
 	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
+
+// previousLevel is the feature level of the previous release. A cluster refuses that release only if
+// the program under test has a higher level.
+const previousLevel = metadata.FeatureChannels
 
 // previousRelease returns the binary of the previous release, or skips the test.
 func previousRelease(t *testing.T) string {
@@ -55,13 +61,15 @@ func TestUpdateAndRollback(t *testing.T) {
 
 	last := c.nodes[2]
 	last.restart(t, before)
-	last.Wait(t) // its release is too old
-	// The raft leader refuses the broker, or the broker first finds an entry of the new release.
-	if why := last.LastLines(1); !strings.Contains(why, "an older release") && !strings.Contains(why, "fields that this program does not know") {
-		t.Errorf("the log of %s does not say that the release is too old:\n%s", last.name, last.LastLines(20))
+	if link.FeatureLevel > previousLevel {
+		last.Wait(t) // its release is too old
+		// The raft leader refuses the broker, or the broker first finds an entry of the new release.
+		if why := last.LastLines(1); !strings.Contains(why, "an older release") && !strings.Contains(why, "fields that this program does not know") {
+			t.Errorf("the log of %s does not say that the release is too old:\n%s", last.name, last.LastLines(20))
+		}
+		last.program = program
+		last.start(t)
 	}
-	last.program = program
-	last.start(t)
 	last.awaitHealthyCluster(t)
 
 	for _, l := range loads {

@@ -21,7 +21,7 @@ RACE := -race
 export CGO_ENABLED = 1
 endif
 
-.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-queues bench-leases bench-failover bench-console clean race-note test-upgrade test-kubernetes test-lake bench-lake manifests
+.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-queues bench-leases bench-failover bench-console clean race-note test-combinations test-compat test-releases release-lists test-upgrade test-kubernetes test-lake bench-lake manifests
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -69,7 +69,7 @@ endif
 
 test: race-note test-unit ## All tests, in the short form.
 	@echo "Two suites of real processes run at a time. Each prints its output when it ends, after up to 20 minutes."
-	@$(MAKE) -k --no-print-directory -j2 $(if $(filter output-sync,$(.FEATURES)),-O) test-conformance test-e2e test-cluster test-console \
+	@$(MAKE) -k --no-print-directory -j2 $(if $(filter output-sync,$(.FEATURES)),-O) test-conformance test-e2e test-cluster test-console test-combinations test-compat \
 	  || { echo 'Some tests failed. Search the output above for "--- FAIL" and "***".'; exit 1; }
 
 race-note:
@@ -81,7 +81,7 @@ endif
 MODELS := PutsAreStoredOnce|TestConsumersSeeAllInOrder
 SEQUENTIAL := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce
 test-unit: race-note ## Tests of every package, with the race detector.
-	SHARDSTREAM_SEEDS=3 $(GO) test $(RACE) -skip '$(SEQUENTIAL)' -timeout 20m $$($(GO) list ./... | grep -vE '/(metadata|ondemand|placement|test/(sim|conformance|e2e|cluster|flood|chaos|chaos/powerfs))$$')
+	SHARDSTREAM_SEEDS=3 $(GO) test $(RACE) -skip '$(SEQUENTIAL)' -timeout 20m $$($(GO) list ./... | grep -vE '/(metadata|ondemand|placement|test/(sim|model|compat|conformance|e2e|cluster|flood|chaos|chaos/powerfs))$$')
 	$(GO) test -timeout 20m ./metadata ./ondemand ./placement ./test/sim # no goroutines, so no races
 	$(GO) test -timeout 20m -run 'Bubble|$(MODELS)|$(SEQUENTIAL)' ./broker ./gateway # most of these are too slow under the race detector
 
@@ -98,6 +98,9 @@ test-long: clients ## The long form of test-e2e: 100 rounds of kill -9, larger i
 
 test-cluster: ## Kill, pause and break clusters of real processes under load, in the short form.
 	$(GO) test -v -count=1 -timeout 20m ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
+
+test-combinations: ## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
+	$(GO) test -count=1 -timeout 20m ./test/model
 
 test-disasters: ## Lose disks, zones and streams under load, recover or restore, and count the records (five minutes).
 	SHARDSTREAM_ROUNDS=$(ROUNDS) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
@@ -127,19 +130,43 @@ test-lake: build $(LAKE_TOOLS) ## Test channels and the archive with a real S3 s
 bench-lake: $(LAKE)/versitygw ## Measure what a channel costs puts, and reads of an archive that is 100 times the disk (root, 30 GB, 20 minutes).
 	SHARDSTREAM_MEASURE=1 SHARDSTREAM_LAKE=$(abspath $(LAKE)) $(GO) test -v -count=1 -timeout 60m -run '^TestMeasureLake$(RUN)' ./test/cluster
 
-# The commit of the previous release. Raise it after each release.
-PREVIOUS := 393254d7bbd732f9acea9a97695f357147eace19
-BEFORE    = $(abspath $(CACHE))/release-$(PREVIOUS)
-test-upgrade: ## Run the previous release and this one in one cluster under load, forwards and back.
-	@set -e; if ! test -x $(BEFORE)/shardstream; then \
-	  git cat-file -e '$(PREVIOUS)^{commit}' 2>/dev/null \
-	    || { echo "NOTE: this clone lacks commit $(PREVIOUS) (git fetch --unshallow): the upgrade tests are skipped."; exit 0; }; \
-	  src=$$(mktemp -d); trap 'rm -rf "$$src"' EXIT; \
-	  echo "Building the previous release."; \
-	  git archive $(PREVIOUS) | tar -x -C "$$src"; \
-	  $(GO) build -C "$$src" -buildvcs=false -o $(BEFORE)/shardstream ./cmd/shardstream; \
-	fi; \
-	SHARDSTREAM_BEFORE=$(BEFORE)/shardstream $(GO) test -v -count=1 -timeout 20m -run '^(TestUpdateAndRollback|TestTwoReleases)$$' ./test/cluster
+# The commits of the releases, the oldest first. docs/contributing.md has the steps for a new one.
+RELEASES := 3d19fefade180a7703d3121858507205136b781a ba39108b0f10373252f7920ee77b80d9e63254b3
+NAMES    := $(shell printf '%.7s ' $(RELEASES))
+RELEASED := $(abspath $(CACHE))/releases
+BINARIES := $(NAMES:%=$(RELEASED)/shardstream-%)
+UNKNOWN  := $(shell for c in $(RELEASES); do git cat-file -e "$$c^{commit}" 2>/dev/null || echo $$c; done)
+
+.PRECIOUS: $(RELEASED)/tree-% $(RELEASED)/shardstream-%
+$(RELEASED)/tree-%:
+	@rm -rf $@.part && mkdir -p $@.part
+	git archive $(filter $*%,$(RELEASES)) | tar -x -C $@.part
+	@mv $@.part $@
+
+$(RELEASED)/shardstream-%: | $(RELEASED)/tree-%
+	$(GO) build -C $| -buildvcs=false -o $@ ./cmd/shardstream
+
+test/compat/testdata/%.list: | $(RELEASED)/shardstream-% $(RELEASED)/tree-%
+	SHARDSTREAM_PROGRAM=$(RELEASED)/shardstream-$* SHARDSTREAM_TREE=$(RELEASED)/tree-$* SHARDSTREAM_LIST=$(abspath $@) \
+	  $(GO) test -count=1 -timeout 20m -run '^TestWriteList$$' ./test/compat
+
+release-lists: $(NAMES:%=test/compat/testdata/%.list) ## List the commands, flags, routes and metrics of each release that has no list yet. Commit the list.
+
+test-compat: ## Check that all in the releases' lists still works. It needs no git history.
+	$(GO) test -count=1 -timeout 20m -run '^TestListsOfReleases$$' ./test/compat
+
+ifeq ($(UNKNOWN),)
+# -parallel, because the clusters mostly wait for raft's snapshots.
+test-releases: $(BINARIES) $(NAMES:%=$(RELEASED)/tree-%) ## Open the data and the backups of each release, and compare the protos with each release's.
+	for name in $(NAMES); do $(TOOL) buf breaking --against $(RELEASED)/tree-$$name || exit 1; done
+	SHARDSTREAM_RELEASES='$(BINARIES)' $(GO) test -v -count=1 -parallel 8 -timeout 20m -run '^TestDataOfReleases$$' ./test/compat
+
+test-upgrade: $(lastword $(BINARIES)) ## Run the previous release and this one in one cluster under load, forwards and back.
+	SHARDSTREAM_BEFORE=$< $(GO) test -v -count=1 -timeout 20m -run '^(TestUpdateAndRollback|TestTwoReleases)$$' ./test/cluster
+else
+test-releases test-upgrade:
+	@echo "NOTE: this clone lacks the releases $(UNKNOWN) (git fetch --unshallow): $@ is skipped."; test -z "$$CI"
+endif
 
 # PROGRAM is the absolute path of another binary to measure. RUN selects floods.
 test-floods: ## Flood the API without a key, and print memory and the latency of good clients (two minutes).
@@ -154,9 +181,10 @@ test-chaos: ## Break clusters in every way for HOURS (half an hour), and check w
 test-saboteurs: ## Check that test-chaos detects builds that lack one protection each (under an hour).
 	$(GO) run ./test/chaos/cmd/shardstream-chaos --saboteurs all
 
-test-soak: build ## The long form of the cluster tests and simulations: 20 rounds per fault, 20,000 schedules, all mutants (two hours).
+test-soak: build ## The long form of the cluster tests and simulations: 20 rounds per fault, 20,000 schedules, the model test, all mutants (three hours).
 	SHARDSTREAM_LONG=1 SHARDSTREAM_ROUNDS=20 $(GO) test -v -count=1 -timeout 120m ./test/cluster
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 180m ./test/sim
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 120m ./test/model
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/rounds -runs=2000
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m -run 'Archive|TestMutants' ./broker ./channel/iceberg
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e

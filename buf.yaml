@@ -13,4 +13,7 @@ lint:
     - RPC_REQUEST_RESPONSE_UNIQUE
 breaking:
   use:
-    - WIRE                      # commands and snapshots are on disk
+    - WIRE_JSON                 # commands and snapshots are on disk; backlogs and support bundles are JSON
+    - FIELD_NO_DELETE           # stored data still has the field, even if its number is reserved
+    - ENUM_VALUE_NO_DELETE
+    - RPC_NO_DELETE             # a broker or a command of the previous release may call it

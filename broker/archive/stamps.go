@@ -127,7 +127,7 @@ func (a *Archive) stamp(ctx context.Context, state *metadata.State) error {
 	for _, old := range keys {
 		if _, s := parseStamp(old); old != key && s.NodeId == node {
 			if err := a.delete(ctx, old); err != nil {
-				a.fail(&a.sweepFailure, err)
+				a.logger.Warn("can't delete an old stamp from the archive; the node tries again", "error", err)
 				break
 			}
 		}

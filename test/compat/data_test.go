@@ -139,7 +139,8 @@ func restoreBackups(t *testing.T, s *site) {
 	s.stop(t, syscall.SIGKILL)
 	w.handles = nil // a restored cluster accepts no receipt handle of its predecessor
 
-	// restore restores a backup of s as another site, which has copies of the keyring and of the channel's bucket.
+	// restore restores a backup of s as another site, which has copies of the keyring, the backups and the
+	// channel's bucket.
 	restore := func(t *testing.T, name string, archive bool, nodes ...string) *site {
 		f := s.features
 		f.archive = archive
@@ -147,8 +148,10 @@ func restoreBackups(t *testing.T, s *site) {
 		keyring, err := os.ReadFile(s.path("keyring.yaml"))
 		check(t, err)
 		check(t, os.WriteFile(r.path("keyring.yaml"), keyring, 0o600))
-		check(t, os.CopyFS(r.path("buckets"), os.DirFS(s.path("buckets"))))
-		args := []string{"restore", location, "--backup", name}
+		for _, dir := range []string{"backups", "buckets"} {
+			check(t, os.CopyFS(r.path(dir), os.DirFS(s.path(dir))))
+		}
+		args := []string{"restore", r.path("backups"), "--backup", name}
 		if archive {
 			args = append(args, "--archive", r.path("archive"))
 		}
@@ -169,6 +172,9 @@ func restoreBackups(t *testing.T, s *site) {
 				t.Error("the restore has written no records to the archive")
 			}
 			r.start(t, today)
+			if len(r.nodes()) == 1 { // a restored cluster may use its predecessor's location
+				r.run(t, "backup", r.path("backups"))
+			}
 			w.shows(t, r, before, true)
 			w.clone().goOn(t, r)
 			r.awaitHealthy(t)

@@ -99,6 +99,17 @@ func ClearUnknown(state *metadata.State, c *pb.Command) {
 			change.Size = nil
 		}
 	}
+	if ch := c.GetChangeChannel(); ch != nil && !AllHave(state, metadata.FeatureCopies) {
+		if r := ch.GetPlan().GetRound(); r != nil {
+			r.Id = 0
+		}
+		if claim := ch.GetClaim(); claim != nil {
+			claim.Warning = ""
+		}
+		if f := ch.GetFinish(); f != nil {
+			f.Mark = nil
+		}
+	}
 	if !AllHave(state, metadata.FeatureGaps) {
 		if f := c.GetFenceBroker(); f != nil {
 			f.Again = false

@@ -42,4 +42,7 @@ func TestBackupNotes(t *testing.T) {
 	if c := w.s.Cluster(); len(BackupNotes(c)) != maxBackupLocations || BackupNote(c, "0") != nil || LatestBackup(c) != "2" {
 		t.Errorf("got %v", c.Backups)
 	}
+	if c := w.s.Refound(Refounding{ClusterID: "next", Founder: "a"}).Cluster(); len(c.Backups) > 0 {
+		t.Errorf("a successor has inherited %v", c.Backups)
+	}
 }

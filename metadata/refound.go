@@ -52,6 +52,9 @@ func (s *State) Refound(r Refounding) *State {
 	if r.TokenKey != nil {
 		c.TokenKey = r.TokenKey
 	}
+	if r.Restored == nil { // a restore has replaced the notes; see AsRestored
+		c.Backups = nil
+	}
 	if r.Restored != nil || s.ArchiveIsFree("") {
 		c.Archive = r.Archive // a backup has all records, and the previous cluster may still delete its chunks
 		if r.HasArchive {

@@ -41,6 +41,7 @@ var callers = map[string][]mtls.Role{
 	pb.Data_Locate_FullMethodName:                 readers,
 	pb.Data_Backlog_FullMethodName:                members,
 	pb.Data_Progress_FullMethodName:               members,
+	pb.Data_CheckArchive_FullMethodName:           members,
 	pb.Data_Lease_FullMethodName:                  members,  // but see authorize
 	pb.Cluster_Propose_FullMethodName:             gateways, // but see authorize
 	pb.Cluster_WatchMetadata_FullMethodName:       mtls.Roles,

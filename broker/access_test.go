@@ -94,7 +94,7 @@ func TestRoles_I23(t *testing.T) {
 	for role, allowed := range map[mtls.Role]string{
 		mtls.Gateway:  `(Data|Appends)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus)|Recovery/Inspect`,
 		mtls.Backup:   `Data/(Read|Locate)$|Cluster/(WatchMetadata|ReadIndex)`,
-		mtls.Operator: `Data/(Backlog|Progress|Lease)|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|Recovery/|Support/|^command`,
+		mtls.Operator: `Data/(Backlog|Progress|CheckArchive|Lease)|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|Recovery/|Support/|^command`,
 		mtls.Broker:   `(Data|Appends|Replication|Controller|Health)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)|Recovery/Inspect`,
 	} {
 		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(b.group.Self().GRPC)
@@ -126,6 +126,7 @@ func TestRoles_I23(t *testing.T) {
 			{Op: &pb.Command_RemoveBroker{}},
 			{Op: &pb.Command_Rebalance{}},
 			{Op: &pb.Command_RecoverShard{}},
+			{Op: &pb.Command_GiveUpChunks{}},
 			{Op: &pb.Command_ProtectStream{}},
 			{Op: &pb.Command_UndeleteStream{}},
 			{Op: &pb.Command_PurgeStream{}},

@@ -2,11 +2,13 @@ package operation
 
 import (
 	"errors"
+	"strings"
 
 	"shardstream/gateway/brokers"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
 	"shardstream/gateway/transport"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -79,6 +81,9 @@ func (c *Call) Fail(err error, s Subject) *kinesis.Error {
 		c.Log.Error("request failed", attrs...)
 	default:
 		c.Log.Debug("request refused", attrs...)
+	}
+	if kind == stream.Unavailable && strings.Contains(err.Error(), metadata.GiveUpCommand) { // the broker's text names objects of the bucket
+		return unavailable("The archive has lost records of this shard. An operator must restore them, or run '" + metadata.GiveUpCommand + "'.")
 	}
 	return AnswerKind(kind, s)
 }

@@ -60,9 +60,15 @@ func TestArchiveGiveUp(t *testing.T) {
 			t.Fatalf("%v: status %d: %s%s", args, code, out, errs)
 		}
 	}
-	if _, err := k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: iterator}); err == nil {
-		t.Fatal("a reader skips the lost record")
-	}
+	proctest.Eventually(t, func() error { // a request can also time out during its last attempt
+		_, err := k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: iterator})
+		if err == nil {
+			t.Fatal("a reader skips the lost record")
+		} else if strings.Contains(err.Error(), "shardstream archive give-up") {
+			return nil
+		}
+		return err
+	})
 
 	d.run("archive", "give-up", stream, "--accept-loss", "1", "--broker", d.brokers())
 	d.run("archive", "check", "--read", "--broker", d.brokers())

@@ -141,7 +141,7 @@ func (c *Cluster) leader(ctx context.Context, id stream.ShardID, failed *health.
 	if shard == nil {
 		return nil, c.view, ErrGone
 	}
-	if shard.Leader == 0 {
+	if metadata.IsOffline(shard) {
 		return nil, c.view, errOffline
 	}
 	conn, err := c.connLocked(c.view.Address(c.view.Meta.Broker(metadata.LeaderNode(shard))))

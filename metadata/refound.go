@@ -218,7 +218,7 @@ func (d *draft) refoundShard(sh *pb.Shard, ledger bool, r Refounding) {
 		recoveries = append(recoveries, old)
 	}
 	sh.Recoveries = append(recoveries, &pb.Recovery{
-		AtMs: d.now, ReplicaId: only.GetId(), Start: end, End: end, Reason: "restored from a backup", BehindEnd: true,
+		AtMs: d.now, ReplicaId: only.GetId(), Start: end, End: end, Reason: restoredReason, BehindEnd: true,
 	})
 }
 

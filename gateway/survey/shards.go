@@ -41,7 +41,7 @@ func (c *Cluster) ShardsByCondition(search, leader string) []*pb.Shard {
 			continue
 		}
 		for _, shard := range s.Shards {
-			if len(shard.Replicas) > 0 && shard.State != pb.ShardState_SHARD_STATE_CREATING && (leader == "" || leader == metadata.LeaderNode(shard)) {
+			if (metadata.IsOffline(shard) || len(shard.Replicas) > 0 && metadata.IsListed(shard)) && (leader == "" || leader == metadata.LeaderNode(shard)) {
 				condition := conditionOf(shard, live)
 				groups[condition] = append(groups[condition], shard)
 			}
@@ -88,7 +88,7 @@ func (c *Cluster) liveNodes() map[string]bool {
 
 func conditionOf(shard *pb.Shard, live map[string]bool) int {
 	switch leader := metadata.LeaderNode(shard); {
-	case leader == "":
+	case metadata.IsOffline(shard):
 		return offline
 	case !live[leader]:
 		return leaderSilent

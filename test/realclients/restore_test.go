@@ -19,7 +19,7 @@ func TestRestore(t *testing.T) {
 	for _, c := range []struct{ version, retrieval string }{{"1", "polling"}, {"2", "fanout"}, {"3", "polling"}} {
 		t.Run(c.version, func(t *testing.T) {
 			module := "kcl" + c.version
-			r := trial(t, "KCL "+c.version+" (Java)", "CBOR", retrievals[c.retrieval]+": continues from its checkpoints after `shardstream restore`")
+			r := trial(t, "KCL "+c.version+" (Java)", "CBOR", retrievals[c.retrieval]+": continues from its checkpoints after `shardstream restore`, and follows a rewind")
 			r.needs(t, module)
 			r.version = jarVersion(t, module, "amazon-kinesis-client")
 			runRestore(t, module, c.retrieval)
@@ -72,6 +72,12 @@ func runRestore(t *testing.T, module, retrieval string) {
 	await("2 records", "backup", backups, "--broker", broker)
 	await("restored", "restore", backups, "--data-dir", dir)
 	start(dir)
+	restored := time.Now().Format(time.RFC3339Nano)
 	put("new")
 	work("w2", "waiting new")
+	// The two shards between the closed shard and its replacement never had a leader.
+	for i, c := range []struct{ to, want string }{{"trim-horizon", "done waiting new"}, {restored, "new"}} {
+		await("Set 4 checkpoints", "consumers", "rewind", "application", "--to", c.to, "--idle", "1s", "--yes", "--broker", broker)
+		work(fmt.Sprint("w", 3+i), c.want)
+	}
 }

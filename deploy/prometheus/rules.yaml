@@ -310,6 +310,13 @@ groups:
           summary: "Channel {{ $labels.channel }} is FAILED and delivers nothing."
           runbook_url: docs/alerts.md#shardstreamchannelfailed
 
+      - alert: ShardstreamChannelWarning
+        expr: max by (job, stream, channel) (shardstream_channel_warning) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Channel {{ $labels.channel }} has noticed a copy of the cluster or of its destination."
+          runbook_url: docs/alerts.md#shardstreamchannelwarning
+
       - alert: ShardstreamChannelBehind
         expr: max by (job, stream, channel) (shardstream_channel_oldest_record_seconds / shardstream_channel_retention_seconds) > 0.5
         for: 10m

@@ -35,10 +35,12 @@ func (x *examiner) channels() {
 			case c.Error.GetFailures() >= failuresToReport:
 				note("mend the cause before the records expire; see 'shardstream channel status "+c.Name+"'",
 					"channel %s of stream %s has failed to deliver %d times in a row: %s", c.Name, name, c.Error.Failures, c.Error.Text)
+			case metadata.ChannelWarning(c) != "":
+				note("mend the cause, then run 'shardstream channel update "+c.Name+" --clear-warning'", "channel %s of stream %s warns: %s", c.Name, name, c.Reason)
 			}
 		}
 	}
 	if found > maxChannelFindings {
-		x.find(Note, "see 'shardstream channel list'", "%s can't deliver either", text.Plural(found-maxChannelFindings, "other channel"))
+		x.find(Note, "see 'shardstream channel list'", "%s with a problem", text.Plural(found-maxChannelFindings, "other channel"))
 	}
 }

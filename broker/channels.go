@@ -27,7 +27,8 @@ var (
 	descChannelBytesOut    = channelDesc("shardstream_channel_written_bytes_total", "Bytes that finished rounds have written, after compression.")
 	descChannelDeadLetters = channelDesc("shardstream_channel_dead_letters_total", "Records that did not have the channel's format.")
 	descChannelExpired     = channelDesc("shardstream_channel_expired_records_total", "Records that expired or were lost before the channel delivered them.")
-	descChannelRetention   = channelDesc("shardstream_channel_retention_seconds", "Age at which the records of the channel's stream expire.")
+	descChannelRetention   = channelDesc("shardstream_channel_retention_seconds", "Retention period of the channel's stream.")
+	descChannelUsed        = channelDesc("shardstream_channel_retention_used_ratio", "Share of the retention that the oldest undelivered record has used up; it expires at 1. Outages do not count.")
 	descChannelOldest      = channelDesc("shardstream_channel_oldest_record_seconds", "Age of the oldest undelivered record in the shards that this node leads; 0 if there is none.")
 	descChannelPending     = channelDesc("shardstream_channel_pending_records", "Undelivered records in the shards that this node leads.")
 )
@@ -39,7 +40,7 @@ type channelCollector struct{ b *Broker }
 func (channelCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descChannelStatus, descChannelFailures, descChannelWarning, descChannelRecords, descChannelBytesIn, descChannelBytesOut,
-		descChannelDeadLetters, descChannelExpired, descChannelRetention, descChannelOldest, descChannelPending,
+		descChannelDeadLetters, descChannelExpired, descChannelRetention, descChannelUsed, descChannelOldest, descChannelPending,
 	} {
 		out <- d
 	}
@@ -67,6 +68,8 @@ func (cc channelCollector) Collect(out chan<- prometheus.Metric) {
 			if pending, oldestMs, known := cc.lag(ctx, c, state.Shards(s.Id)); known {
 				send(descChannelPending, gauge, pending)
 				send(descChannelOldest, gauge, uint64(oldestMs/1000))
+				used := metadata.RetentionUsed(state.Cluster(), s, oldestMs, cc.b.clock.ArrivalMs())
+				out <- prometheus.MustNewConstMetric(descChannelUsed, gauge, used, s.Name, c.Name)
 			}
 		}
 	}

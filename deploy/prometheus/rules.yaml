@@ -268,7 +268,7 @@ groups:
           runbook_url: docs/alerts.md#shardstreamqueuedeadletters
 
       - alert: ShardstreamQueueRecordsAboutToExpire
-        expr: max by (job, stream, queue) (shardstream_queue_oldest_record_seconds / shardstream_queue_retention_seconds) > 0.75
+        expr: max by (job, stream, queue) (shardstream_queue_retention_used_ratio) > 0.75
         for: 10m
         labels: {severity: page}
         annotations:
@@ -318,7 +318,7 @@ groups:
           runbook_url: docs/alerts.md#shardstreamchannelwarning
 
       - alert: ShardstreamChannelBehind
-        expr: max by (job, stream, channel) (shardstream_channel_oldest_record_seconds / shardstream_channel_retention_seconds) > 0.5
+        expr: max by (job, stream, channel) (shardstream_channel_retention_used_ratio) > 0.5
         for: 10m
         labels: {severity: page}
         annotations:

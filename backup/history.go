@@ -111,7 +111,7 @@ func (c *creator) compare(ctx context.Context, s *series, view *metadata.View) (
 // compareMetadata returns a divergence if the cluster's metadata does not descend from that of a
 // series' last backup.
 func compareMetadata(s *series, now *metadata.View) error {
-	if s.last.Announced && s.lastName() > metadata.LatestBackup(now.Cluster) {
+	if s.last.Announced && s.lastName() > now.Cluster.GetLatestBackup() {
 		return divergence("it has not made the backup " + s.lastName())
 	}
 	// The other checks are for backups that were not announced.

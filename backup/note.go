@@ -84,7 +84,7 @@ func Forget(ctx context.Context, source Source, location string) error {
 	}
 	if metadata.BackupNote(view.Cluster, location) == nil {
 		var known []string
-		for _, n := range metadata.BackupNotes(view.Cluster) {
+		for _, n := range view.Cluster.GetBackups() {
 			known = append(known, n.Location)
 		}
 		return fmt.Errorf("the cluster knows of no backup to %s; it knows %q", location, known)

@@ -43,14 +43,14 @@ func TestOutcomesReachTheCluster(t *testing.T) {
 		t.Errorf("the note is %v", note)
 	}
 	backUp(t, b, n)
-	if notes := metadata.BackupNotes(restore(t, b, "", time.Time{}).view().Cluster); len(notes) > 0 {
+	if notes := restore(t, b, "", time.Time{}).view().Cluster.GetBackups(); len(notes) > 0 {
 		t.Errorf("the restored cluster has inherited %v", notes)
 	}
 	must(t, NoteOutcome(t.Context(), oldRelease{n}, "here", Result{}, nil, 0))
 
 	fails(t, Forget(t.Context(), n, "there"), `it knows ["here"]`)
 	must(t, Forget(t.Context(), n, "here"))
-	if notes := metadata.BackupNotes(n.view().Cluster); len(notes) > 0 {
+	if notes := n.view().Cluster.GetBackups(); len(notes) > 0 {
 		t.Errorf("the cluster still has %v", notes)
 	}
 	warns(t, backUp(t, b, n), "") // the cluster still knows its own backups

@@ -222,11 +222,11 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 			r.Archive, r.Archived[p.Shard] = &pb.Archive{Id: cluster, Location: k.archiveLocation}, k.archived(p, cluster)
 		}
 	}
-	from := &pb.RestoredFrom{Series: k.series, Name: k.name}
+	r.From = &pb.RestoredFrom{Series: k.series, Name: k.name}
 	if !k.until.IsZero() {
-		from.UntilMs = k.until.UnixMilli()
+		r.From.UntilMs = k.until.UnixMilli()
 	}
-	return broker.Restore(dir, node, k.state.AsRestored(from), r, func(state *metadata.State) error {
+	return broker.Restore(dir, node, k.state, r, func(state *metadata.State) error {
 		if r.Archive != nil && node == r.Founder { // only once, so that brokers notice if they do not share the location
 			if err := archive.Mark(ctx, k.archive, state.Cluster()); err != nil {
 				return err

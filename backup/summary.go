@@ -82,7 +82,7 @@ func lineageOf(series string, c *pb.ClusterInfo) Lineage {
 		}
 		return t
 	}
-	from := metadata.RestoredFrom(c)
+	from := c.GetRestoredFrom()
 	return Lineage{series, at(c.GetRefoundedMs()), from.GetName(), from.GetSeries(), at(from.GetUntilMs())}
 }
 

@@ -23,7 +23,7 @@ func (backupCollector) Describe(out chan<- *prometheus.Desc) {
 }
 
 func (c backupCollector) Collect(out chan<- prometheus.Metric) {
-	for _, n := range metadata.BackupNotes(c.b.meta.State().Cluster()) {
+	for _, n := range c.b.meta.State().Cluster().GetBackups() {
 		gauge := func(d *prometheus.Desc, value float64) {
 			out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, n.Location)
 		}

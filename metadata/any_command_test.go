@@ -28,7 +28,7 @@ func fillAny(r *rand.Rand, m protoreflect.Message, depth int) {
 			return protoreflect.ValueOfInt64(int64(n) - int64(r.IntN(2)*n*2))
 		case protoreflect.Uint32Kind:
 			return protoreflect.ValueOfUint32(uint32(n))
-		case protoreflect.Uint64Kind:
+		case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 			if r.IntN(20) == 0 {
 				return protoreflect.ValueOfUint64(r.Uint64())
 			}

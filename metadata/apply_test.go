@@ -512,7 +512,7 @@ func scalar(k protoreflect.Kind) protoreflect.Value {
 		return protoreflect.ValueOfEnum(1)
 	case protoreflect.Uint32Kind:
 		return protoreflect.ValueOfUint32(1)
-	case protoreflect.Uint64Kind:
+	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 		return protoreflect.ValueOfUint64(1)
 	case protoreflect.Int64Kind:
 		return protoreflect.ValueOfInt64(1)

@@ -23,11 +23,6 @@ const (
 	MaxBackupNote = 2048
 )
 
-// BackupNotes returns a note for each location to which the cluster is backed up, the last used first.
-func BackupNotes(c *pb.ClusterInfo) []*pb.BackupNote {
-	return slices.DeleteFunc(slices.Clone(c.GetBackups()), func(n *pb.BackupNote) bool { return n.GetLocation() == "" })
-}
-
 // BackupNote returns the note of a location, or nil.
 func BackupNote(c *pb.ClusterInfo, location string) *pb.BackupNote {
 	if i := slices.IndexFunc(c.GetBackups(), func(n *pb.BackupNote) bool { return n.GetLocation() == location }); i >= 0 {
@@ -36,23 +31,9 @@ func BackupNote(c *pb.ClusterInfo, location string) *pb.BackupNote {
 	return nil
 }
 
-// LatestBackup returns the greatest name of a backup that the cluster has announced.
-func LatestBackup(c *pb.ClusterInfo) string { return BackupNote(c, "").GetLatestName() }
-
-// RestoredFrom returns the backup from which the cluster was restored, or nil if that is unknown.
-func RestoredFrom(c *pb.ClusterInfo) *pb.RestoredFrom { return BackupNote(c, "").GetRestoredFrom() }
-
 // BackupAge returns the time since a location's last complete backup, or else since the first attempt.
 func BackupAge(n *pb.BackupNote, nowMs int64) time.Duration {
 	return time.Duration(max(0, nowMs-cmp.Or(n.GetCompletedMs(), n.GetFirstMs()))) * time.Millisecond
-}
-
-// AsRestored returns the state for a restore to start from. It names the backup, and lacks the previous
-// cluster's notes.
-func (s *State) AsRestored(from *pb.RestoredFrom) *State {
-	d := newDraft(s, s.index, &pb.Command{})
-	d.editCluster().Backups = []*pb.BackupNote{{RestoredFrom: from}}
-	return d.finish()
 }
 
 func (d *draft) noteBackup(c *pb.NoteBackup) *pb.CommandResult {
@@ -63,8 +44,7 @@ func (d *draft) noteBackup(c *pb.NoteBackup) *pb.CommandResult {
 	case c.GetForget() && old == nil:
 		return refuse(stream.NotFound, "the cluster knows of no backup to %s", c.GetLocation())
 	}
-	own := &pb.BackupNote{LatestName: max(LatestBackup(d.cluster), c.GetStart().GetName()), RestoredFrom: RestoredFrom(d.cluster)}
-	notes := slices.DeleteFunc(BackupNotes(d.cluster), func(n *pb.BackupNote) bool { return n == old })
+	notes := slices.DeleteFunc(slices.Clone(d.cluster.GetBackups()), func(n *pb.BackupNote) bool { return n == old })
 	if !c.GetForget() {
 		note := &pb.BackupNote{
 			Location: c.GetLocation(), Series: cmp.Or(c.GetStart().GetSeries(), old.GetSeries()), Outcome: cmp.Or(c.GetOutcome(), old.GetOutcome()),
@@ -75,6 +55,7 @@ func (d *draft) noteBackup(c *pb.NoteBackup) *pb.CommandResult {
 		}
 		notes = append([]*pb.BackupNote{note}, notes[:min(len(notes), maxBackupLocations-1)]...)
 	}
-	d.editCluster().Backups = append(notes, own)
+	cluster := d.editCluster()
+	cluster.Backups, cluster.LatestBackup = notes, max(cluster.LatestBackup, c.GetStart().GetName())
 	return &pb.CommandResult{}
 }

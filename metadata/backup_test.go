@@ -39,7 +39,7 @@ func TestBackupNotes(t *testing.T) {
 	for i := range maxBackupLocations + 1 {
 		w.must(ended(fmt.Sprint(i), ""))
 	}
-	if c := w.s.Cluster(); len(BackupNotes(c)) != maxBackupLocations || BackupNote(c, "0") != nil || LatestBackup(c) != "2" {
+	if c := w.s.Cluster(); len(c.Backups) != maxBackupLocations || BackupNote(c, "0") != nil || c.LatestBackup != "2" {
 		t.Errorf("got %v", c.Backups)
 	}
 	if c := w.s.Refound(Refounding{ClusterID: "next", Founder: "a"}).Cluster(); len(c.Backups) > 0 {

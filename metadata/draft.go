@@ -54,7 +54,8 @@ func (d *draft) editCluster() *pb.ClusterInfo {
 		NextStreamId: c.GetNextStreamId(), NextReplicaId: c.GetNextReplicaId(),
 		AccountId: c.GetAccountId(), Limits: c.GetLimits(), RebalancingSinceMs: c.GetRebalancingSinceMs(),
 		Commitment: c.GetCommitment(), GapsMs: c.GetGapsMs(), LatestMs: c.GetLatestMs(), Quotas: c.GetQuotas(),
-		OriginId: c.GetOriginId(), RefoundedMs: c.GetRefoundedMs(), Archive: c.GetArchive(), Backups: c.GetBackups(),
+		OriginId: c.GetOriginId(), RefoundedMs: c.GetRefoundedMs(), Archive: c.GetArchive(),
+		Backups: c.GetBackups(), LatestBackup: c.GetLatestBackup(), RestoredFrom: c.GetRestoredFrom(),
 	}
 	return d.cluster
 }

@@ -28,6 +28,7 @@ type Refounding struct {
 	HasArchive bool
 
 	// Only a restore from a backup sets the other fields.
+	From     *pb.RestoredFrom
 	TokenKey []byte
 	Nodes    []string // they replace the brokers, and include Founder
 	// Restored returns the node that gets a shard's records, and the offset at which they end.
@@ -52,9 +53,7 @@ func (s *State) Refound(r Refounding) *State {
 	if r.TokenKey != nil {
 		c.TokenKey = r.TokenKey
 	}
-	if r.Restored == nil { // a restore has replaced the notes; see AsRestored
-		c.Backups = nil
-	}
+	c.Backups, c.LatestBackup, c.RestoredFrom = nil, "", r.From
 	if r.Restored != nil || s.ArchiveIsFree("") {
 		c.Archive = r.Archive // a backup has all records, and the previous cluster may still delete its chunks
 		if r.HasArchive {

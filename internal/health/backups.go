@@ -10,7 +10,7 @@ import (
 // The findings are only notes, because a rolling update waits for a healthy cluster.
 func (x *examiner) backups() {
 	const orForget = "; if the location is no longer used: shardstream backup LOCATION --forget"
-	for _, n := range metadata.BackupNotes(x.v.Meta.Cluster) {
+	for _, n := range x.v.Meta.Cluster.GetBackups() {
 		age, limit := metadata.BackupAge(n, x.v.Meta.Cluster.GetNowMs()), n.Outcome.GetMaxAgeMs()
 		if problem := n.Outcome.GetProblem(); problem != "" {
 			x.find(Note, "repair the cause, and run the backup again"+orForget, "the last backup to %s has failed: %s", n.Location, problem)

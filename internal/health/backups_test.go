@@ -19,7 +19,7 @@ func TestBackupFindingsLeaveTheClusterHealthy(t *testing.T) {
 		"cluster drill also backs up to /b":        {Rival: "drill"},
 	} {
 		v := healthtest.ThreeNodes(1)
-		v.Meta.Cluster.Backups = []*pb.BackupNote{{Location: "/b", Outcome: outcome, CompletedMs: v.Meta.Cluster.NowMs - 2*hour}, {LatestName: "x"}}
+		v.Meta.Cluster.Backups = []*pb.BackupNote{{Location: "/b", Outcome: outcome, CompletedMs: v.Meta.Cluster.NowMs - 2*hour}}
 		report := health.Examine(v)
 		var got []string
 		for _, f := range report.Findings {

@@ -251,17 +251,14 @@ func (x *BackupOutcome) GetMaxAgeMs() int64 {
 	return 0
 }
 
-// BackupNote describes the cluster's backups to one location. The note without a location describes
-// the cluster itself, and has only the last two fields.
+// BackupNote describes the cluster's backups to one location.
 type BackupNote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Location      string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
-	Series        string                 `protobuf:"bytes,2,opt,name=series,proto3" json:"series,omitempty"`                                 // the name under which the cluster writes there
-	Outcome       *BackupOutcome         `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`                               // of the last run that has ended
-	FirstMs       int64                  `protobuf:"varint,4,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`               // when the first run was noted
-	CompletedMs   int64                  `protobuf:"varint,5,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"`   // when the last complete backup ended; 0: never
-	LatestName    string                 `protobuf:"bytes,6,opt,name=latest_name,json=latestName,proto3" json:"latest_name,omitempty"`       // the greatest name that the cluster has announced, to any location
-	RestoredFrom  *RestoredFrom          `protobuf:"bytes,7,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"` // absent unless a restore of feature level 11 created the cluster
+	Series        string                 `protobuf:"bytes,2,opt,name=series,proto3" json:"series,omitempty"`                               // the name under which the cluster writes there
+	Outcome       *BackupOutcome         `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`                             // of the last run that has ended
+	FirstMs       int64                  `protobuf:"varint,4,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`             // when the first run was noted
+	CompletedMs   int64                  `protobuf:"varint,5,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"` // when the last complete backup ended; 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -329,20 +326,6 @@ func (x *BackupNote) GetCompletedMs() int64 {
 		return x.CompletedMs
 	}
 	return 0
-}
-
-func (x *BackupNote) GetLatestName() string {
-	if x != nil {
-		return x.LatestName
-	}
-	return ""
-}
-
-func (x *BackupNote) GetRestoredFrom() *RestoredFrom {
-	if x != nil {
-		return x.RestoredFrom
-	}
-	return nil
 }
 
 // RestoredFrom names the backup from which a cluster was restored.
@@ -426,17 +409,14 @@ const file_shardstream_v1_backup_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05rival\x18\x03 \x01(\tR\x05rival\x12\x1c\n" +
 	"\n" +
-	"max_age_ms\x18\x04 \x01(\x03R\bmaxAgeMs\"\x9b\x02\n" +
+	"max_age_ms\x18\x04 \x01(\x03R\bmaxAgeMs\"\xb7\x01\n" +
 	"\n" +
 	"BackupNote\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x16\n" +
 	"\x06series\x18\x02 \x01(\tR\x06series\x127\n" +
 	"\aoutcome\x18\x03 \x01(\v2\x1d.shardstream.v1.BackupOutcomeR\aoutcome\x12\x19\n" +
 	"\bfirst_ms\x18\x04 \x01(\x03R\afirstMs\x12!\n" +
-	"\fcompleted_ms\x18\x05 \x01(\x03R\vcompletedMs\x12\x1f\n" +
-	"\vlatest_name\x18\x06 \x01(\tR\n" +
-	"latestName\x12A\n" +
-	"\rrestored_from\x18\a \x01(\v2\x1c.shardstream.v1.RestoredFromR\frestoredFrom\"U\n" +
+	"\fcompleted_ms\x18\x05 \x01(\x03R\vcompletedMs\"U\n" +
 	"\fRestoredFrom\x12\x16\n" +
 	"\x06series\x18\x01 \x01(\tR\x06series\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -467,12 +447,11 @@ var file_shardstream_v1_backup_proto_depIdxs = []int32{
 	1, // 0: shardstream.v1.NoteBackup.start:type_name -> shardstream.v1.BackupStart
 	2, // 1: shardstream.v1.NoteBackup.outcome:type_name -> shardstream.v1.BackupOutcome
 	2, // 2: shardstream.v1.BackupNote.outcome:type_name -> shardstream.v1.BackupOutcome
-	4, // 3: shardstream.v1.BackupNote.restored_from:type_name -> shardstream.v1.RestoredFrom
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_backup_proto_init() }

@@ -534,9 +534,11 @@ type ClusterInfo struct {
 	Quotas   []*Quota `protobuf:"bytes,13,rep,name=quotas,proto3" json:"quotas,omitempty"`
 	// If this cluster is the result of a recovery or a restore: the id of the first cluster.
 	OriginId      string        `protobuf:"bytes,14,opt,name=origin_id,json=originId,proto3" json:"origin_id,omitempty"`
-	RefoundedMs   int64         `protobuf:"varint,15,opt,name=refounded_ms,json=refoundedMs,proto3" json:"refounded_ms,omitempty"` // when that recovery or restore took place
-	Archive       *Archive      `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`                             // absent: no broker has had --archive. Feature level 10.
-	Backups       []*BackupNote `protobuf:"bytes,21,rep,name=backups,proto3" json:"backups,omitempty"`                             // by location. Feature level 11.
+	RefoundedMs   int64         `protobuf:"varint,15,opt,name=refounded_ms,json=refoundedMs,proto3" json:"refounded_ms,omitempty"`   // when that recovery or restore took place
+	Archive       *Archive      `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`                               // absent: no broker has had --archive. Feature level 10.
+	Backups       []*BackupNote `protobuf:"bytes,21,rep,name=backups,proto3" json:"backups,omitempty"`                               // one for each location, the last used first. Feature level 11.
+	LatestBackup  string        `protobuf:"bytes,22,opt,name=latest_backup,json=latestBackup,proto3" json:"latest_backup,omitempty"` // the greatest name that the cluster has announced, to any location. Feature level 11.
+	RestoredFrom  *RestoredFrom `protobuf:"bytes,23,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"` // absent unless a restore of feature level 11 created the cluster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -686,6 +688,20 @@ func (x *ClusterInfo) GetArchive() *Archive {
 func (x *ClusterInfo) GetBackups() []*BackupNote {
 	if x != nil {
 		return x.Backups
+	}
+	return nil
+}
+
+func (x *ClusterInfo) GetLatestBackup() string {
+	if x != nil {
+		return x.LatestBackup
+	}
+	return ""
+}
+
+func (x *ClusterInfo) GetRestoredFrom() *RestoredFrom {
+	if x != nil {
+		return x.RestoredFrom
 	}
 	return nil
 }
@@ -2671,7 +2687,7 @@ var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\"\x91\x05\n" +
+	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\"\xf9\x05\n" +
 	"\vClusterInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\rR\rformatVersion\x12\x1b\n" +
@@ -2693,7 +2709,9 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\torigin_id\x18\x0e \x01(\tR\boriginId\x12!\n" +
 	"\frefounded_ms\x18\x0f \x01(\x03R\vrefoundedMs\x121\n" +
 	"\aarchive\x18\x14 \x01(\v2\x17.shardstream.v1.ArchiveR\aarchive\x124\n" +
-	"\abackups\x18\x15 \x03(\v2\x1a.shardstream.v1.BackupNoteR\abackups\"\x9d\x01\n" +
+	"\abackups\x18\x15 \x03(\v2\x1a.shardstream.v1.BackupNoteR\abackups\x12#\n" +
+	"\rlatest_backup\x18\x16 \x01(\tR\flatestBackup\x12A\n" +
+	"\rrestored_from\x18\x17 \x01(\v2\x1c.shardstream.v1.RestoredFromR\frestoredFrom\"\x9d\x01\n" +
 	"\aArchive\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x14\n" +
@@ -3015,7 +3033,8 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	nil,                  // 31: shardstream.v1.Queue.StartsEntry
 	nil,                  // 32: shardstream.v1.Consumer.TagsEntry
 	(*BackupNote)(nil),   // 33: shardstream.v1.BackupNote
-	(*Channel)(nil),      // 34: shardstream.v1.Channel
+	(*RestoredFrom)(nil), // 34: shardstream.v1.RestoredFrom
+	(*Channel)(nil),      // 35: shardstream.v1.Channel
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	16, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
@@ -3023,36 +3042,37 @@ var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	14, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
 	9,  // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
 	33, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
-	10, // 5: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
-	13, // 6: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
-	12, // 7: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
-	5,  // 8: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
-	1,  // 9: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
-	2,  // 10: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	30, // 11: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	25, // 12: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	23, // 13: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
-	7,  // 14: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	24, // 15: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	22, // 16: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	20, // 17: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
-	19, // 18: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	34, // 19: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	31, // 20: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	6,  // 21: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	32, // 22: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 23: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	26, // 24: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 25: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	27, // 26: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	29, // 27: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	11, // 28: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	21, // 29: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	34, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
+	10, // 6: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
+	13, // 7: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
+	12, // 8: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
+	5,  // 9: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
+	1,  // 10: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
+	2,  // 11: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
+	30, // 12: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	25, // 13: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	23, // 14: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	7,  // 15: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
+	24, // 16: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	22, // 17: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	20, // 18: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	19, // 19: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
+	35, // 20: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	31, // 21: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	6,  // 22: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	32, // 23: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 24: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	26, // 25: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 26: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	27, // 27: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	29, // 28: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	11, // 29: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	21, // 30: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }

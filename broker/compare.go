@@ -3,6 +3,7 @@ package broker
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -180,4 +181,13 @@ func (c *comparer) gauge() prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "shardstream_metadata_differs", Help: "1 while this node's metadata differs from that of other voters at the same raft index.",
 	}, func() float64 { return float64(toInt(len(c.last().GetDiffersFrom()) > 0)) })
+}
+
+// CheckMetadata returns an error if the voters have outvoted this node's metadata. A gateway in this
+// process has that metadata too, so it should get no requests.
+func (b *Broker) CheckMetadata() error {
+	if b.comparer.last().GetOutvoted() {
+		return errors.New("this broker's metadata differs from the cluster's: run 'shardstream cluster status'")
+	}
+	return nil
 }

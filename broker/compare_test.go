@@ -96,8 +96,8 @@ func TestBubbleMetadataDiffers_I26(t *testing.T) {
 		if b := state.Broker(n.name); b.State != pb.BrokerState_BROKER_STATE_FENCED || n.broker().host.Leading() > 0 {
 			t.Errorf("the node is %v, and leads %d shards", b.State, n.broker().host.Leading())
 		}
-		if !n.broker().cluster.leaderless() {
-			t.Error("gateways keep watching the node")
+		if !n.broker().cluster.leaderless() || n.broker().CheckMetadata() == nil {
+			t.Error("gateways keep watching the node, or it is ready")
 		}
 		if got := n.metadataCheck(); !got.Outvoted || len(got.DiffersFrom) != 2 {
 			t.Errorf("the node reports %v", got)

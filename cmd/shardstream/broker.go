@@ -108,7 +108,13 @@ func (c *brokerCmd) Run(e *env) (err error) {
 	var opened atomic.Pointer[broker.Broker] // not nil once ready.get returns nil
 	ready.set(errors.New("starting: reading the disk and finding the cluster"))
 	cfg.Registerer, cfg.Support, cfg.Tracer = e.metrics, e.support, e.tracer
-	a, err := c.openAdmin(e, c.HTTPListen, ready.get)
+	serves := func() error {
+		if err := ready.get(); err != nil {
+			return err
+		}
+		return opened.Load().CheckMetadata()
+	}
+	a, err := c.openAdmin(e, c.HTTPListen, serves)
 	if err != nil {
 		return err
 	}
@@ -116,7 +122,7 @@ func (c *brokerCmd) Run(e *env) (err error) {
 		defer a.close()
 		cfg.HTTPAddress = advertisedAddress(c.Advertise, a.address)
 		a.mux.Handle("GET /readyz/in-sync", probe(func() error {
-			if err := ready.get(); err != nil {
+			if err := serves(); err != nil {
 				return err
 			}
 			return opened.Load().CaughtUp()

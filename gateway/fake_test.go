@@ -937,6 +937,14 @@ func (f *fakeBroker) hide(id uint64, shard uint32, n int) {
 	f.wakeTailsLocked()
 }
 
+func (fakeData) FindStamp(context.Context, *pb.FindStampRequest, ...grpc.CallOption) (*pb.FindStampResponse, error) {
+	panic("gateways make none of the archive's calls")
+}
+
+func (fakeData) CheckArchive(context.Context, *pb.CheckArchiveRequest, ...grpc.CallOption) (*pb.CheckArchiveResponse, error) {
+	panic("gateways make none of the archive's calls")
+}
+
 func (fakeData) Receive(context.Context, *pb.ReceiveRequest, ...grpc.CallOption) (*pb.ReceiveResponse, error) {
 	panic("the fake broker has no queues")
 }

@@ -172,7 +172,7 @@ func (f *actFlags) simple(e *env, cmd *pb.Command, message string) error {
 		return err
 	}
 	if f.JSON {
-		return printLine(e.stdout, map[string]any{"done": true, "message": message})
+		return printLine(e.stdout, map[string]any{"done": true, "message": message, "said": message}) // "said" is the first release's name
 	}
 	_, err := fmt.Fprintln(e.stdout, message)
 	return err

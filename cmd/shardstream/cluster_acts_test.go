@@ -49,7 +49,7 @@ func TestCommandsThatChangeACluster(t *testing.T) {
 		{[]string{"drain", "node-9"}, `shardstream cluster drain: there is no broker "node-9"; nothing was changed` + "\n", exitFailure},
 		{[]string{"drain", "node-3"}, "broker node-3 is being drained: 6 replicas left, 2 leaderships, 0 B to copy; it can't finish: 6 shards of it: each needs 3 other brokers, and only 2 are up: start or add one\n", exitOK},
 		{[]string{"undrain", "node-3"}, "broker node-3 is in use again\n", exitOK},
-		{[]string{"remove", "node-3", "--json"}, `{"done":true,"message":"broker node-3 is removed: its process ends by itself; delete its data directory"}` + "\n", exitOK},
+		{[]string{"remove", "node-3", "--json"}, `{"done":true,"message":"broker node-3 is removed: its process ends by itself; delete its data directory","said":"broker node-3 is removed: its process ends by itself; delete its data directory"}` + "\n", exitOK},
 		{[]string{"rebalance"}, "the cluster is balanced\n", exitOK},
 		{[]string{"rebalance", "--stop"}, "rebalancing is stopped\n", exitOK},
 		{[]string{"rebalance", "--wait", "--interval", "0s"}, "shardstream cluster rebalance: --interval 0s: want more than 0 (see 'shardstream cluster rebalance --help')\n", exitUsage},

@@ -20,6 +20,9 @@ type object struct {
 	chunk.Chunk
 }
 
+// isHole reports whether the chunk has no records.
+func (c object) isHole() bool { return c.Size == 0 && c.CRC == 0 }
+
 // inventory has the chunks of each directory, sorted by their first offset.
 type inventory map[string][]object
 
@@ -88,7 +91,7 @@ func (p *part) cover(chunks []object) (chain []object, reached uint64) {
 		}
 		var best *object
 		for i := 0; i < len(chunks) && chunks[i].From <= reached; i++ {
-			if c := &chunks[i]; reached < c.To && (best == nil || p.prefers(c, best)) {
+			if c := &chunks[i]; reached < c.To && p.accepts(c, reached) && (best == nil || p.prefers(c, best)) {
 				best = c
 			}
 		}
@@ -100,9 +103,34 @@ func (p *part) cover(chunks []object) (chain []object, reached uint64) {
 	return chain, reached
 }
 
+// accepts reports whether the part may use a chunk from an offset on. A later run stores an empty chunk if
+// the cluster has lost records whose chunk is unreadable. That must not hide these records from this part.
+func (p *part) accepts(c *object, from uint64) bool {
+	return !c.isHole() || len(p.Pins) == 0 ||
+		slices.ContainsFunc(p.Holes, func(h hole) bool { return h.Start <= from && min(c.To, p.End) <= h.End })
+}
+
+// holesIn returns the part's ranges for which a result of cover has empty chunks.
+func (p *part) holesIn(chain []object) (holes []hole) {
+	from := p.Start
+	for _, c := range chain {
+		to := min(c.To, p.End)
+		if n := len(holes); c.isHole() && n > 0 && holes[n-1].End == from {
+			holes[n-1].End = to
+		} else if c.isHole() {
+			holes = append(holes, hole{from, to})
+		}
+		from = to
+	}
+	return holes
+}
+
 // prefers reports whether x is a better chunk than y for an offset that both have. A newer chunk is
 // usually the replacement of an unreadable one.
 func (p *part) prefers(x, y *object) bool {
+	if x.isHole() != y.isHole() { // a part that lists a hole has found the other chunk unreadable
+		return x.isHole() == (len(p.Pins) > 0)
+	}
 	if x.Cold() != y.Cold() {
 		return y.Cold()
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,8 +51,18 @@ func (c *creator) copyAll(ctx context.Context, view *metadata.View, parts []*par
 		default:
 			p.End = next
 		}
-		return p.emptyIfGone(err)
+		err = p.emptyIfGone(err)
+		c.findHoles(p)
+		return err
 	})
+}
+
+// findHoles lists the holes of a part whose copy has ended.
+func (c *creator) findHoles(p *part) {
+	chunks := slices.Concat(c.have[p.dir(c.series)], p.added)
+	slices.SortFunc(chunks, func(x, y object) int { return cmp.Compare(x.From, y.From) })
+	chain, _ := (&part{Start: p.Start, End: p.End}).cover(chunks)
+	p.Holes = p.holesIn(chain)
 }
 
 // lacks returns the first range of a part's offsets from an offset on that the bucket lacks, or an
@@ -87,9 +98,20 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 		}
 		c.written.Store(&o)
 		c.progress.Bytes.Add(o.Size)
-		p.Pins = append(p.Pins, open.CRC)
+		p.Pins, p.added = append(p.Pins, open.CRC), append(p.added, object{o, open})
 		open, content = chunk.Chunk{From: next}, content[:0]
 		return nil
+	}
+	// skip gives a hole its own chunk, so that a listing shows the hole.
+	skip := func(to uint64) error {
+		if len(content) > 0 {
+			if err := store(); err != nil {
+				return err
+			}
+		}
+		c.progress.Done.Add(int64(to - next))
+		next = to
+		return store()
 	}
 	for next < end {
 		var r *pb.ReadResponse
@@ -116,24 +138,33 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 		if len(r.Batches) == 0 && r.HighWatermark < p.End {
 			return next, fmt.Errorf("shard %s has lost records during the backup: run the backup again", p.Shard)
 		}
-		reached := end // if no batch comes before the end, the rest is a hole
-		if len(r.Batches) == 0 && r.LogStart > next {
-			reached = min(r.LogStart, end)
-		}
+		from := next
 		for _, raw := range r.Batches {
 			b, err := stream.CheckBatch(raw)
 			if err != nil {
 				return next, err
 			}
-			if uint64(b.Base()) < end {
-				content, reached, open.LastMs = append(content, b...), uint64(b.End()), b.Arrival()
+			if uint64(b.Base()) >= end {
+				break
 			}
+			if uint64(b.Base()) > next {
+				if err := skip(uint64(b.Base())); err != nil {
+					return next, err
+				}
+			}
+			c.progress.Done.Add(int64(uint64(b.End()) - next))
+			content, next, open.LastMs = append(content, b...), uint64(b.End()), b.Arrival()
 		}
-		c.progress.Done.Add(int64(reached - next))
-		if next = reached; next >= end || len(content) >= chunkBytes {
-			if err := store(); err != nil {
-				return next, err
-			}
+		switch {
+		case len(r.Batches) == 0 && r.LogStart > next:
+			err = skip(min(r.LogStart, end))
+		case next == from: // no batch comes before the end, so the rest is a hole
+			err = skip(end)
+		case next >= end || len(content) >= chunkBytes:
+			err = store()
+		}
+		if err != nil {
+			return next, err
 		}
 	}
 	if errors.Is(err, ErrUnreadable) && next > open.From {

@@ -79,9 +79,25 @@ type part struct {
 	// Pins are the checksums of the newest chunks. They decide between chunks for the same offsets,
 	// which differ if two copies of a cluster have written them at the same time.
 	Pins []uint32 `json:",omitempty"`
+	// Holes are the ranges that the cluster had lost, and for which the part has empty chunks. A part
+	// without pins comes from an earlier release, which did not list them.
+	Holes []hole `json:",omitempty"`
 
-	gone    bool   // the shard has vanished during the backup
-	holeEnd uint64 // the cluster has lost the records from Start up to here, but the bucket has some
+	added   []object // the chunks that this run has stored
+	gone    bool     // the shard has vanished during the backup
+	holeEnd uint64   // the cluster has lost the records from Start up to here, but the bucket has some
+}
+
+// hole is the offsets [Start, End).
+type hole struct{ Start, End uint64 }
+
+// records returns how many records the part has.
+func (p *part) records() uint64 {
+	n := p.End - p.Start
+	for _, h := range p.Holes {
+		n -= min(h.End, p.End) - min(h.Start, p.End) // a restore to a time moves the end
+	}
+	return n
 }
 
 func (p *part) dir(series string) string {

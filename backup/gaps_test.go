@@ -225,3 +225,53 @@ func TestUnreadableChunksAreCopiedAgain(t *testing.T) {
 	_, err = Create(t.Context(), frozen{Bucket: dir, keys: map[string]bool{}, all: true}, n, here, new(Progress))
 	fails(t, err, "a restore could not read")
 }
+
+// gaveUp is a cluster whose operator has given up the archived records "bc", at the offsets 1 and 2.
+func gaveUp(n *node) Source {
+	return faulty{Source: &scripted{Source: n, hole: "bc"}, edit: func(sh *pb.Shard) {
+		sh.Recoveries = []*pb.Recovery{{AtMs: time.Now().UnixMilli(), Start: 1, End: 3, Archived: true}}
+	}}
+}
+
+func TestGivenUpOffsetsAreAHoleOnlyIfTheLocationLacksThem(t *testing.T) {
+	t.Parallel()
+	n, b, fresh := start(t, t.TempDir()), bucket.Dir(t.TempDir()), bucket.Dir(t.TempDir())
+	n.put(first, "abc")
+	backUp(t, b, n)
+	n.put(first, "d")
+	for location, want := range map[bucket.Dir]string{b: "abcd", fresh: "ad"} {
+		for range 2 { // the second run copies nothing
+			if r := backUp(t, location, gaveUp(n)); int(r.Records) != len(want) || letters(t, location, "") != want {
+				t.Errorf("the backup counts %d records, and should have %q", r.Records, want)
+			}
+		}
+		view := restore(t, location, "", time.Time{}).view()
+		if hole := view.State().HasHole(shardOf(view, first)); hole != (location == fresh) {
+			t.Errorf("after a restore of %q, HasHole is %t", want, hole)
+		}
+	}
+}
+
+func TestLaterHoleHidesNoRecordsOfAnEarlierBackup(t *testing.T) {
+	t.Parallel()
+	n, dir := start(t, t.TempDir()), bucket.Dir(t.TempDir())
+	var earlier string
+	for _, some := range []string{"a", "bc", "d"} {
+		n.put(first, some)
+		earlier = backUp(t, dir, n).Name
+	}
+	chunks, err := dir.List(t.Context(), recordsDir)
+	must(t, err)
+	cold := frozen{Bucket: dir, keys: map[string]bool{chunks[1].Key: true}, class: "GLACIER"}
+	backUp(t, cold, gaveUp(n))
+	if got := letters(t, cold, ""); got != "ad" {
+		t.Errorf("the later backup has %q", got)
+	}
+	k, err := Open(t.Context(), cold, Choice{Name: earlier})
+	must(t, err)
+	fails(t, k.Verify(t.Context(), new(Progress)), "permission denied")
+
+	must(t, dir.Delete(t.Context(), chunks[1].Key))
+	_, err = Open(t.Context(), dir, Choice{Name: earlier})
+	fails(t, err, "lacks the records of s/shardId-000000000000 from offset 1 on")
+}

@@ -91,6 +91,7 @@ func Open(ctx context.Context, b bucket.Bucket, choice Choice) (*Backup, error) 
 			return nil, fmt.Errorf("the backup %s lacks the records of %s from offset %d on: an object below %s is missing; try an older backup",
 				name, title(k.view, p.Shard), reached, p.dir(m.Cluster))
 		}
+		p.Holes = p.holesIn(k.chunks[p])
 	}
 	if !until.IsZero() {
 		err = each(ctx, k.parts, k.cut)
@@ -155,7 +156,7 @@ func (k *Backup) Verify(ctx context.Context, progress *Progress) error {
 
 func countRecords(parts []*part) (n int64) {
 	for _, p := range parts {
-		n += int64(p.End - p.Start)
+		n += int64(p.records())
 	}
 	return n
 }
@@ -203,17 +204,21 @@ func (k *Backup) ClusterID(id string, nodes []string) (string, error) {
 // Each shard starts on one node, and the brokers then copy the shards from each other.
 func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes []string, progress *Progress) error {
 	homes, _ := k.Shares(nodes)
-	ends := make(map[stream.ShardID]uint64)
+	parts := make(map[stream.ShardID]part)
 	var mine []*part
 	for _, p := range k.parts {
-		if ends[p.Shard] = p.End; homes[p.Shard] == node {
+		if parts[p.Shard] = *p; homes[p.Shard] == node {
 			mine = append(mine, p)
 		}
 	}
 	progress.Total.Store(countRecords(mine))
 	r := metadata.Refounding{
 		ClusterID: cluster, Founder: nodes[0], Nodes: nodes, TokenKey: make([]byte, 32),
-		Restored: func(sh *pb.Shard) (string, uint64) { return cmp.Or(homes[idOf(sh)], nodes[0]), ends[idOf(sh)] },
+		Restored: func(sh *pb.Shard) (string, uint64) { return cmp.Or(homes[idOf(sh)], nodes[0]), parts[idOf(sh)].End },
+		Whole: func(sh *pb.Shard, start, end uint64) bool {
+			p := parts[idOf(sh)] // the log begins after a hole at the part's start
+			return !slices.ContainsFunc(p.Holes, func(h hole) bool { return p.Start < h.Start && h.Start < min(end, p.End) && start < h.End })
+		},
 	}
 	rand.Read(r.TokenKey) // never fails
 	r.Archived = make(map[stream.ShardID]*pb.ShardArchive)

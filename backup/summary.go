@@ -32,7 +32,7 @@ func summarize(name, series string, m *metadata.View, parts []*part) Summary {
 	for _, p := range parts {
 		if !metadata.IsLedger(m.ByID[uint64(p.Shard.Stream)].Stream) {
 			s.Shards++
-			s.Records += p.End - p.Start
+			s.Records += p.records()
 		}
 		if p.Gap != "" {
 			s.Gaps = append(s.Gaps, Gap{title(m, p.Shard), p.End, p.Gap})

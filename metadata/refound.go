@@ -33,6 +33,8 @@ type Refounding struct {
 	Nodes    []string // they replace the brokers, and include Founder
 	// Restored returns the node that gets a shard's records, and the offset at which they end.
 	Restored func(*pb.Shard) (node string, end uint64)
+	// Whole reports whether a shard's restored log has no hole between two offsets. If it is nil, any log may have one.
+	Whole func(sh *pb.Shard, start, end uint64) bool
 	// Archive is set if the restore writes some shards into a new archive. Archived describes those shards.
 	Archive  *pb.Archive
 	Archived map[stream.ShardID]*pb.ShardArchive
@@ -209,8 +211,10 @@ func (d *draft) refoundShard(sh *pb.Shard, ledger bool, r Refounding) {
 	var recoveries []*pb.Recovery
 	for _, old := range sh.GetRecoveries() {
 		old = proto.CloneOf(old)
-		// The restored copy may have the same holes. A restored archive has chunks for its holes.
-		if !old.GetArchived() || sh.GetArchive() == nil {
+		// The restored copy may have the same holes. A range without a replica was lost in an archive. The
+		// backup may have its records, and a restored archive has chunks for its holes.
+		inLog := sh.GetArchive() == nil && (r.Whole == nil || !r.Whole(sh, old.GetStart(), old.GetEnd()))
+		if inLog || old.GetReplicaId() != 0 || old.GetBehindEnd() {
 			old.ReplicaId = only.GetId()
 		}
 		old.Archived = false

@@ -25,6 +25,7 @@ const earlierPins = 8
 // with what the bucket has.
 func (c *creator) copyAll(ctx context.Context, view *metadata.View, parts []*part) error {
 	for _, p := range parts {
+		c.dropMendedHoles(ctx, shardOf(view, p.Shard), p)
 		chunks := c.have[p.dir(c.series)]
 		for _, o := range chunks[max(0, len(chunks)-earlierPins):] {
 			p.Pins = append(p.Pins, o.CRC)
@@ -55,6 +56,28 @@ func (c *creator) copyAll(ctx context.Context, view *metadata.View, parts []*par
 		c.findHoles(p)
 		return err
 	})
+}
+
+// dropMendedHoles forgets a part's empty chunks for which the cluster has records again, because an operator
+// has restored objects of the archive.
+func (c *creator) dropMendedHoles(ctx context.Context, shard *pb.Shard, p *part) {
+	dir := p.dir(c.series)
+	for i, o := range slices.Backward(c.have[dir]) {
+		if givenUp, _ := metadata.GivenUp(shard, o.From); !givenUp || !o.isHole() || o.To <= p.Start || p.Gap != "" {
+			continue
+		}
+		c.tryArchive(ctx, func(ctx context.Context) error {
+			r, err := c.source.Read(ctx, p.Shard, o.From)
+			if err != nil || len(r.Batches) == 0 {
+				return err
+			}
+			b, err := stream.CheckBatch(r.Batches[0])
+			if err == nil && uint64(b.Base()) < o.To {
+				c.have[dir] = slices.Delete(c.have[dir], i, i+1)
+			}
+			return err
+		})
+	}
 }
 
 // findHoles lists the holes of a part whose copy has ended.

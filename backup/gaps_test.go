@@ -227,7 +227,7 @@ func TestUnreadableChunksAreCopiedAgain(t *testing.T) {
 }
 
 // gaveUp is a cluster whose operator has given up the archived records "bc", at the offsets 1 and 2.
-func gaveUp(n *node) Source {
+func gaveUp(n *node) faulty {
 	return faulty{Source: &scripted{Source: n, hole: "bc"}, edit: func(sh *pb.Shard) {
 		sh.Recoveries = []*pb.Recovery{{AtMs: time.Now().UnixMilli(), Start: 1, End: 3, Archived: true}}
 	}}
@@ -274,4 +274,20 @@ func TestLaterHoleHidesNoRecordsOfAnEarlierBackup(t *testing.T) {
 	must(t, dir.Delete(t.Context(), chunks[1].Key))
 	_, err = Open(t.Context(), dir, Choice{Name: earlier})
 	fails(t, err, "lacks the records of s/shardId-000000000000 from offset 1 on")
+}
+
+func TestHoleIsFilledWhenTheArchiveHasItsRecordsAgain(t *testing.T) {
+	t.Parallel()
+	n, atEnd, inside := start(t, t.TempDir()), bucket.Dir(t.TempDir()), bucket.Dir(t.TempDir())
+	n.put(first, "abc")
+	series := backUp(t, atEnd, gaveUp(n)).Cluster
+	n.put(first, "d")
+	backUp(t, inside, gaveUp(n))
+	mended := gaveUp(n)
+	mended.Source = n
+	for _, b := range []bucket.Dir{atEnd, inside} {
+		if r := backUp(t, b, mended); r.Cluster != series || r.Records != 4 || letters(t, b, r.Name) != "abcd" {
+			t.Errorf("the backup has %q: %+v", letters(t, b, r.Name), r)
+		}
+	}
 }

@@ -148,7 +148,7 @@ func (c *creator) differs(ctx context.Context, shard *pb.Shard, tip object) (dif
 		if err != nil {
 			return err
 		}
-		if differs = r.HighWatermark < tip.To; len(r.Batches) == 0 {
+		if differs = r.HighWatermark < tip.To; len(r.Batches) == 0 || tip.isHole() {
 			return nil
 		}
 		b, err := stream.CheckBatch(r.Batches[0])

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -156,27 +158,56 @@ func (a *archived) expectStored(b *memBucket, local int) {
 	}
 }
 
+// forgetSize leaves the archive without a size, as older releases and restores do.
+func (a *archived) forgetSize() {
+	c := a.c
+	_, err := c.nodes[0].broker().control.Propose(a.ctx, &pb.Command{Op: &pb.Command_ArchiveShards{ArchiveShards: &pb.ArchiveShards{
+		NodeId: "n1", Incarnation: c.state().Broker("n1").Incarnation, ArchiveId: c.state().Cluster().Archive.Id,
+		Changes: []*pb.ArchiveChange{{StreamId: a.stream.Id, Epoch: a.meta().Epoch, FirstMs: a.meta().Archive.FirstMs}},
+	}}})
+	if err != nil || a.meta().Archive.Size != nil {
+		c.t.Fatal(a.meta().Archive, err)
+	}
+}
+
 // TestBubbleArchiveStoredBytes counts records that are in both the log and the archive, and an archive
-// without a size, as older releases and restores leave it.
+// without a size.
 func TestBubbleArchiveStoredBytes(t *testing.T) {
 	t.Parallel()
 	b := new(memBucket)
 	inBubbleCluster(t, 1, func(c *bubbleCluster) {
-		a, n := c.archivedShard(), c.nodes[0].broker()
+		a := c.archivedShard()
 		a.add(35, 0)
 		c.await("a chunk is archived", func() bool { time.Sleep(time.Second); return metadata.ArchivedEnd(a.meta()) > 0 })
 		a.expectStored(b, 35-int(metadata.ArchivedEnd(a.meta())))
 		a.awaitTrimmed(35)
 		a.expectStored(b, 0)
-		_, err := n.control.Propose(a.ctx, &pb.Command{Op: &pb.Command_ArchiveShards{ArchiveShards: &pb.ArchiveShards{
-			NodeId: "n1", Incarnation: c.state().Broker("n1").Incarnation, ArchiveId: c.state().Cluster().Archive.Id,
-			Changes: []*pb.ArchiveChange{{StreamId: a.stream.Id, Epoch: a.meta().Epoch}},
-		}}})
-		if err != nil || a.meta().Archive.Size != nil {
-			c.t.Fatal(a.meta().Archive, err)
-		}
+		a.forgetSize()
 		a.add(15, 0)
 		a.awaitTrimmed(50)
+		a.expectStored(b, 0)
+	}, withArchive(b, time.Minute))
+}
+
+// TestBubbleArchiveMeasuresManyChunks has more chunks than the bucket can list in the time for one call.
+func TestBubbleArchiveMeasuresManyChunks(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(205, 0)
+		a.awaitTrimmed(205)
+		b.setFault(func(ctx context.Context, op, key string) error {
+			if op == "list" && strings.HasPrefix(key, "chunks/") {
+				link.Pause(ctx, 20*time.Second)
+			}
+			return ctx.Err()
+		})
+		a.forgetSize()
+		time.Sleep(5 * time.Minute)
+		if problem := c.nodes[0].broker().host.Archive.Status().Problem; problem != "" {
+			c.t.Error(problem)
+		}
 		a.expectStored(b, 0)
 	}, withArchive(b, time.Minute))
 }

@@ -88,13 +88,26 @@ func (b *memBucket) List(ctx context.Context, prefix string) (objects []bucket.O
 			}
 		}
 	})
+	for i := memPage; i < len(objects) && err == nil; i += memPage {
+		err = b.call(ctx, "list", prefix, func() {})
+	}
 	return objects, err
 }
 
-// ListAfter returns short pages, so that small tests need several.
+// memPage is short, so that small tests need several pages.
+const memPage = 5
+
+func (b *memBucket) ListPage(ctx context.Context, prefix, after string) (objects []bucket.Object, _ error) {
+	keys, err := b.ListAfter(ctx, prefix, after)
+	for _, key := range keys {
+		b.edit(func() { objects = append(objects, bucket.Object{Key: key, Size: int64(len(b.objects[key]))}) })
+	}
+	return objects, err
+}
+
 func (b *memBucket) ListAfter(ctx context.Context, prefix, after string) ([]string, error) {
 	keys := slices.DeleteFunc(b.keys(prefix), func(key string) bool { return key <= after })
-	return keys[:min(len(keys), 5)], b.call(ctx, "list", prefix, func() {})
+	return keys[:min(len(keys), memPage)], b.call(ctx, "list", prefix, func() {})
 }
 
 func (b *memBucket) keys(prefix string) (keys []string) {

@@ -46,11 +46,8 @@ func dirOf(cluster string, id stream.ShardID, era uint32) string {
 	return fmt.Sprintf("%s%s/%d/%d.%d/", chunksDir, cluster, id.Stream, id.Number, era)
 }
 
-// subdirOf returns the directory of the chunks that end at an offset.
-func subdirOf(dir string, end uint64) string { return fmt.Sprintf("%s%013d/", dir, end/loDigits) }
-
 func endKey(dir string, end uint64) string {
-	return fmt.Sprintf("%s%07d", subdirOf(dir, end), end%loDigits)
+	return fmt.Sprintf("%s%013d/%07d", dir, end/loDigits, end%loDigits)
 }
 
 // keyAfter returns the key after which a directory lists the chunks that end after an offset.

@@ -3,7 +3,6 @@ package archive
 import (
 	"context"
 	"math"
-	"slices"
 	"time"
 
 	"shardstream/broker/link"
@@ -16,6 +15,9 @@ import (
 // The metadata has the size of each shard's archive, for quotas. The leader adds its uploads. It takes
 // all other sizes from listings: of expired chunks, and of those that a restore, a previous cluster or
 // an older release has stored.
+
+// expiredListings limits the listings with which a round weighs a shard's expired chunks.
+const expiredListings = 4
 
 // Bytes returns about how many bytes a shard has in the archive and in its leader's log. It counts each
 // record once.
@@ -63,14 +65,17 @@ func (j *job) size() *pb.ArchiveSize {
 }
 
 // sizeFrom returns the size without the chunks below a new start. It returns nil if the leader must
-// measure again, because chunks are missing or because that needs fewer listings.
+// measure again, because chunks are missing or because too many have expired.
 func (a *Archive) sizeFrom(ctx context.Context, j *job, start uint64) (*pb.ArchiveSize, error) {
 	size, o := j.size(), j.meta.Archive.Start
-	if start >= size.End || start-o > size.End-start || start-o > 2*loDigits {
+	if start >= size.End || start-o > size.End-start {
 		return nil, nil
 	}
 	rest := size.Bytes
-	for o < start {
+	for listings := 0; o < start; listings++ {
+		if listings == expiredListings {
+			return nil, nil
+		}
 		reached, bytes, whole, err := a.weigh(ctx, j, o, start)
 		if err != nil || !whole {
 			return nil, err
@@ -81,32 +86,23 @@ func (a *Archive) sizeFrom(ctx context.Context, j *job, start uint64) (*pb.Archi
 }
 
 // weigh returns the bytes of the archived offsets [from, reached), and whether chunks have all these
-// offsets. It lists one subdirectory, so reached can be below to.
+// offsets. It lists one page, so reached can be below to.
 func (a *Archive) weigh(ctx context.Context, j *job, from, to uint64) (reached, bytes uint64, whole bool, _ error) {
 	span, _ := spanAt(j.meta, from)
 	dir, to := dirOf(span.ClusterId, j.id, span.Era), min(to, span.End)
-	first, ok := a.cache.listed(dir, from) // expiry has just listed it
-	if !ok {
-		keys, err := a.list(ctx, dir, keyAfter(dir, from))
-		next := parseKeys(dir, keys)
-		if err != nil || len(next) == 0 {
-			return to, 0, false, err
-		}
-		first = next[0]
-	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	listed, err := a.cfg.Bucket.List(ctx, subdirOf(dir, first.To))
-	if err != nil {
-		return 0, 0, false, err
-	}
-	keys, sizes := []string{first.key}, make(map[string]int64)
+	listed, err := a.cfg.Bucket.ListPage(ctx, dir, keyAfter(dir, from))
+	var keys []string
+	sizes := make(map[string]int64)
 	for _, o := range listed {
 		keys, sizes[o.Key] = append(keys, o.Key), o.Size
 	}
-	slices.Sort(keys)
-	reached, whole = from, true
-	for rest := parseKeys(dir, keys); len(rest) > 0 && reached < to; {
+	rest := parseKeys(dir, keys)
+	if err != nil || len(rest) == 0 {
+		return to, 0, false, err
+	}
+	for reached, whole = from, true; len(rest) > 0 && reached < to; {
 		if rest[0].To <= reached {
 			rest = rest[1:]
 			continue

@@ -23,6 +23,8 @@ type Bucket interface {
 	List(ctx context.Context, prefix string) ([]Object, error)
 	// ListAfter returns the first PageSize keys below a prefix that are greater than after, sorted.
 	ListAfter(ctx context.Context, prefix, after string) ([]string, error)
+	// ListPage is like ListAfter, and describes the objects.
+	ListPage(ctx context.Context, prefix, after string) ([]Object, error)
 	// Delete succeeds if the object does not exist.
 	Delete(ctx context.Context, key string) error
 }

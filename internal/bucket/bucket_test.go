@@ -44,6 +44,10 @@ func TestBuckets(t *testing.T) {
 				if got, err := b.ListAfter(ctx, "a/", after); err != nil || !slices.Equal(got, want) {
 					t.Errorf("after %q: got %v, %v; want %v", after, got, err, want)
 				}
+				got, err := b.ListPage(ctx, "a/", after)
+				if err != nil || !slices.EqualFunc(got, want, func(o Object, key string) bool { return o.Key == key && o.Size == int64(len(key)) }) {
+					t.Errorf("after %q: got the page %v, %v; want %v", after, got, err, want)
+				}
 			}
 			for range 2 {
 				if err := b.Delete(ctx, "a/d"); err != nil {

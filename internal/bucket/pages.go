@@ -10,6 +10,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 )
 
 // PageSize is the most keys that ListAfter returns. It is S3's limit.
@@ -17,6 +18,18 @@ const PageSize = 1000
 
 func (d Dir) ListAfter(_ context.Context, prefix, after string) ([]string, error) {
 	return d.appendKeys(nil, prefix, after)
+}
+
+func (d Dir) ListPage(ctx context.Context, prefix, after string) (objects []Object, _ error) {
+	keys, err := d.ListAfter(ctx, prefix, after)
+	for _, key := range keys {
+		if info, err := os.Stat(d.path(key)); err == nil {
+			objects = append(objects, Object{Key: key, Size: info.Size(), Modified: info.ModTime()})
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return objects, err
 }
 
 // appendKeys reads only the directories that can have keys of the page.
@@ -49,20 +62,32 @@ func (d Dir) appendKeys(keys []string, prefix, after string) ([]string, error) {
 	return keys, err
 }
 
-func (b *s3Bucket) ListAfter(ctx context.Context, prefix, after string) (keys []string, err error) {
+func (b *s3Bucket) ListAfter(ctx context.Context, prefix, after string) (keys []string, _ error) {
+	objects, err := b.ListPage(ctx, prefix, after)
+	for _, o := range objects {
+		keys = append(keys, o.Key)
+	}
+	return keys, err
+}
+
+func (b *s3Bucket) ListPage(ctx context.Context, prefix, after string) (objects []Object, _ error) {
 	in := &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: new(b.prefix + prefix), MaxKeys: new(int32(PageSize))}
 	if after != "" {
 		in.StartAfter = new(b.prefix + after)
 	}
 	// A server may return a short or empty page although it has more keys.
-	for pages := s3.NewListObjectsV2Paginator(b.client, in); pages.HasMorePages() && len(keys) < PageSize; {
+	for pages := s3.NewListObjectsV2Paginator(b.client, in); pages.HasMorePages() && len(objects) < PageSize; {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
 			return nil, b.explain("list", prefix, err)
 		}
 		for _, o := range page.Contents {
-			keys = append(keys, strings.TrimPrefix(aws.ToString(o.Key), b.prefix))
+			objects = append(objects, b.describe(o))
 		}
 	}
-	return keys[:min(len(keys), PageSize)], nil
+	return objects[:min(len(objects), PageSize)], nil
+}
+
+func (b *s3Bucket) describe(o types.Object) Object {
+	return Object{strings.TrimPrefix(aws.ToString(o.Key), b.prefix), aws.ToInt64(o.Size), aws.ToTime(o.LastModified), string(o.StorageClass)}
 }

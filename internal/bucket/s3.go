@@ -192,7 +192,7 @@ func (b *s3Bucket) List(ctx context.Context, prefix string) (objects []Object, e
 			return nil, b.explain("list", prefix, err)
 		}
 		for _, o := range page.Contents {
-			objects = append(objects, Object{strings.TrimPrefix(aws.ToString(o.Key), b.prefix), aws.ToInt64(o.Size), aws.ToTime(o.LastModified), string(o.StorageClass)})
+			objects = append(objects, b.describe(o))
 		}
 	}
 	return objects, nil

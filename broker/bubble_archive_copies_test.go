@@ -5,12 +5,14 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"shardstream/broker/archive"
+	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -206,4 +208,59 @@ func TestBubbleArchiveOlderMetadata_T3(t *testing.T) {
 		a.refound(oldRaft)
 		a.expect(0)
 	}, l.option)
+}
+
+// TestBubbleArchiveOrdinaryLife_T4 checks that no ordinary event looks like a copy of the bucket or of the disks.
+func TestBubbleArchiveOrdinaryLife_T4(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		continues := func(after string) {
+			c.awaitHealthy()
+			next := len(a.times)
+			a.add(25, 0)
+			a.awaitTrimmed(next + 1)
+			for _, n := range c.nodes {
+				if problem := n.broker().host.Archive.Status().Problem; problem != "" {
+					c.t.Fatalf("after %s, %s reports: %s", after, n.name, problem)
+				}
+			}
+		}
+		continues("the start")
+
+		for _, step := range []string{"put", "put done"} {
+			n, stamping := a.leaderNode(), make(chan struct{})
+			reached := sync.OnceFunc(func() { close(stamping) })
+			b.setFault(func(ctx context.Context, op, key string) error {
+				if op == step && strings.HasSuffix(key, n.name+".stamp") {
+					reached()
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			})
+			a.add(25, 0)
+			<-stamping
+			n.killAndWait()
+			b.setFault(nil)
+			bringUp(n)
+			continues("a crash at the stamp's " + step)
+		}
+
+		n := a.leaderNode()
+		n.join()
+		n.expectErrors()
+		n.awaitUp()
+		continues("a new disk")
+
+		b.setFault(func(ctx context.Context, op, _ string) error {
+			if !strings.HasSuffix(op, " done") {
+				link.Pause(ctx, 6*time.Second)
+			}
+			return ctx.Err()
+		})
+		a.add(25, 0)
+		time.Sleep(time.Minute)
+		continues("the bucket has become slow")
+	}, withArchive(b, testLocalTime))
 }

@@ -25,8 +25,9 @@ const (
 	// stampEvery is the longest time between two stamps of a node. A copy of the disks that is older
 	// than this finds an unknown stamp before it writes one, so the original continues.
 	stampEvery = 10 * time.Minute
-	// askTimeout limits the question to another broker, and fencedTimeout to a fenced broker.
-	askTimeout    = 10 * time.Second
+	// askTimeout limits the question to another broker, and fencedTimeout to a fenced broker. The other
+	// broker needs time for a call to the bucket, or a slow bucket would look like a copy.
+	askTimeout    = callTimeout + 5*time.Second
 	fencedTimeout = time.Second
 )
 
@@ -171,7 +172,7 @@ func (a *Archive) FindStamp(ctx context.Context, key string) (*pb.FindStampRespo
 		return nil, stream.Errorf(stream.Invalid, "archive.FindStamp", "%q is not a stamp of this cluster", key)
 	}
 	answer := &pb.FindStampResponse{Location: a.cfg.Location}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if a.cfg.Bucket == nil {
 		answer.Problem = "it has no archive"

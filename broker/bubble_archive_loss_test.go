@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -210,4 +211,33 @@ func TestBubbleArchiveMeasuresManyChunks(t *testing.T) {
 		}
 		a.expectStored(b, 0)
 	}, withArchive(b, time.Minute))
+}
+
+// TestBubbleArchiveSlowListings restarts a leader whose log has many archived chunks. It must look for them
+// with one listing per page, even if a listing takes all of a round's time.
+func TestBubbleArchiveSlowListings(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(205, 0)
+		time.Sleep(2 * time.Minute)
+		c.nodes[0].killAndWait()
+		chunks := len(b.keys("chunks/"))
+		var listings atomic.Int64
+		b.setFault(func(ctx context.Context, op, key string) error {
+			if op == "list" && strings.HasPrefix(key, "chunks/") {
+				listings.Add(1)
+				link.Pause(ctx, 3*time.Second)
+			}
+			return ctx.Err()
+		})
+		bringUp(c.nodes[0])
+		archived := metadata.ArchivedEnd(a.meta())
+		a.add(25, 0)
+		c.await("the uploads continue", func() bool { time.Sleep(time.Second); return metadata.ArchivedEnd(a.meta()) > archived })
+		if n := int(listings.Load()); n > chunks/2 {
+			c.t.Errorf("%d chunks have needed %d listings", chunks, n)
+		}
+	}, withArchive(b, time.Hour))
 }

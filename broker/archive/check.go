@@ -54,9 +54,13 @@ func (a *Archive) walk(ctx context.Context, s Shard, sh *pb.Shard, o uint64, unt
 		span, _ := spanAt(sh, o)
 		dir := dirOf(span.ClusterId, s.Key().Shard, span.Era)
 		if c, ok := covering(page, o); !ok || c.dir != dir {
+			began := time.Now()
 			keys, err := a.list(ctx, dir, keyAfter(dir, o))
 			if err != nil {
 				return o, err
+			}
+			if page == nil { // otherwise a slow bucket would need one listing for each chunk
+				until = until.Add(time.Since(began))
 			}
 			page = parseKeys(dir, keys)
 		}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,7 +21,7 @@ func archive(w *world) {
 	intact := func() bool { return w.archive() != "" && w.intact() }
 	archivable := func(s *stream) bool { return w.archive() != "" && s.closed && w.readable(s) }
 
-	w.offerOn("await the archive", 3, archivable, func(s *stream) { w.awaitArchived(s) })
+	w.offerOn("await the archive", 2, archivable, func(s *stream) { w.awaitArchived(s) })
 
 	move := func() {
 		previous = w.archive()
@@ -57,10 +58,8 @@ func archive(w *world) {
 	w.offer("delete the archive's previous location", 4, func() bool { return w.straggler != nil }, finishMove)
 
 	hidden := map[string][]byte{} // the lost chunks, by path
-	w.offerOn("mistake: lose a shard's chunks", 2, func(s *stream) bool { return archivable(s) && w.intact() }, func(s *stream) {
-		if !w.awaitArchived(s) {
-			return
-		}
+	w.offerOn("mistake: lose a shard's chunks", 2.5, func(s *stream) bool { return archivable(s) && w.intact() }, func(s *stream) {
+		w.awaitArchived(s)
 		shard := pick(w, w.inClosedShards(s)).ShardID
 		number, err := strconv.Atoi(strings.TrimPrefix(shard, "shardId-"))
 		w.must(err)
@@ -87,7 +86,17 @@ func archive(w *world) {
 		clear(w.lost)
 		w.start()
 	}
-	w.offer("put the lost chunks back", 3, func() bool { return len(w.lost) > 0 }, putBack)
+	w.offer("put the lost chunks back", 2, func() bool { return len(w.lost) > 0 }, putBack)
+	w.offerOn("give the lost chunks up", 3, func(s *stream) bool { return w.lost[s.name] != nil }, func(s *stream) {
+		lost := set{}.with(values(w.lost[s.name])...)
+		w.await(func() error { // the command refuses a wrong count
+			_, err := w.operate("archive", "give-up", s.name, "--accept-loss", fmt.Sprint(len(lost)))
+			return err
+		})
+		s.records = s.filter(func(r record) bool { return !lost[r.Value] })
+		clear(w.lost)
+		w.giveUps++
+	})
 
 	w.atEnd(func() {
 		if w.straggler != nil {
@@ -129,12 +138,15 @@ func (w *world) describe(s *stream) (d description) {
 }
 
 // awaitArchived waits until the records of a stream's closed shards have left the disks. It returns
-// false if a mistake prevents that, and `cluster status` warns of the archive.
+// false if brokers use different archives, and `cluster status` warns of that.
 func (w *world) awaitArchived(s *stream) (archived bool) {
 	w.await(func() error {
 		st, err := w.status()
-		if err != nil || (w.straggler != nil || w.rollbacks > 0) && st.warnsOf("archive") {
+		if err != nil || w.straggler != nil && st.warnsOf("archive") {
 			return err
+		}
+		if w.rollbacks > 0 {
+			w.removeNamed(st)
 		}
 		if archived = !slices.ContainsFunc(w.describe(s).ShardList, func(shard shardDescription) bool {
 			return shard.State == "closed" && shard.Start < shard.End
@@ -144,6 +156,21 @@ func (w *world) awaitArchived(s *stream) (archived bool) {
 		return nil
 	})
 	return archived
+}
+
+// removeNamed removes the stamps and chunks that the findings name. The manual says so for a cluster that
+// has started from an old copy.
+func (w *world) removeNamed(st status) {
+	named := regexp.MustCompile(`stamps/[\w-]+/|chunks/[\w./-]+_[\w-]+`).FindAllString(fmt.Sprint(st.Findings), -1)
+	if len(named) == 0 {
+		return
+	}
+	w.killAll() // running brokers repeat a finding for a while
+	for _, key := range named {
+		w.note("removes %.6s", key)
+		w.must(os.RemoveAll(filepath.Join(w.archive(), key)))
+	}
+	w.start()
 }
 
 // copyMissing copies the files that the directory to lacks.

@@ -11,10 +11,10 @@ import (
 
 // location is the model of a place for backups.
 type location struct {
-	path      string
-	rollbacks int  // those of the world, when the location was new
-	drilled   bool // a drill has tried to back up to it
-	branched  bool // production was restored from a backup that was not the newest
+	path               string
+	rollbacks, giveUps int  // those of the world, when the location was new
+	drilled            bool // a drill has tried to back up to it
+	branched           bool // production was restored from a backup that was not the newest
 }
 
 // backup is the model of a backup of production that has reported success.
@@ -39,7 +39,7 @@ func backups(w *world) {
 	v.moveOn()
 	restorable := func() bool { return len(v.made) > 0 && w.straggler == nil }
 
-	w.offer("back up", 6, v.canBackUp, v.backUp)
+	w.offer("back up", 5, v.canBackUp, v.backUp)
 	w.offer("restore the newest backup", 2, restorable, func() { v.restore(v.newest(), nil) })
 	w.offer("restore a point in time", 1, restorable, func() {
 		b := pick(w, v.made)
@@ -51,7 +51,7 @@ func backups(w *world) {
 			s.records = s.filter(func(r record) bool { return r.step < until })
 		}
 	})
-	w.offer("mistake: restore all brokers but one", 1.5, func() bool { return restorable() && w.isCluster() }, func() {
+	w.offer("mistake: restore all brokers but one", 2, func() bool { return restorable() && w.isCluster() }, func() {
 		v.restore(v.newest(), pick(w, w.brokers))
 	})
 	w.offer("restore for a drill", 2, func() bool { return restorable() && v.drill == nil }, func() {
@@ -79,7 +79,7 @@ func backups(w *world) {
 func (v *vault) newest() backup { return v.made[len(v.made)-1] }
 
 func (v *vault) moveOn() {
-	v.current = &location{path: v.path("copies", v.newName("backups")), rollbacks: v.rollbacks}
+	v.current = &location{path: v.path("copies", v.newName("backups")), rollbacks: v.rollbacks, giveUps: v.giveUps}
 }
 
 // inDoubt reports whether a location may have backups of two histories.
@@ -96,7 +96,7 @@ func (v *vault) canBackUp() bool {
 			return false
 		}
 	}
-	return last.returns == v.returns && !v.inDoubt(v.current)
+	return last.returns == v.returns && !v.inDoubt(v.current) && v.current.giveUps == v.giveUps
 }
 
 // backUp makes a backup. The product may refuse it only if it can't know which history the location should keep.
@@ -112,6 +112,12 @@ func (v *vault) backUp() {
 		}
 		return err
 	})
+	if v.current.giveUps < v.giveUps { // the location may have the records, so the model can't say what a restore returns
+		v.note("also to a new location")
+		v.moveOn()
+		v.backUp()
+		return
+	}
 	v.made = append(v.made, backup{v.current, made.Name, v.step(), v.returns, v.snapshot()})
 }
 

@@ -11,14 +11,14 @@ import (
 
 // disks restarts and kills processes, loses their disks, and starts them from old copies.
 func disks(w *world) {
-	w.offer("restart a process", 1.5, always, func() {
+	w.offer("restart a process", 1, always, func() {
 		n := pick(w, w.processes())
 		w.note("%s", n.name)
 		w.http.CloseIdleConnections()
 		n.Stop(w.t, syscall.SIGTERM)
 		w.start()
 	})
-	w.offerOn("kill -9 during puts", 3, anyStream, w.crash)
+	w.offerOn("kill -9 during puts", 2, anyStream, w.crash)
 	w.offer("lose one disk", 1, w.isCluster, func() {
 		n := pick(w, w.brokers)
 		w.note("%s", n.name)
@@ -28,20 +28,21 @@ func disks(w *world) {
 	})
 	w.offer("lose two disks, and recover", 1, func() bool { return w.isCluster() && w.straggler == nil }, w.forceMajority)
 
+	age := func() int { return w.returns + w.giveUps } // the operator discards the copy after these events
 	var copied struct {
-		dir     string
-		returns int // a copy is outdated after a restore or a recovery
-		goBack  func()
+		dir    string
+		age    int
+		goBack func()
 	}
-	w.offer("copy the data directories", 2.5, func() bool { return w.intact() && len(w.streams) > 0 }, func() {
+	w.offer("copy the data directories", 2, func() bool { return w.intact() && len(w.streams) > 0 && (copied.goBack == nil || copied.age < age()) }, func() {
 		w.killAll()
-		copied.dir, copied.returns, copied.goBack = w.path(w.newName("copy")), w.returns, w.snapshot()
+		copied.dir, copied.age, copied.goBack = w.path(w.newName("copy")), age(), w.snapshot()
 		for _, n := range w.brokers {
 			w.copyMissing(n.dir, copied.dir+n.name)
 		}
 		w.start()
 	})
-	w.offer("mistake: start from the old copy", 2.5, func() bool { return w.intact() && copied.goBack != nil && copied.returns == w.returns }, func() {
+	w.offer("mistake: start from the old copy", 2, func() bool { return w.intact() && copied.goBack != nil && copied.age == age() }, func() {
 		w.killAll()
 		w.wipe(w.brokers...)
 		for _, n := range w.brokers {

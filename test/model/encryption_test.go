@@ -31,7 +31,7 @@ func encryption(w *world) {
 	}
 	isEncrypted := func(s *stream) bool { return s.encrypted }
 	w.offerOn("encrypt a stream", 2, func(s *stream) bool { return !s.encrypted }, encrypt)
-	w.offerOn("rotate a stream's key", 2, isEncrypted, func(s *stream) {
+	w.offerOn("rotate a stream's key", 1.5, isEncrypted, func(s *stream) {
 		_, err := run("keyring", "rotate", keyring, key)
 		w.must(err)
 		encrypt(s)

@@ -31,7 +31,7 @@ func leases(w *world) {
 	apps := newTable[application](w)
 	has := func(s *stream) bool { return apps[s.name] != nil && !s.deleted && w.readable(s) }
 
-	w.offerOn("start an application", 2, func(s *stream) bool { return apps[s.name] == nil && w.readable(s) }, func(s *stream) {
+	w.offerOn("start an application", 3, func(s *stream) bool { return apps[s.name] == nil && w.readable(s) }, func(s *stream) {
 		app := &application{table: w.newName("app")}
 		w.must(w.dynamoDB("CreateTable", nil, members{
 			"TableName": app.table, "BillingMode": "PAY_PER_REQUEST", "Tags": []members{{"Key": "shardstream:stream", "Value": s.name}},

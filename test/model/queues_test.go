@@ -20,7 +20,7 @@ func queues(w *world) {
 	w.queues = newTable[queue](w)
 	has := func(s *stream) bool { return w.queues[s.name] != nil && w.readable(s) }
 
-	w.offerOn("create a queue", 2, func(s *stream) bool { return w.queues[s.name] == nil && w.readable(s) }, func(s *stream) {
+	w.offerOn("create a queue", 3, func(s *stream) bool { return w.queues[s.name] == nil && w.readable(s) }, func(s *stream) {
 		q, from := &queue{name: w.newName("queue")}, "trim-horizon"
 		if w.chance(4) {
 			q.done, from = q.done.with(values(s.records)...), "latest"

@@ -43,7 +43,7 @@ func (w *world) readable(s *stream) bool { return w.lost[s.name] == nil && w.str
 
 // records puts records, and reads them all after each step.
 func records(w *world) {
-	w.offerOn("put records", 14, anyStream, func(s *stream) { w.put(s, 1+w.rand.IntN(20)) })
+	w.offerOn("put records", 10, anyStream, func(s *stream) { w.put(s, 1+w.rand.IntN(20)) })
 	w.offerOn("subscribe to a shard", 1, func(s *stream) bool { return w.readable(s) && len(s.records) > 0 }, func(s *stream) {
 		shard := pick(w, s.records).ShardID
 		want := values(s.filter(func(r record) bool { return r.ShardID == shard }))

@@ -38,6 +38,8 @@ type world struct {
 	queues  table[queue] // by stream
 	// returns counts the restores, recoveries and starts from old copies, and rollbacks only the last kind.
 	returns, rollbacks int
+	// giveUps counts how often the operator has given up lost chunks.
+	giveUps int
 	// lost has the records whose chunks are missing from the archive, by stream.
 	lost map[string][]record
 	// straggler is a broker that still uses the previous copy of the archive, or nil.
@@ -112,6 +114,9 @@ func (w *world) play(steps int) {
 		quiet = time.Now()
 		w.check()
 		op.took += time.Since(now)
+		if os.Getenv("SHARDSTREAM_SEED") != "" {
+			w.t.Logf("%4d  %s", step, w.steps[step])
+		}
 	}
 	w.begin("finish all work")
 	for _, f := range w.endings {
@@ -189,19 +194,17 @@ func (w *world) await(try func() error) {
 	}
 }
 
-// report prints the steps of a run that has failed, or of any run if SHARDSTREAM_SEED is set. If
-// SHARDSTREAM_KEEP names a directory, report copies a failed run's logs and data there.
+// report prints the steps of a run that has failed. If SHARDSTREAM_KEEP names a directory, report
+// copies the run's logs and data there.
 func (w *world) report() {
-	if w.t.Failed() || os.Getenv("SHARDSTREAM_SEED") != "" {
-		var b strings.Builder
-		for i, step := range w.steps {
-			fmt.Fprintf(&b, "\n%4d  %s", i, step)
-		}
-		w.t.Logf("the steps of seed %d:%s", w.seed, &b)
-	}
 	if !w.t.Failed() {
 		return
 	}
+	var b strings.Builder
+	for i, step := range w.steps {
+		fmt.Fprintf(&b, "\n%4d  %s", i, step)
+	}
+	w.t.Logf("the steps of seed %d:%s", w.seed, &b)
 	for _, n := range w.processes() {
 		w.t.Logf("the log of %s ends with:\n%s", n.name, n.LastLines(8))
 	}

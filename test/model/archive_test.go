@@ -88,13 +88,19 @@ func archive(w *world) {
 	}
 	w.offer("put the lost chunks back", 2, func() bool { return len(w.lost) > 0 }, putBack)
 	w.offerOn("give the lost chunks up", 3, func(s *stream) bool { return w.lost[s.name] != nil }, func(s *stream) {
-		lost := set{}.with(values(w.lost[s.name])...)
-		w.await(func() error { // the command refuses a wrong count
-			_, err := w.operate("archive", "give-up", s.name, "--accept-loss", fmt.Sprint(len(lost)))
-			return err
+		var announced struct{ AcceptLoss int } // 0 if a disk still had the records
+		w.await(func() error {
+			if err := w.ask(&announced, "archive", "give-up", s.name); err != nil {
+				return err
+			}
+			return w.ask(&announced, "archive", "give-up", s.name, "--accept-loss", fmt.Sprint(announced.AcceptLoss))
 		})
-		s.records = s.filter(func(r record) bool { return !lost[r.Value] })
+		w.note("%d records", announced.AcceptLoss)
+		shard := w.lost[s.name][0].ShardID
 		clear(w.lost)
+		if lost := w.dropLost(s, shard); lost != announced.AcceptLoss {
+			w.failf("%s has lost %d records, but `archive give-up` announced %d", shard, lost, announced.AcceptLoss)
+		}
 		w.giveUps++
 	})
 

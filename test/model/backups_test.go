@@ -170,15 +170,8 @@ func (v *vault) startWithout(forgotten *node, restore func(*node) (string, error
 	v.wipe(forgotten)
 	v.launch(v.processes()...)
 	plan := v.awaitLosses()
-	ledgers := false
-	for _, l := range plan.Shards {
-		if s := v.streams[l.Stream]; s == nil {
-			ledgers = true // or a deleted stream
-		} else if n := len(s.filter(func(r record) bool { return r.ShardID == l.Shard })); l.KnownLost > n {
-			v.failf("`cluster recover` says that %s/%s certainly loses %d records, but it had %d", l.Stream, l.Shard, l.KnownLost, n)
-		}
-	}
-	if ledgers || v.chance(3) {
+	// The model can't say what is left of a ledger, or read a deleted stream.
+	if slices.ContainsFunc(plan.Shards, func(l loss) bool { return v.streams[l.Stream] == nil }) || v.chance(3) {
 		v.note("restores it after all")
 		v.kill(forgotten)
 		v.wipe(forgotten)
@@ -191,21 +184,9 @@ func (v *vault) startWithout(forgotten *node, restore func(*node) (string, error
 	v.note("accepts the loss of %d records", plan.AcceptLoss)
 	plan = v.recoverAll()
 	v.start()
-	for _, s := range v.live() {
-		reads, _ := v.read(s)
-		left := set{}
-		for _, r := range reads {
-			left[r.Value] = true
-		}
-		for _, l := range plan.Shards {
-			if l.Stream != s.name {
-				continue
-			}
-			before := len(s.records)
-			s.records = s.filter(func(r record) bool { return r.ShardID != l.Shard || left[r.Value] })
-			if lost := before - len(s.records); lost < l.KnownLost || lost > l.LostAtMost {
-				v.failf("%s/%s has lost %d records, but `cluster recover` announced %d to %d", l.Stream, l.Shard, lost, l.KnownLost, l.LostAtMost)
-			}
+	for _, l := range plan.Shards {
+		if lost := v.dropLost(v.streams[l.Stream], l.Shard); lost < l.KnownLost || lost > l.LostAtMost {
+			v.failf("%s/%s has lost %d records, but `cluster recover` announced %d to %d", l.Stream, l.Shard, lost, l.KnownLost, l.LostAtMost)
 		}
 	}
 }
@@ -214,11 +195,13 @@ func (v *vault) startWithout(forgotten *node, restore func(*node) (string, error
 type losses struct {
 	Silent     []string
 	AcceptLoss int
-	Shards     []struct {
-		Stream, Shard         string
-		WaitsFor              []string
-		KnownLost, LostAtMost int
-	}
+	Shards     []loss
+}
+
+type loss struct {
+	Stream, Shard         string
+	WaitsFor              []string
+	KnownLost, LostAtMost int
 }
 
 // awaitLosses waits until all brokers answer, and each offline shard needs the operator.

@@ -15,7 +15,11 @@ func disks(w *world) {
 		n := pick(w, w.processes())
 		w.note("%s", n.name)
 		w.http.CloseIdleConnections()
-		n.Stop(w.t, syscall.SIGTERM)
+		if w.intact() {
+			n.Stop(w.t, syscall.SIGTERM)
+		} else {
+			w.kill(n) // a gateway would wait for the reads that retry
+		}
 		w.start()
 	})
 	w.offerOn("kill -9 during puts", 2, anyStream, w.crash)

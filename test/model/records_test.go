@@ -147,6 +147,14 @@ func (w *world) verify(s *stream) {
 	}
 }
 
+// dropLost removes from the model the records that a shard no longer has, and returns their number.
+func (w *world) dropLost(s *stream, shard string) int {
+	reads, _ := w.read(s)
+	before := len(s.records)
+	s.records = s.filter(func(r record) bool { return r.ShardID != shard || slices.Contains(reads, r.Read) })
+	return before - len(s.records)
+}
+
 // subscribe returns the first n values of a shard, or a few more, through the stream's fan-out consumer.
 func (w *world) subscribe(client *kinesis.Client, s *stream, shard string, n int) (got []string, err error) {
 	out, err := client.SubscribeToShard(w.t.Context(), &kinesis.SubscribeToShardInput{

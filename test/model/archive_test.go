@@ -66,7 +66,6 @@ func archive(w *world) {
 		dirs, err := filepath.Glob(filepath.Join(w.archive(), "chunks", "*", fmt.Sprint(w.describe(s).ID), fmt.Sprint(number, ".*")))
 		w.must(err)
 		w.note("%s", shard)
-		w.killAll() // so that no cache has the chunks
 		clear(hidden)
 		for _, dir := range dirs {
 			maps.Copy(hidden, w.objects(dir))
@@ -76,7 +75,9 @@ func archive(w *world) {
 			w.failf("%s has left the disks, but the archive has no chunk of it", shard)
 		}
 		w.lost[s.name] = s.filter(func(r record) bool { return r.ShardID == shard })
-		w.start()
+		for _, n := range w.brokers { // so that no cache has the chunks, and no log after a crash
+			w.restart(n)
+		}
 	})
 	putBack := func() {
 		w.killAll() // running brokers would notice within a minute

@@ -52,7 +52,7 @@ func backups(w *world) {
 		}
 	})
 	w.offer("mistake: restore all brokers but one", 2, func() bool { return restorable() && w.isCluster() }, func() {
-		v.restore(v.newest(), pick(w, w.brokers))
+		v.restore(v.newest(), pick(w, w.brokers[1:])) // without the first broker, no other one starts
 	})
 	w.offer("restore for a drill", 2, func() bool { return restorable() && v.drill == nil }, func() {
 		v.drill = newSite(w, "drill", false)

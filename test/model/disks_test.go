@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 )
 
 // disks restarts and kills processes, loses their disks, and starts them from old copies.
@@ -14,13 +13,12 @@ func disks(w *world) {
 	w.offer("restart a process", 1, always, func() {
 		n := pick(w, w.processes())
 		w.note("%s", n.name)
-		w.http.CloseIdleConnections()
-		if w.intact() {
-			n.Stop(w.t, syscall.SIGTERM)
+		if n == w.gateway && !w.intact() {
+			w.kill(n) // it would wait for the reads that it retries
+			w.start()
 		} else {
-			w.kill(n) // a gateway would wait for the reads that retry
+			w.restart(n)
 		}
-		w.start()
 	})
 	w.offerOn("kill -9 during puts", 2, anyStream, w.crash)
 	w.offer("lose one disk", 1, w.isCluster, func() {

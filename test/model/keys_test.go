@@ -131,7 +131,7 @@ func keys(w *world) {
 						return err
 					})
 				}
-				if q := w.queues[s.name]; q != nil && !k.listsAllowReads(s) {
+				if q := w.queues[s.name]; q != nil && (!may || !k.listsAllowReads(s)) { // an Allow does not cover a queue
 					expect(false, "ReceiveQueueRecords", func() error {
 						_, err := client.ReceiveQueueRecords(ctx, &kinesis.ReceiveQueueRecordsInput{QueueARN: &q.arn, WaitTimeSeconds: new(int32(1))})
 						return err

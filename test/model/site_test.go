@@ -130,6 +130,12 @@ func (s *site) start() {
 	s.settle()
 }
 
+func (s *site) restart(n *node) {
+	s.http.CloseIdleConnections()
+	n.Stop(s.w.t, syscall.SIGTERM)
+	s.start()
+}
+
 // kill sends SIGKILL to the processes at the same moment.
 func (s *site) kill(nodes ...*node) {
 	for _, n := range nodes {
@@ -176,8 +182,8 @@ func (st status) warnsOf(word string) bool {
 	return !st.Healthy && strings.Contains(fmt.Sprint(st.Findings), word)
 }
 
-// settle waits until each broker has all records and all metadata. It accepts other findings, because
-// mistakes and slow machines cause some.
+// settle waits until each broker has all records, all metadata and a vote. It accepts other findings,
+// because mistakes and slow machines cause some.
 func (s *site) settle() {
 	s.w.t.Helper()
 	s.w.await(func() error {
@@ -185,7 +191,7 @@ func (s *site) settle() {
 			s.w.must(n.Err())
 		}
 		st, err := s.status()
-		settled := len(st.Nodes) == len(s.brokers) && st.Shards == status{}.Shards
+		settled := len(st.Nodes) == len(s.brokers) && st.Shards == status{}.Shards && !st.warnsOf("voter")
 		for _, n := range st.Nodes {
 			settled = settled && n.Reachable && n.State == "live" && n.AppliedIndex >= st.MetadataIndex
 		}

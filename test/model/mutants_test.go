@@ -1,0 +1,89 @@
+package model
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+
+	"shardstream/test/mutants"
+)
+
+// defects are variants of the product that each lack one protection. The model must find each of them.
+var defects = []struct {
+	mutants.Mutant
+	seed    uint64
+	failure string // a regular expression
+}{
+	{mutants.Mutant{Name: "empty-list-grants-all", Rule: "a key's list without a value allows nothing", Edits: []mutants.Edit{
+		{"internal/yamlfile/yamlfile.go", "if *into = nil; n.IsZero() {", `if *into = nil; n.IsZero() || n.Tag == "!!null" {`},
+	}}, 2, `allowed is true.* \[\]`},
+	{mutants.Mutant{Name: "put-star-stores-policies", Rule: "a partial pattern does not grant the change of a policy", Edits: []mutants.Edit{
+		{"gateway/policy/match.go", "\tif IsPolicyChange(action) {", "\tif false {"},
+	}}, 4, `allowed is true`},
+	{mutants.Mutant{Name: "deny-misses-consumers", Rule: "a stream's Deny covers its consumers and queues", Edits: []mutants.Edit{
+		{"gateway/operation/authorize.go", `inherited != "" && c.policies`, "false && c.policies"},
+	}}, 2, `(SubscribeToShard|ReceiveQueueRecords) .*allowed is true.*Deny`},
+	{mutants.Mutant{Name: "passing-shards-are-offline", Rule: "lag and rewind need no leader for a closed and empty shard", Edits: []mutants.Edit{
+		{"lag/calls.go", "if metadata.IsClosedEmpty(shard) {", "if false {"},
+	}}, 8, `unreadable`},
+	{mutants.Mutant{Name: "restore-takes-the-drill", Rule: "a restore does not choose between clusters that have diverged", Edits: []mutants.Edit{
+		{"backup/catalog.go", "heads := all.heads(); len(heads) > 1 {", "heads := all.heads(); false {"},
+	}}, 3, `is read at \[\]|want \[`},
+	{mutants.Mutant{Name: "channel-replaces-objects", Rule: "a channel never replaces an object that has other records", Edits: []mutants.Edit{
+		{"channel/objects/bucket.go", "\t\treturn errTaken\n\t} else if", "\t\treturn upload.Commit(true)\n\t} else if"},
+	}}, 18, `has lost it`},
+	{mutants.Mutant{Name: "recover-forgets-the-restore", Rule: "`cluster recover` counts the records that a restore has promised", Edits: []mutants.Edit{
+		{"internal/health/recovery.go", "return r.GetStart(), restored &&", "return 0 * r.GetStart(), restored &&"},
+	}}, 5, `announced`},
+	{mutants.Mutant{Name: "backup-needs-lost-chunks", Rule: "a backup does not need the archive for records that its location has", Edits: []mutants.Edit{
+		{"backup/history.go", "\t\t\tcase errors.Is(err, ErrGone), errors.Is(err, ErrUnreadable):", "\t\t\tcase errors.Is(err, ErrGone):"},
+		{"backup/history.go", "\tcase tip.To == shard.FinalOffset &&", "\tcase true:\n\t\terr = read(ctx)\n\tcase tip.To == shard.FinalOffset &&"},
+	}}, 10, `back up: .*chunk`},
+}
+
+// TestMutants checks that the model finds each defect. Unless SHARDSTREAM_LONG is set, it only checks
+// that the edits still apply to the code.
+func TestMutants(t *testing.T) {
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, d := range defects {
+		t.Run(d.Name, func(t *testing.T) {
+			dir := t.TempDir()
+			overlay, err := d.Overlay(root, dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if os.Getenv("SHARDSTREAM_LONG") == "" {
+				return
+			}
+			t.Parallel()
+			mutant := filepath.Join(dir, "shardstream")
+			if out, err := exec.Command("go", "build", "-overlay", overlay, "-o", mutant, "shardstream/cmd/shardstream").CombinedOutput(); err != nil {
+				t.Fatalf("the mutant does not compile: %v\n%s", err, out)
+			}
+			// After a change of the operations, another seed may be needed. A step of 2 keeps the kind of cluster.
+			for seed, end := d.seed, time.Now().Add(20*time.Minute); time.Now().Before(end); seed += 2 {
+				cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestModel$")
+				cmd.Env = append(os.Environ(), "SHARDSTREAM_PROGRAM="+mutant, fmt.Sprint("SHARDSTREAM_SEED=", seed), "SHARDSTREAM_PATIENCE=30")
+				out, err := cmd.CombinedOutput()
+				if err == nil {
+					t.Logf("seed %d passes: give this mutant the seed that finds it", seed)
+					continue
+				}
+				failure := regexp.MustCompile(`seed \d+, step \d+, .*`).Find(out)
+				if !regexp.MustCompile(d.failure).Match(failure) {
+					t.Fatalf("the model fails, but not with %q:\n%s", d.failure, out)
+				}
+				t.Logf("%s", failure)
+				return
+			}
+			t.Fatalf("the model passes without this rule: %s", d.Rule)
+		})
+	}
+}

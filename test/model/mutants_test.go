@@ -35,10 +35,10 @@ var defects = []struct {
 	}}, 3, `is read at \[\]|want \[`},
 	{mutants.Mutant{Name: "channel-replaces-objects", Rule: "a channel never replaces an object that has other records", Edits: []mutants.Edit{
 		{"channel/objects/bucket.go", "\t\treturn errTaken\n\t} else if", "\t\treturn upload.Commit(true)\n\t} else if"},
-	}}, 18, `has lost it`},
+	}}, 24, `has lost it`},
 	{mutants.Mutant{Name: "recover-forgets-the-restore", Rule: "`cluster recover` counts the records that a restore has promised", Edits: []mutants.Edit{
 		{"internal/health/recovery.go", "return r.GetStart(), restored &&", "return 0 * r.GetStart(), restored &&"},
-	}}, 5, `announced`},
+	}}, 13, `announced`},
 	{mutants.Mutant{Name: "backup-needs-lost-chunks", Rule: "a backup does not need the archive for records that its location has", Edits: []mutants.Edit{
 		{"backup/history.go", "\t\t\tcase errors.Is(err, ErrGone), errors.Is(err, ErrUnreadable):", "\t\t\tcase errors.Is(err, ErrGone):"},
 		{"backup/history.go", "\tcase tip.To == shard.FinalOffset &&", "\tcase true:\n\t\terr = read(ctx)\n\tcase tip.To == shard.FinalOffset &&"},

@@ -102,6 +102,7 @@ func archive(w *world) {
 		if lost := w.dropLost(s, shard); lost != announced.AcceptLoss {
 			w.failf("%s has lost %d records, but `archive give-up` announced %d", shard, lost, announced.AcceptLoss)
 		}
+		s.givenUp += announced.AcceptLoss
 		w.giveUps++
 	})
 

@@ -157,6 +157,9 @@ func (v *vault) restore(b backup, forgotten *node, flags ...string) {
 	}
 	b.goBack()
 	clear(v.lost)
+	for _, s := range v.streams {
+		s.uncertain = s.givenUp
+	}
 	if forgotten != nil {
 		v.startWithout(forgotten, restore)
 	}

@@ -24,8 +24,7 @@ func disks(w *world) {
 	w.offer("lose one disk", 1, w.isCluster, func() {
 		n := pick(w, w.brokers)
 		w.note("%s", n.name)
-		w.kill(n)
-		w.wipe(n)
+		w.loseDisks(n)
 		w.start()
 	})
 	w.offer("lose two disks, and recover", 1, func() bool { return w.isCluster() && w.straggler == nil }, w.forceMajority)
@@ -86,13 +85,27 @@ func (w *world) crash(s *stream) {
 	w.putKeys(s, keys)
 }
 
+// loseDisks waits until the metadata has all its voters, which takes half a minute after a restore. Then
+// it kills brokers, and deletes their data.
+func (w *world) loseDisks(nodes ...*node) {
+	w.await(func() error {
+		st, err := w.status()
+		if st.warnsOf("voter") {
+			return fmt.Errorf("cluster status: %v", st.Findings)
+		}
+		return err
+	})
+	w.settle()
+	w.kill(nodes...)
+	w.wipe(nodes...)
+}
+
 // forceMajority destroys two disks of a cluster whose replicas are in sync. That must lose nothing.
 func (w *world) forceMajority() {
 	survivor := pick(w, w.brokers)
 	gone := slices.DeleteFunc(slices.Clone(w.brokers), func(n *node) bool { return n == survivor })
 	w.note("%s is left", survivor.name)
-	w.kill(gone...)
-	w.wipe(gone...)
+	w.loseDisks(gone...)
 	w.returns++
 	recovery := []string{"cluster", "recover", "--gone", gone[0].name, "--gone", gone[1].name}
 	w.await(func() error { // the survivor may still believe in the raft leader

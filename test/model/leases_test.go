@@ -64,7 +64,7 @@ func leases(w *world) {
 	})
 	w.promise("an application's lag is its number of records after the checkpoints", func() {
 		for _, s := range w.where(has) {
-			w.awaitLag(apps[s.name].table, len(s.except(apps[s.name].done)))
+			w.awaitLag(s, apps[s.name].table, apps[s.name].done)
 		}
 	})
 }

@@ -43,7 +43,7 @@ func queues(w *world) {
 	})
 	w.promise("a queue's lag is its number of unacknowledged records", func() {
 		for _, s := range w.where(has) {
-			w.awaitLag(w.queues[s.name].name, len(s.except(w.queues[s.name].done)))
+			w.awaitLag(s, w.queues[s.name].name, w.queues[s.name].done)
 		}
 	})
 }
@@ -91,7 +91,8 @@ func (w *world) work(s *stream, left int) {
 }
 
 // awaitLag waits until `consumers describe` shows a consumer's true lag.
-func (w *world) awaitLag(name string, want int) {
+func (w *world) awaitLag(s *stream, name string, done set) {
+	want := len(s.except(done))
 	w.await(func() error {
 		var answer struct {
 			Consumers []struct {
@@ -104,7 +105,7 @@ func (w *world) awaitLag(name string, want int) {
 		}
 		if c := answer.Consumers[0]; c.Lag == nil {
 			return fmt.Errorf("the lag of %s is unknown: %s", name, c.Problem)
-		} else if c.Lag.Records != want {
+		} else if c.Lag.Records < want || c.Lag.Records > want+s.uncertain {
 			return fmt.Errorf("the lag of %s is %d, want %d", name, c.Lag.Records, want)
 		}
 		return nil

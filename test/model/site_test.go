@@ -182,8 +182,8 @@ func (st status) warnsOf(word string) bool {
 	return !st.Healthy && strings.Contains(fmt.Sprint(st.Findings), word)
 }
 
-// settle waits until each broker has all records, all metadata and a vote. It accepts other findings,
-// because mistakes and slow machines cause some.
+// settle waits until each broker has all records and all metadata. It accepts other findings, because
+// mistakes and slow machines cause some.
 func (s *site) settle() {
 	s.w.t.Helper()
 	s.w.await(func() error {
@@ -191,7 +191,7 @@ func (s *site) settle() {
 			s.w.must(n.Err())
 		}
 		st, err := s.status()
-		settled := len(st.Nodes) == len(s.brokers) && st.Shards == status{}.Shards && !st.warnsOf("voter")
+		settled := len(st.Nodes) == len(s.brokers) && st.Shards == status{}.Shards
 		for _, n := range st.Nodes {
 			settled = settled && n.Reachable && n.State == "live" && n.AppliedIndex >= st.MetadataIndex
 		}

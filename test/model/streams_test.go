@@ -23,8 +23,11 @@ type stream struct {
 	closed    bool     // some records are in a closed shard
 	deleted   bool
 	encrypted bool
-	attached  int    // queues and channels, which prevent a deletion
-	consumer  string // the ARN of its fan-out consumer
+	attached  int // queues and channels, which prevent a deletion
+	// givenUp counts the records that the operator has given up in the archive. A restored cluster does not
+	// know whether it has such records, so a lag may count as many as were given up before the restore.
+	givenUp, uncertain int
+	consumer           string // the ARN of its fan-out consumer
 }
 
 func (s *stream) arn() *string { return new("arn:aws:kinesis:us-east-1:000000000000:stream/" + s.name) }

@@ -30,6 +30,13 @@ func disks(w *world) {
 	w.offer("lose two disks, and recover", 1, func() bool { return w.isCluster() && w.straggler == nil }, w.forceMajority)
 
 	age := func() int { return w.returns + w.giveUps } // the operator discards the copy after these events
+	// Producers continue at once, so that the two histories have different records at the same offsets.
+	resume := func() {
+		w.start()
+		for _, s := range w.live() {
+			w.put(s, 8)
+		}
+	}
 	var copied struct {
 		dir    string
 		age    int
@@ -41,7 +48,7 @@ func disks(w *world) {
 		for _, n := range w.brokers {
 			w.copyMissing(n.dir, copied.dir+n.name)
 		}
-		w.start()
+		resume()
 	})
 	w.offer("mistake: start from the old copy", 2, func() bool { return w.intact() && copied.goBack != nil && copied.age == age() }, func() {
 		w.killAll()
@@ -51,7 +58,7 @@ func disks(w *world) {
 		}
 		copied.goBack()
 		w.rollbacks++
-		w.start()
+		resume()
 	})
 }
 

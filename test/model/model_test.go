@@ -31,8 +31,9 @@ var features = []func(*world){
 	disks,
 }
 
-// shortSeeds are the seeds of the short form. An even seed runs `dev`, and an odd seed a cluster.
-var shortSeeds = []uint64{1, 2}
+// shortSeeds has the number of steps for each seed of the short form. Together they draw most operations.
+// An even seed runs `dev`, and an odd seed a cluster.
+var shortSeeds = map[uint64]int{32: 36, 36: 36, 58: 36, 7: 6, 13: 15}
 
 // program is the path of the shardstream program.
 var program = os.Getenv("SHARDSTREAM_PROGRAM")
@@ -49,33 +50,31 @@ func TestMain(m *testing.M) {
 func TestModel(t *testing.T) {
 	var ran tally
 	t.Cleanup(func() { t.Log(ran.String()) })
-	play := func(seed uint64, parallel bool) bool {
-		return t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			if parallel {
-				t.Parallel()
-			}
+	play := func(seed uint64, steps int) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newWorld(t, seed)
 			defer ran.add(w)
-			w.play(proctest.Count(t, "SHARDSTREAM_STEPS", 60))
+			w.play(steps)
 		})
 	}
+	steps := proctest.Count(t, "SHARDSTREAM_STEPS", 60)
+	var players sync.WaitGroup // a world mostly waits, so t.Parallel would run too few
+	defer players.Wait()
 	switch {
 	case os.Getenv("SHARDSTREAM_SEED") != "":
-		play(proctest.Seed(t), false)
+		play(proctest.Seed(t), steps)
 	case os.Getenv("SHARDSTREAM_LONG") != "":
 		end := time.Now().Add(time.Duration(proctest.Count(t, "SHARDSTREAM_MINUTES", 30)) * time.Minute)
-		var players sync.WaitGroup
-		for range proctest.Count(t, "SHARDSTREAM_JOBS", 3) { // a world mostly waits
+		for range proctest.Count(t, "SHARDSTREAM_JOBS", 3) {
 			players.Go(func() {
 				for !t.Failed() && time.Now().Before(end) {
-					play(uint64(rand.Uint32()), false)
+					play(uint64(rand.Uint32()), steps)
 				}
 			})
 		}
-		players.Wait()
 	default:
-		for _, seed := range shortSeeds {
-			play(seed, true)
+		for seed, steps := range shortSeeds {
+			players.Go(func() { play(seed, steps) })
 		}
 	}
 }

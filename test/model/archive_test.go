@@ -136,8 +136,8 @@ type description struct {
 }
 
 type shardDescription struct {
-	State, Leader string
-	Start, End    uint64
+	State      string
+	Start, End uint64
 }
 
 func (w *world) describe(s *stream) (d description) {

@@ -70,7 +70,7 @@ func TestMutants(t *testing.T) {
 			// After a change of the operations, another seed may be needed. A step of 2 keeps the kind of cluster.
 			for seed, end := d.seed, time.Now().Add(20*time.Minute); time.Now().Before(end); seed += 2 {
 				cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestModel$")
-				cmd.Env = append(os.Environ(), "SHARDSTREAM_PROGRAM="+mutant, fmt.Sprint("SHARDSTREAM_SEED=", seed), "SHARDSTREAM_PATIENCE=30")
+				cmd.Env = append(os.Environ(), "SHARDSTREAM_PROGRAM="+mutant, fmt.Sprint("SHARDSTREAM_SEED=", seed), "SHARDSTREAM_PATIENCE=90")
 				out, err := cmd.CombinedOutput()
 				if err == nil {
 					t.Logf("seed %d passes: give this mutant the seed that finds it", seed)

@@ -10,8 +10,9 @@ import (
 // The findings are only notes, because a rolling update waits for a healthy cluster.
 func (x *examiner) backups() {
 	const orForget = "; if the location is no longer used: shardstream backup LOCATION --forget"
+	nowMs := time.Now().Add(-x.v.ClockAhead).UnixMilli() // the metadata's time can be minutes old
 	for _, n := range x.v.Meta.Cluster.GetBackups() {
-		age, limit := metadata.BackupAge(n, x.v.Meta.Cluster.GetNowMs()), n.Outcome.GetMaxAgeMs()
+		age, limit := metadata.BackupAge(n, nowMs), n.Outcome.GetMaxAgeMs()
 		if problem := n.Outcome.GetProblem(); problem != "" {
 			x.find(Note, "repair the cause, and run the backup again"+orForget, "the last backup to %s has failed: %s", n.Location, problem)
 		} else if limit > 0 && age.Milliseconds() > limit {

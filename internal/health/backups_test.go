@@ -19,7 +19,8 @@ func TestBackupFindingsLeaveTheClusterHealthy(t *testing.T) {
 		"cluster drill also backs up to /b":        {Rival: "drill"},
 	} {
 		v := healthtest.ThreeNodes(1)
-		v.Meta.Cluster.Backups = []*pb.BackupNote{{Location: "/b", Outcome: outcome, CompletedMs: v.Meta.Cluster.NowMs - 2*hour}}
+		v.Meta.Cluster.NowMs = time.Now().Add(-2 * time.Hour).UnixMilli() // the backup was the last command
+		v.Meta.Cluster.Backups = []*pb.BackupNote{{Location: "/b", Outcome: outcome, CompletedMs: v.Meta.Cluster.NowMs}}
 		report := health.Examine(v)
 		var got []string
 		for _, f := range report.Findings {

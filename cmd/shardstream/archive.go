@@ -136,6 +136,8 @@ type archiveReport struct {
 	Records   uint64      `json:"acceptLoss"` // the number that --accept-loss must give
 	Unchecked []string    `json:"unchecked"`  // for each shard that could not be checked, why
 	GivenUp   bool        `json:"givenUp"`
+	// GivenUpBefore counts the records that an operator has given up earlier, and that have not expired.
+	GivenUpBefore uint64 `json:"givenUpBefore"`
 }
 
 type lostRange struct {
@@ -175,6 +177,11 @@ func (f *archiveCheckFlags) check(ctx context.Context) (*archiveReport, error) {
 		for _, shard := range s.Shards {
 			if len(shard.GetArchive().GetSpans()) == 0 || s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 				continue
+			}
+			for _, r := range shard.Recoveries {
+				if r.Archived {
+					report.GivenUpBefore += r.End - min(r.End, max(r.Start, shard.Archive.Start))
+				}
 			}
 			err := errors.New("the shard is offline")
 			if node := metadata.LeaderNode(shard); node != "" {
@@ -235,8 +242,13 @@ func (f *archiveCheckFlags) print(w io.Writer, report *archiveReport) error {
 	for _, why := range report.Unchecked {
 		fmt.Fprintln(table, "not checked:", why)
 	}
+	other := ""
+	if report.GivenUpBefore > 0 {
+		fmt.Fprintf(table, "Given up earlier: %s.\n", text.Plural(report.GivenUpBefore, "record"))
+		other = "other "
+	}
 	if len(report.Lost) == 0 && len(report.Unchecked) == 0 {
-		if fmt.Fprintf(table, "The archive has %s, and no record is lost.\n", text.Plural(report.Chunks, "chunk")); !f.Read {
+		if fmt.Fprintf(table, "The archive has %s, and no %srecord is lost.\n", text.Plural(report.Chunks, "chunk"), other); !f.Read {
 			fmt.Fprintln(table, "Add --read to verify their checksums too.")
 		}
 	}

@@ -42,7 +42,7 @@ type backupCmd struct {
 	bucketFlags
 	Broker []string      `default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated (${default})."`
 	Certs  string        `placeholder:"DIR" help:"Your folder from 'shardstream certs issue backup', if the cluster uses TLS."`
-	Keep   time.Duration `env:"-" placeholder:"TIME" help:"After the backup, delete this cluster's backups that are older than this, such as 168h (default: keep all)."`
+	Keep   time.Duration `env:"-" placeholder:"TIME" help:"After the backup, delete this cluster's backups that are older than this, such as 168h; at least 1h (default: keep all)."`
 	Verify bool          `env:"-" help:"Read the whole backup back, and check its checksums."`
 	DryRun bool          `env:"-" help:"Only count what would be copied and deleted."`
 
@@ -194,6 +194,10 @@ func (c *backupCmd) deleteOld(e *env, b bucket.Bucket, r *backupReport) error {
 	for _, id := range c.DropCluster {
 		if id == r.Cluster {
 			return fmt.Errorf("--drop-cluster %s names this cluster: use --keep for its backups", id)
+		}
+		if id == r.Rival && id == r.FromCluster {
+			return fmt.Errorf("--drop-cluster %s: this cluster was restored from that one, which has made backups since and probably still runs. "+
+				"Give this cluster another location, or wait a day after that cluster's last backup", id)
 		}
 		if r.Incomplete() != nil {
 			r.say("kept the backups of cluster %s, because this backup is incomplete", id)

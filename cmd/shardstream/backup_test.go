@@ -45,6 +45,14 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 	says(0, made.Name+"  complete  "+made.Cluster, "restore", dir, "--list", "--long")
 	says(1, "names this cluster", "backup", dir, at, "--dry-run", "--drop-cluster", made.Cluster)
 	says(2, "want a cluster's whole id", "backup", dir, at, "--drop-cluster", "..")
+	says(2, "neither a directory nor s3://", "backup", "s3:/bucket/prefix", at, "--dry-run")
+	says(0, "before the backup's first record", "restore", dir, "--dry-run", "--until", "2001-01-01T00:00:00Z")
+
+	drill := &backupReport{Result: backup.Result{Rival: made.Cluster}}
+	drill.FromCluster = made.Cluster
+	if err := (&backupCmd{DropCluster: []string{made.Cluster}}).deleteOld(&env{ctx: t.Context()}, bucket.Dir(dir), drill); err == nil || drill.DeletedBackups > 0 {
+		t.Fatalf("a drill has deleted %d backups of the running cluster: %v", drill.DeletedBackups, err)
+	}
 
 	writeFile(t, file, "")
 	says(1, "not a directory", "backup", file, at)

@@ -87,6 +87,9 @@ func (c *restoreCmd) Run(e *env) error {
 	if err := k.Summary().Incomplete(); err != nil {
 		e.log.Warn("the restored cluster will lack records; 'restore --list --long' shows the complete backups", "reason", err)
 	}
+	if !until.IsZero() && k.Summary().Records == 0 {
+		e.log.Warn("--until is before the backup's first record, so the streams will be empty")
+	}
 	report := struct {
 		backup.Summary
 		ClusterID string           `json:"clusterId"`

@@ -42,7 +42,7 @@ func Open(ctx context.Context, location, endpoint string) (Bucket, error) {
 	if rest, isS3 := strings.CutPrefix(location, "s3://"); isS3 {
 		return openS3(ctx, rest, endpoint)
 	}
-	if location == "" || strings.Contains(location, "://") {
+	if location == "" || strings.Contains(location, "://") || strings.HasPrefix(location, "s3:") {
 		return nil, fmt.Errorf("%q is neither a directory nor s3://BUCKET/PREFIX", location)
 	}
 	return Dir(location), nil

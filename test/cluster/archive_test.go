@@ -71,7 +71,9 @@ func TestArchiveGiveUp(t *testing.T) {
 	})
 
 	d.run("archive", "give-up", stream, "--accept-loss", "1", "--broker", d.brokers())
-	d.run("archive", "check", "--read", "--broker", d.brokers())
+	if out := d.run("archive", "check", "--read", "--broker", d.brokers()); !strings.Contains(out, "Given up earlier: 1 record") {
+		t.Errorf("the check hides the loss: %s", out)
+	}
 	if out := succeed(t, k.GetRecords, &kinesis.GetRecordsInput{ShardIterator: iterator}); len(out.Records) > 0 || len(out.ChildShards) != 2 {
 		t.Errorf("a reader gets %+v, want the shard's end", out)
 	}

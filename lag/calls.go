@@ -161,6 +161,7 @@ func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*
 
 // probe is a question to a shard's leader, and its answer.
 type probe struct {
+	shard  *pb.Shard
 	query  pb.ProgressQuery
 	answer *pb.ShardProgress
 	nowMs  int64 // 0 if no leader has answered
@@ -170,18 +171,18 @@ type probes map[*pb.Shard]*probe
 
 func (p probes) of(s *pb.Shard) *probe {
 	if p[s] == nil {
-		p[s] = &probe{query: pb.ProgressQuery{Shard: &pb.ShardRef{StreamId: s.StreamId, Shard: s.Number}}}
+		p[s] = &probe{shard: s, query: pb.ProgressQuery{Shard: &pb.ShardRef{StreamId: s.StreamId, Shard: s.Number}}}
 	}
 	return p[s]
 }
 
 // lag returns the lag of a reader whose next record did not arrive before afterMs.
 func (p *probe) lag(r *pb.ReaderProgress, afterMs int64) *Lag {
-	next := max(r.Offset, p.answer.Start)
-	if next >= p.answer.HighWatermark {
+	records := metadata.RecordsIn(p.shard, max(r.Offset, p.answer.Start), p.answer.HighWatermark)
+	if records == 0 {
 		return &Lag{}
 	}
-	return &Lag{p.answer.HighWatermark - next, float64(max(0, p.nowMs-max(r.ArrivalMs, afterMs))) / 1000, r.Estimated}
+	return &Lag{records, float64(max(0, p.nowMs-max(r.ArrivalMs, afterMs))) / 1000, r.Estimated}
 }
 
 // contradicts reports whether the record at a sample's checkpoint arrived in another second than

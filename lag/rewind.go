@@ -132,11 +132,11 @@ func (a *application) plan(oldest, targets probes) (steps []Step) {
 			}
 			switch row := rows[shard.Number]; row.State {
 			case Started, Unread:
-				*step.Before = end - min(end, max(start, row.next))
+				*step.Before = metadata.RecordsIn(shard, max(start, row.next), end)
 			case Unknown:
 				step.Before = nil
 			}
-			step.After, unfinished[shard.Number] = end-next, step.To != shardEnd
+			step.After, unfinished[shard.Number] = metadata.RecordsIn(shard, next, end), step.To != shardEnd
 		} else if !exists || shard.State != pb.ShardState_SHARD_STATE_EXPIRED {
 			continue
 		}

@@ -138,6 +138,18 @@ func GivenUp(sh *pb.Shard, o uint64) (given bool, until uint64) {
 	return false, until
 }
 
+// RecordsIn returns the number of offsets in [from, to) whose records no operator has given up in the archive.
+func RecordsIn(sh *pb.Shard, from, to uint64) (n uint64) {
+	for from < to {
+		given, until := GivenUp(sh, from)
+		if until = min(until, to); !given {
+			n += until - from
+		}
+		from = until
+	}
+	return n
+}
+
 // archiveShards applies the changes that shards' leaders report. A refused item does not fail the command.
 func (d *draft) archiveShards(c *pb.ArchiveShards) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {

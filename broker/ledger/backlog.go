@@ -17,7 +17,7 @@ type Snapshot struct {
 }
 
 type shardSnapshot struct {
-	number uint32
+	meta   *pb.Shard
 	runs   *btree.BTreeG[*run]
 	mark   *pb.Mark
 	known  bool // the shard's end is known
@@ -33,7 +33,7 @@ func (l *Leader) Snapshot() (Snapshot, error) {
 	for _, meta := range l.cfg.Shards {
 		if metadata.IsListed(meta) {
 			h := l.shard(meta.Number)
-			s.shards = append(s.shards, shardSnapshot{h.number, h.runs.Clone(), h.mark, h.served() || metadata.IsClosedEmpty(meta)})
+			s.shards = append(s.shards, shardSnapshot{meta, h.runs.Clone(), h.mark, h.served() || metadata.IsClosedEmpty(meta)})
 		}
 	}
 	return s, nil
@@ -43,7 +43,7 @@ func (l *Leader) Snapshot() (Snapshot, error) {
 func (s Snapshot) Backlog() *pb.Backlog {
 	b := &pb.Backlog{Total: &pb.BacklogFigures{}}
 	for _, h := range s.shards {
-		of := &pb.ShardBacklog{Shard: h.number, Figures: &pb.BacklogFigures{Incomplete: !h.known}}
+		of := &pb.ShardBacklog{Shard: h.meta.Number, Figures: &pb.BacklogFigures{Incomplete: !h.known}}
 		h.runs.Ascend(func(r *run) bool {
 			to, oldest := r.to, &of.OldestOffset
 			switch r.phase {
@@ -52,14 +52,15 @@ func (s Snapshot) Backlog() *pb.Backlog {
 			case dead:
 				oldest = &of.OldestDeadOffset
 			}
-			if r.phase == finished || to <= r.from {
+			records := metadata.RecordsIn(h.meta, r.from, to)
+			if r.phase == finished || records == 0 {
 				return true
 			}
 			if *oldest == nil {
 				*oldest = new(r.from)
 			}
-			*s.figure(of.Figures, r) += to - r.from
-			*s.figure(b.Total, r) += to - r.from
+			*s.figure(of.Figures, r) += records
+			*s.figure(b.Total, r) += records
 			b.HeldBack = b.HeldBack || s.full && r.phase == fresh
 			return true
 		})

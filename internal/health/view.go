@@ -77,8 +77,12 @@ func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, e
 		}
 		errs = append(errs, BrokerError(a, err))
 	}
+	starting := slices.ContainsFunc(errs, func(err error) bool { return strings.Contains(err.Error(), "this broker is starting") })
 	if len(errs) > 1 {
 		errs = []error{fmt.Errorf("none of the %d brokers named by --broker answers: %w", len(errs), errors.Join(errs...))}
+	}
+	if starting {
+		errs = append(errs, errors.New("if that lasts, read the logs. After a restore, all brokers wait until the first by name runs on its restored directory"))
 	}
 	return nil, OneLine(errs...)
 }

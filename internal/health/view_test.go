@@ -1,0 +1,28 @@
+package health_test
+
+import (
+	"net"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"shardstream/internal/health"
+)
+
+func TestLookAdvisesOnBrokersThatNeverStart(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer(grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
+		return status.Error(codes.Unavailable, "this broker is starting")
+	}))
+	go func() { _ = server.Serve(l) }() // ends with Stop
+	defer server.Stop()
+	if _, err := health.Look(t.Context(), nil, []string{l.Addr().String()}); err == nil || !strings.Contains(err.Error(), "After a restore") {
+		t.Error(err)
+	}
+}

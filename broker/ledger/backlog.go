@@ -17,10 +17,10 @@ type Snapshot struct {
 }
 
 type shardSnapshot struct {
-	meta   *pb.Shard
-	runs   *btree.BTreeG[*run]
-	mark   *pb.Mark
-	known  bool // the shard's end is known
+	meta  *pb.Shard
+	runs  *btree.BTreeG[*run]
+	mark  *pb.Mark
+	known bool // the shard's end is known
 }
 
 // Snapshot returns the current state without copying its runs. It fails during the replay, and

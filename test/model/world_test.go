@@ -121,8 +121,8 @@ func (w *world) play(steps int) {
 	w.begin("finish all work")
 	for _, f := range w.endings {
 		f()
+		w.check() // after a repair, only a read shows the outcome of the puts that have failed meanwhile
 	}
-	w.check()
 }
 
 // draw chooses by weight among the possible operations. Each one rolls its own number, so a new

@@ -23,7 +23,7 @@ func HashRanges(plan *pb.ChannelRound) uint64 {
 	return binary.BigEndian.Uint64(h.Sum(nil))
 }
 
-// PlanID tells the round's plan from those that copies of the cluster have made under the same number.
+// PlanID distinguishes the round's plan from those that copies of the cluster have made under the same number.
 func (r Round) PlanID() uint64 { return cmp.Or(r.Plan.GetId(), HashRanges(r.Plan)) }
 
 // Inspect compares the marks of a destination with the channel's last one, and returns the mark for

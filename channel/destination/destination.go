@@ -23,7 +23,7 @@ var ErrRole = errors.New("the gateway does not know the role")
 
 // Set is an immutable set of roles. The zero value has none.
 type Set struct {
-	// Gaps says what the roles file lacks. A role that lacks a value is not in the set.
+	// Gaps lists what the roles file lacks. A role that lacks a value is not in the set.
 	Gaps []error
 
 	roles   map[string]*Role // by ARN

@@ -13,7 +13,7 @@ import (
 // Set is the content of a credentials file. It is immutable.
 type Set struct {
 	Tenants quota.Tenants
-	// Gaps says what the file lacks. A key that lacks a value is disabled.
+	// Gaps lists what the file lacks. A key that lacks a value is disabled.
 	Gaps  []error
 	byKey map[string]*Credential
 

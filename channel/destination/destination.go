@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -48,6 +50,12 @@ type Catalog struct {
 	Credential string
 	TokenURL   string
 	Scope      string
+	// DefaultWarehouse means that requests name no warehouse, so the catalog uses its default.
+	DefaultWarehouse bool
+	// SigningName is the service for which requests are signed with SigV4, such as s3tables or glue. If it
+	// is not empty, Role.Catalog also returns SigningRegion and Keys, which are the role's own.
+	SigningName, SigningRegion string
+	Keys                       aws.CredentialsProvider
 }
 
 // Directory returns a set in which each bucket of each role is a subdirectory of dir.
@@ -103,10 +111,17 @@ func (r *Role) Bucket(name, owner string) (bucket.Store, error) {
 	return r.server.Open(name, owner), nil
 }
 
-// Catalog returns the role's catalog. Its default warehouse is the name of the table's bucket.
+// Catalog returns the role's catalog, with the warehouse to send. If the role leaves the warehouse to
+// channels, that is the name of the table's bucket, or its ARN for S3 Tables.
 func (r *Role) Catalog(t *pb.ChannelTable) Catalog {
 	c := r.catalog
-	c.Warehouse = cmp.Or(c.Warehouse, path.Base(t.BucketArn))
+	switch {
+	case c.Warehouse != "" || c.DefaultWarehouse:
+	case c.SigningName == "s3tables":
+		c.Warehouse = t.BucketArn
+	default:
+		c.Warehouse = path.Base(t.BucketArn)
+	}
 	return c
 }
 

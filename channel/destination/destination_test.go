@@ -34,10 +34,41 @@ func TestMistakesGetOneLineWithoutSecrets(t *testing.T) {
 		{"buckets", `catalog: {url: "http://c", warehouse: ""}, buckets`, "warehouse has no value"},
 		{"team-*", "s3://team", "not a bucket's name"},
 		{"buckets", "catalog: {token: hush}, buckets", "the catalog's URLs"},
+		{"buckets", `catalog: {url: "http://c", warehouse: w, default-warehouse: true}, buckets`, "either warehouse or"},
+		{"buckets", `catalog: {url: "http://c", default-warehouse: ~}, buckets`, "default-warehouse has no value"},
+		{"buckets", `catalog: {url: "http://c", sigv4: true}, buckets`, "the name of a service"},
+		{"buckets", `catalog: {url: "http://c", sigv4-region: eu-west-1}, buckets`, "needs sigv4"},
+		{"buckets", `catalog: {url: "http://c", sigv4: glue, token: hush}, buckets`, "either sigv4"},
+		{`"http://s3", access-key: a, secret-key: hush`, `"file:///d", catalog: {url: "http://c", sigv4: glue}`, "give either access-key"},
 	} {
 		_, err := Parse(t.Context(), []byte(strings.Replace(roles, c[0], c[1], 1)), "")
 		if err == nil || !strings.Contains(err.Error(), c[2]) || strings.Contains(err.Error(), "hush") || strings.Contains(err.Error(), "\n") {
 			t.Errorf("with %q: got %v, want %q", c[1], err, c[2])
+		}
+	}
+}
+
+func TestCatalogSettings(t *testing.T) {
+	const arn = "arn:aws:s3tables:eu-west-1:111122223333:bucket/tables"
+	for members, want := range map[string][3]string{
+		"":                                     {"tables", "", ""},
+		"warehouse: w":                         {"w", "", ""},
+		"default-warehouse: true":              {"", "", ""},
+		"sigv4: s3tables":                      {arn, "s3tables", "eu-west-1"},
+		"sigv4: glue, sigv4-region: us-west-2": {"tables", "glue", "us-west-2"},
+	} {
+		s, err := Parse(t.Context(), []byte(strings.Replace(roles, "buckets", `region: eu-west-1, catalog: {url: "http://c", `+members+"}, buckets", 1)), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := s.roles[lake].Catalog(&pb.ChannelTable{BucketArn: arn})
+		if got := [3]string{c.Warehouse, c.SigningName, c.SigningRegion}; got != want {
+			t.Errorf("%s: got %q, want %q", members, got, want)
+		}
+		if c.SigningName != "" {
+			if keys, err := c.Keys.Retrieve(t.Context()); err != nil || keys.SecretAccessKey != "hush" {
+				t.Errorf("%s: the keys are not the role's: %v", members, err)
+			}
 		}
 	}
 }

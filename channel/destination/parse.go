@@ -28,7 +28,8 @@ import (
 //	    check-owner: true                    # send ExpectedBucketOwner; default: only to aws
 //	    catalog: {url: "https://catalog.example.org", token: ..., warehouse: lake}  # default: none
 //
-// For OAuth2, a catalog has credential, and optionally token-url and scope, in place of token.
+// For OAuth2, a catalog has credential, and optionally token-url and scope, in place of token. For SigV4
+// with the role's keys, it has sigv4, and optionally sigv4-region. default-warehouse: true replaces warehouse.
 type file struct {
 	Roles []entry `yaml:"roles"`
 }
@@ -52,6 +53,10 @@ type catalogEntry struct {
 	Credential string    `yaml:"credential"`
 	TokenURL   string    `yaml:"token-url"`
 	Scope      string    `yaml:"scope"`
+
+	DefaultWarehouse yaml.Node `yaml:"default-warehouse"`
+	SigV4            string    `yaml:"sigv4"`
+	SigV4Region      string    `yaml:"sigv4-region"`
 }
 
 // gap is a mistake that an operator can make by removing something from a valid file.
@@ -103,14 +108,19 @@ func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 
 func (e entry) parse(ctx context.Context) (*Role, error) {
 	c := e.Catalog
-	r := &Role{checkOwner: e.Endpoint == "aws", catalog: Catalog{URL: c.URL, Token: c.Token, Credential: c.Credential, TokenURL: c.TokenURL, Scope: c.Scope}}
-	switch err := cmp.Or(yamlfile.List(e.Buckets, &r.buckets), yamlfile.Value(e.CheckOwner, &r.checkOwner), yamlfile.Value(c.Warehouse, &r.catalog.Warehouse)); {
+	r := &Role{checkOwner: e.Endpoint == "aws", catalog: Catalog{
+		URL: c.URL, Token: c.Token, Credential: c.Credential, TokenURL: c.TokenURL, Scope: c.Scope, SigningName: c.SigV4, SigningRegion: c.SigV4Region,
+	}}
+	switch err := cmp.Or(yamlfile.List(e.Buckets, &r.buckets), yamlfile.Value(e.CheckOwner, &r.checkOwner),
+		yamlfile.Value(c.Warehouse, &r.catalog.Warehouse), yamlfile.Value(c.DefaultWarehouse, &r.catalog.DefaultWarehouse)); {
 	case err != nil:
 		return nil, err
 	case yamlfile.IsBlank(e.CheckOwner):
 		return nil, gap("check-owner has no value: give true or false, or remove the member")
 	case yamlfile.IsBlank(c.Warehouse) && c.URL != "":
-		return nil, gap("warehouse has no value: give it one, or remove the member to let channels choose")
+		return nil, gap("warehouse has no value: give it one, or remove the member to let channels choose, or give default-warehouse: true")
+	case yamlfile.IsBlank(c.DefaultWarehouse):
+		return nil, gap("default-warehouse has no value: give true or false, or remove the member")
 	}
 	return r, e.connect(ctx, r)
 }
@@ -127,39 +137,69 @@ func (e entry) connect(ctx context.Context, r *Role) (err error) {
 	const (
 		wantEndpoint = "the endpoint must be aws, http://HOST:PORT, https://HOST:PORT or file:///DIR"
 		wantKeys     = "give either access-key and secret-key, or aws-credentials: true"
-		wantCatalog  = "the catalog's URLs must be http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH]"
 	)
 	dir, isDir := strings.CutPrefix(e.Endpoint, "file:///")
-	switch hasKeys, c := e.AccessKey != "", r.catalog; {
+	needsKeys := !isDir || r.catalog.SigningName != ""
+	switch hasKeys := e.AccessKey != ""; {
 	case e.Endpoint == "":
 		return gap(wantEndpoint)
 	case !isDir && e.Endpoint != "aws" && !isServer(e.Endpoint):
 		return errors.New(wantEndpoint)
-	case hasKeys != (e.SecretKey != "") || !isDir && !hasKeys && !e.AWSCredentials:
+	case hasKeys != (e.SecretKey != "") || needsKeys && !hasKeys && !e.AWSCredentials:
 		return gap(wantKeys)
-	case !isDir && hasKeys && e.AWSCredentials:
+	case needsKeys && hasKeys && e.AWSCredentials:
 		return errors.New(wantKeys)
 	case r.buckets == nil:
 		return gap(`list the allowed buckets, or give buckets: ["*"]`)
-	case c != Catalog{} && c.URL == "":
-		return gap(wantCatalog)
-	case c != Catalog{} && !isServer(c.URL) || c.TokenURL != "" && !isServer(c.TokenURL):
-		return errors.New(wantCatalog)
+	}
+	if err := r.catalog.check(); err != nil {
+		return err
 	}
 	for _, pattern := range r.buckets {
 		if !plainName.MatchString(strings.ReplaceAll(pattern, "*", "x")) {
 			return fmt.Errorf("buckets: %q is not a bucket's name, with * for any text", pattern)
 		}
 	}
+	store := bucket.S3Config{Region: e.Region, AccessKey: e.AccessKey, SecretKey: e.SecretKey}
+	if c := &r.catalog; c.SigningName != "" {
+		cfg, err := store.AWS(ctx)
+		if err != nil {
+			return err
+		}
+		c.SigningRegion, c.Keys = cmp.Or(c.SigningRegion, cfg.Region), cfg.Credentials
+	}
 	if isDir {
 		r.server = bucket.Directory(path.Join("/", dir))
 		return nil
 	}
-	if e.Endpoint == "aws" {
-		e.Endpoint = ""
+	if e.Endpoint != "aws" {
+		store.Endpoint = e.Endpoint
 	}
-	r.server, err = bucket.NewS3(ctx, bucket.S3Config{Endpoint: e.Endpoint, Region: e.Region, AccessKey: e.AccessKey, SecretKey: e.SecretKey})
+	r.server, err = bucket.NewS3(ctx, store)
 	return err
+}
+
+// scopePart matches a service or a region in the scope of a signature.
+var scopePart = regexp.MustCompile(`^[a-z0-9-]*$`)
+
+func (c Catalog) check() error {
+	const wantURLs = "the catalog's URLs must be http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH]"
+	switch {
+	case c == Catalog{}:
+	case c.URL == "":
+		return gap(wantURLs)
+	case !isServer(c.URL) || c.TokenURL != "" && !isServer(c.TokenURL):
+		return errors.New(wantURLs)
+	case c.DefaultWarehouse && c.Warehouse != "":
+		return errors.New("give either warehouse or default-warehouse")
+	case c.SigningName == "" && c.SigningRegion != "":
+		return gap("sigv4-region needs sigv4, such as s3tables or glue")
+	case c.SigningName != "" && c.Token+c.Credential != "":
+		return errors.New("give either sigv4, or a token or credential")
+	case c.SigningName == "true" || c.SigningName == "false" || !scopePart.MatchString(c.SigningName+c.SigningRegion):
+		return errors.New("sigv4 must be the name of a service, such as s3tables or glue, and sigv4-region that of a region")
+	}
+	return nil
 }
 
 // isServer refuses user information and queries, because they may hold secrets, and errors show URLs.

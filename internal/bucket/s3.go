@@ -75,17 +75,27 @@ func (s s3Server) Open(name, owner string) Store {
 	return b
 }
 
-func newClient(ctx context.Context, c S3Config, maxAttempts int) (*s3.Client, error) {
+// AWS returns the region and the credentials with which the server's requests are signed.
+func (c S3Config) AWS(ctx context.Context) (aws.Config, error) {
 	client := awshttp.NewBuildableClient().WithTimeout(attemptTimeout).WithTransportOptions(func(t *http.Transport) { t.ResponseHeaderTimeout = answerTimeout })
-	options := []func(*config.LoadOptions) error{config.WithRetryMaxAttempts(maxAttempts), config.WithHTTPClient(client), config.WithRegion(c.Region)}
+	options := []func(*config.LoadOptions) error{config.WithHTTPClient(client), config.WithRegion(c.Region)}
 	if c.AccessKey != "" {
 		options = append(options, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(c.AccessKey, c.SecretKey, "")))
 	}
 	cfg, err := config.LoadDefaultConfig(ctx, options...)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the AWS configuration: %w", err)
+		return cfg, fmt.Errorf("cannot read the AWS configuration: %w", err)
 	}
 	cfg.Region = cmp.Or(cfg.Region, "us-east-1") // the SDK needs a region for signing
+	return cfg, nil
+}
+
+func newClient(ctx context.Context, c S3Config, maxAttempts int) (*s3.Client, error) {
+	cfg, err := c.AWS(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cfg.RetryMaxAttempts = maxAttempts
 	return s3.NewFromConfig(cfg, func(o *s3.Options) {
 		if c.Endpoint != "" {
 			o.BaseEndpoint = &c.Endpoint

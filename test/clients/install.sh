@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
-# usage: test/clients/install.sh
+# usage: test/clients/install.sh [NAME...]
 #
 # Installs the client libraries that test/realclients runs, in the versions that
-# their lock files and pom.xml files name. For each component it writes one of two
-# files into .cache/clients:
+# their lock files and pom.xml files name. Without names, it installs all
+# components. For each component it writes one of two files into .cache/clients:
 #   NAME.installed   a checksum of the component's sources; as long as they stay
 #                    the same, the next run skips the component
 #   NAME.missing     why it couldn't be installed; the tests give this as the
 #                    reason when they skip
 set -uo pipefail
 cd "$(dirname "$0")"
+wanted=$*
 state=../../.cache/clients
 mkdir -p $state
 state=$(cd $state && pwd)
@@ -20,6 +21,9 @@ state=$(cd $state && pwd)
 component() {
   local name=$1 programs=$2 sources=$3 sum program
   shift 3
+  if [[ -n $wanted && " $wanted " != *" $name "* ]]; then
+    return
+  fi
   sum=$(find $sources \( -name node_modules -o -name target -o -name bin \) -prune -o -type f -print0 | sort -z | xargs -0 cat | sha256sum)
   if [ "$(cat "$state/$name.installed" 2>/dev/null)" = "$sum" ]; then
     return

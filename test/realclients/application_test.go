@@ -114,9 +114,14 @@ func (a *application) awaitProgress(t *testing.T) {
 
 // checkAll waits until the application has read the closed shards to their end and a record of each
 // open shard. Then it stops the load, waits until as many records are processed as the load has
-// put, and checks that the records match the load's history.
-func (a *application) checkAll(t *testing.T, c *kinesis.Client, stream string, l *history.Load) {
+// put, and checks that the records match the load's history. It writes both counts into the
+// client's row, also after a failure.
+func (a *application) checkAll(t *testing.T, r *row, c *kinesis.Client, stream string, l *history.Load) {
 	t.Helper()
+	defer func() {
+		r.put, _ = l.History.Counts()
+		r.processed = len(a.processed())
+	}()
 	open, closed := listShards(t, c, stream)
 	proctest.Eventually(t, func() error {
 		if err := a.alive(); err != nil {

@@ -59,7 +59,7 @@ func TestKCLFailover(t *testing.T) {
 			l.History.AwaitMore(t, 3*batchSize)
 			proctest.Split(t, k, stream, "shardId-000000000000", "21267647932558653966460912964485513216")
 			proctest.Merge(t, k, stream, "shardId-000000000002", "shardId-000000000003")
-			a.checkAll(t, k, stream, l)
+			a.checkAll(t, r, k, stream, l)
 			h.check(t)
 			if c.components != "vmware" { // vmware takes no endpoint for CloudWatch
 				s.awaitBehindMetric(t)

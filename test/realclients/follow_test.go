@@ -67,7 +67,7 @@ func TestFollowers(t *testing.T) {
 			if f.cannot != "" {
 				r.unavailable(t, f.cannot)
 			}
-			follow(t, f)
+			follow(t, r, f)
 		})
 	}
 }
@@ -75,7 +75,7 @@ func TestFollowers(t *testing.T) {
 // retrievals maps each retrieval mode to its name in the compatibility table.
 var retrievals = map[string]string{"polling": "polling", "fanout": "enhanced fan-out"}
 
-func follow(t *testing.T, f follower) {
+func follow(t *testing.T, r *row, f follower) {
 	s := startServer(t)
 	const stream = "followed"
 	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+s.endpoint, "STREAM="+stream, "RETRIEVAL="+f.retrieval, "APPLICATION=application", "WORKER=w1")
@@ -97,7 +97,7 @@ func follow(t *testing.T, f follower) {
 	proctest.Split(t, c, stream, "shardId-000000000000", "42535295865117307932921825928971026432")
 	proctest.Merge(t, c, stream, "shardId-000000000001", "shardId-000000000002")
 	began := time.Now()
-	a.checkAll(t, c, stream, l)
+	a.checkAll(t, r, c, stream, l)
 	took := time.Since(began)
 	p.finish(t)
 	t.Logf("%d records put, processed %d times; all done %s after the merge", len(l.History.Acknowledgements()), a.deliveries, took)

@@ -26,12 +26,12 @@ func TestKCL(t *testing.T) {
 				retrievals[c.retrieval]+": 3 workers, 8 shards, splits, merges and a kill -9 of one worker while records are put; every record processed, closed shards read to their end")
 			r.needs(t, c.module)
 			r.version = jarVersion(t, c.module, "amazon-kinesis-client")
-			runKCL(t, c.module, c.retrieval)
+			runKCL(t, r, c.module, c.retrieval)
 		})
 	}
 }
 
-func runKCL(t *testing.T, module, retrieval string) {
+func runKCL(t *testing.T, r *row, module, retrieval string) {
 	s := startServer(t)
 	c := s.client(t)
 	const stream = "kcl"
@@ -62,7 +62,7 @@ func runKCL(t *testing.T, module, retrieval string) {
 
 	open, closed := listShards(t, c, stream)
 	began = time.Now()
-	a.checkAll(t, c, stream, l)
+	a.checkAll(t, r, c, stream, l)
 	t.Logf("%d closed shards were read to their end, and all records processed, %s after the last split", len(closed), time.Since(began))
 	proctest.Eventually(t, func() error {
 		owner, checkpoint := a.leases(t, s)

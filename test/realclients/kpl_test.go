@@ -75,10 +75,13 @@ func runKPL(t *testing.T, r *row, auto bool, kcl, retrieval string) {
 		read.SequenceNumber = number
 		got[read.Value] = read
 	}
+	r.put = len(put)
 	for _, want := range put {
 		if got[want.Value] != want {
 			t.Errorf("%s was put as %v and read as %v", want.Value, want, got[want.Value])
+			continue
 		}
+		r.processed++
 	}
 	t.Logf("%d user records in %d records of the stream", count, len(packed))
 }

@@ -6,7 +6,8 @@
 // The tests are skipped unless SHARDSTREAM_CLIENTS is set. `make test-clients` installs the
 // libraries and sets the variable. A test whose library couldn't be installed is skipped and prints
 // the reason. At the end the run prints a table with one row for each client: its version, what was
-// tested, and the result. A row says "works" only if the client passed its test in this run.
+// tested, the records put and processed, and the result. A row says "works" only if the client
+// passed its test in this run.
 package realclients
 
 import (

@@ -12,6 +12,7 @@ import (
 type migration struct {
 	*server
 	*application
+	row     *row
 	load    *history.Load
 	history leaseHistory
 }
@@ -24,7 +25,7 @@ func startMigration(t *testing.T, exercised string, components ...string) *migra
 	r.version = jarVersion(t, "kcl3", "amazon-kinesis-client")
 	s := startServer(t)
 	proctest.CreateStream(t, s.client(t), "kcl", 8)
-	return &migration{s, newApplication(), startLoad(t, s.client(t), "kcl"), leaseHistory{calls: map[string][]leaseCall{}}}
+	return &migration{s, newApplication(), r, startLoad(t, s.client(t), "kcl"), leaseHistory{calls: map[string][]leaseCall{}}}
 }
 
 // deploy starts a worker, and stops the previous worker when both process records.
@@ -58,7 +59,7 @@ func (m *migration) awaitState(t *testing.T, table, attribute, value string) (it
 func (m *migration) check(t *testing.T) {
 	t.Helper()
 	m.awaitProgress(t)
-	m.checkAll(t, m.client(t), "kcl", m.load)
+	m.checkAll(t, m.row, m.client(t), "kcl", m.load)
 	m.history.check(t)
 }
 

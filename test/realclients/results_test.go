@@ -14,6 +14,10 @@ import (
 // row is a row of the compatibility table.
 type row struct {
 	client, version, wire, exercised, result string
+
+	// put counts the acknowledged records, and processed counts the records that the consumer got,
+	// without repeats. Both stay 0 in a test that counts no records.
+	put, processed int
 }
 
 // table collects the rows of the compatibility table.
@@ -85,10 +89,14 @@ func (tb *table) publish() error {
 	})
 	var b strings.Builder
 	fmt.Fprint(&b, "The server verified the signature of every request.\n\n")
-	fmt.Fprintln(&b, "| client | version | protocol | tested | result |")
-	fmt.Fprintln(&b, "| --- | --- | --- | --- | --- |")
+	fmt.Fprintln(&b, "| client | version | protocol | tested | records put | records processed | result |")
+	fmt.Fprintln(&b, "| --- | --- | --- | --- | ---: | ---: | --- |")
 	for _, r := range tb.rows {
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", r.client, r.version, r.wire, r.exercised, r.result)
+		counts := "- | -"
+		if r.put > 0 {
+			counts = fmt.Sprintf("%d | %d", r.put, r.processed)
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s |\n", r.client, r.version, r.wire, r.exercised, counts, r.result)
 	}
 	fmt.Print("\n", b.String(), "\n")
 	return os.WriteFile(repository(".cache", "clients", "compatibility.md"), []byte(b.String()), 0o644)

@@ -136,6 +136,7 @@ func TestGoSDK(t *testing.T) {
 				}
 			}
 		}
+		r.put, r.processed = r.put+want, r.processed+len(got)
 		if len(got) != want {
 			t.Errorf("the subscription got %d records, and %d were put", len(got), want)
 		}

@@ -4154,7 +4154,7 @@ func (x *FactorChange) GetMinInSync() uint32 {
 // Reshard begins SplitShard, MergeShards or UpdateShardCount. It creates the child
 // shards and makes the stream UPDATING. The parents accept records until SealParents.
 // The result's field current is the previous number of open shards. If COUNT asks for
-// that number, nothing changes.
+// the shards that the stream has, nothing changes.
 type Reshard struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
@@ -4173,9 +4173,13 @@ type Reshard struct {
 	DailyLimit uint32          `protobuf:"varint,10,opt,name=daily_limit,json=dailyLimit,proto3" json:"daily_limit,omitempty"` // COUNT: maximum number of changes within 24 hours; 0: no limit
 	// The controller scales an on-demand stream. Other commands can reshard only
 	// provisioned streams.
-	OnDemand      bool         `protobuf:"varint,11,opt,name=on_demand,json=onDemand,proto3" json:"on_demand,omitempty"`
-	Splits        []uint32     `protobuf:"varint,12,rep,packed,name=splits,proto3" json:"splits,omitempty"` // LIST: shards to split in the middle of their ranges
-	Merges        []*ShardPair `protobuf:"bytes,13,rep,name=merges,proto3" json:"merges,omitempty"`         // LIST: no shard occurs twice in splits and merges
+	OnDemand bool         `protobuf:"varint,11,opt,name=on_demand,json=onDemand,proto3" json:"on_demand,omitempty"`
+	Splits   []uint32     `protobuf:"varint,12,rep,packed,name=splits,proto3" json:"splits,omitempty"` // LIST: shards to split in the middle of their ranges
+	Merges   []*ShardPair `protobuf:"bytes,13,rep,name=merges,proto3" json:"merges,omitempty"`         // LIST: no shard occurs twice in splits and merges
+	// COUNT, feature level 11: the open shards get equal hash ranges. Without it, shards are only
+	// halved and merged in pairs. Only the raft leader sets it, because a leader of an older release
+	// would pass it on to brokers that apply it differently.
+	EqualRanges   bool `protobuf:"varint,14,opt,name=equal_ranges,json=equalRanges,proto3" json:"equal_ranges,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4299,6 +4303,13 @@ func (x *Reshard) GetMerges() []*ShardPair {
 		return x.Merges
 	}
 	return nil
+}
+
+func (x *Reshard) GetEqualRanges() bool {
+	if x != nil {
+		return x.EqualRanges
+	}
+	return false
 }
 
 // ShardPair names two shards with adjacent hash ranges.
@@ -6314,7 +6325,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12-\n" +
 	"\x12replication_factor\x18\x04 \x01(\rR\x11replicationFactor\x12\x1e\n" +
-	"\vmin_in_sync\x18\x05 \x01(\rR\tminInSync\"\xec\x03\n" +
+	"\vmin_in_sync\x18\x05 \x01(\rR\tminInSync\"\x8f\x04\n" +
 	"\aReshard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.shardstream.v1.ReshardKindR\x04kind\x12\x14\n" +
@@ -6330,7 +6341,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"dailyLimit\x12\x1b\n" +
 	"\ton_demand\x18\v \x01(\bR\bonDemand\x12\x16\n" +
 	"\x06splits\x18\f \x03(\rR\x06splits\x121\n" +
-	"\x06merges\x18\r \x03(\v2\x19.shardstream.v1.ShardPairR\x06merges\"1\n" +
+	"\x06merges\x18\r \x03(\v2\x19.shardstream.v1.ShardPairR\x06merges\x12!\n" +
+	"\fequal_ranges\x18\x0e \x01(\bR\vequalRanges\"1\n" +
 	"\tShardPair\x12\x10\n" +
 	"\x03low\x18\x01 \x01(\rR\x03low\x12\x12\n" +
 	"\x04high\x18\x02 \x01(\rR\x04high\">\n" +

@@ -313,7 +313,7 @@ func (x WriteItem_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WriteItem_Kind.Descriptor instead.
 func (WriteItem_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{14, 0}
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{15, 0}
 }
 
 type WriteItem_Return int32
@@ -368,7 +368,7 @@ func (x WriteItem_Return) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WriteItem_Return.Descriptor instead.
 func (WriteItem_Return) EnumDescriptor() ([]byte, []int) {
-	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{14, 1}
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{15, 1}
 }
 
 // Item is an item, a key, or the content of a map.
@@ -832,13 +832,16 @@ func (x *KeyPart) GetType() Value_Type {
 }
 
 type Table struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Key       []*KeyPart             `protobuf:"bytes,2,rep,name=key,proto3" json:"key,omitempty"` // the hash key, and then the range key if there is one
-	Indexes   []*TableIndex          `protobuf:"bytes,3,rep,name=indexes,proto3" json:"indexes,omitempty"`
-	Tags      map[string]string      `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Settings  map[string]string      `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // what gateways only show again, such as the billing mode
-	Protected bool                   `protobuf:"varint,6,opt,name=protected,proto3" json:"protected,omitempty"`                                                                        // against deletion
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Key     []*KeyPart             `protobuf:"bytes,2,rep,name=key,proto3" json:"key,omitempty"` // the hash key, and then the range key if there is one
+	Indexes []*TableIndex          `protobuf:"bytes,3,rep,name=indexes,proto3" json:"indexes,omitempty"`
+	Tags    map[string]string      `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// What gateways only show again, such as the billing mode. The key of an index's setting ends with a
+	// slash and the index's name.
+	Settings        map[string]string `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Protected       bool              `protobuf:"varint,6,opt,name=protected,proto3" json:"protected,omitempty"`                                    // against deletion
+	ExpiryAttribute string            `protobuf:"bytes,10,opt,name=expiry_attribute,json=expiryAttribute,proto3" json:"expiry_attribute,omitempty"` // holds the time at which an item expires; empty without time to live
 	// The store sets the fields below.
 	CreatedMs     int64  `protobuf:"varint,7,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	Items         uint64 `protobuf:"varint,8,opt,name=items,proto3" json:"items,omitempty"`
@@ -919,6 +922,13 @@ func (x *Table) GetProtected() bool {
 	return false
 }
 
+func (x *Table) GetExpiryAttribute() string {
+	if x != nil {
+		return x.ExpiryAttribute
+	}
+	return ""
+}
+
 func (x *Table) GetCreatedMs() int64 {
 	if x != nil {
 		return x.CreatedMs
@@ -941,11 +951,14 @@ func (x *Table) GetBytes() uint64 {
 }
 
 type TableIndex struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Key           []*KeyPart             `protobuf:"bytes,2,rep,name=key,proto3" json:"key,omitempty"`
-	All           bool                   `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"` // the index has all attributes; otherwise the keys and included
-	Included      []string               `protobuf:"bytes,4,rep,name=included,proto3" json:"included,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Key      []*KeyPart             `protobuf:"bytes,2,rep,name=key,proto3" json:"key,omitempty"`
+	All      bool                   `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"` // the index has all attributes; otherwise the keys and included
+	Included []string               `protobuf:"bytes,4,rep,name=included,proto3" json:"included,omitempty"`
+	// Only responses have the fields below.
+	Items         uint64 `protobuf:"varint,5,opt,name=items,proto3" json:"items,omitempty"`
+	Bytes         uint64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1006,6 +1019,20 @@ func (x *TableIndex) GetIncluded() []string {
 		return x.Included
 	}
 	return nil
+}
+
+func (x *TableIndex) GetItems() uint64 {
+	if x != nil {
+		return x.Items
+	}
+	return 0
+}
+
+func (x *TableIndex) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
 }
 
 type LeaseRequest struct {
@@ -1209,8 +1236,9 @@ type UpdateTable struct {
 	DeleteIndexes []string               `protobuf:"bytes,3,rep,name=delete_indexes,json=deleteIndexes,proto3" json:"delete_indexes,omitempty"`
 	Tags          map[string]string      `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // to add or replace
 	RemoveTags    []string               `protobuf:"bytes,5,rep,name=remove_tags,json=removeTags,proto3" json:"remove_tags,omitempty"`
-	Settings      map[string]string      `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // to add or replace
+	Settings      map[string]string      `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // to add or replace; an empty value means no setting
 	Protected     *bool                  `protobuf:"varint,7,opt,name=protected,proto3,oneof" json:"protected,omitempty"`
+	TimeToLive    *TimeToLive            `protobuf:"bytes,8,opt,name=time_to_live,json=timeToLive,proto3" json:"time_to_live,omitempty"` // needs feature level 11, because older leaders ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1294,6 +1322,65 @@ func (x *UpdateTable) GetProtected() bool {
 	return false
 }
 
+func (x *UpdateTable) GetTimeToLive() *TimeToLive {
+	if x != nil {
+		return x.TimeToLive
+	}
+	return nil
+}
+
+type TimeToLive struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attribute     string                 `protobuf:"bytes,1,opt,name=attribute,proto3" json:"attribute,omitempty"`
+	Enabled       bool                   `protobuf:"varint,2,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimeToLive) Reset() {
+	*x = TimeToLive{}
+	mi := &file_shardstream_v1_lease_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimeToLive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimeToLive) ProtoMessage() {}
+
+func (x *TimeToLive) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_lease_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimeToLive.ProtoReflect.Descriptor instead.
+func (*TimeToLive) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *TimeToLive) GetAttribute() string {
+	if x != nil {
+		return x.Attribute
+	}
+	return ""
+}
+
+func (x *TimeToLive) GetEnabled() bool {
+	if x != nil {
+		return x.Enabled
+	}
+	return false
+}
+
 type GetItem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Table         string                 `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`
@@ -1305,7 +1392,7 @@ type GetItem struct {
 
 func (x *GetItem) Reset() {
 	*x = GetItem{}
-	mi := &file_shardstream_v1_lease_proto_msgTypes[12]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1404,7 @@ func (x *GetItem) String() string {
 func (*GetItem) ProtoMessage() {}
 
 func (x *GetItem) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_lease_proto_msgTypes[12]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1417,7 @@ func (x *GetItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetItem.ProtoReflect.Descriptor instead.
 func (*GetItem) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetItem) GetTable() string {
@@ -1366,7 +1453,7 @@ type WriteItems struct {
 
 func (x *WriteItems) Reset() {
 	*x = WriteItems{}
-	mi := &file_shardstream_v1_lease_proto_msgTypes[13]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1465,7 @@ func (x *WriteItems) String() string {
 func (*WriteItems) ProtoMessage() {}
 
 func (x *WriteItems) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_lease_proto_msgTypes[13]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1478,7 @@ func (x *WriteItems) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteItems.ProtoReflect.Descriptor instead.
 func (*WriteItems) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WriteItems) GetWrites() []*WriteItem {
@@ -1430,7 +1517,7 @@ type WriteItem struct {
 
 func (x *WriteItem) Reset() {
 	*x = WriteItem{}
-	mi := &file_shardstream_v1_lease_proto_msgTypes[14]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1529,7 @@ func (x *WriteItem) String() string {
 func (*WriteItem) ProtoMessage() {}
 
 func (x *WriteItem) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_lease_proto_msgTypes[14]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1542,7 @@ func (x *WriteItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteItem.ProtoReflect.Descriptor instead.
 func (*WriteItem) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WriteItem) GetKind() WriteItem_Kind {
@@ -1528,7 +1615,7 @@ type SearchItems struct {
 
 func (x *SearchItems) Reset() {
 	*x = SearchItems{}
-	mi := &file_shardstream_v1_lease_proto_msgTypes[15]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1627,7 @@ func (x *SearchItems) String() string {
 func (*SearchItems) ProtoMessage() {}
 
 func (x *SearchItems) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_lease_proto_msgTypes[15]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1640,7 @@ func (x *SearchItems) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchItems.ProtoReflect.Descriptor instead.
 func (*SearchItems) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SearchItems) GetTable() string {
@@ -1659,7 +1746,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_shardstream_v1_lease_proto_msgTypes[16]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1758,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_lease_proto_msgTypes[16]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1771,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LeaseResponse) GetError() ErrorKind {
@@ -1777,7 +1864,7 @@ type LeaseFailure struct {
 
 func (x *LeaseFailure) Reset() {
 	*x = LeaseFailure{}
-	mi := &file_shardstream_v1_lease_proto_msgTypes[17]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +1876,7 @@ func (x *LeaseFailure) String() string {
 func (*LeaseFailure) ProtoMessage() {}
 
 func (x *LeaseFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_lease_proto_msgTypes[17]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +1889,7 @@ func (x *LeaseFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseFailure.ProtoReflect.Descriptor instead.
 func (*LeaseFailure) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LeaseFailure) GetCode() string {
@@ -1843,7 +1930,7 @@ type LeaseEntry struct {
 
 func (x *LeaseEntry) Reset() {
 	*x = LeaseEntry{}
-	mi := &file_shardstream_v1_lease_proto_msgTypes[18]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1855,7 +1942,7 @@ func (x *LeaseEntry) String() string {
 func (*LeaseEntry) ProtoMessage() {}
 
 func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_lease_proto_msgTypes[18]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1868,7 +1955,7 @@ func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseEntry.ProtoReflect.Descriptor instead.
 func (*LeaseEntry) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LeaseEntry) GetChanges() []*LeaseChange {
@@ -1901,7 +1988,7 @@ type LeaseChange struct {
 
 func (x *LeaseChange) Reset() {
 	*x = LeaseChange{}
-	mi := &file_shardstream_v1_lease_proto_msgTypes[19]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2000,7 @@ func (x *LeaseChange) String() string {
 func (*LeaseChange) ProtoMessage() {}
 
 func (x *LeaseChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_lease_proto_msgTypes[19]
+	mi := &file_shardstream_v1_lease_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2013,7 @@ func (x *LeaseChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseChange.ProtoReflect.Descriptor instead.
 func (*LeaseChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LeaseChange) GetTable() *Table {
@@ -2141,14 +2228,16 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\rACTION_DELETE\x10\x04\"M\n" +
 	"\aKeyPart\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
-	"\x04type\x18\x02 \x01(\x0e2\x1a.shardstream.v1.Value.TypeR\x04type\"\xd1\x03\n" +
+	"\x04type\x18\x02 \x01(\x0e2\x1a.shardstream.v1.Value.TypeR\x04type\"\xfc\x03\n" +
 	"\x05Table\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
 	"\x03key\x18\x02 \x03(\v2\x17.shardstream.v1.KeyPartR\x03key\x124\n" +
 	"\aindexes\x18\x03 \x03(\v2\x1a.shardstream.v1.TableIndexR\aindexes\x123\n" +
 	"\x04tags\x18\x04 \x03(\v2\x1f.shardstream.v1.Table.TagsEntryR\x04tags\x12?\n" +
 	"\bsettings\x18\x05 \x03(\v2#.shardstream.v1.Table.SettingsEntryR\bsettings\x12\x1c\n" +
-	"\tprotected\x18\x06 \x01(\bR\tprotected\x12\x1d\n" +
+	"\tprotected\x18\x06 \x01(\bR\tprotected\x12)\n" +
+	"\x10expiry_attribute\x18\n" +
+	" \x01(\tR\x0fexpiryAttribute\x12\x1d\n" +
 	"\n" +
 	"created_ms\x18\a \x01(\x03R\tcreatedMs\x12\x14\n" +
 	"\x05items\x18\b \x01(\x04R\x05items\x12\x14\n" +
@@ -2158,13 +2247,15 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"y\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa5\x01\n" +
 	"\n" +
 	"TableIndex\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
 	"\x03key\x18\x02 \x03(\v2\x17.shardstream.v1.KeyPartR\x03key\x12\x10\n" +
 	"\x03all\x18\x03 \x01(\bR\x03all\x12\x1a\n" +
-	"\bincluded\x18\x04 \x03(\tR\bincluded\"\xcf\x03\n" +
+	"\bincluded\x18\x04 \x03(\tR\bincluded\x12\x14\n" +
+	"\x05items\x18\x05 \x01(\x04R\x05items\x12\x14\n" +
+	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"\xcf\x03\n" +
 	"\fLeaseRequest\x12:\n" +
 	"\fcreate_table\x18\x01 \x01(\v2\x15.shardstream.v1.TableH\x00R\vcreateTable\x12@\n" +
 	"\fupdate_table\x18\x02 \x01(\v2\x1b.shardstream.v1.UpdateTableH\x00R\vupdateTable\x12#\n" +
@@ -2178,7 +2269,7 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\abackups\x18\t \x01(\bR\abackups\x12\x16\n" +
 	"\x06caller\x18\n" +
 	" \x01(\tR\x06callerB\x06\n" +
-	"\x04call\"\xd5\x03\n" +
+	"\x04call\"\x93\x04\n" +
 	"\vUpdateTable\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12A\n" +
 	"\x0ecreate_indexes\x18\x02 \x03(\v2\x1a.shardstream.v1.TableIndexR\rcreateIndexes\x12%\n" +
@@ -2187,7 +2278,9 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\vremove_tags\x18\x05 \x03(\tR\n" +
 	"removeTags\x12E\n" +
 	"\bsettings\x18\x06 \x03(\v2).shardstream.v1.UpdateTable.SettingsEntryR\bsettings\x12!\n" +
-	"\tprotected\x18\a \x01(\bH\x00R\tprotected\x88\x01\x01\x1a7\n" +
+	"\tprotected\x18\a \x01(\bH\x00R\tprotected\x88\x01\x01\x12<\n" +
+	"\ftime_to_live\x18\b \x01(\v2\x1a.shardstream.v1.TimeToLiveR\n" +
+	"timeToLive\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -2195,7 +2288,11 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\f\n" +
 	"\n" +
-	"_protected\"}\n" +
+	"_protected\"D\n" +
+	"\n" +
+	"TimeToLive\x12\x1c\n" +
+	"\tattribute\x18\x01 \x01(\tR\tattribute\x12\x18\n" +
+	"\aenabled\x18\x02 \x01(\bR\aenabled\"}\n" +
 	"\aGetItem\x12\x14\n" +
 	"\x05table\x18\x01 \x01(\tR\x05table\x12&\n" +
 	"\x03key\x18\x02 \x01(\v2\x14.shardstream.v1.ItemR\x03key\x124\n" +
@@ -2296,7 +2393,7 @@ func file_shardstream_v1_lease_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_lease_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_shardstream_v1_lease_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_shardstream_v1_lease_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_shardstream_v1_lease_proto_goTypes = []any{
 	(Value_Type)(0),        // 0: shardstream.v1.Value.Type
 	(Expression_Kind)(0),   // 1: shardstream.v1.Expression.Kind
@@ -2315,19 +2412,20 @@ var file_shardstream_v1_lease_proto_goTypes = []any{
 	(*TableIndex)(nil),     // 14: shardstream.v1.TableIndex
 	(*LeaseRequest)(nil),   // 15: shardstream.v1.LeaseRequest
 	(*UpdateTable)(nil),    // 16: shardstream.v1.UpdateTable
-	(*GetItem)(nil),        // 17: shardstream.v1.GetItem
-	(*WriteItems)(nil),     // 18: shardstream.v1.WriteItems
-	(*WriteItem)(nil),      // 19: shardstream.v1.WriteItem
-	(*SearchItems)(nil),    // 20: shardstream.v1.SearchItems
-	(*LeaseResponse)(nil),  // 21: shardstream.v1.LeaseResponse
-	(*LeaseFailure)(nil),   // 22: shardstream.v1.LeaseFailure
-	(*LeaseEntry)(nil),     // 23: shardstream.v1.LeaseEntry
-	(*LeaseChange)(nil),    // 24: shardstream.v1.LeaseChange
-	nil,                    // 25: shardstream.v1.Table.TagsEntry
-	nil,                    // 26: shardstream.v1.Table.SettingsEntry
-	nil,                    // 27: shardstream.v1.UpdateTable.TagsEntry
-	nil,                    // 28: shardstream.v1.UpdateTable.SettingsEntry
-	(ErrorKind)(0),         // 29: shardstream.v1.ErrorKind
+	(*TimeToLive)(nil),     // 17: shardstream.v1.TimeToLive
+	(*GetItem)(nil),        // 18: shardstream.v1.GetItem
+	(*WriteItems)(nil),     // 19: shardstream.v1.WriteItems
+	(*WriteItem)(nil),      // 20: shardstream.v1.WriteItem
+	(*SearchItems)(nil),    // 21: shardstream.v1.SearchItems
+	(*LeaseResponse)(nil),  // 22: shardstream.v1.LeaseResponse
+	(*LeaseFailure)(nil),   // 23: shardstream.v1.LeaseFailure
+	(*LeaseEntry)(nil),     // 24: shardstream.v1.LeaseEntry
+	(*LeaseChange)(nil),    // 25: shardstream.v1.LeaseChange
+	nil,                    // 26: shardstream.v1.Table.TagsEntry
+	nil,                    // 27: shardstream.v1.Table.SettingsEntry
+	nil,                    // 28: shardstream.v1.UpdateTable.TagsEntry
+	nil,                    // 29: shardstream.v1.UpdateTable.SettingsEntry
+	(ErrorKind)(0),         // 30: shardstream.v1.ErrorKind
 }
 var file_shardstream_v1_lease_proto_depIdxs = []int32{
 	6,  // 0: shardstream.v1.Item.attributes:type_name -> shardstream.v1.Attribute
@@ -2346,43 +2444,44 @@ var file_shardstream_v1_lease_proto_depIdxs = []int32{
 	0,  // 13: shardstream.v1.KeyPart.type:type_name -> shardstream.v1.Value.Type
 	12, // 14: shardstream.v1.Table.key:type_name -> shardstream.v1.KeyPart
 	14, // 15: shardstream.v1.Table.indexes:type_name -> shardstream.v1.TableIndex
-	25, // 16: shardstream.v1.Table.tags:type_name -> shardstream.v1.Table.TagsEntry
-	26, // 17: shardstream.v1.Table.settings:type_name -> shardstream.v1.Table.SettingsEntry
+	26, // 16: shardstream.v1.Table.tags:type_name -> shardstream.v1.Table.TagsEntry
+	27, // 17: shardstream.v1.Table.settings:type_name -> shardstream.v1.Table.SettingsEntry
 	12, // 18: shardstream.v1.TableIndex.key:type_name -> shardstream.v1.KeyPart
 	13, // 19: shardstream.v1.LeaseRequest.create_table:type_name -> shardstream.v1.Table
 	16, // 20: shardstream.v1.LeaseRequest.update_table:type_name -> shardstream.v1.UpdateTable
-	17, // 21: shardstream.v1.LeaseRequest.get:type_name -> shardstream.v1.GetItem
-	18, // 22: shardstream.v1.LeaseRequest.write:type_name -> shardstream.v1.WriteItems
-	20, // 23: shardstream.v1.LeaseRequest.search:type_name -> shardstream.v1.SearchItems
+	18, // 21: shardstream.v1.LeaseRequest.get:type_name -> shardstream.v1.GetItem
+	19, // 22: shardstream.v1.LeaseRequest.write:type_name -> shardstream.v1.WriteItems
+	21, // 23: shardstream.v1.LeaseRequest.search:type_name -> shardstream.v1.SearchItems
 	14, // 24: shardstream.v1.UpdateTable.create_indexes:type_name -> shardstream.v1.TableIndex
-	27, // 25: shardstream.v1.UpdateTable.tags:type_name -> shardstream.v1.UpdateTable.TagsEntry
-	28, // 26: shardstream.v1.UpdateTable.settings:type_name -> shardstream.v1.UpdateTable.SettingsEntry
-	5,  // 27: shardstream.v1.GetItem.key:type_name -> shardstream.v1.Item
-	8,  // 28: shardstream.v1.GetItem.projection:type_name -> shardstream.v1.Path
-	19, // 29: shardstream.v1.WriteItems.writes:type_name -> shardstream.v1.WriteItem
-	3,  // 30: shardstream.v1.WriteItem.kind:type_name -> shardstream.v1.WriteItem.Kind
-	5,  // 31: shardstream.v1.WriteItem.item:type_name -> shardstream.v1.Item
-	10, // 32: shardstream.v1.WriteItem.condition:type_name -> shardstream.v1.Expression
-	11, // 33: shardstream.v1.WriteItem.updates:type_name -> shardstream.v1.ItemUpdate
-	4,  // 34: shardstream.v1.WriteItem.returns:type_name -> shardstream.v1.WriteItem.Return
-	10, // 35: shardstream.v1.SearchItems.key_condition:type_name -> shardstream.v1.Expression
-	10, // 36: shardstream.v1.SearchItems.filter:type_name -> shardstream.v1.Expression
-	8,  // 37: shardstream.v1.SearchItems.projection:type_name -> shardstream.v1.Path
-	5,  // 38: shardstream.v1.SearchItems.after:type_name -> shardstream.v1.Item
-	29, // 39: shardstream.v1.LeaseResponse.error:type_name -> shardstream.v1.ErrorKind
-	22, // 40: shardstream.v1.LeaseResponse.failure:type_name -> shardstream.v1.LeaseFailure
-	13, // 41: shardstream.v1.LeaseResponse.tables:type_name -> shardstream.v1.Table
-	5,  // 42: shardstream.v1.LeaseResponse.last_key:type_name -> shardstream.v1.Item
-	22, // 43: shardstream.v1.LeaseFailure.reasons:type_name -> shardstream.v1.LeaseFailure
-	24, // 44: shardstream.v1.LeaseEntry.changes:type_name -> shardstream.v1.LeaseChange
-	13, // 45: shardstream.v1.LeaseChange.table:type_name -> shardstream.v1.Table
-	13, // 46: shardstream.v1.LeaseChange.put_table:type_name -> shardstream.v1.Table
-	5,  // 47: shardstream.v1.LeaseChange.delete_item:type_name -> shardstream.v1.Item
-	48, // [48:48] is the sub-list for method output_type
-	48, // [48:48] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	28, // 25: shardstream.v1.UpdateTable.tags:type_name -> shardstream.v1.UpdateTable.TagsEntry
+	29, // 26: shardstream.v1.UpdateTable.settings:type_name -> shardstream.v1.UpdateTable.SettingsEntry
+	17, // 27: shardstream.v1.UpdateTable.time_to_live:type_name -> shardstream.v1.TimeToLive
+	5,  // 28: shardstream.v1.GetItem.key:type_name -> shardstream.v1.Item
+	8,  // 29: shardstream.v1.GetItem.projection:type_name -> shardstream.v1.Path
+	20, // 30: shardstream.v1.WriteItems.writes:type_name -> shardstream.v1.WriteItem
+	3,  // 31: shardstream.v1.WriteItem.kind:type_name -> shardstream.v1.WriteItem.Kind
+	5,  // 32: shardstream.v1.WriteItem.item:type_name -> shardstream.v1.Item
+	10, // 33: shardstream.v1.WriteItem.condition:type_name -> shardstream.v1.Expression
+	11, // 34: shardstream.v1.WriteItem.updates:type_name -> shardstream.v1.ItemUpdate
+	4,  // 35: shardstream.v1.WriteItem.returns:type_name -> shardstream.v1.WriteItem.Return
+	10, // 36: shardstream.v1.SearchItems.key_condition:type_name -> shardstream.v1.Expression
+	10, // 37: shardstream.v1.SearchItems.filter:type_name -> shardstream.v1.Expression
+	8,  // 38: shardstream.v1.SearchItems.projection:type_name -> shardstream.v1.Path
+	5,  // 39: shardstream.v1.SearchItems.after:type_name -> shardstream.v1.Item
+	30, // 40: shardstream.v1.LeaseResponse.error:type_name -> shardstream.v1.ErrorKind
+	23, // 41: shardstream.v1.LeaseResponse.failure:type_name -> shardstream.v1.LeaseFailure
+	13, // 42: shardstream.v1.LeaseResponse.tables:type_name -> shardstream.v1.Table
+	5,  // 43: shardstream.v1.LeaseResponse.last_key:type_name -> shardstream.v1.Item
+	23, // 44: shardstream.v1.LeaseFailure.reasons:type_name -> shardstream.v1.LeaseFailure
+	25, // 45: shardstream.v1.LeaseEntry.changes:type_name -> shardstream.v1.LeaseChange
+	13, // 46: shardstream.v1.LeaseChange.table:type_name -> shardstream.v1.Table
+	13, // 47: shardstream.v1.LeaseChange.put_table:type_name -> shardstream.v1.Table
+	5,  // 48: shardstream.v1.LeaseChange.delete_item:type_name -> shardstream.v1.Item
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_lease_proto_init() }
@@ -2402,7 +2501,7 @@ func file_shardstream_v1_lease_proto_init() {
 		(*LeaseRequest_Search)(nil),
 	}
 	file_shardstream_v1_lease_proto_msgTypes[11].OneofWrappers = []any{}
-	file_shardstream_v1_lease_proto_msgTypes[19].OneofWrappers = []any{
+	file_shardstream_v1_lease_proto_msgTypes[20].OneofWrappers = []any{
 		(*LeaseChange_PutTable)(nil),
 		(*LeaseChange_DeleteTable)(nil),
 		(*LeaseChange_PutItem)(nil),
@@ -2416,7 +2515,7 @@ func file_shardstream_v1_lease_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_lease_proto_rawDesc), len(file_shardstream_v1_lease_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

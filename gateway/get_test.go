@@ -293,7 +293,7 @@ func TestAboveHighWatermark(t *testing.T) {
 	}
 }
 
-// TestEndOfShard checks that the last answer of a closed shard has ChildShards and no iterator.
+// TestEndOfShard checks that the last answer of a closed shard has ChildShards, no iterator and no records.
 func TestEndOfShard(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
@@ -308,6 +308,10 @@ func TestEndOfShard(t *testing.T) {
 		t.Fatal(out)
 	}
 	out = e.read(out["NextShardIterator"].(string), nil)
+	if dataOf(t, out) != "1" || out["NextShardIterator"] == nil || out["ChildShards"] != nil {
+		t.Fatal(out)
+	}
+	out = e.read(out["NextShardIterator"].(string), nil)
 	whole := stream.UniformRanges(4)
 	child := func(n uint32, r stream.HashRange, parents ...any) m {
 		return m{
@@ -316,7 +320,7 @@ func TestEndOfShard(t *testing.T) {
 		}
 	}
 	want := []any{child(2, whole[2], "shardId-000000000001"), child(3, whole[3], "shardId-000000000001")}
-	if _, there := out["NextShardIterator"]; there || dataOf(t, out) != "1" || !reflect.DeepEqual(out["ChildShards"], want) {
+	if _, there := out["NextShardIterator"]; there || dataOf(t, out) != "" || !reflect.DeepEqual(out["ChildShards"], want) {
 		t.Fatalf("%v", out)
 	}
 	// The EndingSequenceNumber is a position too.

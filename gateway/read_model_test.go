@@ -230,6 +230,9 @@ func (c *modelConsumer) read(shard string) any {
 		iterator = out["NextShardIterator"]
 		switch {
 		case iterator == nil:
+			if records := out["Records"].([]any); len(records) > 0 {
+				c.t.Errorf("the answer that ends %s has %d records", shard, len(records))
+			}
 			return out["ChildShards"]
 		case over && out["MillisBehindLatest"] == 0.0:
 			return nil

@@ -19,7 +19,8 @@ import (
 // 768 KiB, or one larger record.
 //   - NextShardIterator points after the last returned record. An empty answer
 //     also has a new iterator. At the end of a closed shard, ChildShards
-//     replaces the iterator, possibly in the same answer as the last records.
+//     replaces the iterator. That answer has no records, because Telegraf drops
+//     them and Flink fails on them.
 //   - MillisBehindLatest is 0 at the tip, or 1 while a new leader settles. Otherwise it is the age of
 //     the last returned record.
 //   - A client may reuse an iterator, and may enclose it in double quotes.
@@ -184,7 +185,7 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 		},
 		MillisBehindLatest: MillisBehind(c, run, next, Tip{High: stream.Offset(response.HighWatermark), Arrival: response.LastArrivalMs, Settling: response.Settling}),
 	}
-	if IsAtEnd(t.Shard, next) {
+	if run.Records == 0 && IsAtEnd(t.Shard, next) {
 		answer.ChildShards = ChildShards(t.Stream, t.Shard.Number)
 	}
 	if answer.ChildShards == nil {

@@ -322,9 +322,10 @@ var iteratorRows = []row{
 		for _, token := range []string{before, c.iterator("0", "LATEST")} {
 			c.gives("GetRecords", m{"ShardIterator": token}, m{"Records": list{}, "MillisBehindLatest": 0, "ChildShards": children})
 		}
-		// One answer may have both the last records and the children.
-		c.gives("GetRecords", m{"ShardIterator": c.iterator("0", "TRIM_HORIZON")},
-			m{"Records": list{some{"Data": []byte("x")}}, "MillisBehindLatest": 0, "ChildShards": children})
+		// No answer has both the last records and the children.
+		out := c.read(c.iterator("0", "TRIM_HORIZON"))
+		c.want("last records", m{"Records": list{some{"Data": []byte("x")}}, "MillisBehindLatest": 0, "NextShardIterator": someText}, out)
+		c.gives("GetRecords", m{"ShardIterator": out["NextShardIterator"]}, m{"Records": list{}, "MillisBehindLatest": 0, "ChildShards": children})
 	}},
 	{"5.3 GetRecords/end of shards that were merged", func(c *caller) {
 		c.create(2)
@@ -341,8 +342,9 @@ var iteratorRows = []row{
 		c.split(0)
 		out := c.ok("GetRecords", m{"ShardIterator": c.iterator("0", "TRIM_HORIZON"), "Limit": 1})
 		c.want("first page", m{"Records": list{some{"Data": []byte("1")}}, "NextShardIterator": someText, "MillisBehindLatest": atLeast(1)}, out)
-		c.gives("GetRecords", m{"ShardIterator": out["NextShardIterator"]},
-			m{"Records": list{some{"Data": []byte("2")}}, "MillisBehindLatest": 0, "ChildShards": list{anything, anything}})
+		out = c.read(out["NextShardIterator"].(string))
+		c.want("second page", m{"Records": list{some{"Data": []byte("2")}}, "NextShardIterator": someText, "MillisBehindLatest": 0}, out)
+		c.gives("GetRecords", m{"ShardIterator": out["NextShardIterator"]}, m{"Records": list{}, "MillisBehindLatest": 0, "ChildShards": list{anything, anything}})
 	}},
 	{"5.3 GetRecords/children are readable when they are returned", func(c *caller) {
 		c.create(1)

@@ -31,6 +31,9 @@ type Memory struct {
 	noConditions atomic.Bool // the store has refused a conditional write
 	// Forked is true once the current attempt has met another history of the cluster.
 	Forked atomic.Bool
+	// Lacks has the failures of Check that do not stop the channel. The caller of Check empties it.
+	Lacks  []error
+	testID string
 }
 
 // commit returns errTaken if the key has an object. After errNoConditions, a second upload can succeed.

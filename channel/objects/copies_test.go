@@ -84,12 +84,16 @@ func TestOtherDeadLettersUnderTheSameKey_D10(t *testing.T) {
 	}
 }
 
-// smallS3 is a server with one bucket and without multipart uploads.
+// smallS3 is a server with one bucket. A multipart upload has one part.
 type smallS3 struct {
 	noRead, noList, noMarks, noConditions, ignoresConditions, randomETags bool
 
+	// refuse returns a status other than 0 to refuse a request. For a listing, key is the prefix.
+	refuse func(r *http.Request, key string) int
+
 	mu             sync.Mutex
 	objects, etags map[string]string
+	part           []byte // of the unfinished upload
 	refused        int    // conditional writes
 	rival          string // the content that appears just before the next write
 }
@@ -99,6 +103,23 @@ func (s *smallS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := strings.TrimPrefix(strings.TrimPrefix(r.URL.Path, "/lake"), "/")
+	query := r.URL.Query()
+	if s.refuse != nil {
+		if status := s.refuse(r, key+query.Get("prefix")); status != 0 {
+			w.WriteHeader(status)
+			return
+		}
+	}
+	switch {
+	case query.Has("uploads") && key != "":
+		fmt.Fprint(w, "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
+		return
+	case query.Has("uploadId") && r.Method != http.MethodPost: // a part, or an abort
+		s.part = body
+		return
+	case query.Has("uploadId"):
+		body, r.Method = s.part, http.MethodPut
+	}
 	put, conditional := r.Method == http.MethodPut, r.Header.Get("If-None-Match") != ""
 	if put && s.rival != "" {
 		s.objects[key], s.rival = s.rival, ""
@@ -125,6 +146,7 @@ func (s *smallS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if s.randomETags {
 			s.etags[key] = rand.Text()
 		}
+		fmt.Fprint(w, "<Result/>")
 	case r.Method == http.MethodDelete:
 		delete(s.objects, key)
 	case !exists:
@@ -135,6 +157,11 @@ func (s *smallS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *smallS3) sink(t *testing.T) Sink {
+	sink, _ := s.sinks(t)
+	return sink
+}
+
+func (s *smallS3) sinks(t *testing.T) (Sink, Letters) {
 	s.objects, s.etags = make(map[string]string), make(map[string]string)
 	web := httptest.NewServer(s)
 	t.Cleanup(web.Close)
@@ -144,7 +171,7 @@ func (s *smallS3) sink(t *testing.T) Sink {
 	sink.Bucket.Store = server.Open("lake", "")
 	letters.Bucket = sink.Bucket
 	sink.DeadLetters = letters.Write
-	return sink
+	return sink, letters
 }
 
 func (s *smallS3) contents(prefix string) (all []string) {

@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"slices"
-	"syscall"
 
 	"shardstream/channel"
 	"shardstream/channel/keys"
@@ -94,47 +93,4 @@ func (l Letters) stored(ctx context.Context, key string) (map[letter]bool, error
 		records[d.record()] = true
 	}
 	return records, source.err
-}
-
-// Check returns an error if the bucket can't take dead letters. If the channel has a KMS key, Check
-// writes a test object, because some stores accept the key and ignore it.
-func (l Letters) Check(ctx context.Context) error {
-	c := l.Keys.Channel
-	if err := checkBucket(ctx, l.Bucket, "ErrorOutputPrefix", l.Keys.DeadLetters); err != nil || c.Settings.KmsKeyId == "" {
-		return err
-	}
-	key := c.Settings.DeadLetterPrefix + "encryption-test-" + c.Id
-	if err := l.Bucket.touch(ctx, key, c); err != nil {
-		return definite(err)
-	}
-	head, err := l.Bucket.Head(ctx, key) // not definite: another gateway may have deleted the object
-	_ = l.Bucket.Delete(ctx, key)        // the role need not have this right
-	if err == nil && !head.KMS {
-		return &channel.Fatal{Reason: "the store does not encrypt objects with KMS keys: create the channel without EncryptionConfiguration"}
-	}
-	return err
-}
-
-// checkBucket returns an error unless the bucket can take the keys from keyOf. One key is enough, because
-// all have the same length. member is the request's member that makes the keys.
-func checkBucket(ctx context.Context, b bucket.Store, member string, keyOf func(*pb.ChannelRange) (string, error)) error {
-	if err := b.Check(ctx); err != nil {
-		return definite(err)
-	}
-	key, err := keyOf(&pb.ChannelRange{})
-	if err != nil {
-		return err
-	}
-	if _, err := b.Head(ctx, key); errors.Is(err, syscall.ENAMETOOLONG) {
-		return &channel.Fatal{Reason: "shorten " + member + ": " + err.Error()}
-	}
-	return nil
-}
-
-// definite makes a store's refusal fatal.
-func definite(err error) error {
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-		return &channel.Fatal{Reason: err.Error()}
-	}
-	return err
 }

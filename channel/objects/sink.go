@@ -33,10 +33,6 @@ type Sink struct {
 	DeadLetters channel.DeadLetters
 }
 
-func (s Sink) Check(ctx context.Context) error {
-	return checkBucket(ctx, s.Bucket, "OutputKeyTemplate", s.Keys.Object)
-}
-
 func (s Sink) Deliver(ctx context.Context, round channel.Round) (result channel.Result, err error) {
 	marks, err := s.inspect(ctx, round)
 	if err == nil {

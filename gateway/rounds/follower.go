@@ -104,6 +104,10 @@ func (f *follower) check(ctx context.Context, m *metadata.View, v *metadata.Stre
 		if err = sink.Check(ctx); err == nil {
 			err = letters.Check(ctx)
 		}
+		if lacks := errors.Join(f.store.Lacks...); err == nil && lacks != nil {
+			f.Log.Warn("a new channel can deliver, but its store has refused calls", "channel", c.Name, "error", describe(lacks))
+		}
+		f.store.Lacks = nil
 	}
 	if fatal, ok := errors.AsType[*channel.Fatal](err); ok {
 		return f.fail(ctx, c, fatal)

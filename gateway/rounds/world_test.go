@@ -363,10 +363,6 @@ func (s store) call(ctx context.Context, f func(*world) error) error {
 	})
 }
 
-func (s store) Check(ctx context.Context) error {
-	return s.call(ctx, func(*world) error { return nil })
-}
-
 func (s store) Head(ctx context.Context, key string) (bucket.Head, error) {
 	return bucket.Head{}, s.call(ctx, func(w *world) error {
 		if w.objects[s.name+"/"+key] == nil {

@@ -39,8 +39,13 @@ type Object struct {
 // Open returns the bucket at a location: a directory, or s3://BUCKET/PREFIX. endpoint is the URL of
 // an S3-compatible server; it is empty for AWS.
 func Open(ctx context.Context, location, endpoint string) (Bucket, error) {
+	return S3Config{Endpoint: endpoint, Flags: "--s3-"}.Open(ctx, location)
+}
+
+// Open returns the bucket at a location: a directory, or s3://BUCKET/PREFIX at this server.
+func (c S3Config) Open(ctx context.Context, location string) (Bucket, error) {
 	if rest, isS3 := strings.CutPrefix(location, "s3://"); isS3 {
-		return openS3(ctx, rest, endpoint)
+		return openS3(ctx, rest, c)
 	}
 	if location == "" || strings.Contains(location, "://") || strings.HasPrefix(location, "s3:") {
 		return nil, fmt.Errorf("%q is neither a directory nor s3://BUCKET/PREFIX", location)

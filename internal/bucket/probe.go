@@ -50,7 +50,7 @@ func (b *s3Bucket) probe(ctx context.Context, o Object) error {
 		// A GET would keep this object out of the archive tiers, and so hide that its neighbours are there.
 		head, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.name, Key: &key})
 		if err == nil && head.ArchiveStatus != "" {
-			err = &refusal{http.StatusForbidden, coldCode, "the object is in the tier " + string(head.ArchiveStatus)}
+			err = &refusal{status: http.StatusForbidden, code: coldCode, message: "the object is in the tier " + string(head.ArchiveStatus)}
 		}
 		return b.explain("read", o.Key, err)
 	}

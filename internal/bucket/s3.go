@@ -7,10 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
@@ -19,7 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/smithy-go"
+	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 )
 
@@ -32,43 +30,47 @@ const (
 )
 
 type s3Bucket struct {
-	client       *s3.Client
-	name, prefix string          // prefix is empty or ends with a slash
-	maxGet       int64           // in bytes
-	sums         *checksumChoice // of the server
+	s3Server
+	name, prefix string // prefix is empty or ends with a slash
+	owner        string // the expected account, or empty
+	maxGet       int64  // in bytes
 }
 
-func openS3(ctx context.Context, location, endpoint string) (Bucket, error) {
+func openS3(ctx context.Context, location string, c S3Config) (Bucket, error) {
 	name, prefix, _ := strings.Cut(strings.TrimRight(location, "/")+"/", "/")
 	if name == "" {
 		return nil, errors.New("s3:// needs the name of a bucket")
 	}
-	client, err := newClient(ctx, S3Config{Endpoint: endpoint}, attempts)
+	client, err := newClient(ctx, c, attempts)
 	if err != nil {
 		return nil, err
 	}
-	return &s3Bucket{name: name, prefix: prefix, client: client, maxGet: math.MaxInt64 - 1, sums: new(checksumChoice)}, nil
+	return &s3Bucket{s3Server: s3Server{client, new(checksumChoice), c}, name: name, prefix: prefix, maxGet: math.MaxInt64 - 1}, nil
 }
 
 // S3Config names an S3-compatible server. Empty fields come from AWS's variables and profiles.
 type S3Config struct {
 	Endpoint, Region     string
 	AccessKey, SecretKey string
+	VirtualHosts         bool // the bucket's name goes into the host name of Endpoint, and not into the path
+	// Flags is the prefix of the flags that set these fields, such as --s3-, for errors. It is empty for a role.
+	Flags string
 }
 
 // NewS3 returns a server for callers that have their own backoff. It makes three attempts per request.
 func NewS3(ctx context.Context, c S3Config) (Server, error) {
 	client, err := newClient(ctx, c, 3)
-	return s3Server{client, new(checksumChoice)}, err
+	return s3Server{client, new(checksumChoice), c}, err
 }
 
 type s3Server struct {
 	client *s3.Client
 	sums   *checksumChoice
+	config S3Config
 }
 
 func (s s3Server) Open(name, owner string) Store {
-	b := &s3Bucket{client: s.client, name: name, maxGet: maxStoreGet, sums: s.sums}
+	b := &s3Bucket{s3Server: s, name: name, owner: owner, maxGet: maxStoreGet}
 	if owner != "" {
 		b.client = s3.New(s.client.Options(), s3.WithAPIOptions(smithyhttp.SetHeaderValue("X-Amz-Expected-Bucket-Owner", owner)))
 	}
@@ -100,57 +102,19 @@ func newClient(ctx context.Context, c S3Config, maxAttempts int) (*s3.Client, er
 		if c.Endpoint != "" {
 			o.BaseEndpoint = &c.Endpoint
 		}
-		o.UsePathStyle = o.BaseEndpoint != nil
+		o.UsePathStyle = o.BaseEndpoint != nil && !c.VirtualHosts
+		o.APIOptions = append(o.APIOptions, unsignedEncoding)
 		// Many S3-compatible servers refuse the SDK's checksum trailers. All of them verify Content-MD5.
 		o.RequestChecksumCalculation, o.ResponseChecksumValidation = aws.RequestChecksumCalculationWhenRequired, aws.ResponseChecksumValidationWhenRequired
 	}), nil
 }
 
-// refusal is an error that a server has answered.
-type refusal struct {
-	status        int
-	code, message string
-}
-
-// coldCode is S3's answer to a GET of an object in cold storage.
-const coldCode = "InvalidObjectState"
-
-func (r *refusal) Error() string {
-	if r.code == coldCode {
-		return r.code + ": " + r.message + " (it is in cold storage: thaw it with 'aws s3api restore-object', and check the bucket's lifecycle rules)"
+// unsignedEncoding sets Accept-Encoding after the signature, because Google's front end rewrites that header.
+func unsignedEncoding(stack *middleware.Stack) error {
+	if disable, err := stack.Finalize.Remove("DisableAcceptEncodingGzip"); err == nil {
+		return stack.Finalize.Add(disable, middleware.After)
 	}
-	return r.code + ": " + r.message
-}
-
-func (r *refusal) Is(target error) bool {
-	switch r.status {
-	case http.StatusNotFound:
-		return target == fs.ErrNotExist
-	case http.StatusUnauthorized, http.StatusForbidden:
-		return target == fs.ErrPermission && r.code != "RequestTimeTooSkewed"
-	case http.StatusPreconditionFailed:
-		return target == fs.ErrExist
-	}
-	return false
-}
-
-// explain shortens the SDK's error to one line for an operator.
-func (b *s3Bucket) explain(action, key string, err error) error {
-	if err == nil {
-		return nil
-	}
-	if api, ok := errors.AsType[smithy.APIError](err); ok {
-		r := &refusal{code: api.ErrorCode(), message: api.ErrorMessage()}
-		if answer, ok := errors.AsType[*awshttp.ResponseError](err); ok {
-			r.status = answer.HTTPStatusCode()
-		}
-		err = r
-	} else if _, cause, ok := strings.Cut(err.Error(), "get identity: "); ok { // the SDK has no type for this error
-		err = fmt.Errorf("found no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a profile (%s)", cause)
-	} else if call, ok := errors.AsType[*url.Error](err); ok {
-		err = call.Err
-	}
-	return fmt.Errorf("can't %s s3://%s/%s%s: %w", action, b.name, b.prefix, key, err)
+	return nil
 }
 
 func (b *s3Bucket) Put(ctx context.Context, key string, content []byte) error {

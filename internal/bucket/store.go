@@ -28,8 +28,6 @@ type Server interface {
 // store refuses the caller. Any other error may pass by itself.
 type Store interface {
 	Bucket
-	// Check returns an error unless the bucket exists and the caller may use it.
-	Check(ctx context.Context) error
 	Head(ctx context.Context, key string) (Head, error)
 	// Upload begins an object. ctx applies to all calls of the upload. The caller must call Close.
 	Upload(ctx context.Context, key string, o Options) Upload
@@ -88,8 +86,6 @@ func checkKey(key string) error {
 	}
 	return nil
 }
-
-func (d dirStore) Check(context.Context) error { return makeDir(string(d.Dir)) }
 
 func (d dirStore) Head(_ context.Context, key string) (Head, error) {
 	if err := checkKey(key); err != nil {

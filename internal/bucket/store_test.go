@@ -93,7 +93,7 @@ func TestLakeUploads(t *testing.T) {
 		newS3Server(t, url, "wrong").Open("data", ""):                    fs.ErrPermission,
 		newS3Server(t, url, lake.SecretKey).Open("data", "111111111111"): fs.ErrPermission,
 	} {
-		if err := store.Check(t.Context()); !errors.Is(err, want) {
+		if err := Try(t.Context(), store, Trial{Key: "test", List: true, Get: true, Delete: true, Multipart: true}); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}

@@ -22,12 +22,6 @@ var partBuffers = sync.Pool{New: func() any { return new([PartSize]byte) }}
 // unsignedBody saves the SHA-256 of a body. The signature covers the body's checksum.
 var unsignedBody = s3.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
 
-func (b *s3Bucket) Check(ctx context.Context) error {
-	// Unlike the answer to HEAD, this one has the store's reason for a refusal.
-	_, err := b.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: &b.name, MaxKeys: new(int32(1))})
-	return b.explain("list", "", err)
-}
-
 func (b *s3Bucket) Head(ctx context.Context, key string) (Head, error) {
 	out, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.name, Key: new(b.prefix + key)})
 	if err != nil {
@@ -74,20 +68,26 @@ func (u *s3Upload) Write(p []byte) (written int, _ error) {
 	return written, u.err
 }
 
+func (u *s3Upload) beginParts() error {
+	in := &s3.CreateMultipartUploadInput{
+		Bucket: u.put.Bucket, Key: u.put.Key, Metadata: u.put.Metadata, StorageClass: u.put.StorageClass,
+		ServerSideEncryption: u.put.ServerSideEncryption, SSEKMSKeyId: u.put.SSEKMSKeyId,
+	}
+	if u.sums != onlyMD5 {
+		in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
+	}
+	out, err := u.b.client.CreateMultipartUpload(u.ctx, in)
+	if err == nil {
+		u.id = out.UploadId
+	}
+	return err
+}
+
 func (u *s3Upload) sendPart() error {
 	if u.id == nil {
-		in := &s3.CreateMultipartUploadInput{
-			Bucket: u.put.Bucket, Key: u.put.Key, Metadata: u.put.Metadata, StorageClass: u.put.StorageClass,
-			ServerSideEncryption: u.put.ServerSideEncryption, SSEKMSKeyId: u.put.SSEKMSKeyId,
-		}
-		if u.sums != onlyMD5 {
-			in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
-		}
-		out, err := u.b.client.CreateMultipartUpload(u.ctx, in)
-		if err != nil {
+		if err := u.beginParts(); err != nil {
 			return err
 		}
-		u.id = out.UploadId
 	}
 	part, number := u.buffer[:u.used], new(int32(len(u.parts)+1))
 	md5, crc := u.sums.of(part)

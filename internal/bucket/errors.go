@@ -1,0 +1,146 @@
+package bucket
+
+import (
+	"cmp"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"syscall"
+
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/smithy-go"
+)
+
+// refusal is an error that a server has answered.
+type refusal struct {
+	status        int
+	code, message string
+	region        string // of the bucket, if the answer names it
+}
+
+// coldCode is S3's answer to a GET of an object in cold storage.
+const coldCode = "InvalidObjectState"
+
+func (r *refusal) Error() string { return r.code + ": " + r.message }
+
+func (r *refusal) Is(target error) bool {
+	switch r.status {
+	case http.StatusNotFound:
+		return target == fs.ErrNotExist
+	case http.StatusUnauthorized, http.StatusForbidden:
+		return target == fs.ErrPermission && r.code != "RequestTimeTooSkewed"
+	case http.StatusPreconditionFailed:
+		return target == fs.ErrExist
+	}
+	return false
+}
+
+var (
+	regionCodes = []string{"PermanentRedirect", "MovedPermanently", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException", "InvalidRegion"}
+	// requestCodes refuse what a request asks for. Other answers with the status 400 can be about a damaged body.
+	requestCodes = []string{
+		"InvalidArgument", "InvalidBucketName", "InvalidRequest", "InvalidStorageClass", "KeyTooLongError", "MethodNotAllowed", "NotImplemented",
+		"KMS.DisabledException", "KMS.NotFoundException",
+	}
+)
+
+// Definite reports whether a retry would fail too, until somebody changes a setting, a right or the bucket.
+func Definite(err error) bool {
+	r, answered := errors.AsType[*refusal](err)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENAMETOOLONG) || errors.Is(err, ErrNoKMS) ||
+		answered && (r.status == http.StatusNotImplemented || slices.Contains(regionCodes, r.code) || slices.Contains(requestCodes, r.code))
+}
+
+// explain shortens the SDK's error to one line for an operator, and adds the cure.
+func (b *s3Bucket) explain(action, key string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if api, ok := errors.AsType[smithy.APIError](err); ok {
+		r := &refusal{code: api.ErrorCode(), message: api.ErrorMessage()}
+		if answer, ok := errors.AsType[*awshttp.ResponseError](err); ok {
+			r.status, r.region = answer.HTTPStatusCode(), answer.Response.Header.Get("X-Amz-Bucket-Region")
+		}
+		err = r
+	} else if _, cause, ok := strings.Cut(err.Error(), "get identity: "); ok { // the SDK has no type for this error
+		err = fmt.Errorf("found no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a profile (%s)", cause)
+	} else if call, ok := errors.AsType[*url.Error](err); ok {
+		err = call.Err
+	}
+	if cure := b.cure(action, err); cure != "" {
+		err = fmt.Errorf("%w (%s)", err, cure)
+	}
+	return fmt.Errorf("can't %s s3://%s/%s%s: %w", action, b.name, b.prefix, key, err)
+}
+
+// rights has the right that each action of explain needs.
+var rights = map[string]string{"list": "s3:ListBucket", "find": "s3:GetObject", "read": "s3:GetObject", "write": "s3:PutObject", "delete": "s3:DeleteObject"}
+
+// cure returns what an operator can do about an error, or "".
+func (b *s3Bucket) cure(action string, err error) string {
+	r, answered := errors.AsType[*refusal](err)
+	if !answered {
+		return b.cureConnection(err)
+	}
+	signedFor := b.client.Options().Region
+	switch {
+	case r.code == coldCode:
+		return "it is in cold storage: thaw it with 'aws s3api restore-object', and check the bucket's lifecycle rules"
+	case slices.Contains(regionCodes, r.code) && r.region != signedFor:
+		return fmt.Sprintf("the bucket is not in %s: set %s to %s", signedFor, b.setting("region", "AWS_REGION"), cmp.Or(r.region, "its region"))
+	case slices.Contains(regionCodes, r.code):
+		return "set " + b.setting("endpoint", "") + " to the address of the region " + r.region
+	case r.code == "SecondLevelDomainForbidden" || r.code == "PathStyleDomainForbidden":
+		if b.config.VirtualHosts {
+			return "virtual hosts need a host name in " + b.setting("endpoint", "") + ", and a bucket's name without periods"
+		}
+		return "the store needs the bucket's name in the host name: set " + b.setting("virtual-hosts", "")
+	case r.code == "InvalidAccessKeyId" || r.code == "SignatureDoesNotMatch" || r.code == "ExpiredToken" || r.code == "InvalidToken":
+		return "check " + b.setting("access-key and secret-key", "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the profile") + ", and " + b.setting("endpoint", "")
+	case r.code == "RequestTimeTooSkewed":
+		return "correct the clock of this machine or of the store"
+	case r.code == "NoSuchBucket":
+		return "create the bucket, or check " + b.setting("endpoint", "")
+	case r.code == "InvalidStorageClass":
+		return "choose another --storage-class"
+	case strings.HasSuffix(b.name, "--x-s3"):
+		return "directory buckets of S3 Express are not supported: use a general purpose bucket"
+	case strings.HasPrefix(r.code, "KMS.") || strings.Contains(r.message, "kms:"):
+		return "the KMS key must exist and be enabled, and the credentials need kms:GenerateDataKey and kms:Decrypt for it"
+	case errors.Is(r, fs.ErrPermission) && b.owner != "":
+		return fmt.Sprintf("the credentials need %s there, and account %s must own the bucket: "+
+			"name another owner with --bucket-owner, which is ExpectedBucketOwner in the API", rights[action], b.owner)
+	case errors.Is(r, fs.ErrPermission):
+		return "the credentials need " + rights[action] + " there"
+	}
+	return ""
+}
+
+func (b *s3Bucket) cureConnection(err error) string {
+	_, unresolved := errors.AsType[*net.DNSError](err)
+	call, _ := errors.AsType[*net.OpError](err)
+	switch {
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return "set AWS_CA_BUNDLE to a file with the certificate of the store's authority"
+	case b.config.VirtualHosts && (unresolved || errors.As(err, new(x509.HostnameError))):
+		return "check " + b.setting("endpoint", "") + ", or remove " + b.setting("virtual-hosts", "")
+	case call != nil && call.Op == "dial" || errors.Is(err, http.ErrSchemeMismatch):
+		return "check that the store runs, and " + b.setting("endpoint", "")
+	}
+	return ""
+}
+
+// setting returns how the operator knows a setting: as the member of a role, or as a flag. If there is
+// no such flag, variables names what takes its place.
+func (b *s3Bucket) setting(name, variables string) string {
+	if b.config.Flags == "" {
+		return "the role's " + name
+	}
+	return cmp.Or(variables, b.config.Flags+name)
+}

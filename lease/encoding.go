@@ -104,6 +104,23 @@ func (n names) scalars(data []byte) *pb.Item {
 	return item
 }
 
+// size returns the Size of the named attributes. For the same reason as in scalars, lists, maps and
+// sets count with their encoded length.
+func (n names) size(data []byte) (size int) {
+	for data = n.pick(data); len(data) > 0; {
+		var attribute []byte
+		attribute, data = cutField(data)
+		name, rest := cutField(attribute)
+		value, _ := cutField(rest)
+		if v := new(pb.Value); decodeScalar(value, v) {
+			size += len(name) + valueSize(v)
+		} else {
+			size += len(name) + len(value)
+		}
+	}
+	return size
+}
+
 // hashes is the number of hash values. The top bit is free, so that every key has a successor.
 const hashes = 1 << 31
 

@@ -21,6 +21,10 @@ func itemChange(t *table, r *row) *pb.LeaseChange {
 	return &pb.LeaseChange{Table: t.identity, WrittenMs: r.writtenMs, Change: &pb.LeaseChange_PutItem{PutItem: r.data}}
 }
 
+func deletion(t *table, key *pb.Item) *pb.LeaseChange {
+	return &pb.LeaseChange{Table: t.identity, Change: &pb.LeaseChange_DeleteItem{DeleteItem: key}}
+}
+
 func tokenChange(t *token) *pb.LeaseChange {
 	return &pb.LeaseChange{Digest: t.digest, WrittenMs: t.writtenMs, Change: &pb.LeaseChange_PutToken{PutToken: t.name}}
 }
@@ -80,7 +84,7 @@ func (s *Store) applyItem(change *pb.LeaseChange, item *pb.Item, put bool) error
 	return nil
 }
 
-// Cursor is the progress of a dump. The zero value is the start.
+// Cursor is the progress of a dump or a sweep. The zero value is the start.
 type Cursor struct {
 	token string // the next token is at or after this name
 	table string // the last table whose definition is dumped; "" while tokens are dumped

@@ -35,11 +35,12 @@ func anyChange(t *rapid.T) any {
 	name, key := oneOf(t, "t", "u"), oneOf[any](t, "a", "b", "c", 1, 2)
 	def := definition(name)
 	def.Key[0].Type, def.Indexes = val(key).Type, nil
-	w := put(name, obj{"k": key, "o": oneOf[any](t, "x", "y", "", 1), "n": 1})
+	w := put(name, obj{"k": key, "o": oneOf[any](t, "x", "y", "", 1), "n": 1, "at": oneOf(t, 1, 1000)})
 	return oneOf[any](t, w, def, w, del(name, key), drop(name),
 		transact(oneOf(t, "1", "2", "3"), w, edit("d", nil, act("ADD", "n", 1))),
 		&pb.UpdateTable{Name: name, CreateIndexes: byOwner("n", pb.Value_TYPE_N)},
 		&pb.UpdateTable{Name: name, DeleteIndexes: []string{"n"}},
+		expireBy(name, oneOf(t, true, false)),
 		&pb.UpdateTable{Name: name, Tags: map[string]string{"tag": fmt.Sprint(key)}})
 }
 
@@ -52,6 +53,10 @@ func TestReplayEqualsMemory(t *testing.T) {
 		for range 80 {
 			nowMs += oneOf[int64](t, 0, 1, -1, tokenLifeMs/4)
 			_, changes := s.Execute(request(anyChange(t)), nowMs)
+			if oneOf(t, false, false, true) {
+				expired, _ := s.Expire(nowMs)
+				changes = append(changes, expired...)
+			}
 			ledger = append(ledger, changes)
 			if oneOf(t, false, true) {
 				continue

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/google/btree"
 	"google.golang.org/protobuf/proto"
@@ -20,6 +21,7 @@ type Store struct {
 	used   usage                 // by the tables
 	tokens *btree.BTreeG[*token] // by name
 	byAge  *btree.BTreeG[*token]
+	sweep  Cursor // where Expire continues
 }
 
 // NewStore returns a store without tables.
@@ -58,7 +60,7 @@ func (s *Store) Execute(request *pb.LeaseRequest, nowMs int64) (*pb.LeaseRespons
 			t := s.tables[name]
 			// Whole definitions could exceed the size of a message.
 			out.Tables = append(out.Tables, &pb.Table{
-				Name: name, Key: t.def.Key, CreatedMs: t.def.CreatedMs, Items: uint64(t.used.items), Bytes: uint64(t.size),
+				Name: name, Key: t.def.Key, CreatedMs: t.def.CreatedMs, Items: uint64(t.used.items), Bytes: uint64(t.indexes[0].size),
 			})
 		}
 	case *pb.LeaseRequest_Get:
@@ -71,7 +73,7 @@ func (s *Store) Execute(request *pb.LeaseRequest, nowMs int64) (*pb.LeaseRespons
 		f = malformed("request")
 	}
 	if request.GetBackups() && f.GetCode() == codeNotFound {
-		f = fail("TableNotFoundException", "Table not found: %s", request.GetDescribeTable())
+		f = fail("TableNotFoundException", "Table not found: %s", cmp.Or(request.GetDescribeTable(), request.GetUpdateTable().GetName()))
 	}
 	if f != nil {
 		return &pb.LeaseResponse{Failure: f}, nil
@@ -83,6 +85,10 @@ func notFound() *pb.LeaseFailure { return fail(codeNotFound, "Requested resource
 
 func tableNotFound(name string) *pb.LeaseFailure {
 	return fail(codeNotFound, "Requested resource not found: Table: %s not found", name)
+}
+
+func indexNotFound(index, table string) *pb.LeaseFailure {
+	return fail(codeNotFound, "Requested resource not found: Index %s for table %s", index, table)
 }
 
 func (s *Store) describeTable(name string, out *pb.LeaseResponse) *pb.LeaseFailure {
@@ -120,7 +126,7 @@ func (s *Store) updateTable(u *pb.UpdateTable, out *pb.LeaseResponse) ([]*pb.Lea
 	for _, name := range u.DeleteIndexes {
 		i := find(name)
 		if i < 0 {
-			return nil, fail(codeNotFound, "Requested resource not found: Index %s for table %s", name, u.Name)
+			return nil, indexNotFound(name, u.Name)
 		}
 		def.Indexes = slices.Delete(def.Indexes, i, i+1)
 	}
@@ -132,11 +138,29 @@ func (s *Store) updateTable(u *pb.UpdateTable, out *pb.LeaseResponse) ([]*pb.Lea
 	for _, name := range u.RemoveTags {
 		delete(def.Tags, name)
 	}
+	lacksIndex := func(setting string) bool { return indexOf(setting) != "" && find(indexOf(setting)) < 0 }
+	maps.DeleteFunc(def.Settings, func(key, _ string) bool { return lacksIndex(key) })
 	proto.Merge(def, &pb.Table{Indexes: u.CreateIndexes, Tags: u.Tags, Settings: u.Settings})
+	for _, key := range slices.Sorted(maps.Keys(u.Settings)) {
+		if lacksIndex(key) {
+			return nil, indexNotFound(indexOf(key), u.Name)
+		}
+	}
+	if u.TimeToLive != nil {
+		if f := setTimeToLive(def, u.TimeToLive); f != nil {
+			return nil, f
+		}
+	}
 	if u.Protected != nil {
 		def.Protected = *u.Protected
 	}
 	return s.define(def, out)
+}
+
+// indexOf returns the name of the index that a setting belongs to, or "".
+func indexOf(setting string) string {
+	_, index, _ := strings.Cut(setting, "/")
+	return index
 }
 
 // define stores a new or changed definition if the limits allow it.

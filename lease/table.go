@@ -42,6 +42,18 @@ type index struct {
 	entries  *btree.BTreeG[entry]
 	keyNames names // of the index and of the table
 	shown    names // the attributes that the index has, unless All is set
+	size     int   // the sum of sizeOf
+}
+
+// sizeOf returns the size of a row in the index at position i. r may be nil.
+func (x *index) sizeOf(i int, r *row) int {
+	switch {
+	case r == nil || r.keys[i] == "":
+		return 0
+	case x.All:
+		return r.size
+	}
+	return x.shown.size(r.data)
 }
 
 type table struct {
@@ -49,7 +61,6 @@ type table struct {
 	identity *pb.Table // for LeaseChange.Table
 	indexes  []*index  // the first is the primary index, which has no name
 	used     usage     // includes the definition
-	size     int       // the sum of the items' Size
 }
 
 func definitionCost(def *pb.Table) int64 {
@@ -104,7 +115,10 @@ func (t *table) is(def *pb.Table) bool {
 
 func (t *table) describe() *pb.Table {
 	def := proto.CloneOf(t.def)
-	def.Items, def.Bytes = uint64(t.used.items), uint64(t.size)
+	def.Items, def.Bytes = uint64(t.used.items), uint64(t.indexes[0].size)
+	for i, x := range t.indexes[1:] {
+		def.Indexes[i].Items, def.Indexes[i].Bytes = uint64(x.entries.Len()), uint64(x.size)
+	}
 	return def
 }
 
@@ -132,11 +146,8 @@ func (t *table) find(key string) *row {
 func (t *table) replace(old, next *row) usage {
 	growth := next.usage().minus(old.usage())
 	t.used = t.used.plus(growth)
-	if old != nil {
-		t.size -= old.size
-	}
-	if next != nil {
-		t.size += next.size
+	for i, x := range t.indexes {
+		x.size += x.sizeOf(i, next) - x.sizeOf(i, old)
 	}
 	if old != nil && next != nil && slices.Equal(old.keys, next.keys) {
 		next.keys = old.keys // The trees share these strings.

@@ -66,7 +66,7 @@ func (s *Store) write(c *call, w *pb.WriteItems, nowMs int64, out *pb.LeaseRespo
 		case p.old:
 			continue
 		case nil:
-			changes = append(changes, &pb.LeaseChange{Table: p.table.identity, Change: &pb.LeaseChange_DeleteItem{DeleteItem: p.Item}})
+			changes = append(changes, deletion(p.table, p.Item))
 		default:
 			changes = append(changes, itemChange(p.table, p.next))
 		}

@@ -35,8 +35,9 @@ const (
 	entryOverhead = 256
 )
 
-// idle is the pause of a leader that only waits for calls and commits.
-const idle = time.Hour
+// idle is the pause of a leader that has no calls and commits, and the time between two parts of the
+// sweep for expired items.
+const idle = time.Second
 
 var errThrottled = stream.Errorf(stream.Throttled, "leases", "too many calls wait for the lease store")
 
@@ -62,10 +63,17 @@ type result struct {
 	done     chan<- *pb.LeaseResponse
 }
 
+// clock is a *link.Clock. Both times are in Unix ms.
+type clock interface {
+	ArrivalMs() int64
+	// ClusterMs decides which items have expired, so that one node's wrong clock deletes nothing.
+	ClusterMs() int64
+}
+
 // leader serves the store in one epoch of its ledger.
 type leader struct {
 	wake  func()
-	nowMs func() int64
+	clock clock
 
 	callsMu      sync.Mutex // guards the next four fields, so that a new call does not wait for a Step
 	callers      map[string]*caller
@@ -79,11 +87,12 @@ type leader struct {
 	compaction *lease.Cursor // nil unless a compaction is running
 	dumped     int           // bytes that the last compaction of this leader wrote
 	growth     int           // other bytes in the ledger since that compaction began
+	sweptMs    int64         // when the sweep last paused, by ClusterMs
 }
 
-func newLeader(c ledgerlog.Config, nowMs func() int64) *leader {
+func newLeader(c ledgerlog.Config, clock clock) *leader {
 	return &leader{
-		wake: c.Wake, nowMs: nowMs, callers: map[string]*caller{},
+		wake: c.Wake, clock: clock, callers: map[string]*caller{},
 		log: ledgerlog.NewWriter(c.Log, c.Epoch, c.Wake), store: lease.NewStore(lease.DefaultLimits),
 	}
 }
@@ -170,7 +179,7 @@ func (l *leader) Step() (time.Duration, error) {
 	entry := &pb.LeaseEntry{}
 	compacts := l.compact(entry)
 	results := l.execute(entry)
-	if !compacts && len(results) == 0 {
+	if expired := l.expire(entry); !compacts && !expired && len(results) == 0 {
 		return idle, nil
 	}
 	l.growth += entryOverhead
@@ -199,7 +208,7 @@ func (l *leader) apply(data []byte) bool {
 
 // execute runs the waiting calls that fit an entry.
 func (l *leader) execute(entry *pb.LeaseEntry) (results []result) {
-	began, nowMs := time.Now(), l.nowMs()
+	began, nowMs := time.Now(), l.clock.ArrivalMs()
 	var written, answered int
 	for room := !l.log.HasHole(); room; room = written < entryChanges && answered < entryAnswers && time.Since(began) < entryTime {
 		c := l.next()
@@ -220,6 +229,22 @@ func (l *leader) execute(entry *pb.LeaseEntry) (results []result) {
 	l.endTurn()
 	l.growth += written
 	return results
+}
+
+// expire runs the next part of the sweep if it is due, and reports whether it has added to the entry.
+// The ledger gets ordinary deletions, so a replay needs no clock.
+func (l *leader) expire(entry *pb.LeaseEntry) bool {
+	nowMs := l.clock.ClusterMs()
+	if since := nowMs - l.sweptMs; since >= 0 && since < idle.Milliseconds() || l.log.HasHole() {
+		return false
+	}
+	changes, more := l.store.Expire(nowMs)
+	if !more {
+		l.sweptMs = nowMs
+	}
+	entry.Changes = append(entry.Changes, changes...)
+	l.growth += proto.Size(&pb.LeaseEntry{Changes: changes})
+	return len(changes) > 0
 }
 
 // compact puts the next part of a compaction into an empty entry, and reports whether it did. A

@@ -21,7 +21,13 @@ type rig struct {
 	batches []stream.Batch // nil is a hole
 	pending []func(error)
 	refusal error
+	nowMs   int64
 }
+
+func (r *rig) ClusterMs() int64 { return r.nowMs }
+
+// ArrivalMs is a wrong clock, by which nothing may expire.
+func (r *rig) ArrivalMs() int64 { return r.nowMs + 600_000 }
 
 func (r *rig) Key() stream.ReplicaKey { return stream.ReplicaKey{} }
 func (r *rig) TrimTo(o stream.Offset) { r.start = o }
@@ -51,7 +57,7 @@ func newRig(t *testing.T) *rig {
 }
 
 func (r *rig) failOver() {
-	r.leader = newLeader(ledgerlog.Config{Log: r, Wake: func() {}}, func() int64 { return 1 })
+	r.leader = newLeader(ledgerlog.Config{Log: r, Wake: func() {}}, r)
 }
 
 func (r *rig) step() {
@@ -60,13 +66,17 @@ func (r *rig) step() {
 	}
 }
 
+func (r *rig) commit() {
+	for _, commit := range r.pending {
+		commit(nil)
+	}
+	r.pending = nil
+}
+
 func (r *rig) call(request *pb.LeaseRequest) *pb.LeaseResponse {
 	done := r.submit(r.t.Context(), request)
 	for ; len(done) == 0; r.step() {
-		for _, commit := range r.pending {
-			commit(nil)
-		}
-		r.pending = nil
+		r.commit()
 	}
 	return <-done
 }
@@ -169,6 +179,31 @@ func TestHoleIsTrimmedBeforeACallRuns(t *testing.T) {
 		r.failOver()
 		if got := r.call(scan).Count; got != 3 || r.start != 5 {
 			t.Errorf("%d items, and the ledger starts at %d", got, r.start)
+		}
+	}
+}
+
+func TestItemsExpireByTheClustersTimeWithoutCalls(t *testing.T) {
+	r := newRig(t)
+	r.call(&pb.LeaseRequest{Call: &pb.LeaseRequest_UpdateTable{UpdateTable: &pb.UpdateTable{Name: "app", TimeToLive: &pb.TimeToLive{Attribute: "v", Enabled: true}}}})
+	for i := range 250 {
+		request := put(i, 0)
+		request.GetWrite().Writes[0].Item.Attributes[1].Value = &pb.Value{Type: pb.Value_TYPE_N, Scalar: []byte("60")}
+		r.call(request)
+	}
+	for _, c := range []struct {
+		nowMs int64
+		left  uint32
+	}{{59_000, 250}, {61_000, 0}} {
+		r.nowMs = c.nowMs
+		for range 3 {
+			r.step()
+			r.commit()
+		}
+		r.nowMs = 0 // a replay must not depend on the clock
+		r.failOver()
+		if got := r.call(scan).Count; got != c.left {
+			t.Errorf("%d items at %d ms, want %d", got, c.nowMs, c.left)
 		}
 	}
 }

@@ -22,7 +22,7 @@ type Service struct {
 func New(host *shards.Host, control *link.Control, logger *slog.Logger) *Service {
 	return &Service{ledgerlog.Leaders[*leader]{
 		Host: host, Control: control, Logger: logger, Serves: (*pb.Stream).GetLeaseStore,
-		New: func(_ context.Context, c ledgerlog.Config) *leader { return newLeader(c, control.Clock.ArrivalMs) },
+		New: func(_ context.Context, c ledgerlog.Config) *leader { return newLeader(c, control.Clock) },
 	}}
 }
 

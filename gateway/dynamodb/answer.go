@@ -1,20 +1,18 @@
 package dynamodb
 
 import (
-	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
-	"strings"
 
 	"shardstream/lease"
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// AppendAnswer appends the JSON for a response that has neither an error nor a failure.
-func (r *Request) AppendAnswer(dst []byte, resp *pb.LeaseResponse, region, account string) []byte {
+// AppendAnswer appends the JSON for a response that has neither an error nor a failure. arnPrefix
+// is a table's ARN without the name.
+func (r *Request) AppendAnswer(dst []byte, resp *pb.LeaseResponse, arnPrefix string) []byte {
 	switch call := r.Lease.Call.(type) {
 	case *pb.LeaseRequest_Get:
 		if dst = append(dst, '{'); len(resp.Items) > 0 {
@@ -23,6 +21,8 @@ func (r *Request) AppendAnswer(dst []byte, resp *pb.LeaseResponse, region, accou
 	case *pb.LeaseRequest_Write:
 		if dst = append(dst, '{'); len(resp.Items) > 0 && len(resp.Items[0]) > 0 {
 			dst = appendEncoded(append(dst, `"Attributes":`...), resp.Items[0])
+		} else if r.op == "BatchWriteItem" {
+			dst = append(dst, `"UnprocessedItems":{}`...)
 		}
 	case *pb.LeaseRequest_Search:
 		dst = fmt.Appendf(dst, `{"Count":%d,"ScannedCount":%d`, resp.Count, resp.Scanned)
@@ -33,7 +33,7 @@ func (r *Request) AppendAnswer(dst []byte, resp *pb.LeaseResponse, region, accou
 			dst = appendItem(append(dst, `,"LastEvaluatedKey":`...), resp.LastKey)
 		}
 	default:
-		return appendJSON(dst, r.tableAnswer(resp.Tables, "arn:aws:dynamodb:"+region+":"+account+":table/"))
+		return appendJSON(dst, r.tableAnswer(resp.Tables, arnPrefix))
 	}
 	return append(dst, '}')
 }
@@ -132,87 +132,4 @@ func appendString[T string | []byte](dst []byte, s T) []byte {
 func appendJSON(dst []byte, v any) []byte {
 	b, _ := json.Marshal(v) // strings, finite numbers and their containers always encode
 	return append(dst, b...)
-}
-
-type object = map[string]any
-
-func (r *Request) tableAnswer(tables []*pb.Table, arnPrefix string) object {
-	switch r.op {
-	case "ListTables":
-		names := []string{}
-		for _, t := range tables {
-			if len(names) == r.limit {
-				return object{"TableNames": names, "LastEvaluatedTableName": names[len(names)-1]}
-			}
-			if t.Name > r.after {
-				names = append(names, t.Name)
-			}
-		}
-		return object{"TableNames": names}
-	case "CreateTable", "UpdateTable":
-		return object{"TableDescription": describe(tables[0], arnPrefix, "ACTIVE")}
-	case "DeleteTable":
-		return object{"TableDescription": describe(tables[0], arnPrefix, "DELETING")}
-	case "DescribeTable":
-		return object{"Table": describe(tables[0], arnPrefix, "ACTIVE")}
-	case "DescribeTimeToLive":
-		return object{"TimeToLiveDescription": object{"TimeToLiveStatus": "DISABLED"}}
-	case "UpdateContinuousBackups", "DescribeContinuousBackups":
-		recovery := object{"PointInTimeRecoveryStatus": "DISABLED"}
-		return object{"ContinuousBackupsDescription": object{"ContinuousBackupsStatus": "DISABLED", "PointInTimeRecoveryDescription": recovery}}
-	case "ListTagsOfResource":
-		tags := []tag{}
-		for _, key := range sorted(tables[0].Tags) {
-			tags = append(tags, tag{key, tables[0].Tags[key]})
-		}
-		return object{"Tags": tags}
-	}
-	return object{}
-}
-
-func describe(t *pb.Table, arnPrefix, status string) object {
-	arn, billing := arnPrefix+t.Name, cmp.Or(t.Settings[billingSetting], provisioned)
-	var definitions []definition
-	keySchema := func(key []*pb.KeyPart) (elements []keyElement) {
-		for i, part := range key {
-			elements = append(elements, keyElement{part.Name, []string{"HASH", "RANGE"}[i]})
-			if d := (definition{part.Name, typeNames[part.Type]}); !slices.Contains(definitions, d) {
-				definitions = append(definitions, d)
-			}
-		}
-		return elements
-	}
-	capacity := func(index string) object {
-		read, write, ok := strings.Cut(t.Settings[capacitySetting+index], " ")
-		if !ok || billing == onDemand {
-			read, write = "0", "0"
-		}
-		return object{"ReadCapacityUnits": json.Number(read), "WriteCapacityUnits": json.Number(write), "NumberOfDecreasesToday": 0}
-	}
-	d := object{
-		"TableName": t.Name, "TableArn": arn, "TableStatus": status, "KeySchema": keySchema(t.Key),
-		"CreationDateTime": float64(t.CreatedMs) / 1000, "ItemCount": t.Items, "TableSizeBytes": t.Bytes,
-		"BillingModeSummary": object{"BillingMode": billing}, "ProvisionedThroughput": capacity(""), "DeletionProtectionEnabled": t.Protected,
-	}
-	var indexes []object
-	for _, x := range t.Indexes {
-		projection := object{"ProjectionType": "KEYS_ONLY"}
-		if x.All {
-			projection = object{"ProjectionType": "ALL"}
-		} else if len(x.Included) > 0 {
-			projection = object{"ProjectionType": "INCLUDE", "NonKeyAttributes": x.Included}
-		}
-		indexes = append(indexes, object{
-			"IndexName": x.Name, "IndexArn": arn + "/index/" + x.Name, "IndexStatus": status,
-			"KeySchema": keySchema(x.Key), "Projection": projection, "ProvisionedThroughput": capacity(x.Name),
-		})
-	}
-	if indexes != nil {
-		d["GlobalSecondaryIndexes"] = indexes
-	}
-	if class := t.Settings[classSetting]; class != "" {
-		d["TableClassSummary"] = object{"TableClass": class}
-	}
-	d["AttributeDefinitions"] = definitions
-	return d
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -30,6 +31,8 @@ var parsers = map[string]func(*Request, []byte){
 	"Scan":                      decoded((*Request).scan),
 	"Query":                     decoded((*Request).query),
 	"TransactWriteItems":        decoded((*Request).transact),
+	"BatchWriteItem":            decoded((*Request).batch),
+	"UpdateTimeToLive":          decoded((*Request).updateTimeToLive),
 	"UpdateContinuousBackups":   decoded((*Request).updateBackups),
 	"DescribeContinuousBackups": decoded((*Request).describeTable),
 	"DescribeTimeToLive":        decoded((*Request).describeTable),
@@ -46,14 +49,16 @@ type Request struct {
 	Lease *pb.LeaseRequest
 
 	op          string
+	account     string // of the cluster
 	tables      []string
 	substituted int    // bytes that have replaced placeholders in expressions
 	after       string // of ListTables
 	limit       int    // of ListTables
 }
 
-// Parse checks a request and reports its first fault. The result does not refer to body.
-func Parse(op string, body []byte) (r *Request, failure *pb.LeaseFailure) {
+// Parse checks a request and reports its first fault. account is the cluster's account. The result
+// does not refer to body.
+func Parse(op string, body []byte, account string) (r *Request, failure *pb.LeaseFailure) {
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
@@ -70,7 +75,7 @@ func Parse(op string, body []byte) (r *Request, failure *pb.LeaseFailure) {
 	if len(body) > MaxBody {
 		unsupported("requests above 1 MiB")
 	}
-	r = &Request{Lease: &pb.LeaseRequest{Backups: strings.HasSuffix(op, "Backups")}, op: op}
+	r = &Request{Lease: &pb.LeaseRequest{Backups: strings.HasSuffix(op, "Backups")}, op: op, account: account}
 	parse(r, body)
 	return r, nil
 }
@@ -180,9 +185,6 @@ func enum(member string, s *string, allowed ...string) string {
 // resourceName returns the required name of a table or an index.
 func resourceName(member string, s *string) string {
 	require(member, s != nil)
-	if strings.HasPrefix(*s, "arn:") {
-		unsupported("an ARN in place of a name")
-	}
 	if strings.ContainsFunc(*s, func(c rune) bool { return !inWord(c) && c != '.' && c != '-' }) {
 		violates(member, *s, "satisfy regular expression pattern: [a-zA-Z0-9_.-]+")
 	}
@@ -190,8 +192,23 @@ func resourceName(member string, s *string) string {
 	return *s
 }
 
-// table checks the name of a table and adds it to Tables.
+// tableARN matches a table's ARN. Its groups are the account and the name.
+var tableARN = regexp.MustCompile(`^arn:[a-z-]+:dynamodb:[^:]+:(\d+):table/([^/]{3,})$`)
+
+// table checks the name or the ARN of a table, adds the name to Tables, and returns it. As in a
+// stream's ARN, the partition and the region do not matter.
 func (r *Request) table(s *string) string {
+	if s != nil && strings.HasPrefix(*s, "arn:") {
+		checkText("tableName", *s, 1, 1024)
+		m := tableARN.FindStringSubmatch(*s)
+		if m == nil {
+			invalid("Invalid TableArn: %s is not of the form arn:PARTITION:dynamodb:REGION:ACCOUNT:table/NAME", *s)
+		}
+		if m[1] != r.account {
+			fail("AccessDeniedException", "Access to %s is denied: this Shardstream cluster has only the tables of account %s", *s, r.account)
+		}
+		s = &m[2]
+	}
 	name := resourceName("tableName", s)
 	if !slices.Contains(r.tables, name) {
 		r.tables = append(r.tables, name)

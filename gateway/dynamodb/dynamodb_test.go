@@ -67,12 +67,14 @@ var requests = []struct{ op, body, want string }{
 	{"Scan", table + `,"FilterExpression":"n IN (:v` + strings.Repeat(",:v", 99) + `)","ExpressionAttributeValues":{":v":{"S":"` + strings.Repeat("x", 21000) + `"}}}`, "exceed 2 MiB"},
 	{"Query", table + `,"KeyConditionExpression":":v = k","ExpressionAttributeValues":{":v":{"S":"a"}}}`, `"Items":[` + stored},
 	{"TransactWriteItems", `{"TransactItems":[{"Put":` + table + `,"Item":{"k":{"S":"b"}}}},{"ConditionCheck":` + keyed + `,"ConditionExpression":"n = s"}}]}`, `[{"Code":"None"},{"Code":"ConditionalCheckFailed",`},
+	{"BatchWriteItem", `{"RequestItems":{"arn:aws:dynamodb:r:1:table/app":[{"DeleteRequest":{"Key":{"k":{"S":"a"}}}}]}}`, "UnprocessedItems"},
+	{"UpdateTimeToLive", table + `,"TimeToLiveSpecification":{"AttributeName":"n","Enabled":true}}`, `"Enabled":true`},
 	{"TransactWriteItems", `{"TransactItems":[{}]}`, "can only contain one of"},
-	{"UpdateTable", table + `,"AttributeDefinitions":[{"AttributeName":"s","AttributeType":"S"}],"GlobalSecondaryIndexUpdates":[{"Create":{"IndexName":"byS","Projection":{"ProjectionType":"ALL"},"KeySchema":[{"AttributeName":"s","KeyType":"HASH"}]}}]}`, `"IndexName":"byS","IndexStatus":"ACTIVE"`},
+	{"UpdateTable", table + `,"AttributeDefinitions":[{"AttributeName":"s","AttributeType":"S"}],"GlobalSecondaryIndexUpdates":[{"Create":{"IndexName":"byS","Projection":{"ProjectionType":"ALL"},"KeySchema":[{"AttributeName":"s","KeyType":"HASH"}]}}]}`, `"IndexName":"byS","IndexSizeBytes":30,"IndexStatus":"ACTIVE"`},
 	{"DescribeTable", table + `}`, `"TableArn":"arn:aws:dynamodb:r:1:table/app"`},
 	{"DeleteTable", table + `}`, "DELETING"},
 	{"ListTables", `{"Limit":1}`, `{"TableNames":["app"]}`},
-	{"UpdateContinuousBackups", table + `,"PointInTimeRecoverySpecification":{"PointInTimeRecoveryEnabled":true}}`, `RecoveryStatus":"DISABLED"`},
+	{"UpdateContinuousBackups", table + `,"PointInTimeRecoverySpecification":{"PointInTimeRecoveryEnabled":true}}`, `{"PointInTimeRecoveryStatus":"ENABLED","RecoveryPeriodInDays":35}`},
 	{"DescribeContinuousBackups", `{"TableName":"absent"}`, "#TableNotFoundException"},
 	{"Scan", table + `,"IndexName":"keys","Select":"ALL_ATTRIBUTES"}`, "projection type is not ALL"},
 	{"Query", table + `,"KeyConditionExpression":"k = :v","ExpressionAttributeValues":{":v":{"S":""}}}`, "cannot contain an empty string"},
@@ -80,20 +82,17 @@ var requests = []struct{ op, body, want string }{
 	{"ListTagsOfResource", arn + `}`, `{"Tags":[]}`},
 	{"Scan", `{"TableName":1}`, "#SerializationException"},
 	{"Scan", table + `}}`, "#SerializationException"},
-	{"UpdateTimeToLive", `{}`, "lease store"},
+	{"RestoreTableToPointInTime", `{}`, "lease store"},
 	{"Scan", table + `,"ReturnConsumedCapacity":"TOTAL"}`, "lease store"},
 	{"CreateTable", creation + `,"LocalSecondaryIndexes":[]}`, `not support the member \"LocalSecondaryIndexes\"`},
 	{"CreateTable", creation + `,"StreamSpecification":{"StreamEnabled":true}}`, "lease store"},
 }
 
-// answer runs a request on a new store with one item, and checks what holds for every request.
-func answer(t *testing.T, op, body string) string {
-	store := lease.NewStore(lease.DefaultLimits)
-	call := func(op, body string) []byte {
-		r, f := Parse(op, []byte(body))
-		if f != nil {
-			return AppendFailure(nil, f)
-		}
+// call runs a request, and checks what holds for every request.
+func call(t *testing.T, store *lease.Store, op, body string) string {
+	r, f := Parse(op, []byte(body), "1")
+	var got []byte
+	if f == nil {
 		if _, err := proto.Marshal(r.Lease); err != nil {
 			t.Fatal(err)
 		}
@@ -101,18 +100,25 @@ func answer(t *testing.T, op, body string) string {
 		if len(changes) > 0 && !r.Changes() || len(r.Tables()) == 0 && op != "ListTables" {
 			t.Errorf("%s makes %d changes, but reports changes %t and tables %q", op, len(changes), r.Changes(), r.Tables())
 		}
-		if resp.Failure != nil {
-			return AppendFailure(nil, resp.Failure)
+		if f = resp.Failure; f == nil {
+			got = r.AppendAnswer(nil, resp, "arn:aws:dynamodb:r:1:table/")
 		}
-		return r.AppendAnswer(nil, resp, "r", "1")
 	}
-	call("CreateTable", creation+`,"GlobalSecondaryIndexes":[{"IndexName":"keys","Projection":{"ProjectionType":"KEYS_ONLY"},"KeySchema":[{"AttributeName":"k","KeyType":"HASH"}]}]}`)
-	call("PutItem", table+`,"Item":`+stored+"}")
-	got := call(op, body)
+	if f != nil {
+		got = AppendFailure(nil, f)
+	}
 	if !json.Valid(got) {
 		t.Errorf("the answer is not JSON: %s", got)
 	}
 	return string(got)
+}
+
+// answer runs a request on a new store with one item.
+func answer(t *testing.T, op, body string) string {
+	store := lease.NewStore(lease.DefaultLimits)
+	call(t, store, "CreateTable", creation+`,"GlobalSecondaryIndexes":[{"IndexName":"keys","Projection":{"ProjectionType":"KEYS_ONLY"},"KeySchema":[{"AttributeName":"k","KeyType":"HASH"}]}]}`)
+	call(t, store, "PutItem", table+`,"Item":`+stored+"}")
+	return call(t, store, op, body)
 }
 
 func TestRequests(t *testing.T) {

@@ -3,48 +3,18 @@ package dynamodb
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// The keys of pb.Table.Settings. Gateways show these settings again, but they have no effect.
-const (
-	billingSetting  = "billing"
-	capacitySetting = "capacity/" // before an index's name, or alone for the table; the value is "READ WRITE"
-	classSetting    = "class"
-)
-
-const (
-	onDemand    = "PAY_PER_REQUEST"
-	provisioned = "PROVISIONED"
-)
-
-type throughput struct{ ReadCapacityUnits, WriteCapacityUnits *int64 }
-
-func (t *throughput) parse() string {
-	units := func(member string, n *int64) int64 {
-		require(member, n != nil)
-		return number(member, n, 1, 1e12)
-	}
-	return fmt.Sprint(units("provisionedThroughput.readCapacityUnits", t.ReadCapacityUnits), units("provisionedThroughput.writeCapacityUnits", t.WriteCapacityUnits))
-}
-
 // tableInput has the members that CreateTable and UpdateTable share.
 type tableInput struct {
-	TableName, BillingMode, TableClass *string
-
+	settingsInput
+	TableName                 *string
 	AttributeDefinitions      []definition
-	ProvisionedThroughput     *throughput
 	DeletionProtectionEnabled *bool
-	// SSESpecification has no effect, and DescribeTable claims none. lifion-kinesis sends it.
-	SSESpecification    *struct{ Enabled bool }
-	StreamSpecification *struct {
-		StreamEnabled  bool
-		StreamViewType string
-	}
 }
 
 type (
@@ -55,28 +25,13 @@ type (
 
 // schema collects the settings of a request, and the types of its key attributes.
 type schema struct {
-	settings map[string]string
+	settings settings
 	types    map[string]pb.Value_Type
 	used     map[string]bool
 }
 
-func (in *tableInput) parse() schema {
-	s := schema{map[string]string{}, map[string]pb.Value_Type{}, map[string]bool{}}
-	if in.StreamSpecification != nil && in.StreamSpecification.StreamEnabled {
-		unsupported("streams of tables")
-	}
-	if in.BillingMode != nil {
-		s.settings[billingSetting] = enum("billingMode", in.BillingMode, provisioned, onDemand)
-	}
-	if in.TableClass != nil {
-		s.settings[classSetting] = enum("tableClass", in.TableClass, "STANDARD", "STANDARD_INFREQUENT_ACCESS")
-	}
-	if in.ProvisionedThroughput != nil {
-		if s.settings[billingSetting] == onDemand {
-			invalid(badParameter + "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when BillingMode is PAY_PER_REQUEST")
-		}
-		s.settings[capacitySetting] = in.ProvisionedThroughput.parse()
-	}
+func (in *tableInput) parse(defaultBilling string) schema {
+	s := schema{in.settings(defaultBilling), map[string]pb.Value_Type{}, map[string]bool{}}
 	for i, d := range in.AttributeDefinitions {
 		member := fmt.Sprintf("attributeDefinitions.%d.member.", i+1)
 		checkText(member+"attributeName", d.AttributeName, 1, 255)
@@ -113,10 +68,10 @@ func (s schema) key(in []keyElement) (key []*pb.KeyPart) {
 }
 
 type indexInput struct {
-	IndexName             *string
-	KeySchema             []keyElement
-	ProvisionedThroughput *throughput
-	Projection            *struct {
+	throughputInput
+	IndexName  *string
+	KeySchema  []keyElement
+	Projection *struct {
 		ProjectionType   *string
 		NonKeyAttributes []string
 	}
@@ -137,12 +92,7 @@ func (s schema) index(in *indexInput) *pb.TableIndex {
 	for _, name := range x.Included {
 		checkText("projection.nonKeyAttributes", name, 1, 255)
 	}
-	if in.ProvisionedThroughput != nil {
-		if s.settings[billingSetting] == onDemand {
-			invalid(badParameter+"ProvisionedThroughput should not be specified for index: %s when BillingMode is PAY_PER_REQUEST", x.Name)
-		}
-		s.settings[capacitySetting+x.Name] = in.ProvisionedThroughput.parse()
-	}
+	s.settings.setThroughput(x.Name, in.throughputInput)
 	return x
 }
 
@@ -158,7 +108,7 @@ const maxIndexes = 20
 func (r *Request) createTable(in *createTableInput) {
 	t := &pb.Table{Name: r.table(in.TableName), Tags: parseTags(in.Tags), Protected: in.DeletionProtectionEnabled != nil && *in.DeletionProtectionEnabled}
 	require("attributeDefinitions", in.AttributeDefinitions != nil)
-	s := in.parse()
+	s := in.parse(provisioned)
 	t.Key, t.Settings = s.key(in.KeySchema), s.settings
 	switch indexes := in.GlobalSecondaryIndexes; {
 	case s.settings[billingSetting] != onDemand && in.ProvisionedThroughput == nil:
@@ -193,21 +143,32 @@ type updateTableInput struct {
 	GlobalSecondaryIndexUpdates []struct {
 		Create *indexInput
 		Delete *struct{ IndexName *string }
+		Update *struct {
+			throughputInput
+			IndexName *string
+		}
 	}
 }
 
 func (r *Request) updateTable(in *updateTableInput) {
-	u, s := r.change(in.TableName), in.parse()
+	u, s := r.change(in.TableName), in.parse("")
 	u.Settings, u.Protected = s.settings, in.DeletionProtectionEnabled
-	if len(s.settings)+len(in.GlobalSecondaryIndexUpdates) == 0 && u.Protected == nil && in.SSESpecification == nil {
+	if len(s.settings)+len(in.GlobalSecondaryIndexUpdates) == 0 && u.Protected == nil {
 		invalid("At least one of ProvisionedThroughput, BillingMode, UpdateStreamEnabled, GlobalSecondaryIndexUpdates or SSESpecification or ReplicaUpdates is required")
 	}
 	if s.settings[billingSetting] == provisioned && in.ProvisionedThroughput == nil {
 		invalid(badParameter + "ProvisionedThroughput must be specified when BillingMode is PROVISIONED")
 	}
 	for _, x := range in.GlobalSecondaryIndexUpdates {
-		if x.Create == nil && x.Delete == nil {
+		if x.Create == nil && x.Delete == nil && x.Update == nil {
 			invalid(badParameter + "One of GlobalSecondaryIndexUpdate.Update, GlobalSecondaryIndexUpdate.Create, GlobalSecondaryIndexUpdate.Delete must not be null")
+		}
+		if x.Update != nil {
+			name := resourceName("indexName", x.Update.IndexName)
+			if x.Update.throughputInput == (throughputInput{}) {
+				invalid(badParameter+"One of ProvisionedThroughput, OnDemandThroughput or WarmThroughput must be specified for index: %s", name)
+			}
+			s.settings.setThroughput(name, x.Update.throughputInput)
 		}
 		if x.Create != nil {
 			u.CreateIndexes = append(u.CreateIndexes, s.index(x.Create))
@@ -244,33 +205,32 @@ func (r *Request) listTables(in *listInput) {
 	r.Lease.Call = &pb.LeaseRequest_ListTables{ListTables: true}
 }
 
-type backupsInput struct {
-	TableName                        *string
-	PointInTimeRecoverySpecification struct {
-		PointInTimeRecoveryEnabled *bool
-		RecoveryPeriodInDays       *int64
+type timeToLiveInput struct {
+	TableName               *string
+	TimeToLiveSpecification *struct {
+		AttributeName *string
+		Enabled       *bool
 	}
 }
 
-// updateBackups changes nothing. The KCL needs the call to succeed, but the answer says DISABLED.
-func (r *Request) updateBackups(in *backupsInput) {
-	r.describeTable(&nameInput{in.TableName})
-	spec := in.PointInTimeRecoverySpecification
-	require("pointInTimeRecoverySpecification.pointInTimeRecoveryEnabled", spec.PointInTimeRecoveryEnabled != nil)
-	number("pointInTimeRecoverySpecification.recoveryPeriodInDays", spec.RecoveryPeriodInDays, 1, 35)
+func (r *Request) updateTimeToLive(in *timeToLiveInput) {
+	u, spec := r.change(in.TableName), in.TimeToLiveSpecification
+	require("timeToLiveSpecification", spec != nil)
+	require("timeToLiveSpecification.enabled", spec.Enabled != nil)
+	require("timeToLiveSpecification.attributeName", spec.AttributeName != nil)
+	checkText("timeToLiveSpecification.attributeName", *spec.AttributeName, 1, 255)
+	u.TimeToLive = &pb.TimeToLive{Attribute: *spec.AttributeName, Enabled: *spec.Enabled}
 }
-
-var tableARN = regexp.MustCompile(`^arn:[a-z-]+:dynamodb:[^:]+:\d+:table/([^/]{3,})$`)
 
 type arnInput struct{ ResourceArn string }
 
-// name returns the table's name. A cluster has one set of tables, for all regions and accounts.
+// name returns the table's name. The operations on tags accept any account in an ARN.
 func (in arnInput) name() *string {
 	m := tableARN.FindStringSubmatch(in.ResourceArn)
 	if m == nil {
 		invalid("Invalid TableArn: Invalid ResourceArn provided as input %s", in.ResourceArn)
 	}
-	return &m[1]
+	return &m[2]
 }
 
 func parseTags(in []tag) map[string]string {
@@ -278,6 +238,9 @@ func parseTags(in []tag) map[string]string {
 	for i, t := range in {
 		checkText(fmt.Sprintf("tags.%d.member.key", i+1), t.Key, 1, 128)
 		checkText(fmt.Sprintf("tags.%d.member.value", i+1), t.Value, 0, 256)
+		if strings.HasPrefix(strings.ToLower(t.Key), "aws:") {
+			invalid(badParameter+"Tag keys that begin with aws: are reserved. Key: %s", t.Key)
+		}
 		tags[t.Key] = t.Value
 	}
 	return tags

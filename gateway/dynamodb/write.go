@@ -114,6 +114,40 @@ func (r *Request) write(kind pb.WriteItem_Kind, in *anyWrite) {
 	all.Writes = append(all.Writes, w)
 }
 
+type batchInput struct {
+	reportInput
+	RequestItems map[string][]struct {
+		PutRequest    *struct{ Item item }
+		DeleteRequest *struct{ Key item }
+	}
+}
+
+const maxBatch = 25
+
+// batch makes one call of all writes. So all of them succeed or none, and none is unprocessed.
+func (r *Request) batch(in *batchInput) {
+	require("requestItems", in.RequestItems != nil)
+	checkList("requestItems", sorted(in.RequestItems), maxBatch)
+	in.check()
+	for _, table := range sorted(in.RequestItems) {
+		writes, target := in.RequestItems[table], writeInput{TableName: &table}
+		checkList("requestItems."+table, writes, maxBatch)
+		if len(r.Lease.GetWrite().GetWrites())+len(writes) > maxBatch {
+			invalid("Too many items requested for the BatchWriteItem call")
+		}
+		for _, w := range writes {
+			switch {
+			case (w.PutRequest == nil) == (w.DeleteRequest == nil):
+				invalid("A WriteRequest must contain exactly one of PutRequest or DeleteRequest")
+			case w.PutRequest != nil:
+				r.write(pb.WriteItem_KIND_PUT, putInput{target, w.PutRequest.Item}.with(singleInput{}))
+			default:
+				r.write(pb.WriteItem_KIND_DELETE, keyInput{target, w.DeleteRequest.Key}.with(singleInput{}))
+			}
+		}
+	}
+}
+
 type transactInput struct {
 	reportInput
 	ClientRequestToken *string

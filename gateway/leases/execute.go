@@ -23,10 +23,6 @@ var (
 		Status: http.StatusBadRequest, Code: kinesis.CodeThrottling,
 		Message: "Too many calls wait for the lease store.",
 	}
-	needsUpdate = &kinesis.Error{
-		Status: http.StatusBadRequest, Code: kinesis.CodeValidation,
-		Message: "The lease store is not available until all brokers of this Shardstream cluster are updated.",
-	}
 
 	subject = operation.Subject{Name: metadata.LeaseLedger}
 )
@@ -35,6 +31,11 @@ var (
 func execute(c *operation.Call, r *dynamodb.Request) (*pb.LeaseResponse, *kinesis.Error) {
 	m := c.Mirror.Load()
 	var failure *kinesis.Error
+	if r.Lease.GetUpdateTable().GetTimeToLive() != nil {
+		if failure = requireLevel(m, metadata.FeatureCopies, "Time to live"); failure != nil {
+			return nil, failure
+		}
+	}
 	if m.ByName[metadata.LeaseLedger] == nil {
 		if m, failure = c.Linearizable(); failure != nil {
 			return nil, failure
@@ -54,8 +55,8 @@ func execute(c *operation.Call, r *dynamodb.Request) (*pb.LeaseResponse, *kinesi
 
 // createLedger returns metadata that has the ledger.
 func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis.Error) {
-	if slices.ContainsFunc(m.Brokers, lacksLeases) {
-		return nil, needsUpdate
+	if failure := requireLevel(m, metadata.FeatureLeases, "The lease store"); failure != nil {
+		return nil, failure
 	}
 	create := &pb.CreateStream{Name: metadata.LeaseLedger, ShardCount: 1, LeaseStore: true}
 	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: create}})
@@ -72,8 +73,18 @@ func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis
 	return m, nil
 }
 
-func lacksLeases(b *pb.Broker) bool {
-	return b.FeatureLevel < metadata.FeatureLeases && b.State != pb.BrokerState_BROKER_STATE_GONE
+// requireLevel refuses a call unless all brokers have a feature level, because each of them can become
+// the store's leader. An older broker can't join afterwards.
+func requireLevel(m *metadata.View, level uint32, what string) *kinesis.Error {
+	if !slices.ContainsFunc(m.Brokers, func(b *pb.Broker) bool {
+		return b.FeatureLevel < level && b.State != pb.BrokerState_BROKER_STATE_GONE
+	}) {
+		return nil
+	}
+	return &kinesis.Error{
+		Status: http.StatusBadRequest, Code: kinesis.CodeValidation,
+		Message: what + " is not available until all brokers of this Shardstream cluster are updated.",
+	}
 }
 
 // atLeader sends a request to the store's leader. It never repeats a change that may have taken

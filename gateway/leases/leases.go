@@ -19,7 +19,6 @@ import (
 
 const (
 	targetPrefix = "DynamoDB_20120810."
-	contentType  = "application/x-amz-json-1.0"
 
 	// maxParsed limits the memory of parsed requests. Each counts parsedFactor times its body, and an
 	// allowance for the store's response.
@@ -90,7 +89,11 @@ func (b budgets) serve(c *operation.Call) *kinesis.Error {
 		return transport.Busy()
 	}
 	defer share.Release(cost)
-	r, refusal := dynamodb.Parse(op, c.Body)
+	m, failure := c.Cached()
+	if failure != nil {
+		return failure
+	}
+	r, refusal := dynamodb.Parse(op, c.Body, m.Cluster.GetAccountId())
 	if refusal != nil {
 		return refuse(c, refusal)
 	}
@@ -132,7 +135,7 @@ func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.Lea
 	case r.Lease.GetListTables():
 		response = ownTables(c, response.Tables)
 	}
-	return keep(c, r.AppendAnswer(c.Out[:0], response, c.Region(), c.Mirror.Load().Cluster.GetAccountId()))
+	return keep(c, r.AppendAnswer(c.Out[:0], response, c.ARN("table", "")))
 }
 
 func ownTables(c *operation.Call, all []*pb.Table) *pb.LeaseResponse {
@@ -170,7 +173,7 @@ func canceled() context.Context {
 
 func reply(c *operation.Call, failure *kinesis.Error) transport.Reply {
 	if failure == nil {
-		return transport.Reply{Status: http.StatusOK, ContentType: contentType, Body: c.Out}
+		return transport.Reply{Status: http.StatusOK, ContentType: transport.DynamoDBType, Body: c.Out}.WithChecksum()
 	}
 	if len(c.Out) == 0 {
 		code := failure.Code
@@ -179,5 +182,5 @@ func reply(c *operation.Call, failure *kinesis.Error) transport.Reply {
 		}
 		c.Out = dynamodb.AppendFailure(c.Out, &pb.LeaseFailure{Code: code, Message: failure.Message})
 	}
-	return transport.Reply{Status: failure.Status, ContentType: contentType, Body: c.Out}
+	return transport.Reply{Status: failure.Status, ContentType: transport.DynamoDBType, Body: c.Out}.WithChecksum()
 }

@@ -7,6 +7,7 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"
+	"shardstream/stream"
 )
 
 // API is another AWS service that the gateway serves on its port, because Kinesis clients need it.
@@ -119,7 +120,7 @@ func (c *Call) AuthorizeLeases(kind string, names ...string) *kinesis.Error {
 	account := m.Cluster.AccountId
 	deny := func(name string) *kinesis.Error {
 		user, _ := c.who.Principal(account)
-		return kinesis.AccessDenied(user, c.Op, "arn:aws:"+c.api.Prefix+c.Region()+":"+account+":"+kind+"/"+name)
+		return kinesis.AccessDenied(user, c.Op, c.ARN(kind, name))
 	}
 	allowed := c.who.AllowsAction(string(c.Op))
 	for _, name := range names {
@@ -131,6 +132,12 @@ func (c *Call) AuthorizeLeases(kind string, names ...string) *kinesis.Error {
 		return deny("*")
 	}
 	return nil
+}
+
+// ARN returns the ARN of a resource of the call's API, such as a table.
+func (c *Call) ARN(kind, name string) string {
+	region := c.Region()
+	return "arn:" + stream.Partition(region) + ":" + c.api.Prefix + region + ":" + c.Mirror.Load().Cluster.GetAccountId() + ":" + kind + "/" + name
 }
 
 // HasLeases reports whether the caller's list of leases covers an application.

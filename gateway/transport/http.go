@@ -240,7 +240,11 @@ func FormatOf(contentType string) kinesis.Format {
 // refusal returns the Busy error in the request's format.
 func refusal(contentType string) Reply {
 	e, format := Busy(), FormatOf(MediaType(contentType))
-	return Reply{Status: e.Status, ContentType: format.ContentType(), Body: e.AppendBody(nil, format)}
+	a := Reply{Status: e.Status, ContentType: format.ContentType(), Body: e.AppendBody(nil, format)}
+	if MediaType(contentType) == DynamoDBType {
+		return a.WithChecksum()
+	}
+	return a
 }
 
 // isSigned reports whether a request claims to be signed.

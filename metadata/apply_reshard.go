@@ -180,7 +180,7 @@ func (s *State) planCount(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 	switch {
 	case target == 0:
 		return nil, refuse(stream.Invalid, "a stream needs at least one shard")
-	case target == current:
+	case target == current && (!c.GetEqualRanges() || areEqual(open)):
 		return &reshardPlan{}, nil
 	case target > 2*current:
 		return nil, figures(because(pb.Refusal_REFUSAL_ABOVE_DOUBLE,
@@ -193,19 +193,23 @@ func (s *State) planCount(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 			refuse(stream.LimitExceeded, "%d shards exceed the limit of %d", target, maxShards)), current, maxShards)
 	}
 	if target > current {
-		// Scaling up first splits every shard, so the quota must allow twice the
-		// current count.
+		// Scaling up may split every shard, so the quota must allow twice the current
+		// count. Other targets need no quota, so that an account at its limit can shrink.
 		if res := s.checkShardQuota(current); res != nil {
 			return nil, res
 		}
 		for _, p := range open {
-			if p.keys.Start == p.keys.End {
+			if p.keys.Start == p.keys.End && !c.GetEqualRanges() {
 				return nil, about(p.number, because(pb.Refusal_REFUSAL_SPLIT_POINT,
 					refuse(stream.Invalid, "%s has a single hash key", stream.ShardName(p.number))))
 			}
 		}
 	}
-	plan := &reshardPlan{made: rescale(open, uint32(len(e.shards)), int(target))}
+	scale := rescale
+	if c.GetEqualRanges() {
+		scale = equalize
+	}
+	plan := &reshardPlan{made: scale(open, uint32(len(e.shards)), int(target))}
 	for _, p := range open {
 		if p.passing {
 			plan.parents = append(plan.parents, p.number)

@@ -258,8 +258,8 @@ func TestUpdateShardCountLimit(t *testing.T) {
 	}
 }
 
-// TestUpdateShardCount expects the shard counts that users have observed on AWS.
-func TestUpdateShardCount(t *testing.T) {
+// TestScalingWithoutEqualRanges checks the commands that clusters below FeatureCopies propose.
+func TestScalingWithoutEqualRanges(t *testing.T) {
 	for _, test := range []struct{ from, to, all int }{
 		{1, 2, 3}, {2, 4, 6}, {4, 5, 15}, {10, 13, 37}, {4, 2, 6}, {5, 3, 7}, {2, 1, 3}, {3, 2, 4}, {8, 5, 11}, {7, 14, 21},
 	} {

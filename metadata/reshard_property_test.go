@@ -136,7 +136,7 @@ func drawReshard(t *rapid.T, s *State, node string, id uint64) *pb.Command {
 	case 0, 1, 2:
 		c := &pb.Reshard{StreamId: id, Kind: pb.ReshardKind(rapid.IntRange(1, 3).Draw(t, "kind")), Shard: some}
 		c.TransitionAfterMs = rapid.Int64Range(0, 100).Draw(t, "after")
-		c.TargetCount = rapid.Uint32Range(0, 9).Draw(t, "target")
+		c.TargetCount, c.EqualRanges = rapid.Uint32Range(0, 9).Draw(t, "target"), rapid.Bool().Draw(t, "equal ranges")
 		at := stream.HashKey{}
 		if len(shards) > 0 {
 			keys := pieceOf(shards[some]).keys

@@ -24,10 +24,10 @@ type rescaling struct {
 	made []*piece // sorted by number
 }
 
-// rescale returns the pieces that turn the open shards into the target number of shards, as AWS
-// does. To scale up, it splits every shard in the middle and then merges neighbours. To scale down,
-// it only merges neighbours. It merges the narrowest pairs first, and never the two halves of one
-// shard.
+// rescale returns the pieces that turn the open shards into the target number of shards, for a
+// command without EqualRanges. To scale up, it splits every shard in the middle and then merges
+// neighbours. To scale down, it only merges neighbours. It merges the narrowest pairs first, and
+// never the two halves of one shard.
 //
 // open must be sorted by hash range. target must be between half and twice len(open).
 func rescale(open []*piece, next uint32, target int) []*piece {
@@ -74,8 +74,8 @@ func (r *rescaling) splitAt(p *piece, at stream.HashKey) []*piece {
 	}
 }
 
-func (r *rescaling) merge(low, high *piece) {
-	r.add(stream.HashRange{Start: low.keys.Start, End: high.keys.End}, low, high)
+func (r *rescaling) merge(low, high *piece) *piece {
+	return r.add(stream.HashRange{Start: low.keys.Start, End: high.keys.End}, low, high)
 }
 
 // mergeSome merges the n narrowest pairs. The pairs must be disjoint.

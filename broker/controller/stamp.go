@@ -35,6 +35,7 @@ func stampCommand(state *metadata.State, nowMs int64, c *pb.Command) {
 		}
 		op.CreateStream.TransitionAfterMs = min(op.CreateStream.TransitionAfterMs, latest)
 	case *pb.Command_Reshard:
+		op.Reshard.EqualRanges = op.Reshard.Kind == pb.ReshardKind_RESHARD_KIND_COUNT && link.AllHave(state, metadata.FeatureCopies)
 		op.Reshard.Placement = placeShards(state, state.ReshardChildren(op.Reshard))
 		op.Reshard.TransitionAfterMs = min(op.Reshard.TransitionAfterMs, latest)
 	case *pb.Command_DeleteStream:

@@ -199,3 +199,17 @@ func TestTimeMayJumpWhenAllKnowGaps(t *testing.T) {
 		state, _ = state.Apply(uint64(i+1), step.c)
 	}
 }
+
+// TestEqualRangesWaitForAllBrokers checks that the raft leader alone decides how a stream is scaled.
+// Gateways of any release send the same command, and it must work during a rolling update.
+func TestEqualRangesWaitForAllBrokers(t *testing.T) {
+	for level, want := range map[uint32]bool{metadata.FeatureCopies - 1: false, metadata.FeatureCopies: true} {
+		w := newPlanWorld(t)
+		w.apply(registerCommand("a", "disk of a", level))
+		w.apply(registerCommand("b", "disk of b", metadata.FeatureCopies))
+		c := &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{Kind: pb.ReshardKind_RESHARD_KIND_COUNT, EqualRanges: !want}}}
+		if stampCommand(w.state, w.nowMs, c); c.GetReshard().EqualRanges != want || link.CheckFeature(w.state, c) != nil {
+			t.Errorf("with a broker of level %d: %v", level, c)
+		}
+	}
+}

@@ -20,8 +20,8 @@ import (
 //     below its last key. The lower child gets the smaller id.
 //   - MergeShards: ShardToMerge must be the shard with the lower range.
 //   - UpdateShardCount: the target must be between half and double the open
-//     shards. CurrentShardCount is the count before the change. A target equal
-//     to that count succeeds and changes nothing.
+//     shards. CurrentShardCount is the count before the change. The open shards
+//     get equal ranges, also if the target is that count.
 
 func splitShard(c *operation.Call, in *kinesis.SplitShardInput) (*operation.Empty, *kinesis.Error) {
 	numbers, failure := shardNumbers(c, in.StreamName, in.StreamARN, *in.ShardToSplit)
@@ -121,9 +121,9 @@ func reshardRefused(c *operation.Call, t updateTarget, command *pb.Reshard, r *p
 		keys := metadata.HashRange(v.Shard(r.Shard))
 		return kinesis.SplitKeyOutOfRange(key, shard, name, account, keys.Start.String(), keys.End.String())
 	case pb.Refusal_REFUSAL_ABOVE_DOUBLE:
-		return kinesis.ScaleUpTooFar(int32(r.Current), target)
+		return kinesis.TargetAboveDouble(int32(r.Current), target)
 	case pb.Refusal_REFUSAL_BELOW_HALF:
-		return kinesis.ScaleDownTooFar(int32(r.Current), target)
+		return kinesis.TargetBelowHalf(int32(r.Current), target)
 	case pb.Refusal_REFUSAL_ABOVE_MAXIMUM:
 		return kinesis.TargetOverLimit(int32(r.Limit), int32(r.Current), target)
 	case pb.Refusal_REFUSAL_DAILY_LIMIT:

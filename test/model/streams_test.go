@@ -74,6 +74,9 @@ func streams(w *world) {
 		_, err := w.api.UpdateShardCount(ctx, &kinesis.UpdateShardCountInput{StreamName: &s.name, TargetShardCount: &s.open, ScalingType: types.ScalingTypeUniformScaling})
 		w.must(err)
 		proctest.AwaitShards(w.t, w.api, s.name, s.open)
+		if spread := history.Spread(w.openShards(s)); spread.Cmp(big.NewInt(1)) > 0 {
+			w.failf("after a scaling, the sizes of the open shards differ by %v keys", spread)
+		}
 	})
 	w.offerOn("delete a stream", 1, func(s *stream) bool { return s.attached == 0 && w.readable(s) }, func(s *stream) {
 		_, err := w.api.DeleteStream(ctx, &kinesis.DeleteStreamInput{StreamName: &s.name, EnforceConsumerDeletion: new(true)})

@@ -131,20 +131,17 @@ func (c *call) page(x *index, q *pb.SearchItems, keys span, read names, out *pb.
 
 // resume returns the part of keys that follows q.After in index i.
 func (t *table) resume(i int, q *pb.SearchItems, keys span) (span, *pb.LeaseFailure) {
-	const badStart = "The provided starting key is invalid"
-	x, query := t.indexes[i], q.KeyCondition != nil
-	primary := sortKey(t.def.Key, q.After)
-	switch key := t.keys(primary, q.After)[i]; {
-	case len(q.After.Attributes) != len(x.keyNames) && (query || i > 0):
-		return span{}, invalid(badStart)
-	case len(q.After.Attributes) != len(x.keyNames), primary == "", key == "":
-		return span{}, invalid(badStart + ": " + wrongKey)
+	x := t.indexes[i]
+	if f := t.checkStartKey(x, q); f != nil {
+		return span{}, f
+	}
+	switch key := t.keys(sortKey(t.def.Key, q.After), q.After)[i]; {
 	case keys.has(key) && q.Backward:
 		return span{keys.from, key}, nil
 	case keys.has(key):
 		return span{key + "\x00", keys.to}, nil
-	case !query:
-		return span{}, invalid(badStart+": Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct Segment. "+
+	case q.KeyCondition == nil:
+		return span{}, invalid("The provided starting key is invalid: Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct Segment. "+
 			"TotalSegments: %d Segment: %d", q.Segments, q.Segment)
 	case strings.HasPrefix(keys.from, partition(Get(q.After, x.Key[0].Name))):
 		return span{}, invalid("The provided starting key does not match the range key predicate")
@@ -205,8 +202,8 @@ func (x *index) span(q *pb.SearchItems) (span, *pb.LeaseFailure) {
 			if argument.Kind != pb.Expression_KIND_VALUE || argument.Value.Type != part.Type {
 				return span{}, invalid(badParameter + "Condition parameter type does not match schema type")
 			}
-			if i == 0 && len(argument.Value.Scalar) == 0 {
-				return span{}, invalid(emptyKey, emptyKind[part.Type], part.Name)
+			if f := checkKeyValue(x.Name, x.Key, i, argument.Value); f != nil {
+				return span{}, f
 			}
 		}
 		if i == 0 && e.Kind != pb.Expression_KIND_EQ || e.Kind == pb.Expression_KIND_BEGINS_WITH && part.Type == pb.Value_TYPE_N {

@@ -32,19 +32,18 @@ func (s *Store) write(c *call, w *pb.WriteItems, nowMs int64, out *pb.LeaseRespo
 	if repeat || f != nil {
 		return nil, f
 	}
-	plans := make([]*plan, len(w.Writes))
-	for i, write := range w.Writes {
-		p, f := s.locate(write)
-		if f != nil {
-			return nil, f
-		}
+	plans, f := s.locateAll(w)
+	if f != nil {
+		return nil, f
+	}
+	for i, p := range plans {
 		if slices.ContainsFunc(plans[:i], func(q *plan) bool { return q.table == p.table && q.key == p.key }) {
 			if w.Transaction {
 				return nil, invalid("Transaction request cannot include multiple operations on one item")
 			}
 			return nil, invalid("Provided list of item keys contains duplicates")
 		}
-		plans[i], p.failure = p, c.evaluate(p, nowMs)
+		p.failure = c.evaluate(p, nowMs)
 		if f := c.overspent(); f != nil {
 			return nil, f
 		}
@@ -79,6 +78,26 @@ func (s *Store) write(c *call, w *pb.WriteItems, nowMs int64, out *pb.LeaseRespo
 	return changes, nil
 }
 
+// locateAll returns a plan for each write. In a transaction, the first key that does not fit its schema
+// is a reason to cancel, and every other fault fails the request as a whole.
+func (s *Store) locateAll(w *pb.WriteItems) ([]*plan, *pb.LeaseFailure) {
+	plans, canceled := make([]*plan, len(w.Writes)), false
+	for i, write := range w.Writes {
+		p, f := s.locate(write)
+		switch {
+		case f == nil:
+		case !w.Transaction || !misfits(f):
+			return nil, f
+		case canceled:
+			p = new(plan)
+		default:
+			p, canceled = &plan{failure: f}, true
+		}
+		plans[i] = p
+	}
+	return plans, refusal(plans, w.Transaction)
+}
+
 // locate finds the item of a write, and checks the write against the table's schema.
 func (s *Store) locate(w *pb.WriteItem) (*plan, *pb.LeaseFailure) {
 	t := s.tables[w.Table]
@@ -91,11 +110,8 @@ func (s *Store) locate(w *pb.WriteItem) (*plan, *pb.LeaseFailure) {
 	}
 	old := t.find(key)
 	p := &plan{WriteItem: w, table: t, key: key, old: old, next: old}
-	if w.Kind == pb.WriteItem_KIND_PUT {
-		if Size(w.Item) > maxItemSize {
-			return nil, invalid("Item size has exceeded the maximum allowed size")
-		}
-		return p, t.checkIndexKeys(nil, w.Item)
+	if w.Kind == pb.WriteItem_KIND_PUT && Size(w.Item) > maxItemSize {
+		return nil, invalid("Item size has exceeded the maximum allowed size")
 	}
 	for _, u := range w.Updates {
 		if name := u.Path.Steps[0].Name; t.indexes[0].keyNames[name] {
@@ -104,7 +120,7 @@ func (s *Store) locate(w *pb.WriteItem) (*plan, *pb.LeaseFailure) {
 		p.updated = append(p.updated, u.Path)
 	}
 	slices.SortFunc(p.updated, comparePaths)
-	return p, t.checkKeyPaths(p.updated)
+	return p, cmp.Or(t.checkKeyPaths(p.updated), t.checkIndexKeys(w, func(name string) *pb.Value { return statedValue(w, name) }))
 }
 
 // evaluate sets p.next and p.returned.
@@ -166,8 +182,15 @@ func (c *call) updatedItem(p *plan, old *pb.Item) (*pb.Item, *pb.LeaseFailure) {
 	if f != nil {
 		return nil, f
 	}
+	// An item that is older than an index may have an invalid key, and must stay writable.
+	changed := func(name string) *pb.Value {
+		if v := Get(next.Map, name); !equal(v, Get(old, name)) {
+			return v
+		}
+		return nil
+	}
 	// A valid value at a valid path can be nested too deeply.
-	return next.Map, cmp.Or(c.checkItem(next.Map, 0), p.table.checkIndexKeys(old, next.Map))
+	return next.Map, cmp.Or(c.checkItem(next.Map, 0), p.table.checkIndexKeys(p.WriteItem, changed))
 }
 
 // refusal returns the failure of the call, if any write has failed.

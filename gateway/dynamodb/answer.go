@@ -38,6 +38,14 @@ func (r *Request) AppendAnswer(dst []byte, resp *pb.LeaseResponse, arnPrefix str
 	return append(dst, '}')
 }
 
+// Failure returns the store's refusal in the words of the request's operation.
+func (r *Request) Failure(resp *pb.LeaseResponse) *pb.LeaseFailure {
+	if r.op == "BatchWriteItem" {
+		return lease.InBatch(resp.Failure)
+	}
+	return resp.Failure
+}
+
 // AppendFailure appends the JSON of an error.
 func AppendFailure(dst []byte, f *pb.LeaseFailure) []byte {
 	namespace, message := "com.amazonaws.dynamodb.v20120810#", "message"

@@ -100,7 +100,7 @@ func call(t *testing.T, store *lease.Store, op, body string) string {
 		if len(changes) > 0 && !r.Changes() || len(r.Tables()) == 0 && op != "ListTables" {
 			t.Errorf("%s makes %d changes, but reports changes %t and tables %q", op, len(changes), r.Changes(), r.Tables())
 		}
-		if f = resp.Failure; f == nil {
+		if f = r.Failure(resp); f == nil {
 			got = r.AppendAnswer(nil, resp, "arn:aws:dynamodb:r:1:table/")
 		}
 	}

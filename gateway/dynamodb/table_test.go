@@ -12,8 +12,8 @@ import (
 // step is a request, and a text that its answer must contain, or must lack if want starts with "!".
 type step struct{ op, body, want string }
 
-// run sends the steps to one store. Before each step, a new store replaces it from a dump.
-func run(t *testing.T, steps ...step) {
+// run sends the steps to one store, and returns it. Before each step, a new store replaces it from a dump.
+func run(t *testing.T, steps ...step) *lease.Store {
 	t.Helper()
 	store := lease.NewStore(lease.DefaultLimits)
 	for _, s := range steps {
@@ -30,6 +30,7 @@ func run(t *testing.T, steps ...step) {
 			t.Errorf("%s %.300s:\n got %s\nwant %s", s.op, s.body, got, s.want)
 		}
 	}
+	return store
 }
 
 var created = step{"CreateTable", creation + "}", "ACTIVE"}

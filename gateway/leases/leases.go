@@ -131,7 +131,7 @@ func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.Lea
 	}
 	switch {
 	case response.Failure != nil:
-		return refuse(c, response.Failure)
+		return refuse(c, r.Failure(response))
 	case r.Lease.GetListTables():
 		response = ownTables(c, response.Tables)
 	}

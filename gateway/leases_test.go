@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"hash/crc32"
 	"net/http"
 	"strings"
 	"testing"
@@ -41,15 +42,20 @@ func (d fakeData) Lease(_ context.Context, r *pb.LeaseRequest, _ ...grpc.CallOpt
 
 func withLeases(_ *Config, f *fakeBroker) { f.nodes[0].FeatureLevel = metadata.FeatureLeases }
 
-// lease makes a DynamoDB call, signed at the given time, and checks that the answer contains want.
+// lease makes a DynamoDB call, signed at the given time, and checks that the answer contains want and
+// has its checksum.
 func (e *env) lease(key string, at time.Time, op, body, want string) {
 	e.t.Helper()
 	o := *e
 	o.sign = func(r *http.Request) {
 		e.signWith(r, signing{access: key, secret: "s", at: at, service: "dynamodb", region: "eu-west-1"})
 	}
-	if got := o.do(e.request("DynamoDB_20120810."+op, "application/x-amz-json-1.0", []byte(body))).raw; !strings.Contains(string(got), want) {
-		e.t.Errorf("%s as %s: got %s, want %s", op, key, got, want)
+	got := o.do(e.request("DynamoDB_20120810."+op, "application/x-amz-json-1.0", []byte(body)))
+	if !strings.Contains(string(got.raw), want) {
+		e.t.Errorf("%s as %s: got %s, want %s", op, key, got.raw, want)
+	}
+	if sum := got.header.Get("x-amz-crc32"); sum != fmt.Sprint(crc32.ChecksumIEEE(got.raw)) {
+		e.t.Errorf("%s as %s: the checksum %q does not fit %s", op, key, sum, got.raw)
 	}
 }
 
@@ -112,6 +118,35 @@ unauthenticated dynamodb:UpdateItem  Replayed
 	}
 }
 
+func TestLeaseRightsCoverARNsAndBatches(t *testing.T) {
+	e := newSignedEnv(t, withLeases)
+	const arn, put = "arn:aws:dynamodb:eu-west-1:123456789012:table/", `":[{"PutRequest":{"Item":{"k":{"S":"a"}}}}]`
+	for _, c := range [][4]string{
+		{"ADMIN", "CreateTable", newTable(arn + "other"), `"TableArn":"` + arn + `other"`},
+		{"APP", "CreateTable", newTable(arn + "app-1"), "ACTIVE"},
+		{"APP", "Scan", `{"TableName":"` + arn + `other"}`, "dynamodb:Scan on resource: " + arn + "other"},
+		{"ADMIN", "DeleteTable", `{"TableName":"arn:aws:dynamodb:eu-west-1:210987654321:table/app-1"}`, "AccessDenied"},
+		{"APP", "BatchWriteItem", `{"RequestItems":{"app-1` + put + `,"` + arn + "other" + put + `}}`, "dynamodb:BatchWriteItem on resource: " + arn + "other"},
+		{"APP", "Scan", `{"TableName":"app-1"}`, `"Count":0`},
+		{"APP", "BatchWriteItem", `{"RequestItems":{"` + arn + "app-1" + put + `}}`, "UnprocessedItems"},
+		{"APP", "Scan", `{"TableName":"` + arn + `app-1"}`, `"Count":1`},
+		{"UNKNOWN", "ListTables", `{}`, "UnrecognizedClient"},
+	} {
+		e.lease(c[0], e.clock.now(), c[1], c[2], c[3])
+	}
+}
+
+func TestTableARNHasItsRegionsPartition(t *testing.T) {
+	e := newEnv(t, withLeases)
+	e.sign = func(r *http.Request) {
+		e.signWith(r, signing{access: "A", secret: "s", at: e.clock.now(), service: "dynamodb", region: "cn-north-1"})
+	}
+	got := e.do(e.request("DynamoDB_20120810.CreateTable", "application/x-amz-json-1.0", []byte(newTable("app-1")))).raw
+	if !strings.Contains(string(got), `"TableArn":"arn:aws-cn:dynamodb:cn-north-1:`) {
+		t.Errorf("got %s", got)
+	}
+}
+
 func TestLeaseWriteTakesEffectOnce(t *testing.T) {
 	e := newEnv(t, withLeases)
 	e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "ACTIVE")
@@ -136,6 +171,14 @@ func TestLeaseWriteTakesEffectOnce(t *testing.T) {
 func TestLeasesWaitForTheUpdate(t *testing.T) {
 	e := newEnv(t)
 	e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "until all brokers")
+}
+
+func TestTimeToLiveWaitsForTheUpdate(t *testing.T) {
+	for level, want := range map[uint32]string{metadata.FeatureChannels: "until all brokers", metadata.FeatureCopies: `"Enabled":true`} {
+		e := newEnv(t, func(_ *Config, f *fakeBroker) { f.nodes[0].FeatureLevel = level })
+		e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "ACTIVE")
+		e.lease("", e.clock.now(), "UpdateTimeToLive", `{"TableName":"app-1","TimeToLiveSpecification":{"AttributeName":"at","Enabled":true}}`, want)
+	}
 }
 
 // duringLease runs a function while a lease call holds its memory.

@@ -30,6 +30,9 @@ type smallLake struct {
 	mu        sync.Mutex
 	namespace bool
 	table     *catalog.Table
+	staged    *catalog.Table // the answer to the current request, if it stages a table
+	// created changes each new table before the catalog answers. It may be nil.
+	created func(*catalog.Table)
 	// Each of the next POSTs for the table goes through one of these. apply carries the request out.
 	// Both return a status.
 	faults []func(apply func() int) int
@@ -66,7 +69,8 @@ func (l *smallLake) serve(handle func([]byte) int) http.HandlerFunc {
 		apply := func() (status int) {
 			l.edit(func() {
 				status = handle(body)
-				answer, _ = json.Marshal(map[string]any{"metadata": l.table})
+				answer, _ = json.Marshal(map[string]any{"metadata": cmp.Or(l.staged, l.table)})
+				l.staged = nil
 			})
 			return status
 		}
@@ -89,9 +93,10 @@ func (l *smallLake) createTable(body []byte) int {
 		Schema     json.RawMessage
 		Spec       catalog.Spec `json:"partition-spec"`
 		Properties map[string]string
+		Stage      *bool `json:"stage-create"`
 	}
 	switch {
-	case json.Unmarshal(body, &request) != nil:
+	case json.Unmarshal(body, &request) != nil || request.Stage == nil: // as in Nessie
 		return 400
 	case !l.namespace:
 		return 404
@@ -101,6 +106,12 @@ func (l *smallLake) createTable(body []byte) int {
 	l.table = &catalog.Table{
 		FormatVersion: 2, UUID: "uuid-1", Location: "s3://warehouse/t", CurrentID: -1, Properties: request.Properties,
 		Schemas: []json.RawMessage{request.Schema}, Specs: []catalog.Spec{request.Spec}, Refs: make(map[string]catalog.Ref),
+	}
+	if l.created != nil {
+		l.created(l.table)
+	}
+	if *request.Stage {
+		l.staged, l.table = l.table, nil
 	}
 	return 200
 }

@@ -3,6 +3,7 @@ package iceberg
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -115,21 +116,26 @@ func (a *attempt) commit(ctx context.Context) (done *mark, err error) {
 		// Only the first try merges and expires, so that neither can keep records out of the table.
 		t := new(try)
 		tries = append(tries, t)
+		before, refused := uncertain, false
 		if failure = a.prepare(ctx, t, len(tries) == 1); failure == nil {
 			var after *catalog.Table
+			uncertain = true
 			if after, failure = a.send(ctx, t); failure == nil {
-				uncertain, a.table = true, after
+				a.table = after
 				return a.mark(t), nil
 			}
-			// Even a conflict proves nothing: a proxy may have repeated a request that succeeded.
-			status := catalog.Status(failure)
-			uncertain = uncertain || status != http.StatusUnauthorized && status != http.StatusForbidden
+			refused = catalog.Refused(failure)
 		}
 		if catalog.Status(failure) != http.StatusConflict {
 			failures++
 		}
+		sequence := a.table.LastSequence
 		if err := a.load(ctx); err != nil {
 			return nil, err
+		}
+		// A refusal alone proves nothing: a proxy may have repeated a request that succeeded.
+		if refused && a.table.LastSequence == sequence {
+			uncertain = before
 		}
 	}
 }
@@ -214,7 +220,12 @@ func (a *attempt) send(ctx context.Context, t *try) (*catalog.Table, error) {
 	for _, s := range t.expired {
 		remove = append(remove, s.ID)
 	}
-	return a.client.Append(ctx, a.table, t.snapshot, map[string]string{a.markProperty(a.round.Cluster): a.mark(t).String()}, remove)
+	properties := map[string]string{a.markProperty(a.round.Cluster): a.mark(t).String()}
+	if ids := a.numbered.IDs(); a.table.Properties[idsProperty] == "" && !slices.Equal(ids, a.schema.IDs()) {
+		text, _ := json.Marshal(ids) // numbers are always valid
+		properties[idsProperty] = string(text)
+	}
+	return a.client.Append(ctx, a.table, t.snapshot, properties, remove)
 }
 
 // cleanUp deletes the attempt's files that the table will never have. done is nil if no try can succeed.

@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -81,13 +82,33 @@ func TestCommitArrivesAfterItsAttempt(t *testing.T) {
 	l.wantRounds(1, 2)
 }
 
-func TestCommitWithoutRightsLeavesNoFiles(t *testing.T) {
+func TestCommitThatIsRefusedLeavesNoFiles(t *testing.T) {
 	l := newLake(t)
 	deliver(t, l.sink, counters(1))
-	l.inject(refuse(403), refuse(403), refuse(403))
+	for _, status := range []int{400, 401, 403, 419, 422, 429} {
+		l.inject(refuse(status), refuse(status), refuse(status))
+		_, err := l.Deliver(t.Context(), counters(2))
+		wantRetryable(t, err, fmt.Sprint(status))
+		l.wantOrphans(0)
+	}
+}
+
+// A proxy repeats a commit that has succeeded, and passes on the refusal of the repeat. Before the
+// attempt looks, the channel goes on. Like Nessie, the catalog shows only the newest snapshot.
+func TestCommitKeepsItsFilesAfterARefusedRepeat(t *testing.T) {
+	l := newLake(t)
+	deliver(t, l.sink, counters(1))
+	l.inject(func(apply func() int) int {
+		apply()
+		if _, err := l.Deliver(t.Context(), counters(3)); err != nil {
+			t.Error(err)
+		}
+		l.edit(func() { l.table.Snapshots = l.table.Snapshots[2:] })
+		return 429
+	})
 	_, err := l.Deliver(t.Context(), counters(2))
-	wantRetryable(t, err, "403")
-	l.wantOrphans(0)
+	wantRetryable(t, err, "a round that this cluster does not know")
+	l.wantRounds(1, 2, 3)
 }
 
 // The property, not a snapshot, says what the table has (D6).

@@ -23,7 +23,11 @@ func TestMergeRefusesInflatedManifests(t *testing.T) {
 		_, a := begun(t)
 		a.limits.mergeAt = 1
 		layout, url := must(a.layout()), a.path("/metadata/%sm.avro", a.ownPrefix())
-		entry := layout.Added(manifest.Snapshot{}, manifest.DataFile{Path: strings.Repeat("a", size)})
+		file := manifest.DataFile{Path: strings.Repeat("a", size), Rows: 1 << 30}
+		for column := range 32 {
+			file.Describe(1000+column, 1<<30, make([]byte, 17), make([]byte, 17))
+		}
+		entry := layout.Added(manifest.Snapshot{}, file)
 		content, item, err := layout.Write(url, manifest.Snapshot{}, []manifest.Entry{entry})
 		_ = must(must(0, err), a.store.put(t.Context(), url, content))
 		if _, _, err := a.merge(t.Context(), layout, nil, []manifest.Manifest{item}); (err == nil) != ok {

@@ -4,9 +4,7 @@ package iceberg
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"shardstream/channel"
@@ -16,9 +14,6 @@ import (
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 )
-
-// ownerProperty holds the id of the channel that has created the table.
-const ownerProperty = "shardstream.channel"
 
 // Config describes the sink of one channel.
 type Config struct {
@@ -66,10 +61,12 @@ type attempt struct {
 	round  channel.Round
 	client *catalog.Client
 	table  *catalog.Table // as last seen; nil before the table exists
-	store  store
-	files  []manifest.DataFile // uploaded
-	totals *pb.ChannelTotals
-	next   *pb.ChannelMark // for a commit on top of table
+	// numbered is the schema with the table's column ids. The first call of layout sets it.
+	numbered *columns.Schema
+	store    store
+	files    []manifest.DataFile // uploaded
+	totals   *pb.ChannelTotals
+	next     *pb.ChannelMark // for a commit on top of table
 }
 
 func (s *sink) begin(ctx context.Context, r channel.Round) (a *attempt, err error) {
@@ -80,8 +77,19 @@ func (s *sink) begin(ctx context.Context, r channel.Round) (a *attempt, err erro
 	return a, a.load(ctx)
 }
 
+// Check tries what a round needs, except for the commit. It leaves no table, because a channel that
+// is created again would refuse that table.
 func (s *sink) Check(ctx context.Context) error {
-	_, err := s.begin(ctx, channel.Round{})
+	a, err := s.begin(ctx, channel.Round{})
+	if err == nil && a.table == nil {
+		var location string
+		if location, err = a.client.Stage(ctx, a.definition()); location != "" {
+			return a.store.try(ctx, location, a.ownPrefix()+"check")
+		}
+	}
+	if catalog.Lasting(err) {
+		return &channel.Fatal{Reason: err.Error()}
+	}
 	return err
 }
 
@@ -137,53 +145,6 @@ func (a *attempt) load(ctx context.Context) error {
 	}
 	a.table = t
 	return nil
-}
-
-func (a *attempt) create(ctx context.Context) (err error) {
-	partition := catalog.SpecField{ID: 1000, Name: a.schema.Partition.Name + "_hour", Source: a.schema.Partition.ID, Transform: "hour"}
-	for slices.ContainsFunc(a.schema.Root.Fields, func(f *columns.Field) bool { return strings.EqualFold(f.Name, partition.Name) }) {
-		partition.Name += "_"
-	}
-	a.table, err = a.client.Create(ctx, a.schema, catalog.Spec{Fields: []catalog.SpecField{partition}}, map[string]string{
-		ownerProperty:        a.Channel.GetId(),
-		"shardstream.stream": a.Stream,
-		"format-version":     "2",
-		keepCountProperty:    fmt.Sprint(keepCount),
-		keepMsProperty:       fmt.Sprint(keepMs),
-
-		"write.metadata.delete-after-commit.enabled": "true",
-		"write.metadata.previous-versions-max":       "10",
-	})
-	if err == nil {
-		return nil
-	}
-	// Another attempt may have been faster, or the answer was lost.
-	if loadErr := a.load(ctx); loadErr != nil || a.table != nil {
-		return loadErr
-	}
-	return err
-}
-
-// layout returns how the table holds the channel's files. It fails if another engine has changed
-// the table so that they don't fit.
-func (a *attempt) layout() (l manifest.Layout, err error) {
-	l = manifest.Layout{SchemaID: a.table.SchemaID, Column: a.schema.Partition.ID}
-	// A table keeps its previous specs, and accepts files in any of them.
-	i := slices.IndexFunc(a.table.Specs, func(s catalog.Spec) bool {
-		return len(s.Fields) == 1 && s.Fields[0].Transform == "hour" && s.Fields[0].Source == l.Column
-	})
-	switch l.Schema, err = a.schema.Current(a.table.Schemas, l.SchemaID); {
-	case err != nil:
-	case a.table.FormatVersion != 2:
-		err = fmt.Errorf("its format version is %d, but channels write only version 2", a.table.FormatVersion)
-	case i < 0:
-		err = errors.New("it has no partition spec with only the hour of the partition column; add that spec again")
-	default:
-		spec := a.table.Specs[i]
-		l.SpecID, l.FieldID, l.FieldName = spec.ID, spec.Fields[0].ID, spec.Fields[0].Name
-		return l, nil
-	}
-	return l, fmt.Errorf("can't write to %s: %w", a.name(), err)
 }
 
 func (a *attempt) path(format string, args ...any) string {

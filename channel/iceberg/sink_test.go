@@ -149,7 +149,8 @@ func TestTableChanges(t *testing.T) {
 		`column "new" is required`:          func(l *smallLake) { evolve(l, at+`,{"id":3,"name":"new","required":true,"type":"int"}`) },
 		`column "n" is required`:            func(l *smallLake) { evolve(l, at+`,{"id":1,"name":"n","required":true,"type":"long"}`) },
 		`partition column "at" was dropped`: func(l *smallLake) { evolve(l, `{"id":1,"name":"n","type":"long"}`) },
-		"unexpected id":                     func(l *smallLake) { l.table.Schemas[0] = json.RawMessage(`{"schema-id":0,"fields":[` + at + `]}`) },
+		`lacks the column "n"`:              func(l *smallLake) { l.table.Schemas[0] = json.RawMessage(`{"schema-id":0,"fields":[` + at + `]}`) },
+		"column-ids is invalid":             func(l *smallLake) { l.table.Properties[idsProperty] = "[1,1]" },
 		"format version is 3":               func(l *smallLake) { l.table.FormatVersion = 3 },
 		"no partition spec":                 func(l *smallLake) { l.table.Specs[0].Fields[0].Transform = "day" },
 		`may not use the bucket "secret"`:   func(l *smallLake) { l.table.Location = "s3://secret/t" },
@@ -273,6 +274,9 @@ func TestMutants(t *testing.T) {
 		}},
 		{Name: "eager-delete", Rule: "files stay while a commit may still arrive (D5)", Edits: []mutants.Edit{
 			{commit, "if done != nil || !uncertain {", "if true {"},
+		}},
+		{Name: "trusted-refusal", Rule: "a refusal counts only if the table is unchanged (D5)", Edits: []mutants.Edit{
+			{commit, "refused && a.table.LastSequence == sequence", "refused && sequence >= 0"},
 		}},
 		{Name: "any-plan", Rule: "a round's number counts only with its ranges (D1)", Edits: []mutants.Edit{
 			{commit, " && m.ranges == ranges && (m.Sequence == 0 || m.Plan == a.round.PlanID())", " && ranges > 0"},

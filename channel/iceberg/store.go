@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"strings"
 
+	"shardstream/channel"
 	"shardstream/channel/iceberg/manifest"
 	"shardstream/internal/bucket"
 )
@@ -43,6 +44,24 @@ func (s store) put(ctx context.Context, url string, content []byte) error {
 		return err
 	}
 	return upload.Commit(true) // the name is new, and the SDK may repeat the request
+}
+
+// try makes the calls of a round with a file in each folder of a table's location. A round does not
+// need the right to delete.
+func (s store) try(ctx context.Context, location, file string) error {
+	for folder, trial := range map[string]bucket.Trial{"data": {Multipart: true}, "metadata": {Get: true}} {
+		b, key, err := s.locate(ctx, strings.TrimRight(location, "/")+"/"+folder+"/"+file)
+		if err != nil {
+			return &channel.Fatal{Reason: "can't use the table's location: " + err.Error()}
+		}
+		trial.Key, trial.Options.KMSKey = key, s.kmsKey
+		if err := bucket.Try(ctx, b, trial); bucket.Definite(err) {
+			return &channel.Fatal{Reason: err.Error()}
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // read gets a file and decodes it.

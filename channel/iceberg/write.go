@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/channel"
+	"shardstream/channel/iceberg/columns"
 	"shardstream/channel/iceberg/manifest"
 	"shardstream/channel/iceberg/rows"
 	pb "shardstream/proto/shardstream/v1"
@@ -21,6 +22,7 @@ import (
 type writer struct {
 	*attempt
 	converter *rows.Converter
+	ready     bool // whether the table exists, and the converter has its column ids
 	open      []openFile
 	unchecked int // bytes of rows since the last look at the files' sizes
 	// Records whose hour has no open file wait here, and are written in the order of their hours.
@@ -41,13 +43,33 @@ type delayedRecord struct {
 
 // write uploads the round's data files and dead letters.
 func (a *attempt) write(ctx context.Context) error {
-	w := &writer{attempt: a, converter: rows.NewConverter(a.schema, a.Channel.GetSettings().GetFormat() == "GSR_JSON")}
+	w := &writer{attempt: a}
+	w.use(a.schema)
 	for _, r := range a.round.Plan.GetRanges() {
 		if err := w.writeRange(ctx, r); err != nil {
 			return err
 		}
 	}
 	return w.flush(ctx)
+}
+
+func (w *writer) use(s *columns.Schema) {
+	w.converter = rows.NewConverter(s, w.Channel.GetSettings().GetFormat() == "GSR_JSON")
+}
+
+// openTable runs before the first file, because files have the column ids that the catalog assigns.
+func (w *writer) openTable(ctx context.Context) error {
+	if w.table == nil {
+		if err := w.create(ctx); err != nil {
+			return err
+		}
+	}
+	if _, err := w.layout(); err != nil {
+		return err
+	}
+	w.use(w.numbered)
+	w.ready = true
+	return nil
 }
 
 func (w *writer) writeRange(ctx context.Context, r *pb.ChannelRange) error {
@@ -104,6 +126,11 @@ func (w *writer) addOrDelay(ctx context.Context, row rows.Row, data []byte) erro
 }
 
 func (w *writer) add(ctx context.Context, row rows.Row) error {
+	if !w.ready {
+		if err := w.openTable(ctx); err != nil {
+			return err
+		}
+	}
 	i := w.find(row.Hour())
 	if i < 0 {
 		i, w.open = len(w.open), append(w.open, openFile{w.converter.NewFile(w.Channel.GetSettings().GetCompression()), row.Hour()})
@@ -154,17 +181,18 @@ func (w *writer) upload(ctx context.Context, i int) error {
 	f := w.open[i]
 	w.open = slices.Delete(w.open, i, i+1)
 	content, err := f.Close()
-	if err == nil && w.table == nil {
-		err = w.create(ctx)
-	}
-	if err == nil && len(w.files) == 0 {
-		_, err = w.layout()
-	}
 	if err != nil {
 		return err
 	}
 	path := w.path("/data/%s/%d-%s.parquet", time.Unix(int64(f.hour)*3600, 0).UTC().Format("2006-01-02-15"), w.round.Number, uuid.New())
-	w.files = append(w.files, manifest.DataFile{Path: path, Size: int64(len(content)), Rows: f.Rows, Hour: f.hour, MinMicros: f.MinMicros, MaxMicros: f.MaxMicros})
+	file, metrics := manifest.DataFile{Path: path, Size: int64(len(content)), Rows: f.Rows, Hour: f.hour}, f.Metrics()
+	if len(w.files) >= fullManifest {
+		metrics = metrics[:1] // the attempt keeps all files' metrics in memory (D8)
+	}
+	for _, m := range metrics {
+		file.Describe(m.Column, m.Nulls, m.Lower, m.Upper)
+	}
+	w.files = append(w.files, file)
 	w.totals.BytesOut += uint64(len(content))
 	err = w.store.put(ctx, path, content)
 	for try := 1; err != nil && try < channel.Tries && len(w.files) > 1 && ctx.Err() == nil; try++ {

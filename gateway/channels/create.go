@@ -217,7 +217,7 @@ func resolveDestination(c *operation.Call, ch *pb.Channel) *kinesis.Error {
 	if _, err := columns.Compile(schema, t.PartitionColumn); err != nil {
 		return kinesis.Validation("Unable to use the schema: " + err.Error() + ".")
 	}
-	t.Schema = strings.ToValidUTF8(schema, "\uFFFD")
+	t.Schema = columns.ForNewChannel(strings.ToValidUTF8(schema, "\uFFFD"))
 	return nil
 }
 

@@ -36,8 +36,11 @@ func (f *follower) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ 
 		cat := role.Catalog(c.Settings.GetTable())
 		s, err := iceberg.New(iceberg.Config{
 			Channel: c, Stream: v.Name, DeadLetters: letters.Write,
-			Catalog: catalog.Config{URL: cat.URL, Warehouse: cat.Warehouse, Token: cat.Token, Credential: cat.Credential, TokenURL: cat.TokenURL, Scope: cat.Scope},
-			Bucket:  func(_ context.Context, name string) (bucket.Store, error) { return role.Bucket(name, "") },
+			Catalog: catalog.Config{
+				URL: cat.URL, Warehouse: cat.Warehouse, Token: cat.Token, Credential: cat.Credential, TokenURL: cat.TokenURL, Scope: cat.Scope,
+				SigningName: cat.SigningName, SigningRegion: cat.SigningRegion, Keys: cat.Keys,
+			},
+			Bucket: func(_ context.Context, name string) (bucket.Store, error) { return role.Bucket(name, "") },
 		})
 		return s, letters, err
 	}

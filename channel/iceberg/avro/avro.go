@@ -1,7 +1,7 @@
 // Package avro reads and writes the Avro files that hold Iceberg's manifests.
 //
-// Values are nil, bool, int64, []byte, string, []any and Record. Floats and fixed values are read
-// as their bytes. Maps and enums are not supported, because manifests have none.
+// Values are nil, bool, int64, []byte, string, []any, Record and Pairs. Floats and fixed values are
+// read as their bytes. Avro's own maps and enums are not supported, because manifests have none.
 package avro
 
 import (
@@ -31,12 +31,31 @@ const (
 // Record holds the values of fields by their Iceberg field id, because engines differ in the names.
 type Record map[int]any
 
+// Pairs is one of Iceberg's maps from a column's id to a long or to bytes. It stays encoded, because
+// a Record for each pair would take 30 times the memory. The zero value is empty.
+type Pairs struct {
+	count   int64
+	encoded []byte
+}
+
+// AddLong appends a pair. All values of p must have one type.
+func (p *Pairs) AddLong(key int, value int64) {
+	p.count, p.encoded = p.count+1, binary.AppendVarint(binary.AppendVarint(p.encoded, int64(key)), value)
+}
+
+// AddBytes is like AddLong.
+func (p *Pairs) AddBytes(key int, value []byte) {
+	p.AddLong(key, int64(len(value)))
+	p.encoded = append(p.encoded, value...)
+}
+
 type schema struct {
-	Type   string
-	Size   int
-	Items  *schema
-	Fields []field
-	union  []schema
+	Type        string
+	LogicalType string
+	Size        int
+	Items       *schema
+	Fields      []field
+	union       []schema
 }
 
 type field struct {
@@ -124,6 +143,13 @@ func (s *schema) append(b []byte, value any) (_ []byte, err error) {
 				if b, err = s.Items.append(b, item); err != nil {
 					return nil, err
 				}
+			}
+			return append(b, 0), nil
+		}
+	case Pairs:
+		if s.LogicalType == "map" {
+			if v.count > 0 {
+				b = append(binary.AppendVarint(b, v.count), v.encoded...)
 			}
 			return append(b, 0), nil
 		}
@@ -280,6 +306,23 @@ func (d *decoder) blocks(item func()) {
 	}
 }
 
+func (d *decoder) pairs(item *schema) (p Pairs) {
+	if item == nil || len(item.Fields) != 2 {
+		d.fail(errDamaged)
+		return p
+	}
+	d.blocks(func() {
+		before := len(p.encoded)
+		if key := int(d.long()); item.Fields[1].Type.Type == "bytes" {
+			p.AddBytes(key, d.bytes())
+		} else {
+			p.AddLong(key, d.long())
+		}
+		d.reserve(len(p.encoded) - before)
+	})
+	return p
+}
+
 func (d *decoder) value(s *schema) any {
 	if s == nil || !d.reserve(valueBytes) {
 		d.fail(errDamaged)
@@ -307,6 +350,9 @@ func (d *decoder) value(s *schema) any {
 		}
 		d.fail(errDamaged)
 	case "array":
+		if s.LogicalType == "map" {
+			return d.pairs(s.Items)
+		}
 		items := []any{}
 		d.blocks(func() { items = append(items, d.value(s.Items)) })
 		return items

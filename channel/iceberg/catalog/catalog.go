@@ -11,8 +11,11 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
 const maxAnswer = 128 << 20
@@ -23,61 +26,35 @@ var client = &http.Client{Timeout: time.Minute, CheckRedirect: func(*http.Reques
 // Config names a catalog. It comes from the operator, never from a request (D9).
 type Config struct {
 	URL       string // without /v1
-	Warehouse string
+	Warehouse string // empty: the catalog's default
 	Token     string // a bearer token; may be empty
 	// Credential is CLIENT_ID:SECRET for OAuth2. It is used if Token is empty.
 	Credential string
 	TokenURL   string // default: URL/v1/oauth/tokens
 	Scope      string // default: catalog
+	// If SigningName is set, requests have a SigV4 signature for that service instead of a token.
+	SigningName, SigningRegion string
+	Keys                       aws.CredentialsProvider
 }
 
-// Error is an answer of the catalog other than success.
-type Error struct {
-	Status        int
-	Type, Message string
-}
+func (c Config) base() string { return strings.TrimRight(c.URL, "/") + "/v1" }
 
-func (e *Error) Error() string {
-	return strings.Join(strings.Fields(fmt.Sprintf("the catalog answered %d %.100s %.300s", e.Status, e.Type, e.Message)), " ")
-}
-
-// Status returns the HTTP status of an Error, and 0 for other errors.
-func Status(err error) int {
-	if e, ok := errors.AsType[*Error](err); ok {
-		return e.Status
-	}
-	return 0
-}
-
-// Client makes the calls about one table. It does not renew its token, so it should be short-lived.
+// Client makes the calls about one table.
 type Client struct {
+	cfg                         Config
 	namespaces, namespace, name string // namespaces is a URL
-	token, secret               string
 }
 
-// Connect gets a token if it needs one, and asks the catalog for the prefix of its paths.
+// Connect asks the catalog for the prefix of its paths.
 func Connect(ctx context.Context, cfg Config, namespace, table string) (*Client, error) {
-	c := &Client{namespace: namespace, name: table, token: cfg.Token}
-	base := strings.TrimRight(cfg.URL, "/") + "/v1"
-	if cfg.Token == "" && cfg.Credential != "" {
-		id, secret, _ := strings.Cut(cfg.Credential, ":")
-		c.secret = secret
-		form := url.Values{"grant_type": {"client_credentials"}, "client_id": {id}, "client_secret": {secret}, "scope": {cmp.Or(cfg.Scope, "catalog")}}
-		var answer struct {
-			Token string `json:"access_token"`
-		}
-		if err := c.call(ctx, cmp.Or(cfg.TokenURL, base+"/oauth/tokens"), form, &answer); err != nil {
-			return nil, fmt.Errorf("can't get a token for the catalog: %w", err)
-		}
-		c.token = answer.Token
-	}
-	query := ""
+	c := &Client{cfg: cfg, namespace: namespace, name: table}
+	base, query, warehouse := cfg.base(), "", "default warehouse"
 	if cfg.Warehouse != "" {
-		query = "?warehouse=" + url.QueryEscape(cfg.Warehouse)
+		query, warehouse = "?warehouse="+url.QueryEscape(cfg.Warehouse), fmt.Sprintf("warehouse %q", cfg.Warehouse)
 	}
 	var answer struct{ Defaults, Overrides struct{ Prefix string } }
 	if err := c.call(ctx, base+"/config"+query, nil, &answer); err != nil {
-		return nil, fmt.Errorf("can't open the catalog's warehouse %q: %w", cfg.Warehouse, err)
+		return nil, fmt.Errorf("can't open the catalog's %s: %w", warehouse, adviseOnConfig(err))
 	}
 	if prefix := strings.Trim(cmp.Or(answer.Overrides.Prefix, answer.Defaults.Prefix), "/"); prefix != "" {
 		base += "/" + prefix
@@ -88,46 +65,63 @@ func Connect(ctx context.Context, cfg Config, namespace, table string) (*Client,
 
 // call sends a GET if the request is nil, and a POST otherwise.
 func (c *Client) call(ctx context.Context, address string, request, answer any) (err error) {
-	method, contentType, body := http.MethodPost, "application/json", []byte(nil)
-	switch request := request.(type) {
-	case nil:
-		method = http.MethodGet
-	case url.Values:
-		contentType, body = "application/x-www-form-urlencoded", []byte(request.Encode())
-	default:
+	var body []byte
+	if request != nil {
 		if body, err = json.Marshal(request); err != nil {
 			return err
 		}
 	}
+	for renewed := false; ; renewed = true {
+		r, err := newRequest(ctx, address, "application/json", body)
+		if err != nil {
+			return err
+		}
+		secret, err := c.cfg.authorize(r, body)
+		if err != nil {
+			return err
+		}
+		err = send(r, "the catalog", secret, answer)
+		// After a 403, the token may be older than a right that the operator has granted.
+		expired := isUnauthenticated(Status(err))
+		if c.cfg.usesOAuth() && (expired || Status(err) == http.StatusForbidden) {
+			if c.cfg.forget(secret); expired && !renewed {
+				continue
+			}
+		}
+		return c.cfg.adviseOnAccess(err)
+	}
+}
+
+func newRequest(ctx context.Context, address, contentType string, body []byte) (*http.Request, error) {
+	method := http.MethodPost
+	if body == nil {
+		method = http.MethodGet
+	}
 	r, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
-		return errors.New("the catalog's URL is invalid") // err would show a password in the URL
+		return nil, errors.New("the catalog's URL is invalid") // err would show a password in the URL
 	}
 	r.Header.Set("Content-Type", contentType)
-	if c.token != "" {
-		r.Header.Set("Authorization", "Bearer "+c.token)
-	}
+	return r, nil
+}
+
+// send makes one request. Its error names the server, and omits the secret.
+func send(r *http.Request, server, secret string, answer any) error {
 	response, err := client.Do(r)
 	if err != nil {
-		return err
+		return adviseOnConnection(err)
 	}
 	defer response.Body.Close()
-	if body, err = io.ReadAll(io.LimitReader(response.Body, maxAnswer)); err != nil {
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	switch {
+	case err != nil:
 		return err
+	case response.StatusCode/100 != 2:
+		return parseError(server, response.StatusCode, body, secret)
+	case json.Unmarshal(body, answer) != nil:
+		return &Error{server: server, Status: response.StatusCode, Message: "with something other than the expected JSON"}
 	}
-	if response.StatusCode/100 == 2 {
-		return json.Unmarshal(body, answer)
-	}
-	var refusal struct{ Error Error }
-	_ = json.Unmarshal(body, &refusal) // proxies answer in other formats
-	e := &refusal.Error
-	for _, secret := range []string{c.token, c.secret} {
-		if secret != "" {
-			e.Message = strings.ReplaceAll(e.Message, secret, "(secret)")
-		}
-	}
-	e.Status = response.StatusCode
-	return e
+	return nil
 }
 
 func (c *Client) tables() string { return c.namespaces + "/" + url.PathEscape(c.namespace) + "/tables" }
@@ -156,9 +150,49 @@ func (c *Client) Load(ctx context.Context) (*Table, error) {
 	return t, err
 }
 
+// Definition describes a new table.
+type Definition struct {
+	Schema     any
+	Spec       Spec
+	Properties map[string]string
+}
+
 // Create creates the table, and its namespace if that is missing.
-func (c *Client) Create(ctx context.Context, schema any, spec Spec, properties map[string]string) (*Table, error) {
-	request := object{"name": c.name, "schema": schema, "partition-spec": spec, "properties": properties}
+func (c *Client) Create(ctx context.Context, d Definition) (*Table, error) {
+	location, err := c.location(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.create(ctx, d, location, false)
+}
+
+var aboutStaging = regexp.MustCompile(`(?i)stage.?create`)
+
+// Stage is like Create, but leaves no table. It returns the location that the table would get, or ""
+// if the catalog can't tell.
+func (c *Client) Stage(ctx context.Context, d Definition) (location string, err error) {
+	if location, err = c.location(ctx); err != nil {
+		return "", err
+	}
+	t, err := c.create(ctx, d, location, true)
+	if err == nil {
+		return t.Location, nil
+	}
+	if e, ok := errors.AsType[*Error](err); ok {
+		unsupported := e.Status == http.StatusNotAcceptable || e.Status == http.StatusNotImplemented || aboutStaging.MatchString(e.Message)
+		if unsupported || e.Status == http.StatusConflict { // another gateway may stage the table too
+			return location, nil
+		}
+	}
+	return "", err
+}
+
+func (c *Client) create(ctx context.Context, d Definition, location string, stage bool) (*Table, error) {
+	// The protocol calls stage-create optional, but Nessie needs it.
+	request := object{"name": c.name, "schema": d.Schema, "partition-spec": d.Spec, "properties": d.Properties, "stage-create": stage}
+	if location != "" {
+		request["location"] = location
+	}
 	t, err := c.table(ctx, "create", c.tables(), request)
 	if Status(err) != http.StatusNotFound {
 		return t, err
@@ -168,6 +202,22 @@ func (c *Client) Create(ctx context.Context, schema any, spec Spec, properties m
 		return nil, fmt.Errorf("can't create namespace %s: %w", c.namespace, err)
 	}
 	return c.table(ctx, "create", c.tables(), request)
+}
+
+// location returns where a new table belongs, or "" if the catalog chooses that. Glue chooses only
+// for the table buckets of S3 Tables.
+func (c *Client) location(ctx context.Context) (string, error) {
+	if c.cfg.SigningName != "glue" || strings.Contains(c.cfg.Warehouse, "s3tablescatalog") {
+		return "", nil
+	}
+	var answer struct{ Properties struct{ Location string } }
+	switch err := c.call(ctx, c.namespaces+"/"+url.PathEscape(c.namespace), nil, &answer); {
+	case err != nil && Status(err) != http.StatusNotFound:
+		return "", fmt.Errorf("can't load namespace %s: %w", c.namespace, err)
+	case answer.Properties.Location == "":
+		return "", &advice{fmt.Errorf("the database %s is missing in Glue, or has no location", c.namespace), "create it with a LocationUri such as s3://BUCKET/" + c.namespace, true}
+	}
+	return strings.TrimRight(answer.Properties.Location, "/") + "/" + c.name, nil
 }
 
 type object = map[string]any

@@ -36,6 +36,19 @@ func (t *Table) Head() *Snapshot {
 	return nil
 }
 
+// Schema returns the schema with an id, or nil.
+func (t *Table) Schema(id int) json.RawMessage {
+	for _, text := range t.Schemas {
+		var s struct {
+			ID *int `json:"schema-id"`
+		}
+		if json.Unmarshal(text, &s) == nil && s.ID != nil && *s.ID == id {
+			return text
+		}
+	}
+	return nil
+}
+
 // Spec is a way to partition a table.
 type Spec struct {
 	ID     int         `json:"spec-id"`

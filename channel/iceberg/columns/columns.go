@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,6 +52,8 @@ type Field struct {
 	// A String with AnyJSON also takes values that are not strings, and holds their JSON text.
 	AnyJSON bool
 	Enum    map[string]bool // the allowed values of a String; nil allows all
+	// A String with a Form takes only the texts that a column of that kind would take.
+	Form Kind
 }
 
 // Schema is the columns of a table.
@@ -86,7 +89,7 @@ func Compile(jsonSchema, partitionColumn string) (*Schema, error) {
 	return &Schema{root, partition, number(root, 0)}, nil
 }
 
-// number assigns ids in the order in which catalogs assign them to a new table, and returns the last.
+// number assigns ids level by level, as most catalogs do for a new table, and returns the last.
 func number(f *Field, last int) int {
 	for _, child := range f.Fields {
 		last++
@@ -286,7 +289,7 @@ func (f *Field) setType(n *node) error {
 	}
 	switch types[0] {
 	case "string":
-		f.Kind = stringKind(n)
+		f.Kind, f.Form = stringKind(n), textForms[n.Format]
 	case "integer":
 		f.Kind = Long
 		if n.Maximum != nil && *n.Maximum <= 1<<31 && (n.Minimum == nil || *n.Minimum >= math.MinInt32) {
@@ -335,4 +338,20 @@ func stringKind(n *node) Kind {
 		}
 	}
 	return String
+}
+
+// textForms has the formats that ForNewChannel writes.
+var textForms = map[string]Kind{"shardstream:time": Time, "shardstream:uuid": UUID}
+
+// typedFormat can't match inside a JSON string, where quotes are escaped.
+var typedFormat = regexp.MustCompile(`("format"\s*:\s*")(time|uuid)"`)
+
+// ForNewChannel returns the JSON Schema that a new channel keeps. In it, the formats uuid and time
+// make string columns, because Spark can't open a table with a time column, and misses rows when it
+// filters by a uuid column.
+//
+// The choice is in the schema's text, because older gateways don't compare a table's types with
+// their own. They take an unknown format for a string, so all gateways write the same types.
+func ForNewChannel(jsonSchema string) string {
+	return typedFormat.ReplaceAllString(jsonSchema, `${1}shardstream:${2}"`)
 }

@@ -3,6 +3,7 @@ package columns
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -47,6 +48,22 @@ func TestTypes(t *testing.T) {
 	}
 }
 
+func TestNewChannelsStoreUUIDsAndTimesAsStrings(t *testing.T) {
+	text := withField(`{"properties":{"format":{"type":"string","format" : "uuid"},"e":{"enum":["\"format\":\"time\""]},
+		"l":{"type":"array","items":{"type":"string","format":"time"}}}}`)
+	for schema, want := range map[string]string{text: "uuid// time//", ForNewChannel(text): "string/uuid/ string/time/"} {
+		s, err := Compile(schema, "at")
+		if err != nil {
+			t.Fatal(err)
+		}
+		x := s.Root.Fields[0].Fields
+		id, clock := x[0], x[2].Fields[0]
+		if got := fmt.Sprintf("%s/%s/ %s/%s/", id.Kind, id.Form, clock.Kind, clock.Form); got != want || !x[1].Enum[`"format":"time"`] {
+			t.Errorf("got %s and the enum %v, want %s", got, x[1].Enum, want)
+		}
+	}
+}
+
 func TestMistakes(t *testing.T) {
 	var wide []string
 	for i := range maxFields {
@@ -86,8 +103,8 @@ func FuzzCompile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		if s, err := Compile(text, "at"); err == nil {
 			schema, _ := json.Marshal(s)
-			if _, err := s.Current([]json.RawMessage{schema}, 0); err != nil {
-				t.Fatal(err)
+			if ids, err := s.IDsIn(schema); err != nil || !slices.Equal(ids, s.IDs()) || s.Fits(schema) != nil {
+				t.Fatal(ids, err, s.Fits(schema))
 			}
 		}
 	})

@@ -2,7 +2,10 @@ package columns
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
+	"strings"
 )
 
 // icebergType is a type in Iceberg's JSON. A primitive type is only a name there.
@@ -81,31 +84,84 @@ func (s *Schema) MarshalJSON() ([]byte, error) {
 	return json.Marshal(t)
 }
 
-// Current returns the current one of a table's schemas. It fails if rows of s don't fit that schema.
-// Readers match columns by id, so other engines may rename, drop and widen columns, and add optional ones.
-func (s *Schema) Current(schemas []json.RawMessage, currentID int) (current json.RawMessage, err error) {
-	for _, text := range schemas {
-		var t icebergType
-		if err := json.Unmarshal(text, &t); err != nil || t.SchemaID == nil {
-			continue
-		}
-		if *t.SchemaID == 0 || *t.SchemaID == currentID {
-			if err := s.fits(s.Root, &t, *t.SchemaID == 0); err != nil {
-				return nil, err
-			}
-		}
-		if *t.SchemaID == currentID {
-			current = text
-		}
+// all returns the fields below f, each before its children.
+func (f *Field) all() (fields []*Field) {
+	for _, child := range f.Fields {
+		fields = append(append(fields, child), child.all()...)
 	}
-	if current == nil {
-		return nil, fmt.Errorf("its schema %d is missing or invalid", currentID)
-	}
-	return current, nil
+	return fields
 }
 
-// fits compares the children of f and t. In the original schema, ids must have the same names.
-func (s *Schema) fits(f *Field, t *icebergType, original bool) error {
+// IDs returns the ids of all fields, for WithIDs.
+func (s *Schema) IDs() (ids []int) {
+	for _, f := range s.Root.all() {
+		ids = append(ids, f.ID)
+	}
+	return ids
+}
+
+// WithIDs returns a copy of s whose fields have other ids.
+func (s *Schema) WithIDs(ids []int) (*Schema, error) {
+	if len(slices.Compact(slices.Sorted(slices.Values(ids)))) != s.Fields || len(ids) != s.Fields {
+		return nil, fmt.Errorf("want %d different column ids", s.Fields)
+	}
+	copied := &Schema{Fields: s.Fields}
+	var clone func(*Field) *Field
+	clone = func(f *Field) *Field {
+		c := *f
+		c.Fields = slices.Clone(f.Fields)
+		for i, child := range f.Fields {
+			id := ids[0]
+			ids = ids[1:]
+			c.Fields[i] = clone(child)
+			if c.Fields[i].ID = id; child == s.Partition {
+				copied.Partition = c.Fields[i]
+			}
+		}
+		return &c
+	}
+	copied.Root = clone(s.Root)
+	return copied, nil
+}
+
+// IDsIn returns the ids that a catalog has given the fields of s. It matches them by name, so original
+// must be the schema with which the table was created.
+func (s *Schema) IDsIn(original json.RawMessage) ([]int, error) {
+	var t icebergType
+	if err := json.Unmarshal(original, &t); err != nil {
+		return nil, fmt.Errorf("its first schema is invalid: %w", err)
+	}
+	return appendIDs(nil, s.Root, &t)
+}
+
+func appendIDs(ids []int, f *Field, t *icebergType) (_ []int, err error) {
+	theirs := t.children()
+	for _, child := range f.Fields {
+		// Some catalogs change the case. Compile has refused names that differ only in it.
+		name := strings.ToLower(child.Name)
+		i := slices.IndexFunc(theirs, func(c icebergField) bool { return strings.ToLower(c.Name) == name })
+		if i < 0 {
+			return nil, fmt.Errorf("its first schema lacks the column %q", child.Path)
+		}
+		if ids, err = appendIDs(append(ids, theirs[i].ID), child, theirs[i].Type); err != nil {
+			return nil, err
+		}
+	}
+	return ids, nil
+}
+
+// Fits returns an error if rows of s don't fit a table's current schema. Readers match columns by
+// id, so other engines may rename, drop and widen columns, and add optional ones.
+func (s *Schema) Fits(current json.RawMessage) error {
+	var t icebergType
+	if err := json.Unmarshal(current, &t); err != nil {
+		return errors.New("its current schema is missing or invalid")
+	}
+	return s.fits(s.Root, &t)
+}
+
+// fits compares the children of f and t.
+func (s *Schema) fits(f *Field, t *icebergType) error {
 	ours := make(map[int]*Field)
 	for _, child := range f.Fields {
 		ours[child.ID] = child
@@ -113,12 +169,10 @@ func (s *Schema) fits(f *Field, t *icebergType, original bool) error {
 	for _, theirs := range t.children() {
 		child := ours[theirs.ID]
 		switch {
-		case original && (child == nil || child.Name != theirs.Name):
-			return fmt.Errorf("the catalog has given column %q the unexpected id %d", theirs.Name, theirs.ID)
 		case theirs.Required && (child == nil || !child.Required):
 			return fmt.Errorf("column %q is required, but the channel's schema does not require it; make the column optional", theirs.Name)
 		case child != nil:
-			if err := s.fits(child, theirs.Type, original); err != nil {
+			if err := s.fits(child, theirs.Type); err != nil {
 				return err
 			}
 		}

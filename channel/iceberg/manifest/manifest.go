@@ -15,7 +15,7 @@ import (
 
 // These limits bound the memory of what is read, because other writers can replace any file of a table (D8).
 const (
-	entryMemory = 6 << 10   // an entry that Write has made takes 5 KiB with the longest path
+	entryMemory = 6 << 10   // an entry that Write has made takes 5 KiB with the longest path and 32 columns' metrics
 	fileMemory  = 128 << 20 // a list of about 50,000 manifests
 )
 
@@ -53,7 +53,8 @@ const listSchema = `{"type":"record","name":"manifest_file","fields":[
 const (
 	status, snapshotID, dataFile, dataSequence, fileSequence = 0, 1, 2, 3, 4
 	filePath, fileFormat, partition, recordCount, fileSize   = 100, 101, 102, 103, 104
-	fileContent, nullCounts, lowerBounds, upperBounds        = 134, 110, 125, 128
+	fileContent, valueCounts, nullCounts                     = 134, 109, 110
+	lowerBounds, upperBounds                                 = 125, 128
 )
 
 const existing, added int64 = 0, 1 // values of status
@@ -72,6 +73,8 @@ const entrySchema = `{"type":"record","name":"manifest_entry","fields":[
   {"field-id":%d,"name":%q,"default":null,"type":["null","int"]}]}},
  {"field-id":103,"name":"record_count","type":"long"},
  {"field-id":104,"name":"file_size_in_bytes","type":"long"},
+ {"field-id":109,"name":"value_counts","default":null,"type":["null",{"type":"array","logicalType":"map","items":{"type":"record","name":"k119_v120","fields":[
+  {"field-id":119,"name":"key","type":"int"},{"field-id":120,"name":"value","type":"long"}]}}]},
  {"field-id":110,"name":"null_value_counts","default":null,"type":["null",{"type":"array","logicalType":"map","items":{"type":"record","name":"k121_v122","fields":[
   {"field-id":121,"name":"key","type":"int"},{"field-id":122,"name":"value","type":"long"}]}}]},
  {"field-id":125,"name":"lower_bounds","default":null,"type":["null",{"type":"array","logicalType":"map","items":{"type":"record","name":"k126_v127","fields":[
@@ -114,21 +117,31 @@ type Snapshot struct{ ID, Sequence int64 }
 
 // DataFile is a Parquet file whose rows are all of one hour.
 type DataFile struct {
-	Path                 string
-	Size, Rows           int64
-	Hour                 int32
-	MinMicros, MaxMicros int64 // of the partition column
+	Path       string
+	Size, Rows int64
+	Hour       int32
+
+	values, nulls, lower, upper avro.Pairs
+}
+
+// Describe adds what planners need to skip the file by a top-level column. A nil bound is unknown.
+func (f *DataFile) Describe(column int, nulls int64, lower, upper []byte) {
+	f.values.AddLong(column, f.Rows)
+	f.nulls.AddLong(column, nulls)
+	if lower != nil {
+		f.lower.AddBytes(column, lower)
+	}
+	if upper != nil {
+		f.upper.AddBytes(column, upper)
+	}
 }
 
 // Added returns the entry of a file that a snapshot adds.
 func (l Layout) Added(s Snapshot, f DataFile) Entry {
-	column := int64(l.Column)
 	return Entry{status: added, snapshotID: s.ID, dataFile: avro.Record{
 		fileContent: int64(0), filePath: f.Path, fileFormat: "PARQUET", recordCount: f.Rows, fileSize: f.Size,
 		partition:   avro.Record{l.FieldID: int64(f.Hour)},
-		nullCounts:  []any{avro.Record{121: column, 122: int64(0)}},
-		lowerBounds: []any{avro.Record{126: column, 127: binary.LittleEndian.AppendUint64(nil, uint64(f.MinMicros))}},
-		upperBounds: []any{avro.Record{129: column, 130: binary.LittleEndian.AppendUint64(nil, uint64(f.MaxMicros))}},
+		valueCounts: f.values, nullCounts: f.nulls, lowerBounds: f.lower, upperBounds: f.upper,
 	}}
 }
 

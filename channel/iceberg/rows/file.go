@@ -2,7 +2,6 @@ package rows
 
 import (
 	"bytes"
-	"math"
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress"
@@ -12,10 +11,10 @@ import (
 
 // File is a Parquet file in memory.
 type File struct {
-	Rows                 int64
-	MinMicros, MaxMicros int64 // of the partition column
-	content              bytes.Buffer
-	writer               *parquet.GenericWriter[any]
+	Rows    int64
+	content bytes.Buffer
+	writer  *parquet.GenericWriter[any]
+	gauges  []gauge
 }
 
 // NewFile returns an empty file for the converter's rows. compression is NONE, SNAPPY or ZSTD.
@@ -27,7 +26,10 @@ func (c *Converter) NewFile(compression string) *File {
 	case "ZSTD":
 		codec = &parquet.Zstd
 	}
-	f := &File{MinMicros: math.MaxInt64, MaxMicros: math.MinInt64}
+	f := new(File)
+	for _, n := range c.measured {
+		f.gauges = append(f.gauges, gauge{node: n})
+	}
 	f.writer = parquet.NewGenericWriter[any](&f.content, c.schema, parquet.Compression(codec),
 		// Spark's vectorized reader fails on the library's default encodings.
 		parquet.DataPageVersion(1), parquet.DefaultEncoding(&parquet.Plain),
@@ -42,7 +44,11 @@ func (f *File) Add(r Row) error {
 			return err
 		}
 	}
-	f.Rows, f.MinMicros, f.MaxMicros = f.Rows+1, min(f.MinMicros, r.Micros), max(f.MaxMicros, r.Micros)
+	for i := range f.gauges {
+		g := &f.gauges[i]
+		g.add(r.columns[g.first][0])
+	}
+	f.Rows++
 	return nil
 }
 

@@ -50,6 +50,11 @@ func (s *scanner) leaf(f *columns.Field) (v parquet.Value, complaint string) {
 func (s *scanner) fromString(f *columns.Field, text []byte) (v parquet.Value, complaint string) {
 	start := len(s.arena)
 	switch f.Kind {
+	case columns.String:
+		if f.Form != "" {
+			_, complaint = s.fromString(&columns.Field{Kind: f.Form}, text)
+			return parquet.ByteArrayValue(text), complaint
+		}
 	case columns.Timestamp:
 		micros, ok := parseTime("", text, "")
 		return parquet.Int64Value(micros), unless(ok, "is not an RFC 3339 date-time in the years 1 to 9999")

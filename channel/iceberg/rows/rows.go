@@ -65,6 +65,7 @@ type Converter struct {
 	scanner
 	root, partition *node
 	schema          *parquet.Schema
+	measured        []*node // the columns that get a Metric, the partition column first
 	gsr             bool
 	inflater        io.Reader
 	inflated        bytes.Buffer
@@ -78,6 +79,12 @@ func NewConverter(s *columns.Schema, gsr bool) *Converter {
 	c := &Converter{gsr: gsr, schema: parquet.NewSchema("table", parquetType(s.Root))}
 	c.root = c.plan(s.Root, 0, 0)
 	c.partition = c.root.byName[s.Partition.Name]
+	c.measured = []*node{c.partition}
+	for _, n := range c.root.children {
+		if n.Fields == nil && n != c.partition && len(c.measured) < maxMetrics {
+			c.measured = append(c.measured, n)
+		}
+	}
 	return c
 }
 

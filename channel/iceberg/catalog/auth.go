@@ -1,0 +1,114 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+)
+
+// maxTokenLife limits how long a token is kept, also if its answer has no expires_in.
+const maxTokenLife = 24 * time.Hour
+
+// grant is a request for an OAuth2 token.
+type grant struct{ url, credential, scope string }
+
+type token struct {
+	value   string
+	renewAt time.Time
+}
+
+// tokens serves all channels of the process. Only the operator's roles make its keys. Channels that
+// find no token at the same time each get one, so that none waits for another's request.
+var tokens = struct {
+	sync.Mutex
+	byGrant map[grant]token
+}{byGrant: make(map[grant]token)}
+
+func (c Config) usesOAuth() bool { return c.SigningName == "" && c.Token == "" && c.Credential != "" }
+
+func (c Config) grant() grant {
+	return grant{cmp.Or(c.TokenURL, c.base()+"/oauth/tokens"), c.Credential, cmp.Or(c.Scope, "catalog")}
+}
+
+// authorize adds a token or a signature to a request. It returns the secret that the request then contains.
+func (c Config) authorize(r *http.Request, body []byte) (secret string, err error) {
+	if c.SigningName != "" {
+		return c.sign(r, body)
+	}
+	if secret = c.Token; c.usesOAuth() {
+		if secret, err = c.grant().token(r.Context(), time.Now()); err != nil {
+			return "", fmt.Errorf("can't get a token: %w", adviseOnGrant(err))
+		}
+	}
+	if secret != "" {
+		r.Header.Set("Authorization", "Bearer "+secret)
+	}
+	return secret, nil
+}
+
+func (c Config) sign(r *http.Request, body []byte) (sessionToken string, _ error) {
+	keys, err := c.Keys.Retrieve(r.Context())
+	if err != nil {
+		return "", &advice{fmt.Errorf("found no AWS credentials: %w", err), "give the role access-key and secret-key, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", false}
+	}
+	sum := sha256.Sum256(body)
+	hash := hex.EncodeToString(sum[:])
+	r.Header.Set("X-Amz-Content-Sha256", hash)
+	return keys.SessionToken, v4.NewSigner().SignHTTP(r.Context(), keys, r, hash, c.SigningName, c.SigningRegion, time.Now())
+}
+
+// token returns the kept token during nine tenths of its life, and otherwise gets a new one.
+func (g grant) token(ctx context.Context, now time.Time) (string, error) {
+	tokens.Lock()
+	maps.DeleteFunc(tokens.byGrant, func(_ grant, t token) bool { return !now.Before(t.renewAt) })
+	kept, ok := tokens.byGrant[g]
+	tokens.Unlock()
+	if ok {
+		return kept.value, nil
+	}
+	id, secret, _ := strings.Cut(g.credential, ":")
+	form := url.Values{"grant_type": {"client_credentials"}, "client_id": {id}, "client_secret": {secret}, "scope": {g.scope}}
+	r, err := newRequest(ctx, g.url, "application/x-www-form-urlencoded", []byte(form.Encode()))
+	if err != nil {
+		return "", err
+	}
+	var answer struct {
+		Token   string      `json:"access_token"`
+		Seconds json.Number `json:"expires_in"` // some servers send a string
+	}
+	if err := send(r, "the token endpoint", secret, &answer); err != nil {
+		return "", err
+	}
+	if answer.Token == "" {
+		return "", &advice{errors.New("the answer has no access_token"), checkTokenURL, true}
+	}
+	life := maxTokenLife
+	if seconds, err := answer.Seconds.Float64(); err == nil && seconds < life.Seconds() {
+		life = time.Duration(seconds) * time.Second
+	}
+	tokens.Lock()
+	defer tokens.Unlock()
+	tokens.byGrant[g] = token{answer.Token, now.Add(life - life/10)}
+	return answer.Token, nil
+}
+
+// forget drops a token that the catalog has refused, unless another call has replaced it.
+func (c Config) forget(value string) {
+	tokens.Lock()
+	defer tokens.Unlock()
+	if g := c.grant(); tokens.byGrant[g].value == value {
+		delete(tokens.byGrant, g)
+	}
+}

@@ -1,0 +1,50 @@
+package catalog
+
+import (
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestErrorsNameCauseAndCure(t *testing.T) {
+	oauth := Config{Credential: "id:s3cret/"}
+	for _, c := range []struct {
+		cfg        Config
+		status     int
+		body, want string
+		lasting    bool
+	}{
+		{oauth, 400, `{"error":"invalid_scope","error_description":"No such scope"}`, "the token endpoint answered 400 invalid_scope No such scope; set catalog.scope", true},
+		{oauth, 401, `{"error":"invalid_client","error_description":"s3cret/ or s3cret%2F"}`, "invalid_client (secret) or (secret); check catalog.credential", true},
+		{oauth, 404, `<html>`, "404; check catalog.token-url", true},
+		{oauth, 200, `{}`, "no access_token; check catalog.token-url", true},
+		{oauth, 503, `{"error":"temporarily_unavailable"}`, "503 temporarily_unavailable", false},
+		{oauth, 429, ``, "429", false},
+		{Config{}, 401, ``, "the catalog answered 401; set catalog.token, catalog.credential or catalog.sigv4", true},
+		{Config{Token: "old"}, 419, ``, "419; replace catalog.token", true},
+		{Config{Token: "weak"}, 403, `{"error":{"type":"Forbidden","message":"needs X"}}`, "403 Forbidden needs X; grant this right", true},
+		{Config{}, 404, ``, "404; check catalog.url", true},
+		{Config{}, 200, `<html>`, "other than the expected JSON; check catalog.url", true},
+		{Config{Warehouse: "w"}, 500, `{"error":{"message":"Warehouse 'w' is not known"}}`, "is not known; set catalog.warehouse or catalog.default-warehouse", true},
+		{Config{Warehouse: "w"}, 404, `{"error":{"type":"NoSuchWarehouseException"}}`, "NoSuchWarehouseException; set catalog.warehouse", true},
+		{Config{}, 500, `{"error":{"message":"the database is down"}}`, "500 the database is down", false},
+	} {
+		c.cfg.URL = serve(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, c.body, c.status) })
+		if _, err := Connect(t.Context(), c.cfg, "n", "t"); err == nil || !strings.Contains(err.Error(), c.want) || Lasting(err) != c.lasting {
+			t.Errorf("got %v (lasting: %v), want %s (%v)", err, Lasting(err), c.want, c.lasting)
+		}
+	}
+}
+
+func TestUnknownAuthorityIsLasting(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
+	defer server.Close()
+	if _, err := Connect(t.Context(), Config{URL: server.URL}, "n", "t"); !Lasting(err) || !strings.Contains(err.Error(), "SSL_CERT_FILE") {
+		t.Error(err)
+	}
+}

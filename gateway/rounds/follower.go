@@ -20,7 +20,7 @@ const (
 	maxJitter = 100 * time.Millisecond
 	// maxPause limits a wait for another worker, which may finish or release its round early.
 	maxPause     = time.Second
-	checkTimeout = 30 * time.Second
+	checkTimeout = time.Minute // for about 15 calls
 	// lastResort is how long a gateway that can't serve a channel leaves due work to the others. It then
 	// makes an attempt, so that the channel's status shows the reason.
 	lastResort = 30 * time.Second

@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"cmp"
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -111,7 +112,7 @@ func (b *s3Bucket) cure(action string, err error) string {
 		return "choose another --storage-class"
 	case strings.HasSuffix(b.name, "--x-s3"):
 		return "directory buckets of S3 Express are not supported: use a general purpose bucket"
-	case strings.HasPrefix(r.code, "KMS.") || strings.Contains(r.message, "kms:"):
+	case strings.Contains(r.Error(), "KMS") || strings.Contains(r.message, "kms:"):
 		return "the KMS key must exist and be enabled, and the credentials need kms:GenerateDataKey and kms:Decrypt for it"
 	case errors.Is(r, fs.ErrPermission) && b.owner != "":
 		return fmt.Sprintf("the credentials need %s there, and account %s must own the bucket: "+
@@ -130,7 +131,7 @@ func (b *s3Bucket) cureConnection(err error) string {
 		return "set AWS_CA_BUNDLE to a file with the certificate of the store's authority"
 	case b.config.VirtualHosts && (unresolved || errors.As(err, new(x509.HostnameError))):
 		return "check " + b.setting("endpoint", "") + ", or remove " + b.setting("virtual-hosts", "")
-	case call != nil && call.Op == "dial" || errors.Is(err, http.ErrSchemeMismatch):
+	case call != nil && call.Op == "dial" || errors.Is(err, http.ErrSchemeMismatch) || errors.Is(err, context.DeadlineExceeded):
 		return "check that the store runs, and " + b.setting("endpoint", "")
 	}
 	return ""

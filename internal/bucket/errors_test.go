@@ -3,6 +3,8 @@ package bucket
 import (
 	"context"
 	"fmt"
+	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -12,6 +14,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
+
+func withoutRetries(o *s3.Options) { o.Retryer, o.RetryMaxAttempts = aws.NopRetryer{}, 0 }
 
 // openAt returns the bucket lake. All its connections go to the handler, whatever their host name is.
 func openAt(t *testing.T, c S3Config, owner string, h http.HandlerFunc) Store {
@@ -23,8 +27,7 @@ func openAt(t *testing.T, c S3Config, owner string, h http.HandlerFunc) Store {
 		t.Fatal(err)
 	}
 	b := server.Open("lake", owner).(*s3Bucket)
-	b.client = s3.New(b.client.Options(), func(o *s3.Options) {
-		o.Retryer, o.RetryMaxAttempts = aws.NopRetryer{}, 0
+	b.client = s3.New(b.client.Options(), withoutRetries, func(o *s3.Options) {
 		o.HTTPClient = &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, web.Listener.Addr().String())
 		}}, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
@@ -92,6 +95,26 @@ func TestRequestsSuitOtherStores(t *testing.T) {
 		})
 		if err := Try(t.Context(), s, Trial{Key: "k", Get: true, Delete: true}); err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+func TestConnectionErrorsNameTheirCure(t *testing.T) {
+	private := httptest.NewUnstartedServer(nil)
+	private.Config.ErrorLog = log.New(io.Discard, "", 0)
+	private.StartTLS()
+	defer private.Close()
+	plain := httptest.NewServer(nil)
+	defer plain.Close()
+	for endpoint, want := range map[string]string{private.URL: "set AWS_CA_BUNDLE", strings.Replace(plain.URL, "http", "https", 1): "--s3-endpoint"} {
+		b, err := S3Config{Endpoint: endpoint, AccessKey: "a", SecretKey: "s", Flags: "--s3-"}.Open(t.Context(), "s3://lake")
+		if err == nil {
+			s := b.(*s3Bucket)
+			s.client = s3.New(s.client.Options(), withoutRetries)
+			err = b.Delete(t.Context(), "k")
+		}
+		if err == nil || !strings.Contains(err.Error(), want) || Definite(err) {
+			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }

@@ -16,7 +16,11 @@ import (
 
 // AWS is a provider that uses AWS KMS, or another service with its API. It finds its
 // credentials as the AWS SDK does: in the environment, a profile or the machine's role.
-type AWS struct{ client *awskms.Client }
+type AWS struct {
+	// DefaultKey stands for alias/aws/kinesis. If it is empty, the service gets that alias.
+	DefaultKey string
+	client     *awskms.Client
+}
 
 // AWSEndpoint is the value of OpenAWS's endpoint that stands for AWS itself.
 const AWSEndpoint = "aws"
@@ -39,7 +43,7 @@ func OpenAWS(ctx context.Context, endpoint, region string) (*AWS, error) {
 		}
 		cfg.Region = "us-east-1" // the SDK needs a region for signing
 	}
-	return &AWS{awskms.NewFromConfig(cfg, func(o *awskms.Options) {
+	return &AWS{client: awskms.NewFromConfig(cfg, func(o *awskms.Options) {
 		if endpoint != AWSEndpoint {
 			o.BaseEndpoint = aws.String(endpoint)
 		}
@@ -47,13 +51,22 @@ func OpenAWS(ctx context.Context, endpoint, region string) (*AWS, error) {
 }
 
 func (a *AWS) GenerateDataKey(ctx context.Context, keyID string, c Context) (plain, wrapped []byte, err error) {
+	name, alias, _ := parseKeyID(keyID)
+	ofService := alias && name == aliasOfService
+	if ofService && a.DefaultKey != "" {
+		keyID = a.DefaultKey
+	}
 	out, err := a.client.GenerateDataKey(ctx, &awskms.GenerateDataKeyInput{
 		KeyId: &keyID, KeySpec: types.DataKeySpecAes256, EncryptionContext: c.Map(),
 	})
-	if err != nil {
-		return nil, nil, awsError(err)
+	if err == nil {
+		return out.Plaintext, out.CiphertextBlob, nil
 	}
-	return out.Plaintext, out.CiphertextBlob, nil
+	err = awsError(err)
+	if refused, ok := errors.AsType[*Error](err); ok && ofService && (refused.Reason == AccessDenied || refused.Reason == NotFound) {
+		refused.Message += " (At AWS, only Kinesis itself may use alias/aws/kinesis. Name another key, or let the operator set the gateways' --kms-default-key to a key that they may use.)"
+	}
+	return nil, nil, err
 }
 
 // Unwrap returns a data key that the service has decrypted. It ignores the key id,

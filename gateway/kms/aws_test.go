@@ -141,3 +141,21 @@ func TestAWSNeedsARegion(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAWSDefaultKey(t *testing.T) {
+	f, a := openFakeKMS(t)
+	c := Context{Cluster: "c", Stream: "s"}
+	for _, alias := range []string{"alias/aws/kinesis", "arn:aws:kms:eu-central-1:111122223333:alias/aws/kinesis"} {
+		f.refuse, a.DefaultKey = "AccessDeniedException", ""
+		_, _, err := a.GenerateDataKey(t.Context(), alias, c)
+		if refused, ok := errors.AsType[*Error](err); !ok || refused.Reason != AccessDenied || !strings.Contains(refused.Message, "--kms-default-key") {
+			t.Errorf("%s: got %v", alias, err)
+		}
+		f.refuse, a.DefaultKey = "", "alias/orders" // the service accepts only this key
+		_, _, err = a.GenerateDataKey(t.Context(), alias, c)
+		must(t, err)
+	}
+	a.DefaultKey = "alias/other"
+	_, _, err := a.GenerateDataKey(t.Context(), "alias/orders", c)
+	must(t, err)
+}

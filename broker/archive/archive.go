@@ -66,6 +66,7 @@ type Archive struct {
 	newID    string // the id that this node proposes if the cluster has no archive
 	progress map[stream.ShardID]*progress
 	stamping stamping
+	hasRead  bool // a read from the bucket has succeeded
 
 	doubt  atomic.Pointer[failure]  // why the last round has not vouched for the bucket, or nil
 	rival  atomic.Pointer[failure]  // the last sign of another cluster that may need this cluster's chunks

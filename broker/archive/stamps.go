@@ -62,12 +62,30 @@ func (a *Archive) vouch(ctx context.Context, uploads bool) error {
 	if err := a.stamp(ctx, state); err != nil {
 		return err
 	}
+	if err := a.readOwnStamp(ctx); err != nil {
+		return err
+	}
 	errs := make([]error, len(peers))
 	each(len(peers), len(peers), func(i int) { errs[i] = a.ask(ctx, state, peers[i]) })
 	if err := cmp.Or(cmp.Or(slices.DeleteFunc(slices.Clone(errs), isPostponed)...), cmp.Or(errs...)); err != nil {
 		return err
 	}
 	a.stamping.seenBy = description
+	return nil
+}
+
+// readOwnStamp returns nil once this node has read from the bucket. A single broker has no peer that would
+// notice a missing right.
+func (a *Archive) readOwnStamp(ctx context.Context) error {
+	if a.hasRead {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if _, err := a.cfg.Bucket.Get(ctx, a.stamping.key); err != nil {
+		return fmt.Errorf("records stay on the disks, because readers could not get them from the archive: %w", err)
+	}
+	a.hasRead = true
 	return nil
 }
 

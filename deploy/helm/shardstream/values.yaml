@@ -34,6 +34,8 @@ broker:
   spreadZones: preferred
   # Before a broker stops, it waits this long at most for a moment in which its stop harms no shard.
   restartCheckSeconds: 300
+  # Your ServiceAccount, for an archive at AWS without keys (IRSA or Pod Identity).
+  serviceAccount: ""
   # More flags of "shardstream broker", such as [--replace-after=30m].
   extraArgs: []
   nodeSelector: {}
@@ -46,6 +48,8 @@ gateway:
   service:
     type: ClusterIP
     annotations: {}
+  # Your ServiceAccount, for channels and KMS at AWS without keys (IRSA or Pod Identity).
+  serviceAccount: ""
   # More flags of "shardstream gateway".
   extraArgs: []
   nodeSelector: {}
@@ -113,6 +117,8 @@ backup:
     endpoint: ""
     # Your Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
     secret: ""
+  # Your ServiceAccount, in place of s3.secret (IRSA or Pod Identity). A restore uses it too.
+  serviceAccount: ""
   # Your PersistentVolumeClaim. Use ReadWriteMany, because all brokers mount it for a restore.
   claim: ""
 

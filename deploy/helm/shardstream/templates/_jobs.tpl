@@ -36,9 +36,9 @@ subjects:
 {{- end }}
 
 {{/*
-Takes a dict with "root", "args" and optionally "account", "env", "envFrom", "role" and "claim", and
+Takes a dict with "root", "args" and optionally "account", "identity", "env", "envFrom", "role" and "claim", and
 returns the spec of a pod that runs one command. The pod gets the certificate of "role", and mounts
-"claim" at /backups.
+"claim" at /backups. "identity" is a service account like "account", but without a token for Kubernetes.
 */}}
 {{- define "shardstream.jobPod" -}}
 restartPolicy: Never
@@ -48,6 +48,9 @@ restartPolicy: Never
 {{- if .account }}
 serviceAccountName: {{ .account }}
 {{- else }}
+{{- with .identity }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 automountServiceAccountToken: false
 {{- end }}
 enableServiceLinks: false

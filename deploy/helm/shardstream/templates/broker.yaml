@@ -76,6 +76,9 @@ spec:
       # over its shards, finishes running calls and syncs its disk.
       terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds 45 }}
       {{- include "shardstream.placement" (list . .Values.broker) }}
+      {{- with and .Values.restore.enabled .Values.backup.serviceAccount | default .Values.broker.serviceAccount }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       # Without this, Kubernetes sets environment variables named after Services. The broker
       # would read SHARDSTREAM_... as its own settings.

@@ -59,6 +59,9 @@ spec:
       # The time for preStop, --shutdown-delay (5 s) and --shutdown-timeout, and a margin.
       terminationGracePeriodSeconds: 45
       {{- include "shardstream.placement" (list . .Values.gateway) }}
+      {{- with .Values.gateway.serviceAccount }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false # see broker.yaml
       securityContext:

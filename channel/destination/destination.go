@@ -18,6 +18,7 @@ import (
 
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // ErrRole matches the errors for a role that the operator has not named.
@@ -67,7 +68,7 @@ func OfServer(s bucket.Server) *Set { return &Set{anyRole: &Role{server: s, buck
 // Role returns the role of a channel, if that role may use the channel's destinations. It makes no
 // call. The error is one line without secrets. It matches ErrRole if the role is unknown.
 func (s *Set) Role(c *pb.ChannelSettings) (*Role, error) {
-	r := cmp.Or(s.roles[c.RoleArn], s.anyRole)
+	r := cmp.Or(s.roles[c.RoleArn], s.roles[stream.PlainARN(c.RoleArn)], s.anyRole)
 	switch {
 	case r == nil && s.roles == nil:
 		return nil, fmt.Errorf("%w: start it with --delivery-endpoint or --delivery-roles", ErrRole)
@@ -100,12 +101,15 @@ func (r *Role) allows(name string) error {
 	return nil
 }
 
+// noAccount is the account of a cluster without --account-id. It owns no bucket at AWS.
+const noAccount = "000000000000"
+
 // Bucket returns a bucket that the role may use. owner is the expected account, or empty.
 func (r *Role) Bucket(name, owner string) (bucket.Store, error) {
 	if err := r.allows(name); err != nil {
 		return nil, err
 	}
-	if !r.checkOwner {
+	if !r.checkOwner || owner == noAccount {
 		owner = ""
 	}
 	return r.server.Open(name, owner), nil

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -73,6 +74,26 @@ func TestCatalogSettings(t *testing.T) {
 	}
 }
 
+// owners is a server that records the expected owners.
+type owners []string
+
+func (o *owners) Open(_, owner string) bucket.Store {
+	*o = append(*o, owner)
+	return nil
+}
+
+func TestOnlyRealOwnersAreSent(t *testing.T) {
+	var sent owners
+	for _, check := range []bool{true, false} {
+		for _, owner := range []string{"111122223333", "000000000000"} {
+			_, _ = (&Role{server: &sent, buckets: []string{"*"}, checkOwner: check}).Bucket("lake", owner)
+		}
+	}
+	if got := strings.Join(sent, ","); got != "111122223333,,," {
+		t.Errorf("got %s", got)
+	}
+}
+
 func TestRemovalsTakeEffect(t *testing.T) {
 	previous, err := Parse(t.Context(), []byte(roles), "")
 	if err != nil {
@@ -112,6 +133,7 @@ func TestRequestsOnlyChoose_D9(t *testing.T) {
 		want               string // "": allowed
 	}{
 		{file, lake, "lake", "team-a", ""},
+		{file, strings.Replace(lake, ":aws:", ":aws-cn:", 1), "lake", "lake", ""},
 		{file, lake, "other", "lake", "may not use"},
 		{file, lake, "lake", "other", "may not use"},
 		{file, lake + "2", "lake", "lake", "add it to the file"},

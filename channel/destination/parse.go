@@ -22,6 +22,7 @@ import (
 //	  - arn: arn:aws:iam::000000000000:role/lake
 //	    endpoint: https://minio.example.org  # or aws, or file:///DIR
 //	    region: eu-west-1                    # default: from AWS's variables, else us-east-1
+//	    virtual-hosts: true                  # BUCKET.HOST/KEY; default: HOST/BUCKET/KEY
 //	    access-key: AKIDLAKE                 # or aws-credentials: true, for AWS's usual chain
 //	    secret-key: 3dUyGkq...
 //	    buckets: [lake, team-a-*]            # also those that hold the files of tables
@@ -38,12 +39,15 @@ type entry struct {
 	ARN            string       `yaml:"arn"`
 	Endpoint       string       `yaml:"endpoint"`
 	Region         string       `yaml:"region"`
+	VirtualHosts   bool         `yaml:"virtual-hosts"`
 	AccessKey      string       `yaml:"access-key"`
 	SecretKey      string       `yaml:"secret-key"`
 	AWSCredentials bool         `yaml:"aws-credentials"`
 	Buckets        yaml.Node    `yaml:"buckets"`
 	CheckOwner     yaml.Node    `yaml:"check-owner"`
 	Catalog        catalogEntry `yaml:"catalog"`
+
+	flags string // see bucket.S3Config.Flags
 }
 
 type catalogEntry struct {
@@ -127,9 +131,9 @@ func (e entry) parse(ctx context.Context) (*Role, error) {
 
 // ForAllRoles returns a set in which every role may use every bucket at an endpoint, with the usual
 // AWS credentials.
-func ForAllRoles(ctx context.Context, endpoint string, catalog Catalog, schemas string) (*Set, error) {
+func ForAllRoles(ctx context.Context, endpoint string, virtualHosts bool, catalog Catalog, schemas string) (*Set, error) {
 	r := &Role{buckets: []string{"*"}, catalog: catalog, checkOwner: endpoint == "aws"}
-	return &Set{anyRole: r, schemas: schemas}, entry{Endpoint: endpoint, AWSCredentials: true}.connect(ctx, r)
+	return &Set{anyRole: r, schemas: schemas}, entry{Endpoint: endpoint, VirtualHosts: virtualHosts, AWSCredentials: true, flags: "--delivery-"}.connect(ctx, r)
 }
 
 // connect checks a role, and gives it the entry's server.
@@ -160,7 +164,7 @@ func (e entry) connect(ctx context.Context, r *Role) (err error) {
 			return fmt.Errorf("buckets: %q is not a bucket's name, with * for any text", pattern)
 		}
 	}
-	store := bucket.S3Config{Region: e.Region, AccessKey: e.AccessKey, SecretKey: e.SecretKey}
+	store := bucket.S3Config{Region: e.Region, AccessKey: e.AccessKey, SecretKey: e.SecretKey, VirtualHosts: e.VirtualHosts, Flags: e.flags}
 	if c := &r.catalog; c.SigningName != "" {
 		cfg, err := store.AWS(ctx)
 		if err != nil {

@@ -12,12 +12,23 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"shardstream/internal/bucket"
 	"shardstream/internal/health"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
+
+// archiveServerFlags name the server of --archive.
+type archiveServerFlags struct {
+	ArchiveEndpoint     string `placeholder:"URL" help:"Address of an S3-compatible server for --archive (default: AWS)."`
+	ArchiveVirtualHosts bool   `help:"Put the bucket's name into the host name of --archive-endpoint, as Alibaba OSS and Tencent COS need it."`
+}
+
+func (f archiveServerFlags) openArchive(ctx context.Context, location string) (bucket.Bucket, error) {
+	return bucket.S3Config{Endpoint: f.ArchiveEndpoint, VirtualHosts: f.ArchiveVirtualHosts, Flags: "--archive-"}.Open(ctx, location)
+}
 
 type archiveCmd struct {
 	Check  archiveCheckCmd  `cmd:"" help:"List the archived records that can't be read."`

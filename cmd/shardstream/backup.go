@@ -16,9 +16,14 @@ import (
 
 // bucketFlags name the location of backups.
 type bucketFlags struct {
-	Location   string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from AWS's variables and profiles."`
-	S3Endpoint string `name:"s3-endpoint" placeholder:"URL" help:"Address of an S3-compatible server (default: AWS)."`
-	JSON       bool   `name:"json" help:"Print JSON."`
+	Location       string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from AWS's variables and profiles."`
+	S3Endpoint     string `name:"s3-endpoint" env:"SHARDSTREAM_S_3_ENDPOINT,SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" help:"Address of an S3-compatible server (default: AWS)."`
+	S3VirtualHosts bool   `name:"s3-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" help:"Put the bucket's name into the host name of --s3-endpoint, as Alibaba OSS and Tencent COS need it."`
+	JSON           bool   `name:"json" help:"Print JSON."`
+}
+
+func (f *bucketFlags) open(e *env) (bucket.Bucket, error) {
+	return bucket.S3Config{Endpoint: f.S3Endpoint, VirtualHosts: f.S3VirtualHosts, Flags: "--s3-"}.Open(e.ctx, f.Location)
 }
 
 // withProgress runs f, and shows its progress on a terminal.
@@ -94,7 +99,7 @@ func (c *backupCmd) Run(e *env) (err error) {
 			return usagef("--drop-cluster %s: want a cluster's whole id, as 'shardstream restore --list --long' shows it", id)
 		}
 	}
-	b, err := bucket.Open(e.ctx, c.Location, c.S3Endpoint)
+	b, err := c.open(e)
 	if err != nil {
 		return usageError{err}
 	}
@@ -185,6 +190,13 @@ func (c *backupCmd) deleteOld(e *env, b bucket.Bucket, r *backupReport) error {
 			return err
 		}
 		count(d, text.Plural(d.Backups, "old backup"))
+		if d.Backups == 0 && !c.DryRun {
+			// Otherwise a missing right would show only when the first backup has become old.
+			if err := b.Delete(e.ctx, "no-such-object"); err != nil {
+				r.Warnings = append(r.Warnings, "--keep will fail: "+err.Error())
+				r.say("warning: --keep will fail: %v", err)
+			}
+		}
 		for _, id := range r.Others {
 			if !slices.Contains(c.DropCluster, id) {
 				r.say("kept the backups of cluster %s; if nobody needs them, add --drop-cluster %s", id, id)

@@ -75,7 +75,7 @@ type channelCreateCmd struct {
 	DeadLetterBucket string `placeholder:"NAME" help:"Bucket for the list of records that can't be delivered (default: --bucket)."`
 	DeadLetterPrefix string `placeholder:"PREFIX" help:"Prefix of the keys of that list (default: kinesis-channel/errors/NAME/ID/)."`
 	Role             string `default:"shardstream" placeholder:"NAME" help:"Name or ARN of the role, which chooses an entry in the gateway's --delivery-roles (${default})."`
-	BucketOwner      string `placeholder:"ACCOUNT" help:"Account that must own the buckets (default: the stream's account)."`
+	BucketOwner      string `placeholder:"ACCOUNT" help:"Account that must own the buckets (default: the stream's account). Shardstream does not check 000000000000."`
 	KMSKey           string `name:"kms-key" placeholder:"ID" help:"Let the store encrypt the files with this KMS key."`
 	Logging          bool   `help:"Log each delivery."`
 }

@@ -17,6 +17,10 @@ type deliveryFlags struct {
 	Schemas          string `placeholder:"DIR" help:"JSON Schemas for channels to tables, as DIR/REGISTRY/NAME.json."`
 	Deliver          bool   `default:"true" negatable:"" help:"Deliver the records of channels. With --no-deliver, other gateways must do it."`
 	DeliverJobs      int    `default:"4" placeholder:"N" help:"How many objects this gateway writes for channels at a time. Each needs about 20 MiB of memory, and more for tables (${default})."`
+
+	DeliveryVirtualHosts    bool   `help:"Put the bucket's name into the host name of --delivery-endpoint, as Alibaba OSS and Tencent COS need it."`
+	IcebergDefaultWarehouse bool   `help:"Name no warehouse, so that --iceberg-catalog uses its default."`
+	IcebergSigV4            string `name:"iceberg-sigv4" env:"SHARDSTREAM_ICEBERG_SIGV4" placeholder:"SERVICE" help:"Sign the requests to --iceberg-catalog with the usual AWS credentials, for this service: s3tables or glue."`
 }
 
 // destinations returns a function for the current destinations. If no flag names one, the buckets
@@ -31,6 +35,10 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 		return nil, usagef("--iceberg-catalog needs --delivery-endpoint, for the files of the tables")
 	case f.IcebergWarehouse != "" && f.IcebergCatalog == "":
 		return nil, usagef("--iceberg-warehouse goes with --iceberg-catalog")
+	case (f.IcebergDefaultWarehouse || f.IcebergSigV4 != "") && f.IcebergCatalog == "":
+		return nil, usagef("--iceberg-default-warehouse and --iceberg-sigv4 go with --iceberg-catalog")
+	case f.DeliveryVirtualHosts && f.DeliveryEndpoint == "":
+		return nil, usagef("--delivery-virtual-hosts goes with --delivery-endpoint; a role has the member virtual-hosts")
 	}
 	if info, err := os.Stat(f.Schemas); f.Schemas != "" && (err != nil || !info.IsDir()) {
 		return nil, usagef("--schemas %s: there is no such directory", f.Schemas)
@@ -54,7 +62,8 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 		return file.Current, nil
 	case f.DeliveryEndpoint != "":
 		var err error
-		if set, err = destination.ForAllRoles(e.ctx, f.DeliveryEndpoint, destination.Catalog{URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse}, f.Schemas); err != nil {
+		catalog := destination.Catalog{URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse, DefaultWarehouse: f.IcebergDefaultWarehouse, SigningName: f.IcebergSigV4}
+		if set, err = destination.ForAllRoles(e.ctx, f.DeliveryEndpoint, f.DeliveryVirtualHosts, catalog, f.Schemas); err != nil {
 			return nil, usagef("--delivery-endpoint or --iceberg-catalog: %w", err)
 		}
 	case ownBuckets != "":

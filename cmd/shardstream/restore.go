@@ -30,8 +30,8 @@ type restoreCmd struct {
 	FromCluster string `env:"-" placeholder:"ID" help:"Choose only among the backups of this cluster. Needed if several clusters have used the location side by side."`
 	Long        bool   `env:"-" help:"With --list: also show each backup's cluster and gaps (default on a terminal, without --json)."`
 
-	Archive         string `placeholder:"LOCATION" help:"The new cluster's --archive. Shards that had archived records are restored there (default: all records go to the disks)."`
-	ArchiveEndpoint string `placeholder:"URL" help:"Address of an S3-compatible server for --archive (default: AWS)."`
+	Archive string `placeholder:"LOCATION" help:"The new cluster's --archive. Shards that had archived records are restored there (default: all records go to the disks)."`
+	archiveServerFlags
 
 	// The Helm chart restores all brokers at once, so no broker can print the id for the others.
 	Seed uuid.UUID `hidden:"" env:"-" help:"Derive the cluster's id from this random UUID."`
@@ -64,7 +64,7 @@ func (c *restoreCmd) Run(e *env) error {
 	if err != nil && c.Until != "" {
 		return usagef("--until %s: want a time such as 2026-03-01T12:00:00Z", c.Until)
 	}
-	b, err := bucket.Open(e.ctx, c.Location, c.S3Endpoint)
+	b, err := c.open(e)
 	if err != nil {
 		return usageError{err}
 	}
@@ -76,7 +76,7 @@ func (c *restoreCmd) Run(e *env) error {
 		return err
 	}
 	if c.Archive != "" {
-		archive, err := bucket.Open(e.ctx, c.Archive, c.ArchiveEndpoint)
+		archive, err := c.openArchive(e.ctx, c.Archive)
 		if err != nil {
 			return usagef("--archive: %w", err)
 		}

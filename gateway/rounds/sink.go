@@ -23,7 +23,7 @@ func (f *follower) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ 
 	}
 	letters = objects.Letters{
 		Keys:          keys.Namer{Cluster: m.Cluster.GetId(), Stream: v.Name, Channel: c, Version: cmp.Or(c.Round.GetKeyVersion(), keys.Version)},
-		StreamARN:     fmt.Sprintf("arn:aws:kinesis:%s:%s:stream/%s", f.Region, m.Cluster.GetAccountId(), v.Name),
+		StreamARN:     v.ARN(f.Region, m.Cluster.GetAccountId()),
 		Bucket:        objects.Bucket{Memory: &f.store},
 		CreatedSecond: func(shard uint32) int64 { return metadata.CreatedSecond(v.Shard(shard)) },
 	}

@@ -26,6 +26,7 @@ type application struct {
 	// mu guards the fields below, because each worker's output has its own goroutine.
 	mu         sync.Mutex
 	reads      map[history.Place]history.Read // the processed records, without duplicates
+	sequence   []string                       // the value of each processed record, in the order of processing and with repeats
 	deliveries int                            // how many records were processed, with repeats
 	perWorker  map[string]int                 // the deliveries of each worker
 	ended      map[string]string              // for each shard that has ended, the worker that read its end
@@ -58,10 +59,12 @@ func (a *application) recordEvent(worker, line string) {
 			at.SequenceNumber += "." + f[3]
 		}
 		a.reads[at] = history.Read{Place: at, Key: f[4], Value: f[5]}
+		a.sequence = append(a.sequence, f[5])
 		a.deliveries++
 		a.perWorker[worker]++
 	case len(f) == 2 && f[0] == "value":
 		a.values[f[1]] = true
+		a.sequence = append(a.sequence, f[1])
 		a.deliveries++
 		a.perWorker[worker]++
 	case len(f) == 2 && f[0] == "ended":
@@ -72,14 +75,14 @@ func (a *application) recordEvent(worker, line string) {
 	}
 }
 
-// alive returns an error if a worker in a.workers has exited.
-func (a *application) alive() error {
+// checkAlive ends the test if a worker in a.workers has exited.
+func (a *application) checkAlive(t *testing.T) {
+	t.Helper()
 	for name, p := range a.workers {
 		if err := p.Err(); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+			t.Fatalf("%s: %v", name, err)
 		}
 	}
-	return nil
 }
 
 // processed returns the processed records, sorted by shard and sequence number.
@@ -98,9 +101,7 @@ func (a *application) awaitProgress(t *testing.T) {
 	before := maps.Clone(a.perWorker)
 	a.mu.Unlock()
 	proctest.Eventually(t, func() error {
-		if err := a.alive(); err != nil {
-			return err
-		}
+		a.checkAlive(t)
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		for w := range a.workers {
@@ -124,9 +125,7 @@ func (a *application) checkAll(t *testing.T, r *row, c *kinesis.Client, stream s
 	}()
 	open, closed := listShards(t, c, stream)
 	proctest.Eventually(t, func() error {
-		if err := a.alive(); err != nil {
-			return err
-		}
+		a.checkAlive(t)
 		a.findPlaces(l)
 		a.mu.Lock()
 		defer a.mu.Unlock()
@@ -149,9 +148,7 @@ func (a *application) checkAll(t *testing.T, r *row, c *kinesis.Client, stream s
 	l.NoErrors(t)
 	put, _ := l.History.Counts()
 	proctest.Eventually(t, func() error {
-		if err := a.alive(); err != nil {
-			return err
-		}
+		a.checkAlive(t)
 		a.findPlaces(l)
 		if n := len(a.processed()); n < put {
 			return fmt.Errorf("%d of %d records processed", n, put)
@@ -159,6 +156,41 @@ func (a *application) checkAll(t *testing.T, r *row, c *kinesis.Client, stream s
 		return nil
 	})
 	history.Report(t, stream, l.History.Check(a.processed()))
+}
+
+// order is the order in which a consumer promises to process records.
+type order int
+
+const (
+	anyOrder   order = iota
+	shardOrder       // each shard in order, but a child possibly before its parent has ended
+	keyOrder         // each shard in order, and parents before their children
+)
+
+// checkOrder checks the order in which the application first processed each record. Call it after
+// checkAll.
+func (a *application) checkOrder(t *testing.T, promised order, l *history.Load) {
+	t.Helper()
+	if promised == anyOrder {
+		return
+	}
+	byValue := map[string]history.Read{}
+	for _, read := range a.processed() {
+		byValue[read.Value] = read
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var reads []history.Read
+	for _, value := range a.sequence {
+		if read, first := byValue[value]; first {
+			reads = append(reads, read)
+			delete(byValue, value)
+		}
+	}
+	if promised == shardOrder { // parents have lower IDs than their children
+		slices.SortStableFunc(reads, func(x, y history.Read) int { return cmp.Compare(x.ShardID, y.ShardID) })
+	}
+	history.Report(t, "the order of processing", l.History.Check(reads))
 }
 
 // findPlaces moves each processed value to reads once the load has its acknowledgement. It does

@@ -5,6 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/history"
 	"shardstream/test/proctest"
 )
 
@@ -92,15 +95,22 @@ func follow(t *testing.T, r *row, f follower) {
 	a.tellsEnds, a.valuesOnly = f.tellsEnds, f.valuesOnly
 	p := launch(t, "consumer", env, func(line string) { a.recordEvent("w1", line) }, argv...)
 	a.workers["w1"] = p
-	a.awaitProgress(t)
+	a.followReshard(t, r, c, stream, l)
+	p.finish(t)
+}
 
+// followReshard waits until the application processes records. Then it splits one of the stream's
+// four shards and merges two others, and checks that the application processes the whole load.
+func (a *application) followReshard(t *testing.T, r *row, c *kinesis.Client, stream string, l *history.Load) {
+	t.Helper()
+	a.awaitProgress(t)
 	proctest.Split(t, c, stream, "shardId-000000000000", "42535295865117307932921825928971026432")
 	proctest.Merge(t, c, stream, "shardId-000000000001", "shardId-000000000002")
 	began := time.Now()
 	a.checkAll(t, r, c, stream, l)
-	took := time.Since(began)
-	p.finish(t)
-	t.Logf("%d records put, processed %d times; all done %s after the merge", len(l.History.Acknowledgements()), a.deliveries, took)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	t.Logf("%d records put, processed %d times; all done %s after the merge", len(l.History.Acknowledgements()), a.deliveries, time.Since(began))
 	for _, line := range a.unknown {
 		t.Errorf("the consumer printed a line that is no event: %s", line)
 	}

@@ -63,10 +63,11 @@ func runKPL(t *testing.T, r *row, auto bool, kcl, retrieval string) {
 	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+s.endpoint, "STREAM="+stream, "RETRIEVAL="+retrieval)
 	a.startWorker(t, "w1", kcl, env, trustStore(t, s.trust)...)
 	proctest.Eventually(t, func() error {
+		a.checkAlive(t)
 		if n := len(a.processed()); n < count+1 { // Producer.java puts one extra record first
 			return fmt.Errorf("%d of %d records processed", n, count+1)
 		}
-		return a.alive()
+		return nil
 	})
 	a.workers["w1"].finish(t)
 	got := map[string]history.Read{}

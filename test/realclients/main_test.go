@@ -1,7 +1,8 @@
 // Package realclients tests `shardstream dev` with client libraries that take long
-// to install: the Java SDK, KCL 1 to 3, the KPL, and consumers by other authors in
-// Go, JavaScript and Python. The scripts that test/e2e always runs, with boto3 and
-// the JavaScript SDK, run here too, with signatures and with TLS.
+// to install: the Java SDK, KCL 1 to 3, the KPL, consumers by other authors in Go,
+// JavaScript and Python, and tools such as Flink and Terraform. The scripts that
+// test/e2e always runs, with boto3 and the JavaScript SDK, run here too, with
+// signatures and with TLS.
 //
 // The tests are skipped unless SHARDSTREAM_CLIENTS is set. `make test-clients` installs the
 // libraries and sets the variable. A test whose library couldn't be installed is skipped and prints

@@ -121,8 +121,13 @@ const (
 
 // startLoad starts a writer whose keys spread the records over all shards.
 func startLoad(t *testing.T, c *kinesis.Client, stream string) *history.Load {
+	return startLoadEvery(t, c, stream, batchInterval)
+}
+
+// startLoadEvery works like startLoad, with another interval between batches.
+func startLoadEvery(t *testing.T, c *kinesis.Client, stream string, interval time.Duration) *history.Load {
 	l := history.New().StartLoad(t, c, stream, "", 0)
-	l.Every(batchInterval, func(batch int) {
+	l.Every(interval, func(batch int) {
 		entries := make([]types.PutRecordsRequestEntry, batchSize)
 		for i := range entries {
 			key := fmt.Sprintf("key-%d-%d", batch%5, i)

@@ -17,6 +17,11 @@
     <module>kcl1</module>
     <module>kpl</module>
     <module>multilang</module>
+    <module>flink</module>
+    <module>spring</module>
+    <module>camel</module>
+    <module>beam</module>
+    <module>spark</module>
   </modules>
 
   <properties>

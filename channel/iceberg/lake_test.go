@@ -15,7 +15,7 @@ import (
 	"shardstream/test/lake"
 )
 
-// realLake is Apache's catalog on versitygw, with PyIceberg and DuckDB as the other engines.
+// realLake is a catalog on versitygw, with PyIceberg and DuckDB as the other engines.
 type realLake struct {
 	s3, catalog *lake.Server
 	bucket      bucket.Store
@@ -50,6 +50,12 @@ func TestLake(t *testing.T) {
 	t.Run("faults", l.testFaults)
 	t.Run("rollback", l.testRollback)
 	t.Run("dropped", l.testDropped)
+	t.Run("Nessie", func(t *testing.T) {
+		l.catalog = lake.StartNessie(t, l.proxy.URL)
+		t.Run("types", l.testTypes)
+		t.Run("faults", l.testFaults)
+		t.Run("dropped", l.testDropped)
+	})
 }
 
 func (l realLake) testTypes(t *testing.T) {
@@ -65,6 +71,9 @@ func (l realLake) testTypes(t *testing.T) {
 		name := "types_" + strings.ToLower(compression)
 		s := newSink(t, l.catalog.URL, name, string(schema), l.bucket)
 		s.Channel.Settings.Compression = compression
+		if err := s.Check(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		deliver(t, s, roundOf(1, 0, strings.Split(strings.TrimSpace(string(records)), "\n")...))
 		l.python(t, name, fmt.Sprintf("check_types(%q)", compression))
 	}

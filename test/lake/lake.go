@@ -1,4 +1,4 @@
-// Package lake gives tests a real S3 server, a real Iceberg catalog, and a proxy that makes them fail.
+// Package lake gives tests a real S3 server, real Iceberg catalogs, Spark, and a proxy that makes the servers fail.
 //
 // `make test-lake` installs the servers, and names their folder in SHARDSTREAM_LAKE. Without that
 // variable, a test that needs one of them is skipped.

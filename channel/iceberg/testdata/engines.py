@@ -73,6 +73,11 @@ def check_types(compression):
     equal(len(files(row_filter="at >= '2026-03-04T04:59:59+00:00'")), 1)
     equal(files(row_filter="at > '2026-03-04T04:59:59+00:00'"), [])  # only the column's bounds show this
     equal(files(row_filter="at > '2000-01-01T00:00:00+00:00' and at < '2026-03-04T04:06:07+00:00'"), [])
+    for condition, count in {
+        "id = 2": 1, "id > 4": 0, "long < 0": 1, "double < 0": 1, "day < '1970-01-01'": 1, "price < 0.00": 1, "price > 100.00": 2,
+        "paid = false": 1, "colour = 'red'": 1, "colour = 'green'": 0, "at_hour = ''": 1, "colour is not null": 1,
+    }.items():
+        equal((condition, len(files(row_filter=condition))), (condition, count))
 
 
 def check_counters(want, **scan):

@@ -1,0 +1,24 @@
+<!-- The class path of Sql.java: Spark with Iceberg. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>shardstream</groupId>
+  <artifactId>lake-spark</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.spark</groupId>
+      <artifactId>spark-sql_2.12</artifactId>
+      <version>3.5.6</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.iceberg</groupId>
+      <artifactId>iceberg-spark-runtime-3.5_2.12</artifactId>
+      <version>1.10.1</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.iceberg</groupId>
+      <artifactId>iceberg-aws-bundle</artifactId>
+      <version>1.10.1</version>
+    </dependency>
+  </dependencies>
+</project>

@@ -191,8 +191,22 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 	if err := link.CheckFeature(state, cmd); err != nil {
 		return nil, err
 	}
-	if cmd.GetCreateStream() != nil || cmd.GetReshard() != nil {
+	if create := cmd.GetCreateStream(); create != nil {
+		c, err := s.leading("broker.CreateStream")
+		if err != nil {
+			return nil, err
+		}
+		return c.names.create(ctx, create.Name, s.Control.Clock.AgreedMs, func() (*pb.CommandResult, error) { return s.proposeShards(ctx, cmd) })
+	}
+	if cmd.GetReshard() != nil {
 		return s.proposeShards(ctx, cmd)
+	}
+	if remove := cmd.GetRemoveStream(); remove != nil {
+		c, err := s.leading("broker.RemoveStream")
+		if err != nil {
+			return nil, err
+		}
+		c.names.free(state, remove.StreamId)
 	}
 	if enter := cmd.GetEnterMaintenance(); enter != nil {
 		if _, err := s.leading("broker.EnterMaintenance"); err != nil {

@@ -192,6 +192,11 @@ func (c *Call) run(serve Handler) (failure *kinesis.Error) {
 	if failure := c.chargeRequest(); failure != nil {
 		return failure
 	}
+	if c.api == nil {
+		if failure := c.Inflate(); failure != nil {
+			return failure
+		}
+	}
 	failure = serve(c)
 	if c.api == nil && c.Missing != nil && c.IsDeleted(c.Missing) {
 		// The metadata was stale. Retry, because a new stream may have the same
@@ -254,9 +259,9 @@ func errorReply(e *kinesis.Error, f kinesis.Format) transport.Reply {
 }
 
 // isMalformed reports whether the body of a refused request is not an object. With authentication it
-// parses only small bodies, because the caller may be anybody.
+// parses only small bodies, because the caller may be anybody. It never inflates a body.
 func (c *Call) isMalformed(f kinesis.Format) bool {
-	if c.Config.Credentials != nil && (c.DroppedHash != nil || len(c.Body) > transport.SmallBody) {
+	if c.IsCompressed() || c.Config.Credentials != nil && (c.DroppedHash != nil || len(c.Body) > transport.SmallBody) {
 		return false
 	}
 	return kinesis.CheckSyntax(f, c.Body) != nil

@@ -55,6 +55,9 @@ type Config struct {
 	// BootstrapExpect is how many nodes form a new cluster together if there is none. With
 	// 0, this node only joins an existing cluster.
 	BootstrapExpect int
+	// Account is the account of a new cluster, 12 digits. A node that has an Account refuses to start in a
+	// cluster of another account. With "", a new cluster gets defaultAccount.
+	Account string
 
 	TLS        *mtls.Identity // nil: anyone may call this node
 	GossipKeys *member.Keys   // nil: gossip is not encrypted

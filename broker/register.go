@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -28,6 +29,9 @@ func (b *Broker) initCluster(ctx context.Context) error {
 			if known != b.identity.ClusterID {
 				return fmt.Errorf("the metadata belongs to cluster %s, but identity.json to cluster %s: these files do not belong together", known, b.identity.ClusterID)
 			}
+			if account := state.Cluster().GetAccountId(); b.cfg.Account != "" && b.cfg.Account != account {
+				return fmt.Errorf("--account-id %s: the cluster was created with account %s, and that can't change. Remove the flag, or create a new cluster with the same --account-id on all nodes", b.cfg.Account, account)
+			}
 			if state.Cluster().GetOriginId() != "" && !b.identity.Successor { // this node has joined a successor
 				b.identity.Successor = true
 				return b.identity.save(b.cfg.DataDir)
@@ -38,7 +42,7 @@ func (b *Broker) initCluster(ctx context.Context) error {
 			return fmt.Errorf("the metadata in raft/ is empty but the record log is not: restore raft/ from a backup of this directory")
 		}
 		result, err := b.control.Propose(ctx, &pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{
-			ClusterId: b.identity.ClusterID, TokenKey: tokenKey, AccountId: defaultAccount,
+			ClusterId: b.identity.ClusterID, TokenKey: tokenKey, AccountId: cmp.Or(b.cfg.Account, defaultAccount),
 			Limits: &pb.Limits{Shards: defaultShardLimit, OnDemandStreams: defaultOnDemandLimit},
 		}}})
 		switch {

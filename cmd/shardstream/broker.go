@@ -270,6 +270,8 @@ func (r *readiness) get() error { return *r.reason.Load() }
 
 // storageFlags are the flags that dev and broker share for their storage.
 type storageFlags struct {
+	accountFlag
+
 	ShardLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The leader of a shard counts for all gateways. Give all brokers the same value."`
 	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default}: 64 MiB)."`
 	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The first pass begins at the start."`
@@ -287,7 +289,10 @@ func (f *storageFlags) config(logger *slog.Logger) (broker.Config, error) {
 	cfg := broker.Config{
 		ShardLimits: f.ShardLimits == "aws", TailCache: f.TailCache, ScrubInterval: f.ScrubInterval,
 		OnDemand: ondemand.Rules{SplitRate: o.SplitRate, MaxShards: o.MaxShards, PeakWindow: o.PeakWindow, Quiet: o.Quiet, Interval: o.Interval},
-		Version:  readBuildInfo().short(), Logger: logger,
+		Version:  readBuildInfo().short(), Logger: logger, Account: f.AccountID,
+	}
+	if err := f.checkAccount(); err != nil {
+		return cfg, err
 	}
 	if err := cfg.OnDemand.Validate(); err != nil {
 		return cfg, fmt.Errorf("--on-demand-%w", err)

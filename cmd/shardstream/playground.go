@@ -17,6 +17,7 @@ type playgroundCmd struct {
 	GatewayListen string `name:"gateway-listen" default:"127.0.0.1:4567" placeholder:"HOST:PORT" help:"Address of the Kinesis API (${default}). No gateway when empty."`
 	Insecure      bool   `help:"Allow a --gateway-listen that other machines can reach. They get full access."`
 	Restart       bool   `help:"Restart a process one second after it ends, as systemd would."`
+	accountFlag
 }
 
 func (playgroundCmd) Help() string {
@@ -40,8 +41,11 @@ func (c *playgroundCmd) Run(e *env) error {
 	case c.BasePort < 1 || c.BasePort+10*c.Nodes+3 > 65535:
 		return usagef("--base-port %d: the ports up to %d would be used, and 65535 is the last one", c.BasePort, c.BasePort+10*c.Nodes+3)
 	}
+	if err := c.checkAccount(); err != nil {
+		return usageError{err}
+	}
 	cfg := &playground.Config{
-		Nodes: c.Nodes, Dir: c.Dir, BasePort: c.BasePort, GatewayListen: c.GatewayListen, Insecure: c.Insecure, Restart: c.Restart,
+		Nodes: c.Nodes, Dir: c.Dir, BasePort: c.BasePort, GatewayListen: c.GatewayListen, Insecure: c.Insecure, Restart: c.Restart, Account: c.AccountID,
 		Endpoint: "http://" + reachable(c.GatewayListen), Keyring: filepath.Join(c.Dir, "keyring.yaml"), Out: e.stdout, Logger: e.log,
 	}
 	cfg.Console = cfg.Endpoint + console.PagePath

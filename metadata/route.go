@@ -86,7 +86,7 @@ func (v *Stream) Settled(since int64) bool { return v.whole && v.ClosedMs < sinc
 func (v *Stream) OpenShards() int { return len(v.Routes) }
 
 func (v *Stream) ARN(region, account string) string {
-	return "arn:aws:kinesis:" + region + ":" + account + ":stream/" + v.Name
+	return stream.ARN("kinesis", region, account, "stream/"+v.Name)
 }
 
 func (v *Stream) FindDataKey(id uint32) *pb.DataKey {

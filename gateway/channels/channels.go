@@ -11,6 +11,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 func Operations() operation.Table {
@@ -54,13 +55,13 @@ func describe(c *operation.Call, ch operation.Channel) *kinesis.ChannelDescripti
 		d.EncryptionConfiguration = &kinesis.ChannelEncryptionConfiguration{EncryptionType: new(kinesis.ChannelEncryptionTypeKMS), KeyId: &s.KmsKeyId}
 	}
 	dead := &kinesis.DeadLetterQueueS3Configuration{
-		BucketARN: bucketARN(s.DeadLetters), ExpectedBucketOwner: new(s.DeadLetters.GetOwner()), ErrorOutputPrefix: &s.DeadLetterPrefix,
+		BucketARN: bucketARN(c, s.DeadLetters), ExpectedBucketOwner: new(s.DeadLetters.GetOwner()), ErrorOutputPrefix: &s.DeadLetterPrefix,
 	}
 	if o := s.GetObjects(); o != nil {
 		d.S3DestinationConfiguration = &kinesis.S3DestinationDescription{
 			DataFreshnessInSeconds: int32(s.FreshnessS), DeadLetterQueueS3Configuration: dead,
 			StorageConfiguration: &kinesis.S3StorageConfiguration{
-				BucketARN: bucketARN(o.Bucket), ExpectedBucketOwner: new(o.Bucket.GetOwner()), OutputKeyTemplate: &o.KeyTemplate,
+				BucketARN: bucketARN(c, o.Bucket), ExpectedBucketOwner: new(o.Bucket.GetOwner()), OutputKeyTemplate: &o.KeyTemplate,
 				StorageClass: &o.StorageClass, CompressionType: &s.Compression,
 			},
 		}
@@ -96,7 +97,9 @@ func destinationType(s *pb.ChannelSettings) string {
 	return kinesis.ChannelDestinationTypeS3
 }
 
-func bucketARN(b *pb.ChannelBucket) *string { return new("arn:aws:s3:::" + b.GetName()) }
+func bucketARN(c *operation.Call, b *pb.ChannelBucket) *string {
+	return new("arn:" + stream.Partition(c.Region()) + ":s3:::" + b.GetName())
+}
 
 // optional returns nil for an empty string, so that the answer omits the member.
 func optional(s string) *string {

@@ -27,9 +27,9 @@ func rights(s *Set) string {
 			all = append(all, name)
 		}
 	}
-	add("put", c.Allows("kinesis:PutRecord", stream("a-test")))
-	add("get", c.Allows("kinesis:GetRecords", stream("a-test")))
-	add("other", c.Allows("kinesis:PutRecord", stream("a")))
+	add("put", c.Allows("kinesis:PutRecord", ofStream("a-test")))
+	add("get", c.Allows("kinesis:GetRecords", ofStream("a-test")))
+	add("other", c.Allows("kinesis:PutRecord", ofStream("a")))
 	add("lease", c.AllowsAction("dynamodb:Scan") && c.HasLeases("app", account))
 	add("role", c.MayPassRole("arn:aws:iam::"+account+":role/lake", account))
 	return strings.Join(all, " ")

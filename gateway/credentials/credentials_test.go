@@ -8,13 +8,13 @@ import (
 
 const account = "000000000000"
 
-func stream(name string) Resource {
+func ofStream(name string) Resource {
 	arn := "arn:aws:kinesis:eu-west-1:" + account + ":stream/" + name
 	return Resource{Name: name, ARN: arn, Stream: arn}
 }
 
 func consumer(name, of string) Resource {
-	r := stream(of)
+	r := ofStream(of)
 	r.ARN += "/consumer/" + name + ":1795507200"
 	return r
 }
@@ -26,36 +26,36 @@ func TestAllows(t *testing.T) {
 		about               Resource
 		want                bool
 	}{
-		{"no lists", ``, "DeleteStream", stream("orders"), true},
+		{"no lists", ``, "DeleteStream", ofStream("orders"), true},
 		{"no lists, account", ``, "ListStreams", whole, true},
-		{"no actions at all", `actions: []`, "PutRecord", stream("orders"), false},
-		{"no streams at all", `streams: []`, "PutRecord", stream("orders"), false},
-		{"action", `actions: [PutRecord]`, "PutRecord", stream("orders"), true},
-		{"action with its service", `actions: ["kinesis:PutRecord"]`, "PutRecord", stream("orders"), true},
-		{"another action", `actions: [PutRecord]`, "PutRecords", stream("orders"), false},
-		{"pattern of actions", `actions: [ListShards, "Put*"]`, "PutRecords", stream("orders"), true},
-		{"pattern that matches a change of the policy", `actions: [Put*, "*Policy"]`, "PutResourcePolicy", stream("orders"), false},
-		{"pattern that matches its deletion", `actions: [Delete*, "*e*"]`, "DeleteResourcePolicy", stream("orders"), false},
-		{"change of the policy in full", `actions: [putresourcepolicy]`, "PutResourcePolicy", stream("orders"), true},
-		{"change of the policy among all", `actions: ["kinesis:*"]`, "PutResourcePolicy", stream("orders"), true},
-		{"any action", `actions: ["*"]`, "PutRecords", stream("orders"), true},
-		{"stream", `streams: [orders]`, "PutRecords", stream("orders"), true},
-		{"another stream", `streams: [orders]`, "PutRecords", stream("orders2"), false},
-		{"pattern of streams", `streams: [x, "ord*"]`, "PutRecords", stream("orders2"), true},
+		{"no actions at all", `actions: []`, "PutRecord", ofStream("orders"), false},
+		{"no streams at all", `streams: []`, "PutRecord", ofStream("orders"), false},
+		{"action", `actions: [PutRecord]`, "PutRecord", ofStream("orders"), true},
+		{"action with its service", `actions: ["kinesis:PutRecord"]`, "PutRecord", ofStream("orders"), true},
+		{"another action", `actions: [PutRecord]`, "PutRecords", ofStream("orders"), false},
+		{"pattern of actions", `actions: [ListShards, "Put*"]`, "PutRecords", ofStream("orders"), true},
+		{"pattern that matches a change of the policy", `actions: [Put*, "*Policy"]`, "PutResourcePolicy", ofStream("orders"), false},
+		{"pattern that matches its deletion", `actions: [Delete*, "*e*"]`, "DeleteResourcePolicy", ofStream("orders"), false},
+		{"change of the policy in full", `actions: [putresourcepolicy]`, "PutResourcePolicy", ofStream("orders"), true},
+		{"change of the policy among all", `actions: ["kinesis:*"]`, "PutResourcePolicy", ofStream("orders"), true},
+		{"any action", `actions: ["*"]`, "PutRecords", ofStream("orders"), true},
+		{"stream", `streams: [orders]`, "PutRecords", ofStream("orders"), true},
+		{"another stream", `streams: [orders]`, "PutRecords", ofStream("orders2"), false},
+		{"pattern of streams", `streams: [x, "ord*"]`, "PutRecords", ofStream("orders2"), true},
 		{"its consumer", `streams: [orders]`, "SubscribeToShard", consumer("c", "orders"), true},
 		{"another's consumer", `streams: [orders]`, "SubscribeToShard", consumer("orders", "x"), false},
-		{"ARN", `streams: ["arn:aws:kinesis:us-east-1:000000000000:stream/orders"]`, "PutRecord", stream("orders"), true},
-		{"ARN of another", `streams: ["arn:aws:kinesis:us-east-1:000000000000:stream/orders"]`, "PutRecord", stream("orders2"), false},
-		{"ARN of another account", `streams: ["arn:aws:kinesis:us-east-1:111111111111:stream/orders"]`, "PutRecord", stream("orders"), false},
+		{"ARN", `streams: ["arn:aws:kinesis:us-east-1:000000000000:stream/orders"]`, "PutRecord", ofStream("orders"), true},
+		{"ARN of another", `streams: ["arn:aws:kinesis:us-east-1:000000000000:stream/orders"]`, "PutRecord", ofStream("orders2"), false},
+		{"ARN of another account", `streams: ["arn:aws:kinesis:us-east-1:111111111111:stream/orders"]`, "PutRecord", ofStream("orders"), false},
 		{"ARN, its consumer", `streams: ["arn:aws:kinesis:*:*:stream/orders"]`, "SubscribeToShard", consumer("c", "orders"), true},
 		{"ARN of a consumer", `streams: ["arn:aws:kinesis:*:*:stream/orders/consumer/c:*"]`, "SubscribeToShard", consumer("c", "orders"), true},
 		{"ARN of another consumer", `streams: ["arn:aws:kinesis:*:*:stream/orders/consumer/d:*"]`, "SubscribeToShard", consumer("c", "orders"), false},
-		{"a consumer's ARN is not its stream", `streams: ["arn:aws:kinesis:*:*:stream/orders/consumer/c:*"]`, "PutRecord", stream("orders"), false},
+		{"a consumer's ARN is not its stream", `streams: ["arn:aws:kinesis:*:*:stream/orders/consumer/c:*"]`, "PutRecord", ofStream("orders"), false},
 		{"unknown stream", `streams: [orders]`, "PutRecord", Resource{ARN: "*", Stream: "*"}, false},
 		{"account with streams", `streams: ["*"]`, "ListStreams", whole, false},
 		{"account with streams and actions", `{streams: [orders], actions: [ListStreams]}`, "ListStreams", whole, true},
-		{"both, one wrong", `{streams: [orders], actions: [PutRecord]}`, "PutRecord", stream("x"), false},
-		{"both, other wrong", `{streams: [orders], actions: [PutRecord]}`, "GetRecords", stream("orders"), false},
+		{"both, one wrong", `{streams: [orders], actions: [PutRecord]}`, "PutRecord", ofStream("x"), false},
+		{"both, other wrong", `{streams: [orders], actions: [PutRecord]}`, "GetRecords", ofStream("orders"), false},
 	} {
 		lists := strings.TrimSuffix(strings.TrimPrefix(c.lists, "{"), "}")
 		s, err := Parse([]byte("keys: [{access-key: k, secret-key: s, " + lists + "}]"))

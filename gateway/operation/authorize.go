@@ -19,6 +19,7 @@ import (
 	"shardstream/gateway/transport"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // A caller's rights come from its access key's lists, and from the policies of
@@ -99,7 +100,7 @@ func (n mention) resource(region, ours string) credentials.Resource {
 	if account == "" {
 		account = ours
 	}
-	r := credentials.Resource{Name: n.Name, Stream: "arn:aws:kinesis:" + region + ":" + account + ":stream/" + n.Name}
+	r := credentials.Resource{Name: n.Name, Stream: stream.ARN("kinesis", region, account, "stream/"+n.Name)}
 	r.ARN = r.Stream
 	if n.queue != "" {
 		r.ARN = QueueAddress{ID: n.queue, Account: account}.ARN(region)

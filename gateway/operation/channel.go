@@ -6,6 +6,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // Channel is a channel as one view of the metadata shows it.
@@ -16,7 +17,7 @@ type Channel struct {
 }
 
 func ChannelARN(region, account, id string) string {
-	return "arn:aws:kinesis:" + region + ":" + account + ":channel/" + id
+	return stream.ARN("kinesis", region, account, "channel/"+id)
 }
 
 // ChannelStatusName returns the API's name of a channel's status.

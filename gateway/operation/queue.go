@@ -21,7 +21,7 @@ func ParseQueueARN(arn string) (a QueueAddress, ok bool) {
 }
 
 func (a QueueAddress) ARN(region string) string {
-	return "arn:aws:kinesis:" + region + ":" + a.Account + ":queue/" + a.ID
+	return stream.ARN("kinesis", region, a.Account, "queue/"+a.ID)
 }
 
 func (a QueueAddress) NotFound() *kinesis.Error { return kinesis.QueueNotFound(a.ID, a.Account) }

@@ -1,6 +1,10 @@
 package policy
 
-import "strings"
+import (
+	"strings"
+
+	"shardstream/stream"
+)
 
 // Match reports whether s matches a pattern. * matches any number of bytes, and ? matches one byte.
 func Match(pattern, s string) bool {
@@ -53,6 +57,7 @@ func Grants(pattern, action string) bool {
 // In a pattern with fewer than six parts, a * stands for several parts. MatchARN can find the
 // region in such a pattern only if all wildcards come after the region's colon.
 func MatchARN(pattern, arn string) bool {
+	pattern, arn = stream.PlainARN(pattern), stream.PlainARN(arn)
 	if Match(pattern, arn) {
 		return true
 	}

@@ -8,6 +8,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"shardstream/stream"
 )
 
 // Parse parses a resource policy in JSON. Its errors have one line, for the caller of
@@ -143,7 +145,7 @@ func parsePrincipals(raw json.RawMessage) (p principals, err error) {
 			case isRoot:
 				p.accounts = append(p.accounts, account)
 			case strings.HasPrefix(name, "arn:") && strings.Count(name, ":") >= 5 && !strings.ContainsAny(name, "*?"):
-				p.arns = append(p.arns, name)
+				p.arns = append(p.arns, stream.PlainARN(name))
 			default:
 				return p, fmt.Errorf("the Principal %q must be an account, an ARN or *", name)
 			}

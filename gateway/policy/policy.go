@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"shardstream/stream"
 )
 
 // Request is a call that a policy allows or denies.
@@ -56,7 +58,7 @@ type principals struct {
 	everyone bool
 	services bool     // the statement also names a service
 	accounts []string // 12 digits
-	arns     []string
+	arns     []string // in the form of stream.PlainARN
 }
 
 // Evaluate returns the policy's decision for a request. A nil document returns None.
@@ -118,7 +120,7 @@ func (d *Document) CheckNarrow(actions []string) error {
 // sessions, and an account does not exclude its users. The policy must list them too.
 func (s *statement) names(r Request) Decision {
 	p := &s.principals
-	itself := p.everyone || slices.Contains(p.arns, r.Principal)
+	itself := p.everyone || slices.Contains(p.arns, stream.PlainARN(r.Principal))
 	inAccount := slices.Contains(p.accounts, r.Account)
 	if s.notPrincip {
 		if _, isRoot := rootOf(r.Principal); itself || inAccount && isRoot {

@@ -10,6 +10,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
+	"shardstream/stream"
 )
 
 const (
@@ -44,6 +45,7 @@ func serve(c *operation.Call) *kinesis.Error {
 		return failure
 	}
 	key, arn, account := c.Caller(m.Cluster.AccountId)
+	arn = stream.InPartition(arn, stream.Partition(c.Region())) // Terraform takes the partition from here
 	c.Out = fmt.Appendf(c.Out, "<GetCallerIdentityResult>%s%s%s</GetCallerIdentityResult>",
 		awsquery.Element("Arn", arn), awsquery.Element("UserId", cmp.Or(key, account)), awsquery.Element("Account", account))
 	return nil

@@ -413,6 +413,8 @@ func TestPutsLeaveACutOffBroker(t *testing.T) {
 	}
 }
 
+const earlierIterator = "The ShardIterator is invalid because it came from an earlier stream s under account 123456789012, which was deleted."
+
 // TestCreatedAgain deletes and recreates a stream before the gateway notices. Calls by name must
 // reach the new stream, although the old leader answers NotFound.
 func TestCreatedAgain(t *testing.T) {
@@ -434,7 +436,7 @@ func TestCreatedAgain(t *testing.T) {
 					t.Errorf("the new stream has %q", got)
 				}
 			}
-			e.refused("GetRecords", m{"ShardIterator": iterator}, rnf, "Shard shardId-000000000000 in stream s under account 123456789012 does not exist")
+			e.refused("GetRecords", m{"ShardIterator": iterator}, iae, earlierIterator)
 		})
 	}
 }
@@ -489,7 +491,7 @@ func TestReplacedCluster(t *testing.T) {
 	})
 	t.Run("GetRecords", func(t *testing.T) {
 		e, iterator := replaced(t)
-		e.refused("GetRecords", m{"ShardIterator": iterator}, rnf, "Shard shardId-000000000000 in stream s under account 123456789012 does not exist")
+		e.refused("GetRecords", m{"ShardIterator": iterator}, iae, earlierIterator)
 	})
 }
 

@@ -41,7 +41,7 @@ func TestOneAppendPerPut(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 2)
 	e.ok("PutRecords", lowAndHigh("a", "b", "c", "d"))
-	largest := strings.Repeat("x", 1<<20-1)
+	largest := strings.Repeat("x", 1<<20)
 	for want, data := range map[string][]string{"ValidationException": {largest + "x"}, iae: slices.Repeat([]string{largest}, 11)} {
 		if a := e.call("PutRecords", lowAndHigh(data...)); a.body["__type"] != want {
 			t.Errorf("%d large records: %d %s", len(data), a.status, a.raw)

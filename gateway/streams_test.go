@@ -114,7 +114,8 @@ func TestListShardsTokens(t *testing.T) {
 	e.broker.remove(id)
 	e.refused("ListShards", m{"NextToken": token}, rnf, "Stream s under account 123456789012 not found.")
 	e.create("s", 1) // the token must not list a new stream with the same name
-	e.refused("ListShards", m{"NextToken": token}, rnf, "Stream s under account 123456789012 not found.")
+	e.refused("ListShards", m{"NextToken": token}, iae, "Invalid NextToken.")
+	e.refused("ListShards", m{"NextToken": token, "StreamName": "s"}, iae, "Invalid NextToken.")
 	e.clock.advance(301 * time.Second)
 	if a := e.call("ListShards", m{"NextToken": token}); a.body["__type"] != "ExpiredNextTokenException" {
 		t.Errorf("old token: %s", a.raw)

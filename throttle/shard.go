@@ -45,6 +45,7 @@ type writes struct {
 
 func (w *writes) take(now time.Duration, size int64) bool {
 	after := *w
+	size = min(size, LargeBytes.Burst) // the largest record exceeds the burst by its key
 	if !after.records.Take(WriteRecords, now, 1) || !after.large.Take(LargeBytes, now, size) {
 		return false
 	}

@@ -339,3 +339,13 @@ func TestTableSweepsWhenAllKeysAreNew(t *testing.T) {
 		t.Errorf("%d states are left", n)
 	}
 }
+
+func TestLargestRecordWithItsKeyPasses(t *testing.T) {
+	var s Shard
+	if _, all := s.Write(0, slices.Values([]int{10<<20 + 256})); !all {
+		t.Error("an idle shard refuses the record")
+	}
+	if _, all := s.Write(0, slices.Values([]int{1})); all {
+		t.Error("the record has left room")
+	}
+}

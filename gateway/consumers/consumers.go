@@ -112,7 +112,7 @@ func listStreamConsumers(c *operation.Call, in *kinesis.ListStreamConsumersInput
 		}
 	}
 	if at := in.StreamCreationTimestamp; at != nil && int64(*at)/1000 != v.CreatedMs/1000 {
-		return nil, kinesis.StreamNotFound(v.Name, account)
+		return nil, kinesis.StreamCreatedAtNotFound(v.Name, account, *at)
 	}
 	if v.Status == pb.StreamStatus_STREAM_STATUS_CREATING {
 		return nil, kinesis.StreamState(v.Name, account, operation.StatusName(v.Status))

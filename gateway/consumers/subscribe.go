@@ -70,7 +70,7 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 		return failure
 	}
 	if c.DryRun {
-		return kinesis.DryRunPassed()
+		return kinesis.DryRunPassed(c.Op)
 	}
 	s := newSubscription(c, t, ref, *in.ConsumerARN, offset)
 	if failure := s.start(); failure != nil {

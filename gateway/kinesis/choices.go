@@ -38,9 +38,6 @@ const (
 	classOfTimes = "java.util.Date"
 )
 
-// classOfShardCountErrors is a guess: AWS may use ValidationException.
-const classOfShardCountErrors = CodeInvalidArgument
-
 // NoStreamAddress returns the error for a call with neither StreamName nor StreamARN. The
 // text is from the time when StreamName was required.
 func NoStreamAddress() *Error {
@@ -51,12 +48,6 @@ func NoStreamAddress() *Error {
 // StreamName.
 func NoStreamARN() *Error {
 	return newError(CodeValidation, "1 validation error detected: Value null at 'streamARN' failed to satisfy constraint: Member must not be null")
-}
-
-// StreamAddressConflict returns the error for a StreamName and a StreamARN of different
-// streams.
-func StreamAddressConflict(name, arn string) *Error {
-	return newError(CodeInvalidArgument, "StreamName %s does not match the stream in StreamARN %s.", name, arn)
 }
 
 // ForeignARN returns the error for an ARN that does not parse as a Kinesis stream or consumer.
@@ -73,10 +64,15 @@ func ExpiredNextToken() *Error {
 // made.
 func InvalidNextToken() *Error { return newError(CodeInvalidArgument, "Invalid NextToken.") }
 
-// IteratorOfOtherStream returns the error for a GetRecords whose StreamARN and iterator
-// belong to different streams.
-func IteratorOfOtherStream() *Error {
-	return newError(CodeInvalidArgument, "The ShardIterator does not belong to the stream in StreamARN.")
+// IteratorOfEarlierStream returns the error for an iterator of a deleted stream whose name another
+// stream has now.
+func IteratorOfEarlierStream(name, account string) *Error {
+	return newError(CodeInvalidArgument, "The ShardIterator is invalid because it came from an earlier stream %s under account %s, which was deleted.", name, account)
+}
+
+// ReservedTag returns the error for a new tag whose key begins with "aws:".
+func ReservedTag(key string) *Error {
+	return newError(CodeInvalidArgument, "The tag key %s is invalid because the prefix aws: is reserved.", key)
 }
 
 // FilterMemberRequired returns the error for a ShardFilter that lacks a member that its
@@ -166,9 +162,8 @@ func WarmThroughputTooHigh(mibps, limit uint32) *Error {
 	return newError(CodeValidation, "Warm throughput of %d MiB/s exceeds the maximum of %d MiB/s.", mibps, limit)
 }
 
-// RecordTooLarge returns the error for a record whose data and partition key together
-// exceed the stream's maximum. index counts from 0. AWS's text is known only for a
-// PutRecords with the default maximum.
+// RecordTooLarge returns the error for a record whose data exceeds the stream's maximum. index
+// counts from 0. AWS's text is known only for a PutRecords with the default maximum.
 func RecordTooLarge(op Op, index, limit int) *Error {
 	path := "data"
 	if op == PutRecords {
@@ -209,9 +204,4 @@ func PolicyTooLarge(size int) *Error {
 // InvalidPolicy returns the error for an invalid resource policy.
 func InvalidPolicy(why string) *Error {
 	return newError(CodeInvalidArgument, "The resource policy is not valid: %s.", why)
-}
-
-// DryRunPassed returns the answer to a dry run that has passed all checks.
-func DryRunPassed() *Error {
-	return newError(CodeDryRun, "The request would have succeeded, but DryRun is set.")
 }

@@ -194,13 +194,13 @@ func ShardLimitExceeded(account, region string, current, limit, additional int) 
 // ShardCountNotExpected returns the error for a CreateStream of an on-demand stream with
 // a shard count.
 func ShardCountNotExpected() *Error {
-	return newError(classOfShardCountErrors, "ShardCount is not expected for StreamMode=ON_DEMAND")
+	return newError(CodeInvalidArgument, "ShardCount cannot be set while creating stream in On-Demand StreamMode")
 }
 
 // ShardCountRequired returns the error for a CreateStream of a provisioned stream without
 // a shard count.
 func ShardCountRequired() *Error {
-	return newError(classOfShardCountErrors, "ShardCount is a required field for StreamMode=PROVISIONED")
+	return newError(CodeInvalidArgument, "ShardCount is a required field for StreamMode=PROVISIONED")
 }
 
 // StreamHasConsumers returns the error for a DeleteStream of a stream with consumers,
@@ -278,6 +278,21 @@ func ShardDoesNotExist(shard, name, account string) *Error {
 // stream.
 func NoTokenNorStream() *Error {
 	return newError(CodeInvalidArgument, "Either NextToken or StreamName should be provided.")
+}
+
+// StreamAddressConflict returns the error for a request that names one stream, and has the ARN of another.
+func StreamAddressConflict(name, inferred string) *Error {
+	return newError(CodeInvalidArgument, "Input stream name %s doesn't match the inferred name in stream arn %s", name, inferred)
+}
+
+// StreamCreatedAtNotFound returns the error for a StreamCreationTimestamp that is not the stream's.
+func StreamCreatedAtNotFound(name, account string, at Timestamp) *Error {
+	return newError(CodeResourceNotFound, "Stream %s under account %s with creation time %s not found.", name, account, time.UnixMilli(int64(at)).UTC().Format(time.RFC3339Nano))
+}
+
+// TokenOfOtherStream returns the error for a ListShards that names a stream beside the NextToken of another.
+func TokenOfOtherStream() *Error {
+	return newError(CodeInvalidArgument, "NextToken does not match the provided StreamName.")
 }
 
 // TokenTogetherWith returns the error for a request with a NextToken and a member that
@@ -366,6 +381,16 @@ func ConsumerNotActive(consumer string, created int64, name, account string) *Er
 // same shard.
 func AnotherSubscription(account, name, shard, consumer string) *Error {
 	return newError(CodeResourceInUse, "Another active subscription exists for this consumer: %s:%s:%s:%s", account, name, shard, consumer)
+}
+
+// PolicyNotJSON returns the error for a resource policy that is not JSON.
+func PolicyNotJSON() *Error {
+	return newError(CodeInvalidArgument, "Policy validation error: This policy contains invalid Json")
+}
+
+// DryRunPassed returns the answer to a dry run that has passed all checks.
+func DryRunPassed(op Op) *Error {
+	return newError(CodeDryRun, "DryRunOperation validation succeeded while calling %s operation.: Request would have succeeded, but DryRun flag is set.", op)
 }
 
 // PolicyNotFound returns the error for the deletion of a policy that does not exist.

@@ -783,7 +783,7 @@ var (
 	}}
 	shapeStreamFilterList  = &shape{name: "StreamFilterList", kind: kindList, min: at(1), max: at(10000), elem: shapeStreamFilter}
 	shapeStreamId          = &shape{name: "StreamId", kind: kindString, min: at(1), max: at(24), pattern: newPattern(`[a-z0-9]{20}-[a-z0-9]{3}`)}
-	shapeStreamMode        = &shape{name: "StreamMode", kind: kindString, enum: []string{"PROVISIONED", "ON_DEMAND"}}
+	shapeStreamMode        = &shape{name: "StreamMode", kind: kindString, enum: []string{"ON_DEMAND", "PROVISIONED"}}
 	shapeStreamModeDetails = &shape{name: "StreamModeDetails", kind: kindStructure, goType: reflect.TypeFor[StreamModeDetails](), members: []member{
 		{name: "StreamMode", path: "streamMode", field: 0, shape: shapeStreamMode, required: true},
 	}}

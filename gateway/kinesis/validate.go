@@ -22,7 +22,7 @@ type violations struct {
 func (vs *violations) full() bool { return len(vs.list) == maxViolations }
 
 // add adds a violation. If value is empty, the text does not name a value; AWS names
-// none for blobs and lists of structures.
+// none for blobs, and for lists of structures that have elements.
 func (vs *violations) add(value, path, constraint string) {
 	if vs.full() {
 		return
@@ -177,7 +177,12 @@ func (s *shape) constraints() string {
 
 func (vs *violations) listValue(s *shape, v reflect.Value, path string) {
 	if s.elem.kind == kindStructure {
-		vs.length(s, v.Len(), path, func() string { return "" })
+		vs.length(s, v.Len(), path, func() string {
+			if v.Len() == 0 {
+				return "'[]'"
+			}
+			return ""
+		})
 		for i := range v.Len() {
 			if vs.full() {
 				return

@@ -39,7 +39,7 @@ func TestValidate(t *testing.T) {
 		}},
 		{CreateStream, `{"StreamName":"a","StreamModeDetails":{}}`, []string{"Value null at 'streamModeDetails.streamMode' " + needed}},
 		{CreateStream, `{"StreamName":"a","StreamModeDetails":{"StreamMode":"x"}}`, []string{
-			"Value 'x' at 'streamModeDetails.streamMode' failed to satisfy constraint: Member must satisfy enum value set: [PROVISIONED, ON_DEMAND]",
+			"Value 'x' at 'streamModeDetails.streamMode' failed to satisfy constraint: Member must satisfy enum value set: [ON_DEMAND, PROVISIONED]",
 		}},
 		{UpdateShardCount, `{"TargetShardCount":100001,"ScalingType":"UNIFORM_SCALING"}`, []string{
 			"Value '100001' at 'targetShardCount' failed to satisfy constraint: Member must have value less than or equal to 100000",
@@ -64,7 +64,7 @@ func TestValidate(t *testing.T) {
 			"Value '$' at 'streamName' failed to satisfy constraint: " + namePattern,
 			"Value null at 'shardToSplit' " + needed,
 		}},
-		{PutRecords, `{"Records":[]}`, []string{"Value at 'records' failed to satisfy constraint: Member must have length greater than or equal to 1"}},
+		{PutRecords, `{"Records":[]}`, []string{"Value '[]' at 'records' failed to satisfy constraint: Member must have length greater than or equal to 1"}},
 		{PutRecords, `{"Records":[{"Data":"","PartitionKey":"a"},null]}`, []string{
 			"Value null at 'records.2.member.partitionKey' " + needed,
 			"Value null at 'records.2.member.data' " + needed,

@@ -31,7 +31,7 @@ func AddressOf(name, arn string) (Address, *kinesis.Error) {
 		return Address{}, kinesis.ForeignARN(arn)
 	}
 	if name != "" && name != a.Name {
-		return Address{}, kinesis.StreamAddressConflict(name, arn)
+		return Address{}, kinesis.StreamAddressConflict(name, a.Name)
 	}
 	return a, nil
 }

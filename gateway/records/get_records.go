@@ -56,9 +56,12 @@ func getRecords(c *operation.Call) *kinesis.Error {
 		return failure
 	}
 	if in.StreamARN != nil {
-		a, ok := operation.ParseARN(*in.StreamARN)
-		if !ok || a.Name != i.Name || a.Account != m.Cluster.AccountId {
-			return kinesis.IteratorOfOtherStream()
+		a, failure := operation.AddressOf(i.Name, *in.StreamARN)
+		if failure != nil {
+			return failure
+		}
+		if a.Account != m.Cluster.AccountId {
+			return kinesis.ForeignARN(*in.StreamARN)
 		}
 	}
 	t, failure := iteratorTarget(c, m, i)
@@ -66,7 +69,7 @@ func getRecords(c *operation.Call) *kinesis.Error {
 		return failure
 	}
 	if c.DryRun {
-		return kinesis.DryRunPassed()
+		return kinesis.DryRunPassed(c.Op)
 	}
 	limit := maxReadRecords
 	if in.Limit != nil {
@@ -88,6 +91,9 @@ func iteratorTarget(c *operation.Call, m *metadata.View, i operation.Iterator) (
 		return operation.Target{}, failure
 	}
 	t := findTarget(c, m, i)
+	if namesake := m.ByName[i.Name]; namesake != nil && namesake != t.Stream {
+		return t, kinesis.IteratorOfEarlierStream(i.Name, t.Account)
+	}
 	if t.Shard == nil {
 		return t, kinesis.ShardDoesNotExist(stream.ShardName(i.Shard.Number), i.Name, t.Account)
 	}

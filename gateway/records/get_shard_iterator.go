@@ -47,7 +47,7 @@ func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*ki
 		return nil, failure
 	}
 	if c.DryRun {
-		return nil, kinesis.DryRunPassed()
+		return nil, kinesis.DryRunPassed(c.Op)
 	}
 	if in.StartingSequenceNumber != nil {
 		if failure := countIterator(c, t); failure != nil {

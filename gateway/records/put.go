@@ -190,7 +190,7 @@ func maxRecordSize(v *metadata.Stream) int { return int(v.MaxRecordKib) << 10 }
 
 func (p *put) largest() (size int) {
 	for i := range p.records {
-		size = max(size, p.records[i].size())
+		size = max(size, p.records[i].dataLen())
 	}
 	return size
 }
@@ -224,13 +224,12 @@ func (p *put) prepare(op kinesis.Op, v *metadata.Stream) *kinesis.Error {
 		default:
 			r.hash = stream.HashPartitionKey(r.key)
 		}
-		size := r.size()
-		if size > limit {
+		if r.dataLen() > limit {
 			return p.tooLarge(kinesis.RecordTooLarge(op, i, limit))
 		}
-		total += size
+		total += r.size()
 	}
-	if total > kinesis.MaxRequestSize {
+	if op == kinesis.PutRecords && total > kinesis.MaxRequestSize {
 		return p.tooLarge(kinesis.RequestTooLarge())
 	}
 	p.bytes = total

@@ -98,7 +98,7 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 		return failure
 	}
 	if c.DryRun { // as on AWS, a dry run does not ask the key service
-		return kinesis.DryRunPassed()
+		return kinesis.DryRunPassed(c.Op)
 	}
 	if failure := takeKey(c, p, m, v, account); failure != nil {
 		return failure

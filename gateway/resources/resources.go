@@ -3,6 +3,7 @@
 package resources
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -121,6 +122,9 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 	if n := len(*in.Policy); n > kinesis.MaxPolicySize {
 		return nil, kinesis.PolicyTooLarge(n)
 	}
+	if !json.Valid([]byte(*in.Policy)) {
+		return nil, kinesis.PolicyNotJSON()
+	}
 	d, err := policy.Parse(*in.Policy)
 	if err == nil && r.queue != nil {
 		err = d.CheckNarrow(queueActions())
@@ -197,6 +201,8 @@ func Operations() operation.Table {
 //   - Valid characters are letters, digits, the space, _ . / = + - @ and ":",
 //     which AWS documents for TagResource. As on AWS, "%" gets a different
 //     error from other invalid characters.
+//   - A new key must not begin with "aws:". Such a key can be removed, because
+//     earlier releases stored it.
 //   - The gateway checks the stream before the characters. Tags can change only
 //     while the stream is ACTIVE or UPDATING.
 //   - Lists are sorted by the keys' code points.
@@ -335,6 +341,11 @@ func CheckTags(tags map[string]string, name, account string) *kinesis.Error {
 		return kinesis.InvalidTagCharacters()
 	case tagIllegal:
 		return kinesis.IllegalTagsAdded(name, account)
+	}
+	for _, key := range slices.Sorted(maps.Keys(tags)) {
+		if strings.HasPrefix(key, "aws:") {
+			return kinesis.ReservedTag(key)
+		}
 	}
 	return nil
 }

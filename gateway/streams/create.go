@@ -17,6 +17,7 @@ import (
 //     shards.
 //   - If a stream in any state has the name, the error is ResourceInUse.
 //     Exceeding the shard quota is LimitExceeded.
+//   - If a deleted stream had the name in this second, the call waits for the next second.
 //   - WarmThroughputMiBps above 0 requires an on-demand stream and an account
 //     with a commitment.
 

@@ -192,8 +192,9 @@ type streamsToken struct {
 // sorted by id. The list starts after ExclusiveStartShardId, which need not
 // exist. Every page except the last has a NextToken, which contains the stream,
 // the filter and the position. A request with a NextToken may add only
-// MaxResults. A wrong StreamCreationTimestamp gives ResourceNotFound, and a
-// CREATING stream gives ResourceInUse.
+// MaxResults, and the name or ARN of the token's stream. A wrong
+// StreamCreationTimestamp gives ResourceNotFound, and a CREATING stream gives
+// ResourceInUse.
 //
 // In the filters, T0 is the trim horizon: the earliest time whose shards all
 // still exist.
@@ -272,7 +273,7 @@ func shardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.View,
 	// Compare whole seconds, because a client's floating-point timestamp may lose
 	// the milliseconds.
 	if at := in.StreamCreationTimestamp; at != nil && int64(*at)/1000 != v.CreatedMs/1000 {
-		return nil, nil, none, kinesis.StreamNotFound(v.Name, account)
+		return nil, nil, none, kinesis.StreamCreatedAtNotFound(v.Name, account, *at)
 	}
 	if v.Status == pb.StreamStatus_STREAM_STATUS_CREATING {
 		return nil, nil, none, kinesis.StreamState(v.Name, account, operation.StatusName(v.Status))
@@ -286,8 +287,6 @@ func nextShardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.V
 		given  bool
 		member string
 	}{
-		{in.StreamName != nil, "StreamName"},
-		{in.StreamARN != nil, "StreamARN"},
 		{in.ShardFilter != nil, "ShardFilter"},
 		{in.ExclusiveStartShardId != nil, "ExclusiveStartShardId"},
 		{in.StreamCreationTimestamp != nil, "StreamCreationTimestamp"},
@@ -303,9 +302,21 @@ func nextShardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.V
 	if failure := c.OpenToken(m, operation.TokenShards, *in.NextToken, &t); failure != nil {
 		return nil, nil, t, failure
 	}
-	v := m.ByID[t.Stream]
-	if v == nil || v.Name != t.Name { // after a restore, another stream can have the id
+	if in.StreamName != nil || in.StreamARN != nil {
+		a, failure := operation.AddressOf(operation.Deref(in.StreamName), operation.Deref(in.StreamARN))
+		if failure != nil {
+			return nil, nil, t, failure
+		}
+		if _, account := a.Find(m); a.Name != t.Name || account != m.Cluster.AccountId {
+			return nil, nil, t, kinesis.TokenOfOtherStream()
+		}
+	}
+	v := m.ByName[t.Name]
+	if v == nil {
 		return nil, nil, t, kinesis.StreamNotFound(t.Name, m.Cluster.AccountId)
+	}
+	if v.Id != t.Stream { // the token is of an earlier stream
+		return nil, nil, t, kinesis.InvalidNextToken()
 	}
 	return m, v, t, nil
 }

@@ -78,7 +78,7 @@ var addressRows = []row{
 	}},
 	{"3.1 addressing/conflict", func(c *caller) {
 		c.create(1)
-		c.refused("DescribeStream", m{"StreamName": "other", "StreamARN": "<ARN>"}, invalidArgument, "StreamName other does not match the stream in StreamARN <ARN>.")
+		c.refused("DescribeStream", m{"StreamName": "other", "StreamARN": "<ARN>"}, invalidArgument, "Input stream name other doesn't match the inferred name in stream arn <S>")
 	}},
 	{"3.1 not found/by name and by ARN the text has the name", func(c *caller) {
 		for op, in := range streamCalls() {

@@ -149,7 +149,8 @@ var consumerRows = []row{
 		c.create(1)
 		created, _ := instant(c.summary()["StreamCreationTimestamp"])
 		c.gives("ListStreamConsumers", m{"StreamARN": "<ARN>", "StreamCreationTimestamp": created}, m{"Consumers": list{}})
-		c.refused("ListStreamConsumers", m{"StreamARN": "<ARN>", "StreamCreationTimestamp": created - 60_000}, notFound, "Stream <S> under account <A> not found.")
+		c.refused("ListStreamConsumers", m{"StreamARN": "<ARN>", "StreamCreationTimestamp": moment(1700000000000)}, notFound,
+			"Stream <S> under account <A> with creation time 2023-11-14T22:13:20Z not found.")
 	}},
 	{"3.7 ListStreamConsumers/tokens", func(c *caller) {
 		c.create(1)

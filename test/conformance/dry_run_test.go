@@ -9,12 +9,15 @@ func dry(in m) m { return with(in, "DryRun", true) }
 // dryRuns makes a dry run of each operation that has one, and expects all to pass their checks.
 func (c *caller) dryRuns(iterator, consumer string) {
 	c.Helper()
-	const class, text = "DryRunOperationException", "The request would have succeeded, but DryRun is set."
-	c.refused("PutRecord", dry(putIn("k", []byte("dry"), nil)), class, text)
-	c.refused("PutRecords", dry(m{"StreamName": "<S>", "Records": repeated(500, m{"PartitionKey": "k", "Data": []byte("dry")})}), class, text)
-	c.refused("GetShardIterator", dry(at("LATEST", nil)), class, text)
-	c.refused("GetRecords", dry(m{"ShardIterator": iterator}), class, text)
-	c.refusedSubscription(dry(position(consumer, "0", "LATEST", nil)), class, text)
+	const class = "DryRunOperationException"
+	text := func(op string) string {
+		return "DryRunOperation validation succeeded while calling " + op + " operation.: Request would have succeeded, but DryRun flag is set."
+	}
+	c.refused("PutRecord", dry(putIn("k", []byte("dry"), nil)), class, text("PutRecord"))
+	c.refused("PutRecords", dry(m{"StreamName": "<S>", "Records": repeated(500, m{"PartitionKey": "k", "Data": []byte("dry")})}), class, text("PutRecords"))
+	c.refused("GetShardIterator", dry(at("LATEST", nil)), class, text("GetShardIterator"))
+	c.refused("GetRecords", dry(m{"ShardIterator": iterator}), class, text("GetRecords"))
+	c.refusedSubscription(dry(position(consumer, "0", "LATEST", nil)), class, text("SubscribeToShard"))
 }
 
 var dryRunRows = []row{
@@ -34,7 +37,7 @@ var dryRunRows = []row{
 		for op, inputs := range map[string][]m{
 			"PutRecord": {
 				putIn("k", []byte("x"), m{"StreamName": "<S>-missing"}), putIn("k", []byte("x"), hashed(twoTo128)),
-				putIn("k", make([]byte, 1<<20), nil),
+				putIn("k", make([]byte, 1<<20+1), nil),
 			},
 			"PutRecords":       {{"StreamName": "<S>", "Records": list{}}},
 			"GetShardIterator": {at("AT_TIMESTAMP", nil), at("LATEST", m{"ShardId": "7"})},

@@ -160,7 +160,7 @@ var errorRows = []row{
 	}},
 	{"1.7 values/blobs and lists of structures are left out", func(c *caller) {
 		c.refused("PutRecords", m{"StreamName": "<S>", "Records": list{}}, validation,
-			"1 validation error detected: Value at 'records' failed to satisfy constraint: Member must have length greater than or equal to 1")
+			"1 validation error detected: Value '[]' at 'records' failed to satisfy constraint: Member must have length greater than or equal to 1")
 		c.refused("PutRecords", m{"StreamName": "<S>", "Records": repeated(501, m{"Data": []byte{}, "PartitionKey": "k"})}, validation,
 			"1 validation error detected: Value at 'records' failed to satisfy constraint: Member must have length less than or equal to 500")
 	}},

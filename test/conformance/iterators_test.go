@@ -240,20 +240,22 @@ var iteratorRows = []row{
 	}},
 	{"5.2 iterator/of a deleted stream whose name is used again", func(c *caller) {
 		c.create(1)
-		old := c.iterator("0", "TRIM_HORIZON")
+		old, number := c.iterator("0", "TRIM_HORIZON"), c.start()
 		c.empty("DeleteStream", m{"StreamName": "<S>"})
 		c.gone()
 		c.create(1)
 		c.put("k", "x")
-		c.refused("GetRecords", m{"ShardIterator": old}, notFound, fmt.Sprintf(noShard, 0))
+		c.refused("GetRecords", m{"ShardIterator": old}, invalidArgument,
+			"The ShardIterator is invalid because it came from an earlier stream <S> under account <A>, which was deleted.")
+		c.refused("GetShardIterator", at("AFTER_SEQUENCE_NUMBER", from(number)), invalidArgument, fmt.Sprintf(startOf, number)+" because it did not come from this stream.")
 	}},
 	{"5.2 iterator/together with a StreamARN", func(c *caller) {
 		c.create(1)
 		token := c.iterator("0", "LATEST")
 		c.ok("GetRecords", m{"ShardIterator": token, "StreamARN": "<ARN>"})
-		for _, arn := range []string{"<ARN>-b", "arn:aws:kinesis:<R>:111111111111:stream/<S>"} {
-			c.refused("GetRecords", m{"ShardIterator": token, "StreamARN": arn}, invalidArgument, "The ShardIterator does not belong to the stream in StreamARN.")
-		}
+		c.refused("GetRecords", m{"ShardIterator": token, "StreamARN": "<ARN>-b"}, invalidArgument, "Input stream name <S> doesn't match the inferred name in stream arn <S>-b")
+		const foreign = "arn:aws:kinesis:<R>:111111111111:stream/<S>"
+		c.refused("GetRecords", m{"ShardIterator": token, "StreamARN": foreign}, invalidArgument, "The ARN "+foreign+" does not name a resource of this account and region.")
 	}},
 
 	{"5.3 GetRecords/Limit", func(c *caller) {

@@ -138,7 +138,7 @@ var shapes = func() map[string]shape {
 		queueName.bad[i].shown = ""
 	}
 	const queueARN = "arn:aws:kinesis:us-east-1:000000000000:queue/q"
-	streams := shape{kind: aList, valid: list{m{"StreamARN": "<ARN>"}}, bad: []violation{{list{}, "", []string{notLess("length", 1)}}}}
+	streams := shape{kind: aList, valid: list{m{"StreamARN": "<ARN>"}}, bad: []violation{{list{}, "'[]'", []string{notLess("length", 1)}}}}
 	entry := m{"ReceiptHandle": "handle", "VisibilityTimeoutSeconds": 0}
 	return map[string]shape{
 		"QueueName":       queueName,
@@ -147,7 +147,7 @@ var shapes = func() map[string]shape {
 		"WaitTimeSeconds": number(1, 1, 20),
 		"ReceiptHandle":   text("handle", "h", 1024, "", ""),
 		"Entries": {kind: aList, valid: list{entry}, bad: []violation{
-			{list{}, "", []string{notLess("length", 1)}},
+			{list{}, "'[]'", []string{notLess("length", 1)}},
 			{repeated(11, entry), "", []string{notMore("length", 10)}},
 		}},
 		"QueueStreams":    streams,
@@ -209,7 +209,7 @@ var shapes = func() map[string]shape {
 			{list{"IncomingBytes", "x"}, "'[IncomingBytes, x]'", []string{"Member must satisfy constraint: " + metricItem}},
 		}},
 		"Records": {kind: aList, valid: list{record}, bad: []violation{
-			{list{}, "", []string{notLess("length", 1)}},
+			{list{}, "'[]'", []string{notLess("length", 1)}},
 			{repeated(501, record), "", []string{notMore("length", 500)}},
 		}},
 		"StreamModeDetails":                  {kind: aStructure, valid: m{"StreamMode": "PROVISIONED"}},
@@ -248,7 +248,7 @@ var inner = map[string]string{
 }
 
 func init() {
-	shapes["StreamMode"] = enum("PROVISIONED", "ON_DEMAND")
+	shapes["StreamMode"] = enum("ON_DEMAND", "PROVISIONED")
 	shapes["RecordDistributionStrategy"] = enum("AUTO", "USER_PARTITION_KEY")
 	shapes["ShardFilterType"] = enum("AFTER_SHARD_ID", "AT_TRIM_HORIZON", "FROM_TRIM_HORIZON", "AT_LATEST", "AT_TIMESTAMP", "FROM_TIMESTAMP")
 	shapes["QueuePositionType"] = enum("TRIM_HORIZON", "LATEST", "AT_TIMESTAMP")
@@ -260,7 +260,7 @@ func channelShapes() map[string]shape {
 	structure := func(valid m) shape { return shape{kind: aStructure, valid: valid} }
 	structures := func(item m, most int) shape {
 		return shape{kind: aList, valid: list{item}, bad: []violation{
-			{list{}, "", []string{notLess("length", 1)}},
+			{list{}, "'[]'", []string{notLess("length", 1)}},
 			{repeated(most+1, item), "", []string{notMore("length", most)}},
 		}}
 	}

@@ -56,7 +56,7 @@ var policyRows = []row{
 	{"3.8 policies/invalid", func(c *caller) {
 		c.create(1)
 		for _, text := range []string{"", "x", `{"Version":`} {
-			c.refusedLike("PutResourcePolicy", m{"ResourceARN": "<ARN>", "Policy": text}, invalidArgument, `The resource policy is not valid: not JSON: .+[^~]\.`)
+			c.refused("PutResourcePolicy", m{"ResourceARN": "<ARN>", "Policy": text}, invalidArgument, "Policy validation error: This policy contains invalid Json")
 		}
 		good := policyOf(c.arn(c.s), "kinesis:GetRecords")
 		for text, why := range map[string]string{

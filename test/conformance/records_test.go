@@ -91,12 +91,12 @@ var recordRows = []row{
 		c.gives("PutRecord", putIn("k", []byte("x"), hashed(maxHash)), some{"ShardId": shardID(2)})
 	}},
 
-	{"4.2 sizes/data and key up to the stream's limit", func(c *caller) {
+	{"4.2 sizes/data up to the stream's limit, whatever the key", func(c *caller) {
 		c.create(1)
-		data := make([]byte, 1<<20)
-		c.ok("PutRecord", putIn("key", data[3:], nil))
-		c.refused("PutRecord", putIn("key", data[2:], nil), validation, fmt.Sprintf(tooLarge, "data", 1<<20))
-		c.refused("PutRecord", putIn("é", data[1:], nil), validation, fmt.Sprintf(tooLarge, "data", 1<<20))
+		data := make([]byte, 1<<20+1)
+		c.ok("PutRecord", putIn("key", data[1:], nil))
+		c.ok("PutRecords", m{"StreamName": "<S>", "Records": list{m{"PartitionKey": "key", "Data": data[1:]}}})
+		c.refused("PutRecord", putIn("key", data, nil), validation, fmt.Sprintf(tooLarge, "data", 1<<20))
 		small := m{"PartitionKey": "k", "Data": []byte("x")}
 		c.refused("PutRecords", m{"StreamName": "<S>", "Records": list{small, m{"PartitionKey": "key", "Data": data}}}, validation,
 			fmt.Sprintf(tooLarge, "records.2.member.data", 1<<20))
@@ -105,10 +105,9 @@ var recordRows = []row{
 		c.create(1, m{"MaxRecordSizeInKiB": 10240})
 		data := make([]byte, maxData)
 		copy(data, "large")
-		c.ok("PutRecord", putIn("k", data[:maxData-1], nil))
-		c.refused("PutRecord", putIn("k", data, nil), validation, fmt.Sprintf(tooLarge, "data", maxData))
+		c.ok("PutRecord", putIn("k", data, nil))
 		record := c.read(c.iterator("0", "TRIM_HORIZON"))["Records"].(list)[0].(m)
-		if got, ok := blob(c.format, record["Data"]); !ok || !bytes.Equal(got, data[:maxData-1]) {
+		if got, ok := blob(c.format, record["Data"]); !ok || !bytes.Equal(got, data) {
 			c.Errorf("%d bytes were returned", len(got))
 		}
 	}},

@@ -98,11 +98,21 @@ var shardRows = []row{
 		c.create(2)
 		_, token := c.page(listed(m{"MaxResults": 1}))
 		for member, value := range map[string]any{
-			"StreamName": "<S>", "StreamARN": "<ARN>", "ShardFilter": m{"Type": "AT_LATEST"},
-			"ExclusiveStartShardId": shardID(0), "StreamCreationTimestamp": moment(1700000000000),
+			"ShardFilter": m{"Type": "AT_LATEST"}, "ExclusiveStartShardId": shardID(0), "StreamCreationTimestamp": moment(1700000000000),
 		} {
 			c.refused("ListShards", m{"NextToken": token, member: value}, invalidArgument, "NextToken and "+member+" cannot be provided together.")
 		}
+	}},
+	{"3.4 ListShards/token beside a stream", func(c *caller) {
+		c.create(2)
+		_, token := c.page(listed(m{"MaxResults": 1}))
+		for member, own := range map[string]string{"StreamName": "<S>", "StreamARN": "<ARN>"} {
+			if shards, _ := c.page(m{"NextToken": token, member: own}); !slices.Equal(shards, []int{1}) {
+				c.Errorf("with %s: %v", member, shards)
+			}
+			c.refused("ListShards", m{"NextToken": token, member: own + "-b"}, invalidArgument, "NextToken does not match the provided StreamName.")
+		}
+		c.refused("ListShards", m{"NextToken": token, "StreamARN": "arn:aws:kinesis:<R>:111111111111:stream/<S>"}, invalidArgument, "NextToken does not match the provided StreamName.")
 	}},
 	{"3.4 ListShards/token with MaxResults and StreamId", func(c *caller) {
 		c.create(3)
@@ -142,7 +152,8 @@ var shardRows = []row{
 		c.create(1)
 		created, _ := instant(c.summary()["StreamCreationTimestamp"])
 		c.is(1, c.ok("ListShards", listed(m{"StreamCreationTimestamp": created})))
-		c.refused("ListShards", listed(m{"StreamCreationTimestamp": created - 60_000}), notFound, "Stream <S> under account <A> not found.")
+		c.refused("ListShards", listed(m{"StreamCreationTimestamp": moment(1700000000000)}), notFound,
+			"Stream <S> under account <A> with creation time 2023-11-14T22:13:20Z not found.")
 	}},
 	{"3.4 ListShards/token of a deleted stream", func(c *caller) {
 		c.create(2)

@@ -26,7 +26,7 @@ var streamRows = []row{
 	}},
 	{"3.3 CreateStream/ON_DEMAND and a count", func(c *caller) {
 		c.refused("CreateStream", m{"StreamName": "<S>", "StreamModeDetails": m{"StreamMode": "ON_DEMAND"}, "ShardCount": 1}, invalidArgument,
-			"ShardCount is not expected for StreamMode=ON_DEMAND")
+			"ShardCount cannot be set while creating stream in On-Demand StreamMode")
 	}},
 	{"3.3 CreateStream/PROVISIONED without a count", func(c *caller) {
 		c.refused("CreateStream", m{"StreamName": "<S>", "StreamModeDetails": m{"StreamMode": "PROVISIONED"}}, invalidArgument,

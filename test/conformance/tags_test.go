@@ -26,6 +26,18 @@ func pairs(keysAndValues ...string) list {
 }
 
 var tagRows = []row{
+	{"3.5 tags/the prefix aws: is reserved", func(c *caller) {
+		const text = "The tag key aws:a is invalid because the prefix aws: is reserved."
+		reserved := m{"aws:a": "1", "b": "2"}
+		c.refused("CreateStream", m{"StreamName": "<S>", "ShardCount": 1, "Tags": reserved}, invalidArgument, text)
+		c.create(1)
+		c.refused("AddTagsToStream", tagged(reserved), invalidArgument, text)
+		c.refused("TagResource", m{"ResourceARN": "<ARN>", "Tags": reserved}, invalidArgument, text)
+		c.refused("RegisterStreamConsumer", m{"StreamARN": "<ARN>", "ConsumerName": "c", "Tags": reserved}, invalidArgument, text)
+		c.empty("AddTagsToStream", tagged(m{"awsome": "aws:a"}))
+		c.empty("RemoveTagsFromStream", m{"StreamName": "<S>", "TagKeys": list{"aws:a"}}) // an earlier release may have stored it
+		c.gives("ListTagsForStream", m{"StreamName": "<S>"}, m{"Tags": pairs("awsome", "aws:a"), "HasMoreTags": false})
+	}},
 	{"3.5 tags/none", func(c *caller) {
 		c.create(1)
 		c.gives("ListTagsForStream", m{"StreamName": "<S>"}, m{"Tags": list{}, "HasMoreTags": false})

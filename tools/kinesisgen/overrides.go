@@ -17,6 +17,7 @@ const maxShards = 100000
 // known to differ from the model's.
 var printedEnums = map[string][]string{
 	"ShardIteratorType": {"AFTER_SEQUENCE_NUMBER", "LATEST", "AT_TIMESTAMP", "AT_SEQUENCE_NUMBER", "TRIM_HORIZON"},
+	"StreamMode":        {"ON_DEMAND", "PROVISIONED"},
 }
 
 // printedOrders lists members in the order in which the service reports their constraint errors.

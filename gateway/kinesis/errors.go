@@ -319,18 +319,6 @@ func ShardsNotAdjacent(shard, adjacent, name, account string) *Error {
 	return newError(CodeInvalidArgument, "Shards %s and %s in stream %s under account %s are not an adjacent pair of shards eligible for merging", shard, adjacent, name, account)
 }
 
-// ScaleUpTooFar returns the error for an UpdateShardCount to more than twice the number
-// of open shards.
-func ScaleUpTooFar(open, target int32) *Error {
-	return newError(CodeLimitExceeded, "UpdateShardCount cannot scale up over double your current open shard count. Current open shard count: %d, Target shard count: %d", open, target)
-}
-
-// ScaleDownTooFar returns the error for an UpdateShardCount to less than half the number
-// of open shards.
-func ScaleDownTooFar(open, target int32) *Error {
-	return newError(CodeLimitExceeded, "UpdateShardCount cannot scale down below half your current open shard count. Current open shard count: %d, Target shard count: %d", open, target)
-}
-
 // TargetOverLimit returns the error for an UpdateShardCount above a stream's limit.
 func TargetOverLimit(limit, open, target int32) *Error {
 	return newError(CodeLimitExceeded, "Target shard count or number of open shards cannot be greater than %d. Current open shard count: %d, Target shard count: %d", limit, open, target)

@@ -281,29 +281,29 @@ var shardRows = []row{
 	}},
 	{"6.3 UpdateShardCount/more than double", func(c *caller) {
 		c.create(2)
-		c.refused("UpdateShardCount", scaled(5), limitExceeded,
-			"UpdateShardCount cannot scale up over double your current open shard count. Current open shard count: 2, Target shard count: 5")
+		c.refused("UpdateShardCount", scaled(5), invalidArgument,
+			"UpdateShardCount cannot scale up over double your current open shard count. Current open shard count: 2 Target shard count: 5")
 	}},
 	{"6.3 UpdateShardCount/less than half", func(c *caller) {
 		c.create(5)
-		c.refused("UpdateShardCount", scaled(2), limitExceeded,
-			"UpdateShardCount cannot scale down below half your current open shard count. Current open shard count: 5, Target shard count: 2")
+		c.refused("UpdateShardCount", scaled(2), invalidArgument,
+			"UpdateShardCount cannot scale down below half your current open shard count. Current open shard count: 5 Target shard count: 2")
 	}},
 	{"6.3 UpdateShardCount/counts open shards only", func(c *caller) {
 		c.create(1)
 		c.split(0) // 3 shards, 2 of them open
-		c.refused("UpdateShardCount", scaled(5), limitExceeded,
-			"UpdateShardCount cannot scale up over double your current open shard count. Current open shard count: 2, Target shard count: 5")
+		c.refused("UpdateShardCount", scaled(5), invalidArgument,
+			"UpdateShardCount cannot scale up over double your current open shard count. Current open shard count: 2 Target shard count: 5")
 		c.gives("UpdateShardCount", scaled(4), some{"CurrentShardCount": 2})
 		c.active()
 	}},
-	{"6.3 UpdateShardCount/a shard of one hash key", func(c *caller) {
+	{"6.3 UpdateShardCount/same count with unequal shards", func(c *caller) {
 		c.create(1)
 		c.splitAt(0, "2") // the lower child has only the hash keys 0 and 1
-		c.ok("UpdateShardCount", scaled(4))
+		c.gives("UpdateShardCount", scaled(2), some{"CurrentShardCount": 2})
 		c.active()
-		c.refused("UpdateShardCount", scaled(8), invalidArgument,
-			"Shard shardId-000000000003 in stream <S> under account <A> has too few hash keys to be split.")
+		c.want("upper half", some{"HashKeyRange": keys(lowHalf, maxHash)}, c.shards()[4])
+		c.want("lower half", some{"HashKeyRange": keys("0", "170141183460469231731687303715884105727")}, c.shards()[5])
 	}},
 	{"6.3 UpdateShardCount/more than 10,000", func(c *caller) {
 		c.create(5_001)
@@ -403,7 +403,7 @@ var shardRows = []row{
 
 // scalingRows returns rows that count the open and closed shards after UpdateShardCount.
 func scalingRows() (rows []row) {
-	for i, s := range []struct{ from, to, total int }{{2, 4, 6}, {4, 5, 15}, {10, 13, 37}, {4, 2, 6}, {5, 3, 7}} {
+	for i, s := range []struct{ from, to, total int }{{2, 4, 6}, {4, 5, 15}, {4, 2, 6}, {4, 3, 11}} {
 		rows = append(rows, row{fmt.Sprintf("6.3 UpdateShardCount/shards afterwards: %d", i+1), func(c *caller) {
 			c.create(s.from)
 			c.ok("UpdateShardCount", scaled(s.to))

@@ -132,7 +132,7 @@ func TestReshardCLI(t *testing.T) {
 		"split-shard", "--stream-name", "s", "--shard-to-split", "1", "--new-starting-hash-key", "1")
 	run("when calling the MergeShards operation: Shards shardId-000000000002 and shardId-000000000001 in stream s under account 000000000000 are not an adjacent pair of shards eligible for merging",
 		"merge-shards", "--stream-name", "s", "--shard-to-merge", "2", "--adjacent-shard-to-merge", "1")
-	run("UpdateShardCount cannot scale up over double your current open shard count. Current open shard count: 2, Target shard count: 5",
+	run("UpdateShardCount cannot scale up over double your current open shard count. Current open shard count: 2 Target shard count: 5",
 		"update-shard-count", "--stream-name", "s", "--target-shard-count", "5", "--scaling-type", "UNIFORM_SCALING")
 	run("2 arn:aws:kinesis:us-east-1:000000000000:stream/s s 3",
 		"update-shard-count", "--stream-name", "s", "--target-shard-count", "3", "--scaling-type", "UNIFORM_SCALING")

@@ -95,7 +95,7 @@ func (t transport) checkStream(c net.Conn) (net.Conn, bool) {
 	return t.tls.Server(t.shaper.Conn(c), mtls.Broker), true
 }
 
-// checkPacket drops packets of encryption version 0, which no node sends. memberlist 0.6.0 does not
+// checkPacket drops packets of encryption version 0, which no node sends. memberlist 0.7.0 does not
 // authenticate the version byte, and panics if someone resends a recorded packet with version 0.
 func (t transport) checkPacket(p *memberlist.Packet) (*memberlist.Packet, bool) {
 	if t.shaper.IsCut() {

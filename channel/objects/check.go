@@ -60,6 +60,9 @@ func (l Letters) Check(ctx context.Context) error {
 			Key: c.Settings.DeadLetterPrefix + l.Bucket.testName(), Options: bucket.Options{KMSKey: c.Settings.KmsKeyId}, List: true, Multipart: true,
 		})
 	}
+	if c.Settings.Format == "BYTE_ARRAY" && c.Settings.KmsKeyId == "" {
+		err = unlessRefused(err) // this format has no dead letters, and only a KMS key needs the test object
+	}
 	if err != nil {
 		err = fmt.Errorf("for dead letters: %w", err)
 	}

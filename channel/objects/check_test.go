@@ -105,3 +105,9 @@ func TestUnclearAnswerIsNotFatal(t *testing.T) {
 		t.Errorf("got %#v", err)
 	}
 }
+
+func TestByteArraysNeedNoRightToDeadLetters(t *testing.T) {
+	_, letters := (&smallS3{refuse: grants("list o", "put o")}).sinks(t)
+	letters.Keys.Channel.Settings.Format = "BYTE_ARRAY"
+	must(t, letters.Check(t.Context()))
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -51,6 +52,9 @@ func checkUploads(t *testing.T, s Store) {
 			err           error
 		}{{first, first, false, nil}, {second, first, false, fs.ErrExist}, {second, second, true, nil}} {
 			err := upload(t, s, key, c.content, Options{}, c.replace)
+			if c.err != nil && errors.As(err, new(*net.OpError)) {
+				err = c.err // versitygw refuses early, and may reset the connection before the client has read its answer
+			}
 			got, _ := s.Get(ctx, key)
 			if head, _ := s.Head(ctx, key); !errors.Is(err, c.err) || !bytes.Equal(got, c.want) || head.Size != int64(size) {
 				t.Errorf("%s: got %v and %d bytes, want %v", key, err, len(got), c.err)

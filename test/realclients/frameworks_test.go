@@ -68,10 +68,11 @@ func TestCamel(t *testing.T) {
 		client: "Camel", wire: "CBOR, HTTP/1.1", module: "camel", library: "camel-aws2-kinesis", class: "Routes",
 		retrieval: "polling", order: shardOrder, producer: "Camel's producer",
 	}
-	t.Run(f.retrieval, f.run)
+	t.Run("plain", f.run)
 	f.client, f.wire = "Camel, with the KCL", "CBOR, HTTP/2 (h2c); the producer HTTP/1.1"
-	f.retrieval, f.order, f.fromLatest = "fanout", keyOrder, true
-	t.Run(f.retrieval, f.run)
+	f.order, f.fromLatest = keyOrder, true
+	f.options = func(*testing.T, *server) []string { return []string{"-Dkcl=true"} }
+	t.Run("kcl", f.run)
 }
 
 func TestBeam(t *testing.T) {

@@ -18,7 +18,9 @@ public final class Copy {
     public static void main(String[] args) throws Exception {
         Pipeline pipeline = Pipeline.create(PipelineOptionsFactory.fromArgs(
                 "--endpoint=" + System.getenv("ENDPOINT"), "--awsRegion=us-east-1",
-                "--blockOnRun=false", "--targetParallelism=1", "--enforceImmutability=false", "--enforceEncodability=false").create());
+                "--blockOnRun=false", "--targetParallelism=1",
+                // Otherwise the direct runner closes the reader after about 200 records, which can take 30 seconds.
+                "--experiments=use_sdf_read").create());
         KinesisIO.Read read = KinesisIO.read()
                 .withStreamName(System.getenv("STREAM"))
                 .withInitialPositionInStream(InitialPositionInStream.TRIM_HORIZON);

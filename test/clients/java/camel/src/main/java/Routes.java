@@ -9,8 +9,8 @@ import software.amazon.awssdk.services.cloudwatch.CloudWatchAsyncClient;
 import software.amazon.awssdk.services.dynamodb.DynamoDbAsyncClient;
 
 /**
- * A Camel route that copies the stream STREAM to the stream COPY, and prints "value DATA" for each record. It polls, or
- * reads with the KCL if RETRIEVAL is fanout. It exits when its standard input is closed.
+ * A Camel route that copies the stream STREAM to the stream COPY, and prints "value DATA" for each record. It reads with
+ * the KCL if the property kcl is true. It exits when its standard input is closed.
  */
 public final class Routes extends RouteBuilder {
     private static final URI ENDPOINT = URI.create(System.getenv("ENDPOINT"));
@@ -32,7 +32,7 @@ public final class Routes extends RouteBuilder {
 
     @Override
     public void configure() {
-        String consumer = System.getenv("RETRIEVAL").equals("fanout")
+        String consumer = Boolean.getBoolean("kcl")
                 ? "useKclConsumers=true&asyncClient=true&dynamoDbAsyncClient=#leases&cloudWatchAsyncClient=#metrics"
                         + "&applicationName=" + System.getenv("APPLICATION")
                 : "iteratorType=TRIM_HORIZON&maxResultsPerRequest=1000&shardClosed=silent";

@@ -1,3 +1,4 @@
+import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 
 import org.apache.spark.SparkConf;
@@ -17,7 +18,10 @@ import scala.reflect.ClassTag;
  * endpoints.json that docs/clients/spark.md describes.
  */
 public final class Job {
+    private static final PrintStream out = System.out;
+
     public static void main(String[] args) throws Exception {
+        System.setOut(System.err); // Spark logs to standard output
         if (Job.class.getResource("/com/amazonaws/partitions/override/endpoints.json") == null) {
             throw new IllegalStateException("endpoints.json is not on the class path, so the KCL would call AWS");
         }
@@ -39,7 +43,7 @@ public final class Job {
                 .build();
         JavaDStream.fromDStream(records, ClassTag.apply(byte[].class)).foreachRDD(batch -> {
             for (byte[] data : batch.collect()) {
-                System.out.println("value " + new String(data, StandardCharsets.UTF_8));
+                out.println("value " + new String(data, StandardCharsets.UTF_8));
             }
         });
         spark.start();

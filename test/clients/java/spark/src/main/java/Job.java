@@ -1,4 +1,3 @@
-import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 
 import org.apache.spark.SparkConf;
@@ -18,10 +17,7 @@ import scala.reflect.ClassTag;
  * endpoints.json that docs/clients/spark.md describes.
  */
 public final class Job {
-    private static final PrintStream out = System.out;
-
     public static void main(String[] args) throws Exception {
-        System.setOut(System.err); // Spark logs to standard output
         if (Job.class.getResource("/com/amazonaws/partitions/override/endpoints.json") == null) {
             throw new IllegalStateException("endpoints.json is not on the class path, so the KCL would call AWS");
         }
@@ -31,7 +27,6 @@ public final class Job {
                 .set("spark.driver.host", "127.0.0.1")
                 .set("spark.ui.enabled", "false");
         JavaStreamingContext spark = new JavaStreamingContext(settings, Durations.seconds(2));
-        spark.sparkContext().setLogLevel("WARN");
         KinesisInputDStream<byte[]> records = KinesisInputDStream.builder()
                 .streamingContext(spark)
                 .endpointUrl(System.getenv("ENDPOINT"))
@@ -43,7 +38,7 @@ public final class Job {
                 .build();
         JavaDStream.fromDStream(records, ClassTag.apply(byte[].class)).foreachRDD(batch -> {
             for (byte[] data : batch.collect()) {
-                out.println("value " + new String(data, StandardCharsets.UTF_8));
+                System.out.println("value " + new String(data, StandardCharsets.UTF_8));
             }
         });
         spark.start();

@@ -107,13 +107,17 @@ test-disasters: ## Lose disks, zones and streams under load, recover or restore,
 
 # The servers and readers of package test/lake. RUN selects tests.
 LAKE       := $(CACHE)/lake
-LAKE_TOOLS := $(LAKE)/versitygw $(LAKE)/iceberg-open-api-1.10.1.jar $(LAKE)/venv/installed
+LAKE_TOOLS := $(LAKE)/versitygw $(LAKE)/minio/bin/minio $(LAKE)/iceberg-open-api-1.10.1.jar $(LAKE)/venv/installed
 RECORDS    ?= 10000000
 # The catalog listens on all interfaces, so the tests get a network of their own if Linux allows it.
 OWN_NETWORK = $(shell unshare -rn ip link set lo up 2>/dev/null && echo "unshare -rn sh -c 'ip link set lo up && exec \"\$$@\"' sh")
 
 $(LAKE)/versitygw:
 	GOBIN=$(abspath $(@D)) $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.8.0
+
+$(LAKE)/minio/bin/minio:
+	micromamba create --yes --quiet --prefix $(abspath $(LAKE)/minio) --override-channels --channel conda-forge \
+	  minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41
 
 $(LAKE)/iceberg-open-api-%.jar:
 	mvn --quiet dependency:copy -Dartifact=org.apache.iceberg:iceberg-open-api:$* -DoutputDirectory=$(abspath $(@D))
@@ -122,7 +126,7 @@ $(LAKE)/venv/installed: test/lake/requirements.txt
 	python3 -m venv $(@D) && $(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
-test-lake: build $(LAKE_TOOLS) ## Test channels and the archive with a real S3 server and Iceberg catalog, and RECORDS under faults (needs Java, Maven and Python).
+test-lake: build $(LAKE_TOOLS) ## Test channels and the archive with a real S3 server and Iceberg catalog, and RECORDS under faults (needs Java, Maven, Python and micromamba).
 	$(GO) vet ./channel/... ./internal/bucket ./test/cluster # downloads the modules
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./channel/... ./internal/bucket
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '^TestLake$(RUN)' ./test/cluster

@@ -35,7 +35,7 @@ var arrows = map[string][]string{
 	"placement":            {"stream"},
 	"ondemand":             {"stream"},
 	"channel":              {"proto/shardstream/v1"},
-	"channel/destination":  {"internal/bucket", "internal/yamlfile", "proto/shardstream/v1"},
+	"channel/destination":  {"internal/bucket", "internal/yamlfile", "proto/shardstream/v1", "stream"},
 	"channel/keys":         {"proto/shardstream/v1"},
 	"channel/objects":      {"channel", "channel/keys", "internal/bucket", "proto/shardstream/v1", "stream"},
 	"lease":                {"proto/shardstream/v1"},

@@ -210,7 +210,7 @@ func (c *benchE2E) Run(e *env) error {
 type benchSubscribe struct {
 	benchTarget
 	Consumers   int           `default:"20" help:"Consumers to register. Each subscribes to every shard (${default})."`
-	HTTP2       bool          `name:"http2" help:"Subscribe over HTTP/2, not over one HTTP/1.1 connection per subscription."`
+	HTTP2       bool          `name:"http2" env:"SHARDSTREAM_HTTP_2,SHARDSTREAM_HTTP2" help:"Subscribe over HTTP/2, not over one HTTP/1.1 connection per subscription."`
 	Connections int           `short:"c" default:"4" help:"Connections that put (${default})."`
 	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
 	Size        int           `default:"1024" help:"Size of a record's data in bytes, at least 30 (${default})."`

@@ -16,7 +16,6 @@ import (
 	"shardstream/broker/archive"
 	"shardstream/broker/member"
 	"shardstream/broker/restart"
-	"shardstream/internal/bucket"
 	"shardstream/internal/playground"
 	"shardstream/mtls"
 	"shardstream/ondemand"
@@ -276,10 +275,10 @@ type storageFlags struct {
 	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default}: 64 MiB)."`
 	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The first pass begins at the start."`
 
-	Archive         string        `placeholder:"LOCATION" help:"Move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from AWS's variables and profiles. Give all brokers the same value. Off when empty."`
-	ArchiveEndpoint string        `placeholder:"URL" help:"Address of an S3-compatible server for --archive (default: AWS)."`
-	ArchiveAfter    time.Duration `default:"24h" placeholder:"TIME" help:"How long records stay on the brokers' disks with --archive. Streams whose retention is not longer are not archived (${default})."`
-	ArchiveCache    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB, and 32 MiB for full speed (${default}: 256 MiB)."`
+	Archive string `placeholder:"LOCATION" help:"Move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from AWS's variables and profiles. Give all brokers the same value. Off when empty."`
+	archiveServerFlags
+	ArchiveAfter time.Duration `default:"24h" placeholder:"TIME" help:"How long records stay on the brokers' disks with --archive. Streams whose retention is not longer are not archived (${default})."`
+	ArchiveCache int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB, and 32 MiB for full speed (${default}: 256 MiB)."`
 
 	OnDemand onDemandFlags `embed:"" prefix:"on-demand-"`
 }
@@ -316,7 +315,7 @@ func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err err
 		logger.Warn("--archive-after is below 2m, so a put that is retried across a restart or a reshard can be stored twice")
 	}
 	cfg = archive.Config{Location: f.Archive, After: f.ArchiveAfter, CacheBytes: f.ArchiveCache}
-	if cfg.Bucket, err = bucket.Open(context.Background(), f.Archive, f.ArchiveEndpoint); err != nil {
+	if cfg.Bucket, err = f.openArchive(context.Background(), f.Archive); err != nil {
 		return cfg, fmt.Errorf("--archive: %w", err)
 	}
 	return cfg, nil

@@ -35,6 +35,7 @@ type gatewayFlags struct {
 	KMSKeyring      string        `name:"kms-keyring" placeholder:"FILE" help:"Keys for StartStreamEncryption, in a file made by 'shardstream keyring'. Changes take effect within a second. All gateways need the same keys."`
 	KMSEndpoint     string        `name:"kms-endpoint" placeholder:"URL" help:"Use the keys of AWS KMS ('aws') or of a service with the same API at this URL, with the usual AWS credentials."`
 	KMSRegion       string        `name:"kms-region" placeholder:"REGION" help:"Region of AWS KMS (default: from the environment or the AWS profile)."`
+	KMSDefaultKey   string        `name:"kms-default-key" placeholder:"ID" help:"The key of --kms-endpoint that stands for alias/aws/kinesis, which only AWS's own Kinesis may use."`
 	TransitionDelay time.Duration `default:"1s" help:"Minimum time that a stream stays CREATING, UPDATING and DELETING. Clients meet these states on AWS, where they take several seconds. With 0, a call answers once its change has taken effect."`
 	AccountLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's quotas for an account (aws): calls per second of each operation at each gateway, streams and consumers being created, consumers per stream, changes per day. Shard quotas are separate."`
 
@@ -58,6 +59,8 @@ func (f *gatewayFlags) keyProvider(ctx context.Context, ownKeyring string, logge
 		return nil, usagef("--kms-keyring and --kms-endpoint can't be used together")
 	case f.KMSRegion != "" && f.KMSEndpoint == "":
 		return nil, usagef("--kms-region goes with --kms-endpoint")
+	case f.KMSDefaultKey != "" && f.KMSEndpoint == "":
+		return nil, usagef("--kms-default-key goes with --kms-endpoint; for a keyring, run 'shardstream keyring default'")
 	case f.KMSKeyring != "":
 		k, err := kms.OpenKeyring(f.KMSKeyring, false, logger)
 		if err != nil {
@@ -72,6 +75,7 @@ func (f *gatewayFlags) keyProvider(ctx context.Context, ownKeyring string, logge
 		if err != nil {
 			return nil, usagef("--kms-endpoint %s: %w", f.KMSEndpoint, err)
 		}
+		a.DefaultKey = f.KMSDefaultKey
 		return a, nil
 	case ownKeyring != "":
 		return kms.OpenKeyring(ownKeyring, true, logger)

@@ -67,3 +67,10 @@ func TestSweepIsBoundedAndReachesEveryItem_L3(t *testing.T) {
 		t.Error("the replay differs")
 	}
 }
+
+func TestFullStoreTakesATimeToLive(t *testing.T) {
+	s := sampleStore(t, DefaultLimits)
+	s.limits.Bytes, s.limits.TableBytes = s.used.bytes, s.used.bytes
+	must(t, s, expireBy("t", true), &pb.UpdateTable{Name: "t", Settings: map[string]string{"recovery": "35"}})
+	refused(t, s, put("t", obj{"k": "b"}), "bytes of memory")
+}

@@ -49,7 +49,7 @@ const (
 
 	// Every item costs at least minItemCost, so a lease grows into room that it already owns.
 	minItemCost = 2 << 10
-	// A larger item may grow by smallGrowth per write into a reserve of 1/reserveShare of a limit.
+	// A larger item or a definition may grow by smallGrowth per write into a reserve of 1/reserveShare of a limit.
 	smallGrowth  = 512
 	reserveShare = 8
 

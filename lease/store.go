@@ -183,7 +183,7 @@ func (s *Store) define(def *pb.Table, out *pb.LeaseResponse) ([]*pb.LeaseChange,
 	}
 	t := redefine(old, def, max(before.bytes, s.limits.TableBytes))
 	growth := t.used.minus(before)
-	if f := s.admit(before, growth, growth, false); f != nil {
+	if f := s.admit(before, growth, growth, growth.bytes <= smallGrowth); f != nil {
 		f.Code = codeLimit
 		return nil, f
 	}

@@ -65,6 +65,9 @@ var grammar = map[string]string{
 	"guard":   `'ConditionExpression':'attribute_exists(<name>)' | 'ConditionExpression':'attribute_not_exists(g)','ReturnValuesOnConditionCheckFailure':'ALL_OLD'`,
 	"step":    `{'Put':{<item>}} | {'Delete':{<target>,<guard>}} | {'ConditionCheck':{<target>,<guard>}} | {'Update':{<target>,'UpdateExpression':'REMOVE <name>'}}`,
 
+	"batched": `{'PutRequest':{'Item':{<key>,<data>}}} | {'PutRequest':{'Item':{<key>,'g':<owner>}}} | {'DeleteRequest':{'Key':{<key>}}}`,
+	"batch":   `'two':[<batched>,<batched>] | 'two':[<batched>],'one':[{'DeleteRequest':{'Key':{'k':<owner>}}}] | !'two':[<batched>],'absent':[<batched>] | !'two':[]`,
+
 	"billing": `'BillingMode':'PAY_PER_REQUEST' | 'ProvisionedThroughput':{'ReadCapacityUnits':5,'WriteCapacityUnits':7} | !'BillingMode':'PROVISIONED'`,
 	"schema":  `[{'AttributeName':'k','KeyType':'HASH'}] | ![] | ![{'AttributeName':'k','KeyType':'RANGE'}] | ![{'AttributeName':'z','KeyType':'HASH'}]`,
 	"tmp":     `'TableName':'tmp'`,
@@ -72,6 +75,7 @@ var grammar = map[string]string{
 	"admin": `CreateTable <tmp>,<billing>,'KeySchema':<schema>,'AttributeDefinitions':[{'AttributeName':'k','AttributeType':'S'}] | DeleteTable <tmp> | DescribeTable <tmp> | ` +
 		`DescribeTable <table> | ListTables 'Limit':<ra> | ListTables 'ExclusiveStartTableName':'one' | DescribeTimeToLive <table> | DescribeContinuousBackups <table> | ` +
 		`UpdateContinuousBackups <table>,'PointInTimeRecoverySpecification':{'PointInTimeRecoveryEnabled':<bool>} | ` +
+		`UpdateTimeToLive <table>,'TimeToLiveSpecification':{'AttributeName':'expires','Enabled':<bool>} | DescribeTable 'TableName':'arn:aws:dynamodb:us-east-1:000000000000:table/one' | ` +
 		`TagResource <arn>,'Tags':[{'Key':'<name>','Value':'v'}] | UntagResource <arn>,'TagKeys':['<name>'] | ListTagsOfResource <arn> | ` +
 		`UpdateTable <tmp>,'AttributeDefinitions':[{'AttributeName':'k','AttributeType':'S'}],'GlobalSecondaryIndexUpdates':[{'Create':{'IndexName':'new','ProvisionedThroughput':{'ReadCapacityUnits':1,'WriteCapacityUnits':2},'KeySchema':<schema>,'Projection':{'ProjectionType':'ALL'}}}]`,
 
@@ -82,7 +86,7 @@ var grammar = map[string]string{
 	"write": `PutItem <item><if><old> | PutItem <item><expected> | UpdateItem <target>,'UpdateExpression':'<update>'<if><returns> | UpdateItem <target>,'UpdateExpression':'<update>'<returns> | ` +
 		`UpdateItem <target>,'AttributeUpdates':{<action>}<expected><returns>`,
 	"request": `<read> | <read> | <read> | <write> | <write> | <write> | <write> | <write> | <admin> | <rare>`,
-	"rare":    `DeleteItem <target><if><old> | DeleteItem <target><expected> | TransactWriteItems 'TransactItems':[<step>,<step>]`,
+	"rare":    `DeleteItem <target><if><old> | DeleteItem <target><expected> | TransactWriteItems 'TransactItems':[<step>,<step>] | BatchWriteItem 'RequestItems':{<batch>}`,
 }
 
 var (

@@ -45,12 +45,14 @@ var (
 	deleteNew  = rule{"lets DeleteItem ask for ALL_NEW", `^DeleteItem`, `ReturnValues can only`, ``}
 	unchecked  = rule{"does not check the numbers of a comparison in Expected", `"Expected".*ComparisonOperator`, numbers, ``}
 	newIndex   = rule{"does not check the key of a new index", `^UpdateTable`, `Invalid KeySchema|not defined in`, ok + `|NotFound`}
-	emptyIndex = rule{"accepts an empty index key", `{"S":""}`, `empty string value. (IndexName|Key: g)`, ok + `|` + failed}
+	emptyIndex = rule{"accepts an empty index key", `{"S":""}`, `secondary index key.*empty string value|empty string value. Key: g`, ok + `|` + failed}
 )
 
 var rules = map[string][]rule{
 	"dynalite": {
 		{"lacks transactions and backups", `^(Transact|\w+Backups)`, ``, `UnknownOperation`},
+		{"lacks time to live", `^\w+TimeToLive`, ``, `UnknownOperation|"DISABLED"`},
+		{"takes no ARN as a table's name", `"TableName":"arn:`, ok, invalid},
 		{noItem, `Failure":"ALL_OLD`, `^400 {"Item".*failed$`, failed + `.*failed$`},
 		existsOnly, bothAbsent, deleteNew, unchecked, emptyIndex, newIndex,
 		{"evaluates only the first term of a legacy OR", `"ConditionalOperator":"OR"`, passed, failed},
@@ -61,7 +63,8 @@ var rules = map[string][]rule{
 		{"queries an empty hash key", `^Query`, `empty string value`, ok},
 	},
 	"moto": {
-		{"reports backups, which the store lacks", `^\w+Backups`, `BackupsStatus":"DISABLED`, ok},
+		{"repeats a change of the time to live", `^UpdateTimeToLive`, `is already`, ok},
+		{"keeps the attribute of a disabled time to live", `^DescribeTimeToLive`, `"DISABLED"`, `"AttributeName".*"DISABLED"`},
 		{"ignores Expected in DeleteItem", `^DeleteItem.*"Expected"`, failed, ok},
 		existsOnly, bothAbsent, deleteNew, unchecked, emptyIndex, newIndex,
 		{"ignores ComparisonOperator beside Value", `},"ComparisonOperator":"NE"`, judged, judged},
@@ -81,8 +84,9 @@ var rules = map[string][]rule{
 		{"changes a copy together with its source", `"UpdateExpression":"(ADD|DELETE)`, `^200.* stores .*"y":{"(SS|N)"`, `^200.* stores `},
 		{"shows an index's capacity on a PAY_PER_REQUEST table", `^UpdateTable`, `"ALL"}}`, `"ALL"},"Provisioned`},
 		{"does not check the name of a table", `"a b"`, invalid, `NotFound`},
-		{"misnames the error of DescribeTimeToLive", `^DescribeTimeToLive`, `ResourceNotFoundException`, `"ResourceNotFound"`},
+		{"misnames the error for a time to live's missing table", `^\w+TimeToLive`, `ResourceNotFoundException`, `"ResourceNotFound"`},
 		{"does not check keys and values in a transaction", `^Transact`, invalid + `.*([kK]ey|empty|duplicates|datatypes|` + numbers + `)`, ok + `|` + crashed},
+		{"does not cancel a transaction for a key that does not fit", `^Transact`, `"ValidationError"`, ok + `|ConditionalCheckFailed|"KeyError"|` + invalid + `.*[kK]ey`},
 		{"crashes on a legacy PUT of BS", `AttributeUpdates.*"BS"`, ok, crashed},
 		{"derives UPDATED_OLD and UPDATED_NEW by comparing items", `"UPDATED_`, `^200 \S+ $`, `^200 \S+ $`},
 		{"fails on size() of an attribute without a size", `size\(`, judged, crashed + `|Bad Filter`},

@@ -158,14 +158,12 @@ func (l realLake) testFaults(t *testing.T) {
 func (l realLake) testRollback(t *testing.T) {
 	s := newSink(t, l.catalog.URL, "rollback", countersSchema, l.bucket)
 	deliver(t, s, counters(1))
-	_, err := s.Deliver(t.Context(), pausing(counters(2), func() {
+	// After the refusal, the zombie finds its round in the summary of a snapshot that was rolled back.
+	deliver(t, s, pausing(counters(2), func() {
 		deliver(t, s, counters(2))
 		deliver(t, s, counters(3))
 		l.python(t, "rollback", "roll_back()")
 	}))
-	if err == nil {
-		t.Error("the zombie succeeded")
-	}
 	deliver(t, s, counters(3))
 	deliver(t, s, counters(4))
 	l.python(t, "rollback", "check_counters([0, 1, 2, 3, 12, 13, 14, 15])")

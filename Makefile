@@ -107,7 +107,7 @@ test-disasters: ## Lose disks, zones and streams under load, recover or restore,
 
 # The servers and readers of package test/lake. RUN selects tests.
 LAKE       := $(CACHE)/lake
-LAKE_TOOLS := $(LAKE)/versitygw $(LAKE)/minio/bin/minio $(LAKE)/iceberg-open-api-1.10.1.jar $(LAKE)/venv/installed
+LAKE_TOOLS := $(LAKE)/versitygw $(LAKE)/minio/bin/minio $(LAKE)/iceberg-open-api-1.10.1.jar $(LAKE)/nessie-quarkus-0.99.0-runner.jar $(LAKE)/spark/installed $(LAKE)/venv/installed
 RECORDS    ?= 10000000
 # The catalog listens on all interfaces, so the tests get a network of their own if Linux allows it.
 OWN_NETWORK = $(shell unshare -rn ip link set lo up 2>/dev/null && echo "unshare -rn sh -c 'ip link set lo up && exec \"\$$@\"' sh")
@@ -122,11 +122,18 @@ $(LAKE)/minio/bin/minio:
 $(LAKE)/iceberg-open-api-%.jar:
 	mvn --quiet dependency:copy -Dartifact=org.apache.iceberg:iceberg-open-api:$* -DoutputDirectory=$(abspath $(@D))
 
+$(LAKE)/nessie-quarkus-%-runner.jar:
+	mvn --quiet dependency:copy -Dartifact=org.projectnessie.nessie:nessie-quarkus:$*:jar:runner -DoutputDirectory=$(abspath $(@D))
+
+$(LAKE)/spark/installed: test/lake/spark/pom.xml
+	rm -rf $(@D) && mvn --quiet -f $< dependency:copy-dependencies -DoutputDirectory=$(abspath $(@D))
+	touch $@
+
 $(LAKE)/venv/installed: test/lake/requirements.txt
 	python3 -m venv $(@D) && $(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
-test-lake: build $(LAKE_TOOLS) ## Test channels and the archive with a real S3 server and Iceberg catalog, and RECORDS under faults (needs Java, Maven, Python and micromamba).
+test-lake: build $(LAKE_TOOLS) ## Test channels and the archive with real S3 servers, Iceberg catalogs and readers, and RECORDS under faults (needs Java 17 and 21+, Maven, Python and micromamba).
 	$(GO) vet ./channel/... ./internal/bucket ./test/cluster # downloads the modules
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./channel/... ./internal/bucket
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '^TestLake$(RUN)' ./test/cluster

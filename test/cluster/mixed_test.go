@@ -118,7 +118,8 @@ func script() []apiCall {
 	calls = append(calls, put("resharded")...)
 	calls = append(calls, apiCall{"UpdateShardCount", stream(m{"TargetShardCount": 6, "ScalingType": "UNIFORM_SCALING"})})
 	calls = append(calls, put("scaled")...)
-	calls = append(calls, read(all...)...)
+	// Shard 1 is left out: its children depend on the brokers' release, and its end on the gateway's.
+	calls = append(calls, read(shard(0), shard(2), shard(3))...)
 	calls = append(
 		calls,
 		apiCall{"ListShards", stream(nil)},

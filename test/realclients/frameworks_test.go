@@ -44,7 +44,7 @@ func TestFlink(t *testing.T) {
 	for _, c := range []struct{ source, retrieval, wire string }{
 		{"KinesisStreamsSource", "polling", "CBOR, HTTP/1.1; the sink HTTP/2 (h2c)"},
 		{"FlinkKinesisConsumer", "polling", "CBOR, HTTP/1.1; the sink HTTP/2 (h2c)"},
-		{"FlinkKinesisConsumer", "fanout", "CBOR, HTTP/2 (h2c)"},
+		{"FlinkKinesisConsumer", "fanout", "CBOR and JSON, event stream, HTTP/1.1 and HTTP/2 (h2c)"},
 	} {
 		t.Run(c.source+"/"+c.retrieval, framework{
 			client: "Flink, " + c.source, wire: c.wire, module: "flink", library: "flink-connector-kinesis", class: "Job",

@@ -223,11 +223,13 @@ test-kubernetes: $(KUBERNETES_BIN)/helm ## Install the chart in a real Kubernete
 	$(WITH_KUBERNETES) SHARDSTREAM_KUBERNETES=1 $(GO) test -C test/kubernetes -v -count=1 -timeout 60m -run '/($(RUN))'
 
 # Everything is installed below .cache/ and test/clients. Clients that can't be installed
-# are named and skipped. RUN selects tests.
+# are named and skipped. RUN selects tests. Clients call AWS by default, so the tests get a network
+# of their own if Linux allows it.
 RUN ?= .
-test-clients: clients ## Test with Java's SDK, the KCL, the KPL and third-party consumers, and print a table of what works.
+test-clients: clients ## Test with SDKs, the KCL, the KPL and tools such as Flink and Terraform, and print a table of what works.
 	@test/clients/install.sh
-	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -timeout 60m -run '$(RUN)' ./test/realclients
+	$(GO) vet ./cmd/shardstream ./test/realclients # downloads the modules
+	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 90m -run '$(RUN)' ./test/realclients
 
 ORACLES := $(CACHE)/oracles
 test-oracles: $(ORACLES)/installed ## Compare the lease store with dynalite and moto on generated requests (two minutes).

@@ -336,7 +336,11 @@ func (p *planner) shard(shard *pb.Shard) {
 	case !metadata.IsFormed(shard):
 		p.replaceUnformed(shard)
 	case shard.Leader == 0:
-		// Without a leader, there is nothing to copy, and each replica may be needed.
+		// Without a leader, there is nothing to copy, and each replica may be needed. But an operator can
+		// only recover a shard from a replica, so it needs at least an empty one.
+		if p.stayingReplicas(shard) == 0 {
+			p.incomplete = append(p.incomplete, shard)
+		}
 	case p.moveLeader(shard):
 	case p.replaceSuspect(shard):
 	case p.raiseFactor(shard):

@@ -570,10 +570,13 @@ func TestOfflineShardKeepsAllItsReplicas(t *testing.T) {
 	w, _ := settledStream(t, 20, "a", "b", "c", "d")
 	w.fence("a", "b", "c")
 	w.nowMs += 2 * defaultReplaceAfter.Milliseconds()
+	before := w.state
 	w.step()
 	for _, shard := range w.state.Shards(1) {
-		if shard.Leader == 0 && len(shard.Replicas) != 3 {
-			t.Fatal(shard)
+		for _, r := range before.Shard(1, shard.Number).Replicas {
+			if shard.Leader == 0 && metadata.ReplicaOn(shard, stream.NodeID(r.NodeId)).GetId() != r.Id {
+				t.Fatal(shard)
+			}
 		}
 	}
 }

@@ -79,6 +79,16 @@ func TestRecoverWarnsOfMissingRecords(t *testing.T) {
 	}
 }
 
+func TestRecoverExplainsAShardWithoutCopies(t *testing.T) {
+	v := healthtest.MissingShare()
+	v.Nodes["node-1"].Status.Replicas = nil
+	var out strings.Builder
+	must(t, printLosses(&out, &clusterRecovery{Shards: health.Losses(v, nil, nil)}))
+	if !strings.Contains(out.String(), "continue with an empty copy") || !strings.Contains(out.String(), "THE BACKUP HAS THESE RECORDS") {
+		t.Error(out.String())
+	}
+}
+
 func TestRecoverExplainsTheLossOfALedger(t *testing.T) {
 	v := healthtest.LostShard()
 	v.Meta.ByID[1].Queue = &pb.Queue{Name: "work"}

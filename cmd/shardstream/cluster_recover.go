@@ -367,6 +367,8 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 				strings.Join(l.Waits, " and on broker "), strings.Join(l.Waits, " --gone "))
 		case len(l.Copies) == 0:
 			fmt.Fprintf(w, ", and no broker that answers has a copy of it; the metadata knows of %s\n", text.Plural(l.Most, "record"))
+			fmt.Fprintln(w, "  It can only continue with an empty copy. A running broker gets one when the shard's other brokers have been down for --replace-after\n"+
+				"  (default: 10 minutes), or at once if a broker whose disk is lost starts with a new disk. Then run this command again.")
 		case l.EndKnown:
 			fmt.Fprintf(w, ": the best copy certainly lacks %s, and at most %s\n", text.Plural(l.Known, "record"), text.Plural(l.Most, "record"))
 		default:

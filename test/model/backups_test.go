@@ -204,10 +204,11 @@ type losses struct {
 type loss struct {
 	Stream, Shard         string
 	WaitsFor              []string
+	Copies                []struct{ Node, State string }
 	KnownLost, LostAtMost int
 }
 
-// awaitLosses waits until all brokers answer, and each offline shard needs the operator.
+// awaitLosses waits until all brokers answer, and each offline shard needs only the operator.
 func (w *world) awaitLosses() (plan losses) {
 	w.await(func() error {
 		plan = losses{}
@@ -217,7 +218,7 @@ func (w *world) awaitLosses() (plan losses) {
 		}
 		ready := len(st.Nodes) == len(w.brokers) && len(plan.Silent) == 0 && len(plan.Shards) == st.Shards.Offline
 		for _, l := range plan.Shards {
-			ready = ready && len(l.WaitsFor) == 0
+			ready = ready && len(l.WaitsFor) == 0 && len(l.Copies) > 0
 		}
 		if !ready {
 			return fmt.Errorf("cluster status: %+v; cluster recover: %+v", st, plan)
@@ -235,8 +236,10 @@ func (w *world) recoverAll() (accepted losses) {
 			return nil
 		}
 		_, err := w.operate("cluster", "recover", "--accept-loss", fmt.Sprint(plan.AcceptLoss))
-		accepted.Shards = append(accepted.Shards, plan.Shards...)
-		return errors.Join(err, errors.New("shards are offline after their recovery"))
+		for _, l := range plan.Shards { // a shard that has changed meanwhile is refused, and announced again
+			accepted.Shards = append(slices.DeleteFunc(accepted.Shards, func(old loss) bool { return old.Stream == l.Stream && old.Shard == l.Shard }), l)
+		}
+		return errors.Join(err, fmt.Errorf("shards are offline after their recovery: %+v", plan))
 	})
 	return accepted
 }

@@ -25,6 +25,8 @@ type Config struct {
 	Bucket func(ctx context.Context, name string) (bucket.Store, error)
 	// DeadLetters gets a long range in parts of 100,000 offsets, each with its own Start.
 	DeadLetters channel.DeadLetters
+	// TestName ends the names of Check's files. It must differ among gateways, because they check at the same time.
+	TestName string
 }
 
 type sink struct {
@@ -84,7 +86,7 @@ func (s *sink) Check(ctx context.Context) error {
 	if err == nil && a.table == nil {
 		var location string
 		if location, err = a.client.Stage(ctx, a.definition()); location != "" {
-			return a.store.try(ctx, location, a.ownPrefix()+"check")
+			return a.store.try(ctx, location, a.ownPrefix()+s.TestName)
 		}
 	}
 	if catalog.Lasting(err) {

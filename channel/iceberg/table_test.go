@@ -77,3 +77,29 @@ func TestCheck(t *testing.T) {
 	l.edit(func() { l.created = func(t *catalog.Table) { t.Location = "s3://secret/t" } })
 	wantFatal(t, l.Check(t.Context()), `may not use the bucket "secret"`)
 }
+
+// beforeGet is a bucket that runs a function before each Get.
+type beforeGet struct {
+	bucket.Store
+	run func()
+}
+
+func (b beforeGet) Get(ctx context.Context, key string) ([]byte, error) {
+	b.run()
+	return b.Store.Get(ctx, key)
+}
+
+// All gateways check a new channel at once, and each deletes its test files.
+func TestChecksOverlap(t *testing.T) {
+	l := newLake(t)
+	l.TestName = "of-another-gateway"
+	other := func() {
+		if err := l.Check(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}
+	if err := newSink(t, l.Catalog.URL, "t", countersSchema, beforeGet{l.bucket, other}).Check(t.Context()); err != nil {
+		t.Error(err)
+	}
+	l.wantOrphans(0)
+}

@@ -14,9 +14,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// testName returns the name of this gateway's test objects. Retries keep the name, so they leave at most one object
+// TestName returns the name of this gateway's test objects. Retries keep the name, so they leave at most one object
 // if the role may not delete. Query engines skip a name that begins with an underscore.
-func (m *Memory) testName() string {
+func (m *Memory) TestName() string {
 	m.testID = cmp.Or(m.testID, rand.Text())
 	return "_check-" + m.testID
 }
@@ -36,7 +36,7 @@ func (s Sink) Check(ctx context.Context) error {
 	if _, err = s.Bucket.ListAfter(ctx, keys.Marks(c.Id), ""); unlessRefused(err) != nil {
 		return definite(err, "")
 	}
-	mark := keys.Marks(c.Id) + s.Bucket.testName()
+	mark := keys.Marks(c.Id) + s.Bucket.TestName()
 	if err == nil {
 		err = s.Bucket.touch(ctx, mark, c)
 	}
@@ -57,7 +57,7 @@ func (l Letters) Check(ctx context.Context) error {
 	}
 	if _, err = l.Bucket.Head(ctx, key); !errors.Is(err, syscall.ENAMETOOLONG) { // the test object's key is shorter
 		err = l.Bucket.try(ctx, bucket.Trial{
-			Key: c.Settings.DeadLetterPrefix + l.Bucket.testName(), Options: bucket.Options{KMSKey: c.Settings.KmsKeyId}, List: true, Multipart: true,
+			Key: c.Settings.DeadLetterPrefix + l.Bucket.TestName(), Options: bucket.Options{KMSKey: c.Settings.KmsKeyId}, List: true, Multipart: true,
 		})
 	}
 	if c.Settings.Format == "BYTE_ARRAY" && c.Settings.KmsKeyId == "" {

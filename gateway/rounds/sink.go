@@ -35,7 +35,7 @@ func (f *follower) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ 
 	if target == nil {
 		cat := role.Catalog(c.Settings.GetTable())
 		s, err := iceberg.New(iceberg.Config{
-			Channel: c, Stream: v.Name, DeadLetters: letters.Write,
+			Channel: c, Stream: v.Name, DeadLetters: letters.Write, TestName: f.store.TestName(),
 			Catalog: catalog.Config{
 				URL: cat.URL, Warehouse: cat.Warehouse, Token: cat.Token, Credential: cat.Credential, TokenURL: cat.TokenURL, Scope: cat.Scope,
 				SigningName: cat.SigningName, SigningRegion: cat.SigningRegion, Keys: cat.Keys,

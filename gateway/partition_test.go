@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"shardstream/channel/destination"
+	"shardstream/gateway/credentials"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -50,6 +52,52 @@ func TestDenyHoldsInEveryPartition(t *testing.T) {
 				if a.body["__type"] != "AccessDeniedException" {
 					t.Errorf("a Deny of arn:%s%s, in %s: %d %s", partition, resource, region, a.status, a.raw)
 				}
+			}
+		}
+	}
+}
+
+// Two entries of the roles file that differ in their partition are two roles, with their own keys and buckets.
+func TestRolesOfOtherPartitions(t *testing.T) {
+	const global, china = "arn:aws:iam::123456789012:role/", "arn:aws-cn:iam::123456789012:role/"
+	keys, err := credentials.Parse([]byte(`
+keys:
+  - {access-key: ADMIN, secret-key: s}
+  - {access-key: GLOBAL, secret-key: s, roles: [both, one]}
+  - {access-key: CHINA, secret-key: s, roles: ["` + china + `*"]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := "roles:"
+	for _, arn := range []string{global + "both", china + "both", global + "one"} {
+		text += "\n  - {arn: '" + arn + "', endpoint: 'file:///none', buckets: [other]}"
+	}
+	file, err := destination.Parse(t.Context(), []byte(text), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	type use struct{ key, role string }
+	for set, uses := range map[*destination.Set]map[use]bool{
+		file: {
+			{"GLOBAL", global + "both"}: true, {"GLOBAL", china + "both"}: false, {"GLOBAL", china + "one"}: true,
+			{"CHINA", global + "both"}: false, {"CHINA", china + "both"}: true, {"CHINA", china + "one"}: false,
+		},
+		destination.Directory(t.TempDir()): {{"GLOBAL", china + "one"}: true, {"CHINA", china + "one"}: true, {"GLOBAL", china + "two"}: false},
+	} {
+		e := newEnv(t, func(c *Config, _ *fakeBroker) {
+			c.Credentials, c.Destinations = func() *credentials.Set { return keys }, func() *destination.Set { return set }
+		})
+		e.sign = e.signAs("ADMIN")
+		e.create("orders", 1)
+		for u, allowed := range uses {
+			// No role may use this bucket, so an allowed call ends there.
+			a := e.as(u.key).call("CreateChannel", m{
+				"ChannelName": "new", "ServiceExecutionRoleARN": u.role,
+				"StreamConfigurationList":    []m{{"StreamARN": arnPrefix + "stream/orders", "RecordConfiguration": m{"RecordFormatType": "JSON"}}},
+				"S3DestinationConfiguration": m{"StorageConfiguration": m{"BucketARN": "arn:aws:s3:::.lake", "ExpectedBucketOwner": "123456789012", "CompressionType": "NONE"}},
+			})
+			if want := map[bool]string{true: "may not use the bucket", false: "iam:PassRole"}[allowed]; !strings.Contains(string(a.raw), want) {
+				t.Errorf("%v: got %s, want %q", u, a.raw, want)
 			}
 		}
 	}

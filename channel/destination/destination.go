@@ -18,7 +18,6 @@ import (
 
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // ErrRole matches the errors for a role that the operator has not named.
@@ -65,10 +64,13 @@ func Directory(dir string) *Set { return OfServer(bucket.Directory(dir)) }
 // OfServer returns a set in which every role may use every bucket of a server.
 func OfServer(s bucket.Server) *Set { return &Set{anyRole: &Role{server: s, buckets: []string{"*"}}} }
 
+// Lists reports whether the roles file has exactly this ARN.
+func (s *Set) Lists(arn string) bool { return s.roles[arn] != nil }
+
 // Role returns the role of a channel, if that role may use the channel's destinations. It makes no
 // call. The error is one line without secrets. It matches ErrRole if the role is unknown.
 func (s *Set) Role(c *pb.ChannelSettings) (*Role, error) {
-	r := cmp.Or(s.roles[c.RoleArn], s.roles[stream.PlainARN(c.RoleArn)], s.anyRole)
+	r := cmp.Or(s.roles[c.RoleArn], s.anyRole)
 	switch {
 	case r == nil && s.roles == nil:
 		return nil, fmt.Errorf("%w: start it with --delivery-endpoint or --delivery-roles", ErrRole)

@@ -133,7 +133,7 @@ func TestRequestsOnlyChoose_D9(t *testing.T) {
 		want               string // "": allowed
 	}{
 		{file, lake, "lake", "team-a", ""},
-		{file, strings.Replace(lake, ":aws:", ":aws-cn:", 1), "lake", "lake", ""},
+		{file, strings.Replace(lake, ":aws:", ":aws-cn:", 1), "lake", "lake", "add it to the file"},
 		{file, lake, "other", "lake", "may not use"},
 		{file, lake, "lake", "other", "may not use"},
 		{file, lake + "2", "lake", "lake", "add it to the file"},

@@ -20,6 +20,7 @@ import (
 	"shardstream/gateway/transport"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // Behaviour: CreateChannel adds a channel to a stream that is ACTIVE or UPDATING. The channel is
@@ -43,7 +44,7 @@ func createChannel(c *operation.Call, in *kinesis.CreateChannelInput) (*kinesis.
 		return nil, failure
 	}
 	ch := operation.Channel{Channel: made, Metadata: m, Source: v}
-	if failure := cmp.Or(c.PassRole(made.Settings.RoleArn, m.Cluster.AccountId), checkSource(c, ch)); failure != nil {
+	if failure := cmp.Or(chooseRole(c, made.Settings, m.Cluster.AccountId), checkSource(c, ch)); failure != nil {
 		return nil, failure
 	}
 	if failure := resolveDestination(c, made); failure != nil {
@@ -193,6 +194,16 @@ func checkSource(c *operation.Call, ch operation.Channel) *kinesis.Error {
 		return nil
 	}
 	return operation.MustBeActive(v, account)
+}
+
+// chooseRole checks the caller's right to the role that the channel will use. Tools give a role the partition
+// of their region. So the role of the partition aws takes its place, unless the operator has named it as it is.
+func chooseRole(c *operation.Call, s *pb.ChannelSettings, account string) *kinesis.Error {
+	set, plain := c.Config.Destinations(), stream.PlainARN(s.RoleArn)
+	if !set.Lists(s.RoleArn) && (set.Lists(plain) || c.PassRole(s.RoleArn, account) != nil) {
+		s.RoleArn = plain
+	}
+	return c.PassRole(s.RoleArn, account)
 }
 
 // resolveDestination checks the channel against the operator's configuration (D9), and copies a table's

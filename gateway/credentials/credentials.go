@@ -8,7 +8,6 @@ import (
 	"shardstream/gateway/policy"
 	"shardstream/gateway/quota"
 	"shardstream/gateway/sigv4"
-	"shardstream/stream"
 )
 
 // Set is the content of a credentials file. It is immutable.
@@ -139,6 +138,6 @@ func (c *Credential) MayPassRole(arn, account string) bool {
 		if !strings.HasPrefix(p, "arn:") {
 			p = "arn:aws:iam::" + account + ":role/" + p
 		}
-		return policy.Match(stream.PlainARN(p), stream.PlainARN(arn))
+		return policy.Match(p, arn)
 	})
 }

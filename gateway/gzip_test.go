@@ -11,14 +11,6 @@ import (
 func TestGzipBodies(t *testing.T) {
 	e := newSignedEnv(t)
 	e.create("orders", 1)
-	compress := func(b []byte) []byte {
-		var out bytes.Buffer
-		w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed)
-		if _, err := w.Write(b); err != nil || w.Close() != nil {
-			t.Fatal(err)
-		}
-		return out.Bytes()
-	}
 	put := func(stream, data string) []byte {
 		b, _ := json.Marshal(m{"StreamName": stream, "Records": []m{{"PartitionKey": "k", "Data": []byte(data)}}})
 		return b
@@ -57,4 +49,22 @@ func TestGzipBodies(t *testing.T) {
 		t.Errorf("the stream has %d bytes: %.20s", len(got), got)
 	}
 	e.allReleased()
+}
+
+// A body of unknown length would reserve the largest size, and be refused if that is not free.
+func TestGzipBodyReservesItsOwnSize(t *testing.T) {
+	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.MaxInFlight = 16 << 20 })
+	body := compress(append([]byte("{}"), bytes.Repeat([]byte(" "), 2<<20)...))
+	if a := e.do(e.request("Kinesis_20131202.ListStreams", "application/x-amz-json-1.1", body, "Content-Encoding", "gzip")); a.status != 200 {
+		t.Errorf("%d %s", a.status, a.raw)
+	}
+	e.allReleased()
+}
+
+func compress(b []byte) []byte {
+	var out bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed)
+	_, _ = w.Write(b) // a Buffer does not fail
+	_ = w.Close()
+	return out.Bytes()
 }

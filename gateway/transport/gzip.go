@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/binary"
 	"errors"
 	"io"
 	"net/http"
@@ -28,7 +29,7 @@ func (c *Request) Inflate() *kinesis.Error {
 	s, content := c.server, body{owner: c.Owner}
 	r, err := gzip.NewReader(bytes.NewReader(c.Body))
 	if err == nil {
-		err = s.readBody(c.Client, inMemory{r}, -1, &content)
+		err = s.readBody(c.Client, inMemory{r}, c.inflatedLength(), &content)
 	}
 	s.releaseBody(&c.body)
 	c.body, c.Body = content, content.bytes
@@ -45,6 +46,21 @@ func (c *Request) Inflate() *kinesis.Error {
 	e := kinesis.MalformedBody()
 	e.Message = "The request's body is not valid gzip: " + err.Error() + "."
 	return e
+}
+
+// inflatedLength returns the length of a large content, so that it reserves only what it needs, and may
+// wait for that. It returns -1 if the body is large itself, because such bodies could block each other.
+func (c *Request) inflatedLength() int64 {
+	// The last four bytes claim the length. They may be wrong, or cover only the last of several parts.
+	if c.body.large > 0 || binary.LittleEndian.Uint32(c.Body[len(c.Body)-4:]) <= firstRead {
+		return -1
+	}
+	r, _ := gzip.NewReader(bytes.NewReader(c.Body)) // Inflate has read this header
+	n, err := io.Copy(io.Discard, io.LimitReader(r, int64(c.server.cfg.MaxBody)+1))
+	if err != nil {
+		return -1
+	}
+	return n
 }
 
 // inMemory is a bodyReader that never waits.

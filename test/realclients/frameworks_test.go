@@ -81,7 +81,7 @@ func TestBeam(t *testing.T) {
 		retrieval: "polling", order: anyOrder, producer: "KinesisIO.write",
 	}
 	t.Run(f.retrieval, f.run)
-	f.retrieval, f.wire = "fanout", "CBOR and JSON, event stream, HTTP/2 (h2c)"
+	f.retrieval, f.wire = "fanout", "CBOR and JSON, event stream, HTTP/1.1 and HTTP/2 (h2c)"
 	f.options = func(t *testing.T, s *server) []string {
 		return []string{"-Dconsumer=" + proctest.RegisterConsumer(t, s.client(t), sourceStream, "beam")}
 	}

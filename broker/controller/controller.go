@@ -64,7 +64,6 @@ type controller struct {
 	wakes          chan struct{} // capacity 1; wakes run
 	probes         chan struct{} // has one element per running probe
 	scaler         *scaler
-	names          *freedNames
 
 	mu             sync.Mutex // guards the fields below; nobody blocks while holding it
 	detector       *detector
@@ -148,7 +147,6 @@ func newController(ctl *link.Control, servers raftServers, cfg Config, previousL
 		done: make(chan struct{}), wakes: make(chan struct{}, 1), probes: make(chan struct{}, probesAtOnce),
 		detector: newDetector(ctl.Node, now), clocks: clockTable{}, sessions: make(map[string]uint64),
 		balancedAt: now, notedAt: now, voters: newVoterKeeper(), votersLock: make(chan struct{}, 1), scaler: newScaler(cfg.OnDemand),
-		names: newFreedNames(ctl.Meta.State()),
 	}
 }
 

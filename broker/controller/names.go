@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"shardstream/broker/link"
@@ -22,15 +23,21 @@ type freedNames struct {
 	// Each CreateStream holds mu for reading until it is applied, so it cannot overtake a removal unseen.
 	mu     sync.RWMutex
 	fromMs map[string]int64
-	allMs  int64 // the same for all names, because earlier raft leaders may have freed any of them
+	allMs  int64         // the same for all names, because earlier raft leaders may have freed any of them
+	term   atomic.Uint64 // raft's term when allMs was set
 }
 
-func newFreedNames(state *metadata.State) *freedNames {
-	f := &freedNames{fromMs: make(map[string]int64)}
-	if state.Cluster().GetNextStreamId() > 1 {
-		f.allMs = nextSecond(state.Cluster().GetNowMs())
+// takeOver sets allMs once in each term. This node must lead raft.
+func (f *freedNames) takeOver(meta link.Metadata) {
+	term := meta.Status().Term
+	if f.term.Load() == term {
+		return
 	}
-	return f
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if cluster := meta.State().Cluster(); f.term.Swap(term) != term && cluster.GetNextStreamId() > 1 {
+		f.allMs = nextSecond(cluster.GetNowMs())
+	}
 }
 
 func nextSecond(ms int64) int64 { return ms/1000*1000 + 1000 }
@@ -45,6 +52,9 @@ func (f *freedNames) free(state *metadata.State, id uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.fromMs, func(_ string, from int64) bool { return from <= now })
+	if f.fromMs == nil {
+		f.fromMs = make(map[string]int64)
+	}
 	f.fromMs[state.Stream(id).GetName()] = nextSecond(last)
 }
 

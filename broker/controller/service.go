@@ -51,6 +51,7 @@ type Service struct {
 
 	current   atomic.Pointer[controller] // nil unless this node is the raft leader
 	receivers sync.WaitGroup
+	names     freedNames
 
 	// confirmed is when this node last began a ReadIndex for its own beat that succeeded.
 	confirmed atomic.Pointer[time.Time]
@@ -192,21 +193,17 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 		return nil, err
 	}
 	if create := cmd.GetCreateStream(); create != nil {
-		c, err := s.leading("broker.CreateStream")
-		if err != nil {
-			return nil, err
+		if !s.Control.Meta.IsLeader() {
+			return nil, stream.Errorf(stream.NotLeader, "broker.CreateStream", "this node does not lead raft")
 		}
-		return c.names.create(ctx, create.Name, s.Control.Clock.AgreedMs, func() (*pb.CommandResult, error) { return s.proposeShards(ctx, cmd) })
+		s.names.takeOver(s.Control.Meta)
+		return s.names.create(ctx, create.Name, s.Control.Clock.AgreedMs, func() (*pb.CommandResult, error) { return s.proposeShards(ctx, cmd) })
 	}
 	if cmd.GetReshard() != nil {
 		return s.proposeShards(ctx, cmd)
 	}
 	if remove := cmd.GetRemoveStream(); remove != nil {
-		c, err := s.leading("broker.RemoveStream")
-		if err != nil {
-			return nil, err
-		}
-		c.names.free(state, remove.StreamId)
+		s.names.free(state, remove.StreamId)
 	}
 	if enter := cmd.GetEnterMaintenance(); enter != nil {
 		if _, err := s.leading("broker.EnterMaintenance"); err != nil {
@@ -348,6 +345,7 @@ func (s *Service) Lead(ctx context.Context, cfg Config) {
 			}
 			continue
 		}
+		s.names.takeOver(s.Control.Meta) // before new commands advance the time
 		c := newController(s.Control, s.Servers, cfg, previousLeader)
 		s.current.Store(c)
 		c.run(ctx)

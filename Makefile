@@ -81,8 +81,8 @@ endif
 MODELS := PutsAreStoredOnce|TestConsumersSeeAllInOrder
 SEQUENTIAL := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce
 test-unit: race-note ## Tests of every package, with the race detector.
-	SHARDSTREAM_SEEDS=3 $(GO) test $(RACE) -skip '$(SEQUENTIAL)' -timeout 20m $$($(GO) list ./... | grep -vE '/(metadata|ondemand|placement|test/(sim|model|compat|conformance|e2e|cluster|flood|chaos|chaos/powerfs))$$')
-	$(GO) test -timeout 20m ./metadata ./ondemand ./placement ./test/sim # no goroutines, so no races
+	SHARDSTREAM_SEEDS=3 $(GO) test $(RACE) -skip '$(SEQUENTIAL)' -timeout 20m $$($(GO) list ./... | grep -vE '/(metadata|placement|placement/ondemand|test/(sim|model|compat|conformance|e2e|cluster|flood|chaos|chaos/powerfs))$$')
+	$(GO) test -timeout 20m ./metadata ./placement/ondemand ./placement ./test/sim # no goroutines, so no races
 	$(GO) test -timeout 20m -run 'Bubble|$(MODELS)|$(SEQUENTIAL)' ./broker ./gateway # most of these are too slow under the race detector
 
 # -count=1, because the test cache does not notice changes of the binary.
@@ -134,8 +134,8 @@ $(LAKE)/venv/installed: test/lake/requirements.txt
 	touch $@
 
 test-lake: build $(LAKE_TOOLS) ## Test channels and the archive with real S3 servers, Iceberg catalogs and readers, and RECORDS under faults (needs Java 17 and 21+, Maven, Python and micromamba).
-	$(GO) vet ./channel/... ./internal/bucket ./test/cluster # downloads the modules
-	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./channel/... ./internal/bucket
+	$(GO) vet ./gateway/channels/... ./internal/bucket ./test/cluster # downloads the modules
+	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./gateway/channels/... ./internal/bucket
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '^TestLake$(RUN)' ./test/cluster
 
 bench-lake: $(LAKE)/versitygw ## Measure what a channel costs puts, and reads of an archive that is 100 times the disk (root, 30 GB, 20 minutes).
@@ -197,7 +197,7 @@ test-soak: build ## The long form of the cluster tests and simulations: 20 round
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 180m ./test/sim
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 120m ./test/model
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/rounds -runs=2000
-	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m -run 'Archive|TestMutants' ./broker ./channel/iceberg
+	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m -run 'Archive|TestMutants' ./broker ./gateway/channels/iceberg
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e
 	$(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./broker/recordlog ./raftfsm ./test/conformance

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"shardstream/broker/controller"
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -21,10 +21,10 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"shardstream/broker/link"
+	"shardstream/internal/mtls"
 	"shardstream/internal/support"
-	"shardstream/mtls"
+	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/tcp"
 	"shardstream/test/certs"
 )
 

@@ -15,12 +15,12 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog/vfs"
+	"shardstream/internal/mtls"
 	"shardstream/internal/support"
+	"shardstream/internal/tcp"
 	"shardstream/internal/tracing"
-	"shardstream/mtls"
-	"shardstream/ondemand"
+	"shardstream/placement/ondemand"
 	"shardstream/stream"
-	"shardstream/tcp"
 )
 
 // Config configures a Broker. Only DataDir is required. Unless Lone is set, the listeners for gRPC,

@@ -3,7 +3,7 @@ package broker
 import (
 	"context"
 
-	"shardstream/lag"
+	"shardstream/admin/lag"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -3,7 +3,7 @@ package broker
 import (
 	"testing"
 
-	"shardstream/lag"
+	"shardstream/admin/lag"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

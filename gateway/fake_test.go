@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/lease"
+	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -43,7 +43,7 @@ type fakeBroker struct {
 	watchers map[*fakeWatch]bool
 	watches  int // number of watches opened so far
 
-	leases *lease.Store
+	leases *leasestore.Store
 	// leaseFault replaces the answer to the next lease call. If it has no error, the connection breaks.
 	leaseFault *pb.LeaseResponse
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/gateway/audit"
-	"shardstream/lease"
+	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -23,7 +23,7 @@ func (d fakeData) Lease(_ context.Context, r *pb.LeaseRequest, _ ...grpc.CallOpt
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.leases == nil {
-		d.leases = lease.NewStore(lease.DefaultLimits)
+		d.leases = leasestore.NewStore(leasestore.DefaultLimits)
 	}
 	fault := d.leaseFault
 	d.leaseFault = nil

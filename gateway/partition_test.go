@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/channel/destination"
+	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/credentials"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/chunk"
+	"shardstream/broker/archive/chunk"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -3,7 +3,7 @@ package archive
 import (
 	"context"
 
-	"shardstream/chunk"
+	"shardstream/broker/archive/chunk"
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

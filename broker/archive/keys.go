@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"shardstream/chunk"
+	"shardstream/broker/archive/chunk"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -3,7 +3,7 @@ package archive
 import (
 	"testing"
 
-	"shardstream/chunk"
+	"shardstream/broker/archive/chunk"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/chunk"
+	"shardstream/broker/archive/chunk"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -8,7 +8,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/metadata"
-	"shardstream/ondemand"
+	"shardstream/placement/ondemand"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"shardstream/metadata"
-	"shardstream/ondemand"
+	"shardstream/placement/ondemand"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/ledgerlog"
-	"shardstream/lease"
+	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -83,17 +83,17 @@ type leader struct {
 
 	mu         sync.Mutex // guards the fields below against metrics
 	log        *ledgerlog.Writer
-	store      *lease.Store
-	compaction *lease.Cursor // nil unless a compaction is running
-	dumped     int           // bytes that the last compaction of this leader wrote
-	growth     int           // other bytes in the ledger since that compaction began
-	sweptMs    int64         // when the sweep last paused, by ClusterMs
+	store      *leasestore.Store
+	compaction *leasestore.Cursor // nil unless a compaction is running
+	dumped     int                // bytes that the last compaction of this leader wrote
+	growth     int                // other bytes in the ledger since that compaction began
+	sweptMs    int64              // when the sweep last paused, by ClusterMs
 }
 
 func newLeader(c ledgerlog.Config, clock clock) *leader {
 	return &leader{
 		wake: c.Wake, clock: clock, callers: map[string]*caller{},
-		log: ledgerlog.NewWriter(c.Log, c.Epoch, c.Wake), store: lease.NewStore(lease.DefaultLimits),
+		log: ledgerlog.NewWriter(c.Log, c.Epoch, c.Wake), store: leasestore.NewStore(leasestore.DefaultLimits),
 	}
 }
 
@@ -255,7 +255,7 @@ func (l *leader) compact(entry *pb.LeaseEntry) bool {
 			return false
 		}
 		l.log.BeginCompaction()
-		l.compaction, l.dumped, l.growth = &lease.Cursor{}, 0, 0
+		l.compaction, l.dumped, l.growth = &leasestore.Cursor{}, 0, 0
 	}
 	var done bool
 	if entry.Changes, done = l.store.Dump(l.compaction, dumpPart); done {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"shardstream/internal/mtls"
 	"shardstream/internal/reload"
-	"shardstream/mtls"
 )
 
 // Keys holds the keys of gossip, from a file with one key on each line. The first key encrypts, and

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 	"shardstream/test/certs"
 )
 

@@ -27,9 +27,9 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
+	"shardstream/internal/tcp"
 	"shardstream/stream"
-	"shardstream/tcp"
 )
 
 // State is a member's state according to gossip. It is not a reason to fence the member.

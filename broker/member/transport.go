@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/go-sockaddr"
 	"github.com/hashicorp/memberlist"
 
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
+	"shardstream/internal/tcp"
 	"shardstream/stream"
-	"shardstream/tcp"
 )
 
 // transport is memberlist's NetTransport with TLS on its connections. Its dials and connections end

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/internal/throttle"
 	"shardstream/stream"
-	"shardstream/throttle"
 )
 
 // Limits applies Kinesis's limits to the shards that this node leads. Only the leader knows how

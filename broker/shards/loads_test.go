@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/ondemand"
+	"shardstream/placement/ondemand"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

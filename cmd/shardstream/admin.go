@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"shardstream/tcp"
+	"shardstream/internal/tcp"
 )
 
 func newMetrics() *prometheus.Registry {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 	"shardstream/test/certs"
 )
 

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/backup"
+	"shardstream/broker/backup"
 	"shardstream/internal/bucket"
+	"shardstream/internal/mtls"
 	"shardstream/internal/text"
-	"shardstream/mtls"
 )
 
 // bucketFlags name the location of backups.

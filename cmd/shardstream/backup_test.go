@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/backup"
 	"shardstream/broker"
+	"shardstream/broker/backup"
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -16,11 +16,11 @@ import (
 	"shardstream/broker/archive"
 	"shardstream/broker/member"
 	"shardstream/broker/restart"
+	"shardstream/internal/mtls"
 	"shardstream/internal/playground"
-	"shardstream/mtls"
-	"shardstream/ondemand"
+	"shardstream/internal/tcp"
+	"shardstream/placement/ondemand"
 	"shardstream/stream"
-	"shardstream/tcp"
 )
 
 // brokerCmd is `shardstream broker`: one storage node of a cluster.

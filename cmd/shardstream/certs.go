@@ -13,8 +13,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"shardstream/mtls"
-	"shardstream/mtls/authority"
+	"shardstream/internal/mtls"
+	"shardstream/internal/mtls/authority"
 )
 
 // certsCmd is `shardstream certs`: a small certificate authority for one cluster.

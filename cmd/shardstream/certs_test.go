@@ -14,8 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/mtls"
-	"shardstream/mtls/authority"
+	"shardstream/internal/mtls"
+	"shardstream/internal/mtls/authority"
 )
 
 // inEmptyDir changes to an empty directory. It returns a function that runs a command and checks its result.

@@ -11,7 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/channel"
+	"shardstream/gateway/channels/delivery"
 	"shardstream/internal/channels"
 	"shardstream/internal/queue"
 )
@@ -116,7 +116,7 @@ func (c *channelCreateCmd) Run(e *env) error {
 	}
 	in := c.input(source)
 	if tag := from.ForChannel(); tag != "" {
-		in.Tags = map[string]string{channel.FromTag: tag}
+		in.Tags = map[string]string{delivery.FromTag: tag}
 	}
 	began, said := time.Now(), ""
 	made, err := channels.Create(e.ctx, client, in, func(ch *channels.Channel) {

@@ -12,9 +12,9 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
+	"shardstream/admin/lag"
 	"shardstream/internal/channels"
 	"shardstream/internal/text"
-	"shardstream/lag"
 	"shardstream/stream"
 )
 

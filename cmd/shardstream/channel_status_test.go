@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/lag"
+	"shardstream/admin/lag"
 )
 
 func TestChannelStatusNamesTheProblem(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"text/tabwriter"
 
 	"shardstream/internal/health"
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 

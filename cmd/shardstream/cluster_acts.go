@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"shardstream/internal/health"
+	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
-	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"shardstream/internal/health"
+	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
-	"shardstream/mtls"
 )
 
 // successorTimeout limits the wait for brokers that start again in a recovered cluster.

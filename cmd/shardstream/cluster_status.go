@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"shardstream/internal/health"
+	"shardstream/internal/mtls"
 	"shardstream/internal/text"
-	"shardstream/mtls"
 )
 
 type clusterStatusCmd struct {

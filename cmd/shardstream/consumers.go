@@ -9,8 +9,8 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"shardstream/admin/lag"
 	"shardstream/internal/text"
-	"shardstream/lag"
 )
 
 type consumersCmd struct {

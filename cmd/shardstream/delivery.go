@@ -4,7 +4,7 @@ import (
 	"context"
 	"os"
 
-	"shardstream/channel/destination"
+	"shardstream/gateway/channels/destination"
 	"shardstream/internal/reload"
 )
 

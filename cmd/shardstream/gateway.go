@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"shardstream/internal/mtls"
 	"shardstream/internal/playground"
-	"shardstream/mtls"
 )
 
 // gatewayCmd is `shardstream gateway`: the Kinesis API in front of brokers.

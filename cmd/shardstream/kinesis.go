@@ -23,7 +23,7 @@ import (
 	"shardstream/gateway/console"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kms"
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 

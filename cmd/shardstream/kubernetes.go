@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"shardstream/internal/kubernetes"
-	"shardstream/mtls"
-	"shardstream/mtls/authority"
+	"shardstream/internal/mtls"
+	"shardstream/internal/mtls/authority"
 	pb "shardstream/proto/shardstream/v1"
 )
 

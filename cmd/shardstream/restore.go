@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"shardstream/backup"
+	"shardstream/broker/backup"
 	"shardstream/internal/bucket"
 	"shardstream/internal/health"
 	"shardstream/internal/text"

@@ -18,10 +18,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"shardstream/internal/health"
+	"shardstream/internal/mtls"
 	"shardstream/internal/pipe"
 	"shardstream/internal/support"
 	"shardstream/internal/text"
-	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 

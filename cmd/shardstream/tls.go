@@ -12,9 +12,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/internal/mtls"
+	"shardstream/internal/mtls/authority"
 	"shardstream/internal/reload"
-	"shardstream/mtls"
-	"shardstream/mtls/authority"
 )
 
 // tlsFlags name the certificates of a broker or a gateway.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/throttle"
+	"shardstream/internal/throttle"
 )
 
 // Event is the kind of a line. Each kind has its own rate and its own room in the queue, so that

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"shardstream/internal/codec"
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
+	"shardstream/internal/tcp"
 	"shardstream/stream"
-	"shardstream/tcp"
 )
 
 const (

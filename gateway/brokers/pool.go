@@ -18,7 +18,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

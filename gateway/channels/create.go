@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/channel"
-	"shardstream/channel/destination"
-	"shardstream/channel/iceberg/columns"
-	"shardstream/channel/keys"
+	"shardstream/gateway/channels/delivery"
+	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/channels/iceberg/columns"
+	"shardstream/gateway/channels/keys"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
@@ -238,14 +238,14 @@ func resolveDestination(c *operation.Call, ch *pb.Channel) *kinesis.Error {
 // start at 0, and metadata.ChannelStart notices a concurrent recovery.
 func locateCursors(c *operation.Call, ch operation.Channel) (map[uint32]*pb.ChannelCursor, *kinesis.Error) {
 	kind, at := kinesis.ShardIteratorTypeLatest, time.Time{}
-	switch from, tagged := ch.Tags[channel.FromTag]; {
+	switch from, tagged := ch.Tags[delivery.FromTag]; {
 	case !tagged || from == "latest":
 	case from == "trim-horizon":
 		kind = kinesis.ShardIteratorTypeTrimHorizon
 	default:
 		var err error
 		if at, err = time.Parse(time.RFC3339, from); err != nil || at.Unix() < 0 {
-			return nil, kinesis.Validation("The tag " + channel.FromTag + " must be trim-horizon, latest, or a time such as 2026-01-31T12:00:00Z.")
+			return nil, kinesis.Validation("The tag " + delivery.FromTag + " must be trim-horizon, latest, or a time such as 2026-01-31T12:00:00Z.")
 		}
 		kind = kinesis.ShardIteratorTypeAtTimestamp
 	}

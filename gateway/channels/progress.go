@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"shardstream/admin/lag"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/lag"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/admin/lag"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/lag"
 	"shardstream/metadata"
 )
 

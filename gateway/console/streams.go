@@ -6,9 +6,9 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
+	"shardstream/internal/throttle"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/throttle"
 )
 
 type streamSummary struct {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"shardstream/lease"
+	"shardstream/internal/leasestore"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -41,7 +41,7 @@ func (r *Request) AppendAnswer(dst []byte, resp *pb.LeaseResponse, arnPrefix str
 // Failure returns the store's refusal in the words of the request's operation.
 func (r *Request) Failure(resp *pb.LeaseResponse) *pb.LeaseFailure {
 	if r.op == "BatchWriteItem" {
-		return lease.InBatch(resp.Failure)
+		return leasestore.InBatch(resp.Failure)
 	}
 	return resp.Failure
 }
@@ -89,7 +89,7 @@ func appendAll[T any](dst []byte, brackets string, list []T, appendOne func([]by
 }
 
 func appendEncoded(dst, encoded []byte) []byte {
-	it, err := lease.Decode(encoded)
+	it, err := leasestore.Decode(encoded)
 	if err != nil {
 		panic(err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/lease"
+	"shardstream/internal/leasestore"
 )
 
 const (
@@ -89,7 +89,7 @@ var requests = []struct{ op, body, want string }{
 }
 
 // call runs a request, and checks what holds for every request.
-func call(t *testing.T, store *lease.Store, op, body string) string {
+func call(t *testing.T, store *leasestore.Store, op, body string) string {
 	r, f := Parse(op, []byte(body), "1")
 	var got []byte
 	if f == nil {
@@ -115,7 +115,7 @@ func call(t *testing.T, store *lease.Store, op, body string) string {
 
 // answer runs a request on a new store with one item.
 func answer(t *testing.T, op, body string) string {
-	store := lease.NewStore(lease.DefaultLimits)
+	store := leasestore.NewStore(leasestore.DefaultLimits)
 	call(t, store, "CreateTable", creation+`,"GlobalSecondaryIndexes":[{"IndexName":"keys","Projection":{"ProjectionType":"KEYS_ONLY"},"KeySchema":[{"AttributeName":"k","KeyType":"HASH"}]}]}`)
 	call(t, store, "PutItem", table+`,"Item":`+stored+"}")
 	return call(t, store, op, body)

@@ -6,19 +6,19 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/lease"
+	"shardstream/internal/leasestore"
 )
 
 // step is a request, and a text that its answer must contain, or must lack if want starts with "!".
 type step struct{ op, body, want string }
 
 // run sends the steps to one store, and returns it. Before each step, a new store replaces it from a dump.
-func run(t *testing.T, steps ...step) *lease.Store {
+func run(t *testing.T, steps ...step) *leasestore.Store {
 	t.Helper()
-	store := lease.NewStore(lease.DefaultLimits)
+	store := leasestore.NewStore(leasestore.DefaultLimits)
 	for _, s := range steps {
-		dump, _ := store.Dump(new(lease.Cursor), math.MaxInt)
-		store = lease.NewStore(lease.DefaultLimits)
+		dump, _ := store.Dump(new(leasestore.Cursor), math.MaxInt)
+		store = leasestore.NewStore(leasestore.DefaultLimits)
 		for _, change := range dump {
 			if err := store.Apply(change); err != nil {
 				t.Fatal(err)

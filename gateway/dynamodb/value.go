@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"shardstream/lease"
+	"shardstream/internal/leasestore"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -109,7 +109,7 @@ func (in *value) parse(depth int) *pb.Value {
 }
 
 func parseNumber(s string) []byte {
-	n, f := lease.ParseNumber(s)
+	n, f := leasestore.ParseNumber(s)
 	if f != nil {
 		fail(f.Code, "%s", f.Message)
 	}
@@ -137,6 +137,6 @@ func accepts(action string, v *pb.Value) bool {
 }
 
 func greater(a, b *pb.Value) bool {
-	order, ok := lease.Compare(a, b)
+	order, ok := leasestore.Compare(a, b)
 	return ok && order > 0
 }

@@ -8,7 +8,7 @@ import (
 	"shardstream/gateway/dynamodb"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/lease"
+	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -42,7 +42,7 @@ func execute(c *operation.Call, r *dynamodb.Request) (*pb.LeaseResponse, *kinesi
 		}
 	}
 	if m.ByName[metadata.LeaseLedger] == nil {
-		if response, changes := lease.NewStore(lease.DefaultLimits).Execute(r.Lease, 0); len(changes) == 0 {
+		if response, changes := leasestore.NewStore(leasestore.DefaultLimits).Execute(r.Lease, 0); len(changes) == 0 {
 			return response, nil
 		}
 		if m, failure = createLedger(c, m); failure != nil {

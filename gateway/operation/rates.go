@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/throttle"
+	"shardstream/internal/throttle"
 )
 
 // With Config.AccountLimits, the gateway enforces AWS's call rates. Each

@@ -10,8 +10,8 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/sigv4"
+	"shardstream/internal/throttle"
 	"shardstream/stream"
-	"shardstream/throttle"
 )
 
 // A replay is a copy of a signed request. An equal signature does not prove a replay, because a

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
-	"shardstream/channel/destination"
 	"shardstream/gateway/audit"
+	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/credentials"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kms"

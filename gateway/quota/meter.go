@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/throttle"
+	"shardstream/internal/throttle"
 )
 
 // Meters holds a Meter for each tenant. It finds them by name, so a reload of the credentials file

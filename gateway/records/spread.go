@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"shardstream/gateway/operation"
+	"shardstream/internal/throttle"
 	"shardstream/metadata"
 	"shardstream/stream"
-	"shardstream/throttle"
 )
 
 // Behaviour: with the record distribution AUTO, the gateway chooses the shards.

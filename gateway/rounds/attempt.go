@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/channel"
+	"shardstream/gateway/channels/delivery"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -41,7 +41,7 @@ type attempt struct {
 func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Duration {
 	c, began := a.channel, time.Now()
 	result, err := a.deliverClaimed(ctx, m, jobs)
-	fatal, isFatal := errors.AsType[*channel.Fatal](err)
+	fatal, isFatal := errors.AsType[*delivery.Fatal](err)
 	switch {
 	case err == nil:
 		a.report(result, time.Since(began))
@@ -66,10 +66,10 @@ func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Dura
 }
 
 // deliverClaimed runs the sink while it renews the claim, and then finishes the round (D3).
-func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int) (channel.Result, error) {
+func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int) (delivery.Result, error) {
 	sink, _, err := a.sink(m, a.stream, a.channel)
 	if err != nil {
-		return channel.Result{}, err
+		return delivery.Result{}, err
 	}
 	a.store.Forked.Store(false)
 	var renewing sync.WaitGroup
@@ -77,7 +77,7 @@ func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int
 	work, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	renewing.Go(func() { stop(a.renew(work)) })
-	result, err := sink.Deliver(work, channel.Round{
+	result, err := sink.Deliver(work, delivery.Round{
 		Cluster: a.cluster, Number: a.channel.Rounds + 1, Plan: a.channel.Round, Jobs: jobs, Read: a.records, Progress: func() { a.steps.Add(1) },
 		LastMark: a.channel.Mark, Warn: a.warn,
 	})
@@ -91,7 +91,7 @@ func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int
 }
 
 // finish tries to move the cursors until work ends. Its proposals use ctx, because their success ends work.
-func (a *attempt) finish(ctx, work context.Context, result channel.Result) error {
+func (a *attempt) finish(ctx, work context.Context, result delivery.Result) error {
 	for {
 		finish := &pb.ChannelFinish{Number: a.channel.Rounds + 1, Totals: result.Totals, LastObject: strings.ToValidUTF8(result.LastObject, ""), Mark: result.Mark}
 		err := a.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Finish{Finish: finish}})
@@ -150,7 +150,7 @@ func (a *attempt) warn(ctx context.Context, text string, forked bool) error {
 	return nil
 }
 
-func (a *attempt) report(result channel.Result, took time.Duration) {
+func (a *attempt) report(result delivery.Result, took time.Duration) {
 	c, t := a.channel, result.Totals
 	log := a.Log.With("channel", c.Name, "round", c.Rounds+1)
 	if c.Error.GetFailures() > 0 {

@@ -7,9 +7,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"shardstream/channel"
-	"shardstream/channel/keys"
-	"shardstream/channel/objects"
+	"shardstream/gateway/channels/delivery"
+	"shardstream/gateway/channels/keys"
+	"shardstream/gateway/channels/objects"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -109,7 +109,7 @@ func (f *follower) check(ctx context.Context, m *metadata.View, v *metadata.Stre
 		}
 		f.store.Lacks = nil
 	}
-	if fatal, ok := errors.AsType[*channel.Fatal](err); ok {
+	if fatal, ok := errors.AsType[*delivery.Fatal](err); ok {
 		return f.fail(ctx, c, fatal)
 	}
 	switch {
@@ -123,7 +123,7 @@ func (f *follower) check(ctx context.Context, m *metadata.View, v *metadata.Stre
 	return retryAfter(f.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_EndTransition{EndTransition: &pb.ChannelEndTransition{From: c.Status}}}))
 }
 
-func (f *follower) fail(ctx context.Context, c *pb.Channel, fatal *channel.Fatal) time.Duration {
+func (f *follower) fail(ctx context.Context, c *pb.Channel, fatal *delivery.Fatal) time.Duration {
 	err := f.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Fail{Fail: &pb.ChannelFail{Reason: describe(fatal), From: c.Status, Rounds: c.Rounds}}})
 	if err == nil {
 		f.Log.Error("a channel is FAILED; delete it and create it again", "channel", c.Name, "reason", fatal.Reason)

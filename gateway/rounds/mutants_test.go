@@ -23,17 +23,17 @@ var allMutants = []mutants.Mutant{
 	{Name: "cursor-before-upload", Rule: "D3", Edits: []mutants.Edit{{
 		"gateway/rounds/attempt.go", "	result, err := sink.Deliver(work,", "	_ = a.finish(ctx, work, channel.Result{})\n	result, err := sink.Deliver(ctx,",
 	}}},
-	{Name: "incomplete-range-replaces", Rule: "D5", Edits: []mutants.Edit{{"channel/objects/sink.go", "d.Bucket.commit(ctx, key, upload)", "upload.Commit(true)"}}},
+	{Name: "incomplete-range-replaces", Rule: "D5", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "d.Bucket.commit(ctx, key, upload)", "upload.Commit(true)"}}},
 	{Name: "settling-is-expiry", Rule: "D3", Edits: []mutants.Edit{{
 		"gateway/rounds/shards.go", "	p := page{end: response.LogStart}\n", "	p := page{end: end}\n",
 	}}},
 	{Name: "reads-past-recovery", Rule: "D1", Edits: []mutants.Edit{{"gateway/rounds/shards.go", "end := metadata.RangeEnd(r, sh)", "end := r.End"}}},
 	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/rounds/shards.go", "uint32(b.Epoch()) > sh.Epoch", "false"}}},
-	{Name: "any-object-counts", Rule: "D10", Edits: []mutants.Edit{{"channel/objects/sink.go", "return d.isIn(ctx, key)", "return true, nil"}}},
-	{Name: "any-letters-count", Rule: "D10", Edits: []mutants.Edit{{"channel/objects/letters.go", "return stored[d.record()]", "return stored != nil"}}},
-	{Name: "repeat-takes-next-key", Rule: "D1", Edits: []mutants.Edit{{"channel/objects/sink.go", "m.result(d.totals.Expired == 0)", "m.result(true)"}}},
-	{Name: "older-copy-accepted", Rule: "D11", Edits: []mutants.Edit{{"channel/marks.go", "case behind && len(found) > 0:", "case false:"}}},
-	{Name: "fork-unnoticed", Rule: "D11", Edits: []mutants.Edit{{"channel/marks.go", "case forked:", "case false:"}}},
+	{Name: "any-object-counts", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "return d.isIn(ctx, key)", "return true, nil"}}},
+	{Name: "any-letters-count", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/letters.go", "return stored[d.record()]", "return stored != nil"}}},
+	{Name: "repeat-takes-next-key", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "m.result(d.totals.Expired == 0)", "m.result(true)"}}},
+	{Name: "older-copy-accepted", Rule: "D11", Edits: []mutants.Edit{{"gateway/channels/delivery/marks.go", "case behind && len(found) > 0:", "case false:"}}},
+	{Name: "fork-unnoticed", Rule: "D11", Edits: []mutants.Edit{{"gateway/channels/delivery/marks.go", "case forked:", "case false:"}}},
 }
 
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/channel"
+	"shardstream/gateway/channels/delivery"
 	"shardstream/gateway/operation"
 	"shardstream/internal/codec"
 	"shardstream/internal/wait"
@@ -91,21 +91,21 @@ func backlogOf(sh *pb.Shard, p *pb.ShardProgress, nowMs int64) (backlog, bool) {
 
 // records returns the records of a range. It omits a record only if a leader or the metadata says that
 // the record is gone (D1).
-func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[channel.Record, error] {
-	return func(yield func(channel.Record, error) bool) {
+func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[delivery.Record, error] {
+	return func(yield func(delivery.Record, error) bool) {
 		var loan codec.Loan
 		defer loan.Return()
 		for next := r.Start; next < r.End; {
 			p, err := a.readPatiently(ctx, r, next, &loan)
 			if err != nil {
-				yield(channel.Record{}, fmt.Errorf("can't read %s: %w", stream.ShardName(r.Shard), err))
+				yield(delivery.Record{}, fmt.Errorf("can't read %s: %w", stream.ShardName(r.Shard), err))
 				return
 			}
 			a.steps.Add(1)
 			for _, b := range p.batches {
 				arrival := b.Arrival()
 				for o, record := range b.Records() {
-					if o := uint64(o); o >= next && o < p.end && !yield(channel.Record{Offset: o, ArrivalMs: arrival, Data: record.Data}, nil) {
+					if o := uint64(o); o >= next && o < p.end && !yield(delivery.Record{Offset: o, ArrivalMs: arrival, Data: record.Data}, nil) {
 						return
 					}
 				}

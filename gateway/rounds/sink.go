@@ -5,18 +5,18 @@ import (
 	"context"
 	"fmt"
 
-	"shardstream/channel"
-	"shardstream/channel/iceberg"
-	"shardstream/channel/iceberg/catalog"
-	"shardstream/channel/keys"
-	"shardstream/channel/objects"
+	"shardstream/gateway/channels/delivery"
+	"shardstream/gateway/channels/iceberg"
+	"shardstream/gateway/channels/iceberg/catalog"
+	"shardstream/gateway/channels/keys"
+	"shardstream/gateway/channels/objects"
 	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 // sink returns a channel's sink and the writer of its dead letters, by the current configuration (D9).
-func (f *follower) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ channel.Sink, letters objects.Letters, err error) {
+func (f *follower) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ delivery.Sink, letters objects.Letters, err error) {
 	role, err := f.Destinations().Role(c.Settings)
 	if err != nil {
 		return nil, letters, fmt.Errorf("%s: %w", c.Settings.RoleArn, err)

@@ -1,5 +1,5 @@
 // Package rounds plans and runs the rounds of all channels, in competition with the other gateways.
-// channel/DESIGN.md explains why each record is delivered once.
+// gateway/channels/DESIGN.md explains why each record is delivered once.
 package rounds
 
 import (
@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/channel/destination"
+	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
 	"shardstream/internal/wait"

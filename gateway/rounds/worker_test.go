@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/channel/destination"
+	"shardstream/gateway/channels/destination"
 	pb "shardstream/proto/shardstream/v1"
 )
 

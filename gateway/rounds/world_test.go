@@ -16,8 +16,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/channel/destination"
-	"shardstream/channel/keys"
+	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/channels/keys"
 	"shardstream/internal/bucket"
 	"shardstream/internal/wait"
 	"shardstream/metadata"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/lag"
+	"shardstream/admin/lag"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/throttle"
+	"shardstream/internal/throttle"
 )
 
 // These limits apply to one poll.

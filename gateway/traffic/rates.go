@@ -4,8 +4,8 @@ import (
 	"math"
 
 	"shardstream/gateway/metrics"
+	"shardstream/internal/throttle"
 	"shardstream/stream"
-	"shardstream/throttle"
 )
 
 // The gateway's own counters follow those of the leaders.

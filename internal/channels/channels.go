@@ -15,9 +15,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/admin/lag"
 	"shardstream/internal/pipe"
 	"shardstream/internal/wait"
-	"shardstream/lag"
 )
 
 // deliveredPoll keeps AwaitDelivered below AWS's rate of five calls per second.

@@ -3,7 +3,7 @@ package channels
 import (
 	"testing"
 
-	"shardstream/lag"
+	"shardstream/admin/lag"
 )
 
 func TestBacklogEndsWhileProducersContinue(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 	"shardstream/metadata"
-	"shardstream/mtls"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"shardstream/internal/mtls"
 	"shardstream/metadata"
-	"shardstream/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"shardstream/mtls"
-	"shardstream/mtls/authority"
+	"shardstream/internal/mtls"
+	"shardstream/internal/mtls/authority"
 )
 
 // Certificates describes the Secrets that Issue writes.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 )
 
 // api is an API server that has only Secrets. It runs in the caller's goroutine.

@@ -10,7 +10,7 @@ import (
 
 	"shardstream/gateway/faults"
 	"shardstream/internal/child"
-	"shardstream/tcp"
+	"shardstream/internal/tcp"
 )
 
 // Each child inherits one end of a pipe, which no other process can open. The gateway writes node

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/mtls"
-	"shardstream/mtls/authority"
+	"shardstream/internal/mtls"
+	"shardstream/internal/mtls/authority"
 )
 
 // Authority lasts as long as its test.

@@ -19,7 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"shardstream/internal/health"
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/test/history"
 	"shardstream/test/proctest"

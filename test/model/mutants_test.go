@@ -28,20 +28,20 @@ var defects = []struct {
 		{"gateway/operation/authorize.go", `inherited != "" && c.policies`, "false && c.policies"},
 	}}, 2, `(SubscribeToShard|ReceiveQueueRecords) .*allowed is true.*Deny`},
 	{mutants.Mutant{Name: "passing-shards-are-offline", Rule: "lag and rewind need no leader for a closed and empty shard", Edits: []mutants.Edit{
-		{"lag/calls.go", "if metadata.IsClosedEmpty(shard) {", "if false {"},
+		{"admin/lag/calls.go", "if metadata.IsClosedEmpty(shard) {", "if false {"},
 	}}, 8, `unreadable`},
 	{mutants.Mutant{Name: "restore-takes-the-drill", Rule: "a restore does not choose between clusters that have diverged", Edits: []mutants.Edit{
-		{"backup/catalog.go", "heads := all.heads(); len(heads) > 1 {", "heads := all.heads(); false {"},
+		{"broker/backup/catalog.go", "heads := all.heads(); len(heads) > 1 {", "heads := all.heads(); false {"},
 	}}, 3, `is read at \[\]|want \[`},
 	{mutants.Mutant{Name: "channel-replaces-objects", Rule: "a channel never replaces an object that has other records", Edits: []mutants.Edit{
-		{"channel/objects/bucket.go", "\t\treturn errTaken\n\t} else if", "\t\treturn upload.Commit(true)\n\t} else if"},
+		{"gateway/channels/objects/bucket.go", "\t\treturn errTaken\n\t} else if", "\t\treturn upload.Commit(true)\n\t} else if"},
 	}}, 24, `has lost it`},
 	{mutants.Mutant{Name: "recover-forgets-the-restore", Rule: "`cluster recover` counts the records that a restore has promised", Edits: []mutants.Edit{
 		{"internal/health/recovery.go", "return r.GetStart(), restored &&", "return 0 * r.GetStart(), restored &&"},
 	}}, 13, `announced`},
 	{mutants.Mutant{Name: "backup-needs-lost-chunks", Rule: "a backup does not need the archive for records that its location has", Edits: []mutants.Edit{
-		{"backup/history.go", "\t\t\tcase errors.Is(err, ErrGone), errors.Is(err, ErrUnreadable):", "\t\t\tcase errors.Is(err, ErrGone):"},
-		{"backup/history.go", "\tcase tip.To == shard.FinalOffset &&", "\tcase true:\n\t\terr = read(ctx)\n\tcase tip.To == shard.FinalOffset &&"},
+		{"broker/backup/history.go", "\t\t\tcase errors.Is(err, ErrGone), errors.Is(err, ErrUnreadable):", "\t\t\tcase errors.Is(err, ErrGone):"},
+		{"broker/backup/history.go", "\tcase tip.To == shard.FinalOffset &&", "\tcase true:\n\t\terr = read(ctx)\n\tcase tip.To == shard.FinalOffset &&"},
 	}}, 10, `back up: .*chunk`},
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 	"shardstream/test/history"
 	"shardstream/test/proctest"
 )

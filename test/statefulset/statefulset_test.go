@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/mtls"
+	"shardstream/internal/mtls"
 	"shardstream/test/history"
 	"shardstream/test/proctest"
 )

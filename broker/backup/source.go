@@ -1,0 +1,225 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"shardstream/internal/health"
+	"shardstream/internal/mtls"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// patience is how long a backup waits for a raft leader, or for the leader of a shard.
+	patience = time.Minute
+	// shortPatience replaces patience for shards after the first that was unreadable. Otherwise a run
+	// with many offline shards would take hours.
+	shortPatience = 5 * time.Second
+	retryPause    = 250 * time.Millisecond
+	// clockSlack is how far this machine's clock may be wrong. It names the backups, and decides which are old.
+	clockSlack = 2 * time.Minute
+	readBytes  = 4 << 20
+)
+
+// Source is the cluster that a backup reads.
+type Source interface {
+	// Metadata returns metadata that has every change from before the call.
+	Metadata(context.Context) (*metadata.View, error)
+	// Locate and Read call a shard's leader. They return ErrGone if the shard has expired, or its
+	// stream was deleted. An error matches ErrUnreadable if it concerns only this shard.
+	Locate(context.Context, stream.ShardID, pb.Position) (uint64, error)
+	Read(ctx context.Context, id stream.ShardID, from uint64) (*pb.ReadResponse, error)
+	// Note stores a note in the metadata. It returns ErrNoNotes if a broker's release is too old.
+	Note(context.Context, *pb.NoteBackup) error
+}
+
+var (
+	ErrGone       = errors.New("the shard no longer exists")
+	ErrUnreadable = errors.New("it is unreadable")
+	ErrNoNotes    = errors.New("the cluster keeps no notes of its backups until all brokers run this release")
+	errOffline    = errors.New("it is offline")
+)
+
+// Cluster is the Source for running brokers. It follows failovers.
+type Cluster struct {
+	TLS     *mtls.Identity
+	Brokers []string // gRPC addresses
+
+	impatient atomic.Bool // a shard was unreadable
+
+	mu    sync.Mutex
+	view  *health.View
+	conns map[string]*grpc.ClientConn // by address
+}
+
+func (c *Cluster) Close() {
+	for _, conn := range c.conns {
+		_ = conn.Close()
+	}
+}
+
+func (c *Cluster) Metadata(ctx context.Context) (*metadata.View, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for began := time.Now(); ; {
+		err := c.refreshLocked(ctx)
+		if err == nil {
+			return c.view.Meta, nil
+		}
+		if c.view == nil || time.Since(began) > patience || wait.For(ctx, retryPause) != nil {
+			return nil, err
+		}
+	}
+}
+
+// refreshLocked reads the metadata from the first broker that has all committed changes.
+func (c *Cluster) refreshLocked(ctx context.Context) error {
+	var errs []error
+	for _, address := range c.Brokers {
+		call, cancel := context.WithTimeout(ctx, health.MaxSilence)
+		conn, err := c.connLocked(address)
+		var index *pb.ReadIndexResponse
+		if err == nil {
+			index, err = pb.NewClusterClient(conn).ReadIndex(call, &pb.ReadIndexRequest{})
+		}
+		if err != nil {
+			err = health.BrokerError(address, err)
+		}
+		var v *health.View
+		for err == nil && (v == nil || v.Meta.Index < index.Index) {
+			v, err = health.Look(call, c.TLS, []string{address})
+		}
+		cancel()
+		if err == nil && c.view != nil && v.Meta.Cluster.GetId() != c.view.Meta.Cluster.GetId() {
+			err = fmt.Errorf("broker %s belongs to another cluster now", address)
+		}
+		if err == nil && v.ClockAhead.Abs() > clockSlack {
+			err = fmt.Errorf("this machine's clock differs from the cluster's time by %v: set the clocks right", v.ClockAhead.Round(time.Second))
+		}
+		if err == nil {
+			c.view = v
+			return nil
+		}
+		errs = append(errs, err)
+	}
+	return health.OneLine(errs...)
+}
+
+func (c *Cluster) connLocked(address string) (conn *grpc.ClientConn, err error) {
+	if conn = c.conns[address]; conn != nil {
+		return conn, nil
+	}
+	if conn, err = health.Dial(c.TLS, address, patience); err == nil {
+		if c.conns == nil {
+			c.conns = make(map[string]*grpc.ClientConn)
+		}
+		c.conns[address] = conn
+	}
+	return conn, err
+}
+
+// leader returns a shard's leader and the view that names it. If failed is the current view, leader
+// first reads the metadata again.
+func (c *Cluster) leader(ctx context.Context, id stream.ShardID, failed *health.View) (pb.DataClient, *health.View, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.view == failed {
+		if err := c.refreshLocked(ctx); err != nil {
+			return nil, c.view, err
+		}
+	}
+	shard := shardOf(c.view.Meta, id)
+	if shard == nil {
+		return nil, c.view, ErrGone
+	}
+	if metadata.IsOffline(shard) {
+		return nil, c.view, errOffline
+	}
+	conn, err := c.connLocked(c.view.Address(c.view.Meta.Broker(metadata.LeaderNode(shard))))
+	return pb.NewDataClient(conn), c.view, err
+}
+
+// shardOf returns a shard that can have records, or nil.
+func shardOf(m *metadata.View, id stream.ShardID) *pb.Shard {
+	if s := m.ByID[uint64(id.Stream)]; s != nil && s.Status != pb.StreamStatus_STREAM_STATUS_DELETING {
+		if shard := s.Shard(id.Number); metadata.IsFormed(shard) && metadata.IsListed(shard) {
+			return shard
+		}
+	}
+	return nil
+}
+
+type answer interface {
+	GetError() pb.ErrorKind
+	GetDetail() string
+}
+
+func (c *Cluster) atLeader(ctx context.Context, id stream.ShardID, call func(context.Context, pb.DataClient) (answer, error)) error {
+	var v *health.View
+	for began := time.Now(); ; {
+		data, now, err := c.leader(ctx, id, v)
+		if v = now; err == nil {
+			var a answer
+			timed, cancel := context.WithTimeout(ctx, health.MaxSilence)
+			a, err = call(timed, data)
+			cancel()
+			if health.Denied(err) {
+				return fmt.Errorf("%w; create a certificate with 'shardstream certs issue backup NAME'", health.BrokerError(v.AskedAt, err))
+			}
+			if err == nil && a.GetError() != pb.ErrorKind_ERROR_KIND_NONE {
+				err = errors.New(a.GetDetail())
+			}
+		}
+		switch {
+		case err == nil, errors.Is(err, ErrGone):
+			return err
+		case time.Since(began) > patience, c.impatient.Load() && (errors.Is(err, errOffline) || time.Since(began) > shortPatience):
+			c.impatient.Store(true)
+			return fmt.Errorf("%w: %w", ErrUnreadable, err)
+		}
+		if err := wait.For(ctx, retryPause); err != nil {
+			return err
+		}
+	}
+}
+
+func title(m *metadata.View, id stream.ShardID) string {
+	if s := m.ByID[uint64(id.Stream)]; s != nil {
+		return s.Name + "/" + stream.ShardName(id.Number)
+	}
+	return id.String()
+}
+
+func refOf(id stream.ShardID) *pb.ShardRef {
+	return &pb.ShardRef{StreamId: uint64(id.Stream), Shard: id.Number}
+}
+
+func (c *Cluster) Locate(ctx context.Context, id stream.ShardID, p pb.Position) (uint64, error) {
+	var r *pb.LocateResponse
+	err := c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (_ answer, err error) {
+		r, err = data.Locate(ctx, &pb.LocateRequest{Shard: refOf(id), Position: p})
+		return r, err
+	})
+	return r.GetOffset(), err
+}
+
+func (c *Cluster) Read(ctx context.Context, id stream.ShardID, from uint64) (r *pb.ReadResponse, err error) {
+	err = c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (_ answer, err error) {
+		// ForQueue leaves the shard's read limits to its consumers.
+		r, err = data.Read(ctx, &pb.ReadRequest{Shard: refOf(id), Offset: from, MaxRecords: readBytes, MaxBytes: readBytes, ForQueue: true})
+		if r.GetSettling() && len(r.Batches) == 0 {
+			err = errors.New("its new leader waits for its followers")
+		}
+		return r, err
+	})
+	return r, err
+}

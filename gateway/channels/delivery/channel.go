@@ -1,0 +1,77 @@
+// Package delivery defines how a stream's records reach a bucket or a table: in rounds, which a
+// gateway plans in the metadata and then gives to a sink.
+package delivery
+
+import (
+	"context"
+	"iter"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// FromTag is the tag with which CreateChannel asks for older records. Its value is trim-horizon, latest,
+// or a time as RFC 3339. Later changes of the tag have no effect.
+const FromTag = "shardstream:from"
+
+// Tries is how often an attempt tries to store one object or file, once it has stored another one.
+// Otherwise a round with many of them would never finish at a store that sometimes fails.
+const Tries = 3
+
+// Sink writes the rounds of one channel to its destination.
+type Sink interface {
+	// Check returns an error if the channel can't deliver to the destination.
+	Check(ctx context.Context) error
+	// Deliver stores each record of a round exactly once, as data or as a dead letter (D1). That also
+	// holds if other attempts of the round have run, or run at the same time, or end much later.
+	Deliver(ctx context.Context, r Round) (Result, error)
+}
+
+// Round is one attempt to deliver a planned round.
+type Round struct {
+	// Cluster is the cluster's id. It changes with a restore, after which numbers may repeat.
+	Cluster string
+	Number  uint64 // from 1
+	Plan    *pb.ChannelRound
+	Jobs    int // how many ranges the sink may work on at a time
+	// Read returns the records of a range in order. It omits records that have expired or were lost.
+	// It is safe for concurrent use.
+	Read func(context.Context, *pb.ChannelRange) iter.Seq2[Record, error]
+	// Progress reports that the attempt is not stuck. A read of records also counts as progress.
+	Progress func()
+	// LastMark is the Mark of the previous round's Result.
+	LastMark *pb.ChannelMark
+	// Warn shows a cause and its cure in the channel's status. forked means that another history of this
+	// cluster has delivered. Warn succeeds only while the round is unfinished, so whatever the sink has
+	// seen before the call does not come from a later round of this cluster.
+	Warn func(ctx context.Context, text string, forked bool) error
+}
+
+// Record is a decrypted record. Data is valid until the iterator continues.
+type Record struct {
+	Offset    uint64
+	ArrivalMs int64
+	Data      []byte
+}
+
+// Result describes a delivered round.
+type Result struct {
+	Totals     *pb.ChannelTotals
+	LastObject string
+	Mark       *pb.ChannelMark // the channel's newest mark in the destination; nil if unknown
+}
+
+// Fatal is an error that no retry and no operator can mend. It makes the channel FAILED.
+type Fatal struct{ Reason string }
+
+func (f *Fatal) Error() string { return f.Reason }
+
+// DeadLetter explains why a record was not delivered. It never contains the record's data.
+type DeadLetter struct {
+	Offset    uint64
+	ArrivalMs int64
+	Code      string // such as INVALID_JSON
+	Message   string
+}
+
+// DeadLetters stores the dead letters of a range. It stores no letter twice.
+type DeadLetters func(ctx context.Context, r *pb.ChannelRange, letters []DeadLetter) error

@@ -1,0 +1,181 @@
+package rows
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/binary"
+	"math"
+	"math/bits"
+	"strconv"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/parquet-go/parquet-go"
+
+	"shardstream/gateway/channels/iceberg/columns"
+)
+
+const (
+	dayMicros = 86400e6
+	// Python and many databases can't read a table that has a time outside the years 1 to 9999.
+	firstSecond, lastSecond = -62135596800, 253402300799
+)
+
+// leaf converts the next value. If the value does not fit the field, leaf returns a complaint.
+func (s *scanner) leaf(f *columns.Field) (v parquet.Value, complaint string) {
+	switch f.Kind {
+	case columns.Boolean:
+		if yes := s.word("true"); yes || s.word("false") {
+			return parquet.BooleanValue(yes), ""
+		}
+		return v, "is not a boolean"
+	case columns.Int, columns.Long, columns.Double, columns.Decimal:
+		if text := s.number(); text != nil {
+			return s.fromNumber(f, text)
+		}
+		return v, "is not a number"
+	}
+	if first, start := s.peek(), s.at; f.AnyJSON && first != '"' {
+		if s.skip(0) != nil {
+			return v, "is nested too deeply"
+		}
+		return s.fromString(f, s.text[start:s.at])
+	}
+	if text, ok := s.string(); ok {
+		return s.fromString(f, text)
+	}
+	return v, "is not a string"
+}
+
+func (s *scanner) fromString(f *columns.Field, text []byte) (v parquet.Value, complaint string) {
+	start := len(s.arena)
+	switch f.Kind {
+	case columns.String:
+		if f.Form != "" {
+			_, complaint = s.fromString(&columns.Field{Kind: f.Form}, text)
+			return parquet.ByteArrayValue(text), complaint
+		}
+	case columns.Timestamp:
+		micros, ok := parseTime("", text, "")
+		return parquet.Int64Value(micros), unless(ok, "is not an RFC 3339 date-time in the years 1 to 9999")
+	case columns.Date:
+		micros, ok := parseTime("", text, "T00:00:00Z")
+		return parquet.Int32Value(int32(micros / dayMicros)), unless(ok, "is not a date of the form YYYY-MM-DD")
+	case columns.Time:
+		zone := "Z"
+		if bytes.ContainsAny(text, "Zz+-") {
+			zone = ""
+		}
+		micros, ok := parseTime("1970-01-02T", text, zone)
+		return parquet.Int64Value((micros + dayMicros) % dayMicros), unless(ok, "is not a time of the form hh:mm:ss")
+	case columns.UUID:
+		id, err := uuid.ParseBytes(text)
+		s.arena = append(s.arena, id[:]...)
+		return parquet.FixedLenByteArrayValue(s.arena[start:]), unless(err == nil && len(text) == 36, "is not a UUID")
+	case columns.Binary:
+		var err error
+		s.arena, err = base64.StdEncoding.AppendDecode(s.arena, text)
+		return parquet.ByteArrayValue(s.arena[start:]), unless(err == nil, "is not base64")
+	}
+	return parquet.ByteArrayValue(text), unless(f.Enum == nil || f.Enum[string(text)], "is not a value of its enum")
+}
+
+func unless(ok bool, complaint string) string {
+	if ok {
+		return ""
+	}
+	return complaint
+}
+
+// parseTime parses the RFC 3339 date-time that its arguments make together.
+func parseTime(before string, text []byte, after string) (micros int64, ok bool) {
+	const size = 64
+	if len(before)+len(text)+len(after) > size {
+		return 0, false
+	}
+	b := append(append(append(make([]byte, 0, size), before...), text...), after...)
+	if len(b) < len("2006-01-02T15:04:05Z") {
+		return 0, false
+	}
+	// RFC 3339 allows these forms, but package time does not.
+	if b[10] == 't' || b[10] == ' ' {
+		b[10] = 'T'
+	}
+	if b[len(b)-1] == 'z' {
+		b[len(b)-1] = 'Z'
+	}
+	if string(b[16:19]) == ":60" {
+		copy(b[16:], ":59")
+	}
+	var t time.Time
+	err := t.UnmarshalText(b)
+	return t.UnixMicro(), err == nil && t.Unix() >= firstSecond && t.Unix() <= lastSecond
+}
+
+func (s *scanner) fromNumber(f *columns.Field, text []byte) (v parquet.Value, complaint string) {
+	if f.Kind == columns.Double {
+		x, err := strconv.ParseFloat(string(text), 64)
+		return parquet.DoubleValue(x), unless(err == nil, "is out of the range of a double")
+	}
+	hi, lo, ok := scaled(text, f.Scale)
+	x := int64(lo)
+	isLong := ok && int64(hi) == x>>63
+	switch f.Kind {
+	case columns.Int:
+		return parquet.Int32Value(int32(x)), unless(isLong && x >= math.MinInt32 && x <= math.MaxInt32, "is not an integer of 32 bits")
+	case columns.Long:
+		return parquet.Int64Value(x), unless(isLong, "is not an integer of 64 bits")
+	}
+	s.arena = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(s.arena, hi), lo)
+	return parquet.FixedLenByteArrayValue(s.arena[len(s.arena)-16:]), unless(ok, "has more digits or decimal places than its column")
+}
+
+// scaled returns a JSON number times 10^scale as a signed integer of 128 bits. It fails unless the
+// result is whole and has at most 38 digits. Its time is linear, whatever the exponent is.
+func scaled(text []byte, scale int) (hi, lo uint64, ok bool) {
+	digits, zeros := 0, 0 // zeros are the trailing ones, which hi and lo lack
+	shift := func(by int) bool {
+		if digits += by; by < 0 || digits > columns.Precision {
+			return false
+		}
+		for range by {
+			var carry uint64
+			carry, lo = bits.Mul64(lo, 10)
+			hi = hi*10 + carry
+		}
+		return true
+	}
+	fraction := false
+	for i, b := range text {
+		if b == 'e' || b == 'E' {
+			exponent, _ := strconv.ParseInt(string(text[i+1:]), 10, 30) // saturates
+			scale += int(exponent)
+			break
+		}
+		if fraction {
+			scale--
+		}
+		switch {
+		case b == '.':
+			fraction = true
+		case b == '0' && digits > 0:
+			zeros++
+		case b > '0':
+			if !shift(zeros + 1) {
+				return 0, 0, false
+			}
+			var carry uint64
+			lo, carry = bits.Add64(lo, uint64(b-'0'), 0)
+			hi, zeros = hi+carry, 0
+		}
+	}
+	if digits > 0 && !shift(zeros+scale) {
+		return 0, 0, false
+	}
+	if text[0] == '-' {
+		var borrow uint64
+		lo, borrow = bits.Sub64(0, lo, 0)
+		hi = -hi - borrow
+	}
+	return hi, lo, true
+}

@@ -1,0 +1,270 @@
+// Package rows converts JSON records into the rows of Parquet files.
+package rows
+
+import (
+	"bytes"
+	"compress/zlib"
+	"encoding/json"
+	"fmt"
+	"io"
+	"unicode/utf8"
+
+	"github.com/parquet-go/parquet-go"
+
+	"shardstream/gateway/channels/iceberg/columns"
+)
+
+// These limits bound the memory that one record can take.
+const (
+	maxInflated = 16 << 20
+	maxValues   = 1 << 20
+	maxNesting  = 128 // of values that have no column of their own
+)
+
+// Problem explains why a record is not a row. It never contains data of the record.
+type Problem struct{ Code, Message string }
+
+const mismatch = "SCHEMA_MISMATCH"
+
+var (
+	notUTF8       = &Problem{"INVALID_UTF8", "the record is not UTF-8"}
+	notJSON       = &Problem{"INVALID_JSON", "the record is not JSON"}
+	tooDeep       = &Problem{"INVALID_JSON", fmt.Sprintf("the record is nested deeper than %d levels", maxNesting)}
+	tooManyValues = &Problem{mismatch, fmt.Sprintf("the record makes more than %d values", maxValues)}
+	noHeader      = &Problem{"INVALID_SCHEMA", "the record lacks the header of the Glue Schema Registry"}
+	hasHeader     = &Problem{"DESERIALIZATION_ERROR", "the record has the header of the Glue Schema Registry, but the channel's format is JSON"}
+	notInflatable = &Problem{"DESERIALIZATION_ERROR", fmt.Sprintf("the record's zlib data is damaged, or expands to more than %d MiB", maxInflated>>20)}
+)
+
+// node is a field with its place in a Parquet file.
+type node struct {
+	*columns.Field
+	children   []*node
+	byName     map[string]*node
+	first, end int // the leaf columns [first, end) belong to this field
+	// These are Parquet's levels: that of a value which is not null, and that of a List's or Map's later items.
+	definition, repetition int
+	seenIn                 uint64 // the last object that had this field
+	problems               map[string]*Problem
+}
+
+// problem returns the same value for the same text, so that many dead letters share their message.
+func (n *node) problem(text string) *Problem {
+	if n.problems[text] == nil {
+		subject := fmt.Sprintf("field %q", n.Path)
+		if n.Path == "" {
+			subject = "the record"
+		}
+		n.problems[text] = &Problem{mismatch, subject + " " + text}
+	}
+	return n.problems[text]
+}
+
+// Converter validates and converts one record at a time. It is not safe for concurrent use.
+type Converter struct {
+	scanner
+	root, partition *node
+	schema          *parquet.Schema
+	measured        []*node // the columns that get a Metric, the partition column first
+	gsr             bool
+	inflater        io.Reader
+	inflated        bytes.Buffer
+	row             [][]parquet.Value // by leaf column
+	values          int
+	objects         uint64
+}
+
+// NewConverter returns a converter for plain JSON, or for JSON with the Glue Schema Registry's header.
+func NewConverter(s *columns.Schema, gsr bool) *Converter {
+	c := &Converter{gsr: gsr, schema: parquet.NewSchema("table", parquetType(s.Root))}
+	c.root = c.plan(s.Root, 0, 0)
+	c.partition = c.root.byName[s.Partition.Name]
+	c.measured = []*node{c.partition}
+	for _, n := range c.root.children {
+		if n.Fields == nil && n != c.partition && len(c.measured) < maxMetrics {
+			c.measured = append(c.measured, n)
+		}
+	}
+	return c
+}
+
+func (c *Converter) plan(f *columns.Field, definition, repetition int) *node {
+	if !f.Required {
+		definition++
+	}
+	n := &node{Field: f, first: len(c.row), definition: definition, byName: make(map[string]*node), problems: make(map[string]*Problem)}
+	if f.Kind == columns.List || f.Kind == columns.Map {
+		definition++
+		repetition++
+	}
+	for _, member := range f.Fields {
+		child := c.plan(member, definition, repetition)
+		n.children, n.byName[member.Name] = append(n.children, child), child
+	}
+	if f.Fields == nil {
+		c.row = append(c.row, nil)
+	}
+	n.end, n.repetition = len(c.row), repetition
+	return n
+}
+
+// Row is a converted record. It is valid while the record is unchanged, until the next call of Convert.
+type Row struct {
+	Micros  int64 // the value of the partition column
+	Size    int   // about the bytes that the row takes in memory
+	columns [][]parquet.Value
+}
+
+// Hour returns the row's partition: the hours since 1970, rounded down.
+func (r Row) Hour() int32 {
+	const hour = 3600e6
+	h := r.Micros / hour
+	if r.Micros%hour < 0 {
+		h--
+	}
+	return int32(h)
+}
+
+// Convert returns the row of a record, or the reason why it has none.
+func (c *Converter) Convert(record []byte) (Row, *Problem) {
+	text, p := c.unwrap(record)
+	if p != nil {
+		return Row{}, p
+	}
+	if !utf8.Valid(text) {
+		return Row{}, notUTF8
+	}
+	c.scanner, c.values = scanner{text: text, arena: c.arena[:0]}, 0
+	for i, values := range c.row {
+		if clear(values); cap(values) > 1024 {
+			values = nil
+		}
+		c.row[i] = values[:0]
+	}
+	p = c.value(c.root, 0)
+	if c.peek(); p == nil && c.at < len(text) || p != nil && !json.Valid(text) {
+		p = notJSON
+	}
+	if p != nil {
+		return Row{}, p
+	}
+	return Row{c.row[c.partition.first][0].Int64(), len(text) + 8*c.values, c.row}, nil
+}
+
+// unwrap removes the registry's header: a version, a compression, and the UUID of the schema.
+func (c *Converter) unwrap(record []byte) ([]byte, *Problem) {
+	const version, plain, deflated, size = 3, 0, 5, 18
+	switch wrapped := len(record) >= size && record[0] == version && (record[1] == plain || record[1] == deflated); {
+	case !c.gsr && wrapped:
+		return nil, hasHeader
+	case !c.gsr:
+		return record, nil
+	case !wrapped:
+		return nil, noHeader
+	case record[1] == plain:
+		return record[size:], nil
+	}
+	var err error
+	if r, ok := c.inflater.(zlib.Resetter); ok {
+		err = r.Reset(bytes.NewReader(record[size:]), nil)
+	} else {
+		c.inflater, err = zlib.NewReader(bytes.NewReader(record[size:]))
+	}
+	if c.inflated.Reset(); err == nil {
+		_, err = c.inflated.ReadFrom(io.LimitReader(c.inflater, maxInflated+1))
+	}
+	if err != nil || c.inflated.Len() > maxInflated {
+		return nil, notInflatable
+	}
+	return c.inflated.Bytes(), nil
+}
+
+// add appends a value to each leaf column of a field. Only null goes to several columns.
+func (c *Converter) add(n *node, v parquet.Value, repetition, definition int) *Problem {
+	if c.values += n.end - n.first; c.values > maxValues {
+		return tooManyValues
+	}
+	for i := n.first; i < n.end; i++ {
+		c.row[i] = append(c.row[i], v.Level(repetition, definition, i))
+	}
+	return nil
+}
+
+func (c *Converter) absent(n *node, repetition int) *Problem {
+	if n.Required {
+		return n.problem("is missing or null")
+	}
+	return c.add(n, parquet.Value{}, repetition, n.definition-1)
+}
+
+func (c *Converter) value(n *node, repetition int) *Problem {
+	if c.word("null") {
+		return c.absent(n, repetition)
+	}
+	switch n.Kind {
+	case columns.Struct:
+		return c.object(n, repetition)
+	case columns.List, columns.Map:
+		return c.collection(n, repetition)
+	}
+	v, complaint := c.leaf(n.Field)
+	if complaint != "" {
+		return n.problem(complaint)
+	}
+	return c.add(n, v, repetition, n.definition)
+}
+
+func (c *Converter) object(n *node, repetition int) *Problem {
+	if c.peek() != '{' {
+		return n.problem("is not an object")
+	}
+	c.objects++
+	object := c.objects
+	p := c.items(func(key []byte) *Problem {
+		child := n.byName[string(key)]
+		if child == nil {
+			return c.skip(0)
+		}
+		if child.seenIn == object {
+			return child.problem("occurs twice")
+		}
+		child.seenIn = object
+		return c.value(child, repetition)
+	})
+	for _, child := range n.children {
+		if p == nil && child.seenIn != object {
+			p = c.absent(child, repetition)
+		}
+	}
+	return p
+}
+
+func (c *Converter) collection(n *node, repetition int) *Problem {
+	if n.Kind == columns.List && c.peek() != '[' {
+		return n.problem("is not an array")
+	}
+	if n.Kind == columns.Map && c.peek() != '{' {
+		return n.problem("is not an object")
+	}
+	keys, empty := make(map[string]bool), true
+	p := c.items(func(key []byte) *Problem {
+		if !empty {
+			repetition = n.repetition
+		}
+		if empty = false; n.Kind == columns.List {
+			return c.value(n.children[0], repetition)
+		}
+		if keys[string(key)] {
+			return n.problem("has the same key twice")
+		}
+		keys[string(key)] = true
+		if p := c.add(n.children[0], parquet.ByteArrayValue(key), repetition, n.definition+1); p != nil {
+			return p
+		}
+		return c.value(n.children[1], repetition)
+	})
+	if p == nil && empty {
+		p = c.add(n, parquet.Value{}, repetition, n.definition)
+	}
+	return p
+}

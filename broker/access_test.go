@@ -20,9 +20,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"shardstream/admin/support"
 	"shardstream/broker/link"
 	"shardstream/internal/mtls"
-	"shardstream/internal/support"
 	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/test/certs"

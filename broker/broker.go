@@ -32,7 +32,7 @@ import (
 	"shardstream/broker/recordlog"
 	"shardstream/broker/restart"
 	"shardstream/broker/shards"
-	"shardstream/internal/codec"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -475,7 +475,7 @@ func (b *Broker) reportRecovery() {
 }
 
 func (b *Broker) serveGRPC(l net.Listener) {
-	b.grpc = grpc.NewServer(codec.ServerOptions(
+	b.grpc = grpc.NewServer(rpc.ServerOptions(
 		grpc.Creds(serverTLS{insecure.NewCredentials(), b.cfg.TLS}),
 		grpc.MaxRecvMsgSize(link.MaxMessage), grpc.MaxSendMsgSize(link.MaxMessage),
 		grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),

@@ -11,12 +11,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/admin/support"
 	"shardstream/broker/archive"
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/internal/mtls"
-	"shardstream/internal/support"
 	"shardstream/internal/tcp"
 	"shardstream/internal/tracing"
 	"shardstream/placement/ondemand"

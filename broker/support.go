@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"shardstream/internal/support"
+	"shardstream/admin/support"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )

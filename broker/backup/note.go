@@ -13,7 +13,7 @@ import (
 	"time"
 	"unicode"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/admin/health"
 	"shardstream/broker"
 	"shardstream/broker/archive"
 	"shardstream/broker/recordlog"
 	"shardstream/internal/bucket"
-	"shardstream/internal/health"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

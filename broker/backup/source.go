@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/internal/mtls"
 	"shardstream/internal/wait"
 	"shardstream/metadata"

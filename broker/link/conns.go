@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"shardstream/internal/codec"
+	"shardstream/internal/rpc"
 	"shardstream/stream"
 )
 
@@ -116,7 +116,7 @@ func (c *Conns) Close() {
 // Open sets both window sizes, because gRPC would leave an unset window at 64 KiB. The connection
 // redials quickly, because a broker that restarts is back within a second.
 func (c *Conns) Open(address string) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+address, codec.DialOptions(
+	return grpc.NewClient("passthrough:///"+address, rpc.DialOptions(
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer adds TLS
 		grpc.WithContextDialer(c.dial),
 		grpc.WithConnectParams(grpc.ConnectParams{

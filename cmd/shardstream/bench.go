@@ -8,9 +8,9 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/config"
 
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
-	"shardstream/internal/pipe"
 )
 
 type benchCmd struct {
@@ -68,8 +68,8 @@ func (f benchLoad) check() error {
 		return usagef("--connections %d: want 1 to 100000", f.Connections)
 	case f.Duration <= 0:
 		return usagef("--duration %s: want more than 0", f.Duration)
-	case f.Size < bench.MinSize || f.Size > pipe.MaxRecord:
-		return usagef("--size %d: want %d to %d", f.Size, bench.MinSize, pipe.MaxRecord)
+	case f.Size < bench.MinSize || f.Size > sdk.MaxRecord:
+		return usagef("--size %d: want %d to %d", f.Size, bench.MinSize, sdk.MaxRecord)
 	case f.Keys < 1 || f.Keys > 1<<16:
 		return usagef("--keys %d: want 1 to %d", f.Keys, 1<<16)
 	case f.Rate < 0:
@@ -127,8 +127,8 @@ type benchPutBatch struct {
 }
 
 func (c *benchPutBatch) Run(e *env) error {
-	if c.Batch < 1 || c.Batch > pipe.MaxBatch {
-		return usagef("--batch %d: want 1 to %d", c.Batch, pipe.MaxBatch)
+	if c.Batch < 1 || c.Batch > sdk.MaxBatch {
+		return usagef("--batch %d: want 1 to %d", c.Batch, sdk.MaxBatch)
 	}
 	return c.put(e, c.benchLoad, c.Batch)
 }
@@ -153,8 +153,8 @@ type benchGet struct {
 }
 
 func (c *benchGet) Run(e *env) error {
-	if c.Connections < 1 || c.Limit < 1 || c.Limit > 10000 || c.Records < 0 || c.Size < bench.MinSize || c.Size > pipe.MaxRecord {
-		return usagef("want --connections of at least 1, --limit of 1 to 10000, --records of at least 0, --size of %d to %d", bench.MinSize, pipe.MaxRecord)
+	if c.Connections < 1 || c.Limit < 1 || c.Limit > 10000 || c.Records < 0 || c.Size < bench.MinSize || c.Size > sdk.MaxRecord {
+		return usagef("want --connections of at least 1, --limit of 1 to 10000, --records of at least 0, --size of %d to %d", bench.MinSize, sdk.MaxRecord)
 	}
 	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
 		return s.Get(ctx, bench.Drain{Connections: c.Connections, Duration: c.Duration, Limit: c.Limit, Records: c.Records, Size: c.Size})
@@ -246,8 +246,8 @@ HTTP and this machine.`
 
 func (c *benchCeiling) Run(e *env) error {
 	switch {
-	case c.Batch < 0 || c.Batch > pipe.MaxBatch:
-		return usagef("--batch %d: want 0 to %d", c.Batch, pipe.MaxBatch)
+	case c.Batch < 0 || c.Batch > sdk.MaxBatch:
+		return usagef("--batch %d: want 0 to %d", c.Batch, sdk.MaxBatch)
 	case c.Verify:
 		return usagef("--verify: the ceiling stores nothing that could be verified")
 	}

@@ -11,9 +11,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/cmd/internal/sdk"
 	"shardstream/gateway/channels/delivery"
-	"shardstream/internal/channels"
-	"shardstream/internal/queue"
 )
 
 type channelCmd struct {
@@ -42,7 +41,7 @@ type channelFlags struct {
 	endpointFlags
 }
 
-func (f channelFlags) find(e *env) (*channels.Channel, error) {
+func (f channelFlags) find(e *env) (*sdk.Channel, error) {
 	if a, err := arn.Parse(f.Channel); err == nil && f.Endpoint == "aws" {
 		f.Region = a.Region
 	}
@@ -50,7 +49,7 @@ func (f channelFlags) find(e *env) (*channels.Channel, error) {
 	if err != nil {
 		return nil, err
 	}
-	return channels.Find(e.ctx, client, f.Channel)
+	return sdk.FindChannel(e.ctx, client, f.Channel)
 }
 
 type channelCreateCmd struct {
@@ -106,7 +105,7 @@ func (c *channelCreateCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	streamARN, err := queue.AwaitStream(e.ctx, client, c.StreamName, c.CreateStream)
+	streamARN, err := sdk.AwaitStream(e.ctx, client, c.StreamName, c.CreateStream)
 	if err != nil {
 		return err
 	}
@@ -119,7 +118,7 @@ func (c *channelCreateCmd) Run(e *env) error {
 		in.Tags = map[string]string{delivery.FromTag: tag}
 	}
 	began, said := time.Now(), ""
-	made, err := channels.Create(e.ctx, client, in, func(ch *channels.Channel) {
+	made, err := sdk.CreateChannel(e.ctx, client, in, func(ch *sdk.Channel) {
 		if ch.Progress == nil || time.Since(began) < slowCreation {
 			return
 		}
@@ -196,7 +195,7 @@ func (c *channelCreateCmd) input(source arn.ARN) *kinesis.CreateChannelInput {
 	}
 	if c.Table == "" {
 		in.S3DestinationConfiguration = &types.S3DestinationConfiguration{
-			DataFreshnessInSeconds: queue.Seconds(c.Freshness), DeadLetterQueueS3Configuration: dead,
+			DataFreshnessInSeconds: sdk.Seconds(c.Freshness), DeadLetterQueueS3Configuration: dead,
 			StorageConfiguration: &types.S3StorageConfiguration{
 				BucketARN: bucket(c.Bucket), ExpectedBucketOwner: owner, OutputKeyTemplate: unlessEmpty(c.KeyTemplate),
 				CompressionType: types.S3CompressionType(apiWord(cmp.Or(c.Compression, "none"))), StorageClass: types.S3StorageClass(apiWord(c.StorageClass)),
@@ -207,7 +206,7 @@ func (c *channelCreateCmd) input(source arn.ARN) *kinesis.CreateChannelInput {
 	namespace, name, _ := strings.Cut(c.Table, ".")
 	record.GSRSchemaARN = named("glue", source.Region, "schema", c.Schema)
 	in.S3TablesDestinationConfiguration = &types.S3TablesDestinationConfiguration{
-		DataFreshnessInSeconds: queue.Seconds(c.Freshness), DeadLetterQueueS3Configuration: dead,
+		DataFreshnessInSeconds: sdk.Seconds(c.Freshness), DeadLetterQueueS3Configuration: dead,
 		S3TablesConfigurationList: []types.S3TablesConfiguration{{
 			TableBucketARN: named("s3tables", source.Region, "bucket", c.TableBucket), Namespace: &namespace, TableName: &name,
 			CompressionType: types.S3TablesCompressionType(apiWord(cmp.Or(c.Compression, "zstd"))),
@@ -265,9 +264,9 @@ func (c *channelUpdateCmd) Run(e *env) error {
 		in.LoggingConfiguration = &types.ChannelLoggingUpdateInput{CloudWatchLogs: &types.CloudWatchLogsUpdateInput{Enabled: c.Logging}}
 	}
 	if c.Freshness != nil && ch.S3DestinationConfiguration != nil {
-		in.S3DestinationConfiguration = &types.S3DestinationUpdateInput{DataFreshnessInSeconds: queue.Seconds(*c.Freshness)}
+		in.S3DestinationConfiguration = &types.S3DestinationUpdateInput{DataFreshnessInSeconds: sdk.Seconds(*c.Freshness)}
 	} else if c.Freshness != nil {
-		in.S3TablesDestinationConfiguration = &types.S3TablesDestinationUpdateInput{DataFreshnessInSeconds: queue.Seconds(*c.Freshness)}
+		in.S3TablesDestinationConfiguration = &types.S3TablesDestinationUpdateInput{DataFreshnessInSeconds: sdk.Seconds(*c.Freshness)}
 	}
 	if err = ch.Update(e.ctx, in); err == nil {
 		_, err = fmt.Fprintf(e.stdout, "channel %s updated\n", *ch.ChannelName)

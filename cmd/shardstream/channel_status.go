@@ -13,7 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"shardstream/admin/lag"
-	"shardstream/internal/channels"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 	"shardstream/stream"
 )
@@ -38,7 +38,7 @@ type channelRow struct {
 	Progress    *lag.Channel `json:"progress,omitempty"`
 }
 
-func channelRowOf(c *channels.Channel) *channelRow {
+func channelRowOf(c *sdk.Channel) *channelRow {
 	r := &channelRow{
 		Name: *c.ChannelName, Status: string(c.ChannelStatus), Reason: aws.ToString(c.ChannelStatusReason), ARN: *c.ChannelARN,
 		Created: text.Time(c.ChannelCreationTimestamp.UnixMilli()), Role: *c.ServiceExecutionRoleARN, Progress: c.Progress,
@@ -107,7 +107,7 @@ func (c *channelListCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	all, err := channels.List(e.ctx, client)
+	all, err := sdk.ListChannels(e.ctx, client)
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (c *channelListCmd) Run(e *env) error {
 		rows = append(rows, r)
 	}
 	askEach(rows, func(r *channelRow) {
-		if ch, err := channels.Find(e.ctx, client, r.ARN); err == nil {
+		if ch, err := sdk.FindChannel(e.ctx, client, r.ARN); err == nil {
 			*r = *channelRowOf(ch)
 		}
 	})

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"text/tabwriter"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )

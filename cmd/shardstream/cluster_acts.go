@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/internal/health"
-	"shardstream/internal/health/healthtest"
+	"shardstream/admin/health"
+	"shardstream/admin/health/healthtest"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/internal/health"
-	"shardstream/internal/health/healthtest"
+	"shardstream/admin/health"
+	"shardstream/admin/health/healthtest"
 	"shardstream/metadata"
 )
 

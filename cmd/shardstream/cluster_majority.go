@@ -10,7 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"

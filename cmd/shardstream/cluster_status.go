@@ -11,7 +11,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 )

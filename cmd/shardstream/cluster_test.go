@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"shardstream/internal/health"
-	"shardstream/internal/health/healthtest"
+	"shardstream/admin/health"
+	"shardstream/admin/health/healthtest"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"shardstream/cmd/internal/sdk"
 	"shardstream/gateway/faults"
-	"shardstream/internal/pipe"
 )
 
 // faultCmd is `shardstream fault`. A subcommand that injects a fault has the name of the fault's kind.
@@ -44,7 +44,7 @@ func (f endpointFlags) callConsole(e *env, method, path string, in, out any) err
 	if err != nil {
 		return err
 	}
-	return pipe.CallConsole(e.ctx, client, method, path, in, out)
+	return sdk.CallConsole(e.ctx, client, method, path, in, out)
 }
 
 type injectFlags struct {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"shardstream/cmd/internal/playground"
 	"shardstream/internal/mtls"
-	"shardstream/internal/playground"
 )
 
 // gatewayCmd is `shardstream gateway`: the Kinesis API in front of brokers.

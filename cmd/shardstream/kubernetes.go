@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/internal/kubernetes"
+	"shardstream/cmd/internal/kubernetes"
 	"shardstream/internal/mtls"
 	"shardstream/internal/mtls/authority"
 	pb "shardstream/proto/shardstream/v1"

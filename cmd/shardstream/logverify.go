@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"shardstream/admin/health"
 	"shardstream/broker/recordlog"
-	"shardstream/internal/health"
 	"shardstream/internal/text"
 	"shardstream/stream"
 )

@@ -22,8 +22,8 @@ import (
 	"github.com/alecthomas/kong"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/admin/support"
 	"shardstream/broker"
-	"shardstream/internal/support"
 	"shardstream/internal/tracing"
 )
 

@@ -5,8 +5,8 @@ import (
 	"net"
 	"path/filepath"
 
+	"shardstream/cmd/internal/playground"
 	"shardstream/gateway/console"
-	"shardstream/internal/playground"
 )
 
 // playgroundCmd is `shardstream playground`: a cluster on this machine.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/internal/pipe"
+	"shardstream/cmd/internal/sdk"
 )
 
 type putCmd struct {
@@ -44,8 +44,8 @@ Examples:
 
 func (c *putCmd) Run(e *env) error {
 	switch {
-	case c.Batch < 1 || c.Batch > pipe.MaxBatch:
-		return usagef("--batch %d: want 1 to %d", c.Batch, pipe.MaxBatch)
+	case c.Batch < 1 || c.Batch > sdk.MaxBatch:
+		return usagef("--batch %d: want 1 to %d", c.Batch, sdk.MaxBatch)
 	case c.Concurrency < 1 || c.Concurrency > 1000:
 		return usagef("--concurrency %d: want 1 to 1000", c.Concurrency)
 	case c.KeyField < 0:
@@ -59,7 +59,7 @@ func (c *putCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	p := &pipe.Put{
+	p := &sdk.Put{
 		Client: client, Endpoint: c.Endpoint, Stream: c.StreamName, Key: c.keyOf,
 		Batch: c.Batch, Concurrency: c.Concurrency, GiveUpAfter: c.GiveUpAfter, Progress: e.progress(!c.Quiet),
 	}
@@ -85,13 +85,13 @@ type endpointFlags struct {
 
 func (f endpointFlags) client(ctx context.Context) (*kinesis.Client, error) {
 	if f.Endpoint == "aws" {
-		return pipe.NewClient(ctx, "", f.Region)
+		return sdk.NewClient(ctx, "", f.Region)
 	}
 	u, err := url.Parse(f.Endpoint)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 		return nil, usagef("--endpoint %s: want http://HOST:PORT or https://HOST:PORT, or aws", f.Endpoint)
 	}
-	return pipe.NewClient(ctx, f.Endpoint, f.Region)
+	return sdk.NewClient(ctx, f.Endpoint, f.Region)
 }
 
 type keyFlags struct {

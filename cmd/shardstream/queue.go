@@ -12,7 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/internal/queue"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 )
 
@@ -43,7 +43,7 @@ type queueFlags struct {
 	endpointFlags
 }
 
-func (f queueFlags) find(e *env) (*queue.Queue, error) {
+func (f queueFlags) find(e *env) (*sdk.Queue, error) {
 	if a, err := arn.Parse(f.Queue); err == nil && f.Endpoint == "aws" {
 		f.Region = a.Region
 	}
@@ -51,11 +51,11 @@ func (f queueFlags) find(e *env) (*queue.Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	return queue.Find(e.ctx, client, f.Queue)
+	return sdk.FindQueue(e.ctx, client, f.Queue)
 }
 
 // open returns the queue as soon as it can deliver records.
-func (f queueFlags) open(e *env) (*queue.Queue, error) {
+func (f queueFlags) open(e *env) (*sdk.Queue, error) {
 	q, err := f.find(e)
 	if err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (c *queueListCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	all, err := queue.List(e.ctx, client)
+	all, err := sdk.ListQueues(e.ctx, client)
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ type queueDetails struct {
 	MaxReceives int32  `json:"maxReceives"` // 0: no dead letters
 }
 
-func detailsOf(q *queue.Queue) queueDetails {
+func detailsOf(q *sdk.Queue) queueDetails {
 	d := queueDetails{queueRow: queueRow{
 		Name: *q.QueueName, Status: string(q.QueueStatus), Created: text.Time(q.QueueCreationTimestamp.UnixMilli()), ARN: *q.QueueARN,
 	}}
@@ -221,7 +221,7 @@ Examples:
 
 func (c *queueCreateCmd) Run(e *env) error {
 	from, err := parsePosition(c.From)
-	if err := cmp.Or(err, checkSeconds("--visibility", c.Visibility, 0, queue.MaxVisibility)); err != nil {
+	if err := cmp.Or(err, checkSeconds("--visibility", c.Visibility, 0, sdk.MaxVisibility)); err != nil {
 		return err
 	}
 	dead := &types.DeadLetterConfiguration{TargetType: types.TargetTypeBuiltIn, MaxReceiveCount: &c.MaxReceives}
@@ -237,14 +237,14 @@ func (c *queueCreateCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	streamARN, err := queue.AwaitStream(e.ctx, client, c.StreamName, c.CreateStream)
+	streamARN, err := sdk.AwaitStream(e.ctx, client, c.StreamName, c.CreateStream)
 	if err != nil {
 		return err
 	}
-	q, err := queue.Create(e.ctx, client, &kinesis.CreateQueueInput{
+	q, err := sdk.CreateQueue(e.ctx, client, &kinesis.CreateQueueInput{
 		QueueName:               &c.Name,
 		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: streamARN, StartingPosition: from.ForQueue()}},
-		QueueAttributes:         &types.QueueAttributes{VisibilityTimeoutSeconds: queue.Seconds(c.Visibility), DeadLetterConfiguration: dead},
+		QueueAttributes:         &types.QueueAttributes{VisibilityTimeoutSeconds: sdk.Seconds(c.Visibility), DeadLetterConfiguration: dead},
 	})
 	if err == nil {
 		_, err = fmt.Fprintln(e.stdout, *q.QueueARN)

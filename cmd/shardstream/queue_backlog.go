@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"shardstream/internal/health"
-	"shardstream/internal/queue"
+	"shardstream/admin/health"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -68,7 +68,7 @@ func (f endpointFlags) addBacklogs(ctx context.Context, rows ...*queueRow) error
 	if err != nil {
 		return err
 	}
-	askEach(rows, func(r *queueRow) { r.Backlog = backlogOf(queue.Backlog(ctx, client, r.ARN)) })
+	askEach(rows, func(r *queueRow) { r.Backlog = backlogOf(sdk.QueueBacklog(ctx, client, r.ARN)) })
 	return ctx.Err()
 }
 

@@ -15,12 +15,12 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
-	"shardstream/internal/queue"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 )
 
 // printDelivery prints a record as a line of JSON, with tail's names for the fields that both have.
-func printDelivery(w io.Writer, r queue.Record) error {
+func printDelivery(w io.Writer, r sdk.QueueRecord) error {
 	j := struct {
 		RecordID      string    `json:"recordId"`
 		PartitionKey  *string   `json:"partitionKey,omitempty"`
@@ -54,10 +54,10 @@ Examples:
 }
 
 func (c *queueReceiveCmd) Run(e *env) error {
-	if c.Count < 1 || c.Count > queue.MaxBatch {
-		return usagef("--count %d: want 1 to %d", c.Count, queue.MaxBatch)
+	if c.Count < 1 || c.Count > sdk.MaxQueueBatch {
+		return usagef("--count %d: want 1 to %d", c.Count, sdk.MaxQueueBatch)
 	}
-	if err := checkSeconds("--wait", c.Wait, time.Second, queue.MaxWait); err != nil {
+	if err := checkSeconds("--wait", c.Wait, time.Second, sdk.MaxWait); err != nil {
 		return err
 	}
 	q, err := c.open(e)
@@ -100,8 +100,8 @@ Examples:
 }
 
 func (c *queueDeadLettersCmd) Run(e *env) error {
-	if c.Count < 1 || c.Count > queue.MaxScan {
-		return usagef("--count %d: want 1 to %d", c.Count, queue.MaxScan)
+	if c.Count < 1 || c.Count > sdk.MaxScan {
+		return usagef("--count %d: want 1 to %d", c.Count, sdk.MaxScan)
 	}
 	q, err := c.open(e)
 	if err != nil {
@@ -111,7 +111,7 @@ func (c *queueDeadLettersCmd) Run(e *env) error {
 	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
 	var printed int
 	var printErr error
-	_, err = q.ScanDeadLetters(e.ctx, func(r queue.Record) (restore, stop bool) {
+	_, err = q.ScanDeadLetters(e.ctx, func(r sdk.QueueRecord) (restore, stop bool) {
 		if printed++; c.JSON {
 			printErr = printDelivery(e.stdout, r)
 		} else {
@@ -166,7 +166,7 @@ func (c *queueRestoreCmd) Run(e *env) error {
 		return err
 	}
 	missing := c.IDs
-	restored, err := q.ScanDeadLetters(e.ctx, func(r queue.Record) (restore, stop bool) {
+	restored, err := q.ScanDeadLetters(e.ctx, func(r sdk.QueueRecord) (restore, stop bool) {
 		before := len(missing)
 		missing = slices.DeleteFunc(missing, func(id string) bool { return id == *r.RecordId })
 		return c.All || len(missing) < before, !c.All && len(missing) == 0

@@ -10,9 +10,9 @@ import (
 
 	"github.com/google/uuid"
 
+	"shardstream/admin/health"
 	"shardstream/broker/backup"
 	"shardstream/internal/bucket"
-	"shardstream/internal/health"
 	"shardstream/internal/text"
 )
 

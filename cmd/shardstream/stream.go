@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

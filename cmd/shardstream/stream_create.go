@@ -7,7 +7,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/internal/pipe"
+	"shardstream/cmd/internal/sdk"
 )
 
 type streamCreateCmd struct {
@@ -42,7 +42,7 @@ func (c *streamCreateCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	p := &pipe.Put{Client: client, Endpoint: c.Endpoint, Stream: c.Name, GiveUpAfter: 2 * time.Minute}
+	p := &sdk.Put{Client: client, Endpoint: c.Endpoint, Stream: c.Name, GiveUpAfter: 2 * time.Minute}
 	if err := p.CreateStream(e.ctx, in); err != nil {
 		return err
 	}

@@ -17,10 +17,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
+	"shardstream/admin/support"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/mtls"
-	"shardstream/internal/pipe"
-	"shardstream/internal/support"
 	"shardstream/internal/text"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -159,13 +159,13 @@ func (c *supportBundleCmd) gateways(ctx context.Context) (list []support.Process
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
 			return nil, usagef("--gateway %s: want http://HOST:PORT or https://HOST:PORT, the address of the Kinesis API", endpoint)
 		}
-		client, err := pipe.NewClient(ctx, endpoint, c.Region)
+		client, err := sdk.NewClient(ctx, endpoint, c.Region)
 		if err != nil {
 			return nil, err
 		}
 		list = append(list, support.Process{Dir: support.Dir("gateways", u.Host), Collect: func(ctx context.Context, part support.Part, d time.Duration) ([]byte, error) {
 			var answer struct{ Gzip []byte }
-			err := pipe.CallConsole(ctx, client, http.MethodPost, "support/"+string(part), map[string]int64{"durationMs": d.Milliseconds()}, &answer)
+			err := sdk.CallConsole(ctx, client, http.MethodPost, "support/"+string(part), map[string]int64{"durationMs": d.Milliseconds()}, &answer)
 			return answer.Gzip, err
 		}})
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/internal/pipe"
+	"shardstream/cmd/internal/sdk"
 )
 
 func gunzip(t *testing.T, packed []byte) []byte {
@@ -86,7 +86,7 @@ func TestSupportBundleHasNoSecrets(t *testing.T) {
 		"--auth sigv4 --credentials keys.yaml --kms-keyring keyring.yaml --audit-log - --brokers "+address)...)
 	endpoint := g.printed(`(?s)endpoint: (\S+).*ready`)
 
-	client, err := pipe.NewClient(t.Context(), endpoint, "us-east-1")
+	client, err := sdk.NewClient(t.Context(), endpoint, "us-east-1")
 	must(t, err)
 	s := aws.String("s")
 	_, err = client.CreateStream(t.Context(), &kinesis.CreateStreamInput{StreamName: s, ShardCount: aws.Int32(1)})

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	"shardstream/internal/pipe"
+	"shardstream/cmd/internal/sdk"
 )
 
 type tailCmd struct {
@@ -40,25 +40,25 @@ func (c *tailCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	t := &pipe.Tail{
+	t := &sdk.Tail{
 		Client: client, Endpoint: c.Endpoint, Stream: c.StreamName, From: from, NoFollow: c.NoFollow, JSON: c.Format == "json", Count: c.Count,
 		PollInterval: c.PollInterval, Limit: c.Limit, Log: e.stderr,
 	}
 	return t.Run(e.ctx, e.stdout)
 }
 
-func parsePosition(s string) (pipe.Position, error) {
+func parsePosition(s string) (sdk.Position, error) {
 	switch s {
 	case "latest":
-		return pipe.Latest, nil
+		return sdk.Latest, nil
 	case "trim-horizon":
-		return pipe.TrimHorizon, nil
+		return sdk.TrimHorizon, nil
 	}
 	if at, err := time.Parse(time.RFC3339, s); err == nil {
-		return pipe.At(at), nil
+		return sdk.At(at), nil
 	}
 	if seconds, err := strconv.ParseFloat(s, 64); err == nil && seconds >= 0 && seconds < 1e11 {
-		return pipe.At(time.UnixMilli(int64(seconds * 1000))), nil
+		return sdk.At(time.UnixMilli(int64(seconds * 1000))), nil
 	}
-	return pipe.Position{}, usagef("--from %s: want trim-horizon, latest, or a time like 2026-01-31T12:00:00Z or 1769860800", s)
+	return sdk.Position{}, usagef("--from %s: want trim-horizon, latest, or a time like 2026-01-31T12:00:00Z or 1769860800", s)
 }

@@ -7,8 +7,8 @@ import (
 	"os/exec"
 	"time"
 
+	"shardstream/cmd/internal/work"
 	"shardstream/internal/text"
-	"shardstream/internal/work"
 )
 
 type workCmd struct {

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"shardstream/internal/codec"
 	"shardstream/internal/mtls"
+	"shardstream/internal/rpc"
 	"shardstream/internal/tcp"
 	"shardstream/stream"
 )
@@ -33,7 +33,7 @@ const (
 )
 
 func dialOptions(tls *mtls.Identity) []grpc.DialOption {
-	return codec.DialOptions(
+	return rpc.DialOptions(
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer adds TLS
 		grpc.WithContextDialer(tls.Dialer(tcp.Dial)),
 		grpc.WithNoProxy(),

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"time"
 
+	"shardstream/admin/support"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/internal/support"
 )
 
 // collectSupport returns one file of a support bundle. It is a POST, so that the audit log has it.

@@ -4,9 +4,9 @@ import (
 	"net/netip"
 	"testing"
 
+	"shardstream/admin/support"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
-	"shardstream/internal/support"
 )
 
 func TestLogNeedsLoopbackWithoutAuthentication(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
+	"shardstream/admin/support"
 	"shardstream/gateway/audit"
 	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/credentials"
@@ -21,7 +22,6 @@ import (
 	"shardstream/gateway/mirror"
 	"shardstream/gateway/quota"
 	"shardstream/gateway/transport"
-	"shardstream/internal/support"
 	"shardstream/internal/tracing"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

@@ -8,7 +8,7 @@ import (
 	"shardstream/gateway/kms"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
-	"shardstream/internal/codec"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -141,7 +141,7 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 	if failure := readFault(c, t); failure != nil {
 		return run, 0, failure
 	}
-	var loan codec.Loan // holds the batches until the answer is written
+	var loan rpc.Loan // holds the batches until the answer is written
 	defer loan.Return()
 	response := &pb.ReadResponse{}
 	held, about := 0, t.Subject()

@@ -10,7 +10,7 @@ import (
 
 	"shardstream/gateway/channels/delivery"
 	"shardstream/gateway/operation"
-	"shardstream/internal/codec"
+	"shardstream/internal/rpc"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -93,7 +93,7 @@ func backlogOf(sh *pb.Shard, p *pb.ShardProgress, nowMs int64) (backlog, bool) {
 // the record is gone (D1).
 func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[delivery.Record, error] {
 	return func(yield func(delivery.Record, error) bool) {
-		var loan codec.Loan
+		var loan rpc.Loan
 		defer loan.Return()
 		for next := r.Start; next < r.End; {
 			p, err := a.readPatiently(ctx, r, next, &loan)
@@ -121,7 +121,7 @@ type page struct {
 	end     uint64
 }
 
-func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from uint64, loan *codec.Loan) (page, error) {
+func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (page, error) {
 	for began := time.Now(); ctx.Err() == nil; _ = wait.For(ctx, readPause) {
 		p, err := a.read(ctx, r, from, loan)
 		// Only the metadata decides that a shard has expired (I17), so a leader's NotFound means that it lags.
@@ -132,7 +132,7 @@ func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from ui
 	return page{}, context.Cause(ctx)
 }
 
-func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loan *codec.Loan) (page, error) {
+func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (page, error) {
 	const op = "gateway.rounds"
 	m := a.Metadata.Load()
 	v := m.ByID[a.stream.Id]

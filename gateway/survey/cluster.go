@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	pb "shardstream/proto/shardstream/v1"
 )
 

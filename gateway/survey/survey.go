@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/internal/memo"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"shardstream/admin/health"
+	"shardstream/admin/health/healthtest"
 	"shardstream/admin/lag"
-	"shardstream/internal/health"
-	"shardstream/internal/health/healthtest"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

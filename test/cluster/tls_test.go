@@ -18,7 +18,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/test/history"

@@ -37,7 +37,7 @@ var defects = []struct {
 		{"gateway/channels/objects/bucket.go", "\t\treturn errTaken\n\t} else if", "\t\treturn upload.Commit(true)\n\t} else if"},
 	}}, 24, `has lost it`},
 	{mutants.Mutant{Name: "recover-forgets-the-restore", Rule: "`cluster recover` counts the records that a restore has promised", Edits: []mutants.Edit{
-		{"internal/health/recovery.go", "return r.GetStart(), restored &&", "return 0 * r.GetStart(), restored &&"},
+		{"admin/health/recovery.go", "return r.GetStart(), restored &&", "return 0 * r.GetStart(), restored &&"},
 	}}, 13, `announced`},
 	{mutants.Mutant{Name: "backup-needs-lost-chunks", Rule: "a backup does not need the archive for records that its location has", Edits: []mutants.Edit{
 		{"broker/backup/history.go", "\t\t\tcase errors.Is(err, ErrGone), errors.Is(err, ErrUnreadable):", "\t\t\tcase errors.Is(err, ErrGone):"},

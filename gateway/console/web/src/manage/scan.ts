@@ -13,7 +13,7 @@ export const holdMs = 5 * 60_000;
 /** The scan stops using a receipt handle this long before its hold ends. */
 const marginMs = 30_000;
 const maxBatch = 10;
-/** As in internal/queue, this is below the limit of records in flight, at which a queue would seem empty. */
+/** As in cmd/internal/sdk, this is below the limit of records in flight, at which a queue would seem empty. */
 const maxScan = 100_000;
 
 interface Results {

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/internal/queue"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/wait"
 )
 
@@ -34,15 +34,15 @@ var ErrCannotRun = errors.New("can't run the command")
 
 // Queue is the part of queue.Queue that a Worker uses.
 type Queue interface {
-	Receive(ctx context.Context, limit int, wait, visibility time.Duration) ([]queue.Record, error)
-	Hide(context.Context, queue.Record, time.Duration) error
-	Acknowledge(context.Context, queue.Record) error
+	Receive(ctx context.Context, limit int, wait, visibility time.Duration) ([]sdk.QueueRecord, error)
+	Hide(context.Context, sdk.QueueRecord, time.Duration) error
+	Acknowledge(context.Context, sdk.QueueRecord) error
 }
 
 // Worker handles the records of a queue. Run may be called once.
 type Worker struct {
 	Queue       Queue
-	Handle      func(context.Context, queue.Record) error // must return soon after its context ends
+	Handle      func(context.Context, sdk.QueueRecord) error // must return soon after its context ends
 	Concurrency int
 	Visibility  time.Duration
 	RetryAfter  time.Duration // from a failure to the record's next delivery
@@ -129,14 +129,14 @@ func (w *Worker) nextPause() time.Duration {
 }
 
 // receive waits for records. It returns none if the worker stops.
-func (w *Worker) receive(ctx context.Context) []queue.Record {
-	poll := queue.MaxWait
+func (w *Worker) receive(ctx context.Context) []sdk.QueueRecord {
+	poll := sdk.MaxWait
 	if w.UntilEmpty {
 		poll = time.Second
 	}
 	for ctx.Err() == nil {
 		running, slow := w.state()
-		limit := min(w.Concurrency-running, queue.MaxBatch)
+		limit := min(w.Concurrency-running, sdk.MaxQueueBatch)
 		if slow {
 			limit = 1
 		}
@@ -155,7 +155,7 @@ func (w *Worker) receive(ctx context.Context) []queue.Record {
 
 // own handles one delivery, and reports whether the queue accepted its acknowledgement. The end of
 // ctx does not interrupt the command.
-func (w *Worker) own(ctx context.Context, r queue.Record) bool {
+func (w *Worker) own(ctx context.Context, r sdk.QueueRecord) bool {
 	err := w.hold(context.WithoutCancel(ctx), r)
 	switch {
 	case err == nil:
@@ -167,7 +167,7 @@ func (w *Worker) own(ctx context.Context, r queue.Record) bool {
 		w.fail(err)
 		_ = w.hide(ctx, r, 0) // otherwise the visibility timeout ends by itself
 		return false
-	case !errors.Is(err, queue.ErrLost):
+	case !errors.Is(err, sdk.ErrLost):
 		_ = w.hide(ctx, r, w.RetryAfter) // as above
 	}
 	w.logf("record %s, delivery %d: %v", *r.RecordId, *r.ReceiveCount, err)
@@ -176,7 +176,7 @@ func (w *Worker) own(ctx context.Context, r queue.Record) bool {
 
 // hold runs the command and keeps the record hidden meanwhile. If the queue is unreachable, the
 // command continues, because a late acknowledgement can still count.
-func (w *Worker) hold(ctx context.Context, r queue.Record) error {
+func (w *Worker) hold(ctx context.Context, r sdk.QueueRecord) error {
 	ctx, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
 	if w.Timeout > 0 {
@@ -198,7 +198,7 @@ func (w *Worker) hold(ctx context.Context, r queue.Record) error {
 		}
 		next = w.Visibility / 3
 		switch err := w.hide(ctx, r, w.Visibility); {
-		case errors.Is(err, queue.ErrLost):
+		case errors.Is(err, sdk.ErrLost):
 			interrupt(err)
 			return <-result
 		case err != nil:
@@ -214,28 +214,28 @@ func (w *Worker) callContext(ctx context.Context) (context.Context, func()) {
 	return context.WithTimeout(context.WithoutCancel(ctx), max(w.Visibility/3, 5*time.Second))
 }
 
-func (w *Worker) hide(ctx context.Context, r queue.Record, d time.Duration) error {
+func (w *Worker) hide(ctx context.Context, r sdk.QueueRecord, d time.Duration) error {
 	ctx, cancel := w.callContext(ctx)
 	defer cancel()
 	return w.Queue.Hide(ctx, r, d)
 }
 
 // acknowledge retries until the queue answers. After ctx has ended, stopPatience limits the retries.
-func (w *Worker) acknowledge(ctx context.Context, r queue.Record) error {
+func (w *Worker) acknowledge(ctx context.Context, r sdk.QueueRecord) error {
 	for began := time.Now(); ; time.Sleep(retryCall) {
 		call, cancel := w.callContext(ctx)
 		err := w.Queue.Acknowledge(call, r)
 		cancel()
-		if err == nil || errors.Is(err, queue.ErrLost) || ctx.Err() != nil && time.Since(began) > stopPatience {
+		if err == nil || errors.Is(err, sdk.ErrLost) || ctx.Err() != nil && time.Since(began) > stopPatience {
 			return err
 		}
-		if w.callFailed("acknowledge", err); queue.Permanent(err) {
+		if w.callFailed("acknowledge", err); sdk.IsPermanent(err) {
 			return err
 		}
 	}
 }
 
-func (w *Worker) finish(r queue.Record, acknowledged bool) {
+func (w *Worker) finish(r sdk.QueueRecord, acknowledged bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.running--
@@ -258,7 +258,7 @@ func (w *Worker) finish(r queue.Record, acknowledged bool) {
 
 // callFailed stops the worker if err is permanent. Otherwise it prints a warning now and then.
 func (w *Worker) callFailed(action string, err error) {
-	if queue.Permanent(err) {
+	if sdk.IsPermanent(err) {
 		w.fail(fmt.Errorf("can't %s: %w", action, err))
 		return
 	}

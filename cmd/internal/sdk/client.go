@@ -1,7 +1,7 @@
-// Package pipe copies lines into a Kinesis stream, and records out of a stream. It uses the
-// AWS SDK, so it works with any endpoint. Records with the same partition key keep their order.
-// The clients of queues and channels make their calls through this package too.
-package pipe
+// Package sdk is the command line's client of the Kinesis API: it puts and tails records, and works with
+// queues and channels. It uses the AWS SDK, so it works with any Kinesis endpoint. Records with
+// the same partition key keep their order, and every error is one line.
+package sdk
 
 import (
 	"context"

@@ -12,8 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/internal/pipe"
-	"shardstream/internal/queue"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/wait"
 )
 
@@ -28,7 +27,7 @@ type fakeQueue struct {
 	deliveries, mostHeld int
 }
 
-func (q *fakeQueue) Receive(ctx context.Context, limit int, _, visibility time.Duration) (records []queue.Record, err error) {
+func (q *fakeQueue) Receive(ctx context.Context, limit int, _, visibility time.Duration) (records []sdk.QueueRecord, err error) {
 	if err := q.fault("receive"); err != nil {
 		return nil, err
 	}
@@ -37,7 +36,7 @@ func (q *fakeQueue) Receive(ctx context.Context, limit int, _, visibility time.D
 		if len(records) < limit && !until.After(time.Now()) {
 			q.until[i], q.held[byte(i)] = time.Now().Add(visibility), true
 			q.counts[i]++
-			records = append(records, queue.Record{Data: []byte{byte(i)}, RecordId: new(fmt.Sprint(i)), ReceiveCount: new(q.counts[i])})
+			records = append(records, sdk.QueueRecord{Data: []byte{byte(i)}, RecordId: new(fmt.Sprint(i)), ReceiveCount: new(q.counts[i])})
 		}
 	}
 	q.deliveries, q.mostHeld = q.deliveries+len(records), max(q.mostHeld, len(q.held))
@@ -48,7 +47,7 @@ func (q *fakeQueue) Receive(ctx context.Context, limit int, _, visibility time.D
 	return records, err
 }
 
-func (q *fakeQueue) set(ctx context.Context, call string, r queue.Record, d time.Duration) error {
+func (q *fakeQueue) set(ctx context.Context, call string, r sdk.QueueRecord, d time.Duration) error {
 	if err := errors.Join(ctx.Err(), q.fault(call)); err != nil {
 		return err
 	}
@@ -61,11 +60,11 @@ func (q *fakeQueue) set(ctx context.Context, call string, r queue.Record, d time
 	return nil
 }
 
-func (q *fakeQueue) Hide(ctx context.Context, r queue.Record, d time.Duration) error {
+func (q *fakeQueue) Hide(ctx context.Context, r sdk.QueueRecord, d time.Duration) error {
 	return q.set(ctx, "hide", r, d)
 }
 
-func (q *fakeQueue) Acknowledge(ctx context.Context, r queue.Record) error {
+func (q *fakeQueue) Acknowledge(ctx context.Context, r sdk.QueueRecord) error {
 	return q.set(ctx, "acknowledge", r, 1000*time.Hour)
 }
 
@@ -75,7 +74,7 @@ const visibility = 30 * time.Second
 func TestWorker(t *testing.T) {
 	const s, m, h = time.Second, time.Minute, time.Hour
 	broken := errors.New("broken")
-	denied := &pipe.CallError{Code: "AccessDeniedException", Err: errors.New("denied")}
+	denied := &sdk.CallError{Code: "AccessDeniedException", Err: errors.New("denied")}
 	for _, c := range []struct {
 		name           string
 		records, slots int
@@ -92,7 +91,7 @@ func TestWorker(t *testing.T) {
 		{name: "command outlasts the visibility timeout and the stop", records: 2, slots: 3, takes: 2 * h, want: Counts{2, 0}},
 		{name: "stop leaves the backlog", records: 9, slots: 2, takes: 40 * m, want: Counts{4, 0}},
 		{name: "timeout", records: 1, slots: 1, takes: h, timeout: 40 * m, want: Counts{0, 2}},
-		{name: "lost record", records: 1, slots: 1, takes: 2 * h, failing: "hide", fault: queue.ErrLost, until: 15 * s, want: Counts{1, 1}},
+		{name: "lost record", records: 1, slots: 1, takes: 2 * h, failing: "hide", fault: sdk.ErrLost, until: 15 * s, want: Counts{1, 1}},
 		{name: "extension is retried in time", records: 1, slots: 2, takes: m, failing: "hide", fault: broken, until: 28 * s, want: Counts{1, 0}},
 		{name: "outage with running commands", records: 2, slots: 1, takes: m, failing: "hide acknowledge", fault: broken, until: 30 * m, want: Counts{2, 0}},
 		{name: "outage of receives", records: 9, slots: 2, takes: m, failing: "receive", fault: broken, until: 30 * m, want: Counts{9, 0}},
@@ -115,7 +114,7 @@ func TestWorker(t *testing.T) {
 					return nil
 				}}
 				w := Worker{Queue: q, Concurrency: c.slots, Visibility: visibility, RetryAfter: m, Timeout: c.timeout, MaxPause: m, Log: io.Discard}
-				w.Handle = func(ctx context.Context, r queue.Record) error {
+				w.Handle = func(ctx context.Context, r sdk.QueueRecord) error {
 					_ = wait.For(ctx, c.takes) // like a command that exits with status 0 on SIGTERM
 					if r.Data[0] < c.poison && r.Data[0]%2 == 1 && *r.ReceiveCount <= 20 {
 						return broken
@@ -145,7 +144,7 @@ func TestChildGetsAllData(t *testing.T) {
 	}
 	defer output.Close()
 	c := Command{Args: []string{"sh", "-c", "mkfifo go; exec 3<&0; (cat go; wc -c <&3) &"}, Stdout: stdout, Guard: io.Discard}
-	err = c.Handle(t.Context(), queue.Record{Data: make([]byte, 1_000_000), RecordId: new("id"), ReceiveCount: new(int32(1))})
+	err = c.Handle(t.Context(), sdk.QueueRecord{Data: make([]byte, 1_000_000), RecordId: new("id"), ReceiveCount: new(int32(1))})
 	err = errors.Join(err, stdout.Close(), os.WriteFile("go", nil, 0o600))
 	if got, _ := io.ReadAll(output); err != nil || string(got) != "1000000\n" {
 		t.Errorf("the child counted %q bytes, error %v", got, err)
@@ -156,7 +155,7 @@ func TestCommand(t *testing.T) {
 	var out strings.Builder
 	c := Command{Args: []string{"sh"}, Stdout: &out, Guard: io.Discard}
 	run := func(script string) error {
-		return c.Handle(t.Context(), queue.Record{Data: []byte(script), RecordId: new("id"), PartitionKey: new("a\x00b"), ReceiveCount: new(int32(2))})
+		return c.Handle(t.Context(), sdk.QueueRecord{Data: []byte(script), RecordId: new("id"), PartitionKey: new("a\x00b"), ReceiveCount: new(int32(2))})
 	}
 	if err := run("no-such-program"); !errors.Is(err, ErrCannotRun) {
 		t.Errorf("a missing program before the first success: %v", err)

@@ -1,6 +1,4 @@
-// Package queue is the command line's client for Kinesis queues. It uses only the AWS SDK, so it
-// works with any endpoint. Every call has a deadline, and every error is one line.
-package queue
+package sdk
 
 import (
 	"context"
@@ -10,14 +8,12 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
-
-	"shardstream/internal/pipe"
 )
 
 const notFound = "ResourceNotFoundException"
 
-// Permanent reports whether a call failed for a reason that a retry does not change.
-func Permanent(err error) bool { return pipe.Permanent(pipe.CallCode(err)) }
+// IsPermanent reports whether a call failed for a reason that a retry does not change.
+func IsPermanent(err error) bool { return Permanent(CallCode(err)) }
 
 // Queue is a queue with its last known description.
 type Queue struct {
@@ -25,11 +21,11 @@ type Queue struct {
 	client *kinesis.Client
 }
 
-// List returns all queues of the account in the client's region.
-func List(ctx context.Context, client *kinesis.Client) (all []types.QueueSummary, err error) {
+// ListQueues returns all queues of the account in the client's region.
+func ListQueues(ctx context.Context, client *kinesis.Client) (all []types.QueueSummary, err error) {
 	var in kinesis.ListQueuesInput
 	for {
-		out, err := pipe.Call(ctx, client.ListQueues, &in)
+		out, err := Call(ctx, client.ListQueues, &in)
 		if err != nil {
 			return nil, err
 		}
@@ -40,12 +36,12 @@ func List(ctx context.Context, client *kinesis.Client) (all []types.QueueSummary
 	}
 }
 
-// Find returns the queue with a name or an ARN. Only a name needs the right to list queues.
-func Find(ctx context.Context, client *kinesis.Client, name string) (*Queue, error) {
+// FindQueue returns the queue with a name or an ARN. Only a name needs the right to list queues.
+func FindQueue(ctx context.Context, client *kinesis.Client, name string) (*Queue, error) {
 	q := &Queue{types.QueueDescription{QueueARN: &name}, client}
 	if !arn.IsARN(name) {
-		all, err := List(ctx, client)
-		if pipe.CallCode(err) == "AccessDeniedException" {
+		all, err := ListQueues(ctx, client)
+		if CallCode(err) == "AccessDeniedException" {
 			return nil, fmt.Errorf("%w (give the queue's ARN instead of its name)", err)
 		} else if err != nil {
 			return nil, err
@@ -60,7 +56,7 @@ func Find(ctx context.Context, client *kinesis.Client, name string) (*Queue, err
 }
 
 func (q *Queue) describe(ctx context.Context) error {
-	out, err := pipe.Call(ctx, q.client.DescribeQueue, &kinesis.DescribeQueueInput{QueueARN: q.QueueARN})
+	out, err := Call(ctx, q.client.DescribeQueue, &kinesis.DescribeQueueInput{QueueARN: q.QueueARN})
 	if err == nil {
 		q.QueueDescription = *out.QueueDescription
 	}
@@ -71,30 +67,30 @@ func (q *Queue) describe(ctx context.Context) error {
 // the stream does not exist, AwaitStream creates an on-demand stream.
 func AwaitStream(ctx context.Context, client *kinesis.Client, name string, create bool) (streamARN *string, err error) {
 	if create {
-		_, err := pipe.Call(ctx, client.CreateStream, &kinesis.CreateStreamInput{
+		_, err := Call(ctx, client.CreateStream, &kinesis.CreateStreamInput{
 			StreamName: &name, StreamModeDetails: &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand},
 		})
-		if err != nil && pipe.CallCode(err) != "ResourceInUseException" {
+		if err != nil && CallCode(err) != "ResourceInUseException" {
 			return nil, err
 		}
 	}
-	err = pipe.Await(ctx, "the stream is still CREATING", func() (bool, error) {
-		out, err := pipe.Call(ctx, client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: &name})
+	err = Await(ctx, "the stream is still CREATING", func() (bool, error) {
+		out, err := Call(ctx, client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: &name})
 		if err != nil {
 			return false, err
 		}
 		streamARN = out.StreamDescriptionSummary.StreamARN
 		return out.StreamDescriptionSummary.StreamStatus != types.StreamStatusCreating, nil
 	})
-	if pipe.CallCode(err) == notFound && !create {
+	if CallCode(err) == notFound && !create {
 		err = fmt.Errorf("there is no stream %s (--create-stream creates it)", name)
 	}
 	return streamARN, err
 }
 
-// Create creates a queue and waits until it is no longer CREATING.
-func Create(ctx context.Context, client *kinesis.Client, in *kinesis.CreateQueueInput) (*Queue, error) {
-	out, err := pipe.Call(ctx, client.CreateQueue, in)
+// CreateQueue creates a queue and waits until it is no longer CREATING.
+func CreateQueue(ctx context.Context, client *kinesis.Client, in *kinesis.CreateQueueInput) (*Queue, error) {
+	out, err := Call(ctx, client.CreateQueue, in)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +100,7 @@ func Create(ctx context.Context, client *kinesis.Client, in *kinesis.CreateQueue
 
 // AwaitCreated waits until the queue is no longer CREATING. Before that, receives do not find it.
 func (q *Queue) AwaitCreated(ctx context.Context) error {
-	return pipe.Await(ctx, "the queue is still CREATING", func() (_ bool, err error) {
+	return Await(ctx, "the queue is still CREATING", func() (_ bool, err error) {
 		if q.QueueStatus == types.QueueStatusCreating {
 			err = q.describe(ctx)
 		}
@@ -114,11 +110,11 @@ func (q *Queue) AwaitCreated(ctx context.Context) error {
 
 // Delete deletes the queue and waits until it is gone.
 func (q *Queue) Delete(ctx context.Context) error {
-	if _, err := pipe.Call(ctx, q.client.DeleteQueue, &kinesis.DeleteQueueInput{QueueARN: q.QueueARN}); err != nil {
+	if _, err := Call(ctx, q.client.DeleteQueue, &kinesis.DeleteQueueInput{QueueARN: q.QueueARN}); err != nil {
 		return err
 	}
-	err := pipe.Await(ctx, "the queue is still DELETING", func() (bool, error) { return false, q.describe(ctx) })
-	if pipe.CallCode(err) == notFound {
+	err := Await(ctx, "the queue is still DELETING", func() (bool, error) { return false, q.describe(ctx) })
+	if CallCode(err) == notFound {
 		return nil
 	}
 	return err

@@ -1,9 +1,9 @@
-// Package codec moves large messages through gRPC with few copies. The bytes on the wire are ordinary
+// Package rpc moves large messages through gRPC with few copies. The bytes on the wire are ordinary
 // protobuf, so a peer needs no support for this package.
 //
 // gRPC's own codec copies a received batch twice and a sent batch once. Its pool also clears a buffer
 // of 1 MiB for every message between 32 KiB and 1 MiB.
-package codec
+package rpc
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package queue
+package sdk
 
 import (
 	"cmp"
@@ -13,19 +13,18 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/internal/pipe"
 	"shardstream/internal/text"
 )
 
 // Limits of the API.
 const (
-	MaxBatch      = 10
+	MaxQueueBatch = 10
 	MaxWait       = 20 * time.Second
 	MaxVisibility = 12 * time.Hour
 )
 
-// Record is one delivery of a record.
-type Record = types.QueueRecord
+// QueueRecord is one delivery of a record.
+type QueueRecord = types.QueueRecord
 
 // ErrLost means that the queue refuses a receipt handle. Another worker may hold the record.
 var ErrLost = errors.New("the record is no longer held")
@@ -35,7 +34,7 @@ func Seconds(d time.Duration) *int32 { return new(int32(d / time.Second)) }
 
 func entryError(code, message *string) error {
 	err := fmt.Errorf("%s: %s", *code, aws.ToString(message))
-	if pipe.Permanent(*code) {
+	if Permanent(*code) {
 		return fmt.Errorf("%w (%w)", ErrLost, err)
 	}
 	return err
@@ -43,12 +42,12 @@ func entryError(code, message *string) error {
 
 // Receive waits for up to limit records. It hides them for visibility, or for the queue's timeout if
 // visibility is 0.
-func (q *Queue) Receive(ctx context.Context, limit int, wait, visibility time.Duration) ([]Record, error) {
+func (q *Queue) Receive(ctx context.Context, limit int, wait, visibility time.Duration) ([]QueueRecord, error) {
 	in := &kinesis.ReceiveQueueRecordsInput{QueueARN: q.QueueARN, Limit: new(int32(limit)), WaitTimeSeconds: Seconds(wait)}
 	if visibility > 0 {
 		in.VisibilityTimeoutSeconds = Seconds(visibility)
 	}
-	out, err := pipe.Call(ctx, q.client.ReceiveQueueRecords, in)
+	out, err := Call(ctx, q.client.ReceiveQueueRecords, in)
 	if err != nil {
 		return nil, err
 	}
@@ -56,8 +55,8 @@ func (q *Queue) Receive(ctx context.Context, limit int, wait, visibility time.Du
 }
 
 // Acknowledge removes a record from the queue.
-func (q *Queue) Acknowledge(ctx context.Context, r Record) error {
-	out, err := pipe.Call(ctx, q.client.AcknowledgeQueueRecords, &kinesis.AcknowledgeQueueRecordsInput{
+func (q *Queue) Acknowledge(ctx context.Context, r QueueRecord) error {
+	out, err := Call(ctx, q.client.AcknowledgeQueueRecords, &kinesis.AcknowledgeQueueRecordsInput{
 		QueueARN: q.QueueARN, Entries: []types.AcknowledgeQueueRecordsRequestEntry{{ReceiptHandle: r.ReceiptHandle}},
 	})
 	if err == nil && len(out.Failed) > 0 {
@@ -67,8 +66,8 @@ func (q *Queue) Acknowledge(ctx context.Context, r Record) error {
 }
 
 // Hide makes a record's visibility timeout end d from now.
-func (q *Queue) Hide(ctx context.Context, r Record, d time.Duration) error {
-	out, err := pipe.Call(ctx, q.client.UpdateQueueRecordsVisibility, &kinesis.UpdateQueueRecordsVisibilityInput{
+func (q *Queue) Hide(ctx context.Context, r QueueRecord, d time.Duration) error {
+	out, err := Call(ctx, q.client.UpdateQueueRecordsVisibility, &kinesis.UpdateQueueRecordsVisibilityInput{
 		QueueARN: q.QueueARN,
 		Entries:  []types.UpdateQueueRecordsVisibilityRequestEntry{{ReceiptHandle: r.ReceiptHandle, VisibilityTimeoutSeconds: Seconds(d)}},
 	})
@@ -91,7 +90,7 @@ const (
 //
 // The API can't list dead letters. The scan receives them, which hides them, and makes them visible
 // again when it ends.
-func (q *Queue) ScanDeadLetters(ctx context.Context, visit func(Record) (restore, stop bool)) (restored int, err error) {
+func (q *Queue) ScanDeadLetters(ctx context.Context, visit func(QueueRecord) (restore, stop bool)) (restored int, err error) {
 	seen := map[string]bool{}    // a restored record can become a dead letter again during the scan
 	held := map[string]*string{} // receipt handles by record id
 	defer func() { err = cmp.Or(err, q.show(context.WithoutCancel(ctx), slices.Collect(maps.Values(held)))) }()
@@ -99,13 +98,13 @@ func (q *Queue) ScanDeadLetters(ctx context.Context, visit func(Record) (restore
 		if expired || len(seen) >= MaxScan {
 			return restored, fmt.Errorf("stopped after %s, and there may be more", text.Plural(len(seen), "dead letter"))
 		}
-		got, err := pipe.Call(ctx, q.client.ReceiveDeadLetterQueueRecords, &kinesis.ReceiveDeadLetterQueueRecordsInput{
+		got, err := Call(ctx, q.client.ReceiveDeadLetterQueueRecords, &kinesis.ReceiveDeadLetterQueueRecordsInput{
 			QueueARN: q.QueueARN, WaitTimeSeconds: Seconds(time.Second), VisibilityTimeoutSeconds: Seconds(scanHold),
 		})
 		if err != nil || len(got.QueueRecords) == 0 {
 			return restored, err
 		}
-		var selected []Record
+		var selected []QueueRecord
 		for _, r := range got.QueueRecords {
 			id, restore := *r.RecordId, false
 			if !stop && !seen[id] {
@@ -128,7 +127,7 @@ func (q *Queue) ScanDeadLetters(ctx context.Context, visit func(Record) (restore
 	return restored, nil
 }
 
-func (q *Queue) restore(ctx context.Context, records []Record) (restored int, err error) {
+func (q *Queue) restore(ctx context.Context, records []QueueRecord) (restored int, err error) {
 	if len(records) == 0 {
 		return 0, nil
 	}
@@ -136,7 +135,7 @@ func (q *Queue) restore(ctx context.Context, records []Record) (restored int, er
 	for _, r := range records {
 		in.Entries = append(in.Entries, types.RestoreDeadLetterQueueRecordsRequestEntry{ReceiptHandle: r.ReceiptHandle})
 	}
-	out, err := pipe.Call(ctx, q.client.RestoreDeadLetterQueueRecords, in)
+	out, err := Call(ctx, q.client.RestoreDeadLetterQueueRecords, in)
 	if err != nil {
 		return 0, err
 	}
@@ -148,12 +147,12 @@ func (q *Queue) restore(ctx context.Context, records []Record) (restored int, er
 
 // show makes dead letters visible.
 func (q *Queue) show(ctx context.Context, handles []*string) error {
-	for batch := range slices.Chunk(handles, MaxBatch) {
+	for batch := range slices.Chunk(handles, MaxQueueBatch) {
 		in := &kinesis.UpdateDeadLetterQueueRecordsVisibilityInput{QueueARN: q.QueueARN}
 		for _, h := range batch {
 			in.Entries = append(in.Entries, types.UpdateDeadLetterQueueRecordsVisibilityRequestEntry{ReceiptHandle: h, VisibilityTimeoutSeconds: Seconds(0)})
 		}
-		out, err := pipe.Call(ctx, q.client.UpdateDeadLetterQueueRecordsVisibility, in)
+		out, err := Call(ctx, q.client.UpdateDeadLetterQueueRecordsVisibility, in)
 		if err == nil && len(out.Failed) > 0 {
 			err = entryError(out.Failed[0].ErrorCode, out.Failed[0].ErrorMessage)
 		}

@@ -4,7 +4,7 @@ package healthtest
 import (
 	"fmt"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -1,4 +1,4 @@
-package channels
+package sdk
 
 import (
 	"testing"

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"shardstream/internal/health"
+	"shardstream/admin/health"
 )
 
 func TestLookAdvisesOnBrokersThatNeverStart(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/internal/health"
-	"shardstream/internal/health/healthtest"
+	"shardstream/admin/health"
+	"shardstream/admin/health/healthtest"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -1,6 +1,4 @@
-// Package channels is the command line's client for Kinesis channels. It uses only the AWS SDK, so it
-// works with any endpoint. Every call has a deadline, and every error is one line.
-package channels
+package sdk
 
 import (
 	"context"
@@ -16,7 +14,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/admin/lag"
-	"shardstream/internal/pipe"
 	"shardstream/internal/wait"
 )
 
@@ -30,11 +27,11 @@ type Channel struct {
 	client   *kinesis.Client
 }
 
-// List returns all channels of the account in the client's region.
-func List(ctx context.Context, client *kinesis.Client) (all []types.ChannelSummary, err error) {
+// ListChannels returns all channels of the account in the client's region.
+func ListChannels(ctx context.Context, client *kinesis.Client) (all []types.ChannelSummary, err error) {
 	var in kinesis.ListChannelsInput
 	for {
-		out, err := pipe.Call(ctx, client.ListChannels, &in)
+		out, err := Call(ctx, client.ListChannels, &in)
 		if err != nil {
 			return nil, err
 		}
@@ -45,12 +42,12 @@ func List(ctx context.Context, client *kinesis.Client) (all []types.ChannelSumma
 	}
 }
 
-// Find returns the channel with a name or an ARN. Only a name needs the right to list channels.
-func Find(ctx context.Context, client *kinesis.Client, name string) (*Channel, error) {
+// FindChannel returns the channel with a name or an ARN. Only a name needs the right to list channels.
+func FindChannel(ctx context.Context, client *kinesis.Client, name string) (*Channel, error) {
 	c := &Channel{ChannelDescription: types.ChannelDescription{ChannelARN: &name}, client: client}
 	if !arn.IsARN(name) {
-		all, err := List(ctx, client)
-		if pipe.CallCode(err) == "AccessDeniedException" {
+		all, err := ListChannels(ctx, client)
+		if CallCode(err) == "AccessDeniedException" {
 			return nil, fmt.Errorf("%w (give the channel's ARN instead of its name)", err)
 		} else if err != nil {
 			return nil, err
@@ -65,7 +62,7 @@ func Find(ctx context.Context, client *kinesis.Client, name string) (*Channel, e
 }
 
 func (c *Channel) describe(ctx context.Context) error {
-	out, body, err := pipe.CallExtended(ctx, c.client.DescribeChannel, &kinesis.DescribeChannelInput{ChannelARN: c.ChannelARN}, "Shardstream-Progress")
+	out, body, err := CallExtended(ctx, c.client.DescribeChannel, &kinesis.DescribeChannelInput{ChannelARN: c.ChannelARN}, "Shardstream-Progress")
 	if err != nil {
 		return err
 	}
@@ -75,10 +72,10 @@ func (c *Channel) describe(ctx context.Context) error {
 	return err
 }
 
-// Create creates a channel, and waits until it is no longer CREATING. It calls waiting after each look
+// CreateChannel creates a channel, and waits until it is no longer CREATING. It calls waiting after each look
 // at a channel that is still CREATING.
-func Create(ctx context.Context, client *kinesis.Client, in *kinesis.CreateChannelInput, waiting func(*Channel)) (*Channel, error) {
-	out, err := pipe.Call(ctx, client.CreateChannel, in)
+func CreateChannel(ctx context.Context, client *kinesis.Client, in *kinesis.CreateChannelInput, waiting func(*Channel)) (*Channel, error) {
+	out, err := Call(ctx, client.CreateChannel, in)
 	if err != nil {
 		return nil, err
 	}
@@ -89,14 +86,14 @@ func Create(ctx context.Context, client *kinesis.Client, in *kinesis.CreateChann
 // Update changes the channel, and waits until it is no longer UPDATING.
 func (c *Channel) Update(ctx context.Context, in *kinesis.UpdateChannelInput) error {
 	in.ChannelARN = c.ChannelARN
-	if _, err := pipe.Call(ctx, c.client.UpdateChannel, in); err != nil {
+	if _, err := Call(ctx, c.client.UpdateChannel, in); err != nil {
 		return err
 	}
 	return c.awaitEnd(ctx, types.ChannelStatusUpdating, func(*Channel) {})
 }
 
 func (c *Channel) awaitEnd(ctx context.Context, status types.ChannelStatus, waiting func(*Channel)) error {
-	return pipe.Await(ctx, "the channel is still "+string(status), func() (bool, error) {
+	return Await(ctx, "the channel is still "+string(status), func() (bool, error) {
 		if err := c.describe(ctx); err != nil || c.ChannelStatus != status {
 			return true, err
 		}
@@ -107,11 +104,11 @@ func (c *Channel) awaitEnd(ctx context.Context, status types.ChannelStatus, wait
 
 // Delete deletes the channel and waits until it is gone.
 func (c *Channel) Delete(ctx context.Context) error {
-	if _, err := pipe.Call(ctx, c.client.DeleteChannel, &kinesis.DeleteChannelInput{ChannelARN: c.ChannelARN}); err != nil {
+	if _, err := Call(ctx, c.client.DeleteChannel, &kinesis.DeleteChannelInput{ChannelARN: c.ChannelARN}); err != nil {
 		return err
 	}
-	err := pipe.Await(ctx, "the channel is still DELETING", func() (bool, error) { return false, c.describe(ctx) })
-	if pipe.CallCode(err) == "ResourceNotFoundException" {
+	err := Await(ctx, "the channel is still DELETING", func() (bool, error) { return false, c.describe(ctx) })
+	if CallCode(err) == "ResourceNotFoundException" {
 		return nil
 	}
 	return err
@@ -134,7 +131,7 @@ func (c *Channel) AwaitDelivered(ctx context.Context) error {
 		if err := wait.For(ctx, deliveredPoll); err != nil {
 			return err
 		}
-		if err := c.describe(ctx); pipe.Permanent(pipe.CallCode(err)) {
+		if err := c.describe(ctx); Permanent(CallCode(err)) {
 			return err
 		}
 	}

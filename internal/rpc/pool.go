@@ -1,4 +1,4 @@
-package codec
+package rpc
 
 import (
 	"math/bits"

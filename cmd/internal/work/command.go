@@ -15,7 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"golang.org/x/sys/unix"
 
-	"shardstream/internal/queue"
+	"shardstream/cmd/internal/sdk"
 )
 
 // killAfter is the time from SIGTERM to SIGKILL.
@@ -32,7 +32,7 @@ type Command struct {
 }
 
 // Handle runs the program for a record, and returns nil if its exit status is 0.
-func (c *Command) Handle(ctx context.Context, r queue.Record) error {
+func (c *Command) Handle(ctx context.Context, r sdk.QueueRecord) error {
 	stdin, err := memoryFile(r.Data)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrCannotRun, err)

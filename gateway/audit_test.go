@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/gateway/audit"
+	"shardstream/gateway/access/audit"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/gateway/audit"
-	"shardstream/gateway/credentials"
+	"shardstream/gateway/access/audit"
+	"shardstream/gateway/access/credentials"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"shardstream/gateway/audit"
-	"shardstream/gateway/credentials"
+	"shardstream/gateway/access/audit"
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/operation"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/gateway/credentials"
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
 	"shardstream/metadata"

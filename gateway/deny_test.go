@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"shardstream/gateway/credentials"
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/kinesis"
 	pb "shardstream/proto/shardstream/v1"
 )

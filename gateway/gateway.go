@@ -14,17 +14,16 @@ import (
 	"sync/atomic"
 
 	"shardstream/gateway/channels"
+	"shardstream/gateway/channels/rounds"
 	"shardstream/gateway/cloudwatch"
 	"shardstream/gateway/console"
 	"shardstream/gateway/consumers"
-	"shardstream/gateway/deliveries"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/queues"
 	"shardstream/gateway/records"
 	"shardstream/gateway/resources"
-	"shardstream/gateway/rounds"
 	"shardstream/gateway/streams"
 	"shardstream/gateway/sts"
 	"shardstream/gateway/transport"
@@ -37,7 +36,7 @@ type Config = operation.Config
 // families returns the operations that a gateway serves. To add a family of
 // operations, create a package and list it here.
 func families() []operation.Table {
-	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), channels.Operations(), records.Operations(), consumers.Operations(), deliveries.Operations()}
+	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), channels.Operations(), records.Operations(), consumers.Operations()}
 }
 
 // Gateway serves the Kinesis API.

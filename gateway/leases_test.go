@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/gateway/audit"
+	"shardstream/gateway/access/audit"
 	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

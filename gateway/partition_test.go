@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/channels/destination"
-	"shardstream/gateway/credentials"
 	pb "shardstream/proto/shardstream/v1"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/gateway/audit"
+	"shardstream/gateway/access/audit"
 	"shardstream/gateway/kinesis"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

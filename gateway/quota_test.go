@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/gateway/credentials"
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/kinesis"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -24,7 +24,7 @@ import (
 
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
-	"shardstream/gateway/credentials"
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
 	"shardstream/gateway/transport"

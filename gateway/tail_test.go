@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/gateway/tail"
+	"shardstream/gateway/console/tail"
 	"shardstream/stream"
 )
 

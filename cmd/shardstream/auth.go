@@ -9,7 +9,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"shardstream/gateway/credentials"
+	"shardstream/gateway/access/credentials"
 	"shardstream/internal/reload"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	"shardstream/broker"
 	"shardstream/gateway"
-	"shardstream/gateway/audit"
+	"shardstream/gateway/access/audit"
 	"shardstream/gateway/brokers"
 	"shardstream/gateway/console"
 	"shardstream/gateway/faults"

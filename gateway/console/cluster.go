@@ -4,9 +4,9 @@ import (
 	"strconv"
 	"time"
 
+	"shardstream/gateway/console/overview"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/gateway/survey"
 )
 
 func (s *Console) getCluster(c *operation.Call, _ Request) (any, *kinesis.Error) {
@@ -15,7 +15,7 @@ func (s *Console) getCluster(c *operation.Call, _ Request) (any, *kinesis.Error)
 		return nil, c.Fail(err, operation.Subject{})
 	}
 	return struct {
-		*survey.Cluster
+		*overview.Cluster
 		AgeMs int64 `json:"ageMs"`
 	}{cluster, time.Since(cluster.At).Milliseconds()}, nil
 }

@@ -11,11 +11,11 @@ import (
 	"net/url"
 	"strings"
 
+	"shardstream/gateway/console/overview"
+	"shardstream/gateway/console/tail"
+	"shardstream/gateway/console/traffic"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/gateway/survey"
-	"shardstream/gateway/tail"
-	"shardstream/gateway/traffic"
 	"shardstream/gateway/transport"
 )
 
@@ -28,7 +28,7 @@ const (
 // Console implements transport.Site.
 type Console struct {
 	service *operation.Service
-	survey  *survey.Survey
+	survey  *overview.Survey
 	traffic *traffic.Sampler
 	table   []route
 
@@ -38,7 +38,7 @@ type Console struct {
 // New returns the console of a gateway.
 func New(service *operation.Service) *Console {
 	s := &Console{service: service}
-	s.survey = survey.New(survey.Config{Meta: service.Mirror.Load, Node: service.Config.Node, Data: service.Broker})
+	s.survey = overview.New(overview.Config{Meta: service.Mirror.Load, Node: service.Config.Node, Data: service.Broker})
 	s.traffic = traffic.New(traffic.Config{View: service.Mirror.Load, Broker: service.Broker, Metrics: service.Metrics})
 	s.table = s.routes()
 	return s

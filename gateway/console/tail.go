@@ -3,9 +3,9 @@ package console
 import (
 	"strconv"
 
+	"shardstream/gateway/console/tail"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/gateway/tail"
 )
 
 func (s *Console) pollTail(c *operation.Call, r Request) (any, *kinesis.Error) {

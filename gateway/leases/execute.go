@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"slices"
 
-	"shardstream/gateway/dynamodb"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leases/dynamodb"
 	"shardstream/gateway/operation"
 	"shardstream/internal/leasestore"
 	"shardstream/metadata"

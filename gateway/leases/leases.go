@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/gateway/dynamodb"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leases/dynamodb"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
 	pb "shardstream/proto/shardstream/v1"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/gateway/quota"
+	"shardstream/gateway/access/quota"
 )
 
 func quotaDesc(name, help string) *prometheus.Desc {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/gateway/audit"
+	"shardstream/gateway/access/audit"
+	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/sigv4"
 )
 
 // auditCall notes the use of the call's access key, and adds a line to the audit log unless the

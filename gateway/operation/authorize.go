@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/gateway/credentials"
+	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/policy"
+	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/policy"
-	"shardstream/gateway/sigv4"
 	"shardstream/gateway/transport"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/gateway/credentials"
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"
 	"shardstream/internal/tracing"

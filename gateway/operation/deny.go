@@ -3,8 +3,8 @@ package operation
 import (
 	"slices"
 
+	"shardstream/gateway/access/policy"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/policy"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -8,9 +8,9 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/metrics"
-	"shardstream/gateway/sigv4"
 	"shardstream/gateway/transport"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"

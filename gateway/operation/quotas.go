@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"shardstream/gateway/access/quota"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/quota"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/sigv4"
 	"shardstream/internal/throttle"
 	"shardstream/stream"
 )

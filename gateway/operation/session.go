@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/gateway/credentials"
+	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/sigv4"
 	"shardstream/gateway/transport"
 )
 

@@ -1,5 +1,9 @@
-// Package queues implements the control operations of queues. In the metadata, a queue is its
-// ledger: an internal stream with one shard.
+// Package queues serves the operations of queues. In the metadata, a queue is its ledger: an internal
+// stream with one shard. The queue leader decides who gets which record. This package reads the
+// records from their shards, and issues and checks handles.
+//
+// The gateway returns a grant only if the client certainly did not get the record (Q5). It reports a
+// record as gone only if the shard's leader or the metadata has said so (Q1).
 package queues
 
 import (
@@ -13,12 +17,35 @@ import (
 )
 
 func Operations() operation.Table {
+	cache := newCache(maxCacheBytes)
 	return operation.Table{
 		kinesis.CreateQueue:   operation.Typed(createQueue),
 		kinesis.DeleteQueue:   operation.Typed(deleteQueue),
 		kinesis.DescribeQueue: operation.Typed(describeQueue),
 		kinesis.ListQueues:    operation.Typed(listQueues),
 		kinesis.UpdateQueue:   operation.Typed(updateQueue),
+
+		kinesis.ReceiveQueueRecords: operation.Typed(func(c *operation.Call, in *kinesis.ReceiveQueueRecordsInput) (*operation.Empty, *kinesis.Error) {
+			return nil, receive(c, cache, in)
+		}),
+		kinesis.ReceiveDeadLetterQueueRecords: operation.Typed(func(c *operation.Call, in *kinesis.ReceiveDeadLetterQueueRecordsInput) (*operation.Empty, *kinesis.Error) {
+			return nil, receive(c, cache, (*kinesis.ReceiveQueueRecordsInput)(in))
+		}),
+		kinesis.AcknowledgeQueueRecords: operation.Typed(func(c *operation.Call, in *kinesis.AcknowledgeQueueRecordsInput) (*results, *kinesis.Error) {
+			return settleEntries(c, *in.QueueARN, pb.Settlement_ACTION_ACKNOWLEDGE, plainEntries(in.Entries))
+		}),
+		kinesis.AcknowledgeDeadLetterQueueRecords: operation.Typed(func(c *operation.Call, in *kinesis.AcknowledgeDeadLetterQueueRecordsInput) (*results, *kinesis.Error) {
+			return settleEntries(c, *in.QueueARN, pb.Settlement_ACTION_ACKNOWLEDGE, plainEntries(in.Entries))
+		}),
+		kinesis.RestoreDeadLetterQueueRecords: operation.Typed(func(c *operation.Call, in *kinesis.RestoreDeadLetterQueueRecordsInput) (*results, *kinesis.Error) {
+			return settleEntries(c, *in.QueueARN, pb.Settlement_ACTION_RESTORE, plainEntries(in.Entries))
+		}),
+		kinesis.UpdateQueueRecordsVisibility: operation.Typed(func(c *operation.Call, in *kinesis.UpdateQueueRecordsVisibilityInput) (*results, *kinesis.Error) {
+			return settleEntries(c, *in.QueueARN, pb.Settlement_ACTION_HIDE, in.Entries)
+		}),
+		kinesis.UpdateDeadLetterQueueRecordsVisibility: operation.Typed(func(c *operation.Call, in *kinesis.UpdateDeadLetterQueueRecordsVisibilityInput) (*results, *kinesis.Error) {
+			return settleEntries(c, *in.QueueARN, pb.Settlement_ACTION_HIDE, in.Entries)
+		}),
 	}
 }
 

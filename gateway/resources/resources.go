@@ -9,9 +9,9 @@ import (
 	"strings"
 	"unicode"
 
+	"shardstream/gateway/access/policy"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/gateway/policy"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"

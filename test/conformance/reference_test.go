@@ -17,7 +17,7 @@ var withoutRow = map[string]string{
 	"1.6 types/Long":                                           "waived: no input has one",
 	"1.8 status/503 ServiceUnavailable":                        "gateway: TestPutFailures, TestReadFailures",
 	"1.8 status/InternalFailureException":                      "gateway: TestDamagedBatchIsNotDelivered_I14, TestSubscriptionToAnOfflineShard: it is known in streams only",
-	"1.9 resource policies/all elements":                       "gateway: authorize_test.go; gateway/policy",
+	"1.9 resource policies/all elements":                       "gateway: authorize_test.go; gateway/access/policy",
 	"1.10 endpoints/host names of AWS":                         "waived: SDKs make them, and none with a custom endpoint",
 	"2.1 transport/many streams on one connection":             "shardstream bench subscribe holds 1,000",
 	"2.4 event/at most 10,000 records and 10 MiB":              "gateway: TestLargeBatchIsSplitIntoEvents",

@@ -22,7 +22,7 @@ var defects = []struct {
 		{"internal/yamlfile/yamlfile.go", "if *into = nil; n.IsZero() {", `if *into = nil; n.IsZero() || n.Tag == "!!null" {`},
 	}}, 2, `allowed is true.* \[\]`},
 	{mutants.Mutant{Name: "put-star-stores-policies", Rule: "a partial pattern does not grant the change of a policy", Edits: []mutants.Edit{
-		{"gateway/policy/match.go", "\tif IsPolicyChange(action) {", "\tif false {"},
+		{"gateway/access/policy/match.go", "\tif IsPolicyChange(action) {", "\tif false {"},
 	}}, 4, `allowed is true`},
 	{mutants.Mutant{Name: "deny-misses-consumers", Rule: "a stream's Deny covers its consumers and queues", Edits: []mutants.Edit{
 		{"gateway/operation/authorize.go", `inherited != "" && c.policies`, "false && c.policies"},

@@ -13,7 +13,7 @@ import (
 // The rule of each mutant is the invariant that TestEachRecordOnce or a test of copies must report.
 var allMutants = []mutants.Mutant{
 	{Name: "upload-before-plan", Rule: "D2", Edits: []mutants.Edit{{
-		"gateway/rounds/follower.go", "Number: number, Round: round}}\n", `Number: number, Round: round}}
+		"gateway/channels/rounds/follower.go", "Number: number, Round: round}}\n", `Number: number, Round: round}}
 		m := f.Metadata.Load()
 		v, _ := f.find(m)
 		sink, _, _ := f.sink(m, v, c)
@@ -21,14 +21,14 @@ var allMutants = []mutants.Mutant{
 `,
 	}}},
 	{Name: "cursor-before-upload", Rule: "D3", Edits: []mutants.Edit{{
-		"gateway/rounds/attempt.go", "	result, err := sink.Deliver(work,", "	_ = a.finish(ctx, work, channel.Result{})\n	result, err := sink.Deliver(ctx,",
+		"gateway/channels/rounds/attempt.go", "	result, err := sink.Deliver(work,", "	_ = a.finish(ctx, work, channel.Result{})\n	result, err := sink.Deliver(ctx,",
 	}}},
 	{Name: "incomplete-range-replaces", Rule: "D5", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "d.Bucket.commit(ctx, key, upload)", "upload.Commit(true)"}}},
 	{Name: "settling-is-expiry", Rule: "D3", Edits: []mutants.Edit{{
-		"gateway/rounds/shards.go", "	p := page{end: response.LogStart}\n", "	p := page{end: end}\n",
+		"gateway/channels/rounds/shards.go", "	p := page{end: response.LogStart}\n", "	p := page{end: end}\n",
 	}}},
-	{Name: "reads-past-recovery", Rule: "D1", Edits: []mutants.Edit{{"gateway/rounds/shards.go", "end := metadata.RangeEnd(r, sh)", "end := r.End"}}},
-	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/rounds/shards.go", "uint32(b.Epoch()) > sh.Epoch", "false"}}},
+	{Name: "reads-past-recovery", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/rounds/shards.go", "end := metadata.RangeEnd(r, sh)", "end := r.End"}}},
+	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/rounds/shards.go", "uint32(b.Epoch()) > sh.Epoch", "false"}}},
 	{Name: "any-object-counts", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "return d.isIn(ctx, key)", "return true, nil"}}},
 	{Name: "any-letters-count", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/letters.go", "return stored[d.record()]", "return stored != nil"}}},
 	{Name: "repeat-takes-next-key", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "m.result(d.totals.Expired == 0)", "m.result(true)"}}},
@@ -38,7 +38,7 @@ var allMutants = []mutants.Mutant{
 
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
 func TestMutants(t *testing.T) {
-	root, err := filepath.Abs("../..")
+	root, err := filepath.Abs("../../..")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package deliveries
+package queues
 
 import (
 	"container/list"

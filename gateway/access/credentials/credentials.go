@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"shardstream/gateway/policy"
-	"shardstream/gateway/quota"
-	"shardstream/gateway/sigv4"
+	"shardstream/gateway/access/policy"
+	"shardstream/gateway/access/quota"
+	"shardstream/gateway/access/sigv4"
 )
 
 // Set is the content of a credentials file. It is immutable.

@@ -11,10 +11,10 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"shardstream/gateway/dynamodb"
+	"shardstream/gateway/access/policy"
+	"shardstream/gateway/access/quota"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/policy"
-	"shardstream/gateway/quota"
+	"shardstream/gateway/leases/dynamodb"
 	"shardstream/internal/yamlfile"
 )
 

@@ -1,9 +1,9 @@
-// Package survey measures the cluster's health and the consumers' lag for the console. All viewers
+// Package overview measures the cluster's health and the consumers' lag for the console. All viewers
 // share the results, so the results ignore rights. Nothing runs while nobody asks.
 //
 // The pause after a survey of the whole cluster grows with the cluster's size. It does not grow with
 // the survey's duration, because a paused broker makes a survey slow just when viewers need news.
-package survey
+package overview
 
 import (
 	"context"

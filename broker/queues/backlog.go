@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/broker/ledger"
+	"shardstream/broker/queues/dispatch"
 	"shardstream/broker/shards"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -50,8 +50,8 @@ func (s *Service) measure(ctx context.Context, q *queue) (_ *pb.Backlog, err err
 	if began.Before(last.until) {
 		return last.backlog, nil
 	}
-	var snapshot ledger.Snapshot
-	if q.with(func(l *ledger.Leader) { snapshot, err = l.Snapshot() }); err != nil {
+	var snapshot dispatch.Snapshot
+	if q.with(func(l *dispatch.Leader) { snapshot, err = l.Snapshot() }); err != nil {
 		return nil, err
 	}
 	b := snapshot.Backlog()

@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/broker/ledger"
+	"shardstream/broker/queues/dispatch"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -38,7 +38,7 @@ var (
 // counters count the successful calls of one path, since this node became the queue leader.
 type counters struct{ received, empty, acknowledged, restored atomic.Uint64 }
 
-func (q *queue) count(c *ledger.Call) {
+func (q *queue) count(c *dispatch.Call) {
 	path := &q.records
 	if c.Receive.GetDead() || c.Settle.GetDead() {
 		path = &q.dead

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/broker/ledger"
 	"shardstream/broker/ledgerlog"
 	"shardstream/broker/link"
+	"shardstream/broker/queues/dispatch"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -20,7 +20,7 @@ const watchAgain = 100 * time.Millisecond
 // queue is a ledger.Leader with its lock and its metrics.
 type queue struct {
 	mu     sync.Mutex // guards leader
-	leader *ledger.Leader
+	leader *dispatch.Leader
 
 	service            *Service
 	ledgerID, streamID uint64
@@ -33,7 +33,7 @@ type queue struct {
 	watches  ledgerlog.Tasks[string] // by node
 }
 
-func (q *queue) with(f func(*ledger.Leader)) {
+func (q *queue) with(f func(*dispatch.Leader)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	f(q.leader)
@@ -46,9 +46,9 @@ func (s *Service) newQueue(ctx context.Context, c ledgerlog.Config) *queue {
 		settings: settings, shards: c.State.Shards(settings.StreamId), watches: ledgerlog.NewTasks[string](ctx),
 	}
 	q.measured.turn = make(chan struct{}, 1)
-	q.leader = ledger.New(ledger.Config{
+	q.leader = dispatch.New(dispatch.Config{
 		Log: c.Log, Epoch: c.Epoch, Queue: settings, Shards: q.shards,
-		FirstGrant: rand.Uint64() >> 1, Limits: ledger.DefaultLimits, Held: &s.held, Wake: c.Wake,
+		FirstGrant: rand.Uint64() >> 1, Limits: dispatch.DefaultLimits, Held: &s.held, Wake: c.Wake,
 	})
 	s.watchLeaders(q)
 	return q
@@ -57,19 +57,19 @@ func (s *Service) newQueue(ctx context.Context, c ledgerlog.Config) *queue {
 func (q *queue) SetMetadata(state *metadata.State) {
 	if settings, shards := state.Stream(q.ledgerID).Queue, state.Shards(q.streamID); settings != q.settings || !slices.Equal(shards, q.shards) {
 		q.settings, q.shards = settings, shards
-		q.with(func(l *ledger.Leader) { l.SetMetadata(settings, shards) })
+		q.with(func(l *dispatch.Leader) { l.SetMetadata(settings, shards) })
 		q.service.watchLeaders(q)
 	}
 }
 
 func (q *queue) Step() (pause time.Duration, err error) {
 	clock := q.service.control.Clock
-	q.with(func(l *ledger.Leader) { pause, err = l.Step(clock.Since(), clock.ArrivalMs()) })
+	q.with(func(l *dispatch.Leader) { pause, err = l.Step(clock.Since(), clock.ArrivalMs()) })
 	return pause, err
 }
 
 func (q *queue) Close() {
-	q.with(func(l *ledger.Leader) { l.Close(ledgerlog.ErrNotLeader) })
+	q.with(func(l *dispatch.Leader) { l.Close(ledgerlog.ErrNotLeader) })
 	q.watches.Close()
 }
 
@@ -110,7 +110,7 @@ func (s *Service) watch(ctx context.Context, node string, streamID uint64, set f
 }
 
 func (q *queue) setMarks(e *pb.MarksEvent) error {
-	q.with(func(l *ledger.Leader) {
+	q.with(func(l *dispatch.Leader) {
 		for _, m := range e.Marks {
 			l.SetMark(m)
 		}

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/broker/ledger"
 	"shardstream/broker/ledgerlog"
 	"shardstream/broker/link"
+	"shardstream/broker/queues/dispatch"
 	"shardstream/broker/shards"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -39,12 +39,12 @@ func (s *Service) Run(ctx context.Context) { s.queues.Run(ctx) }
 
 // Receive grants visible records. If the caller leaves before the answer, the records become visible again.
 func (s *Service) Receive(ctx context.Context, req *pb.ReceiveRequest) (*pb.ReceiveResponse, error) {
-	if req.Limit < 1 || req.Limit > maxRecords || int64(req.VisibilityMs) > ledger.MaxHidden.Milliseconds() || len(req.Attempt.GetId()) > 16 {
+	if req.Limit < 1 || req.Limit > maxRecords || int64(req.VisibilityMs) > dispatch.MaxHidden.Milliseconds() || len(req.Attempt.GetId()) > 16 {
 		return nil, stream.Errorf(stream.Invalid, "queues.Receive", "the limit, the visibility or the attempt is out of range")
 	}
 	wait := time.NewTimer(time.Duration(req.WaitMs) * time.Millisecond)
 	defer wait.Stop()
-	c := &ledger.Call{Receive: req}
+	c := &dispatch.Call{Receive: req}
 	if err := s.call(ctx, req.Ledger, c, wait.C); err != nil {
 		return &pb.ReceiveResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, ctx.Err()
 	}
@@ -60,7 +60,7 @@ func (s *Service) Settle(ctx context.Context, req *pb.SettleRequest) (*pb.Settle
 			return nil, stream.Errorf(stream.Invalid, "queues.Settle", "action %s is not possible", a)
 		}
 	}
-	c := &ledger.Call{Settle: req}
+	c := &dispatch.Call{Settle: req}
 	if err := s.call(ctx, req.Ledger, c, nil); err != nil {
 		return &pb.SettleResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, ctx.Err()
 	}
@@ -68,7 +68,7 @@ func (s *Service) Settle(ctx context.Context, req *pb.SettleRequest) (*pb.Settle
 }
 
 // call waits for the end of a call. If the call has had no effect when waited fires, it ends without results.
-func (s *Service) call(ctx context.Context, ledgerID uint64, c *ledger.Call, waited <-chan time.Time) (err error) {
+func (s *Service) call(ctx context.Context, ledgerID uint64, c *dispatch.Call, waited <-chan time.Time) (err error) {
 	q, err := s.queues.Find(ledgerID)
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (s *Service) call(ctx context.Context, ledgerID uint64, c *ledger.Call, wai
 	}()
 	done := make(chan error, 1)
 	c.Done = func(err error) { done <- err }
-	q.with(func(l *ledger.Leader) { l.Submit(c) })
+	q.with(func(l *dispatch.Leader) { l.Submit(c) })
 	for withdrawn := false; !withdrawn; {
 		select {
 		case err := <-done:
@@ -88,9 +88,9 @@ func (s *Service) call(ctx context.Context, ledgerID uint64, c *ledger.Call, wai
 				return err
 			}
 		case <-waited:
-			q.with(func(l *ledger.Leader) { withdrawn = l.Withdraw(c) })
+			q.with(func(l *dispatch.Leader) { withdrawn = l.Withdraw(c) })
 		case <-ctx.Done():
-			q.with(func(l *ledger.Leader) { l.Abandon(c) })
+			q.with(func(l *dispatch.Leader) { l.Abandon(c) })
 			return ctx.Err()
 		}
 	}

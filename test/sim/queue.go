@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/broker/ledger"
+	"shardstream/broker/queues/dispatch"
 	"shardstream/broker/replica"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -14,7 +14,7 @@ import (
 
 // QueueOptions describes the queue of a run.
 type QueueOptions struct {
-	Limits      ledger.Limits
+	Limits      dispatch.Limits
 	MaxReceives uint32
 	Start       uint64 // the queue begins at this offset of the first shard
 	Recoveries  int    // limit on recoveries with loss
@@ -43,7 +43,7 @@ type queue struct {
 
 // queueLeader is a ledger.Leader with the state of the goroutine that drives it.
 type queueLeader struct {
-	*ledger.Leader
+	*dispatch.Leader
 	log    *replica.Replica
 	meta   *pb.Shard // the ledger's shard when the leader began
 	seen   int       // index in world.states of the leader's metadata
@@ -126,7 +126,7 @@ func (q *queue) follow(n *node) {
 		q.logf("%s leads the queue in epoch %d", n.id, meta.Epoch)
 		q.Counts.QueueLeaders++
 		l = &queueLeader{log: log, meta: meta, seen: n.seen, origin: time.Duration(q.rng.Int64N(int64(48 * time.Hour)))}
-		l.Leader = ledger.New(ledger.Config{
+		l.Leader = dispatch.New(dispatch.Config{
 			Log: ledgerLog{log, q.world}, Epoch: stream.Epoch(meta.Epoch), Queue: q.settings, Shards: q.sources(n.seen),
 			FirstGrant: q.rng.Uint64() >> 1, Limits: q.Queue.Limits, Held: &l.held, Wake: func() { l.due = 0 },
 		})

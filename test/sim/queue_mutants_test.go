@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	ledgerFile      = "broker/ledger/leader.go"
-	ledgerRulesFile = "broker/ledger/rules.go"
+	ledgerFile      = "broker/queues/dispatch/leader.go"
+	ledgerRulesFile = "broker/queues/dispatch/rules.go"
 	writerFile      = "broker/ledgerlog/writer.go"
-	stateFile       = "broker/ledger/state.go"
-	attemptsFile    = "broker/ledger/attempts.go"
+	stateFile       = "broker/queues/dispatch/state.go"
+	attemptsFile    = "broker/queues/dispatch/attempts.go"
 )
 
 var queueMutants = []mutant{

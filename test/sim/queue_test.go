@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/ledger"
+	"shardstream/broker/queues/dispatch"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 // The tests before TestQueueSchedules cover what random schedules rarely reach or can't judge.
 
-var smallLimits = ledger.Limits{Open: 12, Dead: 6, Node: 100, Reserved: 2, Calls: 1000, EntryRuns: 6, LedgerRuns: 20}
+var smallLimits = dispatch.Limits{Open: 12, Dead: 6, Node: 100, Reserved: 2, Calls: 1000, EntryRuns: 6, LedgerRuns: 20}
 
 // newQueueWith returns a queue whose two shards have at least these numbers of records.
 func newQueueWith(records ...int) *queue {
@@ -83,7 +83,7 @@ func TestQueueLedgerWithAHole_Q1(t *testing.T) {
 	q.recoverWithLoss(q.ledgerIn(q.state()), q.leader().log.Status().End, &pb.LostRange{Start: 3, End: 4})
 	for start := q.low[q.ledger]; q.low[q.ledger] == start && q.clock < 20*time.Second; q.round(healStep) {
 		if l := n.queueLeader; l != nil && l.log.Status().Stranded {
-			l.Submit(&ledger.Call{Settle: &pb.SettleRequest{}, Done: func(err error) {
+			l.Submit(&dispatch.Call{Settle: &pb.SettleRequest{}, Done: func(err error) {
 				if err == nil {
 					q.fail("Q3: a stranded ledger has answered a call")
 				}
@@ -155,7 +155,7 @@ func TestQueueWritesItsTimeEverySecond_Q6(t *testing.T) {
 
 func TestQueueRefusesToHide_Q6(t *testing.T) {
 	defer report(t)
-	for _, c := range []struct{ timeout, hideFor time.Duration }{{time.Minute, ledger.MaxHidden}, {0, time.Second}} {
+	for _, c := range []struct{ timeout, hideFor time.Duration }{{time.Minute, dispatch.MaxHidden}, {0, time.Second}} {
 		q := newQueueWith(1)
 		g := q.take(1, c.timeout)[0]
 		g.hideFor = c.hideFor

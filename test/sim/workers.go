@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"shardstream/broker/ledger"
+	"shardstream/broker/queues/dispatch"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -35,7 +35,7 @@ type receive struct {
 
 // call is one attempt of a receive at a queue leader.
 type call struct {
-	ledger.Call
+	dispatch.Call
 	of        *receive
 	leader    *queueLeader
 	grants    []*grant
@@ -195,7 +195,7 @@ func (q *queue) settleGrant(g *grant, action pb.Settlement_Action) {
 		if l == nil {
 			return
 		}
-		c := &ledger.Call{Settle: &pb.SettleRequest{Dead: g.call.of.dead, Settlements: []*pb.Settlement{s}}}
+		c := &dispatch.Call{Settle: &pb.SettleRequest{Dead: g.call.of.dead, Settlements: []*pb.Settlement{s}}}
 		c.Done = func(err error) {
 			q.logf("%s of %v ends with %v, error %v", action, g, c.Outcomes, err)
 			if err != nil || c.Outcomes[0] != pb.SettleResponse_OUTCOME_DONE || g.succeeded[action] > 0 || len(l.meta.Recoveries) != g.id.era {

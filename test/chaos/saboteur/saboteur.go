@@ -87,13 +87,13 @@ func All() []Saboteur {
 		{mutants.Mutant{
 			Name: "queue-ack-early", Rule: "an acknowledgement succeeds only after its commit (Q2)",
 			Edits: []mutants.Edit{{
-				"broker/ledger/leader.go", "\t\t\tl.settle(c)\n",
+				"broker/queues/dispatch/leader.go", "\t\t\tl.settle(c)\n",
 				"l.settle(c)\nif c.Settle.Settlements[0].Action == pb.Settlement_ACTION_ACKNOWLEDGE {\nc.moveTo(nil)\nc.Done(nil)\ncontinue\n}\n",
 			}},
 		}, []string{"power-slow", "isolate-from-brokers"}},
 		{mutants.Mutant{
 			Name: "queue-lease-in-memory", Rule: "a visibility timeout survives a failover (Q4)",
-			Edits: []mutants.Edit{{"broker/ledger/state.go", "UntilMs: r.until,", ""}},
+			Edits: []mutants.Edit{{"broker/queues/dispatch/state.go", "UntilMs: r.until,", ""}},
 		}, []string{"kill"}},
 		{mutants.Mutant{
 			Name: "leases-answer-early", Rule: "the lease store answers only after a commit (L2)",

@@ -1,9 +1,9 @@
-// Package ledger decides which records a queue delivers, and keeps those decisions in a replicated
+// Package dispatch decides which records a queue delivers, and keeps those decisions in a replicated
 // log: the queue's ledger. DESIGN.md explains the rules and the invariants Q1 to Q12.
 //
 // A Leader has no goroutine, clock or network. Package queues drives it on a broker, and the
 // simulation drives it in tests.
-package ledger
+package dispatch
 
 import (
 	"cmp"

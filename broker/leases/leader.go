@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/broker/ledgerlog"
+	"shardstream/broker/ledger"
 	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -82,7 +82,7 @@ type leader struct {
 	closed       bool
 
 	mu         sync.Mutex // guards the fields below against metrics
-	log        *ledgerlog.Writer
+	log        *ledger.Writer
 	store      *leasestore.Store
 	compaction *leasestore.Cursor // nil unless a compaction is running
 	dumped     int                // bytes that the last compaction of this leader wrote
@@ -90,10 +90,10 @@ type leader struct {
 	sweptMs    int64              // when the sweep last paused, by ClusterMs
 }
 
-func newLeader(c ledgerlog.Config, clock clock) *leader {
+func newLeader(c ledger.Config, clock clock) *leader {
 	return &leader{
 		wake: c.Wake, clock: clock, callers: map[string]*caller{},
-		log: ledgerlog.NewWriter(c.Log, c.Epoch, c.Wake), store: leasestore.NewStore(leasestore.DefaultLimits),
+		log: ledger.NewWriter(c.Log, c.Epoch, c.Wake), store: leasestore.NewStore(leasestore.DefaultLimits),
 	}
 }
 
@@ -109,7 +109,7 @@ func (l *leader) submit(ctx context.Context, request *pb.LeaseRequest) <-chan *p
 	}
 	switch {
 	case l.closed:
-		done <- failed(ledgerlog.ErrNotLeader, true)
+		done <- failed(ledger.ErrNotLeader, true)
 	case l.waitingBytes+from.bytes+c.size > maxWaiting:
 		done <- failed(errThrottled, true)
 	default:
@@ -159,11 +159,11 @@ func (l *leader) Close() {
 	l.closed = true
 	l.callsMu.Unlock()
 	for c := l.next(); c != nil; c = l.next() {
-		c.done <- failed(ledgerlog.ErrNotLeader, true)
+		c.done <- failed(ledger.ErrNotLeader, true)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.log.Close(ledgerlog.ErrNotLeader)
+	l.log.Close(ledger.ErrNotLeader)
 }
 
 // Step answers the calls that are committed, runs waiting calls, and appends at most one entry.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/broker/ledgerlog"
+	"shardstream/broker/ledger"
 	"shardstream/broker/replica"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -57,7 +57,7 @@ func newRig(t *testing.T) *rig {
 }
 
 func (r *rig) failOver() {
-	r.leader = newLeader(ledgerlog.Config{Log: r, Wake: func() {}}, r)
+	r.leader = newLeader(ledger.Config{Log: r, Wake: func() {}}, r)
 }
 
 func (r *rig) step() {

@@ -7,7 +7,7 @@ import (
 	"context"
 	"log/slog"
 
-	"shardstream/broker/ledgerlog"
+	"shardstream/broker/ledger"
 	"shardstream/broker/link"
 	"shardstream/broker/shards"
 	"shardstream/metadata"
@@ -16,13 +16,13 @@ import (
 )
 
 type Service struct {
-	leaders ledgerlog.Leaders[*leader] // at most one
+	leaders ledger.Leaders[*leader] // at most one
 }
 
 func New(host *shards.Host, control *link.Control, logger *slog.Logger) *Service {
-	return &Service{ledgerlog.Leaders[*leader]{
+	return &Service{ledger.Leaders[*leader]{
 		Host: host, Control: control, Logger: logger, Serves: (*pb.Stream).GetLeaseStore,
-		New: func(_ context.Context, c ledgerlog.Config) *leader { return newLeader(c, control.Clock) },
+		New: func(_ context.Context, c ledger.Config) *leader { return newLeader(c, control.Clock) },
 	}}
 }
 
@@ -33,11 +33,11 @@ func (s *Service) Run(ctx context.Context) { s.leaders.Run(ctx) }
 // parts of req and of the response, so the caller must modify neither.
 // Kinds in the response: NotLeader, NotFound, Offline, Unavailable, Throttled, DiskFull.
 func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
-	ledger := s.leaders.Control.Meta.State().StreamByName(metadata.LeaseLedger)
-	if ledger == nil { // the gateway's metadata may be newer
-		return failed(ledgerlog.ErrNotLeader, true), nil
+	store := s.leaders.Control.Meta.State().StreamByName(metadata.LeaseLedger)
+	if store == nil { // the gateway's metadata may be newer
+		return failed(ledger.ErrNotLeader, true), nil
 	}
-	l, err := s.leaders.Find(ledger.Id)
+	l, err := s.leaders.Find(store.Id)
 	if err != nil {
 		return failed(err, true), nil
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/broker/ledgerlog"
+	"shardstream/broker/ledger"
 	"shardstream/broker/link"
 	"shardstream/broker/queues/dispatch"
 	"shardstream/metadata"
@@ -30,7 +30,7 @@ type queue struct {
 	// Only the methods of ledgerlog.Leader use the fields below.
 	settings *pb.Queue
 	shards   []*pb.Shard
-	watches  ledgerlog.Tasks[string] // by node
+	watches  ledger.Tasks[string] // by node
 }
 
 func (q *queue) with(f func(*dispatch.Leader)) {
@@ -39,11 +39,11 @@ func (q *queue) with(f func(*dispatch.Leader)) {
 	f(q.leader)
 }
 
-func (s *Service) newQueue(ctx context.Context, c ledgerlog.Config) *queue {
+func (s *Service) newQueue(ctx context.Context, c ledger.Config) *queue {
 	settings := c.Ledger.Queue
 	q := &queue{
 		service: s, ledgerID: c.Ledger.Id, streamID: settings.StreamId,
-		settings: settings, shards: c.State.Shards(settings.StreamId), watches: ledgerlog.NewTasks[string](ctx),
+		settings: settings, shards: c.State.Shards(settings.StreamId), watches: ledger.NewTasks[string](ctx),
 	}
 	q.measured.turn = make(chan struct{}, 1)
 	q.leader = dispatch.New(dispatch.Config{
@@ -69,7 +69,7 @@ func (q *queue) Step() (pause time.Duration, err error) {
 }
 
 func (q *queue) Close() {
-	q.with(func(l *dispatch.Leader) { l.Close(ledgerlog.ErrNotLeader) })
+	q.with(func(l *dispatch.Leader) { l.Close(ledger.ErrNotLeader) })
 	q.watches.Close()
 }
 

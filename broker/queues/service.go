@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/broker/ledgerlog"
+	"shardstream/broker/ledger"
 	"shardstream/broker/link"
 	"shardstream/broker/queues/dispatch"
 	"shardstream/broker/shards"
@@ -25,12 +25,12 @@ type Service struct {
 	control *link.Control
 	logger  *slog.Logger
 	held    atomic.Int64 // see ledger.Config.Held
-	queues  ledgerlog.Leaders[*queue]
+	queues  ledger.Leaders[*queue]
 }
 
 func New(host *shards.Host, control *link.Control, logger *slog.Logger) *Service {
 	s := &Service{host: host, control: control, logger: logger}
-	s.queues = ledgerlog.Leaders[*queue]{Host: host, Control: control, Logger: logger, Serves: metadata.IsQueue, New: s.newQueue}
+	s.queues = ledger.Leaders[*queue]{Host: host, Control: control, Logger: logger, Serves: metadata.IsQueue, New: s.newQueue}
 	return s
 }
 

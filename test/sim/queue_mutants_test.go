@@ -9,7 +9,7 @@ import (
 const (
 	ledgerFile      = "broker/queues/dispatch/leader.go"
 	ledgerRulesFile = "broker/queues/dispatch/rules.go"
-	writerFile      = "broker/ledgerlog/writer.go"
+	writerFile      = "broker/ledger/writer.go"
 	stateFile       = "broker/queues/dispatch/state.go"
 	attemptsFile    = "broker/queues/dispatch/attempts.go"
 )

@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/broker/ledgerlog"
+	"shardstream/broker/ledger"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -38,7 +38,7 @@ var DefaultLimits = Limits{
 const tick = time.Second
 
 type Config struct {
-	Log   ledgerlog.Log
+	Log   ledger.Log
 	Epoch stream.Epoch // the Leader works only in this epoch of the ledger's shard
 	// Queue and Shards are the first metadata; see SetMetadata.
 	Queue  *pb.Queue
@@ -89,7 +89,7 @@ type entry struct {
 // Leader ends. Only Step does work. A Leader is not safe for concurrent use.
 type Leader struct {
 	cfg Config
-	log *ledgerlog.Writer
+	log *ledger.Writer
 	state
 	attempts attempts
 
@@ -115,7 +115,7 @@ type Leader struct {
 }
 
 func New(cfg Config) *Leader {
-	log := ledgerlog.NewWriter(cfg.Log, cfg.Epoch, cfg.Wake)
+	log := ledger.NewWriter(cfg.Log, cfg.Epoch, cfg.Wake)
 	return &Leader{cfg: cfg, log: log, state: newState(cfg.Queue.Starts), changed: true, grant: cfg.FirstGrant, next: &entry{}}
 }
 

@@ -1,4 +1,4 @@
-package ledgerlog
+package ledger
 
 import (
 	"context"

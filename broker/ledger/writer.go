@@ -1,7 +1,7 @@
-// Package ledgerlog keeps a leader's in-memory state in a ledger. Queues and the lease store both
+// Package ledger keeps a leader's in-memory state in a ledger. Queues and the lease store both
 // use it. Writer replays, extends and trims one ledger, and Leaders runs a goroutine for each ledger
 // that this node leads. Neither knows what the entries mean.
-package ledgerlog
+package ledger
 
 import (
 	"sync/atomic"

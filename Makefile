@@ -105,7 +105,7 @@ test-combinations: ## Combine all features and operators' mistakes from fixed se
 test-disasters: ## Lose disks, zones and streams under load, recover or restore, and count the records (five minutes).
 	SHARDSTREAM_ROUNDS=$(ROUNDS) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
 
-# The servers and readers of package test/lake. RUN selects tests.
+# The servers and readers of package test/harness/lake. RUN selects tests.
 LAKE       := $(CACHE)/lake
 LAKE_TOOLS := $(LAKE)/versitygw $(LAKE)/minio/bin/minio $(LAKE)/iceberg-open-api-1.10.1.jar $(LAKE)/nessie-quarkus-0.99.0-runner.jar $(LAKE)/spark/installed $(LAKE)/venv/installed
 RECORDS    ?= 10000000
@@ -125,11 +125,11 @@ $(LAKE)/iceberg-open-api-%.jar:
 $(LAKE)/nessie-quarkus-%-runner.jar:
 	mvn --quiet dependency:copy -Dartifact=org.projectnessie.nessie:nessie-quarkus:$*:jar:runner -DoutputDirectory=$(abspath $(@D))
 
-$(LAKE)/spark/installed: test/lake/spark/pom.xml
+$(LAKE)/spark/installed: test/harness/lake/spark/pom.xml
 	rm -rf $(@D) && mvn --quiet -f $< dependency:copy-dependencies -DoutputDirectory=$(abspath $(@D))
 	touch $@
 
-$(LAKE)/venv/installed: test/lake/requirements.txt
+$(LAKE)/venv/installed: test/harness/lake/requirements.txt
 	python3 -m venv $(@D) && $(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
@@ -300,7 +300,7 @@ fuzz: ## Run each fuzz target for FUZZTIME (20s).
 	done
 
 bench: build ## Measure put, get and end-to-end on this machine, with a temporary data directory.
-	@./test/bench.sh $(BIN) $(BENCHTIME)
+	@./test/bench/bench.sh $(BIN) $(BENCHTIME)
 
 # The servers that the benchmarks compare with. PEERS is the folder of their installations.
 PEERS        ?= $(CACHE)/peers
@@ -321,13 +321,13 @@ $(PEERS)/ferrokinesis-%/bin/ferrokinesis:
 # the peers that could not be installed, and leaves them out.
 bench-compare: build ## Measure puts, reads and a stalling disk beside NATS JetStream, kinesalite and ferrokinesis (about ten minutes).
 	-@$(MAKE) -k -s --no-print-directory $(NATS) $(KINESALITE) $(FERROKINESIS)
-	@$(GO) run ./test/compare -shardstream $(BIN) -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) $(COMPARE)
+	@$(GO) run ./test/bench/compare -shardstream $(BIN) -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) $(COMPARE)
 
 bench-queues: build $(NATS) ## Measure queues with busy and idle workers on one node, three nodes and NATS JetStream (five minutes).
-	$(GO) run ./test/queuebench -shardstream $(BIN) -nats-server $(NATS)
+	$(GO) run ./test/bench/queues -shardstream $(BIN) -nats-server $(NATS)
 
 bench-leases: build ## Measure the lease store with 50,000 leases on one node and on three, and puts and failovers beside it (four minutes).
-	$(GO) run ./test/queuebench -shardstream $(BIN) -leases -duration 15s
+	$(GO) run ./test/bench/queues -shardstream $(BIN) -leases -duration 15s
 
 # PROGRAM is the absolute path of another binary to measure. RUN selects Failover, Busy or Idle.
 FAILOVERS ?= 100

@@ -25,7 +25,7 @@ import (
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/test/certs"
+	"shardstream/test/harness/certs"
 )
 
 // openWithTLS opens a cluster of one broker that listens on all three ports.

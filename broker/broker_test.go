@@ -21,7 +21,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
-	_ "shardstream/test/bubble"
+	_ "shardstream/test/harness/bubble"
 )
 
 func TestMain(m *testing.M) {

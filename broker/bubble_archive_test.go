@@ -26,7 +26,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
-	"shardstream/test/mutants"
+	"shardstream/test/harness/mutants"
 )
 
 // memBucket is a bucket in memory that can fail.

@@ -18,7 +18,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"go.uber.org/goleak"
 
-	_ "shardstream/test/bubble"
+	_ "shardstream/test/harness/bubble"
 )
 
 func TestMain(m *testing.M) {

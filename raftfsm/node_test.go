@@ -19,7 +19,7 @@ import (
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
-	_ "shardstream/test/bubble"
+	_ "shardstream/test/harness/bubble"
 )
 
 // openNode starts a sole voter in dir and waits until it leads. If fatal is nil,

@@ -20,7 +20,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 func must(t *testing.T, err error) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"shardstream/internal/mtls"
-	"shardstream/test/certs"
+	"shardstream/test/harness/certs"
 )
 
 // keysOf returns one key for each hex digit. The key repeats its digit.

@@ -16,7 +16,7 @@ import (
 
 	"shardstream/broker/member/memnet"
 	"shardstream/stream"
-	_ "shardstream/test/bubble"
+	_ "shardstream/test/harness/bubble"
 )
 
 // bubble runs a test with fake time and its own network. The test fails if a goroutine

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"shardstream/internal/mtls"
-	"shardstream/test/certs"
+	"shardstream/test/harness/certs"
 )
 
 // TestCredentialsFile checks that an authenticated port needs no --insecure, and that the gateway

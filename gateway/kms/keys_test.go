@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	_ "shardstream/test/bubble"
+	_ "shardstream/test/harness/bubble"
 
 	"shardstream/stream"
 )

@@ -16,7 +16,7 @@ import (
 	"shardstream/gateway/metrics"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	_ "shardstream/test/bubble"
+	_ "shardstream/test/harness/bubble"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"shardstream/test/lake"
+	"shardstream/test/harness/lake"
 )
 
 func newS3Server(t *testing.T, url, secret string) Server {

@@ -22,7 +22,7 @@ import (
 
 	"shardstream/internal/mtls"
 	"shardstream/internal/mtls/authority"
-	"shardstream/test/certs"
+	"shardstream/test/harness/certs"
 )
 
 // connect returns a connection from client to a server that echoes, or nil if the dial fails.

@@ -12,8 +12,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/lake"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/lake"
+	"shardstream/test/harness/proctest"
 )
 
 func TestArchive(t *testing.T) {

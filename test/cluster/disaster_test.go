@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // disaster is a cluster under load, to which a test does what docs/recovery.md describes.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/aws/smithy-go"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 
 	"shardstream/test/chaos/lab"
 	"shardstream/test/chaos/network"
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // TestIsolatedBroker cuts off each broker in turn from the other brokers, but not from the gateway,

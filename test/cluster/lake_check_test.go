@@ -23,8 +23,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/lake"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/lake"
+	"shardstream/test/harness/proctest"
 )
 
 // events is what a stream holds. It may include puts whose answer was lost.

@@ -26,8 +26,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"golang.org/x/time/rate"
 
-	"shardstream/test/lake"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/lake"
+	"shardstream/test/harness/proctest"
 )
 
 // The measurements in this file run with `make bench-lake`. Their records have 1 KiB of JSON.

@@ -15,7 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/google/uuid"
 
-	"shardstream/test/lake"
+	"shardstream/test/harness/lake"
 )
 
 // TestLakeWithSpark delivers a flat and a nested schema through Apache's catalog and through Nessie,

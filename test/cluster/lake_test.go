@@ -23,8 +23,8 @@ import (
 	"shardstream/internal/wait"
 	"shardstream/test/chaos/lab"
 	"shardstream/test/chaos/network"
-	"shardstream/test/lake"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/lake"
+	"shardstream/test/harness/proctest"
 )
 
 // event returns the record with an id. The records fill three partitions of a table.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // awaitRestartCheck waits until the broker's restart check has the status, and a body that contains want.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // startMeasured starts three brokers and a gateway for a measurement of `make bench-failover`.

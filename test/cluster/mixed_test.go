@@ -22,8 +22,8 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/gateway/kinesis"
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // m is a JSON object.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // TestOnDemand makes an on-demand stream grow under load while the raft leader is killed. The next

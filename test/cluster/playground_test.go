@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // TestPlayground kills a playground, and starts it again on the same directory. No process of the

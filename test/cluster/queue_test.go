@@ -14,7 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // TestQueueLeaderKilled kills the queue leader while records are in flight and a long poll waits. The

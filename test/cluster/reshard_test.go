@@ -17,8 +17,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/aws/smithy-go"
 
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // TestReshard splits, merges and resizes streams while eight writers without retries put, and while

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/history"
+	"shardstream/test/harness/history"
 )
 
 // TestRollingRestart stops each broker with SIGTERM and starts it again, one after the other, while

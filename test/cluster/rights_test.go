@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"shardstream/internal/bucket"
-	"shardstream/test/lake"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/lake"
+	"shardstream/test/harness/proctest"
 )
 
 // documentedPolicy returns the first IAM policy of a page, and its rights.

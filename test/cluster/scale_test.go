@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // long reports whether the long forms of the tests should run.

@@ -21,8 +21,8 @@ import (
 	"shardstream/admin/health"
 	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // TestMoveToTLSAndRotate moves a cluster from no TLS to TLS, renews all certificates, and rotates the

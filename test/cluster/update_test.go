@@ -10,8 +10,8 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/metadata"
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // previousLevel is the feature level of the previous release. A cluster refuses that release only if

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // repository is the root of the tree under test.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // The access keys. The policy of the stream orders denies reads to the outcast, and allows them to

@@ -23,7 +23,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 const root = "../.."

@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // etc is where all installations keep their folders from setup.sh.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // step is a command on a page of the documentation, with its output.

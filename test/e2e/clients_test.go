@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // TestClientScripts runs scripts that use boto3 and the JS SDK. The JS SDK covers HTTP/2 without TLS

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // realLines returns up to want lines from this machine's logs and from Go's own sources.

@@ -11,7 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/history"
+	"shardstream/test/harness/history"
 )
 
 // shardMetrics returns the shard-level metrics of a scrape, by the metric's name and the last digit

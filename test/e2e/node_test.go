@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // program is the path of the shardstream program, which TestMain builds.

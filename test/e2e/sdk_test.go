@@ -11,8 +11,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // client returns a client of the Go SDK, as an application would create it.

@@ -12,7 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // signedKeys has three access keys: one for everything, one with a session token, and one that may

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"shardstream/test/history"
+	"shardstream/test/harness/history"
 )
 
 // TestSignalsEndCleanly stops the node with SIGTERM and with SIGINT, idle and under load. The exit

@@ -14,9 +14,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/history"
-	"shardstream/test/plainbody"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/plainbody"
+	"shardstream/test/harness/proctest"
 )
 
 // wholeStreams keeps the SDK from closing an event stream early. See package plainbody.

@@ -12,7 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // streamConfig is the configuration of an aws_kinesis_stream. Terraform's provider also reads the

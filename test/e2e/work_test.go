@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // jobs is a node with a queue named q, and a directory in which workers run.

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 const chart = "../../deploy/helm/shardstream"

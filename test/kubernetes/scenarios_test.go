@@ -17,8 +17,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // small lets five brokers share three nodes with two cores.

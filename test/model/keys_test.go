@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // key is the model of an access key. A nil list allows everything.

@@ -15,7 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // application is the model of a consumer that keeps its checkpoints as the KCL does.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // features lists the functions that add operations and promises to a world. Promises are checked in

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/mutants"
+	"shardstream/test/harness/mutants"
 )
 
 // defects are variants of the product that each lack one protection. The model must find each of them.

@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/history"
+	"shardstream/test/harness/history"
 )
 
 // record is the model of a record. Its value is unique. Its place is empty after a put that has failed,

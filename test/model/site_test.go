@@ -19,7 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // admin is the access key without restrictions. Each key's secret equals its name.

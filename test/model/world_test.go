@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // world is one run: the product's processes, the model of what they must have, and the draw.

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // cluster is three brokers and a gateway that verifies signatures.

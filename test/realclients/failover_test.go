@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // TestKCLFailover runs three workers on eight shards of a cluster while records are put. It kills a

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // TestKCL runs an application with three workers on a stream of eight shards while records are put,

@@ -9,8 +9,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // TestKPL puts records with the Kinesis Producer Library (KPL), which aggregates them. The KCL must

@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"shardstream/test/history"
+	"shardstream/test/harness/history"
 )
 
 // leaseCall is what one call did to the lease of one shard.

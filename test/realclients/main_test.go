@@ -17,7 +17,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // program is the path of the shardstream program, which TestMain builds.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // migration is an application whose worker is replaced step by step while records are put.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // process is a program that the test has started. Its standard error goes to a

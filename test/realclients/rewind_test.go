@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // TestRewind rewinds a KCL application to a time before a split, after the parent's lease is gone.

@@ -6,7 +6,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // TestKCLFollowsAScaling scales a new stream from six shards to nine while records are put. One new boundary

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/test/mutants"
+	"shardstream/test/harness/mutants"
 )
 
 // mutant is the code without one rule. The simulation must fail with each

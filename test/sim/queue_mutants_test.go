@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"shardstream/test/mutants"
+	"shardstream/test/harness/mutants"
 )
 
 const (

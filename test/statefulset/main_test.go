@@ -19,7 +19,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // program is the path of the shardstream program, which TestMain builds.

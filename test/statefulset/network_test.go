@@ -21,7 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // network is a switch and the namespaces connected to it. All addresses are in one isolated /24.

@@ -22,8 +22,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/internal/mtls"
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // pod is a process and its namespace. Each start gets a new namespace but keeps the log and disk.

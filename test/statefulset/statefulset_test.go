@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"shardstream/internal/mtls"
-	"shardstream/test/history"
-	"shardstream/test/proctest"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 const (

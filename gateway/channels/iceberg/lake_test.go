@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"shardstream/internal/bucket"
-	"shardstream/test/lake"
+	"shardstream/test/harness/lake"
 )
 
 // realLake is a catalog on versitygw, with PyIceberg and DuckDB as the other engines.

@@ -18,7 +18,7 @@ import (
 	"shardstream/gateway/channels/iceberg/catalog"
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/test/mutants"
+	"shardstream/test/harness/mutants"
 )
 
 func TestRoundWithoutRows(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/test/mutants"
+	"shardstream/test/harness/mutants"
 )
 
 // The rule of each mutant is the invariant that TestEachRecordOnce or a test of copies must report.

@@ -23,7 +23,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
-	_ "shardstream/test/bubble"
+	_ "shardstream/test/harness/bubble"
 )
 
 // world has the real metadata, and simulates one broker and a store. It runs in a synctest bubble.

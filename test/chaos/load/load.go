@@ -27,7 +27,7 @@ import (
 
 	"shardstream/internal/wait"
 	"shardstream/test/chaos/judge"
-	"shardstream/test/plainbody"
+	"shardstream/test/harness/plainbody"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // script runs file operations in dir, one per line.

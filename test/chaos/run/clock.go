@@ -12,7 +12,7 @@ import (
 
 	"shardstream/internal/wait"
 	"shardstream/test/chaos/lab"
-	"shardstream/test/mutants"
+	"shardstream/test/harness/mutants"
 )
 
 // clockVariable is the environment variable that names a file with a node's clock offset in ms.

@@ -5,7 +5,7 @@ package saboteur
 import (
 	"strings"
 
-	"shardstream/test/mutants"
+	"shardstream/test/harness/mutants"
 )
 
 // Saboteur is a build that breaks a promise when a fault occurs.

@@ -23,7 +23,7 @@ import (
 
 	"shardstream/test/chaos/report"
 	"shardstream/test/chaos/run"
-	"shardstream/test/mutants"
+	"shardstream/test/harness/mutants"
 )
 
 func main() { os.Exit(command(os.Args[1:])) }

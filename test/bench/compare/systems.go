@@ -12,7 +12,7 @@ import (
 	"shardstream/internal/bench/client"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
-	"shardstream/test/servers"
+	"shardstream/test/bench/servers"
 )
 
 type system struct {

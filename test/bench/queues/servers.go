@@ -8,7 +8,7 @@ import (
 
 	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
-	"shardstream/test/servers"
+	"shardstream/test/bench/servers"
 )
 
 // deployment is a system that runs.

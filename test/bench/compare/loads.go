@@ -11,8 +11,8 @@ import (
 
 	"shardstream/internal/bench"
 	"shardstream/internal/text"
+	"shardstream/test/bench/servers"
 	"shardstream/test/chaos/powerfs"
-	"shardstream/test/servers"
 )
 
 const (

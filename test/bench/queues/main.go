@@ -20,7 +20,7 @@ import (
 	"shardstream/internal/bench"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
-	"shardstream/test/servers"
+	"shardstream/test/bench/servers"
 )
 
 var (

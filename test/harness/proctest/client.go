@@ -11,7 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/aws/smithy-go"
 
-	"shardstream/test/plainbody"
+	"shardstream/test/harness/plainbody"
 )
 
 // Client returns a client that by default does not retry, so that tests see every gateway error.

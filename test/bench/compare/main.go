@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"shardstream/internal/text"
+	"shardstream/test/bench/servers"
 	"shardstream/test/chaos/powerfs"
-	"shardstream/test/servers"
 )
 
 var (

@@ -14,7 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/aws/smithy-go"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // Arrival is a record and its arrival time.

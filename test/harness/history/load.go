@@ -14,7 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/aws/smithy-go"
 
-	"shardstream/test/proctest"
+	"shardstream/test/harness/proctest"
 )
 
 // PutRecords makes one call and records it. It returns an error for each entry, nil if the entry

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"shardstream/internal/bench"
-	"shardstream/test/servers"
+	"shardstream/test/bench/servers"
 )
 
 func natsCluster(ctx context.Context, s *deployment) (bench.Queue, error) {

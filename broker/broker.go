@@ -477,7 +477,7 @@ func (b *Broker) reportRecovery() {
 func (b *Broker) serveGRPC(l net.Listener) {
 	b.grpc = grpc.NewServer(rpc.ServerOptions(
 		grpc.Creds(serverTLS{insecure.NewCredentials(), b.cfg.TLS}),
-		grpc.MaxRecvMsgSize(link.MaxMessage), grpc.MaxSendMsgSize(link.MaxMessage),
+		grpc.MaxRecvMsgSize(rpc.MaxMessage), grpc.MaxSendMsgSize(rpc.MaxMessage),
 		grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),
 		// If a peer's machine is gone, nothing else closes its connections.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
@@ -489,22 +489,22 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			}
 			if !servedWhileStarting[info.FullMethod] {
 				if err := b.admit(ctx); err != nil {
-					return nil, link.ToStatus(err)
+					return nil, rpc.ToStatus(err)
 				}
 			}
 			if t := b.cfg.Tracer; t != nil {
-				return link.Answer(t.Serve(ctx, info.FullMethod, req, handler))
+				return rpc.Answer(t.Serve(ctx, info.FullMethod, req, handler))
 			}
-			return link.Answer(handler(ctx, req))
+			return rpc.Answer(handler(ctx, req))
 		}),
 		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 			if err := b.authorize(ss.Context(), info.FullMethod, nil); err != nil {
 				return err
 			}
 			if err := b.admit(ss.Context()); err != nil {
-				return link.ToStatus(err)
+				return rpc.ToStatus(err)
 			}
-			return link.ToStatus(handler(srv, ss))
+			return rpc.ToStatus(handler(srv, ss))
 		}),
 	)...)
 	pb.RegisterDataServer(b.grpc, b.data)
@@ -528,10 +528,6 @@ var servedWhileStarting = map[string]bool{
 	pb.Support_Collect_FullMethodName:    true,
 }
 
-// clusterHeader carries the id of the cluster that a gateway calls. Older gateways do not send it.
-// It must match the header in gateway/brokers/identify.go.
-const clusterHeader = "shardstream-cluster"
-
 // admit refuses calls while the node is starting, and calls for another cluster that had a
 // broker at this address.
 func (b *Broker) admit(ctx context.Context) error {
@@ -540,7 +536,7 @@ func (b *Broker) admit(ctx context.Context) error {
 	default:
 		return stream.Errorf(stream.Unavailable, "broker", "this broker is starting")
 	}
-	if id := grpcmetadata.ValueFromIncomingContext(ctx, clusterHeader); len(id) > 0 && id[0] != b.identity.ClusterID {
+	if id := grpcmetadata.ValueFromIncomingContext(ctx, rpc.ClusterHeader); len(id) > 0 && id[0] != b.identity.ClusterID {
 		return stream.Errorf(stream.Unavailable, "broker", "this broker belongs to cluster %s, not %s", b.identity.ClusterID, id[0])
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
 	"shardstream/internal/mtls"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -217,23 +218,23 @@ func damageOf(d *pb.Damage) recordlog.Damage {
 type inProcessCluster struct{ service *clusterService }
 
 func (c inProcessCluster) Propose(ctx context.Context, in *pb.ProposeRequest, _ ...grpc.CallOption) (*pb.ProposeResponse, error) {
-	return link.Answer(c.service.Propose(ctx, in))
+	return rpc.Answer(c.service.Propose(ctx, in))
 }
 
 func (c inProcessCluster) ReadIndex(ctx context.Context, in *pb.ReadIndexRequest, _ ...grpc.CallOption) (*pb.ReadIndexResponse, error) {
-	return link.Answer(c.service.ReadIndex(ctx, in))
+	return rpc.Answer(c.service.ReadIndex(ctx, in))
 }
 
 func (c inProcessCluster) NodeStatus(ctx context.Context, in *pb.NodeStatusRequest, _ ...grpc.CallOption) (*pb.NodeStatusResponse, error) {
-	return link.Answer(c.service.NodeStatus(ctx, in))
+	return rpc.Answer(c.service.NodeStatus(ctx, in))
 }
 
 func (c inProcessCluster) ListDamage(ctx context.Context, in *pb.ListDamageRequest, _ ...grpc.CallOption) (*pb.ListDamageResponse, error) {
-	return link.Answer(c.service.ListDamage(ctx, in))
+	return rpc.Answer(c.service.ListDamage(ctx, in))
 }
 
 func (c inProcessCluster) AcceptDamage(ctx context.Context, in *pb.AcceptDamageRequest, _ ...grpc.CallOption) (*pb.AcceptDamageResponse, error) {
-	return link.Answer(c.service.AcceptDamage(ctx, in))
+	return rpc.Answer(c.service.AcceptDamage(ctx, in))
 }
 
 // WatchMetadata runs the service's method in a goroutine, which ends with ctx or when the
@@ -242,7 +243,7 @@ func (c inProcessCluster) WatchMetadata(ctx context.Context, in *pb.WatchMetadat
 	p := &pipe{ctx: ctx, stopped: c.service.stopped, events: make(chan *pb.MetadataEvent, 16), ended: make(chan struct{})}
 	c.service.watches.Go(func() {
 		defer close(p.ended)
-		p.err = link.ToStatus(c.service.WatchMetadata(in, pipeServer{p}))
+		p.err = rpc.ToStatus(c.service.WatchMetadata(in, pipeServer{p}))
 	})
 	return pipeClient{p}, nil
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -117,7 +118,7 @@ func TestCallsForAnotherCluster(t *testing.T) {
 			if b.cfg.GRPCListener == nil {
 				want = codes.OK // a call in the process can't reach another broker
 			}
-			ctx := metadata.AppendToOutgoingContext(t.Context(), clusterHeader, id)
+			ctx := metadata.AppendToOutgoingContext(t.Context(), rpc.ClusterHeader, id)
 			_, err := data.Locate(ctx, &pb.LocateRequest{Shard: &pb.ShardRef{StreamId: s.Id}, Position: pb.Position_POSITION_LATEST})
 			if status.Code(err) != want {
 				t.Errorf("a call for cluster %s: %v", id, err)

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"shardstream/broker/link"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -284,10 +285,10 @@ func (w *controlWorld) start(name string) *controlNode {
 	ctx, n.stop = context.WithCancel(w.ctx)
 	n.server = grpc.NewServer(
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			return link.Answer(handler(ctx, req))
+			return rpc.Answer(handler(ctx, req))
 		}),
 		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			return link.ToStatus(handler(srv, mutable{ss, &n.mute}))
+			return rpc.ToStatus(handler(srv, mutable{ss, &n.mute}))
 		}))
 	n.service.Register(n.server)
 	pb.RegisterClusterServer(n.server, indexService{control: n.control})

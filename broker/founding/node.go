@@ -15,6 +15,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/broker/member"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -504,7 +505,7 @@ func (c client) Promise(ctx context.Context, address string, req *pb.PromiseRequ
 	}
 	defer conn.Close()
 	answer, err := pb.NewControllerClient(conn).Promise(ctx, req)
-	return answer, link.FromStatus("broker.Promise", err)
+	return answer, rpc.FromStatus("broker.Promise", err)
 }
 
 func (c client) Join(ctx context.Context, address string, req *pb.JoinRequest) (*pb.JoinResponse, error) {
@@ -514,5 +515,5 @@ func (c client) Join(ctx context.Context, address string, req *pb.JoinRequest) (
 	}
 	defer conn.Close()
 	answer, err := pb.NewControllerClient(conn).Join(ctx, req)
-	return answer, link.FromStatus("broker.Join", err)
+	return answer, rpc.FromStatus("broker.Join", err)
 }

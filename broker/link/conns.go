@@ -17,12 +17,6 @@ import (
 )
 
 const (
-	// MaxReadBytes limits the result of one read of records, whatever the caller asks for.
-	MaxReadBytes = 16 << 20
-	// MaxMessage limits a gRPC message. It has room for a PutRecords of 10 MiB with headers,
-	// and for a read of MaxReadBytes and one more batch.
-	MaxMessage = MaxReadBytes + stream.MaxBatchSize + 1<<20
-
 	dialTimeout = time.Second
 )
 
@@ -123,7 +117,7 @@ func (c *Conns) Open(address string) (*grpc.ClientConn, error) {
 			Backoff:           backoff.Config{BaseDelay: 25 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 250 * time.Millisecond},
 			MinConnectTimeout: time.Second,
 		}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(rpc.MaxMessage), grpc.MaxCallSendMsgSize(rpc.MaxMessage)),
 		grpc.WithInitialWindowSize(4<<20), grpc.WithInitialConnWindowSize(16<<20),
 	)...)
 }

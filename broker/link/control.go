@@ -8,10 +8,14 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"google.golang.org/grpc"
 	grpcmetadata "google.golang.org/grpc/metadata"
 	grpcpeer "google.golang.org/grpc/peer"
 
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -137,7 +141,7 @@ func (c *Control) ReportLoads(ctx context.Context, report *pb.LoadReport) error 
 			return err
 		}
 		_, err = pb.NewControllerClient(conn).ReportLoads(ctx, report)
-		return FromStatus("broker.sendLoads", err)
+		return rpc.FromStatus("broker.sendLoads", err)
 	})
 }
 
@@ -228,7 +232,7 @@ func (c *Control) askIndex(ctx context.Context, leader string) (uint64, error) {
 	ctx = grpcmetadata.AppendToOutgoingContext(ctx, forwardedKey, "1")
 	response, err := pb.NewClusterClient(conn).ReadIndex(ctx, &pb.ReadIndexRequest{})
 	if err != nil {
-		return 0, FromStatus("broker.readIndex", err)
+		return 0, rpc.FromStatus("broker.readIndex", err)
 	}
 	return response.Index, nil
 }
@@ -246,4 +250,16 @@ func repeatable(cmd *pb.Command) bool {
 		return true
 	}
 	return false
+}
+
+// fromCall is rpc.FromStatus for a call with the option grpc.Peer. If the call had no
+// connection, it had no effect, and the Kind is Unavailable.
+func fromCall(op string, err error, reached *grpcpeer.Peer) error {
+	if reached.Addr == nil && status.Code(err) == codes.Unavailable {
+		if e := rpc.FromStatus(op, err); !errors.Is(e, stream.Timeout) {
+			return e
+		}
+		return stream.Errorf(stream.Unavailable, op, "%w", err)
+	}
+	return rpc.FromStatus(op, err)
 }

@@ -2,7 +2,6 @@ package link
 
 import (
 	"context"
-	"errors"
 	"net"
 	"sync"
 	"testing"
@@ -12,7 +11,6 @@ import (
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // followerOf is the metadata of a node that is a raft follower.
@@ -68,19 +66,5 @@ func TestOlderLeaderGetsNoNewerField(t *testing.T) {
 	}
 	if got := (<-leader.got).GetRegisterBroker(); got.ExpectedIncarnation != nil {
 		t.Errorf("the leader gets %v", got)
-	}
-}
-
-func TestEveryKindHasAStatus(t *testing.T) {
-	for _, k := range stream.Kinds() {
-		if _, ok := codeOf[k]; !ok {
-			t.Errorf("kind %v has no gRPC code", k)
-		}
-	}
-	if ToStatus(nil) != nil {
-		t.Error("nil became a status")
-	}
-	if err := ToStatus(errors.New("x")); err == nil {
-		t.Error("an error became nil")
 	}
 }

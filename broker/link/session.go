@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -162,7 +163,7 @@ func (s *Session) connect(ctx context.Context, leader string) error {
 	defer cancel()
 	calls, err := pb.NewControllerClient(conn).Session(ctx)
 	if err != nil {
-		return FromStatus("broker.session", err)
+		return rpc.FromStatus("broker.session", err)
 	}
 	return s.exchange(ctx, cancel, leader, calls)
 }
@@ -202,7 +203,7 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 		for {
 			answer, err := calls.Recv()
 			if err != nil {
-				recvErr = FromStatus("broker.session", err)
+				recvErr = rpc.FromStatus("broker.session", err)
 				return
 			}
 			if b, ok := sent.get(answer.Number); ok {

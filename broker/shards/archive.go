@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/broker/link"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -28,9 +28,9 @@ func (s *Data) CheckArchive(ctx context.Context, req *pb.CheckArchiveRequest) (a
 }
 
 func (c inProcessData) FindStamp(ctx context.Context, in *pb.FindStampRequest, _ ...grpc.CallOption) (*pb.FindStampResponse, error) {
-	return link.Answer(c.service.FindStamp(ctx, in))
+	return rpc.Answer(c.service.FindStamp(ctx, in))
 }
 
 func (c inProcessData) CheckArchive(ctx context.Context, in *pb.CheckArchiveRequest, _ ...grpc.CallOption) (*pb.CheckArchiveResponse, error) {
-	return link.Answer(c.service.CheckArchive(ctx, in))
+	return rpc.Answer(c.service.CheckArchive(ctx, in))
 }

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/broker/archive"
-	"shardstream/broker/link"
 	"shardstream/broker/replica"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -213,7 +213,7 @@ func (s *Data) hasDataKey(b stream.Batch) bool {
 // Read returns whole batches, starting with the batch that contains the offset.
 func (s *Data) Read(ctx context.Context, req *pb.ReadRequest) (*pb.ReadResponse, error) {
 	r, err := s.read(ctx, shardOf(req.Shard), stream.Offset(req.Offset),
-		min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), link.MaxReadBytes), req.ForQueue)
+		min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), rpc.MaxReadBytes), req.ForQueue)
 	if err != nil {
 		return &pb.ReadResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, nil
 	}
@@ -361,41 +361,41 @@ func (s *Data) Client() pb.DataClient { return inProcessData{s} }
 type inProcessData struct{ service *Data }
 
 func (c inProcessData) Append(ctx context.Context, in *pb.AppendRequest, _ ...grpc.CallOption) (*pb.AppendResponse, error) {
-	return link.Answer(c.service.Append(ctx, in))
+	return rpc.Answer(c.service.Append(ctx, in))
 }
 
 func (c inProcessData) Read(ctx context.Context, in *pb.ReadRequest, _ ...grpc.CallOption) (*pb.ReadResponse, error) {
-	return link.Answer(c.service.Read(ctx, in))
+	return rpc.Answer(c.service.Read(ctx, in))
 }
 
 func (c inProcessData) Locate(ctx context.Context, in *pb.LocateRequest, _ ...grpc.CallOption) (*pb.LocateResponse, error) {
-	return link.Answer(c.service.Locate(ctx, in))
+	return rpc.Answer(c.service.Locate(ctx, in))
 }
 
 func (c inProcessData) FindRepeat(ctx context.Context, in *pb.FindRepeatRequest, _ ...grpc.CallOption) (*pb.FindRepeatResponse, error) {
-	return link.Answer(c.service.FindRepeat(ctx, in))
+	return rpc.Answer(c.service.FindRepeat(ctx, in))
 }
 
 func (c inProcessData) Stored(ctx context.Context, in *pb.StoredRequest, _ ...grpc.CallOption) (*pb.StoredResponse, error) {
-	return link.Answer(c.service.Stored(ctx, in))
+	return rpc.Answer(c.service.Stored(ctx, in))
 }
 
 func (c inProcessData) Progress(ctx context.Context, in *pb.ProgressRequest, _ ...grpc.CallOption) (*pb.ProgressResponse, error) {
-	return link.Answer(c.service.Progress(ctx, in))
+	return rpc.Answer(c.service.Progress(ctx, in))
 }
 
 func (c inProcessData) Receive(ctx context.Context, in *pb.ReceiveRequest, _ ...grpc.CallOption) (*pb.ReceiveResponse, error) {
-	return link.Answer(c.service.Receive(ctx, in))
+	return rpc.Answer(c.service.Receive(ctx, in))
 }
 
 func (c inProcessData) Settle(ctx context.Context, in *pb.SettleRequest, _ ...grpc.CallOption) (*pb.SettleResponse, error) {
-	return link.Answer(c.service.Settle(ctx, in))
+	return rpc.Answer(c.service.Settle(ctx, in))
 }
 
 func (c inProcessData) Backlog(ctx context.Context, in *pb.BacklogRequest, _ ...grpc.CallOption) (*pb.BacklogResponse, error) {
-	return link.Answer(c.service.Backlog(ctx, in))
+	return rpc.Answer(c.service.Backlog(ctx, in))
 }
 
 func (c inProcessData) Lease(ctx context.Context, in *pb.LeaseRequest, _ ...grpc.CallOption) (*pb.LeaseResponse, error) {
-	return link.Answer(c.service.Lease(ctx, in))
+	return rpc.Answer(c.service.Lease(ctx, in))
 }

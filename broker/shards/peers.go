@@ -15,6 +15,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/broker/replica"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -237,7 +238,7 @@ func (p *peers) openStream(ctx context.Context, cancel context.CancelCauseFunc, 
 		if cause := context.Cause(ctx); cause != nil {
 			return nil, cause
 		}
-		return nil, link.FromStatus("broker.push", err)
+		return nil, rpc.FromStatus("broker.push", err)
 	}
 	return out, nil
 }
@@ -309,7 +310,7 @@ func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingCli
 	for {
 		f, err := in.Recv()
 		if err != nil {
-			return link.FromStatus("broker.push", err)
+			return rpc.FromStatus("broker.push", err)
 		}
 		if lane != replica.Tail {
 			continue

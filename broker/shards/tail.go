@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"shardstream/broker/link"
 	"shardstream/broker/replica"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -260,7 +260,7 @@ func (s *Data) Tail(req *pb.TailRequest, out grpc.ServerStreamingServer[pb.TailE
 func (c inProcessData) Tail(ctx context.Context, in *pb.TailRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
 	t, err := c.service.openTail(in)
 	if err != nil {
-		return nil, link.ToStatus(err)
+		return nil, rpc.ToStatus(err)
 	}
 	p := &inProcessTail{ctx: ctx, reader: t}
 	context.AfterFunc(ctx, p.end)
@@ -280,7 +280,7 @@ func (p *inProcessTail) Recv() (*pb.TailEvent, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.ctx.Err(); err != nil || p.reader == nil {
-		return nil, link.ToStatus(context.Canceled)
+		return nil, rpc.ToStatus(context.Canceled)
 	}
 	e, err := p.reader.next(p.ctx)
 	if err == nil {
@@ -290,7 +290,7 @@ func (p *inProcessTail) Recv() (*pb.TailEvent, error) {
 	if err == io.EOF {
 		return nil, err
 	}
-	return nil, link.ToStatus(err)
+	return nil, rpc.ToStatus(err)
 }
 
 func (p *inProcessTail) end() {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/broker/link"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -76,5 +77,5 @@ func (s *Data) Traffic(context.Context, *pb.TrafficRequest) (*pb.TrafficResponse
 }
 
 func (c inProcessData) Traffic(ctx context.Context, in *pb.TrafficRequest, _ ...grpc.CallOption) (*pb.TrafficResponse, error) {
-	return link.Answer(c.service.Traffic(ctx, in))
+	return rpc.Answer(c.service.Traffic(ctx, in))
 }

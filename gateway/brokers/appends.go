@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -70,7 +71,7 @@ func (a *appender) run(cluster string) {
 	ctx, end := context.WithCancelCause(context.Background())
 	defer end(nil)
 	if cluster != "" {
-		ctx = metadata.AppendToOutgoingContext(ctx, clusterHeader, cluster)
+		ctx = metadata.AppendToOutgoingContext(ctx, rpc.ClusterHeader, cluster)
 	}
 	late := time.AfterFunc(dialTimeout, func() { end(context.DeadlineExceeded) })
 	calls, err := pb.NewAppendsClient(a.conn).Exchange(ctx)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -100,7 +101,7 @@ func TestEachCallGetsItsResult_I19(t *testing.T) {
 	first := startAppend(ctx, client, 1)
 	broker.sizes(t, 1)
 	giveUp()
-	if got := <-first; KindOf(got.err) != stream.Timeout {
+	if got := <-first; rpc.KindOf(got.err) != stream.Timeout {
 		t.Errorf("after the caller has given up: %+v", got)
 	}
 	calls := make([]<-chan appended, 3*maxFrame)
@@ -122,7 +123,7 @@ func TestBrokenStreamFailsItsCalls(t *testing.T) {
 	call := startAppend(t.Context(), client, 1)
 	broker.sizes(t, 1)
 	broker.end()
-	if got := <-call; KindOf(got.err) != stream.Unavailable {
+	if got := <-call; rpc.KindOf(got.err) != stream.Unavailable {
 		t.Errorf("want an error that the gateway retries: %+v", got)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -102,7 +103,7 @@ func (p *Pool) ReadIndex(ctx context.Context, in *pb.ReadIndexRequest, o ...grpc
 	err = p.eachBroker(ctx, func(ctx context.Context, c *grpc.ClientConn) (bool, error) {
 		var err error
 		out, err = pb.NewClusterClient(c).ReadIndex(ctx, in, o...)
-		return err == nil || !mayAsk(KindOf(err)), err
+		return err == nil || !mayAsk(rpc.KindOf(err)), err
 	})
 	return out, err
 }
@@ -119,7 +120,7 @@ func (p *Pool) Propose(ctx context.Context, in *pb.ProposeRequest, o ...grpc.Cal
 		out, err = pb.NewClusterClient(c).Propose(whole, in, o...)
 		k := stream.Kind(0)
 		if err != nil {
-			k = said(err)
+			k = rpc.SaidKind(err)
 		}
 		return k != stream.NotLeader && k != stream.Unavailable, err
 	})
@@ -145,7 +146,7 @@ func (p *Pool) WatchMetadata(ctx context.Context, in *pb.WatchMetadataRequest, o
 		if p.plaintext && !strings.Contains(err.Error(), "while dialing") {
 			advice = "; if the brokers have --certs, this gateway needs --certs too"
 		}
-		return nil, stream.Errorf(KindOf(err), "brokers.WatchMetadata", "%s: %w%s", address, err, advice)
+		return nil, stream.Errorf(rpc.KindOf(err), "brokers.WatchMetadata", "%s: %w%s", address, err, advice)
 	}
 	return &watch{ServerStreamingClient: w, pool: p, address: address}, nil
 }
@@ -169,7 +170,7 @@ func (w *watch) Recv() (*pb.MetadataEvent, error) {
 	e, err := w.ServerStreamingClient.Recv()
 	if err != nil {
 		w.pool.lost(w.address)
-		return nil, stream.Errorf(KindOf(err), "brokers.WatchMetadata", "%s: %w", w.address, err)
+		return nil, stream.Errorf(rpc.KindOf(err), "brokers.WatchMetadata", "%s: %w", w.address, err)
 	}
 	if e.Cluster != nil {
 		if err := w.pool.accept(w.Context(), w.address, e.Cluster); err != nil {

@@ -10,14 +10,9 @@ import (
 	"shardstream/internal/mtls"
 	"shardstream/internal/rpc"
 	"shardstream/internal/tcp"
-	"shardstream/stream"
 )
 
 const (
-	// maxMessage is the size in bytes of the largest message: a read's answer of 16 MiB plus one
-	// batch.
-	maxMessage = 16<<20 + stream.MaxBatchSize + 1<<20
-
 	// The windows have a fixed size. gRPC's automatic windows begin at 64 KiB, so a
 	// PutRecords of 10 MiB would need many round trips.
 	streamWindow = 4 << 20
@@ -39,7 +34,7 @@ func dialOptions(tls *mtls.Identity) []grpc.DialOption {
 		grpc.WithNoProxy(),
 		grpc.WithInitialWindowSize(streamWindow),
 		grpc.WithInitialConnWindowSize(connWindow),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(rpc.MaxMessage), grpc.MaxCallSendMsgSize(rpc.MaxMessage)),
 		// The gateway routes and retries itself, because only it knows which retries are safe.
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableRetry(),

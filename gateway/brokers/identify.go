@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -16,10 +17,6 @@ import (
 // other cluster may have streams and shards with the same ids, and would store records or delete
 // streams there. So each call has the id of its cluster, and brokers refuse calls for another
 // cluster.
-
-// clusterHeader is the header with the id of the cluster that a call is for.
-// broker/broker.go has the same constant.
-const clusterHeader = "shardstream-cluster"
 
 // identify returns the options that add the cluster's id to each call. WatchMetadata needs no id,
 // because accept checks the cluster in the events.
@@ -43,7 +40,7 @@ func (p *Pool) identify() []grpc.DialOption {
 // named returns a context that adds the id of the current cluster to calls. If ctx already
 // has an id, named keeps it.
 func (p *Pool) named(ctx context.Context) context.Context {
-	if len(metadata.ValueFromOutgoingContext(ctx, clusterHeader)) > 0 {
+	if len(metadata.ValueFromOutgoingContext(ctx, rpc.ClusterHeader)) > 0 {
 		return ctx
 	}
 	p.mu.Lock()
@@ -52,7 +49,7 @@ func (p *Pool) named(ctx context.Context) context.Context {
 	if id == "" {
 		return ctx
 	}
-	return metadata.AppendToOutgoingContext(ctx, clusterHeader, id)
+	return metadata.AppendToOutgoingContext(ctx, rpc.ClusterHeader, id)
 }
 
 // accept returns an error if a watched broker belongs to another cluster. If the seeds

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -49,7 +49,7 @@ func serve(t *testing.T, n *node) *node {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	n.address = l.Addr().String()
-	s := grpc.NewServer(grpc.MaxRecvMsgSize(maxMessage))
+	s := grpc.NewServer(grpc.MaxRecvMsgSize(rpc.MaxMessage))
 	pb.RegisterClusterServer(s, n)
 	pb.RegisterDataServer(s, n)
 	done := make(chan struct{})
@@ -64,7 +64,7 @@ func (n *node) ReadIndex(ctx context.Context, _ *pb.ReadIndexRequest) (*pb.ReadI
 }
 
 func (n *node) Propose(ctx context.Context, _ *pb.ProposeRequest) (*pb.ProposeResponse, error) {
-	n.called = append(n.called, metadata.ValueFromIncomingContext(ctx, clusterHeader)...)
+	n.called = append(n.called, metadata.ValueFromIncomingContext(ctx, rpc.ClusterHeader)...)
 	if err := n.propose(); err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (n *node) WatchMetadata(_ *pb.WatchMetadataRequest, out grpc.ServerStreamin
 }
 
 func (n *node) Append(ctx context.Context, in *pb.AppendRequest) (*pb.AppendResponse, error) {
-	n.called = append(n.called, metadata.ValueFromIncomingContext(ctx, clusterHeader)...)
+	n.called = append(n.called, metadata.ValueFromIncomingContext(ctx, rpc.ClusterHeader)...)
 	size := 0
 	for _, b := range in.Batches {
 		size += len(b.Batch)
@@ -232,14 +232,14 @@ func TestNoBroker(t *testing.T) {
 	p := newPool(t, Config{Seeds: []string{closed}})
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := p.ReadIndex(ctx, &pb.ReadIndexRequest{}); KindOf(err) != stream.Unavailable || !strings.Contains(err.Error(), closed) {
+	if _, err := p.ReadIndex(ctx, &pb.ReadIndexRequest{}); rpc.KindOf(err) != stream.Unavailable || !strings.Contains(err.Error(), closed) {
 		t.Errorf("%v", err)
 	}
 	p.Close()
-	if _, err := p.ReadIndex(t.Context(), &pb.ReadIndexRequest{}); KindOf(err) != stream.Unavailable {
+	if _, err := p.ReadIndex(t.Context(), &pb.ReadIndexRequest{}); rpc.KindOf(err) != stream.Unavailable {
 		t.Errorf("closed: %v", err)
 	}
-	if _, err := p.Data("n", "127.0.0.1:1"); KindOf(err) != stream.Unavailable {
+	if _, err := p.Data("n", "127.0.0.1:1"); rpc.KindOf(err) != stream.Unavailable {
 		t.Errorf("closed: %v", err)
 	}
 }
@@ -281,7 +281,7 @@ func TestLearn(t *testing.T) {
 	}
 	cancel()
 	// The watch was open until now, although its broker is not in the list.
-	if _, err := w.Recv(); KindOf(err) != stream.Timeout {
+	if _, err := w.Recv(); rpc.KindOf(err) != stream.Timeout {
 		t.Errorf("a cancelled watch: %v", err)
 	}
 }
@@ -363,9 +363,7 @@ func TestCallsDuringAChangeOfClusters(t *testing.T) {
 // The new cluster may have a different stream with the same id, so the second attempt must
 // still be for the old cluster.
 func TestProposeStaysWithItsCluster(t *testing.T) {
-	refusal, err := status.New(codes.Unavailable, "no raft leader").WithDetails(
-		&errdetails.ErrorInfo{Domain: errorDomain, Reason: stream.Unavailable.String()})
-	must(t, err)
+	refusal := rpc.ToStatus(stream.Errorf(stream.Unavailable, "test", "no raft leader"))
 	var p *Pool
 	attempts := 0
 	n := serve(t, &node{propose: func() error {
@@ -373,7 +371,7 @@ func TestProposeStaysWithItsCluster(t *testing.T) {
 			return nil
 		}
 		p.use("new")
-		return refusal.Err()
+		return refusal
 	}})
 	p = newPool(t, Config{Seeds: []string{n.address}})
 	p.use("old")
@@ -393,7 +391,7 @@ func TestLargestMessage(t *testing.T) {
 	}
 }
 
-// TestKinds checks that KindOf classifies local and gRPC errors, and that said returns 0 for gRPC's
+// TestKinds checks that rpc.KindOf classifies local and gRPC errors, and that rpc.SaidKind returns 0 for gRPC's
 // own errors.
 func TestKinds(t *testing.T) {
 	for _, c := range []struct {
@@ -411,11 +409,11 @@ func TestKinds(t *testing.T) {
 		{status.Error(codes.Internal, "x"), stream.Internal, 0},
 		{errors.New("x"), stream.Internal, 0},
 	} {
-		if got := KindOf(c.err); got != c.kind {
+		if got := rpc.KindOf(c.err); got != c.kind {
 			t.Errorf("%v: kind %v", c.err, got)
 		}
-		if c.err != nil && said(c.err) != c.said {
-			t.Errorf("%v: said %v", c.err, said(c.err))
+		if c.err != nil && rpc.SaidKind(c.err) != c.said {
+			t.Errorf("%v: said %v", c.err, rpc.SaidKind(c.err))
 		}
 	}
 }

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"strings"
 
-	"shardstream/gateway/brokers"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
 	"shardstream/gateway/transport"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -117,7 +117,7 @@ func resultError(kind pb.ErrorKind, detail string) error {
 
 // KindOf returns the kind of an error from the gateway, from a broker, or from
 // gRPC.
-func KindOf(err error) stream.Kind { return brokers.KindOf(err) }
+func KindOf(err error) stream.Kind { return rpc.KindOf(err) }
 
 // keyErrors maps the key service's refusals to AWS's error codes.
 var keyErrors = map[kms.Reason]string{

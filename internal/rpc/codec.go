@@ -1,8 +1,3 @@
-// Package rpc moves large messages through gRPC with few copies. The bytes on the wire are ordinary
-// protobuf, so a peer needs no support for this package.
-//
-// gRPC's own codec copies a received batch twice and a sent batch once. Its pool also clears a buffer
-// of 1 MiB for every message between 32 KiB and 1 MiB.
 package rpc
 
 import (
@@ -17,6 +12,12 @@ import (
 
 	pb "shardstream/proto/shardstream/v1"
 )
+
+// The codec moves large messages through gRPC with few copies. The bytes on the wire are ordinary
+// protobuf, so a peer needs no support for it.
+//
+// gRPC's own codec copies a received batch twice and a sent batch once. Its pool also clears a buffer
+// of 1 MiB for every message between 32 KiB and 1 MiB.
 
 const (
 	// largeField is the size in bytes from which a saved copy is worth the cost of reflection.

@@ -1,4 +1,4 @@
-package link
+package rpc
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
-	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"shardstream/stream"
@@ -72,14 +71,8 @@ func FromStatus(op string, err error) error {
 	if !ok {
 		return stream.Errorf(stream.Timeout, op, "%w", err)
 	}
-	for _, detail := range s.Details() {
-		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.Domain == errorDomain {
-			for _, kind := range stream.Kinds() {
-				if kind.String() == info.Reason {
-					return stream.Errorf(kind, op, "%s", s.Message())
-				}
-			}
-		}
+	if kind := kindIn(s); kind != 0 {
+		return stream.Errorf(kind, op, "%s", s.Message())
 	}
 	if s.Code() == codes.Unimplemented { // an older broker lacks the method, so the call had no effect
 		return stream.Errorf(stream.Unavailable, op, "%s", s.Message())
@@ -87,14 +80,58 @@ func FromStatus(op string, err error) error {
 	return stream.Errorf(stream.Timeout, op, "%s: %s", s.Code(), s.Message())
 }
 
-// fromCall is FromStatus for a call with the option grpc.Peer. If the call had no
-// connection, it had no effect, and the Kind is Unavailable.
-func fromCall(op string, err error, reached *grpcpeer.Peer) error {
-	if reached.Addr == nil && status.Code(err) == codes.Unavailable {
-		if e := FromStatus(op, err); !errors.Is(e, stream.Timeout) {
-			return e
-		}
-		return stream.Errorf(stream.Unavailable, op, "%w", err)
+var kindByName = func() map[string]stream.Kind {
+	m := make(map[string]stream.Kind)
+	for _, k := range stream.Kinds() {
+		m[k.String()] = k
 	}
-	return FromStatus(op, err)
+	return m
+}()
+
+// KindOf returns the kind of an error of this process, of a broker, or of gRPC itself. It
+// returns 0 for nil.
+func KindOf(err error) stream.Kind {
+	if err == nil {
+		return 0
+	}
+	if k := SaidKind(err); k != 0 {
+		return k
+	}
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return stream.Timeout
+	}
+	s, ok := status.FromError(err)
+	if !ok {
+		return stream.KindOf(err)
+	}
+	switch s.Code() {
+	case codes.Unavailable:
+		return stream.Unavailable
+	case codes.DeadlineExceeded, codes.Canceled:
+		return stream.Timeout
+	}
+	return stream.Internal
+}
+
+// SaidKind returns the kind that a broker or this process has put into err, or 0. gRPC's own errors have
+// no kind, because they do not show what the broker has done.
+func SaidKind(err error) stream.Kind {
+	if ours, ok := errors.AsType[*stream.Error](err); ok {
+		return ours.Kind
+	}
+	s, ok := status.FromError(err)
+	if !ok {
+		return 0
+	}
+	return kindIn(s)
+}
+
+// kindIn returns the kind that ToStatus has put into a status, or 0.
+func kindIn(s *status.Status) stream.Kind {
+	for _, d := range s.Details() {
+		if info, ok := d.(*errdetails.ErrorInfo); ok && info.Domain == errorDomain {
+			return kindByName[info.Reason]
+		}
+	}
+	return 0
 }

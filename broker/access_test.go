@@ -24,6 +24,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/test/harness/certs"
 )
@@ -131,7 +132,7 @@ func TestRoles_I23(t *testing.T) {
 			{Op: &pb.Command_UndeleteStream{}},
 			{Op: &pb.Command_PurgeStream{}},
 		} {
-			check("command "+link.CommandName(c), pb.Cluster_Propose_FullMethodName, &pb.ProposeRequest{Command: c})
+			check("command "+metadata.CommandName(c), pb.Cluster_Propose_FullMethodName, &pb.ProposeRequest{Command: c})
 		}
 	}
 }

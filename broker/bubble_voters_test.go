@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/broker/link"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -52,7 +51,7 @@ func (c *bubbleCluster) propose(cmd *pb.Command) *pb.CommandResult {
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", n.name, err))
 	}
-	c.t.Fatalf("%s: %v", link.CommandName(cmd), errors.Join(errs...))
+	c.t.Fatalf("%s: %v", metadata.CommandName(cmd), errors.Join(errs...))
 	return nil
 }
 
@@ -60,7 +59,7 @@ func (c *bubbleCluster) propose(cmd *pb.Command) *pb.CommandResult {
 func (c *bubbleCluster) mustPropose(cmd *pb.Command) {
 	c.t.Helper()
 	if r := c.propose(cmd); r.Error != 0 {
-		c.t.Fatalf("%s: %v", link.CommandName(cmd), r)
+		c.t.Fatalf("%s: %v", metadata.CommandName(cmd), r)
 	}
 }
 
@@ -369,7 +368,7 @@ func TestBubbleUnregisteredServerIsRemoved(t *testing.T) {
 	inBubbleCluster(t, 3, func(c *bubbleCluster) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		if _, err := c.raftLeader().broker().controller.Join(ctx, &pb.JoinRequest{NodeId: "n9", DiskId: "a-lost-disk", RaftAddress: "10.0.0.9:7071", FeatureLevel: link.FeatureLevel}); err != nil {
+		if _, err := c.raftLeader().broker().controller.Join(ctx, &pb.JoinRequest{NodeId: "n9", DiskId: "a-lost-disk", RaftAddress: "10.0.0.9:7071", FeatureLevel: metadata.FeatureLevel}); err != nil {
 			t.Fatal(err)
 		}
 		c.awaitRaftServers("[n9] n1 n2 n3")

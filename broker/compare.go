@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/broker/link"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 )
@@ -38,7 +39,7 @@ type comparer struct {
 }
 
 func newComparer(meta *raftfsm.Node, control *link.Control, version string, logger *slog.Logger) *comparer {
-	c := &comparer{meta: meta, control: control, release: fmt.Sprintf("%s, level %d", version, link.FeatureLevel), logger: logger}
+	c := &comparer{meta: meta, control: control, release: fmt.Sprintf("%s, level %d", version, metadata.FeatureLevel), logger: logger}
 	c.result.Store(&pb.MetadataCheck{})
 	return c
 }

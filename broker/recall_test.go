@@ -3,7 +3,6 @@ package broker
 import (
 	"testing"
 
-	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -54,7 +53,7 @@ func TestRecallsAreSaved(t *testing.T) {
 	s := metadata.NewState()
 	for i, c := range []*pb.Command{
 		{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{ClusterId: "c", TokenKey: make([]byte, 32), AccountId: "0", Limits: &pb.Limits{}}}},
-		{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "a", DiskId: "disk-of-a", FeatureLevel: link.FeatureLevel}, JournalFrame: 7}}},
+		{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "a", DiskId: "disk-of-a", FeatureLevel: metadata.FeatureLevel}, JournalFrame: 7}}},
 	} {
 		s, _ = s.Apply(uint64(i+1), c)
 	}

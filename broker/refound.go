@@ -15,7 +15,6 @@ import (
 
 	"github.com/google/uuid"
 
-	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/internal/durable"
 	"shardstream/metadata"
@@ -165,7 +164,7 @@ func (b *Broker) seedSuccessor(dir string, next identity) error {
 		return fmt.Errorf("the metadata on this disk does not know node %s: delete %s, and recover without this node", node, refoundFile)
 	}
 	state = state.Refound(metadata.Refounding{
-		ClusterID: next.ClusterID, NowMs: b.clock.Wall(), FeatureLevel: link.FeatureLevel, Founder: node, HasArchive: b.cfg.Archive.Bucket != nil,
+		ClusterID: next.ClusterID, NowMs: b.clock.Wall(), FeatureLevel: metadata.FeatureLevel, Founder: node, HasArchive: b.cfg.Archive.Bucket != nil,
 	})
 	return raftfsm.Seed(dir, raftfsm.ServerID(node, next.DiskID), state)
 }
@@ -191,7 +190,7 @@ func Restore(dir, node string, state *metadata.State, r metadata.Refounding, fil
 		return err
 	}
 	defer unlock() // the process's end releases the lock too
-	r.NowMs, r.FeatureLevel = time.Now().UnixMilli(), link.FeatureLevel
+	r.NowMs, r.FeatureLevel = time.Now().UnixMilli(), metadata.FeatureLevel
 	state = state.Refound(r)
 	if err := fill(state); err != nil {
 		return err

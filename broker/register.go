@@ -67,7 +67,7 @@ func (b *Broker) register(ctx context.Context) (incarnation uint64, err error) {
 	grpcAddress, raftAddress, gossipAddress := b.addresses()
 	_, frame := b.records.Position()
 	return registerBroker(ctx, b.control, b.logger, b.cfg.DataDir, frame, &pb.Broker{
-		NodeId: string(b.identity.NodeID), DiskId: b.identity.DiskID, Zone: b.cfg.Zone, FeatureLevel: link.FeatureLevel,
+		NodeId: string(b.identity.NodeID), DiskId: b.identity.DiskID, Zone: b.cfg.Zone, FeatureLevel: metadata.FeatureLevel,
 		GrpcAddress: grpcAddress, RaftAddress: raftAddress, GossipAddress: gossipAddress, HttpAddress: b.cfg.HTTPAddress,
 		ShardLimits: b.cfg.ShardLimits,
 	})
@@ -83,7 +83,7 @@ func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, d
 		return 0, err
 	}
 	for {
-		if !link.AllHave(c.Meta.State(), metadata.FeatureExpected) {
+		if !c.Meta.State().AllHave(metadata.FeatureExpected) {
 			// During a rolling upgrade, the metadata does not check ExpectedIncarnation. This
 			// command changes nothing, because it names no incarnation. But when it is applied, all
 			// earlier attempts are applied too, and Newest returns their result.

@@ -64,7 +64,7 @@ func TestRegistrationWhoseAnswerIsLost_I8(t *testing.T) {
 					dir := t.TempDir()
 					c := &link.Control{Node: "a", ClusterID: func() string { return "c" }, Meta: r, Clock: link.NewClock()}
 					c.Here = &controller.Service{Control: c}
-					broker := &pb.Broker{NodeId: "a", DiskId: "disk", FeatureLevel: link.FeatureLevel}
+					broker := &pb.Broker{NodeId: "a", DiskId: "disk", FeatureLevel: metadata.FeatureLevel}
 					register := func(ctx context.Context) uint64 {
 						t.Helper()
 						incarnation, err := registerBroker(ctx, c, slog.New(slog.DiscardHandler), dir, 1, broker)
@@ -189,7 +189,7 @@ func TestRegisteredNodeSeesItsRegistration(t *testing.T) {
 		}
 		c := &link.Control{Node: "a", ClusterID: func() string { return "c" }, Meta: r, Clock: link.NewClock()}
 		c.Here = &controller.Service{Control: c}
-		incarnation, err := registerBroker(t.Context(), c, slog.New(slog.DiscardHandler), t.TempDir(), 1, &pb.Broker{NodeId: "a", DiskId: "disk", FeatureLevel: link.FeatureLevel})
+		incarnation, err := registerBroker(t.Context(), c, slog.New(slog.DiscardHandler), t.TempDir(), 1, &pb.Broker{NodeId: "a", DiskId: "disk", FeatureLevel: metadata.FeatureLevel})
 		if got := r.State().Broker("a").GetIncarnation(); err != nil || got != incarnation {
 			t.Errorf("the node's metadata has incarnation %d, but the node has %d: %v", got, incarnation, err)
 		}

@@ -1,8 +1,6 @@
 package metadata
 
 import (
-	"fmt"
-	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -31,48 +29,6 @@ func (d *draft) initCluster(c *pb.InitCluster) *pb.CommandResult {
 		NextStreamId: 1, NextReplicaId: 1, AccountId: c.GetAccountId(), Limits: c.GetLimits(),
 	}
 	return &pb.CommandResult{}
-}
-
-// FeatureIncarnation is the feature level from which brokers persist their
-// incarnation and send it with their next registration. For older brokers, the
-// disk id alone decides whether their replicas still exist.
-const FeatureIncarnation = 2
-
-// FeatureExpected is the feature level that adds
-// RegisterBroker.expected_incarnation.
-const FeatureExpected = 4
-
-// FeatureSwapDamaged is the feature level that adds two rules: dropReplica
-// replaces a damaged replica even at min-in-sync, and acceptLoss refuses shards
-// with several replicas. The rules apply only once all brokers have this level,
-// because the nodes' states would otherwise diverge.
-const FeatureSwapDamaged = FeatureExpected
-
-// allHave reports whether all brokers, except removed ones, have at least the
-// given feature level.
-func (s *State) allHave(level uint32) bool {
-	return !slices.ContainsFunc(s.brokers, func(b *pb.Broker) bool {
-		return b.GetFeatureLevel() < level && b.GetState() != pb.BrokerState_BROKER_STATE_GONE
-	})
-}
-
-// TooOld returns why a broker with this feature level must not join, or "" if
-// it may. Once all brokers have a level, the log can contain commands that need
-// the level, and an older broker would stop at the first of them.
-//
-// Brokers below FeatureGaps do not know this rule, so it applies only once all
-// brokers have FeatureGaps.
-func (s *State) TooOld(node string, level uint32) string {
-	floor := uint32(math.MaxUint32)
-	for _, b := range s.brokers {
-		if b.GetState() != pb.BrokerState_BROKER_STATE_GONE {
-			floor = min(floor, b.GetFeatureLevel())
-		}
-	}
-	if floor < FeatureGaps || floor == math.MaxUint32 || level >= floor {
-		return ""
-	}
-	return fmt.Sprintf("broker %q runs an older release than this cluster needs since its update: start it with the release of the other brokers", node)
 }
 
 // registerBroker starts a broker's new incarnation. Every shard that the previous process led gets a

@@ -8,11 +8,6 @@ import (
 	"shardstream/stream"
 )
 
-// FeatureOnDemand is the feature level that adds the commands for on-demand scaling, consumers,
-// policies and settings. A broker stops at an unknown command, so the raft leader proposes these
-// commands only once all brokers have this level.
-const FeatureOnDemand = 3
-
 // maxDemandPeaks limits the demand peaks per stream. withPeak drops the oldest.
 const maxDemandPeaks = 64
 

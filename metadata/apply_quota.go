@@ -7,9 +7,6 @@ import (
 	"shardstream/stream"
 )
 
-// FeatureQuotas is the feature level that adds SetQuotas.
-const FeatureQuotas = 6
-
 // maxQuotaBytes limits the size of all quotas. Every watcher receives them with each change.
 const maxQuotaBytes = 512 << 10
 

@@ -7,16 +7,13 @@ import (
 	"shardstream/stream"
 )
 
-// FeatureRecovery is the feature level that adds the recovery from disasters.
-const FeatureRecovery = 9
-
 // rebalance records the start or the end of a rebalance. The controller plans
 // the moves.
 func (d *draft) rebalance(c *pb.Rebalance) *pb.CommandResult {
 	switch since := d.cluster.GetRebalancingSinceMs(); {
 	case c.GetEnd() && since != 0 && (c.GetSinceMs() == 0 || c.GetSinceMs() == since):
 		d.editCluster().RebalancingSinceMs = 0
-	case !c.GetEnd() && (since == 0 || d.allHave(FeatureGaps)):
+	case !c.GetEnd() && (since == 0 || d.AllHave(FeatureGaps)):
 		d.editCluster().RebalancingSinceMs = max(since+1, d.now)
 	}
 	return &pb.CommandResult{}
@@ -124,7 +121,7 @@ func (d *draft) checkRecovery(sh *pb.Shard, c *pb.RecoverShard) *pb.CommandResul
 		return refuse(stream.WrongState, "broker %q is %s", c.GetNodeId(), b.GetState())
 	case c.GetReplicaId() == 0 || c.GetReplicaId() >= d.cluster.GetNextReplicaId():
 		return refuse(stream.Invalid, "replica %d never existed", c.GetReplicaId()) // I8
-	case listed != nil && (listed.GetNodeId() != c.GetNodeId() || listed.GetState() == pb.ReplicaState_REPLICA_STATE_LOST && !d.allHave(FeatureSwapDamaged)):
+	case listed != nil && (listed.GetNodeId() != c.GetNodeId() || listed.GetState() == pb.ReplicaState_REPLICA_STATE_LOST && !d.AllHave(FeatureSwapDamaged)):
 		return refuse(stream.Invalid, "replica %d is not on the disk of broker %q", c.GetReplicaId(), c.GetNodeId()) // I8
 	case c.GetLostFrom() > c.GetLostTo():
 		return refuse(stream.Invalid, "lost range [%d,%d) ends before it starts", c.GetLostFrom(), c.GetLostTo())

@@ -11,10 +11,6 @@ import (
 	"shardstream/stream"
 )
 
-// FeatureCopies is the feature level at which the metadata keeps track of the cluster's backups and of
-// the copies of its archive.
-const FeatureCopies = 11
-
 const (
 	// maxBackupLocations limits the locations that the metadata remembers. It forgets the one that was
 	// unused for the longest time.

@@ -7,9 +7,6 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// FeatureChannels is the feature level that adds channels and the archive.
-const FeatureChannels = 10
-
 // MaxStreamChannels limits the channels of one stream, because each has a cursor for every shard.
 const MaxStreamChannels = 20
 

@@ -6,9 +6,6 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// FeatureQueues is the feature level that adds queues and record distribution.
-const FeatureQueues = 7
-
 // LedgerName returns the name of the internal stream that stores a queue's state. Clients can't
 // create or address a stream with a slash in its name.
 func LedgerName(queueID string) string { return "queue/" + queueID }

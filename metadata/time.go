@@ -20,10 +20,6 @@ import (
 //     clients have seen never go back: a shard's new records and children
 //     always come after its existing records.
 
-// FeatureGaps is the feature level that adds gaps and lets the cluster's
-// time go back.
-const FeatureGaps = 5
-
 const (
 	// MaxStep is the longest step of the cluster's time that is not a gap. The
 	// controller must refresh the time more often than this.

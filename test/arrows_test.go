@@ -70,7 +70,7 @@ var arrows = map[string][]string{
 	"broker/archive/chunk":   {"stream"},
 	"broker/backup":          {"admin/health", "broker", "broker/archive", "broker/archive/chunk", "broker/recordlog", "internal/bucket", "internal/mtls", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/controller":      {"broker/link", "broker/restart", "metadata", "placement", "placement/ondemand", "proto/shardstream/v1", "raftfsm", "stream"},
-	"broker/founding":        {"broker/link", "broker/member", "internal/durable", "internal/rpc", "proto/shardstream/v1", "stream"},
+	"broker/founding":        {"broker/link", "broker/member", "internal/durable", "internal/rpc", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/leases":          {"broker/ledger", "broker/link", "broker/shards", "internal/leasestore", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/ledger":          {"broker/link", "broker/replica", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/link":            {"internal/rpc", "metadata", "proto/shardstream/v1", "raftfsm", "stream"},

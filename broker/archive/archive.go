@@ -230,7 +230,7 @@ func (a *Archive) join(ctx context.Context) error {
 func (a *Archive) propose(ctx context.Context, c *pb.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, link.ProposeTimeout)
 	defer cancel()
-	if err := link.CheckFeature(a.control.Meta.State(), c); err != nil {
+	if err := a.control.Meta.State().CheckFeature(c); err != nil {
 		return err
 	}
 	result, err := a.control.Propose(ctx, c)

@@ -5,7 +5,6 @@ import (
 	"math"
 	"time"
 
-	"shardstream/broker/link"
 	"shardstream/broker/recordlog"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -31,7 +30,7 @@ func Bytes(sh *pb.Shard, log *recordlog.Replica) uint64 {
 
 // measure completes the size in a shard's change.
 func (a *Archive) measure(ctx context.Context, j *job, until time.Time) error {
-	if j.meta.GetArchive().GetUnsure() || !link.AllHave(a.control.Meta.State(), metadata.FeatureCopies) {
+	if j.meta.GetArchive().GetUnsure() || !a.control.Meta.State().AllHave(metadata.FeatureCopies) {
 		return nil
 	}
 	for end := metadata.ArchivedEnd(j.meta); j.size().End < end; {

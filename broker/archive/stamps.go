@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -108,7 +107,7 @@ func (a *Archive) findOwnStamp(ctx context.Context) error {
 // peers returns the other brokers that have found the marker, and a text that changes when one of them
 // joins, restarts or returns.
 func (a *Archive) peers(state *metadata.State) (peers []*pb.Broker, description string) {
-	description = fmt.Sprintln(link.AllHave(state, metadata.FeatureCopies))
+	description = fmt.Sprintln(state.AllHave(metadata.FeatureCopies))
 	for _, b := range state.Brokers() {
 		if b.NodeId != a.control.Node && b.State != pb.BrokerState_BROKER_STATE_GONE && slices.Contains(state.Cluster().GetArchive().GetNodes(), b.NodeId) {
 			peers, description = append(peers, b), description+fmt.Sprintln(b.NodeId, b.Incarnation, isDown(b))
@@ -130,7 +129,7 @@ func (a *Archive) stamp(ctx context.Context, state *metadata.State) error {
 	s := &pb.ArchiveStamp{NodeId: node, Token: a.stamping.token}
 	if known.GetToken() == s.Token {
 		s = known
-	} else if link.AllHave(state, metadata.FeatureCopies) {
+	} else if state.AllHave(metadata.FeatureCopies) {
 		s.Number = known.GetNumber() + 1
 		c := &pb.StampArchive{Stamp: s, Incarnation: a.incarnation, Location: a.cfg.Location}
 		if err := a.propose(ctx, &pb.Command{Op: &pb.Command_StampArchive{StampArchive: c}}); err != nil {

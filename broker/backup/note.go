@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -119,9 +118,7 @@ func (c *Cluster) noteTaker(ctx context.Context) (_ pb.ClusterClient, address st
 	if err != nil {
 		return nil, "", err
 	}
-	if slices.ContainsFunc(view.Brokers, func(b *pb.Broker) bool {
-		return b.FeatureLevel < metadata.FeatureCopies && b.State != pb.BrokerState_BROKER_STATE_GONE
-	}) {
+	if metadata.Lacking(view.Brokers, metadata.FeatureCopies) != nil {
 		return nil, "", ErrNoNotes
 	}
 	c.mu.Lock()

@@ -1,7 +1,7 @@
 package controller
 
 import (
-	"shardstream/broker/link"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -108,7 +108,7 @@ func (c *controller) checkProposal(node string, cmd *pb.Command) error {
 		if ForCallers(cmd) {
 			return nil
 		}
-		return stream.Errorf(stream.Invalid, op, "command %s is not for brokers to propose", link.CommandName(cmd))
+		return stream.Errorf(stream.Invalid, op, "command %s is not for brokers to propose", metadata.CommandName(cmd))
 	}
 	if about != node {
 		return stream.Errorf(stream.Invalid, op, "node %s may not propose this command for node %q", node, about)

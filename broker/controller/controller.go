@@ -352,7 +352,7 @@ func (c *controller) carryOut(ctx context.Context, p planned, out planOutcome) p
 		}
 		out.failed = true
 		if ctx.Err() == nil {
-			c.cfg.Logger.Warn("could not make a planned change yet; the controller tries again", "change", link.CommandName(cmd), "error", err)
+			c.cfg.Logger.Warn("could not make a planned change yet; the controller tries again", "change", metadata.CommandName(cmd), "error", err)
 		}
 		switch stream.KindOf(err) {
 		case stream.NotLeader, stream.Unavailable, stream.Timeout:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/broker/link"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -291,7 +292,7 @@ func (w *controlWorld) active(name string) bool {
 func TestReplacedProcessIsTold(t *testing.T) {
 	inControlWorld(t, func(w *controlWorld) {
 		pass(time.Second)
-		w.raft.apply(registerCommand("b", "another", link.FeatureLevel))
+		w.raft.apply(registerCommand("b", "another", metadata.FeatureLevel))
 		n := w.nodes["b"]
 		w.await("the previous process learns that another one has registered", func() bool { return n.superseded.Load() != nil })
 		if err := *n.superseded.Load(); !errors.Is(err, stream.Stale) {
@@ -304,7 +305,7 @@ func TestSecondNodeWithTheIDOfALiveNodeIsRefused(t *testing.T) {
 	inControlWorld(t, func(w *controlWorld) {
 		pass(time.Second)
 		register := func(disk string) error {
-			_, err := w.nodes["b"].control.Propose(w.ctx, registerCommand("b", disk, link.FeatureLevel))
+			_, err := w.nodes["b"].control.Propose(w.ctx, registerCommand("b", disk, metadata.FeatureLevel))
 			return err
 		}
 		if err := register("another"); !errors.Is(err, stream.AlreadyExists) {
@@ -332,14 +333,14 @@ func TestBrokersProposeOnlyCommandsAboutThemselves(t *testing.T) {
 			{Op: &pb.Command_MarkSuspect{MarkSuspect: &pb.MarkSuspect{NodeId: "c", Incarnation: 1}}},
 			{Op: &pb.Command_AlterInSync{AlterInSync: &pb.AlterInSync{NodeId: "c", Incarnation: 1}}},
 			{Op: &pb.Command_StopBroker{StopBroker: &pb.StopBroker{NodeId: "c", Incarnation: 1}}},
-			{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "d", DiskId: "x", FeatureLevel: link.FeatureLevel}}}},
+			{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "d", DiskId: "x", FeatureLevel: metadata.FeatureLevel}}}},
 			{Op: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{NodeId: "b", Incarnation: 1}}},
 			{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{}}},
 			{Op: &pb.Command_RemoveStream{RemoveStream: &pb.RemoveStream{StreamId: 1}}},
 			{},
 		} {
 			if result, err := w.nodes["b"].control.Propose(w.ctx, c); !errors.Is(err, stream.Invalid) {
-				t.Errorf("%s: %v, %v", link.CommandName(c), result, err)
+				t.Errorf("%s: %v, %v", metadata.CommandName(c), result, err)
 			}
 		}
 		n := w.nodes["b"]
@@ -389,14 +390,14 @@ func TestUnknownOutcomesAreNotRepeated(t *testing.T) {
 			{"not applied", deleteCommand("x"), stream.Unavailable, 2, true},
 			{"another leader", deleteCommand("x"), stream.NotLeader, 2, true},
 			{"harmless", stopCommand(&pb.Broker{NodeId: at, Incarnation: 1}), stream.Timeout, 2, true},
-			{"registration", registerCommand(at, "disk of "+at, link.FeatureLevel), stream.Timeout, 1, false},
+			{"registration", registerCommand(at, "disk of "+at, metadata.FeatureLevel), stream.Timeout, 1, false},
 			{"fault", deleteCommand("x"), stream.Internal, 1, false},
 		} {
 			inControlWorld(t, func(w *controlWorld) {
 				pass(time.Second)
 				tries := 0
 				w.raft.after.Store(new(func(_ string, got *pb.Command) error {
-					if link.CommandName(got) != link.CommandName(c.command) {
+					if metadata.CommandName(got) != metadata.CommandName(c.command) {
 						return nil
 					}
 					if tries++; tries == 1 {

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -64,7 +63,7 @@ func TestNothingIsKeptWithAnOlderBroker(t *testing.T) {
 	if w.deleteAndKeep(id, time.Hour, 0); metadata.IsKept(w.state.Stream(id)) {
 		t.Error("the older broker would stop at this DeleteStream")
 	}
-	if link.CheckFeature(w.state, &pb.Command{Op: &pb.Command_ProtectStream{}}) == nil {
+	if w.state.CheckFeature(&pb.Command{Op: &pb.Command_ProtectStream{}}) == nil {
 		t.Error("the older broker would stop at ProtectStream")
 	}
 }

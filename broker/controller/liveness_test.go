@@ -43,7 +43,7 @@ func (w *planWorld) rest() {
 // emptyDisk registers a node again with an empty disk.
 func (w *planWorld) emptyDisk(node string) {
 	w.view.eligible[node] = true
-	w.try(registerCommand(node, fmt.Sprint("disk of ", w.state.Index()), link.FeatureLevel))
+	w.try(registerCommand(node, fmt.Sprint("disk of ", w.state.Index()), metadata.FeatureLevel))
 }
 
 func (w *planWorld) damage(shard *pb.Shard, node string) {

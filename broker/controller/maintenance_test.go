@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -64,7 +63,7 @@ func TestMaintenanceWaitsForOtherBrokers(t *testing.T) {
 func TestMaintenanceNeedsItsFeatureLevel(t *testing.T) {
 	w := newPlanWorld(t)
 	w.apply(registerCommand("a", "disk", metadata.FeatureRecovery-1))
-	if link.CheckFeature(w.state, enterCommand("a")) == nil || link.CheckFeature(w.state, leaveCommand("a")) == nil {
+	if w.state.CheckFeature(enterCommand("a")) == nil || w.state.CheckFeature(leaveCommand("a")) == nil {
 		t.Error("an older broker would stop at these commands")
 	}
 }

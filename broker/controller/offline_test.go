@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -15,7 +14,7 @@ func restoredOnB(t *testing.T) (*planWorld, uint64) {
 	nodes := []string{"a", "b", "c"}
 	w, id := settledStream(t, 1, nodes...)
 	w.state = w.state.Refound(metadata.Refounding{
-		ClusterID: "next", NowMs: w.nowMs, FeatureLevel: link.FeatureLevel, Founder: "a", Nodes: nodes,
+		ClusterID: "next", NowMs: w.nowMs, FeatureLevel: metadata.FeatureLevel, Founder: "a", Nodes: nodes,
 		Restored: func(*pb.Shard) (string, uint64) { return "b", 50 },
 	})
 	w.register("a", "c")

@@ -206,7 +206,7 @@ func (c *controller) scale(ctx context.Context, now time.Time, state *metadata.S
 		return
 	}
 	c.nextScale = now.Add(c.scaler.rules.Interval / ReportsPerInterval)
-	if !link.AllHave(state, metadata.FeatureOnDemand) {
+	if !state.AllHave(metadata.FeatureOnDemand) {
 		return
 	}
 	done := make(chan struct{})

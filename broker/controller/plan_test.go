@@ -73,7 +73,7 @@ func (w *planWorld) apply(c *pb.Command) *pb.CommandResult {
 func (w *planWorld) register(nodes ...string) {
 	for _, node := range nodes {
 		w.view.eligible[node] = true
-		c := registerCommand(node, "disk of "+node, link.FeatureLevel)
+		c := registerCommand(node, "disk of "+node, metadata.FeatureLevel)
 		c.GetRegisterBroker().LastIncarnation = w.state.Broker(node).GetIncarnation()
 		w.apply(c)
 	}
@@ -164,7 +164,7 @@ func (w *planWorld) step() int {
 func (w *planWorld) carryOut(p planned) int {
 	w.t.Helper()
 	for _, c := range p.commands {
-		w.planned[link.CommandName(c)]++
+		w.planned[metadata.CommandName(c)]++
 		for i, item := range w.apply(c).Items {
 			if item != 0 {
 				w.t.Fatalf("item %d of %v is refused: %v", i, c, item)
@@ -439,7 +439,7 @@ func TestSurplusOfAReturnedBrokerIsDropped(t *testing.T) {
 
 func TestEmptiedDiskIsReplacedAtOnce(t *testing.T) {
 	w, _ := settledStream(t, 20, "a", "b", "c")
-	w.apply(registerCommand("b", "another", link.FeatureLevel))
+	w.apply(registerCommand("b", "another", metadata.FeatureLevel))
 	w.settle()
 	w.check()
 }

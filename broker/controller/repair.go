@@ -66,7 +66,7 @@ func (p *planner) replaceSuspect(shard *pb.Shard) bool {
 			continue
 		}
 		atMinimum := inSync(shard, r) && len(shard.InSync) <= int(shard.MinInSync)
-		if atMinimum && (!link.AllHave(p.state, metadata.FeatureSwapDamaged) || p.brokers[r.NodeId].GetState() != pb.BrokerState_BROKER_STATE_LIVE) {
+		if atMinimum && (!p.state.AllHave(metadata.FeatureSwapDamaged) || p.brokers[r.NodeId].GetState() != pb.BrokerState_BROKER_STATE_LIVE) {
 			continue
 		}
 		p.drops = append(p.drops, change(shard, r.Id))

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -186,7 +185,7 @@ func TestDrain(t *testing.T) {
 func TestNewDiskUnderARemovedName_I18(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c", "d")
 	register := func(disk string) *pb.Broker {
-		w.apply(registerCommand("a", disk, link.FeatureLevel))
+		w.apply(registerCommand("a", disk, metadata.FeatureLevel))
 		return w.state.Broker("a")
 	}
 	register("disk-1")
@@ -340,7 +339,7 @@ func TestRemovedDiskIsRefused(t *testing.T) {
 		w.raft.apply(&pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: "b"}}})
 		n := w.nodes["b"]
 		disk := n.meta.State().Broker("b").DiskId
-		_, err := n.control.Propose(w.ctx, registerCommand("b", disk, link.FeatureLevel))
+		_, err := n.control.Propose(w.ctx, registerCommand("b", disk, metadata.FeatureLevel))
 		if !errors.Is(err, stream.AlreadyExists) {
 			t.Fatal(err)
 		}

@@ -189,7 +189,7 @@ func (s *Service) Submit(ctx context.Context, req *pb.SubmitRequest) (*pb.Submit
 // that does not know the command.
 func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResult, error) {
 	state := s.Control.Meta.State()
-	if err := link.CheckFeature(state, cmd); err != nil {
+	if err := state.CheckFeature(cmd); err != nil {
 		return nil, err
 	}
 	if create := cmd.GetCreateStream(); create != nil {

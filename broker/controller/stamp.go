@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/broker/link"
 	"shardstream/metadata"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
@@ -24,8 +23,8 @@ const (
 // Applying a command must produce the same result on all nodes, so the state machine can't choose
 // these values.
 func stampCommand(state *metadata.State, nowMs int64, c *pb.Command) {
-	c.TimeMs, c.TimeMayJump = nowMs, link.AllWillHave(state, c, metadata.FeatureGaps)
-	link.ClearUnknown(state, c)
+	c.TimeMs, c.TimeMayJump = nowMs, state.AllWillHave(c, metadata.FeatureGaps)
+	state.ClearUnknown(c)
 	latest := nowMs + maxTransitionDelay.Milliseconds()
 	switch op := c.GetOp().(type) {
 	case *pb.Command_CreateStream:
@@ -35,7 +34,7 @@ func stampCommand(state *metadata.State, nowMs int64, c *pb.Command) {
 		}
 		op.CreateStream.TransitionAfterMs = min(op.CreateStream.TransitionAfterMs, latest)
 	case *pb.Command_Reshard:
-		op.Reshard.EqualRanges = op.Reshard.Kind == pb.ReshardKind_RESHARD_KIND_COUNT && link.AllHave(state, metadata.FeatureCopies)
+		op.Reshard.EqualRanges = op.Reshard.Kind == pb.ReshardKind_RESHARD_KIND_COUNT && state.AllHave(metadata.FeatureCopies)
 		op.Reshard.Placement = placeShards(state, state.ReshardChildren(op.Reshard))
 		op.Reshard.TransitionAfterMs = min(op.Reshard.TransitionAfterMs, latest)
 	case *pb.Command_DeleteStream:

@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -32,27 +31,27 @@ func TestOlderVersionsGetNoNewCommands(t *testing.T) {
 		{Op: &pb.Command_NoteDemand{}},
 		{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{OnDemand: true}}},
 	} {
-		if err := link.CheckFeature(older, c); stream.KindOf(err) != stream.Stale {
+		if err := older.CheckFeature(c); stream.KindOf(err) != stream.Stale {
 			t.Errorf("%T: %v", c.Op, err)
 		}
-		if err := link.CheckFeature(newer, c); err != nil {
+		if err := newer.CheckFeature(c); err != nil {
 			t.Errorf("%T: %v", c.Op, err)
 		}
 	}
-	if link.CheckFeature(state(metadata.FeatureQuotas-1), &pb.Command{Op: &pb.Command_SetQuotas{}}) == nil {
+	if state(metadata.FeatureQuotas-1).CheckFeature(&pb.Command{Op: &pb.Command_SetQuotas{}}) == nil {
 		t.Error("SetQuotas is proposed to an older version")
 	}
-	if link.CheckFeature(state(metadata.FeatureQueues-1), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{NewQueue: &pb.NewQueue{}}}}) == nil {
+	if state(metadata.FeatureQueues-1).CheckFeature(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{NewQueue: &pb.NewQueue{}}}}) == nil {
 		t.Error("a queue is proposed to an older version")
 	}
-	if link.CheckFeature(state(metadata.FeatureLeases-1), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{LeaseStore: true}}}) == nil {
+	if state(metadata.FeatureLeases-1).CheckFeature(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{LeaseStore: true}}}) == nil {
 		t.Error("the lease store is proposed to an older version")
 	}
 	for _, c := range []*pb.Command{
 		{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{AutoDistribution: true}}},
 		{Op: &pb.Command_UpdateStream{UpdateStream: &pb.UpdateStream{Change: &pb.UpdateStream_AutoDistribution{}}}},
 	} {
-		if link.CheckFeature(state(metadata.FeatureQueues-1), c) == nil {
+		if state(metadata.FeatureQueues-1).CheckFeature(c) == nil {
 			t.Errorf("%v is proposed to an older version", c)
 		}
 	}
@@ -62,7 +61,7 @@ func TestOlderVersionsGetNoNewCommands(t *testing.T) {
 		{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{ChannelId: "c"}}},
 		{Op: &pb.Command_RemoveTags{RemoveTags: &pb.RemoveTags{ChannelId: "c"}}},
 	} {
-		if link.CheckFeature(state(metadata.FeatureChannels-1), c) == nil {
+		if state(metadata.FeatureChannels-1).CheckFeature(c) == nil {
 			t.Errorf("%v is proposed to an older version", c)
 		}
 	}
@@ -73,7 +72,7 @@ func TestOlderVersionsGetNoNewCommands(t *testing.T) {
 		{Op: &pb.Command_CreateStream{CreateStream: create}},
 		{Op: &pb.Command_Reshard{Reshard: reshard}},
 	} {
-		if err := link.CheckFeature(older, c); err != nil {
+		if err := older.CheckFeature(c); err != nil {
 			t.Errorf("%T: %v", c.Op, err)
 		}
 		if stampCommand(newer, 1, c); retention.TransitionAfterMs+int64(create.CreatingLimit)+int64(reshard.DailyLimit) == 0 {
@@ -119,7 +118,7 @@ func TestOlderVersionsGetNoNewField(t *testing.T) {
 			c := new(pb.Command)
 			m := c.ProtoReflect().Mutable(op).Message()
 			fill(m, fields.Get(j))
-			if link.CheckFeature(w.state, c) != nil {
+			if w.state.CheckFeature(c) != nil {
 				continue
 			}
 			stampCommand(w.state, w.nowMs, c)
@@ -208,7 +207,7 @@ func TestEqualRangesWaitForAllBrokers(t *testing.T) {
 		w.apply(registerCommand("a", "disk of a", level))
 		w.apply(registerCommand("b", "disk of b", metadata.FeatureCopies))
 		c := &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{Kind: pb.ReshardKind_RESHARD_KIND_COUNT, EqualRanges: !want}}}
-		if stampCommand(w.state, w.nowMs, c); c.GetReshard().EqualRanges != want || link.CheckFeature(w.state, c) != nil {
+		if stampCommand(w.state, w.nowMs, c); c.GetReshard().EqualRanges != want || w.state.CheckFeature(c) != nil {
 			t.Errorf("with a broker of level %d: %v", level, c)
 		}
 	}

@@ -68,7 +68,7 @@ func (r *fakeRaft) apply(c *pb.Command) *pb.CommandResult {
 	defer r.mu.Unlock()
 	var result *pb.CommandResult
 	r.state, result = r.state.Apply(r.state.Index()+1, c)
-	r.commands[link.CommandName(c)]++
+	r.commands[metadata.CommandName(c)]++
 	close(r.changed)
 	r.changed = make(chan struct{})
 	return result
@@ -301,7 +301,7 @@ func (w *controlWorld) start(name string) *controlNode {
 		n.service.Lead(ctx, Config{Holds: func(uint64) bool { return false }, Lag: w.lag, Logger: slog.New(slog.DiscardHandler)})
 	})
 	result, err := n.control.Propose(ctx, &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		Broker:          &pb.Broker{NodeId: name, DiskId: "disk of " + name, FeatureLevel: link.FeatureLevel},
+		Broker:          &pb.Broker{NodeId: name, DiskId: "disk of " + name, FeatureLevel: metadata.FeatureLevel},
 		LastIncarnation: w.raft.state.Broker(name).GetIncarnation(),
 	}}})
 	if err != nil || result.Error != 0 {

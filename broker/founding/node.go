@@ -16,6 +16,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/internal/rpc"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -266,7 +267,7 @@ func (f *Node) abandon() error {
 
 // join asks the nodes of a cluster to admit this node. Only the raft leader can admit nodes.
 func (f *Node) join(ctx context.Context, cluster string, members []member.Member) (*Place, string, error) {
-	req := &pb.JoinRequest{NodeId: string(f.self.NodeID), DiskId: f.self.DiskID, RaftAddress: f.self.Raft, FeatureLevel: link.FeatureLevel}
+	req := &pb.JoinRequest{NodeId: string(f.self.NodeID), DiskId: f.self.DiskID, RaftAddress: f.self.Raft, FeatureLevel: metadata.FeatureLevel}
 	f.mu.Lock()
 	req.ClusterId = f.cluster
 	f.mu.Unlock()

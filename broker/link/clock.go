@@ -148,5 +148,5 @@ func (c *Clock) Skew() time.Duration {
 
 // TimeOf returns what Clock.Metadata returns for a state.
 func TimeOf(state *metadata.State) (ms int64, storesJumps bool) {
-	return state.Cluster().GetNowMs(), AllHave(state, metadata.FeatureGaps)
+	return state.Cluster().GetNowMs(), state.AllHave(metadata.FeatureGaps)
 }

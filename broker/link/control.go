@@ -201,7 +201,7 @@ func (c *Control) submit(ctx context.Context, leader string, cmd *pb.Command) (*
 		return nil, err
 	}
 	// The leader may run an older release, which refuses fields that it does not know.
-	ClearUnknown(c.Meta.State(), cmd)
+	c.Meta.State().ClearUnknown(cmd)
 	var reached grpcpeer.Peer
 	request := &pb.SubmitRequest{ClusterId: c.ClusterID(), NodeId: c.Node, Command: cmd}
 	response, err := pb.NewControllerClient(conn).Submit(ctx, request, grpc.Peer(&reached))

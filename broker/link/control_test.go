@@ -60,7 +60,7 @@ func TestOlderLeaderGetsNoNewerField(t *testing.T) {
 	}
 	defer c.Conns.Close()
 	if _, err := c.Propose(t.Context(), &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		Broker: &pb.Broker{NodeId: "a", DiskId: "disk of a", FeatureLevel: FeatureLevel}, ExpectedIncarnation: new(uint64),
+		Broker: &pb.Broker{NodeId: "a", DiskId: "disk of a", FeatureLevel: metadata.FeatureLevel}, ExpectedIncarnation: new(uint64),
 	}}}); err != nil {
 		t.Fatal(err)
 	}

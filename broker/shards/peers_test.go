@@ -82,7 +82,7 @@ func TestAnswersLeaveOnTheNewestStream(t *testing.T) {
 
 func registration(node, disk string) *pb.Command {
 	return &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		Broker: &pb.Broker{NodeId: node, DiskId: disk, GrpcAddress: node + ":1", FeatureLevel: link.FeatureLevel},
+		Broker: &pb.Broker{NodeId: node, DiskId: disk, GrpcAddress: node + ":1", FeatureLevel: metadata.FeatureLevel},
 	}}}
 }
 

@@ -116,10 +116,8 @@ func (f *maintenanceFlags) propose(e *env, cmd *pb.Command) (index uint64, err e
 	if err != nil {
 		return 0, err
 	}
-	for _, b := range v.Meta.Brokers { // an older broker's own refusal would not say what to do
-		if b.FeatureLevel < metadata.FeatureRecovery && b.State != pb.BrokerState_BROKER_STATE_GONE {
-			return 0, fmt.Errorf("broker %s runs a release without maintenance: update one broker at a time, and wait for a healthy 'shardstream cluster status' in between", b.NodeId)
-		}
+	if b := metadata.Lacking(v.Meta.Brokers, metadata.FeatureRecovery); b != nil { // an older broker's own refusal would not say what to do
+		return 0, fmt.Errorf("broker %s runs a release without maintenance: update one broker at a time, and wait for a healthy 'shardstream cluster status' in between", b.NodeId)
 	}
 	for {
 		index, err := f.act(e.ctx, cmd)

@@ -267,7 +267,7 @@ func propose(c *operation.Call, ch operation.Channel) (createdMs int64, _ *kines
 		StreamId: ch.Source.Id, Channel: ch.Channel, Limit: c.ChannelLimit(), LikeAws: c.Config.AccountLimits,
 	}}})
 	switch {
-	case (err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE) && slices.ContainsFunc(c.Mirror.Load().Brokers, lacksChannels):
+	case (err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE) && metadata.Lacking(c.Mirror.Load().Brokers, metadata.FeatureChannels) != nil:
 		return 0, kinesis.ChannelsNeedUpdate()
 	case err != nil:
 		return 0, c.Fail(err, s)
@@ -283,8 +283,4 @@ func propose(c *operation.Call, ch operation.Channel) (createdMs int64, _ *kines
 		return 0, kinesis.TooManyChannels("account "+s.Account, int(r.Limit))
 	}
 	return int64(r.Current), c.Refused(r, s)
-}
-
-func lacksChannels(b *pb.Broker) bool {
-	return b.FeatureLevel < metadata.FeatureChannels && b.State != pb.BrokerState_BROKER_STATE_GONE
 }

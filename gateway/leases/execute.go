@@ -3,7 +3,6 @@ package leases
 import (
 	"context"
 	"net/http"
-	"slices"
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leases/dynamodb"
@@ -76,9 +75,7 @@ func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis
 // requireLevel refuses a call unless all brokers have a feature level, because each of them can become
 // the store's leader. An older broker can't join afterwards.
 func requireLevel(m *metadata.View, level uint32, what string) *kinesis.Error {
-	if !slices.ContainsFunc(m.Brokers, func(b *pb.Broker) bool {
-		return b.FeatureLevel < level && b.State != pb.BrokerState_BROKER_STATE_GONE
-	}) {
+	if metadata.Lacking(m.Brokers, level) == nil {
 		return nil
 	}
 	return &kinesis.Error{

@@ -2,7 +2,6 @@ package queues
 
 import (
 	"cmp"
-	"slices"
 
 	"shardstream/gateway/consumers"
 	"shardstream/gateway/kinesis"
@@ -109,7 +108,7 @@ func locateStarts(c *operation.Call, m *metadata.View, v *metadata.Stream, q *pb
 func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStream) (*pb.CommandResult, *kinesis.Error) {
 	r, failure := c.ProposeWithinQuota(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}}, s)
 	switch {
-	case failure != nil && failure.Code != kinesis.CodeAccessDenied && slices.ContainsFunc(c.Mirror.Load().Brokers, lacksQueues):
+	case failure != nil && failure.Code != kinesis.CodeAccessDenied && metadata.Lacking(c.Mirror.Load().Brokers, metadata.FeatureQueues) != nil:
 		return nil, kinesis.QueuesNeedUpdate()
 	case failure != nil:
 		return nil, failure
@@ -123,8 +122,4 @@ func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStr
 		return nil, kinesis.TooManyChangingQueues(s.Account, int(r.Limit))
 	}
 	return r, c.Refused(r, s)
-}
-
-func lacksQueues(b *pb.Broker) bool {
-	return b.FeatureLevel < metadata.FeatureQueues && b.State != pb.BrokerState_BROKER_STATE_GONE
 }

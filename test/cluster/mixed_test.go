@@ -20,8 +20,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream"
 
-	"shardstream/broker/link"
 	"shardstream/gateway/kinesis"
+	"shardstream/metadata"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -272,7 +272,7 @@ func TestTwoReleases(t *testing.T) {
 	r.play(t, "all brokers updated")
 
 	r.compare(t)
-	if link.FeatureLevel > previousLevel {
+	if metadata.FeatureLevel > previousLevel {
 		r.refusesOlder(t)
 	}
 	for _, p := range []*process{r.gateway, newer, &r.nodes[0].process, &r.nodes[1].process, &r.nodes[2].process} {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/link"
 	"shardstream/metadata"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
@@ -61,7 +60,7 @@ func TestUpdateAndRollback(t *testing.T) {
 
 	last := c.nodes[2]
 	last.restart(t, before)
-	if link.FeatureLevel > previousLevel {
+	if metadata.FeatureLevel > previousLevel {
 		last.Wait(t) // its release is too old
 		// The raft leader refuses the broker, or the broker first finds an entry of the new release.
 		if why := last.LastLines(1); !strings.Contains(why, "an older release") && !strings.Contains(why, "fields that this program does not know") {

@@ -1,0 +1,207 @@
+package metadata
+
+import (
+	"fmt"
+	"math"
+	"strings"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// During a rolling upgrade, brokers of two releases work together. An older broker stops for good at a
+// command that it does not know, and misapplies a command that has a field it does not know. So nobody
+// proposes such a command until all brokers have registered with the feature level that it needs.
+
+const (
+	// FeatureIncarnation is the feature level from which brokers persist their
+	// incarnation and send it with their next registration. For older brokers, the
+	// disk id alone decides whether their replicas still exist.
+	FeatureIncarnation = 2
+	// FeatureOnDemand is the feature level that adds the commands for on-demand scaling, consumers,
+	// policies and settings. A broker stops at an unknown command, so the raft leader proposes these
+	// commands only once all brokers have this level.
+	FeatureOnDemand = 3
+	// FeatureExpected is the feature level that adds
+	// RegisterBroker.expected_incarnation.
+	FeatureExpected = 4
+	// FeatureSwapDamaged is the feature level that adds two rules: dropReplica
+	// replaces a damaged replica even at min-in-sync, and acceptLoss refuses shards
+	// with several replicas. The rules apply only once all brokers have this level,
+	// because the nodes' states would otherwise diverge.
+	FeatureSwapDamaged = FeatureExpected
+	// FeatureGaps is the feature level that adds gaps and lets the cluster's
+	// time go back.
+	FeatureGaps = 5
+	// FeatureQuotas is the feature level that adds SetQuotas.
+	FeatureQuotas = 6
+	// FeatureQueues is the feature level that adds queues and record distribution.
+	FeatureQueues = 7
+	// FeatureLeases is the feature level that adds the lease store.
+	FeatureLeases = 8
+	// FeatureRecovery is the feature level that adds the recovery from disasters.
+	FeatureRecovery = 9
+	// FeatureChannels is the feature level that adds channels and the archive.
+	FeatureChannels = 10
+	// FeatureCopies is the feature level at which the metadata keeps track of the cluster's backups and of
+	// the copies of its archive. It also adds scalings to equal ranges, and the lease store's time to live.
+	FeatureCopies = 11
+)
+
+// FeatureLevel is the feature level of this release.
+const FeatureLevel = FeatureCopies
+
+// CommandName returns a command's name for logs and errors.
+func CommandName(c *pb.Command) string {
+	name := fmt.Sprintf("%T", c.GetOp())
+	return name[strings.LastIndexByte(name, '_')+1:]
+}
+
+// Lacking returns a broker that lacks a feature level, or nil if all have it. Removed brokers do not count.
+func Lacking(brokers []*pb.Broker, level uint32) *pb.Broker {
+	for _, b := range brokers {
+		if b.GetFeatureLevel() < level && b.GetState() != pb.BrokerState_BROKER_STATE_GONE {
+			return b
+		}
+	}
+	return nil
+}
+
+// AllHave reports whether all brokers of the cluster have a feature level.
+func (s *State) AllHave(level uint32) bool { return Lacking(s.brokers, level) == nil }
+
+// AllWillHave reports whether all brokers will have a feature level when a command is applied. The
+// command may register the last broker to reach that level.
+func (s *State) AllWillHave(c *pb.Command, level uint32) bool {
+	joins := c.GetRegisterBroker().GetBroker()
+	for _, b := range s.brokers {
+		if b.NodeId != joins.GetNodeId() && b.FeatureLevel < level && b.State != pb.BrokerState_BROKER_STATE_GONE {
+			return false
+		}
+	}
+	return len(s.brokers) > 0 && (joins == nil || joins.FeatureLevel >= level)
+}
+
+// CheckFeature returns an error if a broker does not know a command yet. The error's Kind
+// is Stale and not Unavailable, because callers would wait after Unavailable, and an update
+// takes too long for that.
+func (s *State) CheckFeature(c *pb.Command) error {
+	newer, level := false, uint32(FeatureOnDemand)
+	switch op := c.GetOp().(type) {
+	case *pb.Command_Reshard:
+		newer = op.Reshard.GetOnDemand()
+	case *pb.Command_AddTags:
+		newer = op.AddTags.GetConsumer() != nil
+	case *pb.Command_RemoveTags:
+		newer = op.RemoveTags.GetConsumer() != nil
+	case *pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_AdvanceConsumers, *pb.Command_SetPolicy,
+		*pb.Command_UpdateStream, *pb.Command_EndUpdate, *pb.Command_SetCommitment, *pb.Command_NoteDemand:
+		newer = true
+	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
+		newer, level = true, FeatureRecovery
+	case *pb.Command_JoinArchive, *pb.Command_ArchiveShards:
+		newer, level = true, FeatureChannels
+	case *pb.Command_NoteBackup, *pb.Command_StampArchive, *pb.Command_GiveUpChunks:
+		newer, level = true, FeatureCopies
+	case *pb.Command_SetQuotas:
+		newer, level = true, FeatureQuotas
+	}
+	if u := c.GetUpdateStream(); c.GetCreateStream().GetNewQueue() != nil || u.GetSetQueue() != nil || u.GetSetMode().GetWithQueues() {
+		newer, level = true, FeatureQueues
+	}
+	if _, sets := c.GetUpdateStream().GetChange().(*pb.UpdateStream_AutoDistribution); sets || c.GetCreateStream().GetAutoDistribution() {
+		newer, level = true, FeatureQueues
+	}
+	if c.GetCreateStream().GetLeaseStore() {
+		newer, level = true, FeatureLeases
+	}
+	if c.GetCreateChannel() != nil || c.GetChangeChannel() != nil || c.GetAddTags().GetChannelId() != "" || c.GetRemoveTags().GetChannelId() != "" {
+		newer, level = true, FeatureChannels
+	}
+	if !newer || s.AllHave(level) {
+		return nil
+	}
+	return stream.Errorf(stream.Stale, "broker.propose", "%s is not possible until all brokers run a release that knows it", CommandName(c))
+}
+
+// ClearUnknown clears the fields of a command that some brokers do not know yet.
+func (s *State) ClearUnknown(c *pb.Command) {
+	if r := c.GetRegisterBroker(); r != nil && !s.AllHave(FeatureExpected) {
+		r.ExpectedIncarnation = nil
+	}
+	if d := c.GetDeleteStream(); d != nil && !s.AllHave(FeatureRecovery) {
+		d.KeepMs = 0
+	}
+	if a := c.GetArchiveShards(); a != nil && !s.AllHave(FeatureCopies) {
+		for _, change := range a.Changes {
+			change.Size = nil
+		}
+	}
+	if ch := c.GetChangeChannel(); ch != nil && !s.AllHave(FeatureCopies) {
+		if r := ch.GetPlan().GetRound(); r != nil {
+			r.Id = 0
+		}
+		if claim := ch.GetClaim(); claim != nil {
+			claim.Warning = ""
+		}
+		if f := ch.GetFinish(); f != nil {
+			f.Mark = nil
+		}
+	}
+	if !s.AllHave(FeatureGaps) {
+		if f := c.GetFenceBroker(); f != nil {
+			f.Again = false
+		}
+		if r := c.GetRebalance(); r != nil {
+			r.SinceMs = 0
+		}
+		if m := c.GetMarkSuspect(); m != nil {
+			m.Replicas = withoutRecoveries(m.Replicas)
+		}
+		if r := c.GetReplicasCreated(); r != nil {
+			r.Replicas = withoutRecoveries(r.Replicas)
+		}
+	}
+	if s.AllHave(FeatureOnDemand) {
+		return
+	}
+	switch op := c.GetOp().(type) {
+	case *pb.Command_CreateStream:
+		op.CreateStream.CreatingLimit, op.CreateStream.WarmMibps = 0, 0
+	case *pb.Command_DeleteStream:
+		op.DeleteStream.WithConsumers = false // there are no consumers yet
+	case *pb.Command_SetRetention:
+		op.SetRetention.TransitionAfterMs = 0
+	case *pb.Command_Reshard:
+		op.Reshard.DailyLimit, op.Reshard.Splits, op.Reshard.Merges = 0, nil, nil
+	}
+}
+
+// withoutRecoveries returns copies of refs without their recoveries. It does not change
+// refs, because the caller may send them again when all brokers know the field.
+func withoutRecoveries(refs []*pb.ReplicaRef) []*pb.ReplicaRef {
+	var known []*pb.ReplicaRef
+	for _, r := range refs {
+		known = append(known, &pb.ReplicaRef{StreamId: r.StreamId, Shard: r.Shard, ReplicaId: r.ReplicaId})
+	}
+	return known
+}
+
+// TooOld returns why a broker with this feature level must not join, or "" if
+// it may. Once all brokers have a level, the log can contain commands that need
+// the level, and an older broker would stop at the first of them.
+//
+// Brokers below FeatureGaps do not know this rule, so it applies only once all
+// brokers have FeatureGaps.
+func (s *State) TooOld(node string, level uint32) string {
+	floor := uint32(math.MaxUint32)
+	for _, b := range s.brokers {
+		if b.GetState() != pb.BrokerState_BROKER_STATE_GONE {
+			floor = min(floor, b.GetFeatureLevel())
+		}
+	}
+	if floor < FeatureGaps || floor == math.MaxUint32 || level >= floor {
+		return ""
+	}
+	return fmt.Sprintf("broker %q runs an older release than this cluster needs since its update: start it with the release of the other brokers", node)
+}

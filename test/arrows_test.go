@@ -22,7 +22,7 @@ var arrows = map[string][]string{
 	"cmd/internal/playground": {"gateway/faults", "internal/child", "internal/tcp", "internal/text", "internal/wait"},
 	"cmd/internal/sdk":        {"admin/lag", "internal/text", "internal/wait", "proto/shardstream/v1"},
 	"cmd/internal/work":       {"cmd/internal/sdk", "internal/wait"},
-	"cmd/shardstream":         {"admin/health", "admin/lag", "admin/support", "broker", "broker/archive", "broker/backup", "broker/member", "broker/recordlog", "broker/restart", "cmd/internal/kubernetes", "cmd/internal/playground", "cmd/internal/sdk", "cmd/internal/work", "gateway", "gateway/access/audit", "gateway/access/credentials", "gateway/brokers", "gateway/channels/delivery", "gateway/channels/destination", "gateway/console", "gateway/faults", "gateway/kms", "internal/bench", "internal/bench/client", "internal/bucket", "internal/mtls", "internal/mtls/authority", "internal/reload", "internal/tcp", "internal/text", "internal/tracing", "internal/wait", "internal/yamlfile", "metadata", "placement/ondemand", "proto/shardstream/v1", "stream"},
+	"cmd/shardstream":         {"admin", "admin/health", "admin/lag", "admin/support", "broker", "broker/archive", "broker/backup", "broker/member", "broker/recordlog", "broker/restart", "cmd/internal/kubernetes", "cmd/internal/playground", "cmd/internal/sdk", "cmd/internal/work", "gateway", "gateway/access/audit", "gateway/access/credentials", "gateway/brokers", "gateway/channels/delivery", "gateway/channels/destination", "gateway/console", "gateway/faults", "gateway/kms", "internal/bench", "internal/bench/client", "internal/bucket", "internal/mtls", "internal/mtls/authority", "internal/reload", "internal/tcp", "internal/text", "internal/tracing", "internal/wait", "internal/yamlfile", "metadata", "placement/ondemand", "proto/shardstream/v1", "stream"},
 
 	"gateway":                           {"gateway/channels", "gateway/channels/rounds", "gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	"gateway/access/audit":              {"internal/throttle"},
@@ -68,7 +68,7 @@ var arrows = map[string][]string{
 	"broker":                 {"admin/lag", "admin/support", "broker/archive", "broker/controller", "broker/founding", "broker/leases", "broker/link", "broker/member", "broker/queues", "broker/recordlog", "broker/recordlog/vfs", "broker/restart", "broker/shards", "internal/durable", "internal/mtls", "internal/rpc", "internal/tcp", "internal/tracing", "metadata", "placement/ondemand", "proto/shardstream/v1", "raftfsm", "stream"},
 	"broker/archive":         {"broker/archive/chunk", "broker/link", "broker/recordlog", "broker/replica", "internal/bucket", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/archive/chunk":   {"stream"},
-	"broker/backup":          {"admin/health", "broker", "broker/archive", "broker/archive/chunk", "broker/recordlog", "internal/bucket", "internal/mtls", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
+	"broker/backup":          {"admin", "admin/health", "broker", "broker/archive", "broker/archive/chunk", "broker/recordlog", "internal/bucket", "internal/mtls", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/controller":      {"broker/link", "broker/restart", "metadata", "placement", "placement/ondemand", "proto/shardstream/v1", "raftfsm", "stream"},
 	"broker/founding":        {"broker/link", "broker/member", "internal/durable", "internal/rpc", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/leases":          {"broker/ledger", "broker/link", "broker/shards", "internal/leasestore", "metadata", "proto/shardstream/v1", "stream"},
@@ -84,7 +84,8 @@ var arrows = map[string][]string{
 	"broker/restart":         {"internal/text", "metadata", "proto/shardstream/v1", "raftfsm", "stream"},
 	"broker/shards":          {"broker/archive", "broker/link", "broker/recordlog", "broker/replica", "internal/rpc", "internal/throttle", "metadata", "proto/shardstream/v1", "stream"},
 
-	"admin/health":            {"internal/mtls", "internal/text", "metadata", "placement", "proto/shardstream/v1", "stream"},
+	"admin":                   {"internal/mtls", "proto/shardstream/v1"},
+	"admin/health":            {"admin", "internal/mtls", "internal/text", "metadata", "placement", "proto/shardstream/v1", "stream"},
 	"admin/health/healthtest": {"admin/health", "metadata", "proto/shardstream/v1"},
 	"admin/lag":               {"internal/leasestore", "metadata", "proto/shardstream/v1", "stream"},
 	"admin/support":           {"internal/wait", "metadata", "proto/shardstream/v1"},

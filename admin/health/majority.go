@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"shardstream/admin"
 	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -76,7 +77,7 @@ func FindLostMajority(ctx context.Context, tls *mtls.Identity, addresses []strin
 			if status.Code(errs[i]) == codes.Unimplemented {
 				obstacles = append(obstacles, "the broker at "+addresses[i]+" runs an older release: start it with this release")
 			} else if errs[i] != nil && hasExpired(errs[i].Error()) {
-				obstacles = append(obstacles, BrokerError(addresses[i], errs[i]).Error())
+				obstacles = append(obstacles, admin.BrokerError(addresses[i], errs[i]).Error())
 			}
 			if a != nil && !slices.ContainsFunc(disks, func(d *Disk) bool { return d.Node == a.NodeId }) {
 				disks = append(disks, &Disk{Node: a.NodeId, Address: addresses[i], MetadataMs: a.MetadataMs, answer: a})
@@ -95,7 +96,7 @@ func FindLostMajority(ctx context.Context, tls *mtls.Identity, addresses []strin
 }
 
 func inspect(ctx context.Context, tls *mtls.Identity, address string) (*pb.InspectResponse, error) {
-	conn, err := Dial(tls, address, MaxSilence)
+	conn, err := admin.Dial(tls, address, admin.MaxSilence)
 	if err != nil {
 		return nil, err
 	}
@@ -214,13 +215,13 @@ func (m *LostMajority) Refound(ctx context.Context, tls *mtls.Identity) error {
 		if id := d.answer.GetClusterId(); id == "" || id == m.Successor {
 			continue
 		}
-		conn, err := Dial(tls, d.Address, MaxSilence)
+		conn, err := admin.Dial(tls, d.Address, admin.MaxSilence)
 		if err == nil {
 			_, err = pb.NewClusterRecoveryClient(conn).Refound(ctx, &pb.RefoundRequest{DiskId: d.answer.DiskId, SuccessorId: m.Successor, Founder: d.Node == m.Founder})
 			_ = conn.Close()
 		}
 		if err != nil {
-			return BrokerError(d.Node, err)
+			return admin.BrokerError(d.Node, err)
 		}
 	}
 	return nil

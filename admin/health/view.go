@@ -9,35 +9,21 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/status"
 
+	"shardstream/admin"
 	"shardstream/internal/mtls"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-const (
-	connectTimeout = 3 * time.Second // the kernel answers, however busy the broker is
-	// greetTimeout bounds the wait for the first bytes on a connection. A gRPC server sends them
-	// unasked, unless it hangs or is paused.
-	greetTimeout = 3 * time.Second
-	nodesAtOnce  = 32
-)
-
-// MaxSilence is how long a broker may send nothing during a call. The whole call has no timeout,
-// because the answer grows with the number of shards: with 100,000 shards, a busy broker needs more
-// than 5 s to prepare it. Tests shorten MaxSilence.
-var MaxSilence = 15 * time.Second
+const nodesAtOnce = 32
 
 // View is the metadata as one broker has it, and what each node reports.
 type View struct {
@@ -75,7 +61,7 @@ func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, e
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		errs = append(errs, BrokerError(a, err))
+		errs = append(errs, admin.BrokerError(a, err))
 	}
 	starting := slices.ContainsFunc(errs, func(err error) bool { return strings.Contains(err.Error(), "this broker is starting") })
 	if len(errs) > 1 {
@@ -84,46 +70,12 @@ func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, e
 	if starting {
 		errs = append(errs, errors.New("if that lasts, read the logs. After a restore, all brokers wait until the first by name runs on its restored directory"))
 	}
-	return nil, OneLine(errs...)
-}
-
-// OneLine joins errors into one whose text is a single line.
-func OneLine(errs ...error) error { return oneLine{errors.Join(errs...)} }
-
-type oneLine struct{ error }
-
-func (e oneLine) Error() string { return strings.ReplaceAll(e.error.Error(), "\n", "; ") }
-func (e oneLine) Unwrap() error { return e.error }
-
-// Dial returns a client for a broker's gRPC port. The client connects on its first call.
-// silence is how long the broker may send nothing before the connection breaks.
-func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.ClientConn, error) {
-	dial := tls.Dialer(func(ctx context.Context, address string) (net.Conn, error) {
-		dialer := net.Dialer{Timeout: connectTimeout}
-		conn, err := dialer.DialContext(ctx, "tcp", address)
-		return &noSilenceConn{conn, min(greetTimeout, silence), silence}, err
-	})
-	return grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)))
-}
-
-type noSilenceConn struct {
-	net.Conn
-	limit, later time.Duration // timeouts of the next read, and of the reads after it
-}
-
-func (c *noSilenceConn) Read(p []byte) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(c.limit)); err != nil {
-		return 0, err
-	}
-	n, err := c.Conn.Read(p)
-	c.limit = c.later
-	return n, err
+	return nil, admin.OneLine(errs...)
 }
 
 // fetchMetadata opens a watch and reads its first step, which is a complete snapshot.
 func fetchMetadata(ctx context.Context, tls *mtls.Identity, address string) (_ *metadata.View, clockAhead time.Duration, _ error) {
-	conn, err := Dial(tls, address, MaxSilence)
+	conn, err := admin.Dial(tls, address, admin.MaxSilence)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -205,7 +157,7 @@ func (v *View) Address(b *pb.Broker) string {
 func (v *View) DataClients() (data func(context.Context, string) (pb.DataClient, error), disconnect func()) {
 	conns := make(map[string]*grpc.ClientConn)
 	for _, b := range v.Meta.Brokers {
-		if conn, err := Dial(v.TLS, v.Address(b), MaxSilence); err == nil {
+		if conn, err := admin.Dial(v.TLS, v.Address(b), admin.MaxSilence); err == nil {
 			conns[b.NodeId] = conn
 		}
 	}
@@ -227,7 +179,7 @@ func (v *View) AskBacklog(ctx context.Context, node string, ledger uint64) *pb.B
 	if n := v.Nodes[node]; n == nil || n.Status == nil {
 		return nil
 	}
-	conn, err := Dial(v.TLS, v.Address(v.Meta.Broker(node)), MaxSilence)
+	conn, err := admin.Dial(v.TLS, v.Address(v.Meta.Broker(node)), admin.MaxSilence)
 	if err != nil {
 		return nil
 	}
@@ -240,54 +192,16 @@ func (v *View) askNode(ctx context.Context, address string, req *pb.NodeStatusRe
 	if address == "" {
 		return nil, "its address is unknown"
 	}
-	conn, err := Dial(v.TLS, address, MaxSilence)
+	conn, err := admin.Dial(v.TLS, address, admin.MaxSilence)
 	if err != nil {
 		return nil, err.Error()
 	}
 	defer conn.Close()
 	answer, err := pb.NewClusterClient(conn).NodeStatus(ctx, req)
 	if err != nil {
-		return nil, reasonOf(err)
+		return nil, admin.ReasonOf(err)
 	}
 	return answer, ""
-}
-
-// BrokerError turns the error of a call to a broker into a message for users.
-func BrokerError(address string, err error) error {
-	return fmt.Errorf("broker %s: %s", address, reasonOf(err))
-}
-
-// Denied reports whether a broker has refused a call because of the caller's certificate.
-func Denied(err error) bool { return status.Code(err) == codes.PermissionDenied }
-
-// reasonOf returns the useful part of a gRPC error.
-func reasonOf(err error) string {
-	s, ok := status.FromError(err)
-	if !ok {
-		return err.Error()
-	}
-	text := s.Message()
-	if s.Code() == codes.DeadlineExceeded || strings.Contains(text, "i/o timeout") {
-		return "no answer in time"
-	}
-	has := func(marks ...string) bool {
-		return slices.ContainsFunc(marks, func(mark string) bool { return strings.Contains(text, mark) })
-	}
-	switch {
-	case has("TLS handshake"):
-	case has("remote error: tls"):
-		return "it refuses the certificate of --certs; its log has the reason"
-	case has("preface: EOF", "connection reset", "broken pipe"):
-		return "it closed the connection: if the cluster uses TLS, name an operator's certificate with --certs; otherwise this is not a broker's gRPC port (by default 7070)"
-	case has("server preface", "malformed HTTP", "unexpected HTTP status"):
-		return "another service answers there, not a broker's gRPC port (--grpc-listen, by default 7070)"
-	}
-	for _, mark := range []string{"transport: ", "rror while dialing: "} {
-		if _, rest, found := strings.Cut(text, mark); found {
-			text = rest
-		}
-	}
-	return strings.ReplaceAll(strings.Trim(text, `"`), `\"`, `"`)
 }
 
 // Raft is the metadata's raft group as the nodes that answered report it.

@@ -12,7 +12,7 @@ import (
 	"time"
 	"unicode"
 
-	"shardstream/admin/health"
+	"shardstream/admin"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -106,8 +106,8 @@ func (c *Cluster) Note(ctx context.Context, n *pb.NoteBackup) error {
 			return errors.New(r.Result.Detail)
 		case err == nil:
 			return nil
-		case health.Denied(err) || wait.For(ctx, retryPause) != nil:
-			return health.BrokerError(address, err)
+		case admin.Denied(err) || wait.For(ctx, retryPause) != nil:
+			return admin.BrokerError(address, err)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/admin"
 	"shardstream/admin/health"
 	"shardstream/internal/mtls"
 	"shardstream/internal/wait"
@@ -85,14 +86,14 @@ func (c *Cluster) Metadata(ctx context.Context) (*metadata.View, error) {
 func (c *Cluster) refreshLocked(ctx context.Context) error {
 	var errs []error
 	for _, address := range c.Brokers {
-		call, cancel := context.WithTimeout(ctx, health.MaxSilence)
+		call, cancel := context.WithTimeout(ctx, admin.MaxSilence)
 		conn, err := c.connLocked(address)
 		var index *pb.ReadIndexResponse
 		if err == nil {
 			index, err = pb.NewClusterClient(conn).ReadIndex(call, &pb.ReadIndexRequest{})
 		}
 		if err != nil {
-			err = health.BrokerError(address, err)
+			err = admin.BrokerError(address, err)
 		}
 		var v *health.View
 		for err == nil && (v == nil || v.Meta.Index < index.Index) {
@@ -111,14 +112,14 @@ func (c *Cluster) refreshLocked(ctx context.Context) error {
 		}
 		errs = append(errs, err)
 	}
-	return health.OneLine(errs...)
+	return admin.OneLine(errs...)
 }
 
 func (c *Cluster) connLocked(address string) (conn *grpc.ClientConn, err error) {
 	if conn = c.conns[address]; conn != nil {
 		return conn, nil
 	}
-	if conn, err = health.Dial(c.TLS, address, patience); err == nil {
+	if conn, err = admin.Dial(c.TLS, address, patience); err == nil {
 		if c.conns == nil {
 			c.conns = make(map[string]*grpc.ClientConn)
 		}
@@ -169,11 +170,11 @@ func (c *Cluster) atLeader(ctx context.Context, id stream.ShardID, call func(con
 		data, now, err := c.leader(ctx, id, v)
 		if v = now; err == nil {
 			var a answer
-			timed, cancel := context.WithTimeout(ctx, health.MaxSilence)
+			timed, cancel := context.WithTimeout(ctx, admin.MaxSilence)
 			a, err = call(timed, data)
 			cancel()
-			if health.Denied(err) {
-				return fmt.Errorf("%w; create a certificate with 'shardstream certs issue backup NAME'", health.BrokerError(v.AskedAt, err))
+			if admin.Denied(err) {
+				return fmt.Errorf("%w; create a certificate with 'shardstream certs issue backup NAME'", admin.BrokerError(v.AskedAt, err))
 			}
 			if err == nil && a.GetError() != pb.ErrorKind_ERROR_KIND_NONE {
 				err = errors.New(a.GetDetail())

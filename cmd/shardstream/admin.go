@@ -37,8 +37,8 @@ type adminFlags struct {
 	Pprof bool `help:"Serve Go's profiles at /debug/pprof of the admin port. Anyone who reaches that port can then slow this process down."`
 }
 
-// admin is the operator's HTTP port: health, metrics and, with --pprof, profiles.
-type admin struct {
+// adminPort is the operator's HTTP port: health, metrics and, with --pprof, profiles.
+type adminPort struct {
 	address net.Addr
 	mux     *http.ServeMux
 	server  *http.Server
@@ -47,7 +47,7 @@ type admin struct {
 
 // openAdmin serves the admin port in the background. It returns nil if address is "". ready returns
 // the reason why the process can't serve clients, or nil.
-func (f adminFlags) openAdmin(e *env, address string, ready func() error) (*admin, error) {
+func (f adminFlags) openAdmin(e *env, address string, ready func() error) (*adminPort, error) {
 	if address == "" {
 		return nil, nil
 	}
@@ -71,7 +71,7 @@ func (f adminFlags) openAdmin(e *env, address string, ready func() error) (*admi
 		mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	}
 	conns := tcp.Limit{Max: maxAdminConns}
-	a := &admin{
+	a := &adminPort{
 		address: l.Addr(), mux: mux,
 		server: &http.Server{
 			Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10,
@@ -105,7 +105,7 @@ func probe(check func() error) http.HandlerFunc {
 	}
 }
 
-func (a *admin) close() {
+func (a *adminPort) close() {
 	if a == nil {
 		return
 	}

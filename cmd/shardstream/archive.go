@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"shardstream/admin/health"
+	"shardstream/admin"
 	"shardstream/internal/bucket"
 	"shardstream/internal/text"
 	"shardstream/metadata"
@@ -219,7 +219,7 @@ func (f *archiveCheckFlags) checkShard(ctx context.Context, client pb.DataClient
 		case status.Code(err) == codes.Unimplemented:
 			return fmt.Errorf("broker %s runs an older release: update all brokers first", metadata.LeaderNode(shard))
 		case err != nil:
-			return health.BrokerError(metadata.LeaderNode(shard), err)
+			return admin.BrokerError(metadata.LeaderNode(shard), err)
 		case answer.Error != pb.ErrorKind_ERROR_KIND_NONE:
 			return errors.New(answer.Detail)
 		}

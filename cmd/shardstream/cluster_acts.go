@@ -7,15 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/admin"
 	"shardstream/admin/health"
-	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 )
-
-// actTimeout bounds one command to the cluster. It leaves time to elect a new raft leader.
-const actTimeout = 15 * time.Second
 
 // actFlags are the flags of the commands that change a cluster.
 type actFlags struct {
@@ -105,7 +102,7 @@ func (c *removeCmd) Run(e *env) error {
 	shown := ""
 	for until := time.Now().Add(removeTimeout); ; {
 		err := c.simple(e, cmd, message)
-		var later notYet
+		var later admin.NotYet
 		if !errors.As(err, &later) || time.Now().After(until) {
 			return err
 		}
@@ -124,12 +121,6 @@ func (c *removeCmd) Run(e *env) error {
 const removeTimeout = 2 * time.Minute
 
 const removeEvery = 500 * time.Millisecond
-
-// notYet is the refusal of a command that may succeed later.
-type notYet struct{ error }
-
-// notFound is the refusal of a command that names something that the cluster does not have.
-type notFound struct{ error }
 
 type rebalanceCmd struct {
 	actFlags
@@ -178,46 +169,16 @@ func (f *actFlags) simple(e *env, cmd *pb.Command, message string) error {
 	return err
 }
 
-// act sends cmd through the first broker that answers, and returns the metadata index at which cmd
-// took effect. Commands are idempotent, so act can safely try the next broker after a failure.
+// act proposes a command at the brokers of --broker; see admin.Propose.
 func (f *actFlags) act(ctx context.Context, cmd *pb.Command) (index uint64, err error) {
 	id, err := f.identity()
 	if err != nil {
 		return 0, err
 	}
-	var errs []error
-	for _, address := range f.Broker {
-		result, err := proposeAt(ctx, id, address, cmd)
-		switch {
-		case err == nil && result.GetError() == pb.ErrorKind_ERROR_KIND_UNAVAILABLE:
-			return 0, notYet{fmt.Errorf("%s; nothing was changed yet", result.GetDetail())}
-		case err == nil && result.GetError() == pb.ErrorKind_ERROR_KIND_NOT_FOUND:
-			return 0, notFound{fmt.Errorf("%s; nothing was changed", result.GetDetail())}
-		case err == nil && result.GetError() != pb.ErrorKind_ERROR_KIND_NONE:
-			return 0, fmt.Errorf("%s; nothing was changed", result.GetDetail())
-		case err == nil:
-			return result.GetIndex(), nil
-		case ctx.Err() != nil:
-			return 0, ctx.Err()
-		}
-		errs = append(errs, health.BrokerError(address, err))
-	}
-	if len(errs) == 0 {
+	if len(f.Broker) == 0 {
 		return 0, usagef("--broker: no broker is named")
 	}
-	return 0, health.OneLine(errs...)
-}
-
-func proposeAt(ctx context.Context, id *mtls.Identity, address string, cmd *pb.Command) (*pb.CommandResult, error) {
-	conn, err := health.Dial(id, address, actTimeout)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, actTimeout)
-	defer cancel()
-	answer, err := pb.NewClusterClient(conn).Propose(ctx, &pb.ProposeRequest{Command: cmd})
-	return answer.GetResult(), err
+	return admin.Propose(ctx, id, f.Broker, cmd)
 }
 
 // moveWatch shows the progress of a command that moves replicas.

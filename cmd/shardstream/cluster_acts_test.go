@@ -72,7 +72,7 @@ func TestRecoverWarnsOfMissingRecords(t *testing.T) {
 		v.Meta.ByID[1].Shards[0].MinInSync = floor
 		damage := map[string][]*pb.Damage{"node-3": {{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: 3}, Start: 10, End: 14}}}
 		var out strings.Builder
-		must(t, printLosses(&out, &clusterRecovery{Shards: health.Losses(v, damage, nil)}))
+		must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, damage, nil)}}))
 		if got := strings.Contains(out.String(), "accept no puts. Split it"); got != warns {
 			t.Errorf("floor %d:\n%s", floor, out.String())
 		}
@@ -83,7 +83,7 @@ func TestRecoverExplainsAShardWithoutCopies(t *testing.T) {
 	v := healthtest.MissingShare()
 	v.Nodes["node-1"].Status.Replicas = nil
 	var out strings.Builder
-	must(t, printLosses(&out, &clusterRecovery{Shards: health.Losses(v, nil, nil)}))
+	must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, nil)}}))
 	if !strings.Contains(out.String(), "continue with an empty copy") || !strings.Contains(out.String(), "THE BACKUP HAS THESE RECORDS") {
 		t.Error(out.String())
 	}
@@ -93,13 +93,13 @@ func TestRecoverExplainsTheLossOfALedger(t *testing.T) {
 	v := healthtest.LostShard()
 	v.Meta.ByID[1].Queue = &pb.Queue{Name: "work"}
 	var out strings.Builder
-	must(t, printLosses(&out, &clusterRecovery{Shards: health.Losses(v, nil, nil)}))
+	must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, nil)}}))
 	if !strings.Contains(out.String(), "(ledger of queue work) is offline") || !strings.Contains(out.String(), "the queue delivers") {
 		t.Error(out.String())
 	}
 	s := v.Meta.ByID[1]
 	s.Name, s.Queue, s.LeaseStore = "leases/store", &pb.Queue{}, true
-	must(t, printLosses(&out, &clusterRecovery{Shards: health.Losses(v, nil, nil)}))
+	must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, nil)}}))
 	if !strings.Contains(out.String(), "(ledger of the lease store) is offline") || !strings.Contains(out.String(), "leases and checkpoints") {
 		t.Error(out.String())
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/admin"
 	"shardstream/admin/health"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -121,7 +122,7 @@ func (f *maintenanceFlags) propose(e *env, cmd *pb.Command) (index uint64, err e
 	}
 	for {
 		index, err := f.act(e.ctx, cmd)
-		if _, later := errors.AsType[notYet](err); !later || !f.Wait {
+		if _, later := errors.AsType[admin.NotYet](err); !later || !f.Wait {
 			return index, err
 		}
 		if err := cmp.Or(f.show(e, false, err.Error()), wait.For(e.ctx, f.Interval)); err != nil {

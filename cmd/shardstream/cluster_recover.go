@@ -14,6 +14,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"shardstream/admin"
 	"shardstream/admin/health"
 	"shardstream/internal/text"
 	"shardstream/metadata"
@@ -94,7 +95,7 @@ func ledgerLoss(name string) string {
 // recoverNode lists the damage of a single node, and gives up the damaged records if the operator
 // confirms.
 func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
-	conn, err := health.Dial(v.TLS, v.AskedAt, max(c.Timeout, health.MaxSilence))
+	conn, err := admin.Dial(v.TLS, v.AskedAt, max(c.Timeout, admin.MaxSilence))
 	if err != nil {
 		return err
 	}
@@ -104,7 +105,7 @@ func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
 	defer cancel()
 	list, err := client.ListDamage(ctx, &pb.ListDamageRequest{})
 	if err != nil {
-		return health.BrokerError(v.AskedAt, err)
+		return admin.BrokerError(v.AskedAt, err)
 	}
 	report := recoverReport{ScanComplete: list.GetScanComplete(), Damage: damagedRanges(list.GetDamage()), Accepted: []damagedRange{}}
 	if !c.JSON {
@@ -134,7 +135,7 @@ func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
 	defer cancel()
 	answer, err := client.AcceptDamage(accepting, &pb.AcceptDamageRequest{By: c.name(), Damage: list.GetDamage()})
 	if err != nil {
-		return health.BrokerError(v.AskedAt, err)
+		return admin.BrokerError(v.AskedAt, err)
 	}
 	report.Accepted = damagedRanges(answer.GetAccepted())
 	if !c.JSON {
@@ -244,11 +245,9 @@ func printRanges(w io.Writer, indent string, ranges []damagedRange) {
 
 // clusterRecovery is what --json prints for a cluster of several brokers.
 type clusterRecovery struct {
-	Silent    []string       `json:"silent"`  // brokers that did not answer or are fenced: their disks may have more
-	Reading   []string       `json:"reading"` // brokers that are still reading their files: there may be more damage
-	Shards    []*health.Loss `json:"shards"`
-	Accepting uint64         `json:"acceptLoss"` // the number that --accept-loss must give
-	Recovered []string       `json:"recovered"`
+	health.Examination
+	Accepting uint64   `json:"acceptLoss"` // the number that --accept-loss must give
+	Recovered []string `json:"recovered"`
 
 	cluster string
 }
@@ -264,25 +263,7 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 			return usagef("--gone %s: there is no such broker", node)
 		}
 	}
-	v.AskNodes(e.ctx, &pb.NodeStatusRequest{Replicas: true, OnDisk: true})
-	report := clusterRecovery{cluster: v.Meta.Cluster.GetId(), Silent: []string{}, Reading: []string{}, Recovered: []string{}}
-	damage := make(map[string][]*pb.Damage)
-	for _, b := range v.Meta.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_GONE {
-			continue
-		}
-		list, err := listDamage(e.ctx, v, b.GrpcAddress)
-		if v.Nodes[b.NodeId].Status == nil || err != nil || b.State == pb.BrokerState_BROKER_STATE_FENCED {
-			v.Nodes[b.NodeId].Status = nil // a copy whose damage is unknown can't be compared
-			report.Silent = append(report.Silent, b.NodeId)
-			continue
-		}
-		if !list.GetScanComplete() {
-			report.Reading = append(report.Reading, b.NodeId)
-		}
-		damage[b.NodeId] = list.GetDamage()
-	}
-	report.Shards = health.Losses(v, damage, c.Gone)
+	report := clusterRecovery{Examination: v.Examine(e.ctx, c.Gone), cluster: v.Meta.Cluster.GetId(), Recovered: []string{}}
 	var ready []*health.Loss
 	uncounted := ""
 	for _, l := range report.Shards {
@@ -329,15 +310,6 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 			"in their data directories. Readers that were past these offsets must start again from them.")
 	}
 	return c.printJSON(e.stdout, report)
-}
-
-func listDamage(ctx context.Context, v *health.View, address string) (*pb.ListDamageResponse, error) {
-	conn, err := health.Dial(v.TLS, address, health.MaxSilence)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	return pb.NewClusterClient(conn).ListDamage(ctx, &pb.ListDamageRequest{})
 }
 
 func printLosses(w io.Writer, report *clusterRecovery) error {

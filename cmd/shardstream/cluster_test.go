@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"shardstream/admin"
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
 	pb "shardstream/proto/shardstream/v1"
@@ -163,8 +164,8 @@ func TestSilentNodeDelaysNobody(t *testing.T) {
 	v := healthtest.ThreeNodes(3)
 	fakes := serveView(t, v)
 	fakes["node-2"].silent = true
-	defer func(d time.Duration) { health.MaxSilence = d }(health.MaxSilence)
-	health.MaxSilence = time.Second
+	defer func(d time.Duration) { admin.MaxSilence = d }(admin.MaxSilence)
+	admin.MaxSilence = time.Second
 	code, out, _ := runCLI(t, "", "cluster", "status", "--broker", fakes["node-1"].address)
 	if code != exitFailure || !strings.Contains(out, "broker node-2 at "+fakes["node-2"].address+" does not answer: no answer in time") {
 		t.Errorf("status %d:\n%s", code, out)

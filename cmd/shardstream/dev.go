@@ -141,7 +141,7 @@ func (c *devCmd) Run(e *env) (err error) {
 			return fmt.Errorf("can't create stream %s: %w", s.name, err)
 		}
 	}
-	var a *admin
+	var a *adminPort
 	defer func() { a.close() }()
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := p.start(node, e.metrics); err != nil {

@@ -57,7 +57,7 @@ func (c *gatewayCmd) Run(e *env) (err error) {
 	if err := p.open(e, &c.gatewayFlags); err != nil {
 		return err
 	}
-	var a *admin
+	var a *adminPort
 	defer func() { a.close() }()
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := p.start(nil, e.metrics); err != nil {

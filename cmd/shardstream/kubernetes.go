@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/admin"
 	"shardstream/cmd/internal/kubernetes"
 	"shardstream/internal/mtls"
 	"shardstream/internal/mtls/authority"
@@ -107,7 +108,7 @@ func (c *scaleDownCmd) Run(e *env) error {
 		}
 		for _, pod := range surplus {
 			// The claim is deleted only after raft has confirmed that the cluster does not need the disk.
-			if err := (&removeCmd{flags, pod}).Run(e); err != nil && !errors.As(err, new(notFound)) {
+			if err := (&removeCmd{flags, pod}).Run(e); err != nil && !errors.As(err, new(admin.NotFound)) {
 				return err
 			}
 			if err := k.DeleteClaim(e.ctx, "data-"+pod); err != nil {

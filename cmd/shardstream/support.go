@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"shardstream/admin"
 	"shardstream/admin/health"
 	"shardstream/admin/support"
 	"shardstream/cmd/internal/sdk"
@@ -138,7 +139,7 @@ func (c *supportBundleCmd) addCluster(ctx context.Context, b *support.Bundle, id
 
 func brokerProcess(id *mtls.Identity, name, address string) support.Process {
 	return support.Process{Dir: support.Dir("brokers", name), Collect: func(ctx context.Context, part support.Part, d time.Duration) ([]byte, error) {
-		conn, err := health.Dial(id, address, health.MaxSilence)
+		conn, err := admin.Dial(id, address, admin.MaxSilence)
 		if err != nil {
 			return nil, err
 		}
@@ -147,7 +148,7 @@ func brokerProcess(id *mtls.Identity, name, address string) support.Process {
 		if status.Code(err) == codes.Unimplemented {
 			return nil, errors.New("its release is too old for support bundles")
 		} else if err != nil {
-			return nil, health.BrokerError(address, err)
+			return nil, admin.BrokerError(address, err)
 		}
 		return answer.Gzip, nil
 	}}

@@ -1,0 +1,105 @@
+// Package admin makes an operator's calls to brokers, and explains why one failed. Its subpackages
+// inspect a running cluster.
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"shardstream/internal/mtls"
+)
+
+const (
+	connectTimeout = 3 * time.Second // the kernel answers, however busy the broker is
+	// greetTimeout bounds the wait for the first bytes on a connection. A gRPC server sends them
+	// unasked, unless it hangs or is paused.
+	greetTimeout = 3 * time.Second
+)
+
+// MaxSilence is how long a broker may send nothing during a call. The whole call has no timeout,
+// because the answer grows with the number of shards: with 100,000 shards, a busy broker needs more
+// than 5 s to prepare it. Tests shorten MaxSilence.
+var MaxSilence = 15 * time.Second
+
+// Dial returns a client for a broker's gRPC port. The client connects on its first call.
+// silence is how long the broker may send nothing before the connection breaks.
+func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.ClientConn, error) {
+	dial := tls.Dialer(func(ctx context.Context, address string) (net.Conn, error) {
+		dialer := net.Dialer{Timeout: connectTimeout}
+		conn, err := dialer.DialContext(ctx, "tcp", address)
+		return &noSilenceConn{conn, min(greetTimeout, silence), silence}, err
+	})
+	return grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)))
+}
+
+type noSilenceConn struct {
+	net.Conn
+	limit, later time.Duration // timeouts of the next read, and of the reads after it
+}
+
+func (c *noSilenceConn) Read(p []byte) (int, error) {
+	if err := c.SetReadDeadline(time.Now().Add(c.limit)); err != nil {
+		return 0, err
+	}
+	n, err := c.Conn.Read(p)
+	c.limit = c.later
+	return n, err
+}
+
+// OneLine joins errors into one whose text is a single line.
+func OneLine(errs ...error) error { return oneLine{errors.Join(errs...)} }
+
+type oneLine struct{ error }
+
+func (e oneLine) Error() string { return strings.ReplaceAll(e.error.Error(), "\n", "; ") }
+
+func (e oneLine) Unwrap() error { return e.error }
+
+// BrokerError turns the error of a call to a broker into a message for users.
+func BrokerError(address string, err error) error {
+	return fmt.Errorf("broker %s: %s", address, ReasonOf(err))
+}
+
+// Denied reports whether a broker has refused a call because of the caller's certificate.
+func Denied(err error) bool { return status.Code(err) == codes.PermissionDenied }
+
+// ReasonOf returns the useful part of a gRPC error.
+func ReasonOf(err error) string {
+	s, ok := status.FromError(err)
+	if !ok {
+		return err.Error()
+	}
+	text := s.Message()
+	if s.Code() == codes.DeadlineExceeded || strings.Contains(text, "i/o timeout") {
+		return "no answer in time"
+	}
+	has := func(marks ...string) bool {
+		return slices.ContainsFunc(marks, func(mark string) bool { return strings.Contains(text, mark) })
+	}
+	switch {
+	case has("TLS handshake"):
+	case has("remote error: tls"):
+		return "it refuses the certificate of --certs; its log has the reason"
+	case has("preface: EOF", "connection reset", "broken pipe"):
+		return "it closed the connection: if the cluster uses TLS, name an operator's certificate with --certs; otherwise this is not a broker's gRPC port (by default 7070)"
+	case has("server preface", "malformed HTTP", "unexpected HTTP status"):
+		return "another service answers there, not a broker's gRPC port (--grpc-listen, by default 7070)"
+	}
+	for _, mark := range []string{"transport: ", "rror while dialing: "} {
+		if _, rest, found := strings.Cut(text, mark); found {
+			text = rest
+		}
+	}
+	return strings.ReplaceAll(strings.Trim(text, `"`), `\"`, `"`)
+}

@@ -1,0 +1,48 @@
+package health
+
+import (
+	"context"
+
+	"shardstream/admin"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Examination is what the brokers' disks have of the shards that can't recover without an operator.
+type Examination struct {
+	Silent  []string `json:"silent"`  // brokers that did not answer or are fenced: their disks may have more
+	Reading []string `json:"reading"` // brokers that are still reading their files: there may be more damage
+	Shards  []*Loss  `json:"shards"`
+}
+
+// Examine asks all brokers for their copies and their damage. gone names the brokers whose disks are lost for good.
+func (v *View) Examine(ctx context.Context, gone []string) Examination {
+	v.AskNodes(ctx, &pb.NodeStatusRequest{Replicas: true, OnDisk: true})
+	report := Examination{Silent: []string{}, Reading: []string{}}
+	damage := make(map[string][]*pb.Damage)
+	for _, b := range v.Meta.Brokers {
+		if b.State == pb.BrokerState_BROKER_STATE_GONE {
+			continue
+		}
+		list, err := listDamage(ctx, v, b.GrpcAddress)
+		if v.Nodes[b.NodeId].Status == nil || err != nil || b.State == pb.BrokerState_BROKER_STATE_FENCED {
+			v.Nodes[b.NodeId].Status = nil // a copy whose damage is unknown can't be compared
+			report.Silent = append(report.Silent, b.NodeId)
+			continue
+		}
+		if !list.GetScanComplete() {
+			report.Reading = append(report.Reading, b.NodeId)
+		}
+		damage[b.NodeId] = list.GetDamage()
+	}
+	report.Shards = Losses(v, damage, gone)
+	return report
+}
+
+func listDamage(ctx context.Context, v *View, address string) (*pb.ListDamageResponse, error) {
+	conn, err := admin.Dial(v.TLS, address, admin.MaxSilence)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return pb.NewClusterClient(conn).ListDamage(ctx, &pb.ListDamageRequest{})
+}

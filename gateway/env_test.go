@@ -66,7 +66,7 @@ func newEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 	for _, f := range change {
 		f(&cfg, e.broker)
 	}
-	g, err := New(cfg)
+	g, err := New(cfg, e.broker.destinations)
 	if err != nil {
 		t.Fatal(err)
 	}

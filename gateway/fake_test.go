@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/gateway/channels/destination"
 	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -25,6 +26,8 @@ const testAccount = "123456789012"
 // fakeBroker is an in-memory cluster with simplified metadata rules. Tests
 // inject faults through its hooks.
 type fakeBroker struct {
+	destinations func() *destination.Set // for the gateway; nil if there are none
+
 	pb.ClusterClient // nil, because gateways never call the other methods
 	pb.DataClient    // nil; fakeData has the methods that these tests need
 

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"shardstream/gateway/channels"
+	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/channels/rounds"
 	"shardstream/gateway/cloudwatch"
 	"shardstream/gateway/console"
@@ -35,8 +36,8 @@ type Config = operation.Config
 
 // families returns the operations that a gateway serves. To add a family of
 // operations, create a package and list it here.
-func families() []operation.Table {
-	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), channels.Operations(), records.Operations(), consumers.Operations()}
+func families(destinations func() *destination.Set) []operation.Table {
+	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), channels.Operations(destinations), records.Operations(), consumers.Operations()}
 }
 
 // Gateway serves the Kinesis API.
@@ -51,14 +52,18 @@ type Gateway struct {
 }
 
 // New returns a gateway and starts its metadata watch. The caller must call
-// Shutdown.
-func New(cfg Config) (*Gateway, error) {
+// Shutdown. destinations returns the current destinations of channels (D9); if it
+// is nil, there are none.
+func New(cfg Config, destinations func() *destination.Set) (*Gateway, error) {
+	if destinations == nil {
+		destinations = func() *destination.Set { return &destination.Set{} }
+	}
 	cfg = cfg.WithDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	served := make(operation.Table)
-	for _, family := range families() {
+	for _, family := range families(destinations) {
 		maps.Copy(served, family)
 	}
 	g := &Gateway{memory: transport.NewBudget(cfg.MaxInFlight)}
@@ -87,7 +92,7 @@ func New(cfg Config) (*Gateway, error) {
 	})
 	g.tasks.Go(func() { g.service.FollowTenants(draining) })
 	if cfg.DeliverJobs > 0 {
-		g.tasks.Go(func() { rounds.Run(draining, g.service) })
+		g.tasks.Go(func() { rounds.Run(draining, g.service, destinations) })
 	}
 	if cfg.Faults != nil {
 		g.tasks.Go(func() { cfg.Faults.Run(draining) })

@@ -84,8 +84,8 @@ keys:
 		},
 		destination.Directory(t.TempDir()): {{"GLOBAL", china + "one"}: true, {"CHINA", china + "one"}: true, {"GLOBAL", china + "two"}: false},
 	} {
-		e := newEnv(t, func(c *Config, _ *fakeBroker) {
-			c.Credentials, c.Destinations = func() *credentials.Set { return keys }, func() *destination.Set { return set }
+		e := newEnv(t, func(c *Config, f *fakeBroker) {
+			c.Credentials, f.destinations = func() *credentials.Set { return keys }, func() *destination.Set { return set }
 		})
 		e.sign = e.signAs("ADMIN")
 		e.create("orders", 1)

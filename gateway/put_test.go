@@ -286,7 +286,7 @@ func TestPutWaitsForALeader(t *testing.T) {
 func putInBubble(t *testing.T, f *fakeBroker, cfg Config) *httptest.ResponseRecorder {
 	t.Helper()
 	cfg.Cluster, cfg.Data, cfg.WatchSilence = f, f.data, time.Hour
-	g, err := New(cfg)
+	g, err := New(cfg, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -295,7 +295,7 @@ func runReadModel(t *testing.T, seed uint64) {
 	g, err := New(Config{
 		Cluster: f, Data: f.data, WatchSilence: time.Hour, KeyProvider: &testProvider{}, NoConsole: true,
 		SubscriptionLife: 10 * time.Second, SubscriptionBeat: time.Second,
-	})
+	}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,8 +25,6 @@ import (
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
 	"shardstream/gateway/access/credentials"
-	"shardstream/gateway/operation"
-	"shardstream/gateway/records"
 	"shardstream/gateway/transport"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -674,7 +672,7 @@ keys: [{access-key: A, secret-key: s, tenant: a}]`))
 		g, err := New(Config{
 			Cluster: cluster, WatchSilence: time.Hour, KeyProvider: &testProvider{}, Credentials: keys, NoConsole: true,
 			Data: func(node, _ string) (pb.DataClient, error) { return modelData{world: w, node: node}, nil },
-		})
+		}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -756,7 +754,7 @@ func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 			if b.Encrypted() {
 				m := g.service.Mirror.Load()
 				var err error
-				if b, err = records.Decrypt((&operation.Call{Request: &transport.Request{}, Service: g.service}), w.t.Context(), m, m.ByID[w.stream], b); err != nil {
+				if b, err = g.service.Decrypt(w.t.Context(), m, m.ByID[w.stream], b); err != nil {
 					w.t.Fatal(err)
 				}
 				encrypted++

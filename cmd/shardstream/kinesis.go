@@ -20,6 +20,7 @@ import (
 	"shardstream/gateway"
 	"shardstream/gateway/access/audit"
 	"shardstream/gateway/brokers"
+	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/console"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kms"
@@ -126,14 +127,15 @@ type kinesisPort struct {
 	ready  chan struct{} // closed when the gateway knows the cluster
 	served chan error    // gets the reason if the port stops serving
 
-	config     gateway.Config
-	listener   net.Listener
-	pool       *brokers.Pool
-	gateway    *gateway.Gateway // nil before start
-	running    sync.WaitGroup
-	life       context.Context
-	end        func()
-	closedOnce sync.Once
+	config       gateway.Config
+	destinations func() *destination.Set
+	listener     net.Listener
+	pool         *brokers.Pool
+	gateway      *gateway.Gateway // nil before start
+	running      sync.WaitGroup
+	life         context.Context
+	end          func()
+	closedOnce   sync.Once
 }
 
 // open reads the files that the flags name and opens the port, so that a wrong setting
@@ -177,7 +179,7 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 	}
 	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, readBuildInfo().short()
 	p.config.Support, p.config.Tracer = e.support, e.tracer
-	p.config.Destinations = destinations
+	p.destinations = destinations
 	if f.Deliver {
 		p.config.DeliverJobs = f.DeliverJobs
 	}
@@ -211,7 +213,7 @@ func (p *kinesisPort) start(node *broker.Broker, metrics prometheus.Registerer) 
 			return p.pool.Data(nodeID, address)
 		}
 	}
-	if p.gateway, err = gateway.New(p.config); err != nil {
+	if p.gateway, err = gateway.New(p.config, p.destinations); err != nil {
 		return usageError{err}
 	}
 	p.running.Go(func() { p.served <- p.gateway.Serve(p.listener, p.tls) })

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -14,9 +15,11 @@ import (
 	"shardstream/stream"
 )
 
-func Operations() operation.Table {
+func Operations(destinations func() *destination.Set) operation.Table {
 	return operation.Table{
-		kinesis.CreateChannel:   operation.Typed(createChannel),
+		kinesis.CreateChannel: operation.Typed(func(c *operation.Call, in *kinesis.CreateChannelInput) (*kinesis.CreateChannelOutput, *kinesis.Error) {
+			return createChannel(c, destinations(), in)
+		}),
 		kinesis.DeleteChannel:   operation.Typed(deleteChannel),
 		kinesis.DescribeChannel: operation.Typed(describeChannel),
 		kinesis.ListChannels:    operation.Typed(listChannels),

@@ -34,7 +34,7 @@ import (
 
 const defaultFreshnessS = 300
 
-func createChannel(c *operation.Call, in *kinesis.CreateChannelInput) (*kinesis.CreateChannelOutput, *kinesis.Error) {
+func createChannel(c *operation.Call, set *destination.Set, in *kinesis.CreateChannelInput) (*kinesis.CreateChannelOutput, *kinesis.Error) {
 	made, failure := newChannel(c, in)
 	if failure != nil {
 		return nil, failure
@@ -44,10 +44,10 @@ func createChannel(c *operation.Call, in *kinesis.CreateChannelInput) (*kinesis.
 		return nil, failure
 	}
 	ch := operation.Channel{Channel: made, Metadata: m, Source: v}
-	if failure := cmp.Or(chooseRole(c, made.Settings, m.Cluster.AccountId), checkSource(c, ch)); failure != nil {
+	if failure := cmp.Or(chooseRole(c, set, made.Settings, m.Cluster.AccountId), checkSource(c, ch)); failure != nil {
 		return nil, failure
 	}
-	if failure := resolveDestination(c, made); failure != nil {
+	if failure := resolveDestination(c, set, made); failure != nil {
 		return nil, failure
 	}
 	if made.Cursors, failure = locateCursors(c, ch); failure != nil {
@@ -198,8 +198,8 @@ func checkSource(c *operation.Call, ch operation.Channel) *kinesis.Error {
 
 // chooseRole checks the caller's right to the role that the channel will use. Tools give a role the partition
 // of their region. So the role of the partition aws takes its place, unless the operator has named it as it is.
-func chooseRole(c *operation.Call, s *pb.ChannelSettings, account string) *kinesis.Error {
-	set, plain := c.Config.Destinations(), stream.PlainARN(s.RoleArn)
+func chooseRole(c *operation.Call, set *destination.Set, s *pb.ChannelSettings, account string) *kinesis.Error {
+	plain := stream.PlainARN(s.RoleArn)
 	if !set.Lists(s.RoleArn) && (set.Lists(plain) || c.PassRole(s.RoleArn, account) != nil) {
 		s.RoleArn = plain
 	}
@@ -208,8 +208,7 @@ func chooseRole(c *operation.Call, s *pb.ChannelSettings, account string) *kines
 
 // resolveDestination checks the channel against the operator's configuration (D9), and copies a table's
 // schema into the channel. If there is no such schema, it sets the reason with which the channel fails.
-func resolveDestination(c *operation.Call, ch *pb.Channel) *kinesis.Error {
-	set := c.Config.Destinations()
+func resolveDestination(c *operation.Call, set *destination.Set, ch *pb.Channel) *kinesis.Error {
 	if _, err := set.Role(ch.Settings); errors.Is(err, destination.ErrRole) {
 		c.Log.Info("refused a channel", "role", ch.Settings.RoleArn, "error", err)
 		return kinesis.UnusableRole()

@@ -332,7 +332,7 @@ const (
 func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	e := s.pending
 	run, err := records.Choose(e.Batches, s.next, maxEventRecords, s.c.ReadLimit(maxEventBytes), func(b stream.Batch) (stream.Batch, error) {
-		return records.Decrypt(s.c, s.ctx, s.t.Metadata, s.t.Stream, b)
+		return s.c.Decrypt(s.ctx, s.t.Metadata, s.t.Stream, b)
 	})
 	if err != nil {
 		return s.c.Fail(err, s.t.Subject())

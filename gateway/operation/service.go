@@ -16,7 +16,6 @@ import (
 	"shardstream/gateway/access/audit"
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/access/quota"
-	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kms"
 	"shardstream/gateway/metrics"
@@ -94,8 +93,6 @@ type Config struct {
 	AccountLimits bool
 	// QueuesOnProvisioned allows queues on provisioned streams, which AWS refuses.
 	QueuesOnProvisioned bool
-	// Destinations returns the current destinations of channels (D9). By default there are none.
-	Destinations func() *destination.Set
 	// DeliverJobs is how many objects or files the gateway writes for channels at a time. With 0, it
 	// delivers nothing.
 	DeliverJobs int
@@ -151,9 +148,6 @@ func (c Config) WithDefaults() Config {
 	setDefault(&c.QuotaInterval, 2*time.Second)
 	if c.Node == nil {
 		c.Node = func(string, string) (pb.ClusterClient, error) { return c.Cluster, nil }
-	}
-	if c.Destinations == nil {
-		c.Destinations = func() *destination.Set { return &destination.Set{} }
 	}
 	if c.Now == nil {
 		c.Now = time.Now

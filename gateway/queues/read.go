@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"shardstream/gateway/operation"
-	"shardstream/gateway/records"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -163,7 +162,7 @@ func (r *reader) open(batches [][]byte) (c chunk, _ error) {
 		}
 		if !b.Encrypted() {
 			b = bytes.Clone(b) // a broker in this process returns a part of a larger buffer
-		} else if b, err = records.Decrypt(r.Call, r.Context(), r.queue.Metadata, r.queue.Source, b); err != nil {
+		} else if b, err = r.Decrypt(r.Context(), r.queue.Metadata, r.queue.Source, b); err != nil {
 			return c, err
 		}
 		c.append(b)

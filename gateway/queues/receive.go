@@ -261,6 +261,6 @@ func (p *poll) checkKey(q operation.Queue, number uint32) error {
 	if number == 0 {
 		return nil
 	}
-	_, err := records.OpenKey(p.Call, p.Context, q.Metadata, q.Source, q.Source.FindDataKey(number))
+	_, err := p.OpenKey(p.Context, q.Metadata, q.Source, q.Source.FindDataKey(number))
 	return err
 }

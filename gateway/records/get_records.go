@@ -2,10 +2,8 @@ package records
 
 import (
 	"context"
-	"crypto/cipher"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/kms"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
 	"shardstream/internal/rpc"
@@ -169,7 +167,7 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 		}
 	}
 	run, err := Choose(response.Batches, i.Offset, limit, c.ReadLimit(held), func(b stream.Batch) (stream.Batch, error) {
-		return Decrypt(c, c.Context(), t.Metadata, t.Stream, b)
+		return c.Decrypt(c.Context(), t.Metadata, t.Stream, b)
 	})
 	if err != nil {
 		return run, 0, c.Fail(err, t.Subject())
@@ -327,37 +325,4 @@ func ChildShards(v *metadata.Stream, parent uint32) []kinesis.ChildShard {
 		}
 	}
 	return children
-}
-
-// OpenKey returns the cipher for one of the stream's data keys. It fails with
-// Kind Corrupt if k is nil, and otherwise with the errors of kms.Keys.Get.
-func OpenKey(c *operation.Call, ctx func() context.Context, m *metadata.View, v *metadata.Stream, k *pb.DataKey) (cipher.AEAD, error) {
-	if k == nil {
-		return nil, stream.Errorf(stream.Corrupt, "gateway.OpenKey", "the metadata of stream %s does not have the data key", v.Name)
-	}
-	return c.Keys.Get(ctx, kms.DataKey{
-		KeyID: k.KeyId, Wrapped: k.Wrapped,
-		Context: kms.Context{Cluster: metadata.OriginID(m.Cluster), Stream: v.Name},
-	})
-}
-
-// Decrypt returns a decrypted copy of a batch. If v lacks the batch's data key,
-// Decrypt checks up-to-date metadata, because another gateway may already use a
-// newer key.
-func Decrypt(c *operation.Call, ctx context.Context, m *metadata.View, v *metadata.Stream, b stream.Batch) (stream.Batch, error) {
-	k := v.FindDataKey(b.DataKey())
-	if k == nil {
-		newer, err := c.Mirror.Linearizable(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if now := newer.ByID[v.Id]; now != nil {
-			k = now.FindDataKey(b.DataKey())
-		}
-	}
-	key, err := OpenKey(c, func() context.Context { return ctx }, m, v, k)
-	if err != nil {
-		return nil, err
-	}
-	return b.Decrypt(nil, key)
 }

@@ -716,7 +716,7 @@ func takeKey(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, ac
 	if v.DataKey == 0 {
 		return nil
 	}
-	key, err := OpenKey(c, c.Context, m, v, v.FindDataKey(v.DataKey))
+	key, err := c.OpenKey(c.Context, m, v, v.FindDataKey(v.DataKey))
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: v.Name, Account: account})
 	}

@@ -83,7 +83,7 @@ func runClocked(dir string, config func(pb.ClusterClient) gateway.Config) (endpo
 	}
 	cfg := config(b.Cluster())
 	cfg.Data = func(string, string) (pb.DataClient, error) { return b.Data(), nil }
-	g, err := gateway.New(cfg)
+	g, err := gateway.New(cfg, nil)
 	if err != nil {
 		return "", nil, errors.Join(err, b.Close(context.Background()), api.Close())
 	}

@@ -14,7 +14,6 @@ import (
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/leases/dynamodb"
 	"shardstream/internal/yamlfile"
 )
 
@@ -247,13 +246,14 @@ func (c *Credential) checkUnused() error {
 }
 
 // leaseActions lists the actions to which a list of leases applies.
-var leaseActions = func() []string {
-	all := []string{"cloudwatch:PutMetricData"}
-	for _, op := range dynamodb.Operations {
-		all = append(all, "dynamodb:"+op)
-	}
-	return all
-}()
+var leaseActions = []string{
+	"cloudwatch:PutMetricData",
+	"dynamodb:BatchWriteItem", "dynamodb:CreateTable", "dynamodb:DeleteItem", "dynamodb:DeleteTable",
+	"dynamodb:DescribeContinuousBackups", "dynamodb:DescribeTable", "dynamodb:DescribeTimeToLive", "dynamodb:GetItem",
+	"dynamodb:ListTables", "dynamodb:ListTagsOfResource", "dynamodb:PutItem", "dynamodb:Query", "dynamodb:Scan",
+	"dynamodb:TagResource", "dynamodb:TransactWriteItems", "dynamodb:UntagResource", "dynamodb:UpdateContinuousBackups",
+	"dynamodb:UpdateItem", "dynamodb:UpdateTable", "dynamodb:UpdateTimeToLive",
+}
 
 // isAction reports whether a pattern matches at least one action. Any other pattern is a typo.
 func isAction(pattern string) bool {

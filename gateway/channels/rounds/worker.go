@@ -13,7 +13,6 @@ import (
 
 	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/operation"
-	"shardstream/gateway/records"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -47,13 +46,11 @@ type worker struct {
 }
 
 // Run delivers until ctx ends, and then releases its claims.
-func Run(ctx context.Context, s *operation.Service) {
+func Run(ctx context.Context, s *operation.Service, destinations func() *destination.Set) {
 	w := &worker{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Region: cmp.Or(s.Config.SigningRegion, "us-east-1"), Timeout: s.Config.RequestTimeout,
-		Log: s.Log, Metadata: s.Mirror, NowMs: s.Clock.NowMs, Broker: s.Broker, Destinations: s.Config.Destinations, slots: newSlots(s.Config.DeliverJobs),
-		Decrypt: func(ctx context.Context, m *metadata.View, v *metadata.Stream, b stream.Batch) (stream.Batch, error) {
-			return records.Decrypt(&operation.Call{Service: s}, ctx, m, v, b)
-		},
+		Log: s.Log, Metadata: s.Mirror, NowMs: s.Clock.NowMs, Broker: s.Broker, Destinations: destinations, slots: newSlots(s.Config.DeliverJobs),
+		Decrypt: s.Decrypt,
 	}
 	w.run(ctx)
 }

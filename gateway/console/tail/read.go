@@ -123,7 +123,7 @@ func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes i
 		cost += len(b)
 	}
 	run, err := records.Choose(response.Batches, stream.Offset(s.next), int(s.share), cost, func(b stream.Batch) (stream.Batch, error) {
-		return records.Decrypt(c, ctx, p.view, p.stream, b)
+		return c.Decrypt(ctx, p.view, p.stream, b)
 	})
 	if err != nil {
 		return cost, err

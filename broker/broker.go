@@ -11,17 +11,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/keepalive"
-	grpcmetadata "google.golang.org/grpc/metadata"
 
 	"shardstream/broker/controller"
 	"shardstream/broker/founding"
@@ -30,9 +25,7 @@ import (
 	"shardstream/broker/member"
 	"shardstream/broker/queues"
 	"shardstream/broker/recordlog"
-	"shardstream/broker/restart"
 	"shardstream/broker/shards"
-	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -170,125 +163,6 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 }
 
 func (b *Broker) raftDir() string { return filepath.Join(b.cfg.DataDir, "raft") }
-
-// findPlace returns raft's configuration. On a node with peers, it first waits until the node's
-// cluster is known, which can take a long time.
-func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
-	c := raftfsm.Config{
-		Dir: b.raftDir(), NodeID: string(b.identity.NodeID), DiskID: b.identity.DiskID, Logger: b.cfg.Logger, OnFatal: b.fail,
-		OnSync: b.syncs.observeRaft,
-	}
-	if b.cfg.Lone {
-		c.Bootstrap, c.LoneVoter = true, true
-		return c, nil
-	}
-	if err := b.contactPeers(ctx); err != nil {
-		return c, err
-	}
-	c.DiskID = b.identity.DiskID
-	place, err := b.founding.Find(ctx)
-	if err != nil {
-		return c, err
-	}
-	b.identity.ClusterID = place.ClusterID
-	host, _, err := advertised(b.cfg)
-	if err != nil {
-		return c, err
-	}
-	c.Listener = b.cfg.TLS.Listener(b.cfg.RaftListener, brokers...)
-	c.Advertise, c.AddressOf, c.Dial = withPort(host, b.cfg.RaftListener), addressOf(b.group.Members), b.cfg.dial
-	for _, f := range place.Bootstrap {
-		c.Founders = append(c.Founders, raftfsm.Server{ID: raftfsm.ServerID(f.NodeId, f.DiskId), NodeID: f.NodeId, Addr: f.RaftAddress, Voter: true})
-	}
-	return c, nil
-}
-
-// contactPeers starts gossip and gRPC, and asks the peers whether this disk is an old copy. If the
-// disk is old or its metadata is damaged, and other voters exist, the node continues as a new disk.
-func (b *Broker) contactPeers(ctx context.Context) (err error) {
-	registered, damage := loadIncarnation(b.cfg.DataDir)
-	if damage != nil && !errors.Is(damage, stream.Corrupt) {
-		return damage
-	}
-	resumes := raftfsm.HasState(b.raftDir())
-	neverRegistered := registered == incarnationMark{} && damage == nil // the first start was interrupted
-	switch {
-	case damage != nil:
-	case resumes:
-		b.recovery.disk, damage = raftfsm.Verify(b.raftDir(), string(b.identity.NodeID))
-		if damage != nil && !errors.Is(damage, stream.Corrupt) {
-			return fmt.Errorf("can't open the metadata: %w", damage)
-		}
-		if newest := b.recovery.disk.Incarnation; newest < registered.Confirmed { // only raft/ was restored from an old copy
-			registered = incarnationMark{Confirmed: newest}
-		} else {
-			b.recalls.correctVoters(nodesOf(b.recovery.disk.Voters))
-		}
-	case registered != incarnationMark{}:
-		damage = stream.Errorf(stream.Corrupt, "broker.Open", "%s is empty, although this node has registered", b.raftDir())
-	}
-	if b.group, b.founding, err = startGossip(b.cfg, b.conns, &b.identity, resumes); err != nil {
-		return err
-	}
-	group := b.group
-	if !b.identity.Successor {
-		b.running.Go(func() { b.endInForeignCluster(group) })
-	}
-	b.recovery.recalls = b.recalls
-	b.recovery.group.Store(group)
-	gate := &promiseGate{}
-	gate.Store(b.founding)
-	b.controller.Founding, b.controller.Remembered = gate, b.recalls.answer
-	if damage != nil {
-		b.recalls.damaged.Store(true)
-	}
-	b.serveGRPC(b.cfg.GRPCListener)
-	// A restore leaves one voter. That node asks its peers, because an operator may have repeated the
-	// restore of a cluster that already runs.
-	restored := slices.Equal(b.recovery.disk.Voters, []string{raftfsm.ServerID(string(b.identity.NodeID), b.identity.DiskID)})
-	switch {
-	case damage != nil && !b.recalls.hasOtherVoters(string(b.identity.NodeID)):
-		return fmt.Errorf("can't open the metadata, and no other node is known to have it: %w", damage)
-	case damage != nil:
-		b.logger.Error("the metadata on this disk is damaged; when a majority of the voters answers, the node joins as a new, empty disk, and gets all data again",
-			"damage", damage)
-	case !resumes || b.identity.ClusterID == "":
-		return nil
-	case neverRegistered && !b.recalls.hasOtherVoters(string(b.identity.NodeID)) && !restored:
-		return nil // the peers can remember only a previous disk
-	}
-	var copied bool
-	if b.recalls.hasOtherVoters(string(b.identity.NodeID)) {
-		copied, err = b.askPeers(ctx, b.group, registered, damage != nil)
-	} else {
-		copied, err = b.askAnybody(ctx, b.group, registered)
-	}
-	if err != nil || !copied && damage == nil {
-		return err
-	}
-	if err := b.startAnew(); err != nil {
-		return fmt.Errorf("can't make this disk a new one: %w", err)
-	}
-	if err := b.group.Close(); err != nil {
-		return err
-	}
-	if b.group, b.founding, err = startGossip(b.cfg, b.conns, &b.identity, false); err != nil {
-		return err
-	}
-	gate.Store(b.founding)
-	b.recovery.group.Store(b.group)
-	b.recovery.oldCopy.Store(false)
-	b.recalls.damaged.Store(false)
-	return nil
-}
-
-// promiseGate passes requests to the current founding.Node, because contactPeers may
-// replace it.
-type promiseGate struct{ atomic.Pointer[founding.Node] }
-
-func (g *promiseGate) Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.PromiseResponse, error) {
-	return g.Load().Promise(ctx, req)
-}
 
 // openStores opens the record log and the metadata. A lone node opens them concurrently, to start
 // faster. A node with peers must contact its peers in between.
@@ -474,74 +348,6 @@ func (b *Broker) reportRecovery() {
 	}
 }
 
-func (b *Broker) serveGRPC(l net.Listener) {
-	b.grpc = grpc.NewServer(rpc.ServerOptions(
-		grpc.Creds(serverTLS{insecure.NewCredentials(), b.cfg.TLS}),
-		grpc.MaxRecvMsgSize(rpc.MaxMessage), grpc.MaxSendMsgSize(rpc.MaxMessage),
-		grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),
-		// If a peer's machine is gone, nothing else closes its connections.
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
-		// Even Stop waits for a connection that has sent nothing yet, by default for 2 minutes.
-		grpc.ConnectionTimeout(5*time.Second),
-		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			if err := b.authorize(ctx, info.FullMethod, req); err != nil {
-				return nil, err
-			}
-			if !servedWhileStarting[info.FullMethod] {
-				if err := b.admit(ctx); err != nil {
-					return nil, rpc.ToStatus(err)
-				}
-			}
-			if t := b.cfg.Tracer; t != nil {
-				return rpc.Answer(t.Serve(ctx, info.FullMethod, req, handler))
-			}
-			return rpc.Answer(handler(ctx, req))
-		}),
-		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			if err := b.authorize(ss.Context(), info.FullMethod, nil); err != nil {
-				return err
-			}
-			if err := b.admit(ss.Context()); err != nil {
-				return rpc.ToStatus(err)
-			}
-			return rpc.ToStatus(handler(srv, ss))
-		}),
-	)...)
-	pb.RegisterDataServer(b.grpc, b.data)
-	pb.RegisterAppendsServer(b.grpc, shards.Appends{Data: b.data})
-	pb.RegisterClusterServer(b.grpc, b.cluster)
-	pb.RegisterSupportServer(b.grpc, supportService{source: b.cfg.Support})
-	b.controller.Register(b.grpc)
-	pb.RegisterReplicationServer(b.grpc, b.push)
-	pb.RegisterClusterRecoveryServer(b.grpc, b.recovery)
-	b.running.Go(func() {
-		if err := b.grpc.Serve(l); err != nil {
-			b.fail(fmt.Errorf("gRPC stopped serving: %w", err))
-		}
-	})
-}
-
-var servedWhileStarting = map[string]bool{
-	pb.ClusterRecovery_Inspect_FullMethodName: true, pb.ClusterRecovery_Refound_FullMethodName: true,
-	pb.Controller_Promise_FullMethodName: true,
-	pb.Controller_Recall_FullMethodName:  true,
-	pb.Support_Collect_FullMethodName:    true,
-}
-
-// admit refuses calls while the node is starting, and calls for another cluster that had a
-// broker at this address.
-func (b *Broker) admit(ctx context.Context) error {
-	select {
-	case <-b.ready:
-	default:
-		return stream.Errorf(stream.Unavailable, "broker", "this broker is starting")
-	}
-	if id := grpcmetadata.ValueFromIncomingContext(ctx, rpc.ClusterHeader); len(id) > 0 && id[0] != b.identity.ClusterID {
-		return stream.Errorf(stream.Unavailable, "broker", "this broker belongs to cluster %s, not %s", b.identity.ClusterID, id[0])
-	}
-	return nil
-}
-
 // fail records an error after which the process must end (I15). Only the first error counts. fail
 // also aborts a start that is still running.
 func (b *Broker) fail(err error) {
@@ -591,187 +397,6 @@ func (b *Broker) EnsureStream(ctx context.Context, name string, shards uint32) e
 			return ctx.Err()
 		}
 	}
-}
-
-// Close hands over the node's leaderships and stops the node. ctx limits the wait for other nodes
-// and for running calls.
-func (b *Broker) Close(ctx context.Context) error {
-	b.handOver(ctx)
-	return b.shutDown(ctx)
-}
-
-// drainTimeout is how long a stop waits for running calls.
-const drainTimeout = 3 * time.Second
-
-const (
-	// handOverPatience is how long a node that is stopping waits for the raft leader to answer.
-	handOverPatience = 2 * time.Second
-	handOverLook     = 25 * time.Millisecond
-)
-
-// handOver waits until other nodes have taken over this node's shards, and then transfers the raft
-// leadership. It stops waiting if the raft leader is silent, the node fails, or ctx ends.
-func (b *Broker) handOver(ctx context.Context) {
-	if b.session == nil {
-		return
-	}
-	b.stopping.Store(true)
-	ticker := time.NewTicker(handOverLook)
-	defer ticker.Stop()
-	var judged *metadata.State // the last state checked; each check scans all shards
-	for {
-		state, changed := b.meta.Watch()
-		if b.session.SinceAnswered() > handOverPatience || state != judged && !b.stillNeeded(state) {
-			break
-		}
-		judged = state
-		select {
-		case <-changed:
-			continue
-		case <-ticker.C:
-			continue
-		case <-ctx.Done():
-			b.logger.Warn("stopping although this node still leads shards, or shards need it; their writes wait until other nodes take over")
-		case err := <-b.failed:
-			b.fail(err) // put the error back for the caller of Failed
-		}
-		break
-	}
-	if b.meta.IsLeader() {
-		if err := b.meta.TransferLeadership(ctx); err != nil && len(b.meta.Servers()) > 1 {
-			b.logger.Info("the raft leadership was not handed over", "error", err)
-		}
-	}
-}
-
-// stillNeeded reports whether the node must wait for others to take over its work.
-func (b *Broker) stillNeeded(state *metadata.State) bool {
-	if !slices.ContainsFunc(state.Brokers(), func(o *pb.Broker) bool {
-		return o.NodeId != string(b.identity.NodeID) && o.State == pb.BrokerState_BROKER_STATE_LIVE
-	}) {
-		return false
-	}
-	if self := state.Broker(string(b.identity.NodeID)); self.GetState() == pb.BrokerState_BROKER_STATE_LIVE {
-		return true // the controller does not know yet that this node is stopping
-	}
-	return needed(state, b.identity.NodeID)
-}
-
-// needed reports whether the node leads a shard, or whether a shard would have too few in-sync
-// replicas without the node while another live replica can still catch up.
-func needed(state *metadata.State, node stream.NodeID) bool {
-	for _, s := range state.Streams() {
-		for _, shard := range state.Shards(s.Id) {
-			mine := metadata.ReplicaOn(shard, node)
-			if mine != nil && (shard.Leader == mine.Id || slices.Contains(shard.InSync, mine.Id) && len(shard.InSync) <= int(shard.MinInSync) && couldJoin(state, shard)) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// couldJoin reports whether a live node has a replica that is not in sync.
-func couldJoin(state *metadata.State, shard *pb.Shard) bool {
-	return slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool {
-		return !slices.Contains(shard.InSync, r.Id) && state.Broker(r.NodeId).GetState() == pb.BrokerState_BROKER_STATE_LIVE
-	})
-}
-
-// shutDown stops all parts that have started. It also cleans up after a failed Open.
-func (b *Broker) shutDown(ctx context.Context) error {
-	close(b.stopped)
-	b.stop() // also ends the streams from other brokers, for which GracefulStop waits
-	left := make(chan struct{})
-	go func() {
-		defer close(left)
-		b.leaveGossip(ctx)
-	}()
-	if b.grpc != nil {
-		// A connection to a vanished peer would block GracefulStop.
-		ctx, cancel := context.WithTimeout(ctx, drainTimeout)
-		defer cancel()
-		drained := make(chan struct{})
-		go func() { // ends with GracefulStop, which Stop cuts short
-			defer close(drained)
-			b.grpc.GracefulStop()
-		}()
-		select {
-		case <-drained:
-		case <-ctx.Done():
-			b.grpc.Stop()
-			<-drained
-		}
-	}
-	b.running.Wait()
-	if b.host != nil {
-		b.host.Wait()
-	}
-	b.cluster.watches.Wait()
-	b.controller.Wait()
-	b.conns.Close()
-	return b.release(left)
-}
-
-// leaveGossip tells the other nodes that this node stops on purpose, which takes more than half a
-// second.
-func (b *Broker) leaveGossip(ctx context.Context) {
-	if b.group == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	if err := b.group.Leave(ctx); err != nil {
-		b.logger.Debug("gossip was not told that this node leaves", "error", err)
-	}
-}
-
-// release closes the stores, gossip and the lock. It keeps gossip open until left is closed.
-func (b *Broker) release(left <-chan struct{}) error {
-	var errs []error
-	if b.meta != nil {
-		errs = append(errs, b.meta.Close())
-	}
-	<-left
-	if b.group != nil {
-		errs = append(errs, b.group.Close())
-	}
-	if b.records != nil {
-		errs = append(errs, b.records.Close())
-	}
-	if b.unlock != nil {
-		errs = append(errs, b.unlock())
-	}
-	return errors.Join(errs...)
-}
-
-// catchUpLimit is how long a restarted node may delay a rolling restart. A slow disk must not block
-// the restart forever.
-const catchUpLimit = 10 * time.Minute
-
-// CaughtUp returns nil when the next node can be restarted, even with an empty disk: this node's
-// replicas have caught up since its start, and the metadata has all its voters. From then on, or
-// after catchUpLimit, it always returns nil.
-func (b *Broker) CaughtUp() error {
-	if b.caughtUp.Load() {
-		return nil
-	}
-	if time.Since(b.opened) < catchUpLimit {
-		if n := controller.Behind(b.meta.State(), string(b.identity.NodeID)); n > 0 {
-			return fmt.Errorf("%d replicas are catching up", n)
-		}
-		if replacesVoter(b.meta.Servers(), b.meta.ID()) {
-			return errors.New("raft is still replacing the vote of a lost disk")
-		}
-	}
-	b.caughtUp.Store(true)
-	return nil
-}
-
-// RestartFacts returns what this node knows for a restart check.
-func (b *Broker) RestartFacts() restart.Facts {
-	stale := b.session != nil && b.session.SinceAnswered() > link.ReadLease // read first: it vouches only for states read later
-	return restart.Facts{Node: string(b.identity.NodeID), State: b.meta.State(), Servers: b.meta.Servers(), Stale: stale, NowMs: b.clock.ClusterMs()}
 }
 
 // replacesVoter reports whether raft is still replacing the vote of a previous disk of this node.

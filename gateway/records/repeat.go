@@ -2,11 +2,16 @@ package records
 
 import (
 	"context"
+	"encoding/binary"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
@@ -251,4 +256,29 @@ func (q *inquiry) askRetries(id stream.ShardID, s *shardRetries) *map[[16]byte]s
 	}
 	s.known.Store(&known)
 	return &known
+}
+
+// InvocationOf returns the id of the SDK's call and the attempt number. The id
+// stays the same across the SDK's retries (I22). Both are zero if the client
+// sends no valid UUID.
+//
+// The id includes a hash of the body, because some clients reuse one id for
+// different calls. The broker cannot compute that hash, because the ciphertext
+// of an encrypted stream differs with each attempt.
+func InvocationOf(c *operation.Call) (id [16]byte, attempt uint16) {
+	// A replay can add blanks, which the signature does not cover.
+	id, ok := operation.ParseID(strings.TrimSpace(c.Header.Get("Amz-Sdk-Invocation-Id")))
+	if !ok {
+		return id, 0
+	}
+	half := id[8:]
+	binary.LittleEndian.PutUint64(half, binary.LittleEndian.Uint64(half)^xxhash.Sum64(c.Body))
+	for part := range strings.SplitSeq(c.Header.Get("Amz-Sdk-Request"), ";") {
+		if n, ok := strings.CutPrefix(strings.TrimSpace(part), "attempt="); ok {
+			if n, err := strconv.ParseUint(n, 10, 16); err == nil {
+				return id, uint16(n)
+			}
+		}
+	}
+	return id, 0
 }

@@ -50,7 +50,7 @@ func All() []Saboteur {
 			Name: "no-disk-id", Rule: "an emptied disk gets new replica ids (I8)",
 			Edits: []mutants.Edit{
 				{"metadata/apply_broker.go", "gone := old != nil && !sameDisk(old, c)", "gone := false"},
-				{"broker/shards/host.go", "case mine.State == pb.ReplicaState_REPLICA_STATE_NEW:", "case mine.State == pb.ReplicaState_REPLICA_STATE_NEW || onDisk == nil:"},
+				{"broker/shards/reconcile.go", "case mine.State == pb.ReplicaState_REPLICA_STATE_NEW:", "case mine.State == pb.ReplicaState_REPLICA_STATE_NEW || onDisk == nil:"},
 			},
 		}, []string{"wipe-slow", "wipe-at-floor"}},
 		{mutants.Mutant{

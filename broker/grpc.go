@@ -1,0 +1,86 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+	grpcmetadata "google.golang.org/grpc/metadata"
+
+	"shardstream/broker/shards"
+	"shardstream/internal/rpc"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+func (b *Broker) serveGRPC(l net.Listener) {
+	b.grpc = grpc.NewServer(rpc.ServerOptions(
+		grpc.Creds(serverTLS{insecure.NewCredentials(), b.cfg.TLS}),
+		grpc.MaxRecvMsgSize(rpc.MaxMessage), grpc.MaxSendMsgSize(rpc.MaxMessage),
+		grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),
+		// If a peer's machine is gone, nothing else closes its connections.
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+		// Even Stop waits for a connection that has sent nothing yet, by default for 2 minutes.
+		grpc.ConnectionTimeout(5*time.Second),
+		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+			if err := b.authorize(ctx, info.FullMethod, req); err != nil {
+				return nil, err
+			}
+			if !servedWhileStarting[info.FullMethod] {
+				if err := b.admit(ctx); err != nil {
+					return nil, rpc.ToStatus(err)
+				}
+			}
+			if t := b.cfg.Tracer; t != nil {
+				return rpc.Answer(t.Serve(ctx, info.FullMethod, req, handler))
+			}
+			return rpc.Answer(handler(ctx, req))
+		}),
+		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+			if err := b.authorize(ss.Context(), info.FullMethod, nil); err != nil {
+				return err
+			}
+			if err := b.admit(ss.Context()); err != nil {
+				return rpc.ToStatus(err)
+			}
+			return rpc.ToStatus(handler(srv, ss))
+		}),
+	)...)
+	pb.RegisterDataServer(b.grpc, b.data)
+	pb.RegisterAppendsServer(b.grpc, shards.Appends{Data: b.data})
+	pb.RegisterClusterServer(b.grpc, b.cluster)
+	pb.RegisterSupportServer(b.grpc, supportService{source: b.cfg.Support})
+	b.controller.Register(b.grpc)
+	pb.RegisterReplicationServer(b.grpc, b.push)
+	pb.RegisterClusterRecoveryServer(b.grpc, b.recovery)
+	b.running.Go(func() {
+		if err := b.grpc.Serve(l); err != nil {
+			b.fail(fmt.Errorf("gRPC stopped serving: %w", err))
+		}
+	})
+}
+
+var servedWhileStarting = map[string]bool{
+	pb.ClusterRecovery_Inspect_FullMethodName: true, pb.ClusterRecovery_Refound_FullMethodName: true,
+	pb.Controller_Promise_FullMethodName: true,
+	pb.Controller_Recall_FullMethodName:  true,
+	pb.Support_Collect_FullMethodName:    true,
+}
+
+// admit refuses calls while the node is starting, and calls for another cluster that had a
+// broker at this address.
+func (b *Broker) admit(ctx context.Context) error {
+	select {
+	case <-b.ready:
+	default:
+		return stream.Errorf(stream.Unavailable, "broker", "this broker is starting")
+	}
+	if id := grpcmetadata.ValueFromIncomingContext(ctx, rpc.ClusterHeader); len(id) > 0 && id[0] != b.identity.ClusterID {
+		return stream.Errorf(stream.Unavailable, "broker", "this broker belongs to cluster %s, not %s", b.identity.ClusterID, id[0])
+	}
+	return nil
+}

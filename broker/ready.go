@@ -1,0 +1,40 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"shardstream/broker/controller"
+	"shardstream/broker/link"
+	"shardstream/broker/restart"
+)
+
+// catchUpLimit is how long a restarted node may delay a rolling restart. A slow disk must not block
+// the restart forever.
+const catchUpLimit = 10 * time.Minute
+
+// CaughtUp returns nil when the next node can be restarted, even with an empty disk: this node's
+// replicas have caught up since its start, and the metadata has all its voters. From then on, or
+// after catchUpLimit, it always returns nil.
+func (b *Broker) CaughtUp() error {
+	if b.caughtUp.Load() {
+		return nil
+	}
+	if time.Since(b.opened) < catchUpLimit {
+		if n := controller.Behind(b.meta.State(), string(b.identity.NodeID)); n > 0 {
+			return fmt.Errorf("%d replicas are catching up", n)
+		}
+		if replacesVoter(b.meta.Servers(), b.meta.ID()) {
+			return errors.New("raft is still replacing the vote of a lost disk")
+		}
+	}
+	b.caughtUp.Store(true)
+	return nil
+}
+
+// RestartFacts returns what this node knows for a restart check.
+func (b *Broker) RestartFacts() restart.Facts {
+	stale := b.session != nil && b.session.SinceAnswered() > link.ReadLease // read first: it vouches only for states read later
+	return restart.Facts{Node: string(b.identity.NodeID), State: b.meta.State(), Servers: b.meta.Servers(), Stale: stale, NowMs: b.clock.ClusterMs()}
+}

@@ -1,0 +1,182 @@
+package recordlog
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+	"sort"
+
+	"shardstream/broker/recordlog/vfs"
+	"shardstream/stream"
+)
+
+// reconcile returns the replica's batches to restore from the journal, in offset
+// order. It records missing and unreadable batches as damage.
+func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
+	m := &r.meta
+	m.flushed = max(m.flushed, m.start)
+	slices.SortStableFunc(r.pending, func(a, b pendingBatch) int {
+		switch {
+		case a.entry.base != b.entry.base:
+			return cmp.Compare(a.entry.base, b.entry.base)
+		case a.lost == b.lost:
+			return 0
+		case b.lost:
+			return -1
+		}
+		return 1
+	})
+	end := m.flushed
+	missing := func(to stream.Offset, d Damage) {
+		s.addDamage(m, end, to, d)
+		end = max(end, to)
+	}
+	after := int64(0)
+	if n := len(m.segs); n > 0 {
+		after = m.segs[n-1].lastMs
+	}
+	if r.cut {
+		m.lastMs = after
+	}
+	for _, p := range r.pending {
+		e := &p.entry
+		where := Damage{File: s.scan.files[p.file].name, Pos: p.pos, AfterMs: after, BeforeMs: p.arrival}
+		if e.end <= end {
+			m.noteTrimmed(e, p.arrival)
+			continue
+		}
+		if e.base > end {
+			where.Reason = "the records are missing from the journal"
+			missing(e.base, where)
+		}
+		// A batch may begin before end only if the log start lies inside the batch.
+		if p.lost || e.base < end && end > m.start {
+			where.Reason = "a batch in the journal fails its checksum"
+			missing(e.end, where)
+			continue
+		}
+		after, end = p.arrival, e.end
+		live = append(live, p)
+	}
+	if end < m.end {
+		missing(m.end, Damage{File: "journal", AfterMs: after, Reason: "the records are missing from the journal"})
+	}
+	if r.suspect {
+		d := r.suspectAt
+		d.Range = stream.OffsetRange{Start: max(end, d.Range.Start), End: max(end, d.Range.Start) + d.Range.End - d.Range.Start}
+		d.AfterMs = after
+		missing(d.Range.End, d)
+		if r.suspectCut {
+			d.AfterMs, d.Reason = 0, "an unreadable journal frame may have replaced these records"
+			s.addDamage(m, r.suspectHW, r.suspectEnd, d)
+		}
+	}
+	m.end = end
+	sort.SliceStable(m.damage, func(i, j int) bool { return m.damage[i].Range.Start < m.damage[j].Range.Start })
+	return live
+}
+
+// addDamage records the offsets [from, to) as damage, unless they are trimmed, holes or known damage.
+func (s *state) addDamage(m *replicaMeta, from, to stream.Offset, d Damage) {
+	for _, lost := range subtract(stream.OffsetRange{Start: max(from, m.start), End: to}, m.holes, m.damage) {
+		d.Key, d.Range = m.key, lost
+		m.damage = append(m.damage, d)
+		s.report.Damage = append(s.report.Damage, d)
+	}
+}
+
+// noteTrimmed keeps the epoch and the arrival time of a batch that recovery
+// skips. Append checks the next batch against both.
+func (m *replicaMeta) noteTrimmed(e *entry, arrival int64) {
+	if n := len(m.epochs); n == 0 || m.epochs[n-1].Epoch < e.epoch {
+		m.epochs = append(m.epochs, EpochStart{e.epoch, e.base})
+	}
+	m.lastMs = max(m.lastMs, arrival)
+}
+
+// subtract returns the parts of a range that no hole and no damage covers.
+func subtract(r stream.OffsetRange, holes []stream.OffsetRange, damage []Damage) (rest []stream.OffsetRange) {
+	covered := slices.Clone(holes)
+	for _, d := range damage {
+		covered = append(covered, d.Range)
+	}
+	slices.SortFunc(covered, func(a, b stream.OffsetRange) int { return cmp.Compare(a.Start, b.Start) })
+	for _, c := range covered {
+		if c.Start > r.Start && r.Start < r.End {
+			rest = append(rest, stream.OffsetRange{Start: r.Start, End: min(c.Start, r.End)})
+		}
+		r.Start = max(r.Start, c.End)
+	}
+	if r.Start < r.End {
+		rest = append(rest, r)
+	}
+	return rest
+}
+
+// checkSegments compares the manifest's segments with their files and records
+// missing data as damage. It also applies a replayed cut to the last segment's
+// entry.
+func (s *state) checkSegments(r *rebuilt) error {
+	m := &r.meta
+	trimmed := func() {
+		for len(m.segs) > 0 && m.segs[0].end <= m.start {
+			m.segs = m.segs[1:]
+		}
+	}
+	trimmed()
+	defer trimmed() // a cut can move the last segment's end down to the log start
+	for i := range m.segs {
+		seg := &m.segs[i]
+		name := path.Join(s.dir, "shards", m.key.String(), segmentName(seg.base))
+		info, err := s.fs.Stat(name)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		cutAt := seg.end
+		if i == len(m.segs)-1 && r.cut {
+			cutAt = min(seg.end, max(m.flushed, seg.base))
+		}
+		if err == nil && info.Size >= seg.bytes && cutAt == seg.end {
+			continue
+		}
+		d := Damage{Key: m.key, File: name, AfterMs: seg.firstMs, BeforeMs: seg.lastMs, Reason: "the file is missing"}
+		from := seg.base
+		seg.sealed = seg.sealed || err != nil // new batches go to another file
+		if err == nil {
+			d.Reason = "the file is too short"
+			if from, d.Pos, err = s.readableUntil(name, m.key, seg, cutAt); err != nil {
+				return err
+			}
+		}
+		seg.end = cutAt
+		s.addDamage(m, from, cutAt, d)
+	}
+	return nil
+}
+
+// readableUntil returns the end offset and the end position of the last readable
+// batch before cutAt. If cutAt is inside the segment, it updates seg to end at
+// that position.
+func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, cutAt stream.Offset) (_ stream.Offset, _ int64, err error) {
+	f, err := s.fs.Open(name, vfs.ReadOnly)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	sc := newScanner(f, key, *seg)
+	sc.reuse = true
+	last, lastMs, end := int64(pageSize), seg.firstMs, seg.base
+	for end < cutAt {
+		step := sc.step()
+		if step.batch == nil || step.batch.Base() >= cutAt {
+			break
+		}
+		last, lastMs, end = step.pos+int64(len(step.batch)), step.batch.Arrival(), step.batch.End()
+	}
+	if cutAt < seg.end {
+		seg.bytes, seg.lastMs, seg.sealed = last, lastMs, false
+	}
+	return end, last, nil
+}

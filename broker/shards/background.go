@@ -1,0 +1,58 @@
+package shards
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"shardstream/broker/link"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// trimEvery is how often leaders trim expired records from their logs. Reads never return expired
+// records, even before a trim.
+const trimEvery = time.Minute
+
+// expire removes expired records of the shards that this node leads, until ctx ends.
+func (h *Host) expire(ctx context.Context) {
+	for link.Pause(ctx, trimEvery) {
+		h.each(func(s *hosted) { s.Expire(h.cutoff(s)) })
+	}
+}
+
+// alignWithArchive makes a recovered log continue the archive (T3).
+func (h *Host) alignWithArchive(s hosting) error {
+	log, end := h.records.Replica(s.key), stream.Offset(metadata.ArchivedEnd(s.recovered))
+	if log.End() < end {
+		// The journal makes the restart durable before the epoch in which the replica leads.
+		h.stopServing(s.key.Shard)
+		return log.Restart(end, func(error) {})
+	}
+	for _, r := range s.recovered.GetRecoveries() {
+		if !r.BehindEnd && r.ReplicaId == uint64(s.key.Replica) && stream.Offset(r.Start) < end {
+			log.TrimTo(min(stream.Offset(r.End), end)) // the archive may have the records of this hole
+		}
+	}
+	if log.Start() < end {
+		// A deposed leader's copy can have uncommitted records at archived offsets. The archive's records
+		// were acknowledged, so readers must get those.
+		last, _ := log.Read(end-1, end, 1) // damage has its own report
+		if len(last) > 0 && (last[0].End() != end || last[0].Arrival() != metadata.ArchivedMs(s.recovered)) {
+			log.TrimTo(last[0].End())
+		}
+	}
+	return nil
+}
+
+// endedByRecovery returns the copies that an operator's recovery of the shard has ended.
+// They may have records that were given up, so they must be set aside and not deleted.
+func endedByRecovery(shard *pb.Shard, copies []stream.ReplicaKey) (ended []stream.ReplicaKey) {
+	for _, key := range copies {
+		if slices.ContainsFunc(shard.Recoveries, func(r *pb.Recovery) bool { return slices.Contains(r.Ended, uint64(key.Replica)) }) {
+			ended = append(ended, key)
+		}
+	}
+	return ended
+}

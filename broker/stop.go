@@ -1,0 +1,164 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// Close hands over the node's leaderships and stops the node. ctx limits the wait for other nodes
+// and for running calls.
+func (b *Broker) Close(ctx context.Context) error {
+	b.handOver(ctx)
+	return b.shutDown(ctx)
+}
+
+// drainTimeout is how long a stop waits for running calls.
+const drainTimeout = 3 * time.Second
+
+const (
+	// handOverPatience is how long a node that is stopping waits for the raft leader to answer.
+	handOverPatience = 2 * time.Second
+	handOverLook     = 25 * time.Millisecond
+)
+
+// handOver waits until other nodes have taken over this node's shards, and then transfers the raft
+// leadership. It stops waiting if the raft leader is silent, the node fails, or ctx ends.
+func (b *Broker) handOver(ctx context.Context) {
+	if b.session == nil {
+		return
+	}
+	b.stopping.Store(true)
+	ticker := time.NewTicker(handOverLook)
+	defer ticker.Stop()
+	var judged *metadata.State // the last state checked; each check scans all shards
+	for {
+		state, changed := b.meta.Watch()
+		if b.session.SinceAnswered() > handOverPatience || state != judged && !b.stillNeeded(state) {
+			break
+		}
+		judged = state
+		select {
+		case <-changed:
+			continue
+		case <-ticker.C:
+			continue
+		case <-ctx.Done():
+			b.logger.Warn("stopping although this node still leads shards, or shards need it; their writes wait until other nodes take over")
+		case err := <-b.failed:
+			b.fail(err) // put the error back for the caller of Failed
+		}
+		break
+	}
+	if b.meta.IsLeader() {
+		if err := b.meta.TransferLeadership(ctx); err != nil && len(b.meta.Servers()) > 1 {
+			b.logger.Info("the raft leadership was not handed over", "error", err)
+		}
+	}
+}
+
+// stillNeeded reports whether the node must wait for others to take over its work.
+func (b *Broker) stillNeeded(state *metadata.State) bool {
+	if !slices.ContainsFunc(state.Brokers(), func(o *pb.Broker) bool {
+		return o.NodeId != string(b.identity.NodeID) && o.State == pb.BrokerState_BROKER_STATE_LIVE
+	}) {
+		return false
+	}
+	if self := state.Broker(string(b.identity.NodeID)); self.GetState() == pb.BrokerState_BROKER_STATE_LIVE {
+		return true // the controller does not know yet that this node is stopping
+	}
+	return needed(state, b.identity.NodeID)
+}
+
+// needed reports whether the node leads a shard, or whether a shard would have too few in-sync
+// replicas without the node while another live replica can still catch up.
+func needed(state *metadata.State, node stream.NodeID) bool {
+	for _, s := range state.Streams() {
+		for _, shard := range state.Shards(s.Id) {
+			mine := metadata.ReplicaOn(shard, node)
+			if mine != nil && (shard.Leader == mine.Id || slices.Contains(shard.InSync, mine.Id) && len(shard.InSync) <= int(shard.MinInSync) && couldJoin(state, shard)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// couldJoin reports whether a live node has a replica that is not in sync.
+func couldJoin(state *metadata.State, shard *pb.Shard) bool {
+	return slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool {
+		return !slices.Contains(shard.InSync, r.Id) && state.Broker(r.NodeId).GetState() == pb.BrokerState_BROKER_STATE_LIVE
+	})
+}
+
+// shutDown stops all parts that have started. It also cleans up after a failed Open.
+func (b *Broker) shutDown(ctx context.Context) error {
+	close(b.stopped)
+	b.stop() // also ends the streams from other brokers, for which GracefulStop waits
+	left := make(chan struct{})
+	go func() {
+		defer close(left)
+		b.leaveGossip(ctx)
+	}()
+	if b.grpc != nil {
+		// A connection to a vanished peer would block GracefulStop.
+		ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+		defer cancel()
+		drained := make(chan struct{})
+		go func() { // ends with GracefulStop, which Stop cuts short
+			defer close(drained)
+			b.grpc.GracefulStop()
+		}()
+		select {
+		case <-drained:
+		case <-ctx.Done():
+			b.grpc.Stop()
+			<-drained
+		}
+	}
+	b.running.Wait()
+	if b.host != nil {
+		b.host.Wait()
+	}
+	b.cluster.watches.Wait()
+	b.controller.Wait()
+	b.conns.Close()
+	return b.release(left)
+}
+
+// leaveGossip tells the other nodes that this node stops on purpose, which takes more than half a
+// second.
+func (b *Broker) leaveGossip(ctx context.Context) {
+	if b.group == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if err := b.group.Leave(ctx); err != nil {
+		b.logger.Debug("gossip was not told that this node leaves", "error", err)
+	}
+}
+
+// release closes the stores, gossip and the lock. It keeps gossip open until left is closed.
+func (b *Broker) release(left <-chan struct{}) error {
+	var errs []error
+	if b.meta != nil {
+		errs = append(errs, b.meta.Close())
+	}
+	<-left
+	if b.group != nil {
+		errs = append(errs, b.group.Close())
+	}
+	if b.records != nil {
+		errs = append(errs, b.records.Close())
+	}
+	if b.unlock != nil {
+		errs = append(errs, b.unlock())
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,42 @@
+package records
+
+import (
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/metrics"
+	"shardstream/gateway/operation"
+	"shardstream/metadata"
+)
+
+func (p *put) count(c *operation.Call, v *metadata.Stream) {
+	if p.stored+p.failed == 0 {
+		return // the data did not decode, so nothing was sent
+	}
+	counts := c.Metrics.OfStream(v.Name)
+	counts.InRecords.Add(float64(p.stored))
+	counts.InBytes.Add(float64(p.storedBytes))
+	op, throttled := metrics.PutRecord, 0
+	if c.Op == kinesis.PutRecords {
+		op = metrics.PutRecords
+	}
+	if p.failed > 0 {
+		throttled = p.countFailures(c)
+	}
+	counts.Op(op).Put(c.Started, p.storedBytes, p.stored, throttled, p.failed-throttled)
+}
+
+// countFailures adds the failed records to the metrics, and returns how many
+// were throttled.
+func (p *put) countFailures(c *operation.Call) (throttled int) {
+	for i := range p.results {
+		if code := p.results[i].ErrorCode; code != "" {
+			c.Metrics.Failed.WithLabelValues(code).Inc()
+			if code == kinesis.CodeProvisionedThroughputExceeded {
+				throttled++
+			}
+		}
+	}
+	if throttled > 0 && c.Op == kinesis.PutRecords { // Metrics.Observe counts a throttled PutRecord
+		c.Metrics.Throttled.WithLabelValues(string(c.Op)).Add(float64(throttled))
+	}
+	return throttled
+}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"shardstream/broker/archive"
-	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -255,7 +255,7 @@ func TestBubbleArchiveOrdinaryLife_T4(t *testing.T) {
 
 		b.setFault(func(ctx context.Context, op, _ string) error {
 			if !strings.HasSuffix(op, " done") {
-				link.Pause(ctx, 6*time.Second)
+				_ = wait.For(ctx, 6*time.Second)
 			}
 			return ctx.Err()
 		})

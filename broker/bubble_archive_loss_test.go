@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -200,7 +200,7 @@ func TestBubbleArchiveMeasuresManyChunks(t *testing.T) {
 		a.awaitTrimmed(205)
 		b.setFault(func(ctx context.Context, op, key string) error {
 			if op == "list" && strings.HasPrefix(key, "chunks/") {
-				link.Pause(ctx, 20*time.Second)
+				_ = wait.For(ctx, 20*time.Second)
 			}
 			return ctx.Err()
 		})
@@ -228,7 +228,7 @@ func TestBubbleArchiveSlowListings(t *testing.T) {
 		b.setFault(func(ctx context.Context, op, key string) error {
 			if op == "list" && strings.HasPrefix(key, "chunks/") {
 				listings.Add(1)
-				link.Pause(ctx, 3*time.Second)
+				_ = wait.For(ctx, 3*time.Second)
 			}
 			return ctx.Err()
 		})

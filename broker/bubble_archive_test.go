@@ -23,6 +23,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/internal/bucket"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -321,7 +322,7 @@ func TestBubbleArchiveFailovers_T1(t *testing.T) {
 				}
 				if op == step {
 					reach()
-					link.Pause(ctx, time.Second)
+					_ = wait.For(ctx, time.Second)
 					return errBucket
 				}
 				return nil
@@ -856,7 +857,7 @@ func TestBubbleArchiveUploadsDuringExpiry(t *testing.T) {
 		b.setFault(func(ctx context.Context, op, key string) error {
 			if op == "list" && strings.HasPrefix(key, fmt.Sprintf("chunks/%s/%d/", c.state().Cluster().Id, wide.stream.Id)) {
 				begin()
-				link.Pause(ctx, latency)
+				_ = wait.For(ctx, latency)
 			}
 			return nil
 		})
@@ -888,7 +889,7 @@ func TestBubbleArchiveOneShardFails(t *testing.T) {
 			if op == "put" && strings.Contains(key, fmt.Sprintf("/%d/0.0/", broken.stream.Id)) {
 				return errBucket
 			} else if op == "put" && strings.HasPrefix(key, "chunks/") {
-				link.Pause(ctx, time.Second)
+				_ = wait.For(ctx, time.Second)
 			}
 			return nil
 		})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -89,11 +90,11 @@ func (c *bubbleCluster) load(shards uint32) *bubbleLoad {
 func (l *bubbleLoad) pace() {
 	switch {
 	case l.idle.Load():
-		link.Pause(l.ctx, time.Minute)
+		_ = wait.For(l.ctx, time.Minute)
 	case l.slow.Load():
-		link.Pause(l.ctx, slowPace)
+		_ = wait.For(l.ctx, slowPace)
 	default:
-		link.Pause(l.ctx, bubblePace)
+		_ = wait.For(l.ctx, bubblePace)
 	}
 }
 
@@ -203,7 +204,7 @@ func (l *bubbleLoad) writeThrough(ctx context.Context, n *bubbleNode, readable t
 				stale = append(stale, fmt.Sprintf("shard %d was read through %s", shard, n.name))
 			}
 		}
-		link.Pause(ctx, bubblePace)
+		_ = wait.For(ctx, bubblePace)
 	}
 	return stale
 }
@@ -430,7 +431,7 @@ func (l *bubbleLoad) check(s *bubbleShard, over time.Time) (violations []string)
 			bad("%d puts are not acknowledged; reading: %v", missing, err)
 			break
 		}
-		link.Pause(l.ctx, bubblePace)
+		_ = wait.For(l.ctx, bubblePace)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

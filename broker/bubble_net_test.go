@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"shardstream/broker/link"
+	"shardstream/internal/wait"
 )
 
 // bubbleNet is a TCP network of machines in one process, with fake time. A machine is named by
@@ -132,7 +133,7 @@ func (n *bubbleNet) dialer(machine string) link.Dialer {
 				return fail(ctx.Err())
 			}
 		}
-		link.Pause(ctx, 2*bubbleLatency)
+		_ = wait.For(ctx, 2*bubbleLatency)
 		n.mu.Lock()
 		p := n.ports[address]
 		if p == nil || n.life[machine] != life {

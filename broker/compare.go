@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -65,7 +66,7 @@ func (c *comparer) run(ctx context.Context, distrust func()) {
 		if c.last().Outvoted {
 			break
 		}
-		link.Pause(ctx, comparePause)
+		_ = wait.For(ctx, comparePause)
 		select {
 		case <-next:
 		case <-ctx.Done():
@@ -167,7 +168,7 @@ func (c *comparer) refuseLeadership(ctx context.Context) {
 		changed := c.meta.LeaderChanged()
 		if err := c.meta.TransferLeadership(ctx); err != nil {
 			c.logger.Warn("could not hand over the raft leadership yet", "error", err)
-			link.Pause(ctx, comparePause)
+			_ = wait.For(ctx, comparePause)
 			continue
 		}
 		select {

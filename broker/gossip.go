@@ -11,6 +11,7 @@ import (
 	"shardstream/broker/founding"
 	"shardstream/broker/link"
 	"shardstream/broker/member"
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
@@ -119,7 +120,7 @@ const removedCheckEvery = time.Second
 // Until then, raft may need its vote. Raft does not notify a removed server, so the node asks its
 // peers whenever its metadata marks it as gone or it knows no raft leader.
 func (b *Broker) endWhenRemoved(ctx context.Context, group *member.Group) {
-	for link.Pause(ctx, removedCheckEvery) {
+	for wait.For(ctx, removedCheckEvery) == nil {
 		gone := b.meta.State().Broker(string(b.identity.NodeID)).GetState() == pb.BrokerState_BROKER_STATE_GONE
 		if leader, _ := b.meta.Leader(); leader != "" && !gone {
 			continue

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -36,7 +36,7 @@ type watchdog struct {
 func (w *watchdog) stalled() bool { return w.isStalled.Load() }
 
 func (w *watchdog) run(ctx context.Context) {
-	for link.Pause(ctx, watchdogEvery) {
+	for wait.For(ctx, watchdogEvery) == nil {
 		w.check(time.Now())
 	}
 }

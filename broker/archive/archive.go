@@ -19,6 +19,7 @@ import (
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
 	"shardstream/internal/bucket"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -97,7 +98,7 @@ func (a *Archive) Run(ctx context.Context, leading func() []Shard) {
 	if a.cfg.Bucket != nil {
 		sweeping.Go(func() { a.sweepForever(ctx) })
 	}
-	for pause := time.Duration(0); link.Pause(ctx, pause); {
+	for pause := time.Duration(0); wait.For(ctx, pause) == nil; {
 		more, err := a.round(ctx, leading)
 		if ctx.Err() != nil {
 			return

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -25,7 +25,7 @@ const (
 func (a *Archive) sweepForever(ctx context.Context) {
 	for {
 		old := a.control.Meta.State()
-		if !link.Pause(ctx, grace) {
+		if wait.For(ctx, grace) != nil {
 			return
 		}
 		var err error

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	"shardstream/placement/ondemand"
 	pb "shardstream/proto/shardstream/v1"
@@ -279,7 +280,7 @@ func (c *controller) proposeDecision(ctx context.Context, d decision, cmd *pb.Co
 	if ctx.Err() == nil {
 		c.cfg.Logger.Warn("could not fence or readmit a broker yet; the controller decides again", "node", d.node, "error", err, "detail", result.GetDetail())
 	}
-	link.Pause(ctx, retryAfter)
+	_ = wait.For(ctx, retryAfter)
 	c.mu.Lock()
 	c.detector.retry(d.node)
 	c.mu.Unlock()

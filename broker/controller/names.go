@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -62,13 +63,13 @@ func (f *freedNames) free(state *metadata.State, id uint64) {
 func (f *freedNames) create(ctx context.Context, name string, nowMs func() int64, propose func() (*pb.CommandResult, error)) (*pb.CommandResult, error) {
 	for {
 		f.mu.RLock()
-		wait := time.Duration(max(f.allMs, f.fromMs[name])-nowMs()) * time.Millisecond
-		if wait <= 0 || wait > maxNameWait {
+		pause := time.Duration(max(f.allMs, f.fromMs[name])-nowMs()) * time.Millisecond
+		if pause <= 0 || pause > maxNameWait {
 			defer f.mu.RUnlock()
 			return propose()
 		}
 		f.mu.RUnlock()
-		if !link.Pause(ctx, wait) {
+		if wait.For(ctx, pause) != nil {
 			return nil, ctx.Err()
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"shardstream/broker/link"
+	"shardstream/internal/wait"
 )
 
 // probe calls a broker over a new connection, and passes the outcome to the detector.
@@ -53,7 +53,7 @@ func (c *controller) call(ctx context.Context, node string) probeOutcome {
 		if outcome != probeSilent || ctx.Err() != nil {
 			return outcome
 		}
-		link.Pause(ctx, probePause)
+		_ = wait.For(ctx, probePause)
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
@@ -151,7 +151,7 @@ func (c *controller) keepVoters(ctx context.Context, now time.Time, state *metad
 	c.tasks.Go(func() {
 		defer close(done)
 		c.changeVoters(ctx)
-		link.Pause(ctx, voterPause)
+		_ = wait.For(ctx, voterPause)
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/internal/rpc"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -161,7 +162,7 @@ func (n *memNet) dial(ctx context.Context, address string) (net.Conn, error) {
 	n.mu.Lock()
 	l, frozen, slow := n.listen[address], n.frozen[address], n.slow
 	n.mu.Unlock()
-	link.Pause(ctx, slow)
+	_ = wait.For(ctx, slow)
 	switch {
 	case l == nil:
 		return nil, fmt.Errorf("dial %s: %w", address, syscall.ECONNREFUSED)

@@ -9,6 +9,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/broker/shards"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -90,7 +91,7 @@ func (s *Leaders[L]) Run(ctx context.Context) {
 // lead serves a ledger until ctx ends.
 func (s *Leaders[L]) lead(ctx context.Context, id uint64) {
 	defer s.diskFull.Delete(id)
-	for pause := time.Duration(0); link.Pause(ctx, pause); {
+	for pause := time.Duration(0); wait.For(ctx, pause) == nil; {
 		s.diskFull.Delete(id)
 		switch err := s.leadEpoch(ctx, id); stream.KindOf(err) {
 		case stream.NotLeader, stream.NotFound, stream.Offline:

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/internal/rpc"
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -126,7 +127,7 @@ func (s *Session) Run(ctx context.Context) {
 			} else if refused++; refused >= suspectAfter {
 				s.cfg.LeaderSuspect()
 			}
-			Pause(ctx, retryPause)
+			_ = wait.For(ctx, retryPause)
 		}
 	}
 }
@@ -330,17 +331,6 @@ func (p *pulse) wait(ctx context.Context, broken <-chan struct{}) pulseEnd {
 func UntilBeat() time.Duration {
 	now := time.Now()
 	return now.Truncate(BeatEvery).Add(BeatEvery).Sub(now)
-}
-
-// Pause waits for d or until ctx ends. It reports whether ctx is still active.
-func Pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
-	return ctx.Err() == nil
 }
 
 // lagWindow is the number of beats over which the lag is measured. These beats span 10 s.

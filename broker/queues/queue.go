@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"shardstream/broker/ledger"
-	"shardstream/broker/link"
 	"shardstream/broker/queues/dispatch"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -80,7 +80,7 @@ func (s *Service) watchLeaders(q *queue) {
 		if node := metadata.LeaderNode(shard); node != "" && !leads[node] {
 			leads[node] = true
 			q.watches.Start(node, func(ctx context.Context) {
-				for pause := time.Duration(0); link.Pause(ctx, pause); pause = watchAgain {
+				for pause := time.Duration(0); wait.For(ctx, pause) == nil; pause = watchAgain {
 					err := s.watch(ctx, node, shard.StreamId, q.setMarks)
 					s.logger.Debug("a node no longer sends the marks for a queue", "node", node, "stream", shard.StreamId, "error", err)
 				}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -17,7 +17,7 @@ const trimEvery = time.Minute
 
 // expire removes expired records of the shards that this node leads, until ctx ends.
 func (h *Host) expire(ctx context.Context) {
-	for link.Pause(ctx, trimEvery) {
+	for wait.For(ctx, trimEvery) == nil {
 		h.each(func(s *hosted) { s.Expire(h.cutoff(s)) })
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	"shardstream/stream"
 )
@@ -51,7 +51,7 @@ func (o *forgottenReplicas) due(missing []stream.ReplicaKey, now time.Duration, 
 // until ctx ends.
 func (h *Host) deleteForgotten(ctx context.Context) {
 	var o forgottenReplicas
-	for link.Pause(ctx, forgottenLook) {
+	for wait.For(ctx, forgottenLook) == nil {
 		state := h.meta.State()
 		var missing []stream.ReplicaKey
 		for _, r := range h.records.Replicas() {

@@ -15,6 +15,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -227,7 +228,7 @@ func (h *Host) awaitLeading(ctx context.Context) error {
 		return any
 	}
 	for preparing() {
-		if !link.Pause(ctx, time.Millisecond) {
+		if wait.For(ctx, time.Millisecond) != nil {
 			return ctx.Err()
 		}
 	}
@@ -242,7 +243,7 @@ func (h *Host) AwaitServed(ctx context.Context, id uint64) error {
 		return mine != nil && mine.Id == shard.Leader && (s == nil || !s.Leading())
 	}
 	for slices.ContainsFunc(h.meta.State().Shards(id), unserved) {
-		if !link.Pause(ctx, time.Millisecond) {
+		if wait.For(ctx, time.Millisecond) != nil {
 			return ctx.Err()
 		}
 	}

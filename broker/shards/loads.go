@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -35,7 +36,7 @@ type loadReporter struct {
 
 func (r *loadReporter) run(ctx context.Context) {
 	r.unsent, r.unsentSince = make(map[stream.ShardID]*pb.ShardLoad), r.since()
-	for link.Pause(ctx, r.every) {
+	for wait.For(ctx, r.every) == nil {
 		r.report(ctx)
 	}
 }

@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/broker/link"
 	"shardstream/broker/replica"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -74,7 +74,7 @@ func (h *Host) WatchMarks(ctx context.Context, streamID uint64, send func(*pb.Ma
 			if err := send(event); err != nil {
 				return err
 			}
-			link.Pause(ctx, max(tailPace, time.Duration(len(all))*pacePerShard))
+			_ = wait.For(ctx, max(tailPace, time.Duration(len(all))*pacePerShard))
 		}
 		select {
 		case <-ctx.Done():

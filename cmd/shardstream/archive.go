@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"text/tabwriter"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -242,7 +241,7 @@ func (f *archiveCheckFlags) checkShard(ctx context.Context, client pb.DataClient
 }
 
 func (f *archiveCheckFlags) print(w io.Writer, report *archiveReport) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	if len(report.Lost) > 0 {
 		fmt.Fprintln(table, "STREAM\tSHARD\tOFFSETS\tRECORDS\tARRIVED BETWEEN\tPROBLEM")
 	}

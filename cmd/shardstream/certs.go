@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"text/tabwriter"
 	"time"
 
 	"shardstream/internal/mtls"
@@ -68,7 +67,7 @@ func (c *certsCmd) change(out io.Writer, names []string, advice string, f func(*
 	if err != nil {
 		return err
 	}
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	table := newTable(out)
 	fmt.Fprintln(table, "FOLDER\tROLE\tEXPIRES\tHOSTS")
 	for _, h := range holders {
 		if len(names) == 0 || slices.Contains(names, h.Name) {

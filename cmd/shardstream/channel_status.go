@@ -7,7 +7,6 @@ import (
 	"io"
 	"path"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -136,7 +135,7 @@ func (c *channelListCmd) Run(e *env) error {
 		_, err := fmt.Fprintln(e.stdout, "no channels")
 		return err
 	}
-	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	table := newTable(e.stdout)
 	fmt.Fprintln(table, "NAME\tSTATUS\tSTREAM\tDESTINATION\tDELIVERED\tDEAD\tWAITING\tOLDEST\tPROBLEM")
 	for _, r := range rows {
 		figures := "-\t-\t-\t-"
@@ -190,7 +189,7 @@ func (c *channelStatusCmd) Run(e *env) error {
 const shownShards = 5
 
 func printChannel(w io.Writer, r *channelRow) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	line := func(name, value string) {
 		if value != "" {
 			fmt.Fprintf(table, "  %s\t%s\n", name, value)

@@ -3,12 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
-	"text/tabwriter"
 
 	"shardstream/admin/health"
 	"shardstream/internal/mtls"
@@ -113,7 +110,7 @@ func (c *clusterMembersCmd) Run(e *env) error {
 	if c.JSON {
 		return printJSON(e.stdout, map[string]any{"cluster": v.Meta.Cluster.GetId(), "members": rows})
 	}
-	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	table := newTable(e.stdout)
 	fmt.Fprintln(table, "NODE\tSTATE\tGOSSIP\tRAFT\tZONE\tGRPC\tRAFT ADDRESS\tGOSSIP ADDRESS\tHTTP")
 	for _, r := range rows {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Node, dash(r.State), dash(r.Gossip), dash(r.Role), dash(r.Zone), dash(r.GRPC), dash(r.Raft), dash(r.GossipAt), dash(r.HTTP))
@@ -155,11 +152,3 @@ func memberRows(v *health.View) []memberRow {
 }
 
 func dash(s string) string { return cmp.Or(s, "-") }
-
-func printJSON(w io.Writer, v any) error {
-	encoder := json.NewEncoder(w)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(v)
-}
-
-func printLine(w io.Writer, v any) error { return json.NewEncoder(w).Encode(v) }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"shardstream/admin/health"
@@ -76,7 +75,7 @@ func (c *recoverCmd) forceMajority(e *env, id *mtls.Identity, m *health.LostMajo
 
 func printDisks(w io.Writer, m *health.LostMajority) error {
 	fmt.Fprint(w, "The metadata has lost its majority.\n\n")
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, "  NODE\tDISK\tMETADATA AS OF")
 	for _, d := range m.Disks {
 		fmt.Fprintf(table, "  %s\t%s\t%s\n", d.Node, d.State, dash(text.Time(d.MetadataMs)))

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"shardstream/admin"
@@ -233,7 +232,7 @@ func printRanges(w io.Writer, indent string, ranges []damagedRange) {
 		fmt.Fprintln(w, indent+"no damage found")
 		return
 	}
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, indent+"STREAM\tSHARD\tOFFSETS\tRECORDS\tARRIVED BETWEEN\tFILE")
 	for _, d := range ranges {
 		name := cmp.Or(d.Stream, fmt.Sprintf("(id %d)", d.StreamID))
@@ -346,7 +345,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		default:
 			fmt.Fprintf(w, ": the best copy certainly lacks %s, and up to %s of those that can be counted; the shard's end is unknown\n", text.Plural(l.Known, "record"), text.Count(l.Most))
 		}
-		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+		table := newTable(w)
 		for i, c := range l.Copies {
 			mark := ""
 			if i == 0 && len(l.Waits) == 0 {

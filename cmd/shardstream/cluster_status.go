@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"shardstream/admin/health"
@@ -119,7 +118,7 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 	}
 	fmt.Fprintf(w, "shards:   %d of %s; %d offline, %d below min-in-sync, %d under-replicated\n\n", r.Shards.Total,
 		text.Plural(r.Streams, "stream"), r.Shards.Offline, r.Shards.BelowMinInSync, r.Shards.UnderReplicated)
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	// endRow adds the last column, which only a cluster with an archive has.
 	endRow := func(archive string) {
 		if r.Archive != "" {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"shardstream/admin/lag"
@@ -86,7 +85,7 @@ func printConsumers(w io.Writer, list []*lag.Consumer, asJSON bool) error {
 	if asJSON {
 		return printJSON(w, map[string]any{"consumers": list})
 	}
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, "CONSUMER\tKIND\tSTREAM\tWORKERS\tLAG\tOLDEST")
 	for _, n := range list {
 		workers := strconv.Itoa(n.Workers)
@@ -188,7 +187,7 @@ func (c *consumersRewindCmd) Run(e *env) error {
 }
 
 func printRewind(w io.Writer, steps []lag.Step) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, "STREAM\tSHARD\tLAG\tNEW LAG\tCHECKPOINT\tNEW CHECKPOINT")
 	for _, s := range steps {
 		before := "unknown"

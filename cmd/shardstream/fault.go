@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"text/tabwriter"
 	"time"
 
 	"github.com/alecthomas/kong"
@@ -107,7 +106,7 @@ func (c *faultListCmd) Run(e *env) error {
 		fmt.Fprintln(e.stdout, "no fault is active")
 		return nil
 	}
-	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	table := newTable(e.stdout)
 	fmt.Fprintln(table, "ID\tFAULT\tENDS")
 	for _, f := range status.Faults {
 		ends := "when cleared"

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"shardstream/gateway/kms"
@@ -148,7 +147,7 @@ func (c *keyringListCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	w := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	w := newTable(e.stdout)
 	fmt.Fprintln(w, "KEY\tSTATE\tVERSION\tCREATED\tALIASES")
 	for _, k := range f.Keys {
 		last := k.Versions[len(k.Versions)-1]

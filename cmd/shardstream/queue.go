@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"path"
-	"text/tabwriter"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -123,7 +122,7 @@ func (c *queueListCmd) Run(e *env) error {
 		_, err := fmt.Fprintln(e.stdout, "no queues")
 		return err
 	}
-	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	table := newTable(e.stdout)
 	fmt.Fprintln(table, "NAME\tSTATUS\tSTREAM\t"+backlogColumns+"\tCREATED\tARN")
 	for _, r := range rows {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, r.Backlog.columns(), r.Created, r.ARN)
@@ -187,7 +186,7 @@ func (c *queueDescribeCmd) Run(e *env) error {
 	if d.MaxReceives > 0 {
 		receives = fmt.Sprintf("%d, then a record becomes a dead letter", d.MaxReceives)
 	}
-	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	table := newTable(e.stdout)
 	fmt.Fprintf(table, "queue %s: %s, created %s\n", d.Name, d.Status, d.Created)
 	fmt.Fprintf(table, "  ARN\t%s\n", d.ARN)
 	fmt.Fprintf(table, "  stream\t%s, from %s (%s)\n", d.Stream, d.From, dash(d.Start))

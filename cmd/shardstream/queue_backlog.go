@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"text/tabwriter"
 	"time"
 
 	"shardstream/admin/health"
@@ -108,7 +107,7 @@ func printStreamQueues(w io.Writer, rows []*streamQueueRow) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, "\nQUEUE\tSTATUS\tLEADER\t"+backlogColumns)
 	for _, r := range rows {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", r.Name, r.Status, cmp.Or(r.Leader, "OFFLINE"), r.Backlog.columns())

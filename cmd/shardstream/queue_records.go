@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"text/tabwriter"
 	"time"
 	"unicode/utf8"
 
@@ -108,7 +107,7 @@ func (c *queueDeadLettersCmd) Run(e *env) error {
 		return err
 	}
 	signal.Ignore(syscall.SIGPIPE) // with "| head", the scan must still make the dead letters visible again
-	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	table := newTable(e.stdout)
 	var printed int
 	var printErr error
 	_, err = q.ScanDeadLetters(e.ctx, func(r sdk.QueueRecord) (restore, stop bool) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"text/tabwriter"
 	"time"
 
 	"github.com/google/uuid"
@@ -155,7 +154,7 @@ func (c *restoreCmd) list(e *env, b bucket.Bucket) error {
 }
 
 func printBackups(w io.Writer, entries []backup.Entry) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, "BACKUP\tSTATE\tCLUSTER")
 	for _, b := range entries {
 		fmt.Fprintf(table, "%s\t%s\t%s\n", b.Name, cmp.Or(b.Problem, "complete"), b.Lineage)

@@ -5,7 +5,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"shardstream/admin/health"
@@ -91,7 +90,7 @@ func (c *streamListCmd) Run(e *env) error {
 		_, err := fmt.Fprintln(e.stdout, "no streams")
 		return err
 	}
-	table := tabwriter.NewWriter(e.stdout, 0, 0, 2, ' ', 0)
+	table := newTable(e.stdout)
 	fmt.Fprintln(table, "NAME\tSTATUS\tOPEN SHARDS\tALL SHARDS\tOFFLINE\tRETENTION\tCREATED\tPROTECTED")
 	for _, r := range rows {
 		protected := "no"
@@ -228,7 +227,7 @@ func (c *streamDescribeCmd) print(w io.Writer, s streamRow, keys []dataKeyRow, r
 		fmt.Fprint(w, "record distribution AUTO: gateways spread the records evenly, whatever their keys\n\n")
 	}
 	printDataKeys(w, keys)
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	header := "SHARD\tSTATE\tLEADER\tEPOCH\tIN SYNC\tOTHERS\tSTART\tHW\tEND"
 	archives := slices.ContainsFunc(rows, func(r shardRow) bool { return r.Archived != nil })
 	if archives {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"text/tabwriter"
 	"time"
 
 	"shardstream/internal/text"
@@ -88,7 +87,7 @@ func (c *streamListCmd) printDeleted(w io.Writer, m *metadata.View) error {
 		_, err := fmt.Fprintln(w, "no deleted streams (brokers keep them for --keep-deleted)")
 		return err
 	}
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, "NAME\tID\tSHARDS\tRETENTION\tCREATED\tDELETED\tKEPT UNTIL")
 	for _, r := range rows {
 		fmt.Fprintf(table, "%s\t%d\t%d\t%dh\t%s\t%s\t%s\n", r.Name, r.ID, r.Open, r.Retention, r.Created, r.Deleted, r.KeptUntil)

@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// For waits for d. If ctx ends first, For returns ctx.Err() at once.
+// For waits for d, or until ctx ends. It returns ctx.Err().
 func For(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
-		return ctx.Err()
 	case <-time.After(d):
-		return nil
 	}
+	return ctx.Err()
 }

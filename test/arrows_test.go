@@ -52,7 +52,7 @@ var arrows = map[string][]string{
 	"gateway/consumers":                 {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/faults":                    {"stream"},
 	"gateway/kinesis":                   {"stream"},
-	"gateway/kms":                       {"internal/durable", "stream"},
+	"gateway/kms":                       {"internal/durable", "internal/yamlfile", "stream"},
 	"gateway/leases":                    {"gateway/kinesis", "gateway/leases/dynamodb", "gateway/operation", "gateway/transport", "internal/leasestore", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/leases/dynamodb":           {"internal/leasestore", "proto/shardstream/v1"},
 	"gateway/metrics":                   {"gateway/access/quota", "gateway/kinesis", "metadata", "proto/shardstream/v1", "stream"},

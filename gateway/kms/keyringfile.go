@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,6 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"shardstream/internal/durable"
+	"shardstream/internal/yamlfile"
 )
 
 // KeyringFile is the content of a keyring file, in YAML.
@@ -69,28 +69,16 @@ const keyringHead = `# A keyring of Shardstream. Its keys wrap the data keys of 
 // contain no key material.
 func ParseKeyring(text []byte) (*KeyringFile, error) {
 	f := &KeyringFile{}
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	if err := d.Decode(f); errors.Is(err, io.EOF) {
+	if len(bytes.TrimSpace(text)) == 0 {
 		return nil, errors.New("the file is empty")
-	} else if err != nil {
-		return nil, yamlError(err)
 	}
-	if err := d.Decode(&struct{}{}); !errors.Is(err, io.EOF) {
-		return nil, errors.New("more than one document")
+	if err := yamlfile.Decode(text, "keys", f); err != nil {
+		return nil, err
 	}
 	if err := f.check(); err != nil {
 		return nil, err
 	}
 	return f, nil
-}
-
-// quoted matches the values that a YAML error quotes. A value may be a misplaced key.
-var quoted = regexp.MustCompile("`[^`]*`|[A-Za-z0-9+/=]{40,}")
-
-// yamlError returns a YAML error as one line, without the values that it quotes.
-func yamlError(err error) error {
-	return errors.New(quoted.ReplaceAllString(strings.Join(strings.Fields(err.Error()), " "), "a value"))
 }
 
 func (f *KeyringFile) check() error {

@@ -1,4 +1,4 @@
-// Package yamlfile reads YAML files that grant rights.
+// Package yamlfile reads YAML files that grant rights or hold keys.
 //
 // YAML decodes a member without a value like an absent member, and in these files an absent member
 // often means "no limit". So a struct declares each such member as a yaml.Node, and reads it with
@@ -82,9 +82,13 @@ func List(n yaml.Node, into *[]string) error {
 // noise matches the values, which may be secrets, and the Go types in YAML's errors.
 var noise = regexp.MustCompile("^yaml: (unmarshal errors: )?| `.*`| (in type|into) \\S+")
 
+// longWord matches a key that stands where a name belongs.
+var longWord = regexp.MustCompile(`[A-Za-z0-9+/=]{40,}`)
+
 func oneLine(err error) error {
 	if err == nil {
 		return nil
 	}
-	return errors.New(noise.ReplaceAllString(strings.Join(strings.Fields(err.Error()), " "), ""))
+	line := noise.ReplaceAllString(strings.Join(strings.Fields(err.Error()), " "), "")
+	return errors.New(longWord.ReplaceAllString(line, "a value"))
 }

@@ -18,11 +18,12 @@ import (
 // arrows lists the packages of this module that each package may import outside its tests. Gateway
 // packages and broker packages never import each other.
 var arrows = map[string][]string{
+	"cmd/internal/discard":    {"gateway/kinesis", "stream"},
 	"cmd/internal/kubernetes": {"internal/mtls", "internal/mtls/authority"},
 	"cmd/internal/playground": {"gateway/faults", "internal/child", "internal/tcp", "internal/text", "internal/wait"},
 	"cmd/internal/sdk":        {"admin/lag", "internal/text", "internal/wait", "proto/shardstream/v1"},
 	"cmd/internal/work":       {"cmd/internal/sdk", "internal/wait"},
-	"cmd/shardstream":         {"admin", "admin/health", "admin/lag", "admin/support", "broker", "broker/archive", "broker/backup", "broker/member", "broker/recordlog", "broker/restart", "cmd/internal/kubernetes", "cmd/internal/playground", "cmd/internal/sdk", "cmd/internal/work", "gateway", "gateway/access/audit", "gateway/access/credentials", "gateway/brokers", "gateway/channels/delivery", "gateway/channels/destination", "gateway/console", "gateway/faults", "gateway/kms", "internal/bench", "internal/bench/client", "internal/bucket", "internal/mtls", "internal/mtls/authority", "internal/reload", "internal/tcp", "internal/text", "internal/tracing", "internal/wait", "internal/yamlfile", "metadata", "placement/ondemand", "proto/shardstream/v1", "stream"},
+	"cmd/shardstream":         {"admin", "admin/health", "admin/lag", "admin/support", "broker", "broker/archive", "broker/backup", "broker/member", "broker/recordlog", "broker/restart", "cmd/internal/discard", "cmd/internal/kubernetes", "cmd/internal/playground", "cmd/internal/sdk", "cmd/internal/work", "gateway", "gateway/access/audit", "gateway/access/credentials", "gateway/brokers", "gateway/channels/delivery", "gateway/channels/destination", "gateway/console", "gateway/faults", "gateway/kms", "internal/bench", "internal/bench/client", "internal/bucket", "internal/mtls", "internal/mtls/authority", "internal/reload", "internal/tcp", "internal/text", "internal/tracing", "internal/wait", "internal/yamlfile", "metadata", "placement/ondemand", "proto/shardstream/v1", "stream"},
 
 	"gateway":                           {"gateway/channels", "gateway/channels/destination", "gateway/channels/rounds", "gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/leases", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	"gateway/access/audit":              {"internal/throttle"},
@@ -97,7 +98,7 @@ var arrows = map[string][]string{
 	"placement":          {"stream"},
 	"placement/ondemand": {"stream"},
 
-	"internal/bench":          {"gateway/kinesis", "internal/bench/client", "internal/text", "internal/wait", "stream"},
+	"internal/bench":          {"internal/bench/client", "internal/text", "internal/wait"},
 	"internal/bench/client":   {},
 	"internal/bucket":         {"internal/durable"},
 	"internal/child":          {},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/config"
 
+	"shardstream/cmd/internal/discard"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
@@ -255,7 +256,7 @@ func (c *benchCeiling) Run(e *env) error {
 		return err
 	}
 	load := bench.Load(c.benchLoad)
-	ceiling, err := bench.Ceiling(e.ctx, bench.Config{Name: c.StreamName, Auto: c.Auto, Progress: e.progress(!c.JSON)}, load, c.Batch)
+	ceiling, err := bench.Ceiling(e.ctx, bench.Config{Name: c.StreamName, Auto: c.Auto, Progress: e.progress(!c.JSON)}, discard.Put, load, c.Batch)
 	if err != nil {
 		return err
 	}

@@ -2,29 +2,23 @@ package bench
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"net"
 	"net/http"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
-	"shardstream/gateway/kinesis"
 	"shardstream/internal/bench/client"
-	"shardstream/stream"
 )
 
-// Ceiling measures puts to a server in this process that decodes and answers like a gateway, but
+// Ceiling measures puts to a server in this process. discard decodes and answers like a gateway, but
 // stores nothing. The result is an upper bound for a gateway with the same client and machine. Of
 // cfg, only Name, Auto and Progress count.
-func Ceiling(ctx context.Context, cfg Config, l Load, batch int) (*Result, error) {
+func Ceiling(ctx context.Context, cfg Config, discard http.HandlerFunc, l Load, batch int) (*Result, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
-	server := &http.Server{Handler: http.HandlerFunc(discardPut), ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: discard, ReadHeaderTimeout: 10 * time.Second}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(listener) }) // if it fails, the puts fail
 	defer serving.Wait()
@@ -41,73 +35,4 @@ func Ceiling(ctx context.Context, cfg Config, l Load, batch int) (*Result, error
 		r.Stream = ""
 	}
 	return r, err
-}
-
-// scratch holds the buffers of a request, which later requests reuse.
-type scratch struct {
-	body, data, answer []byte
-	scan               kinesis.PutScan
-}
-
-var scratches = sync.Pool{New: func() any { return new(scratch) }}
-
-// discardPut decodes a put, hashes its partition keys and reports success.
-func discardPut(w http.ResponseWriter, r *http.Request) {
-	op := strings.TrimPrefix(r.Header.Get("X-Amz-Target"), "Kinesis_20131202.")
-	s := scratches.Get().(*scratch)
-	defer scratches.Put(s)
-	size := int(r.ContentLength)
-	if size < 0 || size > 16<<20 {
-		w.WriteHeader(http.StatusBadRequest)
-		return
-	}
-	if cap(s.body) < size {
-		s.body = make([]byte, size)
-	}
-	s.body = s.body[:size]
-	if _, err := io.ReadFull(r.Body, s.body); err != nil {
-		return // the client has closed the connection
-	}
-	var ok bool
-	if op == "PutRecords" {
-		ok = s.scan.ScanPutRecords(kinesis.JSON, s.body)
-	} else {
-		ok = s.scan.ScanPutRecord(kinesis.JSON, s.body)
-	}
-	s.data = s.data[:0]
-	for i := range s.scan.Entries {
-		entry := &s.scan.Entries[i]
-		stream.HashPartitionKey(entry.PartitionKey)
-		var err error
-		if s.data, err = entry.Data.AppendTo(s.data); err != nil {
-			ok = false
-		}
-	}
-	if !ok {
-		w.WriteHeader(http.StatusBadRequest)
-		return
-	}
-	s.answer = appendAnswer(s.answer[:0], len(s.scan.Entries), op == "PutRecords")
-	w.Header().Set("Content-Type", "application/x-amz-json-1.1")
-	w.Header().Set("Content-Length", strconv.Itoa(len(s.answer)))
-	_, _ = w.Write(s.answer) // fails only if the client has closed the connection
-}
-
-func appendAnswer(dst []byte, records int, batch bool) []byte {
-	const record = `{"SequenceNumber":"%s","ShardId":"shardId-000000000000"}`
-	number := stream.RecordSequence(0, 1_700_000_000, 0, 1_700_000_000)
-	if !batch {
-		return fmt.Appendf(dst, record, number)
-	}
-	dst = append(dst, `{"FailedRecordCount":0,"Records":[`...)
-	for i := range records {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = append(dst, `{"SequenceNumber":"`...)
-		number.Counter = uint64(i) + 1
-		dst = number.Append(dst)
-		dst = append(dst, `","ShardId":"shardId-000000000000"}`...)
-	}
-	return append(dst, "]}"...)
 }

@@ -15,8 +15,10 @@ import (
 	"testing"
 )
 
-// arrows lists the packages of this module that each package may import outside its tests. Gateway
-// packages and broker packages never import each other.
+// layers lists the top-level folders of the program. A folder may import only folders of later layers.
+var layers = [][]string{{"cmd"}, {"gateway", "broker"}, {"admin", "raftfsm"}, {"metadata"}, {"placement", "internal"}, {"stream", "proto"}}
+
+// arrows lists the packages of this module that each package may import outside its tests.
 var arrows = map[string][]string{
 	"cmd/internal/discard":    {"gateway/kinesis", "stream"},
 	"cmd/internal/kubernetes": {"internal/mtls", "internal/mtls/authority"},
@@ -214,6 +216,49 @@ func TestArrows(t *testing.T) {
 			if p.name() == "stream" && strings.Contains(imported, ".") {
 				t.Errorf("stream imports %s, but may import only the standard library", imported)
 			}
+		}
+	}
+}
+
+func folderOf(pkg string) string {
+	folder, _, _ := strings.Cut(pkg, "/")
+	return folder
+}
+
+func layerOf(folder string) int {
+	return slices.IndexFunc(layers, func(layer []string) bool { return slices.Contains(layer, folder) })
+}
+
+// runsDown reports whether the order of the folders lets one package import another.
+func runsDown(pkg, imported string) bool {
+	switch from, to := folderOf(pkg), folderOf(imported); {
+	case from == to || from == "test":
+		return true
+	case to == "raftfsm":
+		return from == "broker"
+	default:
+		return layerOf(from) >= 0 && layerOf(from) < layerOf(to)
+	}
+}
+
+// TestImportsRunDown holds the order of the folders, which no line in arrows can lift.
+func TestImportsRunDown(t *testing.T) {
+	for _, p := range packages(t) {
+		if folder := folderOf(p.name()); layerOf(folder) < 0 && folder != "test" && folder != "deploy" {
+			t.Errorf("%s is in a new top-level folder: ARCHITECTURE.md shows where code belongs", p.name())
+		}
+		for _, imported := range p.Imports {
+			if ours, is := strings.CutPrefix(imported, module+"/"); is && !runsDown(p.name(), ours) {
+				t.Errorf("%s imports %s, against the order of the folders in ARCHITECTURE.md", p.name(), ours)
+			}
+		}
+	}
+	for pkg, imported := range map[string]string{
+		"internal/text": "metadata", "gateway/records": "broker/link", "stream": "proto/shardstream/v1",
+		"cmd/shardstream": "raftfsm", "admin/lag": "raftfsm", "broker": "test/harness/bubble",
+	} {
+		if runsDown(pkg, imported) {
+			t.Errorf("%s could import %s", pkg, imported)
 		}
 	}
 }

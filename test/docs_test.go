@@ -2,23 +2,47 @@ package test
 
 import (
 	"bytes"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
+// find returns the matching files of the repository, at any depth. It skips what was installed or built.
+func find(t *testing.T, matches func(path string) bool) (paths []string) {
+	t.Helper()
+	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && path != ".." && isOutsideTree(d.Name()):
+			return fs.SkipDir
+		case !d.IsDir() && matches(path):
+			paths = append(paths, path)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return paths
+}
+
+func isOutsideTree(folder string) bool {
+	return strings.HasPrefix(folder, ".") || strings.HasPrefix(folder, "shardstream-") || slices.Contains([]string{"node_modules", "target", "bin"}, folder)
+}
+
 // TestDocsLinks checks that each link between pages of the documentation leads to an existing file,
 // and to an existing heading if the link has an anchor.
 func TestDocsLinks(t *testing.T) {
-	var pages []string
-	for _, pattern := range []string{"../*.md", "../docs/*.md", "../*/DESIGN.md", "../*/*/DESIGN.md"} {
-		found, err := filepath.Glob(pattern)
-		if err != nil {
-			t.Fatal(err)
+	pages := find(t, func(path string) bool { return strings.HasSuffix(path, ".md") })
+	for _, deepest := range []string{"../gateway/channels/iceberg/DESIGN.md", "../docs/clients/kcl3.md"} {
+		if !slices.Contains(pages, deepest) {
+			t.Errorf("%s is not among the pages", deepest)
 		}
-		pages = append(pages, found...)
 	}
 	link := regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`)
 	checked := 0
@@ -69,12 +93,9 @@ func slug(title string) string {
 // TestThreatModelNamesItsTests checks that each claim in the threat model names a test that exists.
 func TestThreatModelNamesItsTests(t *testing.T) {
 	var defined []byte
-	for _, pattern := range []string{"../Makefile", "../*/*_test.go", "../*/*/*_test.go"} {
-		paths, _ := filepath.Glob(pattern)
-		for _, path := range paths {
-			text, _ := os.ReadFile(path)
-			defined = append(defined, text...)
-		}
+	for _, path := range find(t, func(path string) bool { return path == "../Makefile" || strings.HasSuffix(path, "_test.go") }) {
+		text, _ := os.ReadFile(path)
+		defined = append(defined, text...)
 	}
 	page, err := os.ReadFile("../docs/security.md")
 	claims := regexp.MustCompile(`(?m)^\| [A-Z0-9][^|]+\|[^|\n]+\|([^|\n]*)\|$`).FindAllStringSubmatch(string(page), -1)

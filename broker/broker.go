@@ -1,6 +1,6 @@
 // Package broker runs one storage node. It opens the data directory, finds the cluster,
 // registers the node, and starts and stops the other parts, which are packages of their
-// own. ARCHITECTURE.md lists them.
+// own. DESIGN.md lists them.
 //
 // A node leads a shard only in an epoch that it has never adopted before (I4, I6). So each
 // start registers the node again, which increases the epochs of its shards.

@@ -55,7 +55,7 @@ func TestArchiveGiveUp(t *testing.T) {
 		StreamName: new(stream), ShardId: new("shardId-000000000000"), ShardIteratorType: types.ShardIteratorTypeTrimHorizon,
 	}).ShardIterator
 	for _, args := range [][]string{{"check"}, {"give-up"}, {"give-up", "--accept-loss", "2"}} {
-		out, errs, code := shardstream(t, slices.Concat([]string{"archive"}, args, []string{"--broker", d.brokers()})...)
+		out, errs, code := proctest.Command(program, nil, slices.Concat([]string{"archive"}, args, []string{"--broker", d.brokers()})...)
 		if code != 1 || !strings.Contains(out, "0-0") || !strings.Contains(out, "missing: chunks/") {
 			t.Fatalf("%v: status %d: %s%s", args, code, out, errs)
 		}
@@ -151,7 +151,7 @@ func (d *disaster) awaitArchived() {
 				Start, End    *uint64
 			}
 		}
-		out, errs, _ := shardstream(d.t, "stream", "describe", stream, "--json", "--broker", d.brokers())
+		out, errs, _ := proctest.Command(program, nil, "stream", "describe", stream, "--json", "--broker", d.brokers())
 		if json.Unmarshal([]byte(out), &described) != nil {
 			return fmt.Errorf("stream describe says: %s%s", out, errs)
 		}

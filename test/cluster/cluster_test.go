@@ -179,7 +179,7 @@ type status struct {
 func (c *cluster) status(t *testing.T) (status, error) {
 	t.Helper()
 	var s status
-	out, errs, code := shardstream(t, "cluster", "status", "--json", "--broker", c.brokers(), "--certs="+c.certs)
+	out, errs, code := proctest.Command(program, nil, "cluster", "status", "--json", "--broker", c.brokers(), "--certs="+c.certs)
 	if err := json.Unmarshal([]byte(out), &s); err != nil {
 		return s, fmt.Errorf("cluster status: status %d: %s%s", code, errs, out)
 	}

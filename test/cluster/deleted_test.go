@@ -22,7 +22,7 @@ import (
 func TestDeletedStream(t *testing.T) {
 	t.Parallel()
 	keyring := filepath.Join(t.TempDir(), "keyring.yaml")
-	if _, errs, code := shardstream(t, "keyring", "init", keyring); code != 0 {
+	if _, errs, code := proctest.Command(program, nil, "keyring", "init", keyring); code != 0 {
 		t.Fatal(errs)
 	}
 	c := startCluster(t, 3, append([]string{"--kms-keyring", keyring}, patientGateway...)...)
@@ -105,7 +105,7 @@ func deleteAndWait(t *testing.T, k *kinesis.Client) {
 
 func (c *cluster) streamCommand(t *testing.T, args ...string) (stdout, stderr string, status int) {
 	t.Helper()
-	return shardstream(t, slices.Concat([]string{"stream"}, args, []string{"--broker", c.brokers()})...)
+	return proctest.Command(program, nil, slices.Concat([]string{"stream"}, args, []string{"--broker", c.brokers()})...)
 }
 
 // streamSays repeats a `shardstream stream` command until it prints want. The first attempt may ask

@@ -214,7 +214,7 @@ func (d *disaster) startAll(nodes ...*broker) {
 func (d *disaster) awaitDiagnosis(want string) {
 	d.t.Helper()
 	proctest.Eventually(d.t, func() error {
-		if out, errs, _ := shardstream(d.t, "cluster", "status", "--broker", d.brokers()); !strings.Contains(out+errs, want) {
+		if out, errs, _ := proctest.Command(program, nil, "cluster", "status", "--broker", d.brokers()); !strings.Contains(out+errs, want) {
 			return fmt.Errorf("cluster status says: %s%s", out, errs)
 		}
 		return nil
@@ -227,7 +227,7 @@ func (d *disaster) recover(founder string, args ...string) {
 	args = append([]string{"cluster", "recover", "--broker", d.brokers()}, args...)
 	var plan struct{ Founder string }
 	proctest.Eventually(d.t, func() error { // the survivors may still believe in the raft leader
-		out, errs, _ := shardstream(d.t, append(args, "--json")...)
+		out, errs, _ := proctest.Command(program, nil, append(args, "--json")...)
 		if json.Unmarshal([]byte(out), &plan) != nil || plan.Founder == "" || founder != "" && plan.Founder != founder {
 			return fmt.Errorf("cluster recover says: %s%s", out, errs)
 		}
@@ -255,7 +255,7 @@ func (d *disaster) recover(founder string, args ...string) {
 
 func (d *disaster) run(args ...string) string {
 	d.t.Helper()
-	out, errs, code := shardstream(d.t, args...)
+	out, errs, code := proctest.Command(program, nil, args...)
 	if code != 0 {
 		d.t.Fatalf("%v: status %d: %s%s", args, code, out, errs)
 	}

@@ -70,7 +70,7 @@ func startLakeNode(t *testing.T, dir string, shards int32, flags ...string) lake
 
 func (n lakeNode) run(t *testing.T, args ...string) string {
 	t.Helper()
-	out, errs, status := shardstream(t, append(args, "--endpoint", n.endpoint)...)
+	out, errs, status := proctest.Command(program, nil, append(args, "--endpoint", n.endpoint)...)
 	if status != 0 {
 		t.Fatal(args, out, errs)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"shardstream/test/harness/lake"
+	"shardstream/test/harness/proctest"
 )
 
 // TestLakeWithSpark delivers a flat and a nested schema through Apache's catalog and through Nessie,
@@ -40,7 +41,7 @@ func TestLakeWithSpark(t *testing.T) {
 			"--table", "shop." + schema, "--schema", "test/" + schema, "--partition-column", "at",
 		}
 	}
-	if _, errs, status := shardstream(t, append(create("lost", "flat"), "--endpoint", n.endpoint)...); status == 0 || !strings.Contains(errs, "catalog.default-warehouse") {
+	if _, errs, status := proctest.Command(program, nil, append(create("lost", "flat"), "--endpoint", n.endpoint)...); status == 0 || !strings.Contains(errs, "catalog.default-warehouse") {
 		t.Errorf("a channel with an unknown warehouse: status %d, %s", status, errs)
 	}
 	var tables, channels []string

@@ -93,7 +93,7 @@ func TestScaleLoop(t *testing.T) {
 func (c *cluster) repeat(t *testing.T, args ...string) {
 	command := append(append([]string{"cluster"}, args...), "--broker", c.brokers())
 	for until := time.Now().Add(proctest.MaxWait); ; time.Sleep(time.Second) {
-		_, errs, code := shardstream(t, command...)
+		_, errs, code := proctest.Command(program, nil, command...)
 		if code == 0 {
 			return
 		}

@@ -40,7 +40,7 @@ func TestMaintenance(t *testing.T) {
 		var operators sync.WaitGroup
 		for i, n := range c.nodes {
 			operators.Go(func() {
-				if _, _, code := shardstream(t, "cluster", "maintenance", "enter", n.name, "--broker", n.grpc(), "--interval", "50ms"); code == 0 {
+				if _, _, code := proctest.Command(program, nil, "cluster", "maintenance", "enter", n.name, "--broker", n.grpc(), "--interval", "50ms"); code == 0 {
 					entered <- i
 				}
 			})

@@ -243,7 +243,7 @@ type rollout struct {
 func TestTwoReleases(t *testing.T) {
 	before := previousRelease(t)
 	keyring := filepath.Join(t.TempDir(), "keyring.yaml")
-	if _, errs, code := shardstream(t, "keyring", "init", keyring); code != 0 {
+	if _, errs, code := proctest.Command(program, nil, "keyring", "init", keyring); code != 0 {
 		t.Fatal(errs)
 	}
 	buckets := t.TempDir()

@@ -1,9 +1,7 @@
 package cluster
 
 import (
-	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"net"
 	"net/http"
@@ -45,18 +43,6 @@ func (p *process) startAndWait(t *testing.T) {
 	t.Helper()
 	p.start(t)
 	p.awaitReady(t)
-}
-
-// shardstream runs a command of the program.
-func shardstream(t *testing.T, args ...string) (stdout, stderr string, status int) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), proctest.MaxWait)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, program, args...)
-	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	_ = cmd.Run() // the exit status has the result
-	return out.String(), errs.String(), cmd.ProcessState.ExitCode()
 }
 
 // ports holds the next port to try. The ports are below the ephemeral range, so no outgoing

@@ -142,7 +142,7 @@ func succeed[In, Out any](t *testing.T, operation func(context.Context, *In, ...
 func awaitOutput(t *testing.T, pattern string, args ...string) {
 	t.Helper()
 	proctest.Eventually(t, func() error {
-		out, errs, _ := shardstream(t, args...)
+		out, errs, _ := proctest.Command(program, nil, args...)
 		if !regexp.MustCompile(pattern).MatchString(out) {
 			return fmt.Errorf("want %s in\n%s%s", pattern, out, errs)
 		}

@@ -26,7 +26,7 @@ type placement struct {
 // describe returns the placement of each shard, as `stream describe` reports it.
 func (c *cluster) describe(t *testing.T, stream string) []placement {
 	t.Helper()
-	out, errs, code := shardstream(t, "stream", "describe", stream, "--json", "--broker", c.brokers())
+	out, errs, code := proctest.Command(program, nil, "stream", "describe", stream, "--json", "--broker", c.brokers())
 	var s struct{ ShardList []placement }
 	if err := json.Unmarshal([]byte(out), &s); err != nil || code != 0 || len(s.ShardList) == 0 {
 		t.Fatalf("stream describe: status %d, %v: %s%s", code, err, errs, out)

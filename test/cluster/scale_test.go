@@ -18,7 +18,7 @@ func long() bool { return os.Getenv("SHARDSTREAM_LONG") != "" }
 // operate runs `shardstream cluster ...` and fails the test if the command fails.
 func (c *cluster) operate(t *testing.T, args ...string) string {
 	t.Helper()
-	out, errs, code := shardstream(t, append([]string{"cluster"}, append(args, "--broker", c.brokers())...)...)
+	out, errs, code := proctest.Command(program, nil, append([]string{"cluster"}, append(args, "--broker", c.brokers())...)...)
 	if code != 0 || errs != "" {
 		t.Fatalf("cluster %s: status %d\n%s%s", strings.Join(args, " "), code, out, errs)
 	}
@@ -106,7 +106,7 @@ func TestScaleOutAndIn(t *testing.T) {
 // contains want.
 func (c *cluster) refused(t *testing.T, want string, args ...string) {
 	t.Helper()
-	out, errs, code := shardstream(t, append([]string{"cluster"}, append(args, "--broker", c.brokers())...)...)
+	out, errs, code := proctest.Command(program, nil, append([]string{"cluster"}, append(args, "--broker", c.brokers())...)...)
 	if err := oneLine(errs, want); code != 1 || out != "" || err != nil {
 		t.Errorf("cluster %s: status %d, %v\n%s%s", strings.Join(args, " "), code, err, out, errs)
 	}
@@ -133,14 +133,14 @@ func TestOperatorMistakes(t *testing.T) {
 	c.nodes[1].Kill(t)
 	c.awaitFinding(t, "broker node-2", "start it")
 	proctest.Eventually(t, func() error {
-		_, errs, _ := shardstream(t, "cluster", "remove", "node-2", "--broker", c.brokers())
+		_, errs, _ := proctest.Command(program, nil, "cluster", "remove", "node-2", "--broker", c.brokers())
 		return oneLine(errs, `broker "node-2" still holds replicas of 6 shards: wait until it is drained`)
 	})
 	c.nodes[1].start(t)
 	c.awaitHealthy(t)
 
 	// --broker names the gossip port instead of the gRPC port.
-	_, errs, code := shardstream(t, "cluster", "status", "--broker", c.nodes[0].gossip())
+	_, errs, code := proctest.Command(program, nil, "cluster", "status", "--broker", c.nodes[0].gossip())
 	if err := oneLine(errs, "not a broker's gRPC port"); code != 1 || err != nil {
 		t.Errorf("status %d, %v: %s", code, err, errs)
 	}
@@ -159,7 +159,7 @@ func TestOperatorMistakes(t *testing.T) {
 // print one line, which contains want.
 func refusesToStart(t *testing.T, want string, args []string) {
 	t.Helper()
-	_, errs, code := shardstream(t, args...)
+	_, errs, code := proctest.Command(program, nil, args...)
 	lines := slices.DeleteFunc(strings.SplitAfter(errs, "\n"), func(line string) bool { return strings.Contains(line, "level=") })
 	if err := oneLine(strings.Join(lines, ""), want); code != 1 || err != nil {
 		t.Errorf("status %d, %v: %s", code, err, errs)

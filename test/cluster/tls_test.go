@@ -124,7 +124,7 @@ func (c *cluster) checkAccess(t *testing.T, certs, refusal string) {
 	t.Helper()
 	for _, n := range c.nodes {
 		proctest.Eventually(t, func() error { // the command times out on a busy machine
-			_, errs, code := shardstream(t, "stream", "describe", stream, "--broker", n.grpc(), "--certs="+certs)
+			_, errs, code := proctest.Command(program, nil, "stream", "describe", stream, "--broker", n.grpc(), "--certs="+certs)
 			if code == 0 && refusal != "" {
 				t.Fatalf("%s accepts --certs=%s", n.name, certs)
 			}
@@ -177,7 +177,7 @@ func newAuthority(t *testing.T) authority {
 
 func (a authority) run(t *testing.T, args ...string) {
 	t.Helper()
-	if _, errs, code := shardstream(t, append([]string{"certs", "--dir", a.dir}, args...)...); code != 0 {
+	if _, errs, code := proctest.Command(program, nil, append([]string{"certs", "--dir", a.dir}, args...)...); code != 0 {
 		t.Fatalf("certs %v: %s", args, errs)
 	}
 }
@@ -277,7 +277,7 @@ func (c *cluster) bench(t *testing.T, args string) (rate, cost float64) {
 		return sum
 	}
 	before := used()
-	out, errs, code := shardstream(t, append(strings.Fields("bench "+args), "--json", "--stream", stream, "--endpoint", c.endpoint)...)
+	out, errs, code := proctest.Command(program, nil, append(strings.Fields("bench "+args), "--json", "--stream", stream, "--endpoint", c.endpoint)...)
 	var r struct {
 		Requests, Seconds float64
 		Errors            map[string]int

@@ -96,7 +96,7 @@ func (b *broker) awaitHealthyCluster(t *testing.T) {
 		if err := b.Err(); err != nil {
 			t.Fatal(err)
 		}
-		if out, errs, code := shardstream(t, "cluster", "status", "--broker", b.grpc()); code != 0 {
+		if out, errs, code := proctest.Command(program, nil, "cluster", "status", "--broker", b.grpc()); code != 0 {
 			return fmt.Errorf("cluster status: status %d\n%s%s", code, out, errs)
 		}
 		return nil

@@ -1,7 +1,6 @@
 package conformance
 
 import (
-	"bufio"
 	"fmt"
 	"os"
 	"os/exec"
@@ -9,7 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
+
+	"shardstream/test/harness/proctest"
 )
 
 // node is a server that rows share: `shardstream dev`, unless run is set. It starts on first use.
@@ -24,10 +24,7 @@ type node struct {
 	once     sync.Once
 	failure  error // why the node did not start
 	endpoint string
-	stop     func() // for nodes with run
-	cmd      *exec.Cmd
-	log      *os.File // stderr
-	ended    chan struct{}
+	stop     func()
 
 	mu    sync.Mutex
 	taken int // number of seeds that rows have taken
@@ -78,20 +75,16 @@ func (n *node) url(t *testing.T) string {
 	if n == plain && elsewhere != "" {
 		return elsewhere
 	}
-	if n.once.Do(func() { n.failure = n.start() }); n.failure != nil {
+	if n.once.Do(func() { n.failure = n.start(t) }); n.failure != nil {
 		t.Fatalf("the %s node: %v", n.name, n.failure)
 	}
 	return n.endpoint
 }
 
-func (n *node) start() error {
+func (n *node) start(t *testing.T) error {
 	if n.run != nil {
 		var err error
 		n.endpoint, n.stop, err = n.run(filepath.Join(scratch, n.name))
-		return err
-	}
-	var err error
-	if n.log, err = os.Create(filepath.Join(scratch, n.name+".log")); err != nil {
 		return err
 	}
 	dir := filepath.Join(scratch, n.name)
@@ -113,46 +106,21 @@ func (n *node) start() error {
 	for i := range args {
 		args[i] = strings.ReplaceAll(args[i], "<dir>", dir)
 	}
-	n.cmd = exec.Command(program, args...)
-	n.cmd.Stderr = n.log
-	stdout, err := n.cmd.StdoutPipe()
+	p, err := proctest.Launch(n.name, dir+".log", exec.Command(program, args...))
 	if err != nil {
 		return err
 	}
-	if err := n.cmd.Start(); err != nil {
-		return err
+	if n.stop = p.End; !p.Serves(t) {
+		return p.Err()
 	}
-	endpoint := make(chan string, 1)
-	n.ended = make(chan struct{})
-	go func() { // ends with the process
-		defer close(n.ended)
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			if url, ok := strings.CutPrefix(lines.Text(), "endpoint: "); ok {
-				endpoint <- strings.TrimSpace(url)
-			}
-		}
-		_ = n.cmd.Wait() // the log has the reason
-	}()
-	select {
-	case n.endpoint = <-endpoint:
-		return nil
-	case <-n.ended:
-		said, _ := os.ReadFile(n.log.Name())
-		return fmt.Errorf("the node ended before it served: %s", said)
-	case <-time.After(maxWait):
-		return fmt.Errorf("the node does not serve")
-	}
+	n.endpoint = p.Banner(t, "endpoint")
+	return nil
 }
 
 func stopNodes() {
 	for _, n := range nodes {
 		if n.stop != nil {
 			n.stop()
-		}
-		if n.ended != nil {
-			_ = n.cmd.Process.Kill() // fails if the process has ended already
-			<-n.ended
-			n.log.Close()
 		}
 	}
 }

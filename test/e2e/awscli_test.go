@@ -25,7 +25,7 @@ type step struct {
 // The others are their output.
 func readSteps(t *testing.T, page string) []step {
 	t.Helper()
-	text, err := os.ReadFile(repository(page))
+	text, err := os.ReadFile(proctest.Repository(page))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestReadme(t *testing.T) { followPage(t, "README.md", "0") }
 // has no queues.
 func TestQueuesPage(t *testing.T) {
 	t.Parallel()
-	followPage(t, "docs/queues.md", "0", "HOME="+t.TempDir(), "DIR="+repository(".cache", "venv", "queues"))
+	followPage(t, "docs/queues.md", "0", "HOME="+t.TempDir(), "DIR="+proctest.Repository(".cache", "venv", "queues"))
 }
 
 // TestChannelsPage uses a time zone in which it is noon, so that no day ends between two commands.

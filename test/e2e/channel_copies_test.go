@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"shardstream/test/harness/proctest"
 )
 
 // A copy of a node's directory runs beside the node. Both have the same cluster id, and plan the same keys.
@@ -15,7 +17,7 @@ func TestChannelBesideCopyOfItsNode(t *testing.T) {
 	flags := []string{"--transition-delay", "0", "--delivery-endpoint", "file://" + store}
 	run := func(n *node, stdin string, args ...string) string {
 		t.Helper()
-		stdout, stderr, status := shardstream(t, strings.NewReader(stdin), append(args, "--endpoint", n.endpoint)...)
+		stdout, stderr, status := proctest.Command(program, strings.NewReader(stdin), append(args, "--endpoint", n.endpoint)...)
 		if status != 0 {
 			t.Fatalf("%v: %s", args, stderr)
 		}

@@ -6,13 +6,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/proctest"
 )
 
 func TestChannelCommands(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0", "--stream", "s:1")
 	run := func(stdin string, wantStatus int, want string, args ...string) {
 		t.Helper()
-		stdout, stderr, status := shardstream(t, strings.NewReader(stdin), slices.Concat(args, []string{"--endpoint", n.endpoint})...)
+		stdout, stderr, status := proctest.Command(program, strings.NewReader(stdin), slices.Concat(args, []string{"--endpoint", n.endpoint})...)
 		if got := strings.Join(strings.Fields(stdout+stderr), " "); status != wantStatus || !strings.Contains(got, want) {
 			t.Fatalf("%v: status %d, want %q in:\n%s%s", args, status, want, stdout, stderr)
 		}

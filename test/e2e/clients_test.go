@@ -34,7 +34,7 @@ func interpreter(t *testing.T, script string) string {
 	if err != nil {
 		t.Skip("SKIPPED: node is not installed")
 	}
-	if found, _ := filepath.Glob(repository("test", "clients", "js", "node_modules", "@aws-sdk", "client-kinesis", "package.json")); len(found) == 0 {
+	if found, _ := filepath.Glob(proctest.Repository("test", "clients", "js", "node_modules", "@aws-sdk", "client-kinesis", "package.json")); len(found) == 0 {
 		missing(t, "the AWS SDK for JavaScript")
 	}
 	return node
@@ -46,7 +46,7 @@ func runClient(t *testing.T, n *node, script string, env ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proctest.MaxWait)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, interpreter(t, script), repository("test", "clients", script))
+	cmd := exec.CommandContext(ctx, interpreter(t, script), proctest.Repository("test", "clients", script))
 	cmd.Env = clientEnv(append(env, "ENDPOINT="+n.endpoint)...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {

@@ -184,7 +184,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 	succeeds(t, "log", "verify", n.dir)
 	segment := largest(t, n, "shards", "")
 	flip(t, segment, "k-30-7-")
-	out, stderr, status := shardstream(t, nil, "log", "verify", n.dir)
+	out, stderr, status := proctest.Command(program, nil, "log", "verify", n.dir)
 	if status != 1 || !strings.Contains(out, filepath.Base(segment)) || !strings.Contains(out, "shardId-000000000000") {
 		t.Errorf("log verify: status %d: %s%s; want 1 and the file", status, out, stderr)
 	}
@@ -208,7 +208,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 	if _, again := recoverJSON(t, n); len(again) != 0 {
 		t.Errorf("cluster recover --json without --yes gave up %v", again)
 	}
-	_, stderr, status = shardstream(t, strings.NewReader("yes\n"), "cluster", "recover", "--broker", n.operator)
+	_, stderr, status = proctest.Command(program, strings.NewReader("yes\n"), "cluster", "recover", "--broker", n.operator)
 	if status != 1 || !strings.Contains(stderr, "nothing was changed") {
 		t.Errorf("a wrong confirmation: status %d: %s", status, stderr)
 	}
@@ -217,7 +217,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 	for _, d := range found {
 		lost += d.Records
 	}
-	out, stderr, status = shardstream(t, strings.NewReader(fmt.Sprintf("%d\n", lost)), "cluster", "recover", "--broker", n.operator)
+	out, stderr, status = proctest.Command(program, strings.NewReader(fmt.Sprintf("%d\n", lost)), "cluster", "recover", "--broker", n.operator)
 	if status != 0 || !strings.Contains(out, "Given up") {
 		t.Fatalf("cluster recover: status %d: %s%s", status, out, stderr)
 	}
@@ -261,7 +261,7 @@ func TestFlippedBitInJournal(t *testing.T) {
 	n, h := filled(t, 40, 10, 1000)
 	n.Kill(t)
 	flip(t, largest(t, n, "journal", "J-"), "k-20-7-")
-	if out, stderr, status := shardstream(t, nil, "log", "verify", n.dir); status != 1 || !strings.Contains(out, "journal") {
+	if out, stderr, status := proctest.Command(program, nil, "log", "verify", n.dir); status != 1 || !strings.Contains(out, "journal") {
 		t.Errorf("log verify: status %d: %s%s; want 1 and the journal", status, out, stderr)
 	}
 	n.restart(t)

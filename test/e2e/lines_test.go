@@ -77,7 +77,7 @@ func keyOf(line string) string {
 func TestLinesKeepTheirOrder(t *testing.T) {
 	lines := realLines(t, proctest.Count(t, "SHARDSTREAM_LOG_LINES", 300_000))
 	n := startIn(t, t.TempDir())
-	_, stderr, status := shardstream(t, strings.NewReader(strings.Join(lines, "\n")+"\n"),
+	_, stderr, status := proctest.Command(program, strings.NewReader(strings.Join(lines, "\n")+"\n"),
 		"put", "lines", "--create", "8", "--key-field", "1", "--endpoint", n.endpoint)
 	if status != 0 {
 		t.Fatalf("put: status %d: %s", status, stderr)
@@ -119,7 +119,7 @@ func TestLinesKeepTheirOrder(t *testing.T) {
 func TestLinesWithoutKeys(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s")
 	succeeds(t, "stream", "create", "lines", "--auto", "--endpoint", n.endpoint)
-	if _, stderr, status := shardstream(t, strings.NewReader(strings.Repeat("same\n", 2000)), "put", "lines", "--endpoint", n.endpoint); status != 0 {
+	if _, stderr, status := proctest.Command(program, strings.NewReader(strings.Repeat("same\n", 2000)), "put", "lines", "--endpoint", n.endpoint); status != 0 {
 		t.Fatalf("put: status %d: %s", status, stderr)
 	}
 	out := succeeds(t, "tail", "lines", "--from", "trim-horizon", "--no-follow", "--format", "json", "--endpoint", n.endpoint)

@@ -7,9 +7,6 @@
 package e2e
 
 import (
-	"bytes"
-	"context"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -75,31 +72,14 @@ func (n *node) spawn(t *testing.T, listen string) {
 	})
 }
 
-// shardstream runs a command of the program, and returns its output and exit status.
-func shardstream(t *testing.T, stdin io.Reader, args ...string) (stdout, stderr string, status int) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*proctest.MaxWait)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, program, args...)
-	var out, errs bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &out, &errs
-	_ = cmd.Run() // the exit status has the result
-	return out.String(), errs.String(), cmd.ProcessState.ExitCode()
-}
-
 // succeeds runs a command of the program that must exit with status 0, and returns its stdout.
 func succeeds(t *testing.T, args ...string) string {
 	t.Helper()
-	out, stderr, status := shardstream(t, nil, args...)
+	out, stderr, status := proctest.Command(program, nil, args...)
 	if status != 0 {
 		t.Fatalf("%v: status %d: %.2000s%s", args, status, out, stderr)
 	}
 	return out
-}
-
-// repository returns the path of a file of the repository.
-func repository(path ...string) string {
-	return filepath.Join(append([]string{"..", ".."}, path...)...)
 }
 
 // missing skips a test because a tool is missing. With CI=true it fails the test, because CI must
@@ -118,25 +98,12 @@ func pythonTool(t *testing.T, name string) string {
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("SKIPPED: python3 is not installed")
 	}
-	path, err := filepath.Abs(repository(".cache", "venv", "bin", name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	path := proctest.Repository(".cache", "venv", "bin", name)
 	if _, err := os.Stat(path); err != nil {
 		missing(t, name)
 	}
 	return path
 }
 
-// clientEnv returns the environment for client programs: dummy credentials, the variables in more,
-// and none of the user's AWS settings.
-func clientEnv(more ...string) []string {
-	var env []string
-	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "AWS_") && !strings.HasPrefix(v, "SHARDSTREAM_") {
-			env = append(env, v)
-		}
-	}
-	return append(append(env, "AWS_ACCESS_KEY_ID=dev", "AWS_SECRET_ACCESS_KEY=dev", "AWS_DEFAULT_REGION=us-east-1",
-		"AWS_PAGER=", "AWS_CONFIG_FILE="+os.DevNull, "AWS_SHARED_CREDENTIALS_FILE="+os.DevNull), more...)
-}
+// clientEnv returns the environment for client programs, with dummy credentials.
+func clientEnv(more ...string) []string { return proctest.ClientEnv("dev", "dev", more...) }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
 )
 
 // TestSignalsEndCleanly stops the node with SIGTERM and with SIGINT, idle and under load. The exit
@@ -66,7 +67,7 @@ func TestStartErrorsAreClear(t *testing.T) {
 		{"invalid stream name", []string{"--ephemeral", "--listen", "127.0.0.1:0", "--stream", "no good"}, 2, "--stream"},
 		{"unknown flag", []string{"--no-such-flag"}, 2, "--no-such-flag"},
 	} {
-		_, stderr, status := shardstream(t, nil, append([]string{"dev", "--grpc-listen", "127.0.0.1:0", "--log-level", "error"}, c.args...)...)
+		_, stderr, status := proctest.Command(program, nil, append([]string{"dev", "--grpc-listen", "127.0.0.1:0", "--log-level", "error"}, c.args...)...)
 		if status != c.status || strings.Count(stderr, "\n") != 1 || !strings.Contains(stderr, c.want) {
 			t.Errorf("%s: status %d, stderr %q; want status %d and one line with %q", c.name, status, stderr, c.status, c.want)
 		}

@@ -29,7 +29,7 @@ func startJobs(t *testing.T, records int, createFlags ...string) *jobs {
 	for i := range records {
 		fmt.Fprintln(&lines, i)
 	}
-	if _, stderr, status := shardstream(t, strings.NewReader(lines.String()), "put", "s", "--endpoint", j.endpoint); status != 0 {
+	if _, stderr, status := proctest.Command(program, strings.NewReader(lines.String()), "put", "s", "--endpoint", j.endpoint); status != 0 {
 		t.Fatal(stderr)
 	}
 	return j

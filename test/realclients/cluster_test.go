@@ -3,7 +3,6 @@ package realclients
 import (
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"os/exec"
 	"strings"
@@ -22,7 +21,7 @@ type cluster struct {
 // startCluster starts a cluster and waits until it is healthy.
 func startCluster(t *testing.T) *cluster {
 	t.Helper()
-	free := freeAddresses(t, 14)
+	free := proctest.Addresses(t, 14)
 	grpc, raft, gossip, admin, api := free[:3], free[3:6], free[6:9], free[9:13], free[13]
 	c := &cluster{server{endpoint: "http://" + api, admin: admin[3]}, map[string]*process{}, strings.Join(grpc, ",")}
 	for i := range grpc {
@@ -36,19 +35,6 @@ func startCluster(t *testing.T) *cluster {
 	gateway.AwaitReady(t, &http.Client{Timeout: proctest.MaxWait}, c.endpoint+"/_shardstream/readyz")
 	proctest.Eventually(t, func() error { return c.command(t, new(any), "cluster", "status") })
 	return c
-}
-
-func freeAddresses(t *testing.T, n int) (addresses []string) {
-	t.Helper()
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		addresses = append(addresses, l.Addr().String())
-	}
-	return addresses
 }
 
 // command runs an operator's command, and decodes its output into out.

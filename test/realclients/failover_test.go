@@ -25,8 +25,8 @@ func TestKCLFailover(t *testing.T) {
 	}{
 		{"kcl2", "KCL 2 (Java)", http2, java("kcl2", "Worker"), jar("kcl2"), false},
 		{"kcl3", "KCL 3 (Java)", http2, java("kcl3", "Worker"), jar("kcl3"), true},
-		{"multilang node", "aws-kcl (Node.js, MultiLangDaemon)", http2, []string{"node", repository("test/clients/node/daemon.js")}, packageVersion("node", "aws-kcl"), false},
-		{"vmware", "vmware-go-kcl-v2", "JSON, HTTP/1.1", []string{repository("test/clients/go/bin/vmware")}, moduleVersion("github.com/vmware/vmware-go-kcl-v2"), true},
+		{"multilang node", "aws-kcl (Node.js, MultiLangDaemon)", http2, []string{"node", proctest.Repository("test/clients/node/daemon.js")}, packageVersion("node", "aws-kcl"), false},
+		{"vmware", "vmware-go-kcl-v2", "JSON, HTTP/1.1", []string{proctest.Repository("test/clients/go/bin/vmware")}, moduleVersion("github.com/vmware/vmware-go-kcl-v2"), true},
 	} {
 		components := strings.Fields(c.components)
 		t.Run(components[0], func(t *testing.T) {

@@ -88,7 +88,7 @@ func follow(t *testing.T, r *row, f follower) {
 	argv := append([]string(nil), f.argv...)
 	for i, arg := range argv {
 		if strings.Contains(arg, "/") {
-			argv[i] = repository("test", "clients", arg)
+			argv[i] = proctest.Repository("test", "clients", arg)
 		}
 	}
 	a := newApplication()

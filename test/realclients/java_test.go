@@ -5,12 +5,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/proctest"
 )
 
 // java returns the command line that runs a class of a module of test/clients/java.
 // Its options save memory and CPU time, because several JVMs run at the same time.
 func java(module, class string, options ...string) []string {
-	target := repository("test", "clients", "java", module, "target")
+	target := proctest.Repository("test", "clients", "java", module, "target")
 	args := append([]string{"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"}, options...)
 	return append(args, "-cp", filepath.Join(target, module+".jar")+":"+filepath.Join(target, "lib", "*"), class)
 }
@@ -18,7 +20,7 @@ func java(module, class string, options ...string) []string {
 // jarVersion returns the version of a library that a module was built with.
 func jarVersion(t *testing.T, module, library string) string {
 	t.Helper()
-	found, _ := filepath.Glob(repository("test", "clients", "java", module, "target", "lib", library+"-[0-9]*.jar"))
+	found, _ := filepath.Glob(proctest.Repository("test", "clients", "java", module, "target", "lib", library+"-[0-9]*.jar"))
 	if len(found) != 1 {
 		t.Fatalf("module %s should have one jar of %s, and has %v", module, library, found)
 	}

@@ -14,7 +14,6 @@ package realclients
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"testing"
 
 	"shardstream/test/harness/proctest"
@@ -35,13 +34,4 @@ func TestMain(m *testing.M) {
 		}
 		return status
 	}))
-}
-
-// repository returns the absolute path of a file in this repository.
-func repository(path ...string) string {
-	full, err := filepath.Abs(filepath.Join(append([]string{"..", ".."}, path...)...))
-	if err != nil {
-		panic(err) // the working directory is gone
-	}
-	return full
 }

@@ -89,7 +89,7 @@ func TestMigrationToOneTable(t *testing.T) {
 	}
 	argv := java("kcl3", "Worker")
 	classPath := &argv[len(argv)-2]
-	*classPath = repository("test/clients/java/kcl3/target/previous/*") + ":" + *classPath
+	*classPath = proctest.Repository("test/clients/java/kcl3/target/previous/*") + ":" + *classPath
 	m.deploy(t, "kcl3.4", argv)
 	m.deploy(t, "phase1", java("kcl3", "Worker"))
 	skip("INIT")

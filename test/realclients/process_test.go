@@ -24,7 +24,7 @@ type process struct {
 // goroutine. If line is nil, the lines go to the log. The end of the test kills the program.
 func launch(t *testing.T, name string, env []string, line func(string), argv ...string) *process {
 	t.Helper()
-	log := repository(".cache", "clients", "log", strings.ReplaceAll(t.Name(), "/", "-")+"-"+name+".log")
+	log := proctest.Repository(".cache", "clients", "log", strings.ReplaceAll(t.Name(), "/", "-")+"-"+name+".log")
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Env = env
 	if line != nil {
@@ -87,14 +87,5 @@ const (
 // clientEnv returns this process's environment, with the user's AWS settings replaced by
 // credentials that the server accepts.
 func clientEnv(more ...string) []string {
-	var env []string
-	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "AWS_") && !strings.HasPrefix(v, "SHARDSTREAM_") {
-			env = append(env, v)
-		}
-	}
-	return append(append(env,
-		"AWS_ACCESS_KEY_ID="+accessKey, "AWS_SECRET_ACCESS_KEY="+secretKey, "AWS_SECRET_KEY="+secretKey,
-		"AWS_REGION=us-east-1", "AWS_DEFAULT_REGION=us-east-1", "AWS_PAGER=", "AWS_EC2_METADATA_DISABLED=true",
-		"AWS_CONFIG_FILE="+os.DevNull, "AWS_SHARED_CREDENTIALS_FILE="+os.DevNull), more...)
+	return proctest.ClientEnv(accessKey, secretKey, append([]string{"AWS_SECRET_KEY=" + secretKey, "AWS_REGION=us-east-1"}, more...)...)
 }

@@ -25,13 +25,13 @@ func TestQueues(t *testing.T) {
 	}
 	t.Run("boto3", func(t *testing.T) {
 		r := trial(t, "boto3", "JSON, HTTP/1.1, plain and TLS", exercised)
-		venv := repository(".cache", "venv")
+		venv := proctest.Repository(".cache", "venv")
 		if _, err := os.Stat(venv + "/queues"); err != nil {
 			r.unavailable(t, "boto3 is not installed; make clients installs it")
 		}
 		r.version = pythonVersion("queues", "boto3")(t)
 		withStream(t, func(_ *server, env []string) {
-			launch(t, "script", append(env, "PYTHONPATH="+venv+"/queues"), nil, venv+"/bin/python", repository("test/clients/queues/check.py")).await(t)
+			launch(t, "script", append(env, "PYTHONPATH="+venv+"/queues"), nil, venv+"/bin/python", proctest.Repository("test/clients/queues/check.py")).await(t)
 		})
 	})
 	t.Run("JavaScript", func(t *testing.T) {
@@ -39,7 +39,7 @@ func TestQueues(t *testing.T) {
 		r.needs(t, "queues-js")
 		r.version = packageVersion("queues", "@aws-sdk/client-kinesis")(t)
 		withStream(t, func(_ *server, env []string) {
-			launch(t, "script", env, nil, "node", repository("test/clients/queues/check.mjs")).await(t)
+			launch(t, "script", env, nil, "node", proctest.Repository("test/clients/queues/check.mjs")).await(t)
 		})
 	})
 	for client, wire := range map[string]string{"sync": "CBOR, HTTP/1.1, plain and TLS", "async": "CBOR, HTTP/2, plain (h2c) and TLS"} {

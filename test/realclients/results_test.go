@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"shardstream/test/harness/proctest"
 )
 
 // row is a row of the compatibility table.
@@ -60,7 +62,7 @@ func (r *row) unavailable(t *testing.T, reason string) {
 // writes COMPONENT.installed, or COMPONENT.missing with the reason.
 func (r *row) needs(t *testing.T, component string) {
 	t.Helper()
-	state := repository(".cache", "clients")
+	state := proctest.Repository(".cache", "clients")
 	if _, err := os.Stat(filepath.Join(state, component+".installed")); err == nil {
 		return
 	}
@@ -99,7 +101,7 @@ func (tb *table) publish() error {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s |\n", r.client, r.version, r.wire, r.exercised, counts, r.result)
 	}
 	fmt.Print("\n", b.String(), "\n")
-	return os.WriteFile(repository(".cache", "clients", "compatibility.md"), []byte(b.String()), 0o644)
+	return os.WriteFile(proctest.Repository(".cache", "clients", "compatibility.md"), []byte(b.String()), 0o644)
 }
 
 // versionIn returns a function that reads a version from a file of the repository. The version is
@@ -107,7 +109,7 @@ func (tb *table) publish() error {
 func versionIn(file, prefix string) func(*testing.T) string {
 	return func(t *testing.T) string {
 		t.Helper()
-		text, err := os.ReadFile(repository(file))
+		text, err := os.ReadFile(proctest.Repository(file))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,7 +135,7 @@ func pythonVersion(folder, name string) func(*testing.T) string {
 func packageVersion(folder, name string) func(*testing.T) string {
 	return func(t *testing.T) string {
 		t.Helper()
-		text, err := os.ReadFile(repository("test", "clients", folder, "node_modules", name, "package.json"))
+		text, err := os.ReadFile(proctest.Repository("test", "clients", folder, "node_modules", name, "package.json"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -28,7 +28,7 @@ func plainAndTLS(t *testing.T, f func(s *server, env []string), flags ...string)
 // TestScripts runs boto3 and JavaScript scripts against a server that verifies signatures, with and
 // without TLS. A script exits with status 0 if its checks pass.
 func TestScripts(t *testing.T) {
-	python := repository(".cache", "venv", "bin", "python")
+	python := proctest.Repository(".cache", "venv", "bin", "python")
 	node, _ := exec.LookPath("node") // if node is missing, os.Stat fails below
 	for _, c := range []struct {
 		client, wire, exercised, program, script string
@@ -58,7 +58,7 @@ func TestScripts(t *testing.T) {
 			}
 			r.version = c.version(t)
 			plainAndTLS(t, func(_ *server, env []string) {
-				launch(t, "script", env, nil, c.program, repository("test", "clients", c.script)).await(t)
+				launch(t, "script", env, nil, c.program, proctest.Repository("test", "clients", c.script)).await(t)
 			})
 		})
 	}
@@ -66,7 +66,7 @@ func TestScripts(t *testing.T) {
 
 func TestAWSCLI(t *testing.T) {
 	r := trial(t, "AWS CLI v1", "JSON, HTTP/1.1, plain and TLS", "create, wait, put, list, split, read back, delete")
-	cli := repository(".cache", "venv", "bin", "aws")
+	cli := proctest.Repository(".cache", "venv", "bin", "aws")
 	if _, err := os.Stat(cli); err != nil {
 		r.unavailable(t, "the AWS CLI is not installed; make clients installs it")
 	}

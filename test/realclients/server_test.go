@@ -33,7 +33,7 @@ type server struct {
 // must be signed with the credentials in clientEnv. Streams stay CREATING or UPDATING for 100 ms.
 func startServer(t *testing.T, args ...string) *server {
 	t.Helper()
-	admin := freeAddresses(t, 1)[0]
+	admin := proctest.Addresses(t, 1)[0]
 	args = append([]string{program, "dev", "--http-listen", admin, "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "100ms", "--auth", "sigv4", "--credentials", writeKeys(t)}, args...)
 	p := launch(t, "shardstream", clientEnv(), nil, args...)
 	return &server{endpoint: p.Banner(t, "endpoint"), trust: p.Banner(t, "trust"), admin: admin}

@@ -89,7 +89,7 @@ func startTelegraf(t *testing.T, s *server) *application {
 	// The input's goroutines write a map without a lock, which can crash it on several cores.
 	env := clientEnv("GOMAXPROCS=1", "ENDPOINT="+s.endpoint, "AWS_ENDPOINT_URL_DYNAMODB="+s.endpoint, "STREAM="+sourceStream, "COPY="+copyStream)
 	a.workers["w1"] = launch(t, "telegraf", env, func(line string) { a.recordEvent("w1", "value "+telegrafValue(line)) },
-		repository(".cache", "clients", "telegraf", "bin", "telegraf"), "--config", repository("test", "clients", "telegraf", "telegraf.conf"))
+		proctest.Repository(".cache", "clients", "telegraf", "bin", "telegraf"), "--config", proctest.Repository("test", "clients", "telegraf", "telegraf.conf"))
 	return a
 }
 

@@ -59,7 +59,7 @@ func TestTerraform(t *testing.T) {
 // provider's log has each request and its answer.
 func startProvider(t *testing.T, s *server) []string {
 	t.Helper()
-	programs, _ := filepath.Glob(repository(".cache", "clients", "terraform", "plugins", "*", "hashicorp", "aws", "*", "*", "terraform-provider-aws*"))
+	programs, _ := filepath.Glob(proctest.Repository(".cache", "clients", "terraform", "plugins", "*", "hashicorp", "aws", "*", "*", "terraform-provider-aws*"))
 	if len(programs) != 1 {
 		t.Fatalf("want one installed provider, found %v", programs)
 	}
@@ -91,7 +91,7 @@ type workspace struct {
 
 func newWorkspace(t *testing.T, env []string) *workspace {
 	t.Helper()
-	configuration, err := os.ReadFile(repository("test", "clients", "terraform", "main.tf"))
+	configuration, err := os.ReadFile(proctest.Repository("test", "clients", "terraform", "main.tf"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func (w *workspace) write(t *testing.T, name string, text []byte) {
 // run runs a command of OpenTofu, which must succeed and print want.
 func (w *workspace) run(t *testing.T, want string, args ...string) {
 	t.Helper()
-	argv := slices.Concat([]string{repository(".cache", "clients", "terraform", "bin", "tofu"), "-chdir=" + w.dir},
+	argv := slices.Concat([]string{proctest.Repository(".cache", "clients", "terraform", "bin", "tofu"), "-chdir=" + w.dir},
 		args, []string{"-no-color", "-input=false", fmt.Sprint("-var=step=", w.step)})
 	p := launch(t, "tofu", w.env, nil, argv...)
 	if status := p.Wait(t); status != 0 || !strings.Contains(p.Output(), want) {

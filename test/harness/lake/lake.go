@@ -62,7 +62,7 @@ func (s *Server) Start(t *testing.T) {
 // StartS3 starts versitygw with the bucket Warehouse and the given buckets.
 func StartS3(t *testing.T, buckets ...string) *Server {
 	t.Helper()
-	program, address := tool(t, "versitygw"), freeAddress(t)
+	program, address := tool(t, "versitygw"), proctest.Addresses(t, 1)[0]
 	s := &Server{URL: "http://" + address, Dir: t.TempDir(), name: "versitygw", ready: "/_health", log: filepath.Join(t.TempDir(), "log")}
 	for _, name := range append(buckets, Warehouse) {
 		if err := os.MkdirAll(filepath.Join(s.Dir, name), 0o700); err != nil {
@@ -78,7 +78,7 @@ func StartS3(t *testing.T, buckets ...string) *Server {
 // It listens on all interfaces, so `make test-lake` uses a network namespace if it can.
 func StartCatalog(t *testing.T, s3 *Server) *Server {
 	t.Helper()
-	jar, address, dir := tool(t, "iceberg-open-api-1.10.1.jar"), freeAddress(t), t.TempDir()
+	jar, address, dir := tool(t, "iceberg-open-api-1.10.1.jar"), proctest.Addresses(t, 1)[0], t.TempDir()
 	_, port, _ := net.SplitHostPort(address)
 	s := &Server{
 		URL: "http://" + address, Dir: dir, name: "the catalog", ready: "/v1/config", log: filepath.Join(dir, "log"),
@@ -89,14 +89,4 @@ func StartCatalog(t *testing.T, s3 *Server) *Server {
 	}
 	s.Start(t)
 	return s
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/proctest"
 )
 
 // MinIO is an S3 server whose keys can have policies. AccessKey has all rights.
@@ -15,7 +17,7 @@ type MinIO struct{ *Server }
 // StartMinIO starts MinIO with the given buckets. Unlike versitygw, it does not keep objects as plain files.
 func StartMinIO(t *testing.T, buckets ...string) MinIO {
 	t.Helper()
-	program, address, home := tool(t, "minio/bin/minio"), freeAddress(t), t.TempDir()
+	program, address, home := tool(t, "minio/bin/minio"), proctest.Addresses(t, 1)[0], t.TempDir()
 	m := MinIO{&Server{
 		URL: "http://" + address, Dir: t.TempDir(), name: "MinIO", ready: "/minio/health/cluster", log: filepath.Join(home, "log"),
 		env: []string{"HOME=" + home, "MINIO_ROOT_USER=" + AccessKey, "MINIO_ROOT_PASSWORD=" + SecretKey, "MINIO_BROWSER=off", "MINIO_UPDATE=off"},

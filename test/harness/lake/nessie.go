@@ -8,13 +8,15 @@ import (
 	"regexp"
 	"strconv"
 	"testing"
+
+	"shardstream/test/harness/proctest"
 )
 
 // StartNessie starts Nessie, which keeps its tables in the bucket Warehouse at s3URL. The server's URL
 // is that of its Iceberg catalog, whose only warehouse is the default one. It forgets its tables when it ends.
 func StartNessie(t *testing.T, s3URL string) *Server {
 	t.Helper()
-	jar, address, dir := tool(t, "nessie-quarkus-0.99.0-runner.jar"), freeAddress(t), t.TempDir()
+	jar, address, dir := tool(t, "nessie-quarkus-0.99.0-runner.jar"), proctest.Addresses(t, 1)[0], t.TempDir()
 	_, port, _ := net.SplitHostPort(address)
 	s := &Server{URL: "http://" + address + "/iceberg", name: "Nessie", ready: "/v1/config", log: filepath.Join(dir, "log"), env: Env(), args: java(t, dir, 21, 99)}
 	const s3 = "nessie.catalog.service.s3.default-options."

@@ -23,9 +23,19 @@ type Process struct {
 // is set. The test's cleanup kills the process.
 func Start(t *testing.T, name, log string, cmd *exec.Cmd) *Process {
 	t.Helper()
-	f, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	p, err := Launch(name, log, cmd)
 	if err != nil {
 		t.Fatal(err)
+	}
+	t.Cleanup(p.End)
+	return p
+}
+
+// Launch is like Start, for a process that several tests share. The caller must call End.
+func Launch(name, log string, cmd *exec.Cmd) (*Process, error) {
+	f, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return nil, err
 	}
 	defer f.Close()
 	cmd.Stderr = f
@@ -33,18 +43,20 @@ func Start(t *testing.T, name, log string, cmd *exec.Cmd) *Process {
 		cmd.Stdout = f
 	}
 	if err := cmd.Start(); err != nil {
-		t.Fatalf("%s: %v", name, err)
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	p := &Process{Cmd: cmd, Exited: make(chan struct{}), name: name, log: log}
 	go func() {
 		defer close(p.Exited)
 		_ = cmd.Wait() // ProcessState has the result
 	}()
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // usually, the process has ended already
-		<-p.Exited
-	})
-	return p
+	return p, nil
+}
+
+// End kills the process if it still runs, and waits for it.
+func (p *Process) End() {
+	_ = p.Cmd.Process.Kill() // fails if the process has ended already
+	<-p.Exited
 }
 
 // Err returns nil while the process runs. Afterwards it describes how the process ended.

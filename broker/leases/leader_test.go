@@ -13,7 +13,7 @@ import (
 	"shardstream/stream"
 )
 
-// rig is a leader and its ledgerlog.Log, which commits when the test says so.
+// rig is a leader and its ledger.Log, which commits when the test says so.
 type rig struct {
 	*leader
 	t       *testing.T

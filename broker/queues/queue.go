@@ -27,7 +27,7 @@ type queue struct {
 	records, dead      counters
 	measured           measurement
 
-	// Only the methods of ledgerlog.Leader use the fields below.
+	// Only the methods of ledger.Leader use the fields below.
 	settings *pb.Queue
 	shards   []*pb.Shard
 	watches  ledger.Tasks[string] // by node

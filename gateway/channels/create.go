@@ -25,7 +25,7 @@ import (
 
 // Behaviour: CreateChannel adds a channel to a stream that is ACTIVE or UPDATING. The channel is
 // CREATING until a gateway has checked its destination, and at least for TransitionDelay.
-//   - The channel delivers every record that is put after the answer. With the tag channel.FromTag, it
+//   - The channel delivers every record that is put after the answer. With the tag delivery.FromTag, it
 //     delivers older records too. The call needs the shards' leaders, so it fails while a shard is offline.
 //   - The call refuses a role or a bucket that the operator has not named (D9), and a schema that gives
 //     no table. A bucket or a schema that does not exist makes the channel FAILED.

@@ -34,7 +34,7 @@ var (
 // At returns the position of the first record that arrived at t or later.
 func At(t time.Time) Position { return Position{kind: types.ShardIteratorTypeAtTimestamp, at: t} }
 
-// ForChannel returns p as the value of a channel's tag channel.FromTag, or "" for Latest.
+// ForChannel returns p as the value of a channel's tag delivery.FromTag, or "" for Latest.
 func (p Position) ForChannel() string {
 	switch p.kind {
 	case types.ShardIteratorTypeTrimHorizon:

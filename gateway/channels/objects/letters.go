@@ -36,7 +36,7 @@ type letter struct {
 // maxLetters limits how much of an existing object Write reads, in bytes.
 const maxLetters = 64 << 20
 
-// Write is a channel.DeadLetters. If an object has the key, the letters that it lacks go to the next key (D10).
+// Write is a delivery.DeadLetters. If an object has the key, the letters that it lacks go to the next key (D10).
 func (l Letters) Write(ctx context.Context, r *pb.ChannelRange, letters []delivery.DeadLetter) error {
 	if len(letters) == 0 {
 		return nil

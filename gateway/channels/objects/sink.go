@@ -25,7 +25,7 @@ import (
 // count from the range's start, so that all attempts put a letter into the same object (D4).
 const letterSpan = 10_000
 
-// Sink is a channel.Sink. All attempts of a round try the same keys (D4), and keep an object that has
+// Sink is a delivery.Sink. All attempts of a round try the same keys (D4), and keep an object that has
 // the records already, so a repeat does no harm.
 type Sink struct {
 	Keys        keys.Namer // with the key version of the round

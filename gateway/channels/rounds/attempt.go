@@ -135,7 +135,7 @@ func (a *attempt) hold(ctx context.Context, d time.Duration, failure string) err
 	return a.propose(ctx, a.claim(a.channel.Rounds+1, a.channel.Round.Attempt, a.NowMs()+d.Milliseconds(), failure))
 }
 
-// warn is channel.Round.Warn. The metadata refuses the claim of a finished round.
+// warn is delivery.Round.Warn. The metadata refuses the claim of a finished round.
 func (a *attempt) warn(ctx context.Context, text string, forked bool) error {
 	now := a.NowMs()
 	change := a.claim(a.channel.Rounds+1, a.channel.Round.Attempt, now+claimTime.Milliseconds(), "")

@@ -17,11 +17,11 @@ var allMutants = []mutants.Mutant{
 		m := f.Metadata.Load()
 		v, _ := f.find(m)
 		sink, _, _ := f.sink(m, v, c)
-		_, _ = sink.Deliver(ctx, channel.Round{Plan: round, Read: (&attempt{follower: f, cluster: m.Cluster.Id, stream: v}).records})
+		_, _ = sink.Deliver(ctx, delivery.Round{Plan: round, Read: (&attempt{follower: f, cluster: m.Cluster.Id, stream: v}).records})
 `,
 	}}},
 	{Name: "cursor-before-upload", Rule: "D3", Edits: []mutants.Edit{{
-		"gateway/channels/rounds/attempt.go", "	result, err := sink.Deliver(work,", "	_ = a.finish(ctx, work, channel.Result{})\n	result, err := sink.Deliver(ctx,",
+		"gateway/channels/rounds/attempt.go", "	result, err := sink.Deliver(work,", "	_ = a.finish(ctx, work, delivery.Result{})\n	result, err := sink.Deliver(ctx,",
 	}}},
 	{Name: "incomplete-range-replaces", Rule: "D5", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "d.Bucket.commit(ctx, key, upload)", "upload.Commit(true)"}}},
 	{Name: "settling-is-expiry", Rule: "D3", Edits: []mutants.Edit{{

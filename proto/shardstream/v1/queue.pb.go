@@ -1198,7 +1198,7 @@ type LedgerRun struct {
 	Shard           uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
 	From            uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
 	Length          uint64                 `protobuf:"varint,3,opt,name=length,proto3" json:"length,omitempty"`
-	Phase           uint32                 `protobuf:"varint,4,opt,name=phase,proto3" json:"phase,omitempty"` // a phase of package ledger
+	Phase           uint32                 `protobuf:"varint,4,opt,name=phase,proto3" json:"phase,omitempty"` // a phase of package dispatch
 	Count           uint32                 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
 	Grant           uint64                 `protobuf:"fixed64,6,opt,name=grant,proto3" json:"grant,omitempty"`
 	GrantedMs       int64                  `protobuf:"varint,7,opt,name=granted_ms,json=grantedMs,proto3" json:"granted_ms,omitempty"`                     // the queue's time

@@ -56,7 +56,7 @@ func TestDeletedStream(t *testing.T) {
 		before, _ := h.Counts()
 
 		c.createStream(t, stream, 1)
-		if _, err := k.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: iterator.ShardIterator}); proctest.Code(err) != "ResourceNotFoundException" {
+		if _, err := k.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: iterator.ShardIterator}); proctest.Code(err) != "InvalidArgumentException" {
 			t.Errorf("GetRecords with an iterator of the deleted stream: %v", err)
 		}
 		c.streamSays(t, "another stream has the name", "undelete", stream)

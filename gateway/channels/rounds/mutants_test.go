@@ -17,7 +17,8 @@ var allMutants = []mutants.Mutant{
 		m := f.Metadata.Load()
 		v, _ := f.find(m)
 		sink, _, _ := f.sink(m, v, c)
-		_, _ = sink.Deliver(ctx, delivery.Round{Plan: round, Read: (&attempt{follower: f, cluster: m.Cluster.Id, stream: v}).records})
+		_, _ = sink.Deliver(ctx, delivery.Round{Plan: round, Read: (&attempt{follower: f, cluster: m.Cluster.Id, stream: v}).records,
+			Warn: func(context.Context, string, bool) error { return nil }})
 `,
 	}}},
 	{Name: "cursor-before-upload", Rule: "D3", Edits: []mutants.Edit{{

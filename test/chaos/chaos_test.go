@@ -17,6 +17,7 @@ import (
 
 	"shardstream/test/chaos/powerfs"
 	"shardstream/test/chaos/run"
+	"shardstream/test/harness/proctest"
 )
 
 // short lists the nemeses that TestShort runs.
@@ -51,7 +52,7 @@ func TestShort(t *testing.T) {
 	}
 	cfg := run.Config{
 		Dir: dir, Brokers: 3, Shards: 3, Writers: 3, Length: 6500 * time.Millisecond, Aim: true,
-		Program: build(t, dir, "shardstream/cmd/shardstream"), PowerFS: build(t, dir, "shardstream/test/chaos/powerfs/cmd/powerfs"),
+		Program: proctest.Build(t), PowerFS: build(t, dir, "shardstream/test/chaos/powerfs/cmd/powerfs"),
 		Clocks: build(t, t.TempDir(), "shardstream/cmd/shardstream", "-overlay", overlay),
 	}
 	nemeses := make(map[string]run.Nemesis)

@@ -5,10 +5,10 @@ package lab
 import (
 	"context"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
+
+	"shardstream/test/harness/proctest"
 )
 
 func TestLab(t *testing.T) {
@@ -16,10 +16,7 @@ func TestLab(t *testing.T) {
 		t.Skip("needs root for network namespaces")
 	}
 	dir := t.TempDir()
-	program := filepath.Join(dir, "shardstream")
-	if out, err := exec.Command("go", "build", "-o", program, "shardstream/cmd/shardstream").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	program := proctest.Build(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	l, err := New(ctx, Config{Dir: dir, Program: program, Brokers: 3, Gateways: 2, Seed: 1})

@@ -167,19 +167,10 @@ func (d *dev) loadAndLose(t *testing.T, p *Process, h *history.History, s *strea
 	must(t, p.PowerOn())
 }
 
-func buildProgram(t *testing.T) string {
-	t.Helper()
-	program := filepath.Join(t.TempDir(), "shardstream")
-	if out, err := exec.Command("go", "build", "-o", program, "shardstream/cmd/shardstream").CombinedOutput(); err != nil {
-		t.Fatalf("building: %v\n%s", err, out)
-	}
-	return program
-}
-
 // TestStartOnFailingDisk fails each sync of a start in turn. Each time, the process must exit and
 // name the error (I15). The test ends with the first start that succeeds.
 func TestStartOnFailingDisk(t *testing.T) {
-	p, program := mounted(t), buildProgram(t)
+	p, program := mounted(t), proctest.Build(t)
 	startDev(t, program, p.Path()).kill()
 	for skip := 0; ; skip++ {
 		must(t, p.Fail(Failure{Op: OpSync, Skip: skip, Count: 1}))
@@ -209,7 +200,7 @@ func TestDev(t *testing.T) {
 		rounds = 40
 	}
 	p := mounted(t)
-	program := buildProgram(t)
+	program := proctest.Build(t)
 	random := rand.New(rand.NewPCG(proctest.Seed(t), 3))
 
 	h, s := history.New(), newStreams()

@@ -24,14 +24,36 @@ func Run(program *string, tests func() int, env ...string) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	*program = filepath.Join(dir, "shardstream")
-	build := exec.Command("go", "build", "-o", *program, "shardstream/cmd/shardstream")
-	build.Env = append(os.Environ(), env...)
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "building shardstream: %v\n%s", err, out)
+	if *program, err = build(dir, env...); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return tests()
+}
+
+// Build builds the program for one test, and returns its path.
+func Build(t *testing.T) string {
+	t.Helper()
+	program, err := build(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return program
+}
+
+// build starts from a copy of bin/shardstream, if there is one. The go command keeps the copy if it
+// is current, which saves seconds of linking.
+func build(dir string, env ...string) (program string, err error) {
+	program = filepath.Join(dir, "shardstream")
+	if mod, err := exec.Command("go", "env", "GOMOD").Output(); err == nil {
+		_ = exec.Command("cp", filepath.Join(filepath.Dir(string(mod)), "bin", "shardstream"), program).Run()
+	}
+	cmd := exec.Command("go", "build", "-o", program, "shardstream/cmd/shardstream")
+	cmd.Env = append(os.Environ(), env...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("building shardstream: %w\n%s", err, out)
+	}
+	return program, nil
 }
 
 // Eventually calls check until it returns nil. After MaxWait it fails the test with the last error.

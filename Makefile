@@ -13,12 +13,13 @@ ROUNDS ?= 5
 # the program and has vulnerabilities too. `make GOTOOLCHAIN=local` uses the installed Go.
 export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' go.mod)
 
-# The race detector needs cgo and a C compiler. Without a C compiler, the tests run
-# without it and print a note.
+# Without cgo, the program needs no libc. Only the race detector needs cgo, and so a C compiler.
+# Without a C compiler, the tests run without the race detector and print a note.
+export CGO_ENABLED := 0
 CC_FOUND := $(shell CGO_ENABLED=1 $(GO) env CC 2>/dev/null | cut -d' ' -f1 | xargs -r which 2>/dev/null)
 ifneq ($(CC_FOUND),)
-RACE := -race
-export CGO_ENABLED = 1
+RACE     := -race
+RACE_ENV := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 endif
 
 .PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-queues bench-leases bench-failover bench-console clean race-note test-combinations test-compat test-releases release-lists test-upgrade test-kubernetes test-lake bench-lake manifests
@@ -67,40 +68,52 @@ else
 	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/all.mjs
 endif
 
-test: race-note test-unit ## All tests, in the short form.
-	@echo "Two suites of real processes run at a time. Each prints its output when it ends, after up to 20 minutes."
-	@$(MAKE) -k --no-print-directory -j2 $(if $(filter output-sync,$(.FEATURES)),-O) test-conformance test-e2e test-cluster test-console test-combinations test-compat \
-	  || { echo 'Some tests failed. Search the output above for "--- FAIL" and "***".'; exit 1; }
+GOTESTSUM := $(CACHE)/gotestsum
+$(GOTESTSUM): tools/go.mod
+	$(GO) build -modfile=tools/go.mod -o $@ gotest.tools/gotestsum
+
+# The suites that mostly wait run beside those that mostly compute. All share the build of the program.
+test: build $(GOTESTSUM) ## All tests, in the short form (about ten minutes on two cores).
+	@$(MAKE) -k --no-print-directory -j2 test-unit test-e2e test-cluster test-combinations test-console test-conformance test-compat \
+	  || { echo 'Some tests failed. Search the output above for "=== FAIL" and "***".'; exit 1; }
+
+# GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
+# end. FORMAT=standard-verbose shows all that the tests log. `make lint` runs vet.
+GOTEST      = $(GOTESTSUM) --format $(or $(FORMAT),standard-quiet) --hide-summary skipped -- -vet=off -timeout 20m
+GOTEST_EACH = $(GOTESTSUM) --format $(or $(FORMAT),testname) -- -vet=off -timeout 20m
 
 race-note:
 ifeq ($(RACE),)
 	@echo "NOTE: no C compiler, so no cgo: the tests run WITHOUT the race detector."
 endif
 
-# The race detector slows these tests of the gateway down most. With it, the models run only three seeds.
+TESTED = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE '/test/(model|compat|conformance|e2e|cluster|flood|chaos|chaos/powerfs)$$'
+# The race detector makes a test up to ten times slower. These packages mostly compute in one goroutine or
+# start processes, so only `make test-soak` runs them with it.
+PLAIN := /(cmd/shardstream|metadata|placement.*|stream|internal/leasestore|gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
+# It slows these tests of the gateway down most. With it, the models run only three seeds.
 MODELS := PutsAreStoredOnce|TestConsumersSeeAllInOrder
 SEQUENTIAL := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce
-test-unit: race-note ## Tests of every package, with the race detector.
-	SHARDSTREAM_SEEDS=3 $(GO) test $(RACE) -skip '$(SEQUENTIAL)' -timeout 20m $$($(GO) list ./... | grep -vE '/(metadata|placement|placement/ondemand|test/(sim|model|compat|conformance|e2e|cluster|flood|chaos|chaos/powerfs))$$')
-	$(GO) test -timeout 20m ./metadata ./placement/ondemand ./placement ./test/sim # no goroutines, so no races
-	$(GO) test -timeout 20m -run 'Bubble|$(MODELS)|$(SEQUENTIAL)' ./broker ./gateway # most of these are too slow under the race detector
+test-unit: race-note $(GOTESTSUM) ## Tests of every package, most with the race detector.
+	@GOGC=400 SHARDSTREAM_SEEDS=3 $(RACE_ENV) $(GOTEST) $(RACE) -skip '$(SEQUENTIAL)' $$($(TESTED) | grep -vE '$(PLAIN)')
+	@GOGC=400 $(GOTEST) $$($(TESTED) | grep -E '$(PLAIN)')
+	@GOGC=400 $(GOTEST) -run 'Bubble|$(MODELS)|$(SEQUENTIAL)' ./broker ./gateway
 
 # -count=1, because the test cache does not notice changes of the binary.
-test-conformance: ## Compare the binary with the Kinesis API row by row, in JSON and CBOR.
-	$(GO) test -count=1 -timeout 20m ./test/conformance
+test-conformance: $(GOTESTSUM) ## Compare the binary with the Kinesis API row by row, in JSON and CBOR.
+	@$(GOTEST) -count=1 ./test/conformance
 
-# -v, so that each skipped test says why.
-test-e2e: clients ## Test the binary with real clients: AWS CLI, boto3, Go and JS SDKs. Kill it with kill -9.
-	$(GO) test -v -count=1 -timeout 20m ./test/e2e
+test-e2e: clients $(GOTESTSUM) ## Test the binary with real clients: AWS CLI, boto3, Go and JS SDKs. Kill it with kill -9.
+	@$(GOTEST_EACH) -count=1 ./test/e2e
 
 test-long: clients ## The long form of test-e2e: 100 rounds of kill -9, larger inputs (about ten minutes).
 	SHARDSTREAM_KILL_ROUNDS=100 SHARDSTREAM_LOG_LINES=1000000 $(GO) test -v -count=1 -timeout 60m ./test/e2e
 
-test-cluster: ## Kill, pause and break clusters of real processes under load, in the short form.
-	$(GO) test -v -count=1 -timeout 20m ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
+test-cluster: $(GOTESTSUM) ## Kill, pause and break clusters of real processes under load, in the short form.
+	@$(GOTEST_EACH) -count=1 ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
 
-test-combinations: ## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
-	$(GO) test -count=1 -timeout 20m ./test/model
+test-combinations: $(GOTESTSUM) ## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
+	@$(GOTEST_EACH) -count=1 ./test/model
 
 test-disasters: ## Lose disks, zones and streams under load, recover or restore, and count the records (five minutes).
 	SHARDSTREAM_ROUNDS=$(ROUNDS) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
@@ -163,8 +176,8 @@ test/compat/testdata/%.list: | $(RELEASED)/shardstream-% $(RELEASED)/tree-%
 
 release-lists: $(NAMES:%=test/compat/testdata/%.list) ## List the commands, flags, routes and metrics of each release that has no list yet. Commit the list.
 
-test-compat: ## Check that all in the releases' lists still works. It needs no git history.
-	$(GO) test -count=1 -timeout 20m -run '^TestListsOfReleases$$' ./test/compat
+test-compat: $(GOTESTSUM) ## Check that all in the releases' lists still works. It needs no git history.
+	@$(GOTEST) -count=1 -run '^TestListsOfReleases$$' ./test/compat
 
 ifeq ($(UNKNOWN),)
 # -parallel, because the clusters mostly wait for raft's snapshots.
@@ -199,7 +212,7 @@ test-soak: build ## The long form of the cluster tests and simulations: 20 round
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/channels/rounds -runs=2000
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m -run 'Archive|TestMutants' ./broker ./gateway/channels/iceberg
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e
-	$(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs
+	$(RACE_ENV) $(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs $$($(TESTED) | grep -E '$(PLAIN)' | grep -vE '/(metadata|placement.*|test/sim)$$')
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./broker/recordlog ./raftfsm ./test/conformance
 
 # Needs root, because it makes network namespaces. They end with the test.

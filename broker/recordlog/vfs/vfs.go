@@ -59,7 +59,7 @@ type File interface {
 	Truncate(size int64) error
 	Size() (int64, error)
 	// DropCache removes the file's clean pages from the page cache, so that the next read
-	// comes from the disk.
+	// comes from the disk. Only Linux offers that.
 	DropCache()
 }
 
@@ -77,7 +77,7 @@ func (Disk) Open(name string, mode Mode) (File, error) {
 		flags |= os.O_CREATE
 	}
 	if mode&Direct != 0 {
-		if f, err := os.OpenFile(name, flags|unix.O_DIRECT, 0o644); err == nil {
+		if f, err := os.OpenFile(name, flags|directFlag, 0o644); err == nil {
 			return diskFile{f}, nil
 		} else if !errors.Is(err, unix.EINVAL) {
 			return nil, err
@@ -91,15 +91,6 @@ func (Disk) Open(name string, mode Mode) (File, error) {
 	return diskFile{f}, nil
 }
 
-func (f diskFile) Sync() error {
-	for {
-		// Only EINTR is safe to retry. Any other error is final.
-		if err := unix.Fdatasync(int(f.Fd())); err != unix.EINTR {
-			return err
-		}
-	}
-}
-
 func (f diskFile) Size() (int64, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -107,8 +98,6 @@ func (f diskFile) Size() (int64, error) {
 	}
 	return info.Size(), nil
 }
-
-func (f diskFile) DropCache() { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
 
 func (Disk) List(dir string) ([]Entry, error) {
 	found, err := os.ReadDir(dir)

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"golang.org/x/sys/unix"
 
 	"shardstream/cmd/internal/sdk"
 )
@@ -33,7 +32,7 @@ type Command struct {
 
 // Handle runs the program for a record, and returns nil if its exit status is 0.
 func (c *Command) Handle(ctx context.Context, r sdk.QueueRecord) error {
-	stdin, err := memoryFile(r.Data)
+	stdin, err := recordFile(r.Data)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrCannotRun, err)
 	}
@@ -47,16 +46,16 @@ func (c *Command) Handle(ctx context.Context, r sdk.QueueRecord) error {
 		fmt.Sprint("RECORD_RECEIVE_COUNT=", *r.ReceiveCount))
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
 	cmd.WaitDelay = killAfter
-	// Pdeathsig covers the time until the guard knows the group. Linux sends it when this thread ends.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	dieWithThread(cmd.SysProcAttr) // covers the time until the guard knows the group
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("%w: %w", ErrCannotRun, err)
 	}
 	group := cmd.Process.Pid
-	fmt.Fprintln(c.Guard, group, true)
-	defer fmt.Fprintln(c.Guard, group, false)
+	TellGuard(c.Guard, group, true)
+	defer TellGuard(c.Guard, group, false)
 	err = cmd.Wait()
 	switch status := cmd.ProcessState.ExitCode(); {
 	case ctx.Err() != nil:
@@ -70,14 +69,13 @@ func (c *Command) Handle(ctx context.Context, r sdk.QueueRecord) error {
 	return err
 }
 
-// memoryFile returns a file without a path that contains data. A pipe would end early if the worker
+// recordFile returns a file without a path that contains data. A pipe would end early if the worker
 // dies, or if a child outlives the program. Its reader would then mistake a part for the whole record.
-func memoryFile(data []byte) (*os.File, error) {
-	fd, err := unix.MemfdCreate("record", unix.MFD_CLOEXEC)
+func recordFile(data []byte) (*os.File, error) {
+	f, err := unnamedFile()
 	if err != nil {
-		return nil, os.NewSyscallError("memfd_create", err)
+		return nil, err
 	}
-	f := os.NewFile(uintptr(fd), "record")
 	if _, err := f.WriteAt(data, 0); err != nil {
 		f.Close()
 		return nil, err
@@ -88,7 +86,11 @@ func memoryFile(data []byte) (*os.File, error) {
 // StartGuard starts this program again with arguments that make it call Guard. It returns the
 // guard's input, and a function that ends the guard.
 func StartGuard(args ...string) (input io.Writer, stop func(), err error) {
-	cmd := exec.Command("/proc/self/exe", args...)
+	program, err := ownProgram()
+	if err != nil {
+		return nil, nil, fmt.Errorf("can't find this program's own file: %w", err)
+	}
+	cmd := exec.Command(program, args...)
 	cmd.Args[0], cmd.Env = os.Args[0], []string{}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	pipe, err := cmd.StdinPipe()
@@ -103,6 +105,9 @@ func StartGuard(args ...string) (input io.Writer, stop func(), err error) {
 		_ = cmd.Wait() // no command runs any more
 	}, nil
 }
+
+// TellGuard writes to a guard's input that a process group has started or ended.
+func TellGuard(input io.Writer, group int, runs bool) { fmt.Fprintln(input, group, runs) }
 
 // Guard reads which process groups start and end, and kills the remaining ones when its input ends.
 // The kernel closes that input when the worker dies, even by SIGKILL. Without the guard, the children

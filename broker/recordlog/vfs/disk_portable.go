@@ -1,0 +1,12 @@
+//go:build !linux || portable
+
+package vfs
+
+// directFlag is empty, so all I/O uses the page cache.
+const directFlag = 0
+
+// Sync must use package os. On macOS, fsync leaves the data in the drive's cache, and package os
+// calls F_FULLFSYNC instead. It falls back to fsync only if the file system lacks that call, as SMB can.
+func (f diskFile) Sync() error { return f.File.Sync() }
+
+func (diskFile) DropCache() {}

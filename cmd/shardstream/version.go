@@ -1,14 +1,20 @@
 package main
 
 import (
+	"cmp"
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"strings"
 )
 
-// version is set by the linker in releases (-X main.version=v1.2.3).
-var version = "dev"
+//go:embed VERSION
+var versionFile string
+
+// version replaces the content of VERSION if the linker sets it (-X main.version=1.2.3).
+var version string
 
 type versionCmd struct {
 	JSON bool `name:"json" help:"Print JSON."`
@@ -24,7 +30,10 @@ type buildInfo struct {
 }
 
 func readBuildInfo() buildInfo {
-	b := buildInfo{Version: version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	b := buildInfo{
+		Version: cmp.Or(version, strings.TrimSpace(versionFile)),
+		Go:      runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
+	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return b

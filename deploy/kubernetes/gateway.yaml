@@ -76,7 +76,7 @@ spec:
             matchLabels: *labels
       containers:
         - name: gateway
-          image: shardstream:dev
+          image: shardstream:1.0.0
           args:
             - gateway
             - --brokers=shardstream-broker:7070

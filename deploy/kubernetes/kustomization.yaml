@@ -13,4 +13,4 @@ resources:
 images:
   - name: shardstream
     newName: shardstream
-    newTag: dev
+    newTag: 1.0.0

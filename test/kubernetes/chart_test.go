@@ -43,7 +43,7 @@ func TestValues(t *testing.T) {
 	const backup, s3 = "CronJob/shardstream-backup", "backup: {enabled: true, s3: {url: 's3://b/p', endpoint: 'https://s3.example', secret: bucket}}"
 	digest := "sha256:" + strings.Repeat("0", 64)
 	for _, tt := range []struct{ values, object, want, unwanted string }{
-		{"image: {digest: '" + digest + "'}", job, `"shardstream@` + digest, ":dev"},
+		{"image: {digest: '" + digest + "'}", job, `"shardstream@` + digest, `"image":"shardstream:`},
 		{"image: {pullSecrets: [registry]}", job, `"imagePullSecrets":[{"name":"registry"}]`, ""},
 		{"broker: {memory: 8Gi, nodeSelector: {disk: ssd}}", broker, `"6960MiB"`, "4Gi"},
 		{"broker: {replicas: 6}", broker, "--bootstrap-expect=4", ""},

@@ -83,8 +83,10 @@ type nodes map[string]*exec.Cmd
 
 // startKubernetes starts the control plane and three nodes. They end with this process.
 func startKubernetes(t *testing.T) nodes {
-	writeImage(t, "pause")
-	writeImage(t, "shardstream")
+	version, err := os.ReadFile("../../cmd/shardstream/VERSION")
+	must(t, err)
+	writeImage(t, "pause", "dev")
+	writeImage(t, "shardstream", strings.TrimSpace(string(version)))
 	must(t, script(t, "control.log", "control.sh").Run())
 	n := nodes{}
 	for _, name := range []string{"node1", "node2", "node3"} {
@@ -124,8 +126,8 @@ func (n nodes) kill(t *testing.T, name string) {
 	_ = n[name].Wait() // it reports the kill
 }
 
-// writeImage writes the image NAME:dev, which has only the program of that name, in the format of "docker save".
-func writeImage(t *testing.T, name string) {
+// writeImage writes the image NAME:TAG, which has only the program of that name, in the format of "docker save".
+func writeImage(t *testing.T, name, tag string) {
 	t.Helper()
 	archive := func(files map[string][]byte) []byte {
 		var b bytes.Buffer
@@ -143,7 +145,7 @@ func writeImage(t *testing.T, name string) {
 	layer := archive(map[string][]byte{name: program})
 	must(t, os.WriteFile(filepath.Join(dir, name+".tar"), archive(map[string][]byte{
 		"layer.tar":     layer,
-		"manifest.json": fmt.Appendf(nil, `[{"Config": "config.json", "RepoTags": ["%s:dev"], "Layers": ["layer.tar"]}]`, name),
+		"manifest.json": fmt.Appendf(nil, `[{"Config": "config.json", "RepoTags": ["%s:%s"], "Layers": ["layer.tar"]}]`, name, tag),
 		"config.json": fmt.Appendf(nil, `{"os": "linux", "architecture": %q, "config": {"Entrypoint": ["/%s"], "User": "65532:65532"},
 			"rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`, runtime.GOARCH, name, sha256.Sum256(layer)),
 	}), 0o600))

@@ -74,7 +74,7 @@ $(GOTESTSUM): tools/go.mod
 
 # The suites that mostly wait run beside those that mostly compute. All share the build of the program.
 test: build $(GOTESTSUM) ## All tests, in the short form (about ten minutes on two cores).
-	@$(MAKE) -k --no-print-directory -j2 test-unit test-e2e test-cluster test-combinations test-console test-conformance test-compat \
+	@$(MAKE) -k --no-print-directory -j2 test-unit test-e2e test-console test-conformance test-compat test-combinations test-cluster \
 	  || { echo 'Some tests failed. Search the output above for "=== FAIL" and "***".'; exit 1; }
 
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
@@ -90,27 +90,29 @@ endif
 TESTED = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE '/test/(model|compat|conformance|e2e|cluster|flood|chaos|chaos/powerfs)$$'
 # The race detector makes a test up to ten times slower. These packages mostly compute in one goroutine or
 # start processes, so only `make test-soak` runs them with it.
-PLAIN := /(cmd/shardstream|metadata|placement.*|stream|internal/leasestore|gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
+PLAIN := /(cmd/shardstream|admin/lag|metadata|placement.*|stream|internal/leasestore|gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
 # It slows these tests of the gateway down most. With it, the models run only three seeds.
 MODELS := PutsAreStoredOnce|TestConsumersSeeAllInOrder
-SEQUENTIAL := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce
+LARGE  := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce|TestGetRecordsSize|TestLargeBatchIsSplitIntoEvents|TestDistinctNamesCostNothing
 test-unit: race-note $(GOTESTSUM) ## Tests of every package, most with the race detector.
-	@GOGC=400 SHARDSTREAM_SEEDS=3 $(RACE_ENV) $(GOTEST) $(RACE) -skip '$(SEQUENTIAL)' $$($(TESTED) | grep -vE '$(PLAIN)')
+	@GOGC=400 SHARDSTREAM_SEEDS=3 $(RACE_ENV) $(GOTEST) $(RACE) -skip '$(LARGE)' $$($(TESTED) | grep -vE '$(PLAIN)')
 	@GOGC=400 $(GOTEST) $$($(TESTED) | grep -E '$(PLAIN)')
-	@GOGC=400 $(GOTEST) -run 'Bubble|$(MODELS)|$(SEQUENTIAL)' ./broker ./gateway
+	@GOGC=400 $(GOTEST) -run 'Bubble|$(MODELS)|$(LARGE)' ./broker ./gateway
 
 # -count=1, because the test cache does not notice changes of the binary.
 test-conformance: $(GOTESTSUM) ## Compare the binary with the Kinesis API row by row, in JSON and CBOR.
 	@$(GOTEST) -count=1 ./test/conformance
 
-test-e2e: clients $(GOTESTSUM) ## Test the binary with real clients: AWS CLI, boto3, Go and JS SDKs. Kill it with kill -9.
+# With clients as a prerequisite, `make test` would start this suite last.
+test-e2e: $(GOTESTSUM) ## Test the binary with real clients: AWS CLI, boto3, Go and JS SDKs. Kill it with kill -9.
+	@$(MAKE) --no-print-directory clients
 	@$(GOTEST_EACH) -count=1 ./test/e2e
 
 test-long: clients ## The long form of test-e2e: 100 rounds of kill -9, larger inputs (about ten minutes).
 	SHARDSTREAM_KILL_ROUNDS=100 SHARDSTREAM_LOG_LINES=1000000 $(GO) test -v -count=1 -timeout 60m ./test/e2e
 
 test-cluster: $(GOTESTSUM) ## Kill, pause and break clusters of real processes under load, in the short form.
-	@$(GOTEST_EACH) -count=1 ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
+	@$(GOTEST_EACH) -count=1 -short ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
 
 test-combinations: $(GOTESTSUM) ## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
 	@$(GOTEST_EACH) -count=1 ./test/model
@@ -207,12 +209,14 @@ test-saboteurs: ## Check that test-chaos detects builds that lack one protection
 
 test-soak: build ## The long form of the cluster tests and simulations: 20 rounds per fault, 20,000 schedules, the model test, all mutants (three hours).
 	SHARDSTREAM_LONG=1 SHARDSTREAM_ROUNDS=20 $(GO) test -v -count=1 -timeout 120m ./test/cluster
+	$(GO) test -v -count=1 -timeout 20m ./test/chaos
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 180m ./test/sim
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 120m ./test/model
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/channels/rounds -runs=2000
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m -run 'Archive|TestMutants' ./broker ./gateway/channels/iceberg
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e
 	$(RACE_ENV) $(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs $$($(TESTED) | grep -E '$(PLAIN)' | grep -vE '/(metadata|placement.*|test/sim)$$')
+	$(RACE_ENV) $(GO) test $(RACE) -count=1 -timeout 60m -run '$(LARGE)' ./gateway
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./broker/recordlog ./raftfsm ./test/conformance
 
 # Needs root, because it makes network namespaces. They end with the test.

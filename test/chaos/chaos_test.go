@@ -20,14 +20,15 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// short lists the nemeses that TestShort runs.
+// short lists the nemeses that TestShort runs. The last one combines faults.
 var short = []string{"clock-restart-all", "isolate-from-brokers", "power-slow", "rot", "reshard-kill", "everything"}
 
 // withLedgers lists those that also have a queue and leases, and aim at their leaders. A drain takes about 4 s.
 var withLedgers = []string{"isolate-from-brokers", "everything"}
 
-// TestShort runs one episode for each nemesis in short. It prints its random seed. SHARDSTREAM_SEED
-// repeats a run, and SHARDSTREAM_KEEP names a directory for the logs and data of failed episodes.
+// TestShort runs one episode for each nemesis in short. With -short, it runs only the last one and
+// another that the seed selects. It prints its random seed. SHARDSTREAM_SEED repeats a run, and
+// SHARDSTREAM_KEEP names a directory for the logs and data of failed episodes.
 func TestShort(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root for network namespaces and mounts")
@@ -53,14 +54,20 @@ func TestShort(t *testing.T) {
 	cfg := run.Config{
 		Dir: dir, Brokers: 3, Shards: 3, Writers: 3, Length: 6500 * time.Millisecond, Aim: true,
 		Program: proctest.Build(t), PowerFS: build(t, dir, "shardstream/test/chaos/powerfs/cmd/powerfs"),
-		Clocks: build(t, t.TempDir(), "shardstream/cmd/shardstream", "-overlay", overlay),
 	}
 	nemeses := make(map[string]run.Nemesis)
 	for _, n := range run.Nemeses() {
 		nemeses[n.Name] = n
 	}
+	t.Logf("SHARDSTREAM_SEED=%d", seed)
 	for i, name := range short {
+		if last := len(short) - 1; testing.Short() && i != last && i != int(seed%uint64(last)) {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
+			if nemeses[name].Needs == run.Clocks {
+				cfg.Clocks = build(t, t.TempDir(), "shardstream/cmd/shardstream", "-overlay", overlay)
+			}
 			cfg.Queues = slices.Contains(withLedgers, name)
 			cfg.Leases = cfg.Queues
 			r, err := run.Episode(t.Context(), cfg, nemeses[name], seed+uint64(i))

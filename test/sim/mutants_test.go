@@ -135,10 +135,10 @@ var allMutants = []mutant{
 }
 
 // TestMutants checks that the simulation fails with each mutant. That takes many minutes. Unless
-// SHARDSTREAM_LONG is set, the test runs two mutants, and checks that the others still apply to the
+// SHARDSTREAM_LONG is set, the test runs one mutant, and checks that the others still apply to the
 // code.
 func TestMutants(t *testing.T) {
-	killMutants(t, allMutants, []string{"-skip=^TestQueue", "-runs=20000"}, 2, 6)
+	killMutants(t, allMutants, []string{"-skip=^TestQueue", "-runs=20000"}, 2)
 }
 
 // killMutants runs this package's tests with the flags on each mutant. always has the indexes of the

@@ -65,9 +65,15 @@ type Load struct {
 	took    []time.Duration // latency of each request since the last call of Phase
 }
 
-// pace is the interval at which StartLoad's writers put. It is short enough that faults hit
-// requests, and long enough that the test can read all records at the end.
-const pace = 10 * time.Millisecond
+// pace returns the interval at which StartLoad's writers put. It is short enough that faults hit
+// requests, and long enough that the test can read all records at the end. It is longer with -short,
+// because the load uses most of a test's processor time.
+func pace() time.Duration {
+	if testing.Short() {
+		return 30 * time.Millisecond
+	}
+	return 10 * time.Millisecond
+}
 
 // StartLoad starts writers. Each writer alternates between PutRecord and PutRecords, one request at
 // a time. name makes the keys and values unique.
@@ -77,7 +83,7 @@ func (h *History) StartLoad(t *testing.T, k *kinesis.Client, stream, name string
 	t.Cleanup(l.Stop)
 	for w := range writers {
 		life := 0 // number of unknown outcomes; after each, the writer uses new keys
-		l.Every(pace, func(n int) {
+		l.Every(pace(), func(n int) {
 			entries := make([]types.PutRecordsRequestEntry, 1+n%2*7)
 			for i := range entries {
 				entries[i].PartitionKey = aws.String(fmt.Sprintf("%s-w%d-%d-key%d", name, w, life, i))

@@ -1,0 +1,126 @@
+// Tests the compiled library with the real program, and with the Kinesis client of AWS's SDK, which speaks HTTP/2.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Kinesis } from "@aws-sdk/client-kinesis";
+import { binary, start } from "shardstream";
+
+const record = { StreamName: "orders", PartitionKey: "a", Data: Buffer.from("hello") };
+
+async function started(t, ...flags) {
+  const node = await start({ flags });
+  t.after(node.stop);
+  return node;
+}
+
+function temporaryFolder(t) {
+  const folder = mkdtempSync(join(tmpdir(), "npm-test-"));
+  t.after(() => rmSync(folder, { recursive: true }));
+  return folder;
+}
+
+function setEnv(t, variables) {
+  const original = process.env;
+  process.env = { ...original, ...variables };
+  t.after(() => (process.env = original));
+}
+
+test("the example of docs/testing.md passes", () => {
+  const [, example] = /```js\n(.*?)```/s.exec(readFileSync("../../docs/testing.md", "utf8"));
+  const run = spawnSync(process.execPath, ["--input-type=module", "--test-reporter=tap"], { input: example });
+  assert.match(String(run.stdout), /# pass 1\n# fail 0/, `${run.stdout}${run.stderr}`);
+});
+
+test("CommonJS gets the same functions", () => {
+  assert.equal(createRequire(import.meta.url)("shardstream").start, start);
+});
+
+test("a client keeps working across faults and resets", async (t) => {
+  const node = await started(t);
+  const kinesis = new Kinesis({ ...node.clientConfig, maxAttempts: 1 });
+  for (let round = 0; round < 2; round++) {
+    await kinesis.createStream({ StreamName: "orders", ShardCount: 1 });
+    const { ShardId } = await kinesis.putRecord(record);
+    await node.fault("internal-error", "orders");
+    await assert.rejects(kinesis.putRecord(record), { name: /^InternalFailure/ });
+    await node.clearFaults();
+    const { ShardIterator } = await kinesis.getShardIterator({ ...record, ShardId, ShardIteratorType: "TRIM_HORIZON" });
+    const { Records } = await kinesis.getRecords({ ShardIterator });
+    assert.deepEqual(Records.map(({ Data }) => Buffer.from(Data)), [record.Data]);
+    await node.fault("throttle", "orders");
+    await assert.rejects(kinesis.putRecord(record), { name: "ProvisionedThroughputExceededException" });
+    await node.reset();
+  }
+  await assert.rejects(node.fault("throttle", "orders"), /refused POST faults.*orders.*not found/);
+});
+
+test("the user's settings reach neither the node nor the clients", async (t) => {
+  const decoy = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  await once(decoy, "listening");
+  t.after(() => decoy.close());
+  const url = `http://127.0.0.1:${decoy.address().port}`;
+  setEnv(t, {
+    AWS_PROFILE: "work",
+    AWS_SESSION_TOKEN: "theirs",
+    AWS_ENDPOINT_URL_KINESIS: url,
+    AWS_ENDPOINT_URL_DYNAMODB: url,
+    AWS_USE_FIPS_ENDPOINT: "true",
+    AWS_MAX_ATTEMPTS: "1",
+    SHARDSTREAM_STREAM: "theirs",
+    SHARDSTREAM_ENDPOINT: url,
+    no_proxy: "internal",
+  });
+  const before = { ...process.env };
+  const node = await started(t);
+  node.useEnv();
+  assert.deepEqual(Object.values(process.env).filter((value) => [url, "theirs"].includes(value)), []);
+  assert.equal(process.env.AWS_MAX_ATTEMPTS, "1");
+  assert.equal(process.env.NO_PROXY, "internal,127.0.0.1");
+  assert.deepEqual((await new Kinesis().listStreams({})).StreamNames, []);
+  await node.stop();
+  assert.deepEqual({ ...process.env }, before);
+});
+
+test("a child process and the reset trust the node's certificate", async (t) => {
+  const node = await started(t, "--tls");
+  await node.reset();
+  execFileSync(binary(), ["put", "orders", "--create=1", "--quiet"], { env: node.env, input: "hello\n" });
+});
+
+test("a node that cannot start shows its message, and leaves nothing", async (t) => {
+  setEnv(t, { TMPDIR: temporaryFolder(t) });
+  await assert.rejects(start({ flags: ["--stream", "orders:0"] }), /exit status 2.*the number of shards must be/s);
+  assert.deepEqual(readdirSync(process.env.TMPDIR), []);
+});
+
+test("stop removes the data, and later calls say why they fail", async (t) => {
+  const node = await started(t, "--tls");
+  await node.stop();
+  assert.equal(existsSync(node.certificate), false);
+  await assert.rejects(node.reset(), /it was stopped/);
+});
+
+for (const [name, last] of [
+  ["forgets stop()", ""],
+  ["gets kill -9 with its group", "process.kill(-process.pid, 'SIGKILL')"],
+]) {
+  test(`the node removes its data if the test process ${name}`, { timeout: 300_000 }, async (t) => {
+    const TMPDIR = temporaryFolder(t);
+    const script = `require("shardstream").start().then(() => { console.log(fs.readdirSync(os.tmpdir())); ${last} })`;
+    const options = { env: { ...process.env, TMPDIR }, detached: true, stdio: ["ignore", "pipe", "inherit"] };
+    const child = spawn(process.execPath, ["-e", script], options);
+    let output = "";
+    child.stdout.on("data", (data) => (output += data));
+    await once(child, "close");
+    assert.match(output, /shardstream-/);
+    while (readdirSync(TMPDIR).length > 0) await sleep(10, undefined, { signal: t.signal });
+  });
+}

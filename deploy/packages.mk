@@ -1,0 +1,106 @@
+# The wheel (deploy/python) and the npm packages (deploy/npm). Two targets pack a program that is already built:
+#
+#   make wheel npm-package BINARY=FILE OS=linux|darwin ARCH=amd64|arm64 NOTICES=FILE OUT=DIR
+#
+# NOTICES has the licences of the code of others in the program. The targets write these files, where CPU is x64 or arm64:
+#
+#   OUT/shardstream-VERSION-py3-none-PLATFORM.whl
+#   OUT/shardstream-OS-CPU-VERSION.tgz    the program, as the command `shardstream`
+#   OUT/shardstream-VERSION.tgz           start(), the same for all platforms
+
+PYTHON       := $(shell command -v python3)
+PYTHON_TOOLS := $(abspath $(CACHE))/python-tools
+NODE_TOOLS   := deploy/npm/node_modules
+NPM_LIBRARY  := $(NODE_TOOLS)/shardstream
+VERSION_FILE := cmd/shardstream/VERSION
+
+.PHONY: wheel npm-package pack-arguments lint-python lint-npm test-packages test-python test-npm test-junit bench-fixture
+
+lint: lint-python lint-npm
+test-clients: $(if $(filter .,$(RUN)),test-junit)
+
+$(PYTHON_TOOLS)/installed: deploy/python/requirements.txt
+	rm -rf $(@D) && python3 -m venv $(@D) && $(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
+	@touch $@
+
+# The empty go.mod hides the Go files that some npm packages contain from `go list ./...`.
+$(NODE_TOOLS)/installed: deploy/npm/package-lock.json
+	cd deploy/npm && npm ci --no-audit --no-fund --ignore-scripts --silent
+	@touch $(@D)/go.mod $@
+
+# $(call stage-program,BINARY,NOTICES) copies the program and the licences to the temporary directory $stage.
+stage-program = stage=$$(mktemp -d) && trap 'rm -rf "$$stage"' EXIT && mkdir "$$stage/bin" \
+  && install -m 755 '$1' "$$stage/bin/shardstream" && cp LICENSE "$$stage" && cp '$2' "$$stage/THIRD-PARTY-LICENSES"
+
+# $(call pack-wheel,BINARY,OS/ARCH,NOTICES,OUT)
+pack-wheel = $(call stage-program,$1,$3) \
+  && cp -R $(addprefix deploy/python/,pyproject.toml hatch_build.py src) $(VERSION_FILE) "$$stage" \
+  && mkdir -p '$4' && out=$$(cd '$4' && pwd) && cd "$$stage" \
+  && WHEEL_PLATFORM=$2 $(PYTHON_TOOLS)/bin/hatchling build --target wheel --directory "$$out"
+
+# $(call pack-npm-program,BINARY,OS,CPU,NOTICES,OUT). The command is the program itself, so no wrapper has to pass signals on.
+pack-npm-program = $(call stage-program,$1,$4) && mkdir -p '$5' \
+  && sed "s/@VERSION@/$$(cat $(VERSION_FILE))/; s/@OS@/$2/g; s/@CPU@/$3/g" deploy/npm/program.json >"$$stage/package.json" \
+  && npm pack --loglevel warn --pack-destination '$5' "$$stage"
+
+# The tests import the library from here, as users do.
+$(NPM_LIBRARY)/package.json: $(NODE_TOOLS)/installed $(wildcard deploy/npm/src/* deploy/npm/*.json) $(VERSION_FILE) LICENSE
+	rm -rf $(@D) && $(NODE_TOOLS)/.bin/tsc --project deploy/npm --outDir $(@D)/lib && cp LICENSE $(@D)
+	@sed "s/@VERSION@/$$(cat $(VERSION_FILE))/" deploy/npm/library.json >$@
+
+pack-arguments:
+	@test -f '$(BINARY)' && test -f '$(NOTICES)' && test -n '$(OUT)' && echo '$(OS)/$(ARCH)' | grep -qxE '(linux|darwin)/(amd64|arm64)' \
+	  || { echo 'usage: make wheel|npm-package BINARY=FILE OS=linux|darwin ARCH=amd64|arm64 NOTICES=FILE OUT=DIR'; exit 2; }
+
+wheel: pack-arguments $(PYTHON_TOOLS)/installed
+	@$(call pack-wheel,$(BINARY),$(OS)/$(ARCH),$(NOTICES),$(OUT))
+
+npm-package: pack-arguments $(NPM_LIBRARY)/package.json
+	@$(call pack-npm-program,$(BINARY),$(OS),$(subst amd64,x64,$(ARCH)),$(NOTICES),$(OUT))
+	@npm pack --loglevel warn --pack-destination '$(OUT)' ./$(NPM_LIBRARY)
+
+# Compressing the program takes seconds. So the tests install a wheel with a placeholder, and link the program in its
+# place. `make test-dist` installs the real packages.
+$(PYTHON_TOOLS)/wheel-installed: $(PYTHON_TOOLS)/installed $(wildcard deploy/python/*.* deploy/python/src/*/*.*) $(VERSION_FILE)
+	@rm -rf $(@D)/wheel $(@D)/bin/shardstream
+	@$(call pack-wheel,LICENSE,$$($(GO) env GOHOSTOS GOHOSTARCH | paste -sd/ -),LICENSE,$(@D)/wheel)
+	$(@D)/bin/pip install --quiet --disable-pip-version-check --no-index --force-reinstall $(@D)/wheel/*.whl
+	@touch $@
+
+PYTEST = ln -sf '$(abspath $(BIN))' $(PYTHON_TOOLS)/bin/shardstream \
+  && PYTHONPYCACHEPREFIX=$(PYTHON_TOOLS)/bytecode $(PYTHON_TOOLS)/bin/pytest --quiet -p no:cacheprovider
+
+test-packages: test-python test-npm ## Test the pytest fixture and the npm package's start() with bin/shardstream.
+
+ifeq ($(PYTHON),)
+lint-python test-python:
+	@echo "NOTE: no python3: $@ is skipped."; test -z "$$CI"
+else
+lint-python: $(PYTHON_TOOLS)/installed
+	$(PYTHON_TOOLS)/bin/ruff check --no-cache deploy/python
+	$(PYTHON_TOOLS)/bin/ruff format --no-cache --diff deploy/python
+	cd deploy/python && $(PYTHON_TOOLS)/bin/mypy --cache-dir $(PYTHON_TOOLS)/mypy
+
+test-python: build $(PYTHON_TOOLS)/wheel-installed
+	@$(PYTEST) deploy/python/tests
+endif
+
+ifeq ($(NPM),)
+lint-npm test-npm:
+	@echo "NOTE: no node: $@ is skipped."; test -z "$$CI"
+else
+lint-npm: $(NPM_LIBRARY)/package.json
+	cd deploy/npm && npm run --silent lint
+
+test-npm: build $(NPM_LIBRARY)/package.json
+	@program=$(NODE_TOOLS)/shardstream-$$(node -p 'process.platform + "-" + process.arch')/bin \
+	  && mkdir -p $$program && ln -sf '$(abspath $(BIN))' $$program/shardstream
+	@cd deploy/npm && npm test --silent
+endif
+
+test-junit: ## Run the JUnit recipe of docs/testing.md, and compile the Testcontainers recipe (needs Java 17 and Maven).
+	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -run '^TestJava' ./test/recipes
+
+bench-fixture: build $(PYTHON_TOOLS)/wheel-installed $(ORACLES)/installed ## Time a pytest suite of 50 tests with our fixture, and with moto's server.
+	@echo 'Shardstream:' && $(PYTEST) deploy/python/bench
+	@echo 'moto:' && $(PYTEST) deploy/python/bench --moto=$(abspath $(ORACLES))/venv/bin/moto_server

@@ -1,0 +1,81 @@
+"""The pytest fixtures. The plugin does nothing until a test or a setting asks for a node."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+
+import pytest
+
+from . import Error, Node, start
+
+_early_nodes: dict[pytest.Config, Node] = {}
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addini("shardstream_flags", "More flags for 'shardstream dev', such as --stream orders:4.", type="args")
+    parser.addini(
+        "shardstream_early",
+        "Point AWS's SDKs at Shardstream for the whole run, for code that creates clients when it is imported.",
+        type="bool",
+        default=False,
+    )
+
+
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    if not early_config.getini("shardstream_early"):
+        return
+    stack = ExitStack()
+    early_config.add_cleanup(stack.close)
+    try:
+        node = stack.enter_context(start(*early_config.getini("shardstream_flags")))
+    except Error as error:
+        raise pytest.UsageError(str(error)) from None
+    stack.enter_context(node.use_env())
+    _early_nodes[early_config] = node
+    stack.callback(_early_nodes.pop, early_config)
+
+
+@pytest.fixture(scope="session")
+def shardstream_node(pytestconfig: pytest.Config) -> Iterator[Node]:
+    """The node of this pytest process. This fixture neither resets it nor changes the environment."""
+    if pytestconfig in _early_nodes:
+        yield _early_nodes[pytestconfig]
+        return
+    try:
+        node = start(*pytestconfig.getini("shardstream_flags"))
+    except Error as error:
+        raise pytest.fail.Exception(str(error), pytrace=False) from None
+    with node:
+        yield node
+
+
+@pytest.fixture
+def shardstream(shardstream_node: Node, _shardstream_boto3: _Boto3Session) -> Iterator[Node]:
+    """An empty Kinesis endpoint. The AWS clients that the test creates call it."""
+    shardstream_node.reset()
+    with shardstream_node.use_env():
+        _shardstream_boto3.swap()
+        yield shardstream_node
+        _shardstream_boto3.swap()
+
+
+class _Boto3Session:
+    """Holds the default session of boto3 that is not in use.
+
+    A session caches credentials and profiles, so tests with and without the node must not share one. A new session
+    for each test would load the API's model each time.
+    """
+
+    def __init__(self) -> None:
+        self._other: object = None
+
+    def swap(self) -> None:
+        if boto3 := sys.modules.get("boto3"):
+            self._other, vars(boto3)["DEFAULT_SESSION"] = boto3.DEFAULT_SESSION, self._other
+
+
+@pytest.fixture(scope="session")
+def _shardstream_boto3() -> _Boto3Session:
+    return _Boto3Session()

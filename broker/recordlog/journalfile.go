@@ -23,6 +23,8 @@ const (
 	// firstFileSize is the usual size in bytes of a file that roll creates when no spare is ready.
 	// The file is small because Open or the writer waits for the zeros.
 	firstFileSize = 4 << 20
+	lazyFileSize  = 512 << 10 // replaces firstFileSize for the first file of a lazy log
+	lazyFiles     = 2         // how many files a lazy log fills before it prepares spares
 	minSpareSize  = 64 << 10
 	zeroChunk     = 1 << 20
 )
@@ -78,10 +80,14 @@ func isSpareName(name string) bool {
 // roll switches to the next journal file, and uses a spare file if possible. If
 // wait is set, roll waits for space on a full disk.
 func (j *journal) roll(need int64, wait bool) error {
+	size := min(j.log.cfg.JournalFileSize, firstFileSize)
+	if j.log.cfg.Lazy && j.seq == 0 {
+		size = min(size, lazyFileSize)
+	}
 	spare, ok := j.takeSpare(need, 1)
 	for !ok {
 		var err error
-		spare, err = j.zeroFile(max(roundUp(need), min(j.log.cfg.JournalFileSize, firstFileSize)))
+		spare, err = j.zeroFile(max(roundUp(need), size))
 		if err == nil {
 			break
 		}
@@ -224,7 +230,7 @@ func (j *journal) prepareSpares(stop <-chan struct{}) {
 				missing--
 			}
 		}
-		if j.failed != nil {
+		if j.failed != nil || j.log.cfg.Lazy && j.files[len(j.files)-1].seq <= lazyFiles {
 			missing = 0
 		}
 		j.mu.Unlock()

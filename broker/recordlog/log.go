@@ -42,6 +42,9 @@ type Config struct {
 	// JournalFileSize is the size of one journal file in bytes. The default is an
 	// eighth of the budget, at most 128 MiB.
 	JournalFileSize int64
+	// Lazy makes a new log write few zeros: its first journal file is small, and it prepares spare
+	// files only when it has filled two files. Until then, it has no spare for a full disk.
+	Lazy bool
 	// SegmentSize is the size in bytes at which the log seals a segment. The
 	// default is 64 MiB.
 	SegmentSize int64

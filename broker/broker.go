@@ -135,6 +135,9 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	if err := makePrivate(cfg.DataDir); err != nil {
 		b.logger.Warn("other users of this machine may be able to read the records: chmod 700 the data directory", "error", err)
 	}
+	if err := b.erase(); err != nil {
+		return b, fmt.Errorf("can't empty the data directory for a reset: %w", err)
+	}
 	if b.identity.Renewed {
 		if err := b.finishRenewal(); err != nil {
 			return b, fmt.Errorf("can't finish the start on a new disk id: %w", err)
@@ -197,7 +200,7 @@ func (b *Broker) openRecords() (err error) {
 	b.records, err = recordlog.Open(recordlog.Config{
 		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
 		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
-		OnSync: b.syncs.observeJournal,
+		OnSync: b.syncs.observeJournal, Lazy: cfg.LazyJournal,
 	})
 	if err != nil {
 		return fmt.Errorf("can't open the record log: %w", err)

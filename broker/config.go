@@ -36,6 +36,10 @@ type Config struct {
 	// Lone makes this node a cluster of its own. It is the only raft voter, nobody can join it, and
 	// it does not listen for raft or gossip.
 	Lone bool
+	// Erase makes Open delete all metadata and records of a lone node first.
+	Erase bool
+	// LazyJournal suits a node that often starts empty and stores little. See recordlog.Config.Lazy.
+	LazyJournal bool
 
 	// GRPCListener serves Data and Cluster to other processes. Without it, only this
 	// process can call them. The broker closes it.
@@ -131,6 +135,9 @@ func (c Config) withDefaults() (Config, error) {
 // validateCluster checks the fields that only a node with peers needs.
 func (c Config) validateCluster() error {
 	var errs []error
+	if c.Erase {
+		errs = append(errs, errors.New("only a lone node can be erased"))
+	}
 	if c.GRPCListener == nil || c.RaftListener == nil || c.GossipBind == "" {
 		errs = append(errs, errors.New("a node with peers needs listeners for gRPC, raft and gossip"))
 	}

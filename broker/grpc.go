@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -58,7 +59,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 	pb.RegisterReplicationServer(b.grpc, b.push)
 	pb.RegisterClusterRecoveryServer(b.grpc, b.recovery)
 	b.running.Go(func() {
-		if err := b.grpc.Serve(l); err != nil {
+		if err := b.grpc.Serve(l); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			b.fail(fmt.Errorf("gRPC stopped serving: %w", err))
 		}
 	})

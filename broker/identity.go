@@ -31,6 +31,8 @@ type identity struct {
 	// Renewed means that the disk has a new id, but raft/ and incarnation.json still belong to the
 	// previous id. The node must remove them before it does anything else.
 	Renewed bool `json:"renewed,omitempty"`
+	// Erasing means that the files of the metadata and the record log belong to the cluster before a reset.
+	Erasing bool `json:"erasing,omitempty"`
 	// Successor means that the cluster is the result of a recovery or a restore. Disks of the previous
 	// cluster may then answer at the addresses of --join.
 	Successor bool `json:"successor,omitempty"`

@@ -1,0 +1,55 @@
+package broker
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/google/uuid"
+
+	"shardstream/internal/durable"
+)
+
+// erase deletes the node's metadata and records, if Config.Erase asks for that or a crash has
+// interrupted it. The node keeps its name, and becomes a new disk of a new cluster. The first write of
+// identity.json decides: before it the directory is untouched, and after it each start finishes the job.
+func (b *Broker) erase() error {
+	dir := b.cfg.DataDir
+	if b.cfg.Erase {
+		b.identity = identity{ClusterID: uuid.NewString(), NodeID: b.identity.NodeID, DiskID: uuid.NewString(), FormatVersion: formatVersion, Erasing: true}
+		if err := b.identity.save(dir); err != nil {
+			return err
+		}
+	}
+	if !b.identity.Erasing {
+		return nil
+	}
+	for _, name := range []string{"raft", "journal", "shards", "removed"} {
+		path := filepath.Join(dir, name)
+		if err := errors.Join(EmptyDir(path), durableStep(path)); err != nil {
+			return err
+		}
+	}
+	if err := os.RemoveAll(filepath.Join(dir, incarnationFile)); err != nil {
+		return err
+	}
+	b.identity.Erasing = false
+	if err := durable.SyncDir(dir); err != nil {
+		return err
+	}
+	return b.identity.save(dir)
+}
+
+// EmptyDir durably removes the contents of a directory, which may be absent. The directory itself
+// stays, because it may be a mount point.
+func EmptyDir(dir string) error {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
+		return nil
+	}
+	for _, e := range entries {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+	}
+	return errors.Join(err, durable.SyncDir(dir))
+}

@@ -9,24 +9,18 @@ package gateway
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"sync/atomic"
 
 	"shardstream/gateway/channels"
 	"shardstream/gateway/channels/destination"
-	"shardstream/gateway/channels/rounds"
-	"shardstream/gateway/cloudwatch"
-	"shardstream/gateway/console"
 	"shardstream/gateway/consumers"
-	"shardstream/gateway/leases"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/queues"
 	"shardstream/gateway/records"
 	"shardstream/gateway/resources"
 	"shardstream/gateway/streams"
-	"shardstream/gateway/sts"
 	"shardstream/gateway/transport"
 	"shardstream/metadata"
 	"shardstream/stream"
@@ -43,12 +37,20 @@ func families(destinations func() *destination.Set) []operation.Table {
 // Gateway serves the Kinesis API.
 type Gateway struct {
 	*transport.Server
-	service *operation.Service
 
-	memory   *transport.Budget // limits the memory of all request and answer bodies
-	stopping atomic.Bool
-	drain    context.CancelFunc
-	tasks    sync.WaitGroup // goroutines that drain ends
+	// Requests hold gate for reading while they use the core. A reset holds resetting, and also gate
+	// while it changes core and cfg.
+	gate      sync.RWMutex
+	resetting sync.Mutex
+	*core
+	cfg Config
+
+	destinations func() *destination.Set
+	metrics      *metrics.Metrics
+	memory       *transport.Budget // limits the memory of all request and answer bodies
+	stopping     atomic.Bool
+	draining     context.Context // ends when Shutdown begins
+	drain        context.CancelFunc
 }
 
 // New returns a gateway and starts its metadata watch. The caller must call
@@ -62,47 +64,39 @@ func New(cfg Config, destinations func() *destination.Set) (*Gateway, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	served := make(operation.Table)
-	for _, family := range families(destinations) {
-		maps.Copy(served, family)
-	}
-	g := &Gateway{memory: transport.NewBudget(cfg.MaxInFlight)}
-	cloudWatch, reported := cloudwatch.API(cfg.Now)
-	m, err := metrics.New(cfg.Registerer, g.memory.InUse, reported)
-	if err != nil {
+	g := &Gateway{cfg: cfg, destinations: destinations, memory: transport.NewBudget(cfg.MaxInFlight)}
+	var err error
+	if g.metrics, err = metrics.New(cfg.Registerer, g.memory.InUse); err != nil {
 		return nil, &stream.Error{Kind: stream.Invalid, Op: "gateway.New", Err: err}
 	}
-	draining, drain := context.WithCancel(context.Background())
-	g.drain = drain
-	g.service = operation.New(cfg, m, draining, served, leases.API(), cloudWatch, sts.API())
+	g.draining, g.drain = context.WithCancel(context.Background())
+	g.core = g.startCore()
+	calls := gated{g}
 	var screen func(*transport.Request) string
 	if cfg.Credentials != nil {
-		screen = g.service.Screen
+		screen = calls.Screen
 	}
 	var site transport.Site
 	if !cfg.NoConsole {
-		web := console.New(g.service)
-		g.tasks.Go(func() { web.SampleTraffic(draining) })
-		site = web
+		site = calls
 	}
 	g.Server = transport.New(transport.Config{
-		Serve: g.service.Answer, Unready: g.Unready, AppendDate: g.service.Clock.AppendDate, Log: g.service.Log, Metrics: m, Memory: g.memory,
+		Serve: calls.Serve, Unready: g.Unready, AppendDate: calls.AppendDate, Log: cfg.Logger, Metrics: g.metrics, Memory: g.memory,
 		MaxBody: cfg.MaxBody, MaxConnections: cfg.MaxConnections, BodyRate: cfg.BodyRate, RequestTimeout: cfg.RequestTimeout,
 		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout, CORSOrigins: cfg.CORSOrigins, Screen: screen, Site: site,
 	})
-	g.tasks.Go(func() { g.service.FollowTenants(draining) })
-	if cfg.DeliverJobs > 0 {
-		g.tasks.Go(func() { rounds.Run(draining, g.service, destinations) })
-	}
-	if cfg.Faults != nil {
-		g.tasks.Go(func() { cfg.Faults.Run(draining) })
-	}
 	return g, nil
 }
 
 // Ready waits until the gateway knows the cluster's metadata.
 func (g *Gateway) Ready(ctx context.Context) error {
-	_, err := g.service.Mirror.Await(ctx, func(m *metadata.View) bool { return m.Cluster != nil })
+	g.gate.RLock()
+	defer g.gate.RUnlock()
+	return awaitMetadata(ctx, g.service)
+}
+
+func awaitMetadata(ctx context.Context, s *operation.Service) error {
+	_, err := s.Mirror.Await(ctx, func(m *metadata.View) bool { return m.Cluster != nil })
 	return err
 }
 
@@ -114,6 +108,8 @@ func (g *Gateway) Unready() error {
 	if g.stopping.Load() {
 		return stream.Errorf(stream.Unavailable, "gateway.Unready", "stopping")
 	}
+	g.gate.RLock()
+	defer g.gate.RUnlock()
 	return g.service.Mirror.Unready()
 }
 
@@ -131,12 +127,9 @@ func (g *Gateway) Shutdown(ctx context.Context) error {
 	g.stopping.Store(true)
 	g.drain()
 	err := g.Server.Shutdown(ctx)
-	if g.service.Audit != nil {
-		g.service.Audit.Close(g.service.Config.RequestTimeout)
-	}
-	g.tasks.Wait()
-	g.service.Mirror.Close()
-	g.service.Keys.Close()
-	g.service.Metrics.Unregister()
+	g.resetting.Lock()
+	defer g.resetting.Unlock()
+	g.core.close()
+	g.metrics.Unregister()
 	return err
 }

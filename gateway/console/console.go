@@ -27,6 +27,10 @@ const (
 
 // Console implements transport.Site.
 type Console struct {
+	// Reset empties the node. It returns the service that serves from then on, also after an error. If
+	// Reset is nil, the console refuses resets.
+	Reset func() (*operation.Service, error)
+
 	service *operation.Service
 	survey  *overview.Survey
 	traffic *traffic.Sampler

@@ -36,6 +36,9 @@ func (s *Console) routes() []route {
 		{pattern: "DELETE faults", name: "ClearFaults", serve: clearFaults, unrestricted: true},
 		{pattern: "DELETE faults/{id}", name: "ClearFault", serve: clearFaults, unrestricted: true},
 
+		// Reset
+		{pattern: "POST reset", name: "Reset", serve: s.reset, unrestricted: true},
+
 		// Support bundle
 		{pattern: "POST support/{part}", name: "CollectSupport", serve: collectSupport, unrestricted: true},
 

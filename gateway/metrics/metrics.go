@@ -99,8 +99,8 @@ type Stream struct {
 }
 
 // New creates the metrics of a gateway and registers them with r, which may be nil. inFlight returns
-// the reserved bytes of all bodies. The collectors in more are registered and unregistered with the rest.
-func New(r prometheus.Registerer, inFlight func() int64, more ...prometheus.Collector) (*Metrics, error) {
+// the reserved bytes of all bodies.
+func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 	counter := func(o prometheus.Opts, labels ...string) *prometheus.CounterVec {
 		return prometheus.NewCounterVec(prometheus.CounterOpts(o), labels)
 	}
@@ -140,7 +140,7 @@ func New(r prometheus.Registerer, inFlight func() int64, more ...prometheus.Coll
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descInFlight), func() float64 { return float64(inFlight()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descSkew), m.skewSeconds),
 	}
-	m.all = append(append(m.all, m.fanout.all()...), more...)
+	m.all = append(m.all, m.fanout.all()...)
 	m.all = append(append(m.all, m.byStream.collectors()...), newShardCollector(m), &m.quotas)
 	if r == nil {
 		return m, nil

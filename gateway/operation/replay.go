@@ -69,6 +69,9 @@ func (c *Call) refuseReplay() *kinesis.Error {
 	return nil
 }
 
+// KeepSignatures makes s refuse replays of the calls that previous has seen. s must not serve yet.
+func (s *Service) KeepSignatures(previous *Service) { s.signatures = previous.signatures }
+
 // signatures remembers when signatures first arrived. Each access key and operation has its own
 // memory, so that other calls can't push a signature out.
 type signatures struct {

@@ -117,6 +117,9 @@ type Config struct {
 	ConsoleHosts []string
 	// Faults holds the faults that users inject. If it is nil, the gateway allows none.
 	Faults *faults.Set
+	// Reset replaces the cluster with an empty one, and changes the fields that belong to a cluster:
+	// Cluster, Data, Node and Faults. If Reset is nil, the gateway allows no reset.
+	Reset func(*Config) error
 	// Support describes this process for support bundles. It may be nil.
 	Support *support.Source
 	Tracer  *tracing.Tracer // nil if traces are off
@@ -217,7 +220,7 @@ type Service struct {
 	Clock   *mirror.Clock // the cluster's time
 	Metrics *metrics.Metrics
 	Keys    *kms.Keys
-	// Draining is canceled when the gateway starts to shut down. That ends all
+	// Draining is canceled when the gateway starts to shut down or to reset. That ends all
 	// subscriptions.
 	Draining context.Context
 
@@ -235,7 +238,7 @@ type Service struct {
 	policies policyCache
 	Inflight inflight
 
-	signatures signatures
+	signatures *signatures
 	Audit      *audit.Log // nil without an audit log
 	keyUses    sync.Map   // *keyUse by access key
 
@@ -251,7 +254,7 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table,
 		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served, apis: apis,
 		Reads: transport.NewBudget(max(10<<20, cfg.MaxInFlight/2)), SmallEvents: transport.NewBudget(cfg.MaxEventBytes / 2), LargeEvents: transport.NewBudget(cfg.MaxEventBytes / 2),
 		Receives: transport.NewBudget(max(2*stream.MaxBatchSize, cfg.MaxInFlight/4)),
-		Inflight: inflight{calls: make(map[*NodeCall]struct{})},
+		Inflight: inflight{calls: make(map[*NodeCall]struct{})}, signatures: new(signatures),
 	}
 	s.policies.damaged = func(text string, err error) {
 		s.Log.Error("cannot parse a resource policy; denying access until the policy is replaced", "policy", text, "error", err)

@@ -1,0 +1,23 @@
+package console
+
+import (
+	"net/http"
+	"time"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+)
+
+var errResetOff = refuse(http.StatusForbidden, "ResetNotAllowed",
+	"This node allows no reset, which would delete all its data. Only 'shardstream dev' with --ephemeral or --allow-reset does.")
+
+func (s *Console) reset(c *operation.Call, _ Request) (any, *kinesis.Error) {
+	if s.Reset == nil {
+		return nil, errResetOff
+	}
+	var err error
+	if c.Service, err = s.Reset(); err != nil { // the new service audits the call
+		return nil, refuse(http.StatusServiceUnavailable, kinesis.CodeServiceUnavailable, "Cannot reset the node: %v.", err)
+	}
+	return map[string]int64{"tookMs": time.Since(c.Started).Milliseconds()}, nil
+}

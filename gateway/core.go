@@ -1,0 +1,69 @@
+package gateway
+
+import (
+	"context"
+	"maps"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/gateway/channels/rounds"
+	"shardstream/gateway/cloudwatch"
+	"shardstream/gateway/console"
+	"shardstream/gateway/leases"
+	"shardstream/gateway/operation"
+	"shardstream/gateway/sts"
+)
+
+// core is all of a gateway except its connections and its metrics. A reset replaces the core as a
+// whole, so whatever a feature remembers belongs here.
+type core struct {
+	service  *operation.Service
+	console  *console.Console     // nil with Config.NoConsole
+	reported prometheus.Collector // what clients have sent with PutMetricData
+	end      context.CancelFunc   // ends long polls, subscriptions and tasks
+	tasks    sync.WaitGroup
+}
+
+// startCore returns a core that follows the cluster of g.cfg. The caller must close it.
+func (g *Gateway) startCore() *core {
+	cfg := g.cfg
+	served := make(operation.Table)
+	for _, family := range families(g.destinations) {
+		maps.Copy(served, family)
+	}
+	cloudWatch, reported := cloudwatch.API(cfg.Now)
+	if cfg.Registerer != nil {
+		cfg.Registerer.MustRegister(reported)
+	}
+	draining, end := context.WithCancel(g.draining)
+	c := &core{service: operation.New(cfg, g.metrics, draining, served, leases.API(), cloudWatch, sts.API()), reported: reported, end: end}
+	if !cfg.NoConsole {
+		c.console = console.New(c.service)
+		if cfg.Reset != nil {
+			c.console.Reset = g.reset
+		}
+		c.tasks.Go(func() { c.console.SampleTraffic(draining) })
+	}
+	c.tasks.Go(func() { c.service.FollowTenants(draining) })
+	if cfg.DeliverJobs > 0 {
+		c.tasks.Go(func() { rounds.Run(draining, c.service, g.destinations) })
+	}
+	if cfg.Faults != nil {
+		c.tasks.Go(func() { cfg.Faults.Run(draining) })
+	}
+	return c
+}
+
+// close writes the rest of the audit log, and waits for the core's goroutines. Its tasks must have been ended.
+func (c *core) close() {
+	if c.service.Audit != nil {
+		c.service.Audit.Close(c.service.Config.RequestTimeout)
+	}
+	c.tasks.Wait()
+	c.service.Mirror.Close()
+	c.service.Keys.Close()
+	if r := c.service.Config.Registerer; r != nil {
+		r.Unregister(c.reported)
+	}
+}

@@ -1,0 +1,73 @@
+package gateway
+
+import (
+	"context"
+	"net/http"
+
+	"shardstream/gateway/operation"
+	"shardstream/gateway/transport"
+	"shardstream/metadata"
+	"shardstream/stream"
+)
+
+// gated is the gateway as the transport sees it. Each method uses one core from start to end, and
+// waits while a reset replaces the core.
+type gated struct{ *Gateway }
+
+func (g gated) Serve(r *transport.Request) transport.Reply {
+	g.gate.RLock()
+	defer g.gate.RUnlock()
+	return g.service.Answer(r)
+}
+
+func (g gated) Screen(r *transport.Request) string {
+	g.gate.RLock()
+	defer g.gate.RUnlock()
+	return g.service.Screen(r)
+}
+
+func (g gated) AppendDate(dst []byte) []byte {
+	g.gate.RLock()
+	defer g.gate.RUnlock()
+	return g.service.Clock.AppendDate(dst)
+}
+
+func (g gated) Claims(r *http.Request) bool {
+	g.gate.RLock()
+	defer g.gate.RUnlock()
+	return g.console.Claims(r)
+}
+
+func (g gated) Answer(r *transport.Request) transport.Reply {
+	g.gate.RLock()
+	defer g.gate.RUnlock()
+	return g.console.Answer(r)
+}
+
+// reset implements console.Console.Reset. Its caller is a request, and so holds the gate for reading.
+func (g *Gateway) reset() (*operation.Service, error) {
+	g.gate.RUnlock()
+	g.resetting.Lock()
+	defer g.resetting.Unlock()
+	defer g.gate.RLock() // before the next reset can close the returned service
+	if g.stopping.Load() {
+		return g.service, stream.Errorf(stream.Unavailable, "gateway.reset", "the node is stopping")
+	}
+	old := g.core
+	old.end()
+	g.gate.Lock()
+	defer g.gate.Unlock()
+	old.close()
+	g.metrics.FollowStreams(old.service.Mirror.Load(), &metadata.View{})
+	g.metrics.FollowConsumers(&metadata.View{})
+
+	err := g.cfg.Reset(&g.cfg)
+	g.core = g.startCore() // even after an error, to answer and audit the requests that wait
+	g.service.KeepSignatures(old.service)
+	if err != nil {
+		return g.service, err
+	}
+	ctx, cancel := context.WithTimeout(g.draining, g.cfg.RequestTimeout)
+	defer cancel()
+	return g.service, awaitMetadata(ctx, g.service)
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"shardstream/broker"
+	"shardstream/gateway/console"
 	"shardstream/stream"
 )
 
@@ -24,6 +26,10 @@ type devCmd struct {
 	DataDir   string   `default:"./shardstream-data" placeholder:"DIR" help:"Data directory, created if absent. The data is still there after a restart (${default})."`
 	Ephemeral bool     `help:"Keep the data in a temporary directory and remove it when the process ends."`
 	Stream    []string `placeholder:"NAME[:SHARDS]" help:"Create this stream at startup if it does not exist, with 1 shard if no number is given. Repeatable."`
+
+	ReadyFile      string `placeholder:"FILE" help:"Write the addresses to this file as JSON once the node serves. The file is removed at the start, and when the node stops."`
+	ExitWithParent bool   `help:"Stop when the process that started this one ends, even if it is killed."`
+	AllowReset     *bool  `negatable:"" help:"Let unrestricted keys delete all data with POST /_shardstream/api/reset (default: only with --ephemeral)."`
 
 	gatewayFlags
 
@@ -46,7 +52,7 @@ func (devCmd) Help() string {
 Examples:
   shardstream dev
   shardstream dev --stream orders:4 --stream clicks
-  shardstream dev --ephemeral --listen 127.0.0.1:0
+  shardstream dev --ephemeral --listen 127.0.0.1:0 --ready-file ready.json --exit-with-parent --transition-delay 0s
   shardstream dev --auth sigv4 --credentials keys.yaml
 
 Then, in another shell (any credentials work):
@@ -88,6 +94,18 @@ func parseSeeds(args []string) ([]seed, error) {
 // address fails before anything runs. Then it starts the broker, creates the streams of
 // --stream, and starts the gateway. It stops them in the reverse order.
 func (c *devCmd) Run(e *env) (err error) {
+	ready := &readyFile{path: c.ReadyFile}
+	if err := ready.prepare(); err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancelCause(e.ctx)
+	defer stop(nil)
+	if c.ExitWithParent {
+		stopWithParent(e, func() { stop(nil) })
+	}
+	if c.AllowReset != nil && *c.AllowReset && c.Console == "off" {
+		return usagef("--allow-reset can't be used with --console off, because the console's API serves the reset")
+	}
 	seeds, err := parseSeeds(c.Stream)
 	if err != nil {
 		return usageError{err}
@@ -128,33 +146,68 @@ func (c *devCmd) Run(e *env) (err error) {
 	}
 	defer p.close() // matters only if the broker does not start
 
-	cfg.DataDir, cfg.NodeID, cfg.Lone, cfg.GRPCListener = c.DataDir, stream.NodeID(c.NodeID), true, grpcListener
-	cfg.JournalBudget, cfg.DiskReserve, cfg.Registerer = c.JournalBudget, c.DiskReserve, e.metrics
+	allowReset := *cmp.Or(c.AllowReset, &c.Ephemeral)
+	cfg.DataDir, cfg.NodeID, cfg.Lone, cfg.LazyJournal = c.DataDir, stream.NodeID(c.NodeID), true, c.Ephemeral || allowReset
+	cfg.JournalBudget, cfg.DiskReserve = c.JournalBudget, c.DiskReserve
 	cfg.Support, cfg.Tracer = e.support, e.tracer
-	node, err := broker.Open(e.ctx, cfg)
-	if err != nil {
+	node := &devBroker{config: cfg, seeds: seeds, operator: grpcListener.(*net.TCPListener), fail: stop}
+	if c.ownsBuckets(p.ownBuckets) {
+		node.buckets = p.ownBuckets
+	}
+	e.metrics.MustRegister(node)
+	defer func() { err = errors.Join(err, within(c.ShutdownTimeout, node.close)) }()
+	if err := node.open(ctx, false); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, within(c.ShutdownTimeout, node.Close)) }()
-	for _, s := range seeds {
-		if err := node.EnsureStream(e.ctx, s.name, s.shards); err != nil {
-			return fmt.Errorf("can't create stream %s: %w", s.name, err)
-		}
+	nodeID := node.current.NodeID()
+	if allowReset {
+		p.allowReset(func() (*broker.Broker, error) { return node.reset(ctx) })
 	}
 	var a *adminPort
 	defer func() { a.close() }()
 	defer func() { err = errors.Join(err, p.close()) }()
-	if err := p.start(node, e.metrics); err != nil {
+	if err := p.start(node.current, e.metrics); err != nil {
 		return err
 	}
 	if a, err = c.openAdmin(e, c.HTTPListen, p.gateway.Unready); err != nil {
 		return err
 	}
-	if err := serve(e.ctx, p, node, func() { c.banner(e.stdout, p.endpoint(), grpcListener.Addr(), certificate, node.NodeID()) }); err != nil {
-		return err
+	defer ready.remove()
+	err = serve(ctx, p, nil, func() {
+		if err := ready.write(c.readyNote(p, a, certificate)); err != nil {
+			stop(err)
+			return
+		}
+		c.banner(e.stdout, p.endpoint(), grpcListener.Addr(), certificate, nodeID)
+	})
+	if cause := context.Cause(ctx); err == nil && cause != context.Canceled && cause != context.Cause(e.ctx) {
+		err = cause
 	}
-	fmt.Fprintln(e.stdout, "stopping: finishing the requests in flight")
-	return nil
+	if err == nil {
+		fmt.Fprintln(e.stdout, "stopping: finishing the requests in flight")
+	}
+	return err
+}
+
+// ownsBuckets reports whether channels write to dir, and the archive does not.
+func (c *devCmd) ownsBuckets(dir string) bool {
+	dir, _ = filepath.Abs(dir)
+	archive, _ := filepath.Abs(strings.TrimPrefix(c.Archive, "file://"))
+	return c.DeliveryEndpoint == "" && c.DeliveryRoles == "" && (c.Archive == "" || !strings.HasPrefix(archive+"/", dir+"/"))
+}
+
+func (c *devCmd) readyNote(p *kinesisPort, a *adminPort, certificate string) readyNote {
+	note := readyNote{Endpoint: reachableURL(p.endpoint()), Operator: p.brokers[0], PID: os.Getpid(), Version: readBuildInfo().Version}
+	if c.Console != "off" {
+		note.Console = note.Endpoint + console.PagePath
+	}
+	if a != nil {
+		note.Admin = "http://" + reachable(a.address.String())
+	}
+	if certificate != "" {
+		note.Certificate, _ = filepath.Abs(certificate)
+	}
+	return note
 }
 
 // listenGRPC opens the port for operators. If the default port is in use, it opens a free

@@ -105,10 +105,15 @@ func (f *gatewayFlags) auditLog(e *env) (sink audit.Sink, stream string, err err
 func (f *gatewayFlags) addresses(endpoint string) string {
 	lines := "endpoint: " + endpoint + "\n"
 	if f.Console != "off" {
-		scheme, address, _ := strings.Cut(endpoint, "://")
-		lines += "console:  " + scheme + "://" + reachable(address) + console.PagePath + "\n"
+		lines += "console:  " + reachableURL(endpoint) + console.PagePath + "\n"
 	}
 	return lines
+}
+
+// reachableURL is like reachable, for SCHEME://HOST:PORT.
+func reachableURL(endpoint string) string {
+	scheme, address, _ := strings.Cut(endpoint, "://")
+	return scheme + "://" + reachable(address)
 }
 
 // kinesisPort serves the Kinesis API: for dev, for gateway, and for broker
@@ -198,21 +203,7 @@ func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 // calls that broker without the network.
 func (p *kinesisPort) start(node *broker.Broker, metrics prometheus.Registerer) (err error) {
 	p.config.Registerer = metrics
-	p.config.Node = func(nodeID, address string) (pb.ClusterClient, error) {
-		if node != nil && nodeID == string(node.NodeID()) {
-			return node.Cluster(), nil
-		}
-		return p.pool.Node(nodeID, address)
-	}
-	if node != nil {
-		p.config.Cluster = node.Cluster()
-		p.config.Data = func(nodeID, address string) (pb.DataClient, error) {
-			if nodeID == string(node.NodeID()) {
-				return node.Data(), nil
-			}
-			return p.pool.Data(nodeID, address)
-		}
-	}
+	p.connect(&p.config, node)
 	if p.gateway, err = gateway.New(p.config, p.destinations); err != nil {
 		return usageError{err}
 	}
@@ -223,6 +214,40 @@ func (p *kinesisPort) start(node *broker.Broker, metrics prometheus.Registerer) 
 		}
 	})
 	return nil
+}
+
+// connect gives cfg its clients of brokers. node is the broker in this process, or nil.
+func (p *kinesisPort) connect(cfg *gateway.Config, node *broker.Broker) {
+	cfg.Node = func(nodeID, address string) (pb.ClusterClient, error) {
+		if node != nil && nodeID == string(node.NodeID()) {
+			return node.Cluster(), nil
+		}
+		return p.pool.Node(nodeID, address)
+	}
+	if node != nil {
+		cfg.Cluster = node.Cluster()
+		cfg.Data = func(nodeID, address string) (pb.DataClient, error) {
+			if nodeID == string(node.NodeID()) {
+				return node.Data(), nil
+			}
+			return p.pool.Data(nodeID, address)
+		}
+	}
+}
+
+// allowReset lets clients call replace, which returns an empty broker. It must be called before start.
+func (p *kinesisPort) allowReset(replace func() (*broker.Broker, error)) {
+	p.config.Reset = func(cfg *gateway.Config) error {
+		node, err := replace()
+		if err != nil {
+			return err
+		}
+		p.connect(cfg, node)
+		if cfg.Faults != nil {
+			cfg.Faults = faults.NewSet(p.nodes, cfg.Logger)
+		}
+		return nil
+	}
 }
 
 func (p *kinesisPort) endpoint() string {
@@ -279,11 +304,15 @@ func serve(ctx context.Context, p *kinesisPort, node *broker.Broker, ready func(
 		case <-ctx.Done():
 			return nil
 		case err := <-failed:
-			return fmt.Errorf("this node had to stop; no acknowledged record is lost: %w", err)
+			return brokerFailure(err)
 		case err := <-served:
 			return fmt.Errorf("the gateway stopped serving: %w", err)
 		}
 	}
+}
+
+func brokerFailure(err error) error {
+	return fmt.Errorf("this node had to stop; no acknowledged record is lost: %w", err)
 }
 
 // within calls stop with a context that ends after d.

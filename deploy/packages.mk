@@ -9,7 +9,7 @@
 #   OUT/shardstream-VERSION.tgz           start(), the same for all platforms
 
 PYTHON       := $(shell command -v python3)
-PYTHON_TOOLS := $(abspath $(CACHE))/python-tools
+PYTHON_TOOLS := $(or $(realpath $(CACHE)),$(abspath $(CACHE)))/python-$(firstword $(shell cksum <deploy/python/requirements.txt))
 NODE_TOOLS   := deploy/npm/node_modules
 NPM_LIBRARY  := $(NODE_TOOLS)/shardstream
 VERSION_FILE := cmd/shardstream/VERSION
@@ -19,8 +19,8 @@ VERSION_FILE := cmd/shardstream/VERSION
 lint: lint-python lint-npm
 test-clients: $(if $(filter .,$(RUN)),test-junit)
 
-$(PYTHON_TOOLS)/installed: deploy/python/requirements.txt
-	rm -rf $(@D) && python3 -m venv $(@D) && $(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
+$(PYTHON_TOOLS)/installed:
+	rm -rf $(@D) && python3 -m venv $(@D) && $(@D)/bin/pip install --quiet --disable-pip-version-check -r deploy/python/requirements.txt
 	@touch $@
 
 # The empty go.mod hides the Go files that some npm packages contain from `go list ./...`.

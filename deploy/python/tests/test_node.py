@@ -11,6 +11,7 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
+
 from shardstream import Error, Node, binary, start
 
 RECORD = {"StreamName": "orders", "PartitionKey": "a", "Data": b"hello"}

@@ -38,6 +38,9 @@ type Config struct {
 	Lone bool
 	// Erase makes Open delete all metadata and records of a lone node first.
 	Erase bool
+	// Ephemeral means that no later process opens DataDir, so a lone node does not sync raft's log. It still
+	// syncs each put, so that its speed is that of a real node.
+	Ephemeral bool
 	// LazyJournal suits a node that often starts empty and stores little. See recordlog.Config.Lazy.
 	LazyJournal bool
 

@@ -21,7 +21,7 @@ func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
 		OnSync: b.syncs.observeRaft,
 	}
 	if b.cfg.Lone {
-		c.Bootstrap, c.LoneVoter = true, true
+		c.Bootstrap, c.LoneVoter, c.Ephemeral = true, true, b.cfg.Ephemeral
 		return c, nil
 	}
 	if err := b.contactPeers(ctx); err != nil {

@@ -54,6 +54,11 @@ type markDisk interface {
 	Sync() error
 }
 
+// unsynced is the mark's file with Config.Ephemeral.
+type unsynced struct{ markDisk }
+
+func (unsynced) Sync() error { return nil }
+
 const (
 	markMagic = 0x53484d31 // "SHM1"
 	slotStep  = 4096       // distance between pages, so that no two share a sector

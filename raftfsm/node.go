@@ -40,6 +40,8 @@ type Config struct {
 	// LoneVoter silences raft's warnings, because a single node holds an election
 	// at every start.
 	LoneVoter bool
+	// Ephemeral means that no later process reads Dir, so the log is not synced. It needs LoneVoter.
+	Ephemeral bool
 
 	// Listener accepts connections from raft peers. The node owns Listener and closes it, even if
 	// Open fails. Without a Listener, the node has no peers.
@@ -85,6 +87,9 @@ func (c Config) Validate() error {
 	}
 	if len(c.DiskID) < 8 {
 		errs = append(errs, fmt.Errorf("DiskID %q is shorter than 8 characters", c.DiskID))
+	}
+	if c.Ephemeral && !c.LoneVoter {
+		errs = append(errs, errors.New("only a LoneVoter may be Ephemeral"))
 	}
 	if c.OnFatal == nil {
 		errs = append(errs, errors.New("no OnFatal"))
@@ -178,7 +183,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	logs, err := openStore(cfg.Dir, f.tell)
+	logs, err := openStoreWith(cfg, f.tell)
 	if err != nil {
 		return nil, err
 	}

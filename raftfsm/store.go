@@ -94,7 +94,13 @@ var (
 )
 
 // openStore opens or creates the store in dir and verifies all its contents.
-func openStore(dir string, fatal func(error)) (_ *store, err error) {
+func openStore(dir string, fatal func(error)) (*store, error) {
+	return openStoreWith(Config{Dir: dir}, fatal)
+}
+
+// openStoreWith is like openStore. It uses cfg.Dir and cfg.Ephemeral.
+func openStoreWith(cfg Config, fatal func(error)) (_ *store, err error) {
+	dir := cfg.Dir
 	s := &store{path: filepath.Join(dir, boltFile), fatal: fatal}
 	defer func() {
 		if err != nil {
@@ -112,6 +118,9 @@ func openStore(dir string, fatal func(error)) (_ *store, err error) {
 	if s.mark, err = openMark(filepath.Join(dir, markFile), isNew); err != nil {
 		return nil, err
 	}
+	if cfg.Ephemeral {
+		s.mark.file = unsynced{s.mark.file}
+	}
 	if isNew && s.mark.marks != (marks{}) {
 		return nil, damaged(s.path, "it is missing, and %s says that it had entries up to %d", markFile, s.mark.last)
 	}
@@ -127,8 +136,8 @@ func openStore(dir string, fatal func(error)) (_ *store, err error) {
 		}
 	}
 	err = trap(s.path, func() error {
-		b, err := raftboltdb.New(raftboltdb.Options{Path: s.path, BoltOptions: &bbolt.Options{
-			Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
+		b, err := raftboltdb.New(raftboltdb.Options{Path: s.path, NoSync: cfg.Ephemeral, BoltOptions: &bbolt.Options{
+			Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoGrowSync: cfg.Ephemeral,
 		}})
 		if err != nil {
 			return err

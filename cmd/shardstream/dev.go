@@ -147,7 +147,8 @@ func (c *devCmd) Run(e *env) (err error) {
 	defer p.close() // matters only if the broker does not start
 
 	allowReset := *cmp.Or(c.AllowReset, &c.Ephemeral)
-	cfg.DataDir, cfg.NodeID, cfg.Lone, cfg.LazyJournal = c.DataDir, stream.NodeID(c.NodeID), true, c.Ephemeral || allowReset
+	cfg.DataDir, cfg.NodeID, cfg.Lone = c.DataDir, stream.NodeID(c.NodeID), true
+	cfg.Ephemeral, cfg.LazyJournal = c.Ephemeral, c.Ephemeral || allowReset
 	cfg.JournalBudget, cfg.DiskReserve = c.JournalBudget, c.DiskReserve
 	cfg.Support, cfg.Tracer = e.support, e.tracer
 	node := &devBroker{config: cfg, seeds: seeds, operator: grpcListener.(*net.TCPListener), fail: stop}

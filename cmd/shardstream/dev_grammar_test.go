@@ -1,0 +1,28 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/alecthomas/kong"
+)
+
+func TestOnlyPlainDevSkipsOtherCommands(t *testing.T) {
+	for _, c := range []struct {
+		args, config string
+		skips        bool
+	}{
+		{"dev --ephemeral", "", true},
+		{"dev", "file", false},
+		{"dev --config=file", "", false},
+		{"--config file dev", "", false},
+		{"tail dev", "", false},
+		{"", "", false},
+	} {
+		t.Setenv("SHARDSTREAM_CONFIG", c.config)
+		commands := kong.Must(new(cli), skipOtherCommands(strings.Fields(c.args))).Model.Children
+		if skips := len(commands) == 1; skips != c.skips || commands[0].Name != "dev" {
+			t.Errorf("%+v: %d commands", c, len(commands))
+		}
+	}
+}

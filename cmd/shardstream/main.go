@@ -42,6 +42,8 @@ type cli struct {
 	LogFormat  string `enum:"text,json" default:"text" help:"Format of the log on stderr: text or json."`
 	LogLevel   string `enum:"debug,info,warn,error" default:"info" help:"Minimum level to log: debug, info, warn or error."`
 
+	ShowVersion versionFlag `name:"version" env:"-" help:"Print the version."`
+
 	Dev        devCmd        `cmd:"" help:"Run a single node: a durable Kinesis endpoint on this machine."`
 	Gateway    gatewayCmd    `cmd:"" help:"Run a gateway: the Kinesis API in front of brokers."`
 	Broker     brokerCmd     `cmd:"" help:"Run one storage node of a cluster."`
@@ -67,6 +69,20 @@ type cli struct {
 	Version    versionCmd    `cmd:"" help:"Print the version."`
 
 	SupportBundle supportBundleCmd `cmd:"" help:"Collect settings, logs, profiles and metrics of a cluster in one archive."`
+	Completion    completionCmd    `cmd:"" help:"Print a completion script for bash, zsh or fish."`
+	Complete      completeCmd      `cmd:"" hidden:"" help:"Complete a command line, for the completion scripts."`
+	Manual        manualCmd        `cmd:"" hidden:"" help:"Print the reference of all commands."`
+}
+
+// versionFlag ends the parsing as --help does, so it needs no command and no arguments.
+type versionFlag bool
+
+func (versionFlag) BeforeReset(parser *kong.Kong) error {
+	err := new(versionCmd).Run(&env{stdout: parser.Stdout})
+	if err == nil {
+		parser.Exit(exitOK)
+	}
+	return err
 }
 
 const description = `A streaming broker that speaks the API of Amazon Kinesis Data Streams.

@@ -158,7 +158,7 @@ func TestWrongConfigFile(t *testing.T) {
 
 func TestVersion(t *testing.T) {
 	status, stdout, _ := runCLI(t, "", "version")
-	if status != exitOK || !strings.HasPrefix(stdout, "shardstream dev ") {
+	if status != exitOK || !strings.HasPrefix(stdout, "shardstream "+strings.TrimSpace(versionFile)+" ") {
 		t.Errorf("status %d, stdout %q", status, stdout)
 	}
 }

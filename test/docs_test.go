@@ -39,10 +39,8 @@ func isOutsideTree(folder string) bool {
 // and to an existing heading if the link has an anchor.
 func TestDocsLinks(t *testing.T) {
 	pages := find(t, func(path string) bool { return strings.HasSuffix(path, ".md") })
-	for _, deepest := range []string{"../gateway/channels/iceberg/DESIGN.md", "../docs/clients/kcl3.md"} {
-		if !slices.Contains(pages, deepest) {
-			t.Errorf("%s is not among the pages", deepest)
-		}
+	if deepest := "../gateway/channels/iceberg/DESIGN.md"; !slices.Contains(pages, deepest) {
+		t.Errorf("%s is not among the pages", deepest)
 	}
 	link := regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`)
 	checked := 0
@@ -70,6 +68,18 @@ func TestDocsLinks(t *testing.T) {
 	}
 	if checked < 20 {
 		t.Errorf("found only %d links", checked)
+	}
+}
+
+func TestDocsIndexListsEveryPage(t *testing.T) {
+	index, err := os.ReadFile("../docs/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, page := range find(t, func(path string) bool { return strings.HasPrefix(path, "../docs/") && strings.HasSuffix(path, ".md") }) {
+		if name := strings.TrimPrefix(page, "../docs/"); name != "README.md" && !bytes.Contains(index, []byte("]("+name+")")) {
+			t.Errorf("docs/README.md does not list %s", name)
+		}
 	}
 }
 

@@ -27,7 +27,7 @@ func previousRelease(t *testing.T) string {
 	return binary
 }
 
-// TestUpdateAndRollback updates a cluster by the steps of docs/operations.md without a pause, while
+// TestUpdateAndRollback updates a cluster by the steps of docs/upgrades.md without a pause, while
 // writers put through a gateway of each release. It updates two of three brokers and rolls them back.
 // Then it updates all three. After that, a broker that starts with the previous release must be refused,
 // and must serve again with the new release. No client may get an error, and no other process may exit.

@@ -22,6 +22,10 @@ RACE     := -race
 RACE_ENV := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 endif
 
+# MICROMAMBA installs programs from conda-forge.
+MICROMAMBA = $(if $(shell command -v micromamba),micromamba create --yes --quiet --override-channels --channel conda-forge,\
+  $(error This target installs its tools below $(CACHE) with micromamba, which is not on your PATH. Install micromamba first))
+
 .PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-queues bench-leases bench-failover bench-console clean race-note test-combinations test-compat test-releases release-lists test-upgrade test-kubernetes test-lake bench-lake manifests
 
 help: ## List the targets.
@@ -33,6 +37,8 @@ run: build ## Build, and start a Kinesis endpoint on 127.0.0.1:4567 with its dat
 build: ## Build bin/shardstream.
 	@mkdir -p bin
 	$(GO) build -o $(BIN) ./cmd/shardstream
+
+include deploy/release/release.mk
 
 # The console's built assets are committed, so that `make build` needs no node.
 WEB    := gateway/console/web
@@ -74,7 +80,7 @@ $(GOTESTSUM): tools/go.mod
 
 # The suites that mostly wait run beside those that mostly compute. All share the build of the program.
 test: build $(GOTESTSUM) ## All tests, in the short form (about ten minutes on two cores).
-	@$(MAKE) -k --no-print-directory -j2 test-unit test-e2e test-console test-conformance test-compat test-combinations test-cluster \
+	@$(MAKE) -k --no-print-directory -j2 test-unit test-e2e test-console test-conformance test-compat test-packages test-combinations test-cluster \
 	  || { echo 'Some tests failed. Search the output above for "=== FAIL" and "***".'; exit 1; }
 
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
@@ -131,8 +137,7 @@ $(LAKE)/versitygw:
 	GOBIN=$(abspath $(@D)) $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.8.0
 
 $(LAKE)/minio/bin/minio:
-	micromamba create --yes --quiet --prefix $(abspath $(LAKE)/minio) --override-channels --channel conda-forge \
-	  minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41
+	$(MICROMAMBA) --prefix $(abspath $(LAKE)/minio) minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41
 
 $(LAKE)/iceberg-open-api-%.jar:
 	mvn --quiet dependency:copy -Dartifact=org.apache.iceberg:iceberg-open-api:$* -DoutputDirectory=$(abspath $(@D))
@@ -230,7 +235,7 @@ KUBERNETES_BIN ?= $(CACHE)/kubernetes-$(KUBERNETES)/bin
 WITH_KUBERNETES = PATH="$(abspath $(KUBERNETES_BIN)):$$PATH"
 
 $(CACHE)/kubernetes-$(KUBERNETES)/bin/helm:
-	micromamba create --yes --quiet --prefix $(abspath $(@D)/..) --override-channels --channel conda-forge \
+	$(MICROMAMBA) --prefix $(abspath $(@D)/..) \
 	  kubernetes-server=$(KUBERNETES) kubernetes-node=$(KUBERNETES) kubernetes-client=$(KUBERNETES) kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
 
 manifests: $(KUBERNETES_BIN)/helm ## Render deploy/kubernetes and deploy/cert-manager from the Helm chart. Commit them.
@@ -356,5 +361,7 @@ bench-failover: ## Measure failovers of the raft leader, a cluster on starved co
 bench-console: build $(WEB)/node_modules/installed ## Measure what each view of the console costs with 2,000 shards and 100 consumers (six minutes).
 	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/cost.mjs
 
+include deploy/packages.mk
+
 clean: ## Remove everything that was built or installed.
-	rm -rf bin $(CACHE) $(WEB)/node_modules test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin
+	rm -rf bin dist $(CACHE) $(WEB)/node_modules $(NODE_TOOLS) test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin

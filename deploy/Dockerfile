@@ -1,6 +1,8 @@
 # An image that has little more than the static binary. Build it in the repository's root:
 #
-#   docker build -f deploy/Dockerfile --build-arg VERSION="$(git describe --always --dirty)" -t shardstream .
+#   docker build -f deploy/Dockerfile -t shardstream .
+#
+# --build-arg VERSION=... replaces the version that the program shows.
 #
 # Without arguments, the container runs a single node (shardstream dev) that requires HTTPS and
 # signed requests. docs/install.md shows how to give it access keys. To run another command, add
@@ -12,18 +14,15 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-ARG TARGETOS TARGETARCH VERSION=dev
+ARG TARGETOS TARGETARCH VERSION
 # Without cgo, the binary needs no libc.
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -ldflags "-s -w -X main.version=$VERSION" -o /out/shardstream ./cmd/shardstream \
  && CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -ldflags "-s -w" -o /out/healthcheck ./deploy/healthcheck
 # A new volume gets the owner of the directory in the image, so create the directories here.
-RUN mkdir -p /root-fs/etc/ssl/certs /root-fs/var/lib/shardstream /root-fs/tmp \
-    /setup-fs/certs/broker /setup-fs/certs/gateway /setup-fs/certs/operator /setup-fs/certs/keys \
- && cp /etc/ssl/certs/ca-certificates.crt /root-fs/etc/ssl/certs/ \
- && echo 'shardstream:x:65532:65532:shardstream:/var/lib/shardstream:/sbin/nologin' > /root-fs/etc/passwd \
- && echo 'shardstream:x:65532:' > /root-fs/etc/group
+RUN mkdir -p /setup-fs/certs/broker /setup-fs/certs/gateway /setup-fs/certs/operator /setup-fs/certs/keys \
+ && deploy/release/rootfs.sh /root-fs /etc/ssl/certs/ca-certificates.crt
 
 # compose.yaml creates its secrets with this image, because setup.sh needs a shell.
 FROM busybox:1.37 AS setup
@@ -31,6 +30,7 @@ COPY --from=build --chown=65532:65532 /setup-fs/ /
 COPY --from=build --chmod=755 /out/shardstream /src/deploy/setup.sh /bin/
 USER 65532:65532
 
+# `make dist` reads this stage too (tools/image).
 FROM scratch
 COPY --from=build --chown=65532:65532 /root-fs/ /
 COPY --from=build /out/shardstream /out/healthcheck /

@@ -16,7 +16,7 @@ x-image: &image
     context: ..
     dockerfile: deploy/Dockerfile
     args:
-      VERSION: ${SHARDSTREAM_TAG:-dev}
+      VERSION: ${SHARDSTREAM_TAG:-}
   restart: unless-stopped # after a failed disk write, a broker exits and recovers at the next start
   read_only: true
   cap_drop: [ALL]

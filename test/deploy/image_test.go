@@ -93,7 +93,7 @@ func TestImage(t *testing.T) {
 	if !slices.Contains(ignored, "**/certs") {
 		t.Error("the build would copy the secrets of setup.sh")
 	}
-	for _, needed := range []string{"cmd", "deploy", "proto", "go.sum", "go.mod", "stream"} {
+	for _, needed := range []string{"cmd", "deploy", "proto", "tools", "LICENSE", "go.sum", "go.mod", "stream"} {
 		if slices.Contains(ignored, needed) {
 			t.Errorf("the build needs %s, but Dockerfile.dockerignore excludes it", needed)
 		}

@@ -1,0 +1,9 @@
+#!/bin/sh
+# Stops the services before a removal, which dpkg announces with "remove" and rpm with 0. An update
+# leaves them running. The data and the users stay.
+case $1 in remove | 0)
+	if [ -d /run/systemd/system ]; then
+		systemctl disable --now shardstream-gateway.service shardstream-broker.service || true
+	fi
+	;;
+esac

@@ -2,10 +2,10 @@ package dist
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 
 	"shardstream/test/harness/proctest"
@@ -64,7 +64,7 @@ func TestInstall(t *testing.T) {
 func trySystemPackage(t *testing.T, path string, install, remove []string) {
 	must(t, os.Mkdir("m", 0o755))
 	run(t, "mount", "-t", "tmpfs", "tmpfs", "m")
-	t.Cleanup(func() { must(t, syscall.Unmount("m", syscall.MNT_DETACH)) })
+	t.Cleanup(func() { must(t, exec.Command("umount", "--lazy", "m").Run()) })
 	run(t, "sh", "-ec", `cd m; mkdir upper work root; mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root
 		mount --bind /dev root/dev; mount -t proc proc root/proc; mount -t tmpfs tmpfs root/run; cp "$0" root`, path)
 	root := launcher{"chroot", "m/root"}

@@ -22,7 +22,7 @@ var layers = [][]string{{"cmd"}, {"gateway", "broker"}, {"admin", "raftfsm"}, {"
 var arrows = map[string][]string{
 	"cmd/internal/discard":    {"gateway/kinesis", "stream"},
 	"cmd/internal/kubernetes": {"internal/mtls", "internal/mtls/authority"},
-	"cmd/internal/playground": {"gateway/faults", "internal/child", "internal/tcp", "internal/text", "internal/wait"},
+	"cmd/internal/playground": {"cmd/internal/work", "gateway/faults", "internal/child", "internal/tcp", "internal/text", "internal/wait"},
 	"cmd/internal/sdk":        {"admin/lag", "internal/text", "internal/wait", "proto/shardstream/v1"},
 	"cmd/internal/work":       {"cmd/internal/sdk", "internal/wait"},
 	"cmd/shardstream":         {"admin", "admin/health", "admin/lag", "admin/support", "broker", "broker/archive", "broker/backup", "broker/member", "broker/recordlog", "broker/restart", "cmd/internal/discard", "cmd/internal/kubernetes", "cmd/internal/playground", "cmd/internal/sdk", "cmd/internal/work", "gateway", "gateway/access/audit", "gateway/access/credentials", "gateway/brokers", "gateway/channels/delivery", "gateway/channels/destination", "gateway/console", "gateway/faults", "gateway/kms", "internal/bench", "internal/bench/client", "internal/bucket", "internal/mtls", "internal/mtls/authority", "internal/reload", "internal/tcp", "internal/text", "internal/tracing", "internal/wait", "internal/yamlfile", "metadata", "placement/ondemand", "proto/shardstream/v1", "stream"},
@@ -145,6 +145,7 @@ var arrows = map[string][]string{
 	"test/compat":                      {},
 	"test/conformance":                 {},
 	"test/deploy":                      {},
+	"test/dist":                        {},
 	"test/e2e":                         {},
 	"test/flood":                       {},
 	"test/harness/bubble":              {},
@@ -158,6 +159,7 @@ var arrows = map[string][]string{
 	"test/model":                       {},
 	"test/oracles":                     {},
 	"test/realclients":                 {},
+	"test/recipes":                     {},
 	"test/sim":                         {"broker/queues/dispatch", "broker/recordlog", "broker/replica", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},
 	"test/statefulset":                 {},
 }

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"shardstream/cmd/internal/playground"
+	"shardstream/cmd/internal/work"
 	"shardstream/gateway/console"
 )
 
@@ -67,6 +68,12 @@ func (c *playgroundCmd) Run(e *env) error {
 	if err := ensureKeyring(cfg.Keyring); err != nil {
 		return fmt.Errorf("--dir: %w", err)
 	}
+	guard, stopGuard, err := work.StartGuard("work-guard")
+	if err != nil {
+		return err
+	}
+	defer stopGuard()
+	cfg.Guard = guard
 	return playground.Run(e.ctx, cfg)
 }
 

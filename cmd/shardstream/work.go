@@ -90,7 +90,7 @@ func (c *workCmd) Run(e *env) error {
 	return nil
 }
 
-// workGuardCmd is the second process of workCmd.
+// workGuardCmd is the second process of workCmd and playgroundCmd.
 type workGuardCmd struct{}
 
 func (workGuardCmd) Run(e *env) error {

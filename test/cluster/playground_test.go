@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -45,11 +44,7 @@ func TestPlayground(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if runtime.GOOS == "linux" { // only Linux kills the children with their parent
-		p.Kill(t)
-	} else {
-		p.Stop(t, syscall.SIGTERM)
-	}
+	p.Kill(t)
 	for name, pid := range pids {
 		proctest.Eventually(t, func() error {
 			if err := syscall.Kill(pid, 0); !errors.Is(err, syscall.ESRCH) {

@@ -37,6 +37,10 @@ type Config struct {
 	Keyring  string // the gateway's keyring file
 	Out      io.Writer
 	Logger   *slog.Logger
+
+	// Guard is the input of work.Guard. Only Linux can kill children with their parent. Elsewhere they
+	// would keep their ports and directories after a SIGKILL or a closed terminal.
+	Guard io.Writer
 }
 
 // Run starts all brokers, then the gateway, and prints what to type. It watches its children until ctx

@@ -34,7 +34,7 @@ func TestSupervisor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			printed, out := io.Pipe()
 			defer time.AfterFunc(time.Minute, func() { printed.Close() }).Stop()
-			s := newSupervisor(t.Context(), &Config{Nodes: 1, Restart: c.restart, Out: out, Logger: slog.Default()})
+			s := newSupervisor(t.Context(), &Config{Nodes: 1, Restart: c.restart, Out: out, Logger: slog.Default(), Guard: io.Discard})
 			defer s.stop()
 			for name, script := range map[string]string{"n": c.broker, gatewayName: c.gateway} {
 				if err := s.add(&child.Process{Name: name, Dir: t.TempDir(), Program: "/bin/sh", Args: []string{"-c", script}}); err != nil {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"shardstream/cmd/internal/work"
 	"shardstream/gateway/faults"
 	"shardstream/internal/child"
 	"shardstream/internal/wait"
@@ -24,6 +25,7 @@ type supervisor struct {
 	out     io.Writer
 	log     *slog.Logger
 	restart bool
+	guard   io.Writer
 
 	spawner   *child.Spawner
 	processes map[string]*process
@@ -44,7 +46,7 @@ type process struct {
 // newSupervisor returns a supervisor that the caller must stop.
 func newSupervisor(ctx context.Context, c *Config) *supervisor {
 	s := &supervisor{
-		out: c.Out, log: c.Logger, restart: c.Restart, spawner: child.NewSpawner(), processes: make(map[string]*process),
+		out: c.Out, log: c.Logger, restart: c.Restart, guard: c.Guard, spawner: child.NewSpawner(), processes: make(map[string]*process),
 		ended: make(chan *child.Process, c.Nodes+1), // has room for every child, as child.Process requires
 		due:   make(chan *process), requests: make(chan faults.Spec),
 	}
@@ -73,6 +75,7 @@ func (s *supervisor) start(p *process) error {
 		return err
 	}
 	p.running, p.killed = true, false
+	work.TellGuard(s.guard, p.PID(), true) // each child leads a process group
 	if p.Name == gatewayName {
 		// A gateway forgets its faults when it ends, and receive then ends them all.
 		s.tasks.Go(func() { receive(s.ctx, ours, func(fault faults.Spec) { deliver(s.ctx, s.requests, fault) }) })
@@ -140,6 +143,7 @@ func (s *supervisor) enforce(p *process) {
 
 func (s *supervisor) noteEnd(p *process) {
 	p.running = false
+	work.TellGuard(s.guard, p.PID(), false)
 	p.pipe.Close()
 	switch {
 	case p.killed:
@@ -189,5 +193,10 @@ func (s *supervisor) stop() {
 	}
 	child.Stop(gateways)
 	child.Stop(brokers)
+	for _, p := range s.processes {
+		if p.running {
+			work.TellGuard(s.guard, p.PID(), false)
+		}
+	}
 	s.spawner.Close()
 }

@@ -22,14 +22,14 @@ func TestManualHasAllFlags(t *testing.T) {
 	t.Setenv("SHARDSTREAM_FORMAT", "json") // a setting of tail
 	_, page, stderr := runCLI(t, "", "manual")
 	root := kong.Must(new(cli)).Model.Node
-	page = strings.Join(strings.Fields(page), " ")
+	page = strings.Join(strings.Fields(strings.ReplaceAll(page, `\&`, "")), " ")
 	for _, n := range root.Leaves(true) {
 		texts := []string{"shardstream " + commandPath(n), n.Help}
 		for _, f := range slices.Concat(n.AllFlags(true)...) {
 			texts = append(texts, f.Name, f.Help)
 		}
 		for _, text := range texts {
-			if !strings.Contains(strings.ReplaceAll(page, `\&`, ""), roffEscape(strings.Join(strings.Fields(text), " "))) {
+			if !strings.Contains(page, roffEscape(strings.Join(strings.Fields(text), " "))) {
 				t.Fatalf("the man page lacks %q of %s %s", text, n.Path(), stderr)
 			}
 		}

@@ -124,7 +124,7 @@ func TestGatewayCommand(t *testing.T) {
 	if code, body := callKinesis(t, endpoint, "ListStreams", `{}`); code != 200 || !strings.Contains(body, `"s"`) {
 		t.Errorf("%d %s", code, body)
 	}
-	if _, metrics := statusOf(t, admin+"/metrics"); !regexp.MustCompile(`shardstream_build_info\{.*version="dev"\} 1`).MatchString(metrics) {
+	if _, metrics := statusOf(t, admin+"/metrics"); !regexp.MustCompile(`shardstream_build_info\{.*version="\d+\.\d+\.\d+[^"]*"\} 1`).MatchString(metrics) {
 		t.Error("the metrics lack the build info")
 	}
 	g.stop()

@@ -68,7 +68,7 @@ $(PYTHON_TOOLS)/wheel-installed: $(PYTHON_TOOLS)/installed $(wildcard deploy/pyt
 	@touch $@
 
 PYTEST = ln -sf '$(abspath $(BIN))' $(PYTHON_TOOLS)/bin/shardstream \
-  && PYTHONPYCACHEPREFIX=$(PYTHON_TOOLS)/bytecode $(PYTHON_TOOLS)/bin/pytest --quiet -p no:cacheprovider
+  && PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --quiet --tb=short -p no:cacheprovider
 
 test-packages: test-python test-npm ## Test the pytest fixture and the npm package's start() with bin/shardstream.
 
@@ -103,4 +103,4 @@ test-junit: ## Run the JUnit recipe of docs/testing.md, and compile the Testcont
 
 bench-fixture: build $(PYTHON_TOOLS)/wheel-installed $(ORACLES)/installed ## Time a pytest suite of 50 tests with our fixture, and with moto's server.
 	@echo 'Shardstream:' && $(PYTEST) deploy/python/bench
-	@echo 'moto:' && $(PYTEST) deploy/python/bench --moto=$(abspath $(ORACLES))/venv/bin/moto_server
+	@echo 'moto:' && $(PYTEST) deploy/python/bench --moto=$(abspath $(ORACLES))/venv/bin/python

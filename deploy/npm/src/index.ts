@@ -19,7 +19,7 @@ export interface Options {
 
 export type FaultKind = "throttle" | "internal-error" | "expired-iterator";
 
-/** A running node. Its functions need no `this`, so `afterAll(node.stop)` works. */
+/** A running node. Its functions need no `this`, so `after(node.stop)` works. */
 export interface Shardstream {
   /** The URL for Kinesis, and for the DynamoDB and CloudWatch calls of a KCL. */
   readonly endpoint: string;

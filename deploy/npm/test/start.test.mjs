@@ -101,6 +101,12 @@ test("a node that cannot start shows its message, and leaves nothing", async (t)
   assert.deepEqual(readdirSync(process.env.TMPDIR), []);
 });
 
+test("a node serves after more output than a pipe holds", async (t) => {
+  const node = await start({ env: { GODEBUG: "schedtrace=1,scheddetail=1" } }); // many kilobytes each millisecond
+  t.after(node.stop);
+  for (let round = 0; round < 3; round++) await assert.doesNotReject(node.reset());
+});
+
 test("stop removes the data, and later calls say why they fail", async (t) => {
   const node = await started(t, "--tls");
   await node.stop();

@@ -18,13 +18,13 @@ from shardstream import _environment
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--moto", metavar="PROGRAM", help="Run the suite with this moto_server.")
+    parser.addoption("--moto", metavar="PYTHON", help="Run the suite with moto's server, which this interpreter has.")
 
 
 @pytest.fixture(scope="session")
 def moto(pytestconfig: pytest.Config) -> Iterator[str]:
     """The address of moto's server."""
-    command = [pytestconfig.getoption("moto"), "--host=127.0.0.1", "--port=0"]
+    command = [pytestconfig.getoption("moto"), "-m", "moto.server", "--host=127.0.0.1", "--port=0"]
     env = {**os.environ, **_environment.ACCOUNT}
     with tempfile.NamedTemporaryFile() as log, subprocess.Popen(command, stdout=log, stderr=log, env=env) as server:
         try:

@@ -64,10 +64,16 @@ def test_failed_start_shows_the_message_and_leaves_nothing(monkeypatch: pytest.M
     assert not list(tmp_path.iterdir())
 
 
+def test_node_serves_after_more_output_than_a_pipe_holds() -> None:
+    with start(env={"GODEBUG": "schedtrace=1,scheddetail=1"}) as node:
+        node.reset()
+        while os.fstat(node._process._log.fileno()).st_size < 1 << 17:
+            node.reset()
+
+
 def test_calls_say_why_the_node_is_gone(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     with start() as node:
-        # The stacks of all goroutines are more than a pipe holds.
         os.kill(node.pid, signal.SIGQUIT)
         node._process.popen.wait(300)
         with pytest.raises(Error, match=r"(?s)exit status 2.*goroutine"):

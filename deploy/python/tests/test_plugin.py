@@ -79,8 +79,8 @@ def test_kill_9_of_pytest_and_its_group_leaves_nothing(pytester: pytest.Pytester
             assert os.listdir(os.environ["TMPDIR"])
             os.killpg(os.getpid(), signal.SIGKILL)
     """)
-    # The node removes its data as the last step before it exits.
     assert subprocess.run([sys.executable, "-m", "pytest"], start_new_session=True).returncode == -signal.SIGKILL
+    # The node removes its data as the last step before it exits.
     deadline = time.monotonic() + 300
     while left := list(temporary.iterdir()):
         assert time.monotonic() < deadline, left

@@ -70,7 +70,8 @@ $(PYTHON_TOOLS)/wheel-installed: $(PYTHON_TOOLS)/installed $(wildcard deploy/pyt
 PYTEST = ln -sf '$(abspath $(BIN))' $(PYTHON_TOOLS)/bin/shardstream \
   && PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --quiet --tb=short -p no:cacheprovider
 
-test-packages: test-python test-npm ## Test the pytest fixture and the npm package's start() with bin/shardstream.
+test-packages: test-python test-npm $(GOTESTSUM) ## Test the pytest fixture, the npm package's start() and the recipes of docs/testing.md.
+	@$(GOTEST) -count=1 ./test/recipes
 
 ifeq ($(PYTHON),)
 lint-python test-python:

@@ -25,7 +25,7 @@ def users_settings(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.Tem
             "AWS_ENDPOINT_URL_KINESIS": url,
             "AWS_ENDPOINT_URL_DYNAMODB": url,
             "AWS_MAX_ATTEMPTS": "1",
-            "SHARDSTREAM_STREAM": "theirs",
+            "SHARDSTREAM_ACCOUNT_ID": "theirs",
             "SHARDSTREAM_ENDPOINT": url,
             "http_proxy": url,
             "https_proxy": url,

@@ -51,7 +51,7 @@ IMAGE             = $(if $(REGISTRY),$(REGISTRY:%/=%)/)shardstream
 WORK  := bin/release
 FILES := $(WORK)/files
 BUILT := $(WORK)/goreleaser
-OUT   := $(WORK)/dist
+READY := $(WORK)/dist
 
 $(RELEASE_TOOLS)/installed:
 	$(MICROMAMBA) --prefix $(abspath $(@D)) $(RELEASE_PACKAGES)
@@ -59,7 +59,7 @@ $(RELEASE_TOOLS)/installed:
 
 dist: $(RELEASE_TOOLS)/installed ## Write archives, debs, rpms, the image, the chart, wheels and npm packages to dist/. It publishes nothing.
 	@for tool in python3 npm sha256sum; do command -v $$tool >/dev/null || { echo "make dist needs $$tool, which is not on your PATH."; exit 1; }; done
-	rm -rf dist $(WORK) && mkdir -p $(OUT)
+	rm -rf dist $(WORK) && mkdir -p $(READY)
 	@echo "== Completions, the man page, licences and units"
 	@$(call stage,$(FILES))
 	gzip -9n $(FILES)/$(MAN_FILE)
@@ -67,34 +67,34 @@ dist: $(RELEASE_TOOLS)/installed ## Write archives, debs, rpms, the image, the c
 	umask 022 && for unit in deploy/systemd/*.service; do sed 's|=/usr/local/bin/|=/usr/bin/|' $$unit >$(FILES)/$${unit##*/} || exit; done
 	@echo "== Archives, debs and rpms. The first build of each platform takes a few minutes."
 	umask 022 && $(RELEASE_TOOLS)/bin/goreleaser release --snapshot --timeout 2h --config deploy/release/goreleaser.yaml
-	mv $(BUILT)/*.tar.gz $(BUILT)/*.deb $(BUILT)/*.rpm $(OUT)
+	mv $(BUILT)/*.tar.gz $(BUILT)/*.deb $(BUILT)/*.rpm $(READY)
 	for platform in $(PLATFORMS); do mkdir $(BUILT)/$$platform && mv $(BUILT)/*_$${platform}_*/* $(BUILT)/$$platform || exit; done
 	@echo "== The image"
 	GO=$(GO) deploy/release/rootfs.sh $(WORK)/rootfs $(RELEASE_TOOLS)/ssl/cacert.pem
 	$(GO) build -C tools -o ../$(WORK)/image ./image
 	$(WORK)/image -rootfs $(WORK)/rootfs -programs $(BUILT) -name "$(IMAGE):$(VERSION)" -o $(WORK)/oci -label title=shardstream \
 	  -label version=$(VERSION) -label revision=$(COMMIT) -label licenses=Apache-2.0 -label "url=$$HOMEPAGE" -label "authors=$$MAINTAINER"
-	tar -c -f $(OUT)/shardstream_$(VERSION)_image.oci.tar -C $(WORK)/oci oci-layout index.json blobs
+	tar -c -f $(READY)/shardstream_$(VERSION)_image.oci.tar -C $(WORK)/oci oci-layout index.json blobs
 	@echo "== The chart"
 	cp -RL deploy/helm/shardstream $(WORK)/chart && cp LICENSE $(WORK)/chart
 	sed 's|^  repository: shardstream$$|  repository: $(IMAGE)|' deploy/helm/shardstream/values.yaml >$(WORK)/chart/values.yaml
 	test -z "$$HOMEPAGE" || printf 'home: >-\n  %s\n' "$$HOMEPAGE" >>$(WORK)/chart/Chart.yaml
 	test -z "$$MAINTAINER" || printf 'maintainers:\n  - name: >-\n      %s\n' "$$MAINTAINER" >>$(WORK)/chart/Chart.yaml
 	$(RELEASE_TOOLS)/bin/helm package $(WORK)/chart --destination $(WORK) --app-version $(VERSION)$(if $(COMMIT),-$(shell printf %.7s $(COMMIT)))
-	mv $(WORK)/shardstream-$(VERSION).tgz $(OUT)/shardstream_$(VERSION)_chart.tgz
+	mv $(WORK)/shardstream-$(VERSION).tgz $(READY)/shardstream_$(VERSION)_chart.tgz
 	@echo "== Wheels and npm packages"
 	for platform in $(PLATFORMS); do \
 	  $(MAKE) -s wheel npm-package OS=$${platform%_*} ARCH=$${platform#*_} BINARY=$(BUILT)/$$platform/shardstream \
-	    NOTICES=$(FILES)/THIRD-PARTY-LICENSES OUT=$(OUT) || exit; \
+	    NOTICES=$(FILES)/THIRD-PARTY-LICENSES OUT=$(READY) || exit; \
 	done
 	@echo "== Bills of materials, of the Go modules and the console's libraries"
 	for platform in $(PLATFORMS); do \
 	  mkdir $(WORK)/$$platform && cp $(BUILT)/$$platform/shardstream $(WEB)/package-lock.json $(WORK)/$$platform \
 	  && SYFT_CHECK_FOR_APP_UPDATE=false SYFT_GOLANG_SEARCH_LOCAL_MOD_CACHE_LICENSES=true $(RELEASE_TOOLS)/bin/syft scan --quiet dir:$(WORK)/$$platform \
-	    --source-name shardstream --source-version $(VERSION) --output spdx-json=$(OUT)/shardstream_$(VERSION)_$$platform.spdx.json || exit; \
+	    --source-name shardstream --source-version $(VERSION) --output spdx-json=$(READY)/shardstream_$(VERSION)_$$platform.spdx.json || exit; \
 	done
-	cd $(OUT) && sha256sum * >../SHA256SUMS && mv ../SHA256SUMS .
-	mv $(OUT) dist && ls -l dist
+	cd $(READY) && sha256sum * >../SHA256SUMS && mv ../SHA256SUMS .
+	mv $(READY) dist && ls -l dist
 
 # The test gets its own mounts, network and processes, so that it leaves nothing on the machine.
 test-dist: dist ## Install each package of dist/ and a clone, and put and read a record with each (root, Debian).

@@ -1,6 +1,8 @@
 package deploy
 
 import (
+	"io/fs"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -26,6 +28,15 @@ func TestVersionHasOneSource(t *testing.T) {
 		for _, key := range keys {
 			if line := key + ": " + version; !strings.Contains(read(t, file), "\n"+line+"\n") {
 				t.Errorf("%s lacks the line %q", file, line)
+			}
+		}
+	}
+	// The pages name files and images, such as shardstream-linux-x64-1.0.0.tgz.
+	pages, _ := fs.Glob(os.DirFS(root), "docs/*.md")
+	for _, page := range append(pages, "README.md") {
+		for _, m := range regexp.MustCompile(`shardstream[-_:](?:\w+-)*(\d+\.\d+\.\d+)`).FindAllStringSubmatch(read(t, page), -1) {
+			if m[1] != version {
+				t.Errorf("%s names %s, want %s", page, m[0], version)
 			}
 		}
 	}

@@ -93,7 +93,7 @@ ifeq ($(RACE),)
 	@echo "NOTE: no C compiler, so no cgo: the tests run WITHOUT the race detector."
 endif
 
-TESTED = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE '/test/(model|compat|conformance|e2e|cluster|flood|chaos|chaos/powerfs)$$'
+TESTED = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE '/test/(model|compat|recipes|conformance|e2e|cluster|flood|chaos|chaos/powerfs)$$'
 # The race detector makes a test up to ten times slower. These packages mostly compute in one goroutine or
 # start processes, so only `make test-soak` runs them with it.
 PLAIN := /(cmd/shardstream|admin/lag|metadata|placement.*|stream|internal/leasestore|gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
@@ -122,6 +122,13 @@ test-cluster: $(GOTESTSUM) ## Kill, pause and break clusters of real processes u
 
 test-combinations: $(GOTESTSUM) ## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
 	@$(GOTEST_EACH) -count=1 ./test/model
+
+# The tag is in GOFLAGS, so that it also applies to the program that the tests build.
+.PHONY: test-portable
+test-portable: $(GOTESTSUM) ## Test the code that macOS uses, on Linux: power cuts, dev, work and playground with the build tag portable.
+	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST) -count=1 ./cmd/internal/work ./cmd/internal/playground ./internal/child
+	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST_EACH) -count=1 -run '^(TestRecordLog|TestDev|TestKillUnderLoad|TestWork.*|TestPlayground)$$' \
+	  ./test/chaos/powerfs ./test/e2e ./test/cluster
 
 test-disasters: ## Lose disks, zones and streams under load, recover or restore, and count the records (five minutes).
 	SHARDSTREAM_ROUNDS=$(ROUNDS) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
@@ -286,9 +293,11 @@ clients: ## Install the AWS CLI, boto3 and the JS SDK for the tests, below .cach
 
 GO_FILES = $(shell git ls-files -co --exclude-standard '*.go' | grep -v '\.pb\.go$$')
 
-lint: ## Check formatting, vet, staticcheck, protos and white space.
+lint: ## Check formatting, vet (also for macOS and arm64), staticcheck, protos and white space.
 	@out=$$($(TOOL) gofumpt -l $(GO_FILES)); test -z "$$out" || { echo "not gofumpt-formatted (make format):"; echo "$$out"; exit 1; }
 	$(GO) vet ./...
+	GOOS=linux GOARCH=arm64 $(GO) vet ./...
+	GOOS=darwin GOARCH=arm64 $(GO) vet $$(GOOS=darwin $(GO) list ./... | grep -v /test/chaos) # the chaos tests need Linux
 	$(TOOL) staticcheck ./...
 	$(TOOL) buf lint
 	@rm -rf $(CACHE)/proto && mkdir -p $(CACHE)/proto && $(TOOL) buf generate -o $(CACHE)/proto \
@@ -310,6 +319,10 @@ licences: ## List and check the licences of all imported modules and of the cons
 
 format: ## Format all Go files.
 	@$(TOOL) gofumpt -l -w $(GO_FILES)
+
+.PHONY: docs
+docs: build ## Generate docs/commands.md from the program's help. Commit it.
+	$(BIN) manual --format markdown >docs/commands.md
 
 proto: ## Generate the Go code of the protos.
 	$(TOOL) buf generate

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command compare measures Shardstream beside NATS JetStream, kinesalite and ferrokinesis, and prints
 // Markdown tables. `make bench-compare` runs this command. It needs Linux.
 //

@@ -29,6 +29,16 @@ func inEmptyDir(t *testing.T) func(args string, status int, want string) {
 	}
 }
 
+// A link stands for a file system that ignores case, as macOS has by default.
+func TestCertsWithNamesThatDifferInCase(t *testing.T) {
+	expect := inEmptyDir(t)
+	expect("certs init", exitOK, "")
+	expect("certs issue broker b", exitOK, "")
+	_ = os.Symlink("b", "certs/B") // fails if the file system ignores case
+	expect("certs issue operator B", exitFailure, "has the folder of b")
+	expect("certs renew b", exitOK, "broker")
+}
+
 // TestCerts follows docs/tls.md with one broker and one gateway, and makes an operator's mistakes.
 func TestCerts(t *testing.T) {
 	expect := inEmptyDir(t)

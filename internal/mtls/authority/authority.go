@@ -24,6 +24,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"shardstream/internal/durable"
@@ -212,6 +213,10 @@ func (a *Authority) Issue(h Holder) error {
 	}
 	if old, err := a.Holder(h.Name); err == nil && old.Role != h.Role {
 		return fmt.Errorf("%s already has the role %s: choose another name", h.Name, old.Role)
+	}
+	text, _ := os.ReadFile(filepath.Join(a.dir, h.Name, mtls.CertFile))
+	if old := parseCert(text); old != nil && old.Subject.CommonName != h.Name && strings.EqualFold(old.Subject.CommonName, h.Name) {
+		return fmt.Errorf("%s has the folder of %s, because this file system ignores case: choose another name", h.Name, old.Subject.CommonName)
 	}
 	issuer, err := tls.X509KeyPair([]byte(a.generations[0].Cert), []byte(a.generations[0].Key))
 	if err != nil {

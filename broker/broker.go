@@ -368,6 +368,9 @@ func (b *Broker) Failed() <-chan error { return b.failed }
 
 func (b *Broker) NodeID() stream.NodeID { return b.identity.NodeID }
 
+// Account returns the AWS account of the node's cluster.
+func (b *Broker) Account() string { return b.meta.State().Cluster().GetAccountId() }
+
 // Data returns a client that calls this node's Data service directly.
 func (b *Broker) Data() pb.DataClient { return b.data.Client() }
 

@@ -17,7 +17,10 @@ import (
 func (b *Broker) erase() error {
 	dir := b.cfg.DataDir
 	if b.cfg.Erase {
-		b.identity = identity{ClusterID: uuid.NewString(), NodeID: b.identity.NodeID, DiskID: uuid.NewString(), FormatVersion: formatVersion, Erasing: true}
+		b.identity = identity{
+			ClusterID: uuid.NewString(), NodeID: b.identity.NodeID, DiskID: uuid.NewString(), FormatVersion: formatVersion,
+			Erasing: true, Account: b.cfg.Account,
+		}
 		if err := b.identity.save(dir); err != nil {
 			return err
 		}

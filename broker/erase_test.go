@@ -27,7 +27,7 @@ func TestEraseSurvivesAKill(t *testing.T) {
 			}
 			return nil
 		}))
-		erased, err := Open(t.Context(), Config{DataDir: dir, Lone: true, Erase: true, LazyJournal: true, DiskReserve: 1})
+		erased, err := Open(t.Context(), Config{DataDir: dir, Lone: true, Erase: true, Account: "111122223333", LazyJournal: true, DiskReserve: 1})
 		onDurableStep.Store(nil)
 		if killed = steps >= last; !killed {
 			must(t, err)
@@ -39,6 +39,8 @@ func TestEraseSurvivesAKill(t *testing.T) {
 			awaitRead(t, b, s, 0, "[old]")
 		} else if state := b.meta.State(); state.StreamByName("s") != nil || len(b.records.Replicas()) > 0 || b.identity.ClusterID == cluster || b.NodeID() != "test" {
 			t.Errorf("killed at step %d: node %s of cluster %s has %d replicas", last, b.NodeID(), b.identity.ClusterID, len(b.records.Replicas()))
+		} else if b.Account() != "111122223333" {
+			t.Errorf("killed at step %d: the account is %s", last, b.Account())
 		}
 	}
 	closeBroker(t, b)

@@ -33,6 +33,8 @@ type identity struct {
 	Renewed bool `json:"renewed,omitempty"`
 	// Erasing means that the files of the metadata and the record log belong to the cluster before a reset.
 	Erasing bool `json:"erasing,omitempty"`
+	// Account is the account of the cluster that a reset creates. A start needs it if a crash has interrupted the reset.
+	Account string `json:"account,omitempty"`
 	// Successor means that the cluster is the result of a recovery or a restore. Disks of the previous
 	// cluster may then answer at the addresses of --join.
 	Successor bool `json:"successor,omitempty"`

@@ -42,7 +42,7 @@ func (b *Broker) initCluster(ctx context.Context) error {
 			return fmt.Errorf("the metadata in raft/ is empty but the record log is not: restore raft/ from a backup of this directory")
 		}
 		result, err := b.control.Propose(ctx, &pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{
-			ClusterId: b.identity.ClusterID, TokenKey: tokenKey, AccountId: cmp.Or(b.cfg.Account, defaultAccount),
+			ClusterId: b.identity.ClusterID, TokenKey: tokenKey, AccountId: cmp.Or(b.cfg.Account, b.identity.Account, defaultAccount),
 			Limits: &pb.Limits{Shards: defaultShardLimit, OnDemandStreams: defaultOnDemandLimit},
 		}}})
 		switch {

@@ -46,6 +46,7 @@ func (d *devBroker) open(ctx context.Context, erase bool) error {
 		return err
 	}
 	d.current, d.closing = node, make(chan struct{})
+	d.config.Account = node.Account() // a reset keeps the account, also without --account-id
 	d.metrics.Store(metrics)
 	d.watching.Go(func() {
 		select {

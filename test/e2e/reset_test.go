@@ -182,6 +182,16 @@ func TestResetNeedsAFlag(t *testing.T) {
 	}
 }
 
+// TestResetKeepsTheAccount restarts without --account-id, which only a new directory needs.
+func TestResetKeepsTheAccount(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	startIn(t, dir, "--account-id=111122223333").Stop(t, syscall.SIGTERM)
+	c := newCaller(t, startIn(t, dir, "--allow-reset").endpoint)
+	c.reset()
+	c.expect("GET session", "", `"account":"111122223333"`)
+}
+
 func TestResetKeepsFilesThatAreNotItsOwn(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string]func(buckets string) []string{

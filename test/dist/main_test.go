@@ -95,7 +95,7 @@ func (l launcher) command(t *testing.T, args ...string) *exec.Cmd {
 	t.Cleanup(cancel)
 	line := slices.Concat(l, args)
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
-	cmd.Env = proctest.ClientEnv("test", secret, "MAKEFLAGS=", "GOFLAGS=")
+	cmd.Env = proctest.ClientEnv("test", secret, "MAKEFLAGS=", "GOFLAGS=-buildvcs=auto") // Go's default, which a machine may turn off
 	return cmd
 }
 

@@ -13,6 +13,9 @@ ROUNDS ?= 5
 # the program and has vulnerabilities too. `make GOTOOLCHAIN=local` uses the installed Go.
 export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' go.mod)
 
+# The program shows its commit whenever git can name it. Go's default would fail in another user's clone.
+export GOFLAGS := $(filter-out -buildvcs%,$(shell $(GO) env GOFLAGS)) -buildvcs=$(if $(shell git rev-parse HEAD 2>/dev/null),auto,false)
+
 # Without cgo, the program needs no libc. Only the race detector needs cgo, and so a C compiler.
 # Without a C compiler, the tests run without the race detector and print a note.
 export CGO_ENABLED := 0

@@ -83,7 +83,7 @@ $(GOTESTSUM): tools/go.mod
 
 # The suites that mostly wait run beside those that mostly compute. All share the build of the program.
 test: build $(GOTESTSUM) ## All tests, in the short form (about ten minutes on two cores).
-	@$(MAKE) -k --no-print-directory -j2 test-unit test-e2e test-console test-conformance test-compat test-packages test-combinations test-cluster \
+	@$(MAKE) -k --no-print-directory -j2 test-unit test-e2e test-cluster test-combinations test-console test-conformance test-compat test-packages \
 	  || { echo 'Some tests failed. Search the output above for "=== FAIL" and "***".'; exit 1; }
 
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
@@ -100,11 +100,12 @@ TESTED = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end
 # The race detector makes a test up to ten times slower. These packages mostly compute in one goroutine or
 # start processes, so only `make test-soak` runs them with it.
 PLAIN := /(cmd/shardstream|admin/lag|metadata|placement.*|stream|internal/leasestore|gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
-# It slows these tests of the gateway down most. With it, the models run only three seeds.
+# It slows these tests of the gateway down most. With it, the models run only three seeds, and
+# -short leaves a fifth of the cases of property tests.
 MODELS := PutsAreStoredOnce|TestConsumersSeeAllInOrder
 LARGE  := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce|TestGetRecordsSize|TestLargeBatchIsSplitIntoEvents|TestDistinctNamesCostNothing
 test-unit: race-note $(GOTESTSUM) ## Tests of every package, most with the race detector.
-	@GOGC=400 SHARDSTREAM_SEEDS=3 $(RACE_ENV) $(GOTEST) $(RACE) -skip '$(LARGE)' $$($(TESTED) | grep -vE '$(PLAIN)')
+	@GOGC=400 SHARDSTREAM_SEEDS=3 $(RACE_ENV) $(GOTEST) $(RACE) -short -skip '$(LARGE)' $$($(TESTED) | grep -vE '$(PLAIN)')
 	@GOGC=400 $(GOTEST) $$($(TESTED) | grep -E '$(PLAIN)')
 	@GOGC=400 $(GOTEST) -run 'Bubble|$(MODELS)|$(LARGE)' ./broker ./gateway
 
@@ -230,8 +231,7 @@ test-soak: build ## The long form of the cluster tests and simulations: 20 round
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/channels/rounds -runs=2000
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m -run 'Archive|TestMutants' ./broker ./gateway/channels/iceberg
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e
-	$(RACE_ENV) $(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs $$($(TESTED) | grep -E '$(PLAIN)' | grep -vE '/(metadata|placement.*|test/sim)$$')
-	$(RACE_ENV) $(GO) test $(RACE) -count=1 -timeout 60m -run '$(LARGE)' ./gateway
+	$(RACE_ENV) $(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs $$($(TESTED) | grep -vE '/(metadata|placement.*|test/sim)$$')
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./broker/recordlog ./raftfsm ./test/conformance
 
 # Needs root, because it makes network namespaces. They end with the test.

@@ -82,7 +82,7 @@ $(GOTESTSUM): tools/go.mod
 	$(GO) build -modfile=tools/go.mod -o $@ gotest.tools/gotestsum
 
 # The suites that mostly wait run beside those that mostly compute. All share the build of the program.
-test: build $(GOTESTSUM) ## All tests, in the short form (about ten minutes on two cores).
+test: build $(GOTESTSUM) ## All tests, in the short form (about 11 minutes on two cores).
 	@$(MAKE) -k --no-print-directory -j2 test-unit test-e2e test-cluster test-combinations test-console test-conformance test-compat test-packages \
 	  || { echo 'Some tests failed. Search the output above for "=== FAIL" and "***".'; exit 1; }
 

@@ -79,6 +79,9 @@ func filesIn(t *testing.T, dir string, forbidden fs.FileMode) map[string]string 
 	t.Helper()
 	files := map[string]string{}
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, d fs.DirEntry, err error) error {
+		if path.Base(name) == "node_modules" { // installed, and not shipped
+			return fs.SkipDir
+		}
 		if err != nil || d.IsDir() {
 			return err
 		}

@@ -216,7 +216,7 @@ func (p *kinesisPort) start(node *broker.Broker, metrics prometheus.Registerer) 
 	return nil
 }
 
-// connect gives cfg its clients of brokers. node is the broker in this process, or nil.
+// connect sets the clients with which cfg calls brokers. node is the broker in this process, or nil.
 func (p *kinesisPort) connect(cfg *gateway.Config, node *broker.Broker) {
 	cfg.Node = func(nodeID, address string) (pb.ClusterClient, error) {
 		if node != nil && nodeID == string(node.NodeID()) {

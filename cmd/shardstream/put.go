@@ -2,18 +2,14 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"crypto/md5"
 	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
-	"net/url"
 	"regexp"
 	"strconv"
 	"time"
 	"unicode/utf8"
-
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/cmd/internal/sdk"
 )
@@ -76,22 +72,6 @@ func (c *putCmd) Run(e *env) error {
 		fmt.Fprintln(e.stderr, p.Summary())
 	}
 	return err
-}
-
-type endpointFlags struct {
-	Endpoint string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint, or 'aws' for AWS's endpoint in the region (${default})."`
-	Region   string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"AWS region to sign requests for (${default})."`
-}
-
-func (f endpointFlags) client(ctx context.Context) (*kinesis.Client, error) {
-	if f.Endpoint == "aws" {
-		return sdk.NewClient(ctx, "", f.Region)
-	}
-	u, err := url.Parse(f.Endpoint)
-	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
-		return nil, usagef("--endpoint %s: want http://HOST:PORT or https://HOST:PORT, or aws", f.Endpoint)
-	}
-	return sdk.NewClient(ctx, f.Endpoint, f.Region)
 }
 
 type keyFlags struct {

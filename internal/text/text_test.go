@@ -14,3 +14,18 @@ func TestFormats(t *testing.T) {
 		}
 	}
 }
+
+func TestPrintable(t *testing.T) {
+	for in, want := range map[string]string{
+		`{"a":"b\n"} it's`:          `{"a":"b\n"} it's`,
+		"Zoë 注文 👩\u200d🚀 \ufffd":    "Zoë 注文 👩\u200d🚀 \ufffd",
+		"a\tb\r\n\x00\x7f":          `a\tb\r\n\x00\x7f`,
+		"\x1b]0;title\a\x1b[2J":     `\x1b]0;title\a\x1b[2J`,
+		"\u009b2J \u202egpj \u2028": `\u009b2J \u202egpj \u2028`,
+		"\xff\x9b cut: \xe6\xb3":    `\xff\x9b cut: \xe6\xb3`,
+	} {
+		if got := Printable([]byte(in)); got != want {
+			t.Errorf("%q: %s, want %s", in, got, want)
+		}
+	}
+}

@@ -151,24 +151,6 @@ func confirm(e *env, records uint64, more string) error {
 	return expectAnswer(e, strconv.FormatUint(records, 10))
 }
 
-// expectAnswer reads a line, and returns an error unless the line is want.
-func expectAnswer(e *env, want string) error {
-	answer := make(chan string, 1)
-	go func() { // ends with the process: a read from a terminal can't be interrupted
-		line, _ := bufio.NewReader(e.stdin).ReadString('\n')
-		answer <- strings.TrimSpace(line)
-	}()
-	select {
-	case <-e.ctx.Done():
-		fmt.Fprintln(e.stdout)
-	case line := <-answer:
-		if line == want {
-			return nil
-		}
-	}
-	return fmt.Errorf("not confirmed, nothing was changed")
-}
-
 func (c *recoverCmd) name() string {
 	if c.By != "" {
 		return c.By

@@ -1,0 +1,87 @@
+package jsonmatch
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// A Path leads to values in a document. The zero Path leads to the whole document.
+type Path struct{ steps []step }
+
+// A step selects the member with its name, or the element with its index. The name "*" selects all.
+type step struct {
+	name  string
+	index int // -1 if name is no number
+}
+
+var stepSyntax = regexp.MustCompile(`^(?:\.([^\s.[\]=!<>]+)|\[(\d+|\*)\]|\["([^"]*)"\])`)
+
+// ParsePath parses a path such as user.id, $.items[0].sku or $["first name"].
+func ParsePath(s string) (Path, error) {
+	path, rest := cutPath(s)
+	if rest != "" {
+		return Path{}, fmt.Errorf(`%q is not a JSON path: write it like user.id, items[0].sku or $["first name"]`, s)
+	}
+	return path, nil
+}
+
+// cutPath returns the path at the start of s, and the remaining text.
+func cutPath(s string) (path Path, rest string) {
+	rest = strings.TrimSpace(s)
+	if rest == "" || !strings.Contains("$.[", rest[:1]) {
+		rest = "." + rest
+	}
+	rest = strings.TrimPrefix(rest, "$")
+	for m := stepSyntax.FindStringSubmatch(rest); m != nil; m = stepSyntax.FindStringSubmatch(rest) {
+		name := m[1] + m[2] + m[3]
+		index, err := strconv.Atoi(name)
+		if err != nil {
+			index = -1
+		}
+		path.steps = append(path.steps, step{name, index})
+		rest = rest[len(m[0]):]
+	}
+	return path, strings.TrimSpace(rest)
+}
+
+// Find returns the first value at the path, as written in doc. It finds nothing in invalid JSON.
+func (p Path) Find(doc []byte) (raw []byte, ok bool) {
+	doc = trim(doc)
+	if walk(doc, p.steps, func(value []byte) bool { raw = value; return true }) && json.Valid(doc) {
+		return raw, true
+	}
+	return nil, false
+}
+
+// walk reports whether the steps lead to a value that passes t.
+func walk(value []byte, steps []step, t test) bool {
+	if len(value) == 0 {
+		return false
+	}
+	if len(steps) == 0 {
+		return t(value)
+	}
+	s, steps := steps[0], steps[1:]
+	switch {
+	case isArray(value):
+		i := 0
+		for element := range elements(value) {
+			if (s.name == "*" || s.index == i) && walk(element, steps, t) {
+				return true
+			}
+			i++
+		}
+	case s.name == "*":
+		for _, child := range members(value) {
+			if walk(child, steps, t) {
+				return true
+			}
+		}
+	default:
+		return walk(member(value, s.name), steps, t)
+	}
+	return false
+}

@@ -1,0 +1,145 @@
+// Package values reads durations, sizes, times, addresses, paths and text as people write them.
+//
+// Flags, variables and files all use it, so a form that works in one place works everywhere.
+// Errors say what is wanted. The caller adds the value and where it came from.
+package values
+
+import (
+	"errors"
+	"fmt"
+	"math/big"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Day and Week have fixed lengths, also when the clocks change.
+const (
+	Day  = 24 * time.Hour
+	Week = 7 * Day
+)
+
+// lazyRegexp compiles at the first use, so that the start of a process does not pay for it.
+func lazyRegexp(pattern string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
+}
+
+var durationPart = lazyRegexp(`^(\d+\.?\d*|\.\d+) *(\pL*) *`)
+
+// Duration reads a duration such as 90s, 1h30m, 7d, 1.5w or "2 hours", in any case.
+func Duration(s string) (time.Duration, error) {
+	s = strings.TrimSpace(s)
+	if d, err := time.ParseDuration(s); err == nil {
+		return d, nil
+	}
+	rest, negative := strings.CutPrefix(s, "-")
+	var sum time.Duration
+	for first := true; first || rest != ""; first = false {
+		m := durationPart().FindStringSubmatch(rest)
+		if m == nil {
+			return 0, errDuration
+		}
+		number, name := m[1], m[2]
+		unit := durationUnit(strings.ToLower(name))
+		switch {
+		case name == "" && m[0] == s:
+			return 0, fmt.Errorf("add a unit, such as %ss, %[1]sm, %[1]sh or %[1]sd", number)
+		case name == "M" && sum%Day == 0 && m[0] == rest: // but 1H30M and 5M30S are clear
+			return 0, ambiguousError(fmt.Sprintf("M can mean minutes or months: write %sm for minutes, and months as days, such as 30d", number))
+		case unit == 0:
+			return 0, errDuration
+		}
+		part, fits := times(number, int64(unit))
+		if sum += time.Duration(part); !fits || sum < 0 {
+			return 0, errors.New("want at most 292 years")
+		}
+		rest = rest[len(m[0]):]
+	}
+	if negative {
+		sum = -sum
+	}
+	return sum, nil
+}
+
+var errDuration = errors.New("want a duration such as 500ms, 90s, 10m, 1h30m, 7d or 2w")
+
+// ambiguousError names two readings of a value.
+type ambiguousError string
+
+func (e ambiguousError) Error() string { return string(e) }
+
+func durationUnit(name string) time.Duration {
+	switch name {
+	case "ns":
+		return time.Nanosecond
+	case "us", "µs", "μs":
+		return time.Microsecond
+	case "ms", "msec", "millisecond", "milliseconds":
+		return time.Millisecond
+	case "s", "sec", "secs", "second", "seconds":
+		return time.Second
+	case "m", "min", "mins", "minute", "minutes":
+		return time.Minute
+	case "h", "hr", "hrs", "hour", "hours":
+		return time.Hour
+	case "d", "day", "days":
+		return Day
+	case "w", "week", "weeks":
+		return Week
+	}
+	return 0
+}
+
+// times multiplies a decimal number by a unit without rounding errors, and drops the fraction.
+func times(number string, unit int64) (product int64, fits bool) {
+	r, ok := new(big.Rat).SetString(number)
+	if !ok {
+		return 0, false
+	}
+	n := new(big.Int).Mul(r.Num(), big.NewInt(unit))
+	n.Quo(n, r.Denom())
+	return n.Int64(), n.IsInt64()
+}
+
+var sizeForm = lazyRegexp(`^\+?((?:\d+\.?\d*|\.\d+)(?:e\+?\d\d?)?) *(?:([kmgtp])(i?)b?|b|bytes?|)$`)
+
+// Size reads a number of bytes such as 4096, 64MiB, 500GB, 500Gi or 1.5GiB, in any case.
+// A unit with an i is a power of 1024, and the others are powers of 1000.
+func Size(s string) (int64, error) {
+	s = strings.ToLower(strings.TrimSpace(s))
+	m := sizeForm().FindStringSubmatch(strings.ReplaceAll(s, "_", ""))
+	if m == nil {
+		if n, err := strconv.ParseInt(s, 0, 64); err == nil && n >= 0 { // such as 0x1000
+			return n, nil
+		}
+		return 0, errors.New("want a size such as 4096, 64MiB, 1.5GiB or 500GB")
+	}
+	unit, step := int64(1), int64(1000)
+	if m[3] == "i" {
+		step = 1024
+	}
+	if m[2] != "" {
+		for range strings.Index("kmgtp", m[2]) + 1 {
+			unit *= step
+		}
+	} else if r, _ := new(big.Rat).SetString(m[1]); !r.IsInt() {
+		return 0, fmt.Errorf("want whole bytes, or a unit, such as %sMiB", m[1])
+	}
+	n, fits := times(m[1], unit)
+	if !fits {
+		return 0, errors.New("want less than 8192PiB")
+	}
+	return n, nil
+}
+
+// FormatSize writes a size exactly, in the largest unit that divides it.
+func FormatSize(n int64) string {
+	for i := len("KMGTP") - 1; i >= 0 && n != 0; i-- {
+		if unit := int64(1) << (10 * (i + 1)); n%unit == 0 {
+			return fmt.Sprintf("%d%ciB", n/unit, "KMGTP"[i])
+		}
+	}
+	return strconv.FormatInt(n, 10)
+}

@@ -1,0 +1,90 @@
+package values
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// Address reads HOST:PORT, also with a scheme and a final slash. A port alone is a port of
+// 127.0.0.1, so that only :PORT or a host opens a listener to other machines.
+func Address(s string) (hostPort string, err error) {
+	s = strings.TrimSpace(s)
+	if _, rest, ok := strings.Cut(s, "://"); ok {
+		s = rest
+	}
+	s = strings.TrimSuffix(s, "/")
+	if isDigits(s) {
+		s = "127.0.0.1:" + s
+	}
+	_, port, err := net.SplitHostPort(s)
+	if err != nil || strings.ContainsAny(s, "/@ ") {
+		if ip, err := netip.ParseAddr(s); err == nil && ip.Is6() {
+			return "", errors.New("want HOST:PORT, with an IPv6 address in brackets, such as [::1]:4567")
+		}
+		return "", errors.New("want HOST:PORT, such as 127.0.0.1:4567")
+	}
+	if isDigits(port) {
+		_, err = strconv.ParseUint(port, 10, 16)
+	} else {
+		_, err = net.LookupPort("tcp", port) // the name of a service
+	}
+	if err != nil {
+		return "", errors.New("want HOST:PORT, with a port from 0 to 65535")
+	}
+	return s, nil
+}
+
+func isDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
+
+// URL reads an HTTP or HTTPS address. Without a scheme, it is HTTPS if the port is 443 or 8443, or if
+// another machine is named without a port. A port alone is a port of 127.0.0.1.
+// The word aws, which stands for AWS's own endpoint, is returned in lower case.
+func URL(s string) (string, error) {
+	s = strings.TrimSpace(s)
+	if strings.EqualFold(s, "aws") {
+		return "aws", nil
+	}
+	scheme, rest, hasScheme := strings.Cut(s, "://")
+	if !hasScheme {
+		scheme, rest = "http", s
+		if port := strings.TrimPrefix(s, ":"); isDigits(port) {
+			rest = "127.0.0.1:" + port
+		}
+	}
+	u, err := url.Parse(scheme + "://" + rest)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || !hasScheme && strings.HasSuffix(u.Host, ":") {
+		return "", errors.New("want http://HOST:PORT or https://HOST:PORT")
+	}
+	port := u.Port()
+	if _, err := strconv.ParseUint(port, 10, 16); port != "" && err != nil {
+		return "", errors.New("want a port from 0 to 65535")
+	}
+	if !hasScheme && (port == "443" || port == "8443" || port == "" && !isLoopback(u.Hostname())) {
+		u.Scheme = "https"
+	}
+	return u.Scheme + "://" + rest, nil
+}
+
+func isLoopback(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return strings.EqualFold(host, "localhost") || err == nil && ip.IsLoopback()
+}
+
+// Path replaces a leading ~ by the home directory. A shell does not do that in files or after =.
+func Path(s string) (string, error) {
+	if s != "~" && !strings.HasPrefix(s, "~/") && !strings.HasPrefix(s, "~"+string(filepath.Separator)) {
+		return s, nil
+	}
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return "", fmt.Errorf("~ stands for the home directory, but %w: write the whole path", err)
+	}
+	return home + s[1:], nil
+}

@@ -1,0 +1,154 @@
+package values
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// StreamPosition is a place in a stream. Exactly one of its fields is set.
+type StreamPosition struct {
+	Oldest, Latest bool
+	At             time.Time
+}
+
+// Position reads the oldest record (trim-horizon, earliest), the end (latest), or a Time.
+func Position(s string, now time.Time) (StreamPosition, error) {
+	switch Word(s) {
+	case "trim-horizon", "trimhorizon", "earliest", "oldest", "start", "beginning":
+		return StreamPosition{Oldest: true}, nil
+	case "latest", "newest", "end":
+		return StreamPosition{Latest: true}, nil
+	}
+	at, err := Time(s, now)
+	if err == errTime {
+		err = errors.New("want trim-horizon, latest, or " + timeForms)
+	}
+	return StreamPosition{At: at}, err
+}
+
+// Word returns a keyword in its usual spelling: lower case, with - for _.
+func Word(s string) string {
+	return strings.ReplaceAll(strings.ToLower(strings.TrimSpace(s)), "_", "-")
+}
+
+const timeForms = `a time like 2026-01-31T12:00:00Z, "2026-01-31 12:00", 2026-01-31, 1769860800 or 10m (ago)`
+
+var errTime = errors.New("want " + timeForms)
+
+// Time reads a date with or without a time and a zone, Unix seconds or milliseconds, now, today,
+// yesterday, or a duration before now: 10m, -10m or "10m ago". A time without a zone is in now's zone.
+func Time(s string, now time.Time) (time.Time, error) {
+	s = strings.TrimSpace(s)
+	if t, err := time.Parse(time.RFC3339, s); err == nil {
+		return t, nil
+	}
+	year, month, day := now.Date()
+	switch strings.ToLower(s) {
+	case "now":
+		return now, nil
+	case "today":
+		return time.Date(year, month, day, 0, 0, 0, 0, now.Location()), nil
+	case "yesterday":
+		return time.Date(year, month, day-1, 0, 0, 0, 0, now.Location()), nil
+	}
+	if m := dateForm().FindStringSubmatch(strings.ToUpper(s)); m != nil {
+		return date(m[1:], now.Location())
+	}
+	if m := slashedDate().FindStringSubmatch(s); m != nil {
+		return time.Time{}, fmt.Errorf("countries differ in the order of day and month: write %s-MM-DD", m[1])
+	}
+	number, marked := strings.CutPrefix(s, "@")
+	if n, err := strconv.ParseFloat(number, 64); err == nil && n >= 0 {
+		if reading := asDate(s); reading != "" && !marked {
+			return time.Time{}, ambiguousError(fmt.Sprintf("this can be a date or a Unix time: write %s for the date, or @%s for the Unix time", reading, s))
+		}
+		return unix(number, n)
+	}
+	if ago := len(s) - len("ago"); ago > 0 && strings.EqualFold(s[ago:], "ago") {
+		s = s[:ago]
+	}
+	d, err := Duration(strings.TrimPrefix(s, "-"))
+	if _, ambiguous := err.(ambiguousError); ambiguous {
+		return time.Time{}, err
+	}
+	if err != nil || d < 0 || strings.HasPrefix(s, "+") {
+		return time.Time{}, errTime
+	}
+	return now.Add(-d), nil
+}
+
+var (
+	dateForm = lazyRegexp(`^(\d{4})[-/](\d\d?)[-/](\d\d?)(?:(?:T| +)(\d\d?):(\d\d)(?::(\d\d)([.,]\d+)?)?)?` +
+		` *(?:(Z|UTC|GMT)|([+-]\d\d):?(\d\d)?(?: [A-Z]+)?)?$`)
+	slashedDate = lazyRegexp(`^\d\d?[-/.]\d\d?[-/.](\d{4})\b`)
+)
+
+// date returns the time for the groups of dateForm.
+func date(m []string, zone *time.Location) (time.Time, error) {
+	two := func(s string) string { return "00"[len(s):] + s }
+	wall := m[0] + "-" + two(m[1]) + "-" + two(m[2]) + "T" + two(m[3]) + ":" + two(m[4]) + ":" + two(m[5])
+	offset := "Z"
+	if m[8] != "" {
+		offset = m[8] + ":" + two(m[9])
+	}
+	t, err := time.Parse(time.RFC3339, wall+m[6]+offset)
+	if err != nil {
+		return time.Time{}, errors.New("there is no such day or time: the order is year-month-day hour:minute:second")
+	}
+	if m[7] != "" || m[8] != "" {
+		return t, nil
+	}
+	// On the day when the clocks change, a local time can occur twice or never.
+	var readings []time.Time
+	for _, near := range []time.Duration{-Day, Day} {
+		_, seconds := t.Add(near).In(zone).Zone()
+		r := t.Add(-time.Duration(seconds) * time.Second).In(zone)
+		if _, then := r.Zone(); then == seconds {
+			readings = append(readings, r)
+		}
+	}
+	switch {
+	case len(readings) == 0:
+		return time.Time{}, fmt.Errorf("the clocks skip this time in your zone: add an offset, as in %sZ", wall)
+	case !readings[0].Equal(readings[len(readings)-1]):
+		return time.Time{}, ambiguousError(fmt.Sprintf("this time occurs twice in your zone: write %s or %s",
+			readings[0].Format(time.RFC3339), readings[1].Format(time.RFC3339)))
+	}
+	return readings[0], nil
+}
+
+// asDate returns the date that a number spells, "" if it spells none. A number of ten digits is
+// always a Unix time of our age.
+func asDate(number string) string {
+	layout := "20060102150405"
+	if n := len(number); n > len(layout) || n < 4 || n%2 != 0 || n == 10 {
+		return ""
+	}
+	t, err := time.Parse(layout[:len(number)], number)
+	switch {
+	case err != nil || t.Year() < 1970 || t.Year() > 2200:
+		return ""
+	case len(number) > 8:
+		return t.Format("2006-01-02T15:04:05")
+	}
+	return t.Format(time.DateOnly)
+}
+
+func unix(number string, n float64) (time.Time, error) {
+	switch {
+	case n < 1e11: // the year 5138 as seconds, and 1973 as milliseconds
+		if ms, ok := times(number, 1000); ok {
+			return time.UnixMilli(ms), nil
+		}
+	case n < 1e14:
+		return time.UnixMilli(int64(n)), nil
+	case n < 1e20:
+		return time.Time{}, errors.New("want a Unix time in seconds or milliseconds, not in smaller units")
+	case len(number) > 20:
+		return time.Time{}, errors.New("this looks like a sequence number: want " + timeForms)
+	}
+	return time.Time{}, errTime
+}

@@ -771,6 +771,33 @@ func TestLostFrameStaysLost(t *testing.T) {
 	}
 }
 
+// TestLostFrameIsJudgedOnce keeps a destroyed frame in the journal, behind a manifest that was written
+// after its recovery. The next start must not take what has happened since for the frame's content.
+func TestLostFrameIsJudgedOnce(t *testing.T) {
+	fs := vfs.NewMem()
+	cfg := small(fs)
+	cfg.idleFrame = time.Hour
+	l := open(t, cfg)
+	r := create(t, l, key(1))
+	want := []stream.Batch{add(t, r, 1, 100)}
+	lost := l.journal.pos
+	add(t, create(t, l, key(2)), 1, 100)
+	want = append(want, add(t, r, 1, 100), add(t, r, 1, 100))
+	fs.BreakBlock(journalPath(1), lost)
+	l = crashed(t, l, cfg)
+	cfg.FS = l.fs
+	before := l.Damage()
+	late := create(t, l, key(3))
+	add(t, late, 1, 100)
+	must(t, l.Adopt([]Adoption{{r.key, 2}}))
+	must(t, writeManifest(l.fs, l.journalDir(), l.snapshot(1)))
+	l = crashed(t, l, cfg)
+	if after := l.Damage(); !slices.Equal(after, before) {
+		t.Errorf("the damage was %v, and is now %v", before, after)
+	}
+	wantBatches(t, l.Replica(r.key), want)
+}
+
 // TestPowerLossAfterAKill kills the process before each sync of a run. The next process must not
 // rely on unsynced writes.
 func TestPowerLossAfterAKill(t *testing.T) {

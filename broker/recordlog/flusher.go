@@ -352,8 +352,9 @@ func (r *Replica) metaLocked() replicaMeta {
 		return *r.beforeCut // recovery replays the cut from the journal
 	}
 	m := replicaMeta{
-		key: r.key, hw: r.hwLocked(), epoch: r.epoch, start: r.start, end: r.end, startMs: r.startMs, lastMs: r.lastMs, lastCut: r.lastCut,
-		epochs: slices.Clone(r.epochs), holes: slices.Clone(r.holes), damage: slices.Clone(r.damage), segs: slices.Clone(r.segs),
+		key: r.key, hw: r.hwLocked(), epoch: r.epoch, start: r.start, end: r.end, startMs: r.startMs, lastMs: r.lastMs,
+		lastCut: max(r.lastCut, r.log.lastLost),
+		epochs:  slices.Clone(r.epochs), holes: slices.Clone(r.holes), damage: slices.Clone(r.damage), segs: slices.Clone(r.segs),
 	}
 	// Describe the last segment as of its latest sync. Recovery takes the unsynced
 	// batches from the journal.

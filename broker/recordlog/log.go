@@ -134,6 +134,7 @@ type Log struct {
 	journal    *journal
 	cache      *segCache
 	recovery   RecoveryReport
+	lastLost   uint64 // recovery has judged the unreadable frames up to this one
 	stop       chan struct{}
 	flushNow   chan struct{}
 	unlinkNow  chan struct{}  // wakes runUnlink

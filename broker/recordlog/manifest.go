@@ -45,7 +45,7 @@ type replicaMeta struct {
 	startMs int64
 	lastMs  int64
 	hw      stream.Offset
-	lastCut uint64 // journal frame of the last cut or Restart that this entry includes
+	lastCut uint64 // journal frame of the last cut or Restart, or the last lost frame, that this entry includes
 	epochs  []EpochStart
 	holes   []stream.OffsetRange
 	damage  []Damage

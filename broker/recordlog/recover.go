@@ -69,6 +69,7 @@ func (l *Log) recover() error {
 	if err := l.takeSpares(); err != nil {
 		return err
 	}
+	l.lastLost = s.lastLost
 	if err := l.continueJournal(s); err != nil {
 		return err
 	}

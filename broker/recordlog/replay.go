@@ -20,7 +20,7 @@ type rebuilt struct {
 	pending []pendingBatch
 	end     stream.Offset // log end after the entries replayed so far
 	cut     bool          // replay has applied a cut or Restart to meta
-	known   uint64        // frame of the last cut or Restart that the manifest includes
+	known   uint64        // the manifest includes all frames up to this one; see replicaMeta.lastCut
 	listed  stream.Offset // meta.epochs describes the records below this offset
 
 	// suspect is set if an unreadable frame may have held batches of this replica.
@@ -56,6 +56,7 @@ type state struct {
 	unnamed  rebuilt           // stands for the replicas that lost frames may have created
 	fileHas  map[uint64]uint64 // number of the first frame in each non-empty journal file
 	frame    uint64            // number of the last frame
+	lastLost uint64            // number of the last frame that is wholly unreadable
 	crc      uint32
 	endPos   int64 // file position after the last frame
 }
@@ -249,9 +250,10 @@ func (r *rebuilt) applyCut(to stream.Offset, frame uint64) {
 	}
 }
 
-// applyLost handles a durable frame that is wholly unreadable. It marks all
-// replicas as suspect, because any of them may have had batches in the frame.
-func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
+// applyLost handles a run of durable frames that are wholly unreadable. Any replica may have had
+// batches in them, so it becomes suspect, unless the manifest already has the frames' result.
+func (s *state) applyLost(frame, last uint64, file string, pos, bytes int64) error {
+	s.lastLost = last
 	if seq, ok := parseJournalName(path.Base(file)); ok {
 		s.addFrame(seq, frame)
 	}
@@ -267,6 +269,9 @@ func (s *state) applyLost(frame uint64, file string, pos, bytes int64) error {
 		})
 		if frame <= r.known {
 			r.end = r.meta.end
+		}
+		if last <= r.known {
+			continue
 		}
 		if r.suspect {
 			r.suspectAt.Range.End += most

@@ -22,7 +22,7 @@ type journalScan struct {
 	onFrame func(f *scannedFrame) error
 	// onLost receives each run of durable frames that are wholly unreadable. bytes
 	// estimates the size of the run.
-	onLost func(frame uint64, file string, pos, bytes int64) error
+	onLost func(first, last uint64, file string, pos, bytes int64) error
 
 	report   *RecoveryReport
 	cands    map[uint64]candidate // frames that search found, by number
@@ -249,7 +249,7 @@ func (s *journalScan) reportLost(i int, pos int64, from, to uint64) error {
 			size = end.pos - pos
 		}
 		s.report.damagedFiles = append(s.report.damagedFiles, f.seq)
-		if err := s.onLost(from, f.name, pos, size); err != nil {
+		if err := s.onLost(from, to-1, f.name, pos, size); err != nil {
 			return err
 		}
 	}

@@ -320,8 +320,8 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 	})
 }
 
-// TestLeaderWithSlowDiskThatHangsIsReplaced checks the cap on the stall limit. The voters must
-// replace the leader well before the broker's watchdog stops the process.
+// TestLeaderWithSlowDiskThatHangsIsReplaced checks the cap on the stall limit. The leader must
+// disconnect well before the broker's watchdog stops the process. The election then takes a random time.
 func TestLeaderWithSlowDiskThatHangsIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3)
@@ -341,12 +341,11 @@ func TestLeaderWithSlowDiskThatHangsIsReplaced(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, _ = lead.Propose(ctx, register("x", "d"))
-		next := c.otherThan(lead)
-		stalled := lead.StoreStalled()
-		if stalled > longestElection+3*raftTimeout {
-			t.Errorf("replaced after a stall of %v", stalled)
+		time.Sleep(longestElection + 2*stallTick - lead.StoreStalled()) // simulated time
+		if !lead.layer.isMuted() {
+			t.Errorf("still connected after a stall of %v", lead.StoreStalled())
 		}
-		mustPropose(t, next, register("y", "d"))
+		mustPropose(t, c.otherThan(lead), register("y", "d"))
 	})
 }
 

@@ -32,6 +32,11 @@ type Channel struct {
 	Error    string `json:"error,omitempty"` // the last one
 	ErrorMs  int64  `json:"errorMs,omitempty"`
 	Failures uint32 `json:"failures"` // in a row; 0 if the channel has recovered from the error
+
+	// The gateway sets these members from the last round with dead letters, unless an error came later.
+	DeadLetterReason string `json:"deadLetterReason,omitempty"`
+	DeadLetterMs     int64  `json:"deadLetterMs,omitempty"`
+	OnlyDeadLetters  bool   `json:"onlyDeadLetters,omitempty"` // in the newest round
 }
 
 // ChannelShard describes the undelivered offsets [Next, End) of a shard.

@@ -23,15 +23,24 @@ const (
 
 // Step is the change of one lease.
 type Step struct {
-	Stream string
-	Shard  uint32
+	Stream string `json:"stream"`
+	Shard  uint32 `json:"shard"`
 	// From and To are checkpoints. From is empty if there is none.
-	From, To string
+	From string `json:"from"`
+	To   string `json:"to"`
 	// Before and After count the records that are left to read. Before is nil if it is unknown.
-	Before *uint64
-	After  uint64
+	Before *uint64 `json:"before"`
+	After  uint64  `json:"after"`
 
 	write *pb.WriteItem
+}
+
+// A Refusal is an error of PlanRewind that reveals only what the application's own table contains.
+// Other errors can name nodes and other streams.
+type Refusal struct {
+	error
+	NotFound bool // the application has no leases
+	InUse    bool // a worker holds a lease
 }
 
 // PlanRewind returns the steps that make the application f.Name continue at a target. It changes
@@ -44,7 +53,8 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.
 		return nil, err
 	}
 	if len(apps) == 0 || f.Name == "" {
-		return nil, fmt.Errorf("found no leases of application %q: see 'shardstream consumers list'; queues and fan-out consumers have no checkpoints", f.Name)
+		return nil, Refusal{NotFound: true, error: fmt.Errorf(
+			"found no leases of application %q: see 'shardstream consumers list'; queues and fan-out consumers have no checkpoints", f.Name)}
 	}
 	oldest, targets := make(probes), make(probes)
 	for _, a := range apps {
@@ -63,7 +73,7 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.
 				return nil, fmt.Errorf("shard %d is unreadable: %s", shard.Number, p.answer.Problem)
 			}
 			if to != ToLatest && p.nowMs != 0 && int64(to) > p.nowMs {
-				return nil, fmt.Errorf("%s is in the future: to skip all records, rewind to latest", time.UnixMilli(int64(to)).UTC().Format(time.RFC3339))
+				return nil, Refusal{error: fmt.Errorf("%s is in the future: to skip all records, rewind to latest", time.UnixMilli(int64(to)).UTC().Format(time.RFC3339))}
 			}
 		}
 	}
@@ -76,7 +86,7 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.
 
 func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Duration) error {
 	if a.layout.kind != KCL && a.layout.kind != VMware {
-		return fmt.Errorf("its table has the kind %s, and rewind supports only %s and %s", a.layout.kind, KCL, VMware)
+		return Refusal{error: fmt.Errorf("its table has the kind %s, and rewind supports only %s and %s", a.layout.kind, KCL, VMware)}
 	}
 	if a.stream == nil {
 		return errors.New(a.problem)
@@ -84,8 +94,8 @@ func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Dura
 	for _, l := range a.leases {
 		// A vmware worker keeps writing checkpoints after its lease has expired.
 		if l.held(idle) || l.owner != "" && l.readMs < l.writtenMs+idle.Milliseconds() {
-			return fmt.Errorf("worker %.300q holds the lease of shard %d, renewed %d s ago: stop all workers, and wait until their leases expire (at least %v)",
-				l.owner, l.shard, (l.readMs-l.writtenMs)/1000, idle)
+			return Refusal{InUse: true, error: fmt.Errorf("worker %.300q holds the lease of shard %d, renewed %d s ago: stop all workers, and wait until their leases expire (at least %v)",
+				l.owner, l.shard, (l.readMs-l.writtenMs)/1000, idle)}
 		}
 		if !l.fits(a.stream) {
 			return errors.New(foreignProblem(l.shard, a.stream.Name))

@@ -28,12 +28,16 @@ type sessionAnswer struct {
 	Region       string `json:"region"`
 	Version      string `json:"version"`
 	Unrestricted bool   `json:"unrestricted"`
+	ClusterID    string `json:"clusterId"`
 }
 
 func (s *Console) getSession(c *operation.Call, _ Request) (any, *kinesis.Error) {
-	account := c.Mirror.Load().Cluster.GetAccountId()
-	key, user, _ := c.Caller(account)
-	return sessionAnswer{AccessKey: key, User: user, Account: account, Region: c.Region(), Version: c.Config.Version, Unrestricted: c.IsUnrestricted()}, nil
+	cluster := c.Mirror.Load().Cluster
+	key, user, _ := c.Caller(cluster.GetAccountId())
+	return sessionAnswer{
+		AccessKey: key, User: user, Account: cluster.GetAccountId(), Region: c.Region(), Version: c.Config.Version,
+		Unrestricted: c.IsUnrestricted(), ClusterID: cluster.GetId(),
+	}, nil
 }
 
 func signIn(c *operation.Call, r Request) (any, *kinesis.Error) {

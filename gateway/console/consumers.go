@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"errors"
 	"math"
 	"net/http"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
+	"shardstream/gateway/transport"
 	"shardstream/metadata"
 )
 
@@ -70,6 +72,87 @@ func (s *Console) listConsumerShards(c *operation.Call, r Request) (any, *kinesi
 		"consumer": showConsumer(c, n), "total": len(shards), "shards": pageOf(shards, r),
 		"atMs": found.At.UnixMilli(), "ageMs": time.Since(found.At).Milliseconds(),
 	}, nil
+}
+
+type rewindRequest struct {
+	Name   string `json:"name"`
+	Stream string `json:"stream"`
+	To     string `json:"to"`
+	AtMs   int64  `json:"atMs"`
+	IdleMs int64  `json:"idleMs"`
+	DryRun bool   `json:"dryRun"`
+}
+
+func (in rewindRequest) target() (lag.Target, *kinesis.Error) {
+	switch {
+	case in.Name == "" || in.Name[0] == '/': // such a filter would scan all tables
+		return 0, kinesis.InvalidArgument("Pass the name of an application.")
+	case in.IdleMs < 0 || in.IdleMs > math.MaxInt64/int64(time.Millisecond):
+		return 0, kinesis.InvalidArgument("idleMs is out of range.")
+	case in.To == "trim-horizon":
+		return lag.ToTrimHorizon, nil
+	case in.To == "latest":
+		return lag.ToLatest, nil
+	case in.To == "time" && in.AtMs > 0:
+		return lag.Target(in.AtMs), nil
+	}
+	return 0, kinesis.InvalidArgument(`"to" must be "trim-horizon", "latest", or "time" together with "atMs".`)
+}
+
+func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Error) {
+	in := rewindRequest{IdleMs: lag.DefaultIdle.Milliseconds()}
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	to, failure := in.target()
+	if failure != nil {
+		return nil, failure
+	}
+	table, _, _ := strings.Cut(in.Name, "/")
+	c.AuditResources("table", []string{table})
+	denied := refuse(http.StatusForbidden, kinesis.CodeAccessDenied,
+		"To rewind an application, your key needs dynamodb:Scan and dynamodb:UpdateItem on its table, and ListShards on its stream.")
+	if !c.MayWriteLeases(table) || !maySeeConsumer(c, &lag.Consumer{Name: in.Name, Stream: in.Stream}) {
+		return nil, denied
+	}
+	m, failure := c.Linearizable()
+	if failure != nil {
+		return nil, failure
+	}
+	if in.Stream != "" && m.ByName[in.Stream] == nil {
+		return nil, refuse(http.StatusNotFound, kinesis.CodeResourceNotFound, "Stream %s does not exist.", in.Stream)
+	}
+	if err := s.survey.BeginScan(c.Context()); err != nil {
+		return nil, transport.Busy()
+	}
+	defer s.survey.EndScan()
+	cluster := s.survey.LagCluster(m)
+	steps, err := cluster.PlanRewind(c.Context(), lag.Filter{Name: in.Name, Stream: in.Stream}, to, time.Duration(in.IdleMs)*time.Millisecond)
+	if err != nil {
+		return nil, refuseRewind(c, err)
+	}
+	if slices.ContainsFunc(steps, func(step lag.Step) bool { return !c.May(kinesis.ListShards, step.Stream) }) {
+		return nil, denied
+	}
+	if in.DryRun {
+		c.AuditResources("table", []string{table + "/plan"})
+	} else if err := cluster.Rewind(c.Context(), steps); err != nil {
+		return nil, refuse(http.StatusServiceUnavailable, kinesis.CodeServiceUnavailable,
+			"The rewind may be incomplete, so repeat it before you start a worker: %s.", showProblem(c, err.Error()))
+	}
+	return map[string]any{"steps": append([]lag.Step{}, steps...)}, nil
+}
+
+func refuseRewind(c *operation.Call, err error) *kinesis.Error {
+	switch refusal, ok := errors.AsType[lag.Refusal](err); {
+	case !ok:
+		return refuse(http.StatusConflict, "CannotRewind", "Nothing was changed: %s.", showProblem(c, err.Error()))
+	case refusal.NotFound:
+		return refuse(http.StatusNotFound, kinesis.CodeResourceNotFound, "Nothing was changed: %v.", err)
+	case refusal.InUse:
+		return refuse(http.StatusConflict, kinesis.CodeResourceInUse, "Nothing was changed: %v.", err)
+	}
+	return refuse(http.StatusBadRequest, kinesis.CodeInvalidArgument, "Nothing was changed: %v.", err)
 }
 
 // recordsBehind treats an unknown lag as the largest.

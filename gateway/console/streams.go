@@ -2,8 +2,13 @@ package console
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"shardstream/admin/lag"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/internal/throttle"
@@ -18,6 +23,7 @@ type streamSummary struct {
 	Auto           bool   `json:"auto"` // the record distribution is AUTO
 	OpenShards     int    `json:"openShards"`
 	RetentionHours uint32 `json:"retentionHours"`
+	Protected      bool   `json:"protected"`
 }
 
 type streamMap struct {
@@ -89,10 +95,83 @@ func getStreamMap(c *operation.Call, r Request) (any, *kinesis.Error) {
 	return answer, nil
 }
 
+func (s *Console) listStreamSizes(c *operation.Call, r Request) (any, *kinesis.Error) {
+	m, failure := c.Cached()
+	if failure != nil {
+		return nil, failure
+	}
+	names := m.Names
+	if only := r.Query.Get("stream"); only != "" {
+		if failure := c.Require(kinesis.DescribeStreamSummary, only); failure != nil {
+			return nil, failure
+		}
+		if v, account := (operation.Address{Name: only}).Find(m); v == nil {
+			return nil, kinesis.StreamNotFound(only, account)
+		}
+		names = []string{only}
+	}
+	all, err := s.survey.Sizes(c.Context())
+	if err != nil {
+		return nil, c.Fail(err, operation.Subject{})
+	}
+	sizes, partial := make(map[string]lag.Size), false
+	for _, name := range names {
+		if c.May(kinesis.DescribeStreamSummary, name) {
+			size, measured := all.ByID[m.ByName[name].Id]
+			size.Partial = size.Partial || !measured
+			sizes[name], partial = size, partial || size.Partial
+		}
+	}
+	return map[string]any{"streams": sizes, "partial": partial}, nil
+}
+
+// setProtection never lets an access key remove a protection, because the protection guards a stream
+// against the holders of keys. Brokers with certificates refuse every change from a gateway.
+func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
+	name := r.Path["stream"]
+	var in struct {
+		Protected *bool `json:"protected"`
+	}
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	if in.Protected == nil {
+		return nil, kinesis.InvalidArgument(`Pass "protected": true or false.`)
+	}
+	m, failure := c.Linearizable()
+	if failure != nil {
+		return nil, failure
+	}
+	v, account := operation.Address{Name: name}.Find(m)
+	if v == nil {
+		return nil, kinesis.StreamNotFound(name, account)
+	}
+	verb := "unprotect"
+	if *in.Protected {
+		verb = "protect"
+	}
+	c.AuditResources("stream", []string{name + "/" + verb})
+	needsOperator := refuse(http.StatusForbidden, "OperatorNeeded", "Only an operator can do this, with: shardstream stream %s %s", verb, name)
+	if !*in.Protected && c.Config.Credentials != nil {
+		return nil, needsOperator
+	}
+	if metadata.Lacking(m.Brokers, metadata.FeatureRecovery) != nil {
+		return nil, kinesis.InvalidArgument("Protection is not available until all brokers of this Shardstream cluster are updated.")
+	}
+	subject := operation.Subject{Name: name, Account: account}
+	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: *in.Protected}}})
+	if status.Code(err) == codes.PermissionDenied {
+		return nil, needsOperator
+	} else if err != nil {
+		return nil, c.Fail(err, subject)
+	}
+	return in, c.Refused(result, subject)
+}
+
 func summarizeStream(v *metadata.Stream) streamSummary {
 	return streamSummary{
 		Name: v.Name, Status: operation.StatusName(v.Status), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
-		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours,
+		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected,
 	}
 }
 

@@ -2,6 +2,7 @@ package overview
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -74,7 +75,7 @@ func (s *Survey) exported(ctx context.Context, m *metadata.View) *Consumers {
 	return nil
 }
 
-// scansAtOnce limits the table scans of Details, because callers can avoid its cache with new names.
+// scansAtOnce limits the table scans of Details and of rewinds, because callers can avoid caches with new names.
 const scansAtOnce = 4
 
 type selection struct {
@@ -92,21 +93,31 @@ func (s *Survey) Details(ctx context.Context, name, stream string, kind lag.Kind
 	}
 	c, _, err := cache.Get(ctx, f, func(ctx context.Context) (*Consumers, error) {
 		if !f.noTables {
-			select {
-			case s.scans <- struct{}{}:
-				defer func() { <-s.scans }()
-			case <-ctx.Done():
-				return &Consumers{Problem: "too many measurements are running", At: time.Now()}, nil
+			if err := s.BeginScan(ctx); err != nil {
+				return &Consumers{Problem: err.Error(), At: time.Now()}, nil
 			}
+			defer s.EndScan()
 		}
 		return s.measure(ctx, f), nil
 	})
 	return c, err
 }
 
+// BeginScan waits until the caller may scan lease tables. After a success, the caller must call EndScan.
+func (s *Survey) BeginScan(ctx context.Context) error {
+	select {
+	case s.scans <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return errors.New("too many measurements are running")
+	}
+}
+
+func (s *Survey) EndScan() { <-s.scans }
+
 func (s *Survey) measure(ctx context.Context, f selection) *Consumers {
-	m, c := s.cfg.Meta(), &Consumers{At: time.Now()}
-	cluster := lag.Cluster{Meta: m, NoTables: f.noTables, Data: func(_ context.Context, node string) (pb.DataClient, error) { return s.cfg.Data(m, node) }}
+	cluster, c := s.LagCluster(s.cfg.Meta()), &Consumers{At: time.Now()}
+	cluster.NoTables = f.noTables
 	list, err := cluster.Measure(ctx, f.Filter)
 	if err != nil {
 		c.Problem = err.Error()

@@ -1,5 +1,5 @@
-// Package overview measures the cluster's health and the consumers' lag for the console. All viewers
-// share the results, so the results ignore rights. Nothing runs while nobody asks.
+// Package overview measures the cluster's health, the streams' sizes and the consumers' lag for the
+// console. All viewers share the results, so the results ignore rights. Nothing runs while nobody asks.
 //
 // The pause after a survey of the whole cluster grows with the cluster's size. It does not grow with
 // the survey's duration, because a paused broker makes a survey slow just when viewers need news.
@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"shardstream/admin/health"
+	"shardstream/admin/lag"
 	"shardstream/internal/memo"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -46,16 +47,25 @@ type Survey struct {
 	// The pause after the details of a large stream grows with the duration of their measurement.
 	smallDetails, largeDetails memo.Cache[selection, *Consumers]
 
+	sizes     memo.Cache[struct{}, *Sizes]
+	lastSizes *Sizes // only the computation of sizes uses it
+
 	scans chan struct{} // a semaphore that enforces scansAtOnce
 }
 
 func New(cfg Config) *Survey {
-	s := &Survey{cfg: cfg, lastCluster: &Cluster{}, lastConsumers: &Consumers{}, scans: make(chan struct{}, scansAtOnce)}
+	s := &Survey{cfg: cfg, lastCluster: &Cluster{}, lastConsumers: &Consumers{}, lastSizes: &Sizes{}, scans: make(chan struct{}, scansAtOnce)}
 	s.cluster.MinPause, s.cluster.MaxPause = minPause, minPause
 	s.consumers.MinPause, s.consumers.MaxPause = minPause, minPause
 	s.smallDetails.MinPause, s.smallDetails.MaxPause, s.smallDetails.MaxKeys = minPause, minPause, 16
 	s.largeDetails.MaxPause, s.largeDetails.MaxKeys = 10*time.Second, 16
+	s.sizes.MinPause, s.sizes.MaxPause, s.sizes.Timeout = pausePerShard, pausePerShard, answerTimeout
 	return s
+}
+
+// LagCluster returns the cluster for calls of package lag whose results are not shared.
+func (s *Survey) LagCluster(m *metadata.View) lag.Cluster {
+	return lag.Cluster{Meta: m, Data: func(_ context.Context, node string) (pb.DataClient, error) { return s.cfg.Data(m, node) }}
 }
 
 func (s *Survey) askNodes(ctx context.Context, m *metadata.View, request *pb.NodeStatusRequest) *health.View {

@@ -10,7 +10,7 @@ import (
 )
 
 type clusterCmd struct {
-	Status    clusterStatusCmd  `cmd:"" help:"Check the cluster, and show what is wrong and what to do."`
+	Status    clusterStatusCmd  `cmd:"" aliases:"describe" help:"Check the cluster, and show what is wrong and what to do."`
 	Members   clusterMembersCmd `cmd:"" help:"List the nodes by gossip and by the metadata."`
 	Drain     drainCmd          `cmd:"" help:"Move the replicas and leaderships of a broker to other brokers."`
 	Undrain   undrainCmd        `cmd:"" help:"Cancel a drain."`

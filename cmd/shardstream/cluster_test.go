@@ -102,7 +102,7 @@ func TestClusterStatus(t *testing.T) {
 	v := healthtest.ThreeNodes(6)
 	fakes := serveView(t, v)
 	code, out, errs := runCLI(t, "", "cluster", "status", "--broker", fakes["node-2"].address)
-	for _, want := range []string{"cluster cluster-1: healthy", "leader node-1, term 3, voters node-1, node-2, node-3", "6 of 1 stream", "node-3  live", "5.0 GiB"} {
+	for _, want := range []string{"cluster cluster-1: healthy", "leader node-1, term 3, voters node-1, node-2, node-3", "6 in 1 stream", "node-3  live", "5.0 GiB"} {
 		if code != exitOK || errs != "" || !strings.Contains(out, want) {
 			t.Errorf("status %d, stderr %q, want %q in:\n%s", code, errs, want, out)
 		}

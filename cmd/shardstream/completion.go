@@ -57,7 +57,7 @@ func (c *completeCmd) Run(e *env, command *kong.Context) error {
 
 func complete(n *kong.Node, words []string) (lines []string) {
 	var awaited *kong.Flag // the next word is this flag's value
-	arguments, flagsEnded := 0, false
+	arguments, flagsEnded, helping := 0, false, false
 	last := words[len(words)-1]
 	for _, word := range words[:len(words)-1] {
 		switch {
@@ -69,10 +69,12 @@ func complete(n *kong.Node, words []string) (lines []string) {
 			if f := findFlag(n, word); f != nil && !f.IsBool() {
 				awaited = f
 			}
+		case n.Parent == nil && word == "help": // its arguments are commands
+			helping = true
 		case n.Leaf():
 			arguments++
 		default:
-			i := slices.IndexFunc(n.Children, func(c *kong.Node) bool { return c.Name == word })
+			i := slices.IndexFunc(n.Children, func(c *kong.Node) bool { return c.Name == word || slices.Contains(c.Aliases, word) })
 			if i < 0 {
 				return nil
 			}
@@ -103,7 +105,7 @@ func complete(n *kong.Node, words []string) (lines []string) {
 		for _, c := range visibleCommands(n) {
 			offer(c.Name, c.Help)
 		}
-	default:
+	case !helping:
 		for i, p := range n.Positional {
 			if i == arguments || i < arguments && p.IsCumulative() {
 				return completeValue(p, last)

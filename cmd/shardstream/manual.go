@@ -128,6 +128,14 @@ func synopsis(n *kong.Node) string {
 	return strings.Join(words, " ")
 }
 
+// describeCommand returns a command's first line of help, and its other names.
+func describeCommand(n *kong.Node) string {
+	if len(n.Aliases) == 0 {
+		return n.Help
+	}
+	return n.Help + " Alias: " + strings.Join(n.Aliases, ", ") + "."
+}
+
 func describeFlag(f *kong.Flag) entry {
 	term, text := "--"+f.Name, f.Help
 	if f.Tag.Negatable != "" {
@@ -159,15 +167,19 @@ func describeFlag(f *kong.Flag) entry {
 
 // placeholder returns the word that stands for the value of a flag or an argument.
 func placeholder(v *kong.Value) string {
+	t := v.Target.Type()
+	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
+		t = t.Elem()
+	}
 	switch {
 	case v.Flag == nil:
 	case v.Flag.PlaceHolder != "":
 		return v.Flag.PlaceHolder
 	case v.Enum != "":
 		return strings.Join(choices(v), "|")
-	case v.Target.Type() == reflect.TypeFor[time.Duration]() || v.Target.Type() == reflect.TypeFor[*time.Duration]():
+	case t == reflect.TypeFor[time.Duration]():
 		return "DURATION"
-	case v.Target.CanInt() || v.Target.CanUint():
+	case reflect.Zero(t).CanInt() || reflect.Zero(t).CanUint() || reflect.Zero(t).CanFloat():
 		return "N"
 	}
 	return strings.ToUpper(v.Name)

@@ -22,7 +22,7 @@ func (m *manual) markdown() string {
 	for _, top := range visibleCommands(m.root) {
 		fmt.Fprintf(&b, "\n## %s\n", top.Name)
 		for _, n := range withSubcommands(top) {
-			text := markdownText(n.Help)
+			text := markdownText(describeCommand(n))
 			for _, p := range n.Positional {
 				text += "<br>" + markdownCode(placeholder(p)) + ": " + markdownText(p.Help)
 			}

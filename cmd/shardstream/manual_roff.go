@@ -24,7 +24,7 @@ func (m *manual) roff(build buildInfo) string {
 	entries(m.global...)
 	b.WriteString(".SH COMMANDS\n")
 	for _, n := range withSubcommands(m.root)[1:] {
-		fmt.Fprintf(&b, ".SS \"shardstream %s\"\n%s", roffEscape(synopsis(n)), roffParagraphs(n.Help+"\n\n"+n.Detail))
+		fmt.Fprintf(&b, ".SS \"shardstream %s\"\n%s", roffEscape(synopsis(n)), roffParagraphs(describeCommand(n)+"\n\n"+n.Detail))
 		for _, p := range n.Positional {
 			entries(entry{placeholder(p), p.Help})
 		}

@@ -46,7 +46,7 @@ test("a shop on three nodes", async (t) => {
   await view(page, "map", "streams/orders/map", "is hot");
   await dialog(page, "map-split", "Split…", () => press(page, "Balance the load"));
   await dialog(page, "map-merge", "Merge with");
-  await view(page, "metrics", "streams/orders/metrics", "This stream stores");
+  await view(page, "metrics", "streams/orders/metrics", "This stream receives");
   await view(page, "cluster", "cluster", "is healthy");
   await page.getByRole("switch", { name: "Send test puts" }).check();
   await page.getByText(/^Acknowledged[1-9]/).waitFor();

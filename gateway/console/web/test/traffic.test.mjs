@@ -24,7 +24,7 @@ test("the charts show a throttled shard, its readers and its idle neighbour", as
   const stop = new AbortController();
   const load = overload(server, stop.signal);
   try {
-    await page.getByText(/This stream stores .* and throttles .* Shard 1 is the busiest/).waitFor();
+    await page.getByText(/This stream receives .* and throttles .* Shard 1 is the busiest/).waitFor();
     await shows("Records written", /Stored [1-9].*Limit 2,000\/s/);
     await shows("Bytes read", /GetRecords [1-9]/);
     // A fast machine shows "<0.1 ms".

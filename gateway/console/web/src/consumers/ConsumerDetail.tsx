@@ -6,6 +6,7 @@ import { DeadLettersButton } from "../manage/DeadLetters";
 import { Age, Badge, Card, Lead, Loaded, Meter, Pager, Stat, Table, type Column } from "../ui";
 import {
   describe,
+  formatBehind,
   formatOldest,
   hasTable,
   hasWorkers,
@@ -84,7 +85,7 @@ function Totals({ consumer }: { consumer: Consumer }) {
       />
       <Stat
         label="Records behind"
-        value={lag ? formatNumber(lag.records) : "unknown"}
+        value={formatBehind(consumer)}
         hint={hasTable(consumer) && "after the checkpoints"}
       />
       <Stat label="Time behind" hint="age of the oldest waiting record" value={formatOldest(lag)} />

@@ -18,6 +18,7 @@ import {
 import { ConsumerDetail } from "./ConsumerDetail";
 import {
   consumerHref,
+  formatBehind,
   formatOldest,
   hasWorkers,
   kindNames,
@@ -147,8 +148,7 @@ function columns(inTab: boolean): Column<Consumer>[] {
     {
       title: "Records behind",
       numeric: true,
-      cell: (c) =>
-        c.lag ? `${c.unknownShards > 0 ? "at least " : ""}${formatNumber(c.lag.records)}` : "unknown",
+      cell: formatBehind,
     },
     { title: "Time behind", numeric: true, cell: (c) => formatOldest(c.lag) },
   ];
@@ -163,7 +163,9 @@ function NameCell({ consumer, inTab }: { consumer: Consumer; inTab: boolean }) {
           <strong>{name}</strong>
         </a>
         {hasWorkers(consumer) && consumer.workers === 0 && <Badge tone="warn">No workers</Badge>}
-        {lag?.records === 0 && consumer.unknownShards === 0 && <Badge tone="good">Caught up</Badge>}
+        {lag?.records === 0 && consumer.unknownShards === 0 && !consumer.deadLetters && (
+          <Badge tone="good">Caught up</Badge>
+        )}
         {consumer.deadLetters && <Badge tone="warn">{plural(consumer.deadLetters, "dead letter")}</Badge>}
       </div>
       <small class="muted">

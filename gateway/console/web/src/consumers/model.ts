@@ -1,4 +1,4 @@
-import { formatDuration, plural } from "../lib/format";
+import { formatDuration, formatNumber, plural } from "../lib/format";
 import { streamHref } from "../lib/router";
 import type { Answer } from "../ui";
 
@@ -49,6 +49,12 @@ export function consumerHref({ name, stream, kind }: ConsumerId, inTab: boolean)
     : `#/consumers?${new URLSearchParams({ name, kind, stream })}`;
 }
 
+/** A total omits the shards without a known position, so a total of 0 then says nothing. */
+export function formatBehind({ lag, unknownShards }: Consumer) {
+  if (!lag || (unknownShards > 0 && lag.records === 0)) return "unknown";
+  return `${unknownShards > 0 ? "at least " : ""}${formatNumber(lag.records)}`;
+}
+
 export function formatOldest(lag: Lag | null) {
   if (!lag?.records) return "–";
   return `${lag.estimated ? "at most " : ""}${formatDuration(lag.seconds * 1000)}`;
@@ -86,6 +92,10 @@ export function summarize(consumers: Consumer[]): Answer {
     const others = stopped.length > 1 ? ` In total, ${stopped.length} consumers have stopped.` : "";
     return stoppedAnswer(stopped[0].name, stopped[0].lag!, others + caveat);
   }
+  const dead = consumers.find((c) => c.deadLetters);
+  if (!worst && dead) {
+    return { headline: `${dead.name} has ${plural(dead.deadLetters!, "dead letter")}.`, rest: caveat };
+  }
   if (!worst) return { headline: caveat ? "" : "All consumers have caught up.", rest: caveat };
   return { headline: `${worst.name} is furthest behind`, rest: `: ${describeLag(worst.lag!)}.${caveat}` };
 }
@@ -96,6 +106,19 @@ export function describe(consumer: Consumer): Answer {
   const caveat =
     unknownShards > 0 ? ` This omits ${plural(unknownShards, "shard")} without a known position.` : "";
   if (isStopped(consumer)) return stoppedAnswer(name, lag, caveat);
-  if (lag.records === 0) return { headline: `${name} has caught up.`, rest: caveat };
+  if (lag.records === 0 && consumer.deadLetters) {
+    const letters = plural(consumer.deadLetters, "record");
+    return {
+      headline: `${name} has only dead letters left`,
+      rest: `: no worker acknowledged ${letters} within the maximum of deliveries.${caveat}`,
+    };
+  }
+  if (lag.records === 0 && unknownShards > 0) {
+    return {
+      headline: `The lag of ${name} is unknown`,
+      rest: `: it has no known position in ${plural(unknownShards, "shard")}.`,
+    };
+  }
+  if (lag.records === 0) return { headline: `${name} has caught up.`, rest: "" };
   return { headline: `${name} is behind`, rest: ` by ${describeLag(lag)}.${caveat}` };
 }

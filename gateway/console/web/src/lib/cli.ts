@@ -16,6 +16,30 @@ export function shellQuote(word: string): string {
   return /^[\w@%+:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 
+/** Returns a command of the shardstream program for this gateway. A flag without a value is left out. */
+export function shardstreamCommand(
+  command: string,
+  name: string,
+  flags: Record<string, string | undefined> = {},
+) {
+  const words = Object.entries({ endpoint: location.origin, ...flags }).flatMap(([flag, value]) => {
+    if (!value) return [];
+    return value.startsWith("-") ? [`--${flag}=${quoteVisibly(value)}`] : [`--${flag}`, quoteVisibly(value)];
+  });
+  if (name.startsWith("-")) words.push("--");
+  return ["shardstream", command, ...words, quoteVisibly(name)].join(" ");
+}
+
+/** Quotes a word for a POSIX shell, and lets printf write the word's invisible characters. */
+function quoteVisibly(word: string): string {
+  if (isVisible(word)) return shellQuote(word);
+  const octal = (byte: number) => "\\0" + byte.toString(8).padStart(3, "0");
+  const escaped = word
+    .replaceAll("\\", "\\\\")
+    .replace(invisible, (character) => Array.from(new TextEncoder().encode(character), octal).join(""));
+  return `"$(printf %b ${shellQuote(escaped)})"`;
+}
+
 function visibleJSON(value: unknown): string {
   const escape = (unit: string) => "\\u" + unit.charCodeAt(0).toString(16).padStart(4, "0");
   return JSON.stringify(value).replace(invisible, (character) => character.split("").map(escape).join(""));

@@ -9,10 +9,13 @@ export function useRoute() {
     addEventListener("hashchange", update);
     return () => removeEventListener("hashchange", update);
   }, []);
-  const [path, query] = hash.replace(/^#\/?/, "").split("?");
+  const [path, query] = hash.replace(/^#\/?/, "").split(/\?(.*)/s);
   return { path: path.split("/"), query: new URLSearchParams(query) };
 }
 
-export function streamHref(stream: string, tab = "map", query?: Record<string, string>) {
+/** A stream opens on its records. */
+export const firstTab = "tail";
+
+export function streamHref(stream: string, tab = firstTab, query?: Record<string, string>) {
   return `#/streams/${encodeURIComponent(stream)}/${tab}${query ? `?${new URLSearchParams(query)}` : ""}`;
 }

@@ -1,13 +1,13 @@
 import type { ComponentProps } from "preact";
 import { useState } from "preact/hooks";
-import { kinesis } from "../lib/api";
+import { api, kinesis } from "../lib/api";
 import { awsCommand } from "../lib/cli";
 import { useAction } from "../lib/hooks";
-import { Button, Code, Dialog, ErrorNotice, Field, Notice } from "../ui";
-import { type Field as FormField, type Form, initialValues, type Values } from "./forms";
+import { Button, Code, Dialog, ErrorNotice, Field, Notice, type Parent } from "../ui";
+import { type Call, type Field as FormField, type Form, initialValues, type Values } from "./forms";
 import "./manage.css";
 
-interface Props {
+interface Props extends Parent {
   form: Form;
   /** Runs after the call has succeeded. */
   onDone?: (values: Values) => void;
@@ -15,8 +15,14 @@ interface Props {
 
 type ButtonStyle = Pick<ComponentProps<typeof Button>, "variant" | "small">;
 
-/** A button that opens a form. Its text defaults to the form's title. */
-export function FormButton({ form, onDone, text, ...style }: Props & ButtonStyle & { text?: string }) {
+/** A button that opens a form. Its text defaults to the form's title. The open form shows the children. */
+export function FormButton({
+  form,
+  onDone,
+  text,
+  children,
+  ...style
+}: Props & ButtonStyle & { text?: string }) {
   const [open, setOpen] = useState(false);
   return (
     <>
@@ -28,16 +34,26 @@ export function FormButton({ form, onDone, text, ...style }: Props & ButtonStyle
       >
         {text ?? form.title}
       </Button>
-      {open && <FormDialog form={form} onDone={onDone} onClose={() => setOpen(false)} />}
+      {open && (
+        <FormDialog form={form} onDone={onDone} onClose={() => setOpen(false)}>
+          {children}
+        </FormDialog>
+      )}
     </>
   );
 }
 
-function FormDialog({ form, onDone, onClose }: Props & { onClose: () => void }) {
+function send(call: Call): Promise<Record<string, unknown>> {
+  return "route" in call
+    ? api(call.route, { method: "PUT", body: call.input })
+    : kinesis(call.operation, call.input);
+}
+
+function FormDialog({ form, onDone, onClose, children }: Props & { onClose: () => void }) {
   const [values, setValues] = useState(() => initialValues(form));
   const [receipt, setReceipt] = useState<string>();
   const action = useAction();
-  const { operation, input } = form.call(values);
+  const call = form.call(values);
   const warning = form.warning?.(values);
   const fields = Object.entries(form.fields).filter(([, field]) => field.shown?.(values) ?? true);
 
@@ -46,7 +62,7 @@ function FormDialog({ form, onDone, onClose }: Props & { onClose: () => void }) 
     if (action.busy) return;
     setReceipt(undefined);
     action.run(async () => {
-      const output = await kinesis<Record<string, unknown>>(operation, input);
+      const output = await send(call);
       if (form.receipt) setReceipt(form.receipt(output));
       else onClose();
       onDone?.(values);
@@ -58,6 +74,7 @@ function FormDialog({ form, onDone, onClose }: Props & { onClose: () => void }) 
       <div class="manage-dialog columns">
         <form class="stack" onSubmit={submit}>
           {form.explanation && <p>{form.explanation}</p>}
+          {children}
           {fields.map(([name, field]) => (
             <Field key={name} label={field.label} hint={field.hint}>
               <Control
@@ -88,7 +105,7 @@ function FormDialog({ form, onDone, onClose }: Props & { onClose: () => void }) 
             </a>
           )}
         </form>
-        <Equivalents operation={operation} input={input} terraform={form.terraform(values)} />
+        <Equivalents call={call} terraform={form.terraform(values)} />
       </div>
     </Dialog>
   );
@@ -118,7 +135,10 @@ function Control({
       </select>
     );
   }
-  if (field.kind === "lines") return <textarea class="mono" rows={6} spellcheck={false} {...shared} />;
+  if (field.kind === "lines") {
+    const rows = Math.min(20, Math.max(6, String(field.initial).split("\n").length));
+    return <textarea class="mono" rows={rows} spellcheck={false} {...shared} />;
+  }
   if (field.kind === "number") return <input type="number" {...shared} />;
   return (
     <input
@@ -133,20 +153,16 @@ function Control({
   );
 }
 
-function Equivalents({
-  operation,
-  input,
-  terraform,
-}: {
-  operation: string;
-  input: object;
-  terraform: ReturnType<Form["terraform"]>;
-}) {
+function Equivalents({ call, terraform }: { call: Call; terraform: ReturnType<Form["terraform"]> }) {
   return (
     <div class="stack">
-      <Code label={operation.includes("Queue") ? "AWS CLI 2.41 or later" : "AWS CLI"}>
-        {awsCommand(operation, input)}
-      </Code>
+      {"route" in call ? (
+        <Code label="Shell">{call.command}</Code>
+      ) : (
+        <Code label={call.operation.includes("Queue") ? "AWS CLI 2.41 or later" : "AWS CLI"}>
+          {awsCommand(call.operation, call.input)}
+        </Code>
+      )}
       {typeof terraform === "string" ? (
         <>
           <Code label="Terraform">{terraform}</Code>

@@ -1,10 +1,22 @@
-import { capitalize, formatNumber, plural } from "../lib/format";
+import { useSession } from "../access/session";
+import { capitalize, formatBytes, formatNumber, plural } from "../lib/format";
 import type { Poll } from "../lib/hooks";
-import { Badge, Card, Loaded, type Parent, Stat, Table } from "../ui";
+import { Badge, Card, Code, Loaded, Notice, type Parent, Stat, Table } from "../ui";
 import { DeadLettersButton } from "./DeadLetters";
 import { FormButton } from "./FormDialog";
 import * as forms from "./forms";
-import { inTransition, loadConsumers, loadQueue, loadQueues, loadStream, loadTags, useSetting } from "./load";
+import {
+  inTransition,
+  loadChannels,
+  loadConsumers,
+  loadPolicy,
+  loadProtection,
+  loadQueue,
+  loadQueues,
+  loadStream,
+  loadTags,
+  useSetting,
+} from "./load";
 import type { Reader, Stream, Tags } from "./model";
 
 export function Settings({ stream: name }: { stream: string }) {
@@ -23,6 +35,8 @@ export function Settings({ stream: name }: { stream: string }) {
             <div class="columns">
               <div class="stack">
                 <CapacityCard stream={stream} onChange={summary.refresh} />
+                <EncryptionCard stream={stream} onChange={summary.refresh} />
+                <PolicyCard stream={stream} />
                 <TagsCard stream={stream} poll={tags} />
               </div>
               <div class="stack">
@@ -51,6 +65,8 @@ function Setting({ label, value, children }: Parent & { label: string; value: st
   );
 }
 
+const formatRecordSize = (kiB = 1024) => (kiB % 1024 ? `${formatNumber(kiB)} KiB` : formatBytes(kiB * 1024));
+
 function CapacityCard({ stream, onChange }: { stream: Stream; onChange: () => void }) {
   const change = (form: forms.Form) => <FormButton small text="Change" form={form} onDone={onChange} />;
   return (
@@ -68,7 +84,62 @@ function CapacityCard({ stream, onChange }: { stream: Stream; onChange: () => vo
           <small class="muted">Automatic in on-demand mode</small>
         )}
       </Setting>
+      <Setting label="Largest record" value={formatRecordSize(stream.maxRecordKiB)}>
+        {change(forms.changeRecordSize(stream))}
+      </Setting>
       <code class="muted breakable">{stream.arn}</code>
+    </Card>
+  );
+}
+
+function EncryptionCard({ stream, onChange }: { stream: Stream; onChange: () => void }) {
+  const { encryptionKey } = stream;
+  const actions = (
+    <>
+      <FormButton small form={forms.startEncryption(stream)} onDone={onChange} />
+      {encryptionKey && (
+        <FormButton small text="Stop" form={forms.stopEncryption(stream)} onDone={onChange} />
+      )}
+    </>
+  );
+  return (
+    <Card title="Encryption" actions={actions}>
+      {encryptionKey ? (
+        <p>
+          Gateways encrypt new records with the key <code class="breakable">{encryptionKey}</code>.
+        </p>
+      ) : (
+        <p class="muted">Off. Brokers store new records in plain form.</p>
+      )}
+    </Card>
+  );
+}
+
+function PolicyCard({ stream }: { stream: Stream }) {
+  const { accessKey } = useSession();
+  const poll = useSetting(stream.arn, () => loadPolicy(stream.arn));
+  const actions = poll.data !== undefined && (
+    <>
+      <FormButton small form={forms.setPolicy(stream, poll.data)} onDone={poll.refresh} />
+      {poll.data && (
+        <FormButton small text="Remove" form={forms.removePolicy(stream)} onDone={poll.refresh} />
+      )}
+    </>
+  );
+  return (
+    <Card title="Resource policy" actions={actions}>
+      <Loaded poll={poll}>
+        {(policy) =>
+          policy ? (
+            <>
+              {!accessKey && <Notice tone="warn">This policy has no effect without --auth sigv4.</Notice>}
+              <Code label="JSON">{policy}</Code>
+            </>
+          ) : (
+            <p class="muted">No policy. A policy allows or denies users access to this stream.</p>
+          )
+        }
+      </Loaded>
     </Card>
   );
 }
@@ -204,19 +275,56 @@ function QueueRow({ queue, onChange }: { queue: Reader; onChange: () => void }) 
 }
 
 function DeleteCard({ stream }: { stream: Stream }) {
-  return (
-    <Card
-      title="Delete this stream"
-      actions={
+  const { unrestricted } = useSession();
+  const { data: isProtected, refresh } = useSetting(stream.arn, () => loadProtection(stream.name));
+  const actions = (
+    <>
+      {unrestricted && isProtected !== undefined && (
+        <FormButton small form={forms.setProtection(stream, !isProtected)} onDone={refresh} />
+      )}
+      {!isProtected && (
         <FormButton
           small
           text="Delete"
           form={forms.deleteStream(stream)}
           onDone={() => location.assign("#/")}
-        />
-      }
-    >
-      <p class="muted">Only an operator can bring a deleted stream back, and only if the cluster keeps it.</p>
+        >
+          <Blockers stream={stream} />
+        </FormButton>
+      )}
+    </>
+  );
+  return (
+    <Card title="Deletion" actions={actions}>
+      {isProtected ? (
+        <p>
+          <Badge tone="good">Protected</Badge> Nobody can delete this stream until{" "}
+          {unrestricted ? "you remove" : "a key with full access removes"} the protection.
+        </p>
+      ) : (
+        <p class="muted">
+          Only an operator can bring a deleted stream back, and only if the cluster keeps it.
+        </p>
+      )}
     </Card>
+  );
+}
+
+/** Links to the channels and queues that prevent a stream's deletion, as far as the key may list them. */
+function Blockers({ stream }: { stream: Stream }) {
+  const channels = useSetting(stream.arn, () => loadChannels(stream.arn), anyInTransition).data ?? [];
+  const queues = useSetting(stream.arn, () => loadQueues(stream.arn), anyInTransition).data ?? [];
+  if (channels.length + queues.length === 0) return null;
+  const links = (kind: string, page: string, readers: Reader[]) =>
+    readers.map(({ name, arn }) => (
+      <div key={arn} class="breakable">
+        {kind} <a href={`#/${page}/${encodeURIComponent(name)}`}>{name}</a>
+      </div>
+    ));
+  return (
+    <Notice tone="warn" title="Delete the stream's channels and queues first">
+      {links("Channel", "channels", channels)}
+      {links("Queue", "queues", queues)}
+    </Notice>
   );
 }

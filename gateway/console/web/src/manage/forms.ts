@@ -1,8 +1,9 @@
 // Describes each form as data. FormDialog shows any of them.
 import { toBase64 } from "../lib/base64";
+import { shardstreamCommand } from "../lib/cli";
 import { streamHref } from "../lib/router";
 import type { QueueDetails, Reader, Stream } from "./model";
-import { consumerResource, streamResource } from "./terraform";
+import { consumerResource, policyResource, streamResource } from "./terraform";
 
 /** The text of each field, by the field's name. */
 export type Values<Name extends string = string> = Record<Name, string>;
@@ -21,6 +22,9 @@ export interface Field<Name extends string = string> {
   shown?(values: Values<Name>): boolean;
 }
 
+/** A Kinesis operation, or a PUT to a route of the console's API with its equivalent command. */
+export type Call = { operation: string; input: object } | { route: string; input: object; command: string };
+
 /** A form makes one call. It leaves numeric limits to the server, so that people see AWS's errors. */
 export interface Form<Name extends string = string> {
   title: string;
@@ -28,7 +32,7 @@ export interface Form<Name extends string = string> {
   explanation?: string;
   destructive?: boolean;
   fields: Record<Name, Field<NoInfer<Name>>>;
-  call(values: Values<NoInfer<Name>>): { operation: string; input: object };
+  call(values: Values<NoInfer<Name>>): Call;
   /** Returns the resource after the change, or a note that says why there is none. */
   terraform(values: Values<NoInfer<Name>>): string | { note: string };
   /** Reports whether the form may be sent. */
@@ -169,6 +173,122 @@ export const changeShardCount = (stream: Stream) =>
     terraform: ({ shards }) => streamResource({ ...stream, shards: Number(shards) }),
   });
 
+export const changeRecordSize = (stream: Stream) =>
+  form({
+    title: "Change record size",
+    submit: "Save",
+    explanation: "The limit applies to new records.",
+    fields: {
+      size: {
+        label: "Largest record in KiB",
+        kind: "number",
+        initial: stream.maxRecordKiB,
+        hint: "From 1,024 to 10,240.",
+      },
+    },
+    call: ({ size }) => ({
+      operation: "UpdateMaxRecordSize",
+      input: { StreamARN: stream.arn, MaxRecordSizeInKiB: Number(size) },
+    }),
+    terraform: ({ size }) => streamResource({ ...stream, maxRecordKiB: Number(size) }),
+  });
+
+export const startEncryption = (stream: Stream) =>
+  form({
+    title: stream.encryptionKey ? "Change key" : "Start encryption",
+    submit: "Save",
+    explanation:
+      "Gateways encrypt new records with this key. Older records stay as they are. If you lose a key, you lose its records.",
+    fields: {
+      key: {
+        label: "Key",
+        initial: stream.encryptionKey ?? "alias/aws/kinesis",
+        hint: "An alias, id or ARN from the gateway's keyring or key service.",
+      },
+    },
+    call: ({ key }) => ({
+      operation: "StartStreamEncryption",
+      input: { StreamName: stream.name, EncryptionType: "KMS", KeyId: key.trim() },
+    }),
+    terraform: ({ key }) => streamResource({ ...stream, encryptionKey: key.trim() }),
+  });
+
+export const stopEncryption = (stream: Stream) =>
+  form({
+    title: "Stop encryption",
+    submit: "Stop",
+    explanation: "Brokers store new records in plain form. Older records need their key until they expire.",
+    destructive: true,
+    fields: {},
+    call: () => ({
+      operation: "StopStreamEncryption",
+      input: { StreamName: stream.name, EncryptionType: "KMS", KeyId: stream.encryptionKey },
+    }),
+    terraform: () => streamResource({ ...stream, encryptionKey: undefined }),
+  });
+
+export const setProtection = (stream: Stream, wanted: boolean) =>
+  form({
+    title: wanted ? "Protect from deletion" : "Remove protection",
+    submit: wanted ? "Protect" : "Remove",
+    explanation: wanted
+      ? "DeleteStream and terraform destroy then fail. Clients can still shorten the retention, and delete queues and consumers."
+      : "Every key with the right to DeleteStream can then delete this stream.",
+    destructive: !wanted,
+    fields: {},
+    call: () => ({
+      route: `streams/${stream.name}/protection`,
+      input: { protected: wanted },
+      command: shardstreamCommand(wanted ? "stream protect" : "stream unprotect", stream.name),
+    }),
+    terraform: () => ({ note: "Terraform's AWS provider has no setting for protection." }),
+  });
+
+function examplePolicy(arn: string) {
+  const Principal = { AWS: `arn:aws:iam::${arn.split(":")[4]}:user/analyst` };
+  const Action = ["DescribeStreamSummary", "ListShards", "GetShardIterator", "GetRecords"];
+  const statement = {
+    Effect: "Allow",
+    Principal,
+    Action: Action.map((name) => `kinesis:${name}`),
+    Resource: arn,
+  };
+  return JSON.stringify({ Version: "2012-10-17", Statement: [statement] }, null, 2);
+}
+
+export const setPolicy = (stream: Stream, policy: string) =>
+  form({
+    title: policy ? "Change policy" : "Add policy",
+    submit: "Save",
+    explanation: policy
+      ? undefined
+      : "This example lets the user analyst read the stream. Change it before you save.",
+    fields: {
+      policy: {
+        label: "Policy",
+        kind: "lines",
+        initial: policy || examplePolicy(stream.arn),
+        hint: "A Deny wins, also for your own key. A statement with a condition never allows.",
+      },
+    },
+    call: ({ policy }) => ({
+      operation: "PutResourcePolicy",
+      input: { ResourceARN: stream.arn, Policy: policy },
+    }),
+    terraform: ({ policy }) => policyResource(stream.name, stream.arn, policy),
+  });
+
+export const removePolicy = (stream: Stream) =>
+  form({
+    title: "Remove policy",
+    submit: "Remove",
+    explanation: "Each access key then has only the rights of its own lists. The policy's denials end too.",
+    destructive: true,
+    fields: {},
+    call: () => ({ operation: "DeleteResourcePolicy", input: { ResourceARN: stream.arn } }),
+    terraform: () => ({ note: "In Terraform, remove the aws_kinesis_resource_policy resource, and apply." }),
+  });
+
 export const setTag = (stream: Stream, existingKey?: string) =>
   form({
     title: existingKey ? `Change tag ${existingKey}` : "Add tag",
@@ -204,8 +324,7 @@ export const deleteStream = (stream: Stream) =>
   form({
     title: `Delete stream ${stream.name}`,
     submit: "Delete",
-    explanation:
-      "This deletes all records of the stream. You cannot undo it here. If the stream has queues, delete them first.",
+    explanation: "This deletes all records of the stream. You cannot undo it here.",
     destructive: true,
     fields: {
       name: { label: "Type the stream's name" },

@@ -1,6 +1,6 @@
 // Reads settings with Kinesis operations, so that each part of the page needs only its own right.
 import { useEffect } from "preact/hooks";
-import { kinesis } from "../lib/api";
+import { api, kinesis } from "../lib/api";
 import { usePoll } from "../lib/hooks";
 import type { QueueDetails, Reader, Stream, Tags } from "./model";
 
@@ -59,8 +59,20 @@ export async function loadTags(name: string): Promise<Tags> {
   return Object.fromEntries(output.Tags.map((tag) => [tag.Key, tag.Value ?? ""]));
 }
 
+/** Returns "" if the stream has no policy. */
+export async function loadPolicy(arn: string): Promise<string> {
+  const { Policy } = await kinesis<{ Policy: string }>("GetResourcePolicy", { ResourceARN: arn });
+  return Policy === "{}" ? "" : Policy;
+}
+
+/** Asks the list of streams, because the stream's own route also needs the right to ListShards. */
+export async function loadProtection(name: string): Promise<boolean> {
+  const { streams } = await api<{ streams: { name: string; protected?: boolean }[] }>("streams");
+  return streams.some((stream) => stream.name === name && stream.protected);
+}
+
 /** Returns the entries of all pages of a list. */
-async function listAll<Member extends string>(operation: string, input: object, member: Member) {
+export async function listAll<Member extends string>(operation: string, input: object, member: Member) {
   type Entry = Record<string, string>;
   type Page = Record<Member, Entry[]> & { NextToken?: string };
   const entries: Entry[] = [];
@@ -85,6 +97,19 @@ export async function loadConsumers(streamARN: string): Promise<Reader[]> {
 export async function loadQueues(streamARN: string): Promise<Reader[]> {
   const entries = await listAll("ListQueues", { StreamFilter: [{ StreamARN: streamARN }] }, "QueueSummaries");
   return entries.map((entry) => ({ name: entry.QueueName, arn: entry.QueueARN, status: entry.QueueStatus }));
+}
+
+export async function loadChannels(streamARN: string): Promise<Reader[]> {
+  const entries = await listAll(
+    "ListChannels",
+    { StreamFilter: [{ StreamARN: streamARN }] },
+    "ChannelSummaries",
+  );
+  return entries.map((entry) => ({
+    name: entry.ChannelName,
+    arn: entry.ChannelARN,
+    status: entry.ChannelStatus,
+  }));
 }
 
 interface QueueOutput {

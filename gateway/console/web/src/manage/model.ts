@@ -18,7 +18,7 @@ export interface Stream extends StreamSettings {
   status: string;
 }
 
-/** A fan-out consumer or a queue. */
+/** A fan-out consumer, a queue or a channel. */
 export interface Reader {
   name: string;
   arn: string;

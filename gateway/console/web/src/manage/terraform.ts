@@ -70,3 +70,14 @@ export function consumerResource(name: string, streamARN: string): string {
     ]),
   );
 }
+
+export function policyResource(name: string, streamARN: string, policy: string): string {
+  return resource(
+    "aws_kinesis_resource_policy",
+    name,
+    aligned([
+      ["resource_arn", quote(streamARN)],
+      ["policy", quote(policy.replace(/\s*\n\s*/g, " "))],
+    ]),
+  );
+}

@@ -51,7 +51,9 @@ export function ShardDetails({
         <Fact label="Last hash key">
           <code>{String(shard.end)}</code>
         </Fact>
-        <Fact label="Created">{formatDateTime(shard.createdMs)}</Fact>
+        <Fact label="Created">
+          <time>{formatDateTime(shard.createdMs)}</time>
+        </Fact>
         {shard.closedMs && <Fact label="Closed">{formatDateTime(shard.closedMs)}</Fact>}
         {relatives("Parents", parentsOf(stream, shard))}
         {relatives("Children", childrenOf(stream, shard))}

@@ -76,7 +76,13 @@ function Explorer({ stream, stale, onChanged }: { stream: Stream; stale: boolean
       </div>
       <Card
         title="Busiest shards"
-        actions={!!atMs && <small class="muted">Measured at {formatTime(atMs)}</small>}
+        actions={
+          !!atMs && (
+            <small class="muted">
+              Measured at <time>{formatTime(atMs)}</time>
+            </small>
+          )
+        }
       >
         <Ranking shards={ranked} loadOf={loadOf} onSelect={select} />
       </Card>

@@ -2,7 +2,7 @@ import { useEffect } from "preact/hooks";
 import { SignedInUser } from "../access/Access";
 import { HealthBadge } from "../cluster/HealthBadge";
 import { WithFaults } from "../faults/FaultBanner";
-import { streamHref, useRoute } from "../lib/router";
+import { firstTab, streamHref, useRoute } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { putRecord } from "../manage/forms";
 import { pages, streamTabs } from "../routes";
@@ -41,9 +41,13 @@ export function App() {
       </header>
       <main class="stack">
         <WithFaults>
-          {stream ? <StreamPage key={stream} stream={stream} tab={tab || "map"} /> : <View />}
+          {stream ? <StreamPage key={stream} stream={stream} tab={tab || firstTab} /> : <View />}
         </WithFaults>
-        <p class="footnote">Times are in your time zone, {timeZone}.</p>
+        <p class="footnote">
+          <span class="time-zone">Times are in your time zone, {timeZone}. </span>
+          For help, run <code>shardstream help</code>, or start at <code>docs/README.md</code> in
+          Shardstream's source.
+        </p>
       </main>
     </>
   );

@@ -95,7 +95,7 @@ function Summary({ stream, shard, history }: Subject & { history: StreamHistory 
   const share = Math.max(records / shardLimits.writeRecords, bytes / shardLimits.writeBytes);
   return (
     <>
-      {subject} stores <strong>{plural(records, "record")}/s</strong> ({formatByteRate(bytes)})
+      {subject} receives <strong>{plural(records, "record")}/s</strong> ({formatByteRate(bytes)})
       {throttled > 0 && (
         <>
           {" "}
@@ -128,10 +128,10 @@ function Charts({ history, shards, rangeMs }: { history: StreamHistory; shards: 
         ))}
       </div>
       <p class="footnote">
-        Measured from {formatDateTime(atMs[0])} to {formatTime(atMs.at(-1)!)}; older points are means over
-        longer times. Lines cover all gateways unless they say otherwise. Limits are those of Kinesis for{" "}
-        {plural(shards, "shard")}. A gap means that a leader did not answer. Latency and lag also have gaps
-        while nobody puts or reads.
+        Measured from <time>{formatDateTime(atMs[0])}</time> to {formatTime(atMs.at(-1)!)}; older points are
+        means over longer times. Lines cover all gateways unless they say otherwise. Limits are those of
+        Kinesis for {plural(shards, "shard")}. A gap means that a leader did not answer. Latency and lag also
+        have gaps while nobody puts or reads.
       </p>
     </>
   );

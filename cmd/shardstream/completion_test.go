@@ -16,6 +16,11 @@ func TestComplete(t *testing.T) {
 		"wor":                           "work", // work-guard is hidden
 		"--log-level debug clu":         "cluster",
 		"log ":                          "verify",
+		"hel":                           "help",
+		"help clu":                      "cluster",
+		"help cluster mai":              "maintenance",
+		"help log verify ":              "",
+		"cluster describe --wat":        "--watch",
 		"nothing ":                      "",
 		"dev --ephe":                    "--ephemeral",
 		"dev --no-allow-f":              "--no-allow-faults",

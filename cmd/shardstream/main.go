@@ -34,7 +34,7 @@ const (
 	exitUsage   = 2
 )
 
-// cli is the command line. Help shows the subcommands in this order. A flag without the tag env:"-"
+// cli is the command line. The manual shows the subcommands in this order. A flag without the tag env:"-"
 // is also SHARDSTREAM_<FLAG> in the environment and a key in the file of --config. A subcommand's
 // Run method runs it, and its Help method returns what help prints below the first line.
 type cli struct {
@@ -69,6 +69,7 @@ type cli struct {
 	Version    versionCmd    `cmd:"" help:"Print the version."`
 
 	SupportBundle supportBundleCmd `cmd:"" help:"Collect settings, logs, profiles and metrics of a cluster in one archive."`
+	Help          helpCmd          `cmd:"" help:"Show the help of a command."`
 	Completion    completionCmd    `cmd:"" help:"Print a completion script for bash, zsh or fish."`
 	Complete      completeCmd      `cmd:"" hidden:"" help:"Complete a command line, for the completion scripts."`
 	Manual        manualCmd        `cmd:"" hidden:"" help:"Print the reference of all commands."`
@@ -146,6 +147,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		kong.DefaultEnvars("SHARDSTREAM"),
 		kong.Resolvers(file),
 		skipOtherCommands(args),
+		kong.Help(printHelp),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true, WrapUpperBound: 100}),
 		kong.Exit(func(int) { helped = true }),
 	)
@@ -164,7 +166,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		fmt.Fprintf(stderr, "shardstream: %v\n", file.err)
 		return exitUsage
 	case err != nil:
-		return failUsage(stderr, err, selectedPath(err))
+		return failParse(parser, err)
 	}
 	path := commandPath(command.Selected())
 	recent := new(support.Recent)
@@ -204,14 +206,6 @@ func failUsage(stderr io.Writer, err error, path string) int {
 	name := strings.TrimSpace("shardstream " + path)
 	fmt.Fprintf(stderr, "%s: %v (see '%s --help')\n", name, err, name)
 	return exitUsage
-}
-
-// selectedPath returns the subcommand in which parsing failed, "" if there is none.
-func selectedPath(err error) string {
-	if parse, ok := errors.AsType[*kong.ParseError](err); ok && parse.Context != nil {
-		return commandPath(parse.Context.Selected())
-	}
-	return ""
 }
 
 // commandPath returns a command's full name, such as "log verify".

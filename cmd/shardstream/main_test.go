@@ -36,7 +36,7 @@ func TestUsageErrors(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"putt"}, `unexpected argument putt`},
+		{[]string{"putt"}, `unknown command "putt"`},
 		{[]string{"put"}, `expected "<stream>"`},
 		{[]string{"put", "s", "--no-such-flag"}, `unknown flag --no-such-flag`},
 		{[]string{"put", "s", "--batch", "0"}, `--batch 0: want 1 to 500`},
@@ -53,7 +53,6 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"--log-level", "loud", "version"}, `--log-level must be one of`},
 		{[]string{"bench", "put", "--size", "3"}, `--size 3: want 30 to`},
 		{[]string{"bench", "put", "--rate", "fast"}, `--rate`},
-		{[]string{"cluster"}, `expected one of "status"`},
 		{[]string{"cluster", "status", "--interval", "0s"}, `--interval 0s`},
 		{[]string{"stream", "purge"}, `name a deleted stream, or add --all`},
 		{[]string{"stream", "undelete", "s", "--as", "a/b"}, `a stream's name is 1 to 128`},

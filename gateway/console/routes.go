@@ -11,6 +11,8 @@ func (s *Console) routes() []route {
 		// Stream map
 		{pattern: "GET streams", name: "ListStreams", serve: listStreams},
 		{pattern: "GET streams/{stream}", name: "GetStreamMap", serve: getStreamMap},
+		{pattern: "GET stream-sizes", name: "ListStreamSizes", serve: s.listStreamSizes},
+		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: setProtection, unrestricted: true},
 
 		// Live tail
 		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: s.pollTail, readOnly: true},
@@ -25,6 +27,7 @@ func (s *Console) routes() []route {
 		// Consumers
 		{pattern: "GET consumers", name: "ListConsumers", serve: s.listConsumers},
 		{pattern: "GET consumers/shards", name: "ListConsumerShards", serve: s.listConsumerShards},
+		{pattern: "POST consumers/rewind", name: "RewindConsumer", serve: s.rewindConsumer},
 
 		// Cluster
 		{pattern: "GET cluster", name: "GetCluster", serve: s.getCluster, unrestricted: true},

@@ -2,32 +2,22 @@ package tail
 
 import (
 	"bytes"
-	"crypto/md5"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
+	"shardstream/internal/payload"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
 const (
-	// maxData limits the data of a record, or of all parts of an aggregate. By default, the KPL's
+	// MaxData limits the data of a record, or of all parts of an aggregate. By default, the KPL's
 	// aggregates have at most 50 KiB.
-	maxData  = 64 << 10
+	MaxData  = 64 << 10
 	maxParts = 1000
-	// maxKeyBytes is the size of the longest valid partition key in UTF-8.
-	maxKeyBytes = 4 * 256
+	// maxPlain limits how many bytes the gzip data of one record is decoded to.
+	maxPlain = 1 << 20
 	// payloadWeight is about the cost of a payload in bytes, apart from its key and data.
 	payloadWeight = 200
-
-	aggregateMagic = "\xf3\x89\x9a\xc2"
-)
-
-// These field numbers come from the KPL's messages AggregatedRecord and Record.
-const (
-	fieldKeyTable, fieldRecords = 1, 3
-	fieldKeyIndex, fieldData    = 1, 3
 )
 
 // Payload is the content of a record, or of one part of an aggregate.
@@ -35,6 +25,10 @@ type Payload struct {
 	Key  string `json:"key"`
 	Data []byte `json:"data,omitempty"`
 	Size int    `json:"size"` // of the data before truncation
+	Gzip bool   `json:"gzip,omitempty"`
+	// If Gzip is set, Plain is the decoded data, and PlainSize its size before truncation.
+	Plain     []byte `json:"plain,omitempty"`
+	PlainSize int    `json:"plainSize,omitempty"`
 }
 
 // Record is a stored record. A KPL aggregate has Parts instead of Data.
@@ -51,89 +45,50 @@ type Record struct {
 	explicitHash bool
 }
 
-// newPayload copies the data, so that an answer does not keep whole batches in memory.
-func newPayload(key, data []byte, room int) Payload {
-	return Payload{Key: string(key), Data: bytes.Clone(data[:min(len(data), room)]), Size: len(data)}
+// IsGzip reports whether data starts like gzip.
+func IsGzip(data []byte) bool { return bytes.HasPrefix(data, []byte("\x1f\x8b\x08")) }
+
+// room is what a record may still add to an answer, and how many bytes may still be decoded for it.
+type room struct{ data, plain, decoded int }
+
+// take copies the data, so that an answer does not keep whole batches in memory.
+func (r *room) take(key, data []byte) Payload {
+	p := Payload{Key: string(key), Data: bytes.Clone(data[:min(len(data), r.data)]), Size: len(data)}
+	r.data -= len(p.Data)
+	if plain, ok := payload.Gunzip(data, r.decoded); ok {
+		p.Gzip, p.Plain, p.PlainSize = true, bytes.Clone(plain[:min(len(plain), r.plain)]), len(plain)
+		r.plain, r.decoded = r.plain-len(p.Plain), r.decoded-len(plain)
+	} else if IsGzip(data) {
+		r.decoded = 0 // the attempt may have used all of it
+	}
+	return p
 }
 
 func newRecord(s *pb.Shard, o stream.Offset, arrivalMs int64, stored stream.Record) Record {
 	r := Record{Shard: s.Number, ArrivalMs: arrivalMs, Sequence: stream.RecordSequence(s.Number, metadata.CreatedSecond(s), o, arrivalMs/1000).String()}
-	room := maxData
-	if body, ok := bytes.CutPrefix(stored.Data, []byte(aggregateMagic)); ok {
-		r.Parts, r.PartCount = splitAggregate(body)
-		if r.BadAggregate = r.PartCount == 0; !r.BadAggregate {
-			room = 0
+	left := room{data: MaxData, plain: MaxData, decoded: maxPlain}
+	parts, isAggregate := payload.Parts(stored.Data)
+	for part := range parts {
+		if r.PartCount++; r.PartCount <= maxParts && left.data > 0 {
+			r.Parts = append(r.Parts, left.take(part.Key, part.Data))
 		}
 	}
-	r.Payload, r.explicitHash = newPayload(stored.PartitionKey, stored.Data, room), stored.ExplicitHash
+	if isAggregate {
+		left = room{}
+	}
+	r.BadAggregate = !isAggregate && bytes.HasPrefix(stored.Data, []byte(payload.AggregateMagic))
+	r.Payload, r.explicitHash = left.take(stored.PartitionKey, stored.Data), stored.ExplicitHash
 	return r
 }
 
+// Weight returns about how many bytes the payload adds to an answer.
+func (p Payload) Weight() int { return payloadWeight + len(p.Key) + len(p.Data) + len(p.Plain) }
+
 // weight returns about how many bytes the record adds to an answer.
 func (r Record) weight() int {
-	n := payloadWeight + len(r.Key) + len(r.Data)
+	n := r.Weight()
 	for _, part := range r.Parts {
-		n += payloadWeight + len(part.Key) + len(part.Data)
+		n += part.Weight()
 	}
 	return n
-}
-
-// splitAggregate returns the leading parts of an aggregate and the number of all parts, or 0 if the
-// aggregate is invalid. body is a protobuf message followed by its MD5.
-func splitAggregate(body []byte) (parts []Payload, count int) {
-	end := len(body) - md5.Size
-	if end < 0 || md5.Sum(body[:end]) != [md5.Size]byte(body[end:]) {
-		return nil, 0
-	}
-	const maxKeys = 1 << 16 // bounds the memory for a hostile table
-	var keys, messages [][]byte
-	ok := eachField(body[:end], func(field protowire.Number, value []byte) {
-		switch {
-		case field == fieldKeyTable && len(keys) < maxKeys:
-			keys = append(keys, value)
-		case field == fieldRecords:
-			if count++; count <= maxParts {
-				messages = append(messages, value)
-			}
-		}
-	})
-	room := maxData
-	for _, message := range messages {
-		var key uint64
-		var data []byte
-		ok = ok && eachField(message, func(field protowire.Number, value []byte) {
-			switch field {
-			case fieldKeyIndex:
-				key, _ = protowire.ConsumeVarint(value)
-			case fieldData:
-				data = value
-			}
-		})
-		if !ok || key >= uint64(len(keys)) || len(keys[key]) > maxKeyBytes {
-			return nil, 0
-		}
-		parts = append(parts, newPayload(keys[key], data, room))
-		if room -= len(data); room <= 0 {
-			break
-		}
-	}
-	return parts, count
-}
-
-// eachField visits the fields of a protobuf message, and reports whether the message is well formed.
-func eachField(message []byte, visit func(field protowire.Number, value []byte)) bool {
-	for len(message) > 0 {
-		field, kind, size := protowire.ConsumeField(message)
-		if size < 0 {
-			return false
-		}
-		_, _, tagSize := protowire.ConsumeTag(message)
-		value := message[tagSize:size]
-		if kind == protowire.BytesType {
-			value, _ = protowire.ConsumeBytes(value)
-		}
-		visit(field, value)
-		message = message[size:]
-	}
-	return true
 }

@@ -85,9 +85,14 @@ func Poll(c *operation.Call, caps *Caps, name string, r Request) (*Answer, *kine
 	return &p.answer, p.chargeRead(p.answer.Records)
 }
 
+// Authorize refuses a caller who may not read all records of a stream.
+func Authorize(c *operation.Call, name string) *kinesis.Error {
+	return cmp.Or(c.Require(kinesis.GetShardIterator, name), c.Require(kinesis.GetRecords, name))
+}
+
 // admitPoll checks the caller's rights and the rate caps. After a success, the caller must call settle.
 func admitPoll(c *operation.Call, caps *Caps, name string, r Request) (*poll, *kinesis.Error) {
-	if failure := cmp.Or(c.Require(kinesis.GetShardIterator, name), c.Require(kinesis.GetRecords, name)); failure != nil {
+	if failure := Authorize(c, name); failure != nil {
 		return nil, failure
 	}
 	if failure := caps.admit(c.Owner, c.Config.Now()); failure != nil {

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"shardstream/gateway/console/overview"
+	"shardstream/gateway/console/search"
 	"shardstream/gateway/console/tail"
 	"shardstream/gateway/console/traffic"
 	"shardstream/gateway/kinesis"
@@ -37,11 +38,12 @@ type Console struct {
 	table   []route
 
 	tailCaps tail.Caps
+	searches *search.Budget
 }
 
 // New returns the console of a gateway.
 func New(service *operation.Service) *Console {
-	s := &Console{service: service}
+	s := &Console{service: service, searches: search.NewBudget()}
 	s.survey = overview.New(overview.Config{Meta: service.Mirror.Load, Node: service.Config.Node, Data: service.Broker})
 	s.traffic = traffic.New(traffic.Config{View: service.Mirror.Load, Broker: service.Broker, Metrics: service.Metrics})
 	s.table = s.routes()
@@ -59,6 +61,7 @@ type route struct {
 	serve        handler
 	unrestricted bool // the caller needs an unrestricted key
 	readOnly     bool // the route is audited like a GET, although it has another method
+	waits        bool // a tenant whose rate is used up gets status 429, and not AWS's 400
 }
 
 // Request holds the arguments of a call.
@@ -125,7 +128,7 @@ func (s *Console) run(r *transport.Request, path string, fields *[]transport.Fie
 	if r.Method == http.MethodGet || found.readOnly {
 		class = operation.Data
 	}
-	return s.service.RunConsole(r, found.name, class, func(c *operation.Call) *kinesis.Error {
+	failure := s.service.RunConsole(r, found.name, class, func(c *operation.Call) *kinesis.Error {
 		if found.unrestricted && !c.IsUnrestricted() {
 			return refuse(http.StatusForbidden, kinesis.CodeAccessDenied, "Your access key is limited to some streams, actions or applications. Use a key with full access.")
 		}
@@ -136,6 +139,10 @@ func (s *Console) run(r *transport.Request, path string, fields *[]transport.Fie
 		}
 		return writeAnswer(c, answer)
 	})
+	if found.waits && failure != nil && (failure.Code == kinesis.CodeLimitExceeded || failure.Code == kinesis.CodeThrottling) {
+		return refuse(http.StatusTooManyRequests, failure.Code, "%s", failure.Message)
+	}
+	return failure
 }
 
 // find returns the first route that matches, and the values of its wildcards.

@@ -1,0 +1,15 @@
+package console
+
+import (
+	"shardstream/gateway/console/search"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+)
+
+func (s *Console) search(c *operation.Call, r Request) (any, *kinesis.Error) {
+	var in search.Request
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	return search.Step(c, s.searches, r.Path["stream"], in)
+}

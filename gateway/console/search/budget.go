@@ -1,0 +1,92 @@
+package search
+
+import (
+	"net/http"
+	"runtime"
+	"sync"
+	"time"
+
+	"shardstream/gateway/kinesis"
+)
+
+const (
+	// These limit the steps that run at a time.
+	maxKeySteps, maxGatewaySteps = 4, 8
+	// maxTurns limits the load on the brokers, whatever the size of the gateway.
+	maxTurns = 4
+	// slowRead is when a read gives up its turn, because it waits for a bucket or a silent leader.
+	slowRead = 20 * time.Millisecond
+)
+
+// Budget limits what all searches of a gateway use together, so that puts and gets keep their speed.
+type Budget struct {
+	// turns has an element for each worker that reads or examines batches now. Its capacity is half of
+	// the processors.
+	turns chan struct{}
+
+	mu    sync.Mutex
+	steps int
+	byKey map[string]int // running steps by access key
+}
+
+// NewBudget returns the budget for this process's processors.
+func NewBudget() *Budget {
+	return &Budget{turns: make(chan struct{}, min(max(1, runtime.GOMAXPROCS(0)/2), maxTurns)), byKey: make(map[string]int)}
+}
+
+func tooMany(message string) *kinesis.Error {
+	return &kinesis.Error{Status: http.StatusTooManyRequests, Code: "TooManySearches", Message: message}
+}
+
+// admit starts a step. After a success, the caller must call leave. Without authentication, key is "".
+func (b *Budget) admit(key string) *kinesis.Error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.steps == maxGatewaySteps || key != "" && b.byKey[key] == maxKeySteps {
+		return tooMany("This access key or gateway runs too many searches at once. Wait a moment, or stop another search.")
+	}
+	b.steps++
+	b.byKey[key]++
+	return nil
+}
+
+func (b *Budget) leave(key string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.steps--
+	if b.byKey[key]--; b.byKey[key] == 0 {
+		delete(b.byKey, key)
+	}
+}
+
+// A turn is a worker's right to use a processor. Workers get their turns in the order in which they asked.
+type turn struct {
+	budget *Budget
+	held   bool
+}
+
+// take waits for the turn, and reports whether it came before cancel was closed.
+func (t *turn) take(cancel <-chan struct{}) bool {
+	if !t.held {
+		select {
+		case t.budget.turns <- struct{}{}:
+			t.held = true
+		case <-cancel:
+		}
+	}
+	return t.held
+}
+
+func (t *turn) pass() {
+	if t.held {
+		t.held = false
+		<-t.budget.turns
+	}
+}
+
+// during calls read, and passes the turn on if read is slow.
+func (t *turn) during(read func()) {
+	timer := time.AfterFunc(slowRead, func() { <-t.budget.turns })
+	defer func() { t.held = timer.Stop() }()
+	read()
+}

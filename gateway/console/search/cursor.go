@@ -1,0 +1,81 @@
+package search
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+
+	"shardstream/gateway/kinesis"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// A cursor is a digest, followed by varints: the totals, and then the positions of the unfinished
+// shards. The digest binds the varints to the stream and the query. It needs no secret, because each
+// step checks the caller's rights to the whole stream.
+const (
+	digestSize  = 12
+	totalFields = 6
+	shardFields = 5
+)
+
+func (s *step) digest(fields []byte) []byte {
+	about, _ := json.Marshal([]any{"search 1", s.stream.Id, s.stream.Name, s.stream.CreatedMs, s.request.Query}) // these types always encode
+	sum := sha256.Sum256(append(about, fields...))
+	return sum[:digestSize:digestSize]
+}
+
+func (s *step) cursor() []byte {
+	var b []byte
+	add := func(fields ...uint64) {
+		for _, field := range fields {
+			b = binary.AppendUvarint(b, field)
+		}
+	}
+	t, byKey := s.answer.Totals, uint64(0)
+	if t.ByKey {
+		byKey = 1
+	}
+	add(t.Scanned, t.ScannedBytes, t.Total, t.Shards, t.Undecoded, byKey)
+	for _, sh := range s.shards {
+		add(uint64(sh.Number), uint64(sh.stage), sh.next, sh.end-sh.next, sh.part)
+	}
+	return append(s.digest(b), b...)
+}
+
+// resume sets the stream, the totals and the shards from the request's cursor.
+func (s *step) resume(name string) *kinesis.Error {
+	if failure := s.findStream(name); failure != nil {
+		return failure
+	}
+	foreign := kinesis.InvalidArgument("The cursor belongs to another search, or the stream was deleted and created again. Repeat the conditions of the first step, or start a new search.")
+	b := s.request.Cursor
+	if len(b) < digestSize || len(b) > digestSize+(totalFields+shardFields*len(s.stream.Shards))*binary.MaxVarintLen64 ||
+		!bytes.Equal(b[:digestSize], s.digest(b[digestSize:])) {
+		return foreign
+	}
+	var f []uint64
+	for b = b[digestSize:]; len(b) > 0; {
+		field, n := binary.Uvarint(b)
+		if n <= 0 {
+			return foreign
+		}
+		f, b = append(f, field), b[n:]
+	}
+	if len(f) < totalFields || (len(f)-totalFields)%shardFields != 0 {
+		return foreign
+	}
+	s.answer.Totals = Totals{Scanned: f[0], ScannedBytes: f[1], Total: f[2], Shards: f[3], Undecoded: f[4], ByKey: f[5] != 0}
+	s.shards = nil
+	taken := make([]bool, len(s.stream.Shards))
+	for f = f[totalFields:]; len(f) > 0; f = f[shardFields:] {
+		number, at, next, end := f[0], f[1], f[2], f[2]+f[3]
+		if number >= uint64(len(taken)) || taken[number] || at > uint64(placed) || end < next ||
+			s.stream.Shards[number].State == pb.ShardState_SHARD_STATE_CREATING {
+			return foreign
+		}
+		taken[number] = true
+		s.shards = append(s.shards, &shard{Shard: s.stream.Shards[number], stage: stage(at), next: next, end: end, part: f[4]})
+	}
+	return nil
+}

@@ -1,0 +1,197 @@
+package search
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/gateway/records"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// autoLag is how long after the end of the distribution AUTO a gateway with old metadata may still
+// have chosen shards.
+const autoLag = 10 * time.Minute
+
+// stage is how much a search knows of a shard's range.
+type stage uint8
+
+const (
+	unasked    stage = iota
+	unanswered       // the leader was asked for the range, and failed
+	placed           // next and end are known
+)
+
+// shard is a shard's part in a search. One worker at a time owns it.
+type shard struct {
+	*pb.Shard
+	stage     stage
+	next, end uint64 // the offsets [next, end) remain
+	part      uint64 // how many parts of the aggregate at next are done
+
+	problem string
+	order   int64 // the highest Record.order of this shard and its ancestors in this step
+}
+
+func (sh *shard) isFinished() bool { return sh.stage == placed && sh.next >= sh.end }
+
+func (sh *shard) ref() *pb.ShardRef { return &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number} }
+
+func (s *step) target(sh *pb.Shard) operation.Target {
+	return operation.Target{Metadata: s.view, Stream: s.stream, Shard: sh, Account: s.view.Cluster.AccountId}
+}
+
+// begin chooses the shards of a new search.
+func (s *step) begin(name string) *kinesis.Error {
+	if failure := s.findStream(name); failure != nil {
+		return failure
+	}
+	q := s.request.Query
+	if q.ToMs != nil && *q.ToMs < q.FromMs {
+		return kinesis.InvalidArgument("The time range ends before it begins.")
+	}
+	named := make([]bool, len(s.stream.Shards))
+	for _, number := range q.Shards {
+		if sh := s.stream.Shard(number); sh == nil || !metadata.IsListed(sh) {
+			return kinesis.InvalidArgument(fmt.Sprintf("Stream %s has no shard %d, or the shard has expired.", name, number))
+		}
+		named[number] = true
+	}
+	if q.Sequence != "" {
+		return s.beginAtSequence()
+	}
+	byKey := q.Key != "" && !strings.HasSuffix(q.Key, "*") && !q.AllShards && len(q.Shards) == 0
+	hash := stream.HashPartitionKey([]byte(q.Key))
+	for _, sh := range s.stream.Shards {
+		switch {
+		case !metadata.IsListed(sh) || metadata.IsClosedEmpty(sh) || len(q.Shards) > 0 && !named[sh.Number]:
+		case sh.State == pb.ShardState_SHARD_STATE_CLOSED && sh.LastArrivalMs != 0 && sh.LastArrivalMs < q.FromMs:
+		case byKey && !s.mayHaveAnyKey(sh) && !metadata.HashRange(sh).Contains(hash):
+			s.answer.ByKey = true
+		default:
+			s.shards = append(s.shards, &shard{Shard: sh})
+		}
+	}
+	s.answer.Shards = uint64(len(s.shards))
+	return nil
+}
+
+// mayHaveAnyKey reports whether the distribution AUTO may have put records of the time range into a shard.
+func (s *step) mayHaveAnyKey(sh *pb.Shard) bool {
+	ended := s.stream.AutoEndedMs
+	return s.stream.AutoDistribution || ended != 0 && max(sh.CreatedMs, s.request.FromMs) <= ended+autoLag.Milliseconds()
+}
+
+// beginAtSequence limits the search to the record at which an iterator AT_SEQUENCE_NUMBER starts.
+func (s *step) beginAtSequence() *kinesis.Error {
+	q := s.request.Query
+	text := strings.TrimSpace(q.Sequence)
+	n, err := stream.ParseSequence(text)
+	if err != nil {
+		return kinesis.InvalidArgument(fmt.Sprintf("%.80q is not a sequence number. A sequence number has 56 digits.", text))
+	}
+	foreign := kinesis.InvalidArgument(fmt.Sprintf("The sequence number belongs to another stream, or to a deleted stream that was also named %s.", s.stream.Name))
+	listed := s.stream.Shard(n.Shard)
+	if listed == nil {
+		return foreign
+	}
+	offset, failure := records.Position(s.call, s.target(listed), kinesis.ShardIteratorTypeAtSequenceNumber, &text, nil)
+	if failure != nil {
+		return foreign
+	}
+	expired := notFound("The record with this sequence number has expired. Stream %s keeps records for %d hours.", s.stream.Name, s.stream.RetentionHours)
+	if listed.State == pb.ShardState_SHARD_STATE_EXPIRED {
+		return expired
+	}
+	sh := &shard{Shard: listed}
+	var start, end uint64
+	if metadata.IsListed(listed) && !metadata.IsClosedEmpty(listed) {
+		if start, end, err = s.locateRange(s.call.Context(), sh, 0, nil); err != nil {
+			return s.call.Fail(err, s.target(listed).Subject())
+		}
+	}
+	// The start of a shard and the place between two records lead to the next record that exists.
+	if sh.next = max(uint64(offset), start); sh.next > uint64(offset) && n.Counter != 0 && !n.Behind {
+		return expired
+	}
+	if sh.next >= end {
+		return notFound("Shard %d has no record at or after this sequence number.", n.Shard)
+	}
+	sh.stage, sh.end, s.answer.Shards = placed, sh.next+1, 1
+	if q.FromMs > 0 || q.ToMs != nil {
+		if start, end, err = s.locateRange(s.call.Context(), sh, q.FromMs, q.ToMs); err != nil {
+			return s.call.Fail(err, s.target(listed).Subject())
+		}
+	}
+	if start <= sh.next && sh.next < end && (len(q.Shards) == 0 || slices.Contains(q.Shards, n.Shard)) {
+		s.shards, s.answer.Total = []*shard{sh}, 1
+	}
+	return nil
+}
+
+func notFound(format string, args ...any) *kinesis.Error {
+	return &kinesis.Error{Status: http.StatusNotFound, Code: kinesis.CodeResourceNotFound, Message: fmt.Sprintf(format, args...)}
+}
+
+// place fixes a shard's range. Later records are not part of the search.
+func (s *step) place(ctx context.Context, sh *shard) error {
+	sh.stage = unanswered
+	start, end, err := s.locateRange(ctx, sh, s.request.FromMs, s.request.ToMs)
+	if err != nil {
+		return err
+	}
+	sh.stage, sh.next, sh.end = placed, min(start, end), end
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.answer.Total += sh.end - sh.next
+	return nil
+}
+
+// locateRange returns the offsets of a time range. They are exact, because arrival times never
+// decrease in a shard (I20).
+func (s *step) locateRange(ctx context.Context, sh *shard, fromMs int64, toMs *int64) (start, end uint64, err error) {
+	first := &pb.LocateRequest{Shard: sh.ref(), Position: pb.Position_POSITION_TRIM_HORIZON}
+	if fromMs > 0 {
+		first.Position, first.TimeMs = pb.Position_POSITION_AT_TIME, fromMs
+	}
+	last := &pb.LocateRequest{Shard: sh.ref(), Position: pb.Position_POSITION_LATEST}
+	if toMs != nil && *toMs < math.MaxInt64 {
+		last.Position, last.TimeMs = pb.Position_POSITION_AT_TIME, *toMs+1
+	}
+	locate := func(request *pb.LocateRequest) (offset uint64, err error) {
+		err = s.atLeader(ctx, sh, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+			response, err := data.Locate(ctx, request)
+			offset = response.GetOffset()
+			return response.GetError(), response.GetDetail(), err
+		})
+		return offset, err
+	}
+	if end, err = locate(last); err == nil {
+		start, err = locate(first)
+	}
+	return start, end, err
+}
+
+// dropGone shortens the ranges that the metadata has ended since the previous step. A shard can
+// expire, and a restore can close a shard before the end of its range.
+func (s *step) dropGone() {
+	for _, sh := range s.shards {
+		end := sh.end
+		switch {
+		case sh.State == pb.ShardState_SHARD_STATE_EXPIRED || metadata.IsClosedEmpty(sh.Shard):
+			sh.stage, end = placed, sh.next
+		case sh.State == pb.ShardState_SHARD_STATE_CLOSED:
+			end = max(sh.next, min(end, sh.FinalOffset))
+		}
+		s.answer.Expired += sh.end - end
+		sh.end = end
+	}
+}

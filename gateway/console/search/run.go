@@ -1,0 +1,141 @@
+package search
+
+import (
+	"cmp"
+	"context"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"time"
+
+	"shardstream/gateway/kinesis"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	// A step starts no further work after stepTime. After its first match it continues only for
+	// lingerTime, so that results appear early, and yet many matches share an answer.
+	stepTime   = time.Second
+	lingerTime = 100 * time.Millisecond
+	// leaderWait is how long after stepTime a step waits for the calls that still run.
+	leaderWait = 2 * time.Second
+	// pauseMs is the advised pause if the search can only wait for a shard or for its tenant's quota.
+	pauseMs = 1000
+
+	// These are the numbers of shards that a step locates or reads at a time.
+	placeWidth, readWidth = 16, 4
+)
+
+// run works on the shards until all are finished, blocked or unreadable, or the step is stopped.
+func (s *step) run() *kinesis.Error {
+	ctx, cancel := context.WithTimeout(s.call.Context(), stepTime+leaderWait)
+	defer cancel()
+	timer := time.AfterFunc(stepTime, func() { s.stopped.Store(true) })
+	defer timer.Stop()
+	// A step that has matches does not wait for slow leaders.
+	s.linger = time.AfterFunc(time.Hour, func() { s.stopped.Store(true); cancel() })
+	defer s.linger.Stop()
+
+	memory, bytes := s.call.Reads.For(s.call.Owner), int64(readWidth*readBytes+s.answerLimit())
+	if err := memory.Acquire(ctx, bytes); err != nil {
+		return tooMany("The gateway is short of memory for reads. Wait a moment.")
+	}
+	defer memory.Release(bytes)
+	s.dropGone()
+	s.placeAll(ctx)
+	s.scanAll(ctx)
+	return nil
+}
+
+// atLeader makes one call to a shard's leader, which ends with ctx at the latest.
+func (s *step) atLeader(ctx context.Context, sh *shard, f func(context.Context, pb.DataClient) (pb.ErrorKind, string, error)) error {
+	return s.call.OnceAtLeader(s.view, s.target(sh.Shard).ID(), func(routed context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+		routed, cancel := context.WithCancel(routed)
+		defer cancel()
+		defer context.AfterFunc(ctx, cancel)()
+		return f(routed, data)
+	})
+}
+
+// work calls f, and notes a failure as the shard's problem.
+func (s *step) work(ctx context.Context, sh *shard, f func(context.Context, *shard) error) {
+	c := s.call
+	defer func() {
+		if p := recover(); p != nil {
+			c.Log.Error("panic in a search", "request", c.RequestID(), "panic", p, "stack", string(debug.Stack()))
+			sh.problem = "The search failed in this shard. The gateway's log has the cause."
+		}
+	}()
+	switch err := f(ctx, sh); {
+	case err == nil || ctx.Err() == context.Canceled:
+	case err == errSlowRegexp:
+		sh.problem = "The regular expression needs too long for a large record. Use a simpler one, or add a text that the record must contain."
+	case ctx.Err() != nil:
+		sh.problem = "The shard's leader has not answered in time."
+	default:
+		sh.problem = cmp.Or(c.Fail(err, s.target(sh.Shard).Subject()).Message, "The read failed. The gateway's log has the cause.")
+	}
+}
+
+// placeAll asks for the ranges of new shards before any shard is read, so that all ranges end at about
+// the same time, and the total is known early.
+func (s *step) placeAll(ctx context.Context) {
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, placeWidth)
+	for _, sh := range s.shards {
+		if sh.stage != unasked {
+			continue
+		}
+		if slots <- struct{}{}; s.stopped.Load() {
+			break
+		}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			s.work(ctx, sh, s.place)
+		})
+	}
+	wg.Wait()
+}
+
+// scanAll scans shards in parallel. A shard waits for its ancestors, so that each key's records keep
+// their order.
+func (s *step) scanAll(ctx context.Context) {
+	pending := make([]bool, len(s.stream.Shards))
+	var waiting []*shard
+	for _, sh := range s.shards {
+		if pending[sh.Number] = !sh.isFinished(); pending[sh.Number] && sh.problem == "" {
+			waiting = append(waiting, sh)
+		}
+	}
+	blocked, order := make([]bool, len(pending)), make([]int64, len(pending))
+	inherit := func() {
+		for i, sh := range s.stream.Shards { // parents precede their children
+			blocked[i] = false
+			for _, parent := range sh.Parents {
+				blocked[i], order[i] = blocked[i] || blocked[parent] || pending[parent], max(order[i], order[parent])
+			}
+		}
+	}
+	inherit()
+	returned := make(chan *shard)
+	for running := 0; ; {
+		if i := slices.IndexFunc(waiting, func(sh *shard) bool { return !blocked[sh.Number] }); i >= 0 && running < readWidth && !s.stopped.Load() {
+			sh := waiting[i]
+			waiting, sh.order = slices.Delete(waiting, i, i+1), order[sh.Number]
+			running++
+			go func() {
+				s.work(ctx, sh, s.scan)
+				returned <- sh
+			}()
+			continue
+		}
+		if running == 0 {
+			return
+		}
+		sh := <-returned
+		running--
+		if pending[sh.Number], order[sh.Number] = !sh.isFinished(), sh.order; sh.State == pb.ShardState_SHARD_STATE_CLOSED {
+			inherit()
+		}
+	}
+}

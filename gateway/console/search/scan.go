@@ -1,0 +1,234 @@
+package search
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+
+	"shardstream/gateway/console/tail"
+	"shardstream/gateway/records"
+	"shardstream/internal/payload"
+	"shardstream/internal/rpc"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// readBytes is the size of one read, and so the length of a turn.
+	readBytes   = 256 << 10
+	readRecords = 10_000
+	// maxPlain limits what gzip data is decoded to. It is the size of the largest record.
+	maxPlain = 10 << 20
+
+	// An answer is full at its limit of records, or when its records have reached these sizes.
+	defaultLimit, maxLimit        = 500, 10_000
+	answerBytes, wholeAnswerBytes = 768 << 10, 4 << 20
+)
+
+func (s *step) answerLimit() int {
+	if s.request.Whole {
+		return wholeAnswerBytes
+	}
+	return answerBytes
+}
+
+// scanner reads and examines one shard.
+type scanner struct {
+	*step
+	shard   *shard
+	turn    turn
+	scratch []byte
+	counted Totals // what the scanner adds to the totals
+	expired uint64
+}
+
+// scan advances in a shard until its range ends or the step is stopped.
+func (s *step) scan(ctx context.Context, sh *shard) (err error) {
+	if sh.stage != placed {
+		err = s.place(ctx, sh)
+	}
+	w := &scanner{step: s, shard: sh, turn: turn{budget: s.budget}}
+	defer w.close()
+	for err == nil && !sh.isFinished() && w.turn.take(ctx.Done()) && !s.stopped.Load() {
+		err = w.advance(ctx)
+		w.turn.pass()
+	}
+	return err
+}
+
+func (w *scanner) close() {
+	w.turn.pass()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.answer.Scanned += w.counted.Scanned
+	w.answer.ScannedBytes += w.counted.ScannedBytes
+	w.answer.Undecoded += w.counted.Undecoded
+	w.answer.Expired += w.expired
+}
+
+// advance makes one read, and examines its records.
+func (w *scanner) advance(ctx context.Context) error {
+	var loan rpc.Loan
+	defer loan.Return()
+	var run records.ReadRun
+	var err error
+	w.turn.during(func() { run, err = w.read(ctx, &loan) })
+	if err != nil || !w.turn.take(ctx.Done()) {
+		return err
+	}
+	if w.call.ChargeRead(run.Bytes) != nil {
+		w.pause()
+		return nil
+	}
+	for _, b := range run.Batches {
+		for o, r := range b.Records() {
+			if o < run.From || o >= run.To {
+				continue
+			}
+			if w.skipTo(uint64(o)); w.shard.isFinished() {
+				return nil
+			}
+			if whole, err := w.examineRecord(ctx, b.Arrival(), r); !whole {
+				return err
+			}
+			w.shard.next, w.shard.part = w.shard.next+1, 0
+			w.counted.Scanned++
+			w.counted.ScannedBytes += uint64(len(r.PartitionKey) + len(r.Data))
+			if w.stopped.Load() {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// read returns the shard's next records, verified and decrypted.
+func (w *scanner) read(ctx context.Context, loan *rpc.Loan) (records.ReadRun, error) {
+	sh, limit := w.shard, min(w.shard.end-w.shard.next, readRecords)
+	var response *pb.ReadResponse
+	err := w.atLeader(ctx, sh, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
+		// ForQueue leaves the shard's read limits to its consumers.
+		request := &pb.ReadRequest{Shard: sh.ref(), Offset: sh.next, MaxRecords: uint32(limit), MaxBytes: uint32(w.call.ReadLimit(readBytes)), ForQueue: true}
+		response, err = data.Read(ctx, request, loan.Option())
+		return response.GetError(), response.GetDetail(), err
+	})
+	if err != nil {
+		return records.ReadRun{}, err
+	}
+	if len(response.Batches) == 0 {
+		if response.HighWatermark <= sh.next {
+			return records.ReadRun{}, stream.Errorf(stream.NotLeader, "gateway.search", "the new leader of shard %d has not committed offset %d yet", sh.Number, sh.next)
+		}
+		w.skipTo(response.HighWatermark)
+	}
+	// Leaders send whole batches. The rest of a batch would have to be read again, so no size limits the run.
+	return records.Choose(response.Batches, stream.Offset(sh.next), int(limit), stream.MaxBatchSize, func(b stream.Batch) (stream.Batch, error) {
+		return w.call.Decrypt(ctx, w.view, w.stream, b)
+	})
+}
+
+// skipTo passes over records that have expired, or that a recovery has given up.
+func (w *scanner) skipTo(o uint64) {
+	if sh := w.shard; o > sh.next {
+		o = min(o, sh.end)
+		w.expired += o - sh.next
+		sh.next, sh.part = o, 0
+	}
+}
+
+// pause stops the step, because the tenant's read rate is used up.
+func (s *step) pause() {
+	s.stopped.Store(true)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.answer.PauseMs = pauseMs
+}
+
+// examineRecord examines the record at the shard's position, and reports whether it has reached the
+// record's end. A step can stop inside an aggregate.
+func (w *scanner) examineRecord(ctx context.Context, arrivalMs int64, r stream.Record) (whole bool, err error) {
+	if !bytes.HasPrefix(r.Data, []byte(payload.AggregateMagic)) { // spares other records the cost of an iterator
+		return w.examine(ctx, arrivalMs, r.PartitionKey, r.Data, -1)
+	}
+	return w.examineAggregate(ctx, arrivalMs, r)
+}
+
+func (w *scanner) examineAggregate(ctx context.Context, arrivalMs int64, r stream.Record) (whole bool, err error) {
+	parts, isAggregate := payload.Parts(r.Data)
+	if !isAggregate {
+		return w.examine(ctx, arrivalMs, r.PartitionKey, r.Data, -1)
+	}
+	index, first := uint64(0), w.shard.part
+	for part := range parts {
+		if index > first && w.stopped.Load() {
+			return false, nil
+		}
+		if index >= first {
+			if done, err := w.examine(ctx, arrivalMs, part.Key, part.Data, int(index)); !done {
+				return false, err
+			}
+			w.shard.part++
+		}
+		index++
+	}
+	return true, nil
+}
+
+// examine adds a record or a part to the answer if it matches. part is -1 for a record. done is false
+// if a later step must examine it again.
+func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []byte, part int) (done bool, err error) {
+	if !w.filter.matchesKey(key) {
+		return true, nil
+	}
+	data, isGzip := payload.Gunzip(stored, maxPlain)
+	if !isGzip {
+		data = stored
+	}
+	matches, err := w.filter.matchesData(ctx, data, &w.scratch)
+	if err != nil || matches && !w.add(w.newRecord(arrivalMs, key, data, isGzip, part)) {
+		return false, err
+	}
+	if !isGzip && tail.IsGzip(stored) {
+		w.counted.Undecoded++
+	}
+	return true, nil
+}
+
+// newRecord copies the data, because the batches are on loan.
+func (w *scanner) newRecord(arrivalMs int64, key, data []byte, isGzip bool, part int) Record {
+	sh, size := w.shard, len(data)
+	if !w.request.Whole {
+		data = data[:min(size, tail.MaxData)]
+	}
+	sh.order = max(sh.order, arrivalMs)
+	r := Record{
+		Shard: sh.Number, ArrivalMs: arrivalMs, order: sh.order,
+		Sequence: stream.RecordSequence(sh.Number, metadata.CreatedSecond(sh.Shard), stream.Offset(sh.next), arrivalMs/1000).String(),
+		Payload:  tail.Payload{Key: string(key), Data: bytes.Clone(data), Size: size, Gzip: isGzip},
+	}
+	if part >= 0 {
+		r.Part = &part
+	}
+	return r
+}
+
+// add adds a match to the answer, and reports whether there was room.
+func (s *step) add(r Record) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	isFull := func() bool {
+		return len(s.answer.Records) >= min(cmp.Or(s.request.Limit, defaultLimit), maxLimit) || s.weight >= s.answerLimit()
+	}
+	if isFull() {
+		return false
+	}
+	s.answer.Records, s.weight = append(s.answer.Records, r), s.weight+r.Weight()
+	if isFull() {
+		s.stopped.Store(true)
+	}
+	if len(s.answer.Records) == 1 {
+		s.linger.Reset(lingerTime)
+	}
+	return true
+}

@@ -1,0 +1,171 @@
+// Package search finds records in a stream by time, shard, key, content or sequence number.
+//
+// A search is a series of short steps. The caller passes a cursor from step to step, so gateways keep
+// no state except the Budget. The reads do not count against the shards' limits or in the stream's
+// read metrics.
+package search
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"shardstream/gateway/console/tail"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/metadata"
+)
+
+// Query selects records. A record must meet all conditions.
+type Query struct {
+	FromMs int64    `json:"fromMs"`
+	ToMs   *int64   `json:"toMs"` // the last arrival time that is included
+	Shards []uint32 `json:"shards"`
+	// Key is a partition key, or a prefix with a final "*". A search for a whole key reads only the
+	// shards of its hash, unless Shards or AllShards is set.
+	Key       string `json:"key"`
+	AllShards bool   `json:"allShards"`
+	Text      string `json:"text"`
+	Regexp    string `json:"regexp"`
+	Where     string `json:"where"`
+	Pattern   string `json:"pattern"`
+	Sequence  string `json:"sequence"`
+}
+
+// Request continues a search if it has a cursor, and otherwise starts a search.
+type Request struct {
+	Query
+	Limit  int    `json:"limit"` // of the matches in this step
+	Whole  bool   `json:"whole"` // do not cut the data
+	Cursor []byte `json:"cursor"`
+}
+
+// Record is a match: a stored record, or one part of a KPL aggregate. Its data is decoded if Gzip is set.
+type Record struct {
+	Shard     uint32 `json:"shard"`
+	Sequence  string `json:"sequence"`
+	ArrivalMs int64  `json:"arrivalMs"`
+	tail.Payload
+	Part *int `json:"part,omitempty"` // the index in the aggregate
+
+	order int64 // ArrivalMs, or later if a parent's clock was ahead
+}
+
+// Totals count from the start of a search. An aggregate is one record.
+type Totals struct {
+	Scanned      uint64 `json:"scanned"`
+	ScannedBytes uint64 `json:"scannedBytes"`
+	Total        uint64 `json:"total"`     // records in the range, in the shards that have answered
+	Shards       uint64 `json:"shards"`    // how many shards the search reads
+	Undecoded    uint64 `json:"undecoded"` // damaged or oversized gzip data, which was searched as stored
+	ByKey        bool   `json:"byKey"`     // the search leaves out shards because of the key's hash
+}
+
+// Answer is the result of a step.
+type Answer struct {
+	Records []Record `json:"records"`
+	Cursor  []byte   `json:"cursor"`
+	Done    bool     `json:"done"`
+	Totals
+	Expired    uint64   `json:"expired"`    // records that were gone when this step reached them
+	Unreadable []uint32 `json:"unreadable"` // shards that a later step tries again
+	Problem    string   `json:"problem"`    // why the first unreadable shard failed
+	PauseMs    int      `json:"pauseMs"`    // the advised pause before the next step
+}
+
+// step is the state of one call.
+type step struct {
+	call    *operation.Call
+	budget  *Budget
+	request Request
+	filter  *filter
+	view    *metadata.View
+	stream  *metadata.Stream
+	shards  []*shard // the unfinished shards, in the order of their turns
+
+	stopped atomic.Bool // the workers must return
+	linger  *time.Timer // starts with the first match
+
+	mu     sync.Mutex // protects answer and weight while workers run
+	answer Answer
+	weight int // about the size of answer.Records in bytes
+}
+
+// Step authorizes the caller, and runs one step of a search.
+func Step(c *operation.Call, budget *Budget, name string, r Request) (*Answer, *kinesis.Error) {
+	if failure := budget.admit(c.Owner); failure != nil {
+		return nil, failure
+	}
+	defer budget.leave(c.Owner)
+	s := &step{call: c, budget: budget, request: r, answer: Answer{Records: []Record{}, Unreadable: []uint32{}}}
+	if failure := s.open(name); failure != nil {
+		return nil, failure
+	}
+	if failure := s.run(); failure != nil {
+		return nil, failure
+	}
+	s.finish()
+	return &s.answer, nil
+}
+
+// open checks the rights and the request, and sets the shards.
+func (s *step) open(name string) (failure *kinesis.Error) {
+	c, r := s.call, s.request
+	if failure := cmp.Or(tail.Authorize(c, name), c.ChargeRead(0)); failure != nil {
+		return failure
+	}
+	if s.filter, failure = newFilter(r.Query); failure != nil {
+		return failure
+	}
+	if r.Limit < 0 {
+		return kinesis.InvalidArgument("The limit is negative. Leave it out, or pass the most matches that you want in one step.")
+	}
+	if len(r.Cursor) > 0 {
+		if s.view, failure = c.Cached(); failure != nil || s.resume(name) == nil {
+			return failure
+		}
+	}
+	// A new search needs the shards of all acknowledged records. A cursor may come from a gateway with
+	// newer metadata, which may also have a newer policy.
+	if s.view, failure = c.Linearizable(); failure != nil {
+		return failure
+	}
+	if failure := tail.Authorize(c, name); failure != nil {
+		return failure
+	}
+	if len(r.Cursor) > 0 {
+		return s.resume(name)
+	}
+	return s.begin(name)
+}
+
+func (s *step) findStream(name string) *kinesis.Error {
+	var account string
+	if s.stream, account = (operation.Address{Name: name}).Find(s.view); s.stream == nil {
+		return kinesis.StreamNotFound(name, account)
+	}
+	return nil
+}
+
+// finish completes the answer.
+func (s *step) finish() {
+	a := &s.answer
+	slices.SortStableFunc(a.Records, func(x, y Record) int { return cmp.Compare(x.order, y.order) })
+	var healthy, failed []*shard
+	for _, sh := range s.shards {
+		if sh.problem != "" {
+			failed = append(failed, sh)
+			a.Unreadable, a.Problem = append(a.Unreadable, sh.Number), cmp.Or(a.Problem, sh.problem)
+		} else if !sh.isFinished() {
+			healthy = append(healthy, sh)
+		}
+	}
+	if len(failed) > 0 && !s.stopped.Load() { // nothing else can be read
+		a.PauseMs = pauseMs
+	}
+	// Failed shards go last, so that a silent leader cannot occupy all workers in every step.
+	s.shards = append(healthy, failed...)
+	a.Done, a.Cursor = len(s.shards) == 0, s.cursor()
+}

@@ -1,0 +1,114 @@
+package search
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// A needle finds a text in any case. It also finds characters beyond ASCII that JSON has written as
+// \u escapes, as Python does by default.
+type needle struct {
+	lower   []byte
+	isASCII bool
+	hasCase bool
+}
+
+func newNeedle(text string) *needle {
+	n := &needle{lower: appendLower(nil, []byte(text)), hasCase: strings.ToLower(text) != strings.ToUpper(text)}
+	n.isASCII = !bytes.ContainsFunc([]byte(text), func(r rune) bool { return r >= utf8.RuneSelf })
+	if n.isASCII {
+		n.lower = appendLowerASCII(nil, []byte(text))
+	}
+	return n
+}
+
+// isIn reports whether data contains the text. It reuses the memory of scratch.
+func (n *needle) isIn(data []byte, scratch *[]byte) bool {
+	switch {
+	case !n.isASCII:
+		*scratch = appendLower((*scratch)[:0], data)
+	case n.hasCase:
+		*scratch = appendLowerASCII((*scratch)[:0], data)
+	default:
+		return bytes.Contains(data, n.lower)
+	}
+	return bytes.Contains(*scratch, n.lower)
+}
+
+const (
+	eachByte = 0x0101010101010101
+	topBits  = 0x80 * eachByte
+)
+
+// lowerWord converts the ASCII letters among eight bytes.
+func lowerWord(w uint64) uint64 {
+	low := w &^ topBits
+	fromA, afterZ := low+(0x80-'A')*eachByte, low+(0x80-'Z'-1)*eachByte
+	return w | (fromA&^afterZ&^w&topBits)>>2
+}
+
+func appendLowerASCII(dst, data []byte) []byte {
+	from := len(dst)
+	dst = slices.Grow(dst, len(data))[:from+len(data)]
+	out := dst[from:]
+	i := 0
+	for ; i+8 <= len(data); i += 8 {
+		binary.LittleEndian.PutUint64(out[i:i+8], lowerWord(binary.LittleEndian.Uint64(data[i:i+8])))
+	}
+	for ; i < len(data); i++ {
+		out[i] = byte(lowerWord(uint64(data[i])))
+	}
+	return dst
+}
+
+// appendLower converts all letters, and decodes the escapes of characters beyond ASCII. It keeps
+// invalid UTF-8.
+func appendLower(dst, data []byte) []byte {
+	for len(data) > 0 {
+		plain := 0
+		for plain < len(data) && data[plain] < utf8.RuneSelf && data[plain] != '\\' {
+			plain++
+		}
+		if dst, data = appendLowerASCII(dst, data[:plain]), data[plain:]; len(data) == 0 {
+			break
+		}
+		r, size := nextRune(data)
+		if size == 1 {
+			dst = append(dst, data[0])
+		} else {
+			dst = utf8.AppendRune(dst, unicode.ToLower(unicode.ToUpper(r))) // Σ has two lower cases
+		}
+		data = data[size:]
+	}
+	return dst
+}
+
+func nextRune(data []byte) (r rune, size int) {
+	r = escaped(data)
+	if utf16.IsSurrogate(r) {
+		if r = utf16.DecodeRune(r, escaped(data[6:])); r != unicode.ReplacementChar {
+			return r, 12
+		}
+	} else if r >= utf8.RuneSelf {
+		return r, 6
+	}
+	return utf8.DecodeRune(data)
+}
+
+// escaped returns the value of a leading \uXXXX, or 0.
+func escaped(data []byte) rune {
+	var value [2]byte
+	if len(data) < 6 || string(data[:2]) != `\u` {
+		return 0
+	}
+	if _, err := hex.Decode(value[:], data[2:6]); err != nil {
+		return 0
+	}
+	return rune(binary.BigEndian.Uint16(value[:]))
+}

@@ -18,6 +18,9 @@ func (s *Console) routes() []route {
 		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: s.pollTail, readOnly: true},
 		{pattern: "GET streams/{stream}/keys", name: "SampleKeys", serve: s.sampleKeys},
 
+		// Search
+		{pattern: "POST streams/{stream}/search", name: "Search", serve: s.search, readOnly: true, waits: true},
+
 		// Throughput and latency
 		{pattern: "GET load", name: "GetLoad", serve: s.getLoad},
 		{pattern: "GET streams/{stream}/load", name: "GetStreamLoad", serve: s.getStreamLoad},

@@ -18,6 +18,7 @@ import (
 	"shardstream/gateway/records"
 	"shardstream/gateway/resources"
 	"shardstream/gateway/transport"
+	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -224,6 +225,7 @@ func resolveDestination(c *operation.Call, set *destination.Set, ch *pb.Channel)
 		ch.Reason = err.Error()
 		return nil
 	}
+	schema = string(values.TextOf([]byte(schema)))
 	if _, err := columns.Compile(schema, t.PartitionColumn); err != nil {
 		return kinesis.Validation("Unable to use the schema: " + err.Error() + ".")
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 const (
@@ -68,7 +69,7 @@ type Schema struct {
 func Compile(jsonSchema, partitionColumn string) (*Schema, error) {
 	c := compiler{paths: make(map[string]bool), targets: make(map[string]*node)}
 	if err := json.Unmarshal([]byte(jsonSchema), &c.document); err != nil {
-		return nil, fmt.Errorf("the schema is not JSON: %w", err)
+		return nil, notJSON(jsonSchema, err)
 	}
 	root, err := c.field("", "", c.document, 0)
 	if err != nil {
@@ -87,6 +88,27 @@ func Compile(jsonSchema, partitionColumn string) (*Schema, error) {
 	}
 	root.Required, partition.Required = true, true
 	return &Schema{root, partition, number(root, 0)}, nil
+}
+
+// notJSON adds the place to an error of syntax, and names the usual mistakes.
+func notJSON(text string, err error) error {
+	const space = " \t\r\n"
+	syntax, ok := errors.AsType[*json.SyntaxError](err)
+	if strings.Trim(text, space) == "" {
+		return errors.New("the schema is empty")
+	} else if !ok || syntax.Offset < 1 {
+		return fmt.Errorf("the schema is not JSON: %w", err)
+	}
+	before, wrong := text[:syntax.Offset-1], text[syntax.Offset-1]
+	lineOf := func(start string) int { return strings.Count(start, "\n") + 1 }
+	switch previous := strings.TrimRight(before, space); {
+	case strings.HasSuffix(previous, ",") && (wrong == '}' || wrong == ']'):
+		return fmt.Errorf("the schema is not JSON: remove the comma in line %d, before the closing %c", lineOf(previous), wrong)
+	case wrong == '/' || wrong == '#':
+		err = errors.New("JSON has no comments")
+	}
+	column := utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:]) + 1
+	return fmt.Errorf("the schema is not JSON: line %d, column %d: %w", lineOf(before), column, err)
 }
 
 // number assigns ids level by level, as most catalogs do for a new table, and returns the last.

@@ -71,6 +71,11 @@ func TestMistakes(t *testing.T) {
 	}
 	for _, c := range [][2]string{
 		{`{`, "the schema is not JSON"},
+		{"{\r\n\"é\": {},\r\n}", "the schema is not JSON: remove the comma in line 2, before the closing }"},
+		{"{\n\n  \"é\": 'a'\n}", "the schema is not JSON: line 3, column 8: invalid character"},
+		{"{\n// clicks\n}", "line 2, column 1: JSON has no comments"},
+		{"{\"a\": \"b\n\"}", "line 1, column 9: invalid character"},
+		{"", "the schema is empty"},
 		{`[]`, "the schema must be described by one JSON object"},
 		{`{"type":"string"}`, "the schema must describe an object with properties"},
 		{`{"properties":{"x":{}}}`, `the partition column "at" is not a top-level property`},

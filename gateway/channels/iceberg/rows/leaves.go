@@ -7,18 +7,11 @@ import (
 	"math"
 	"math/bits"
 	"strconv"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/parquet-go/parquet-go"
 
 	"shardstream/gateway/channels/iceberg/columns"
-)
-
-const (
-	dayMicros = 86400e6
-	// Python and many databases can't read a table that has a time outside the years 1 to 9999.
-	firstSecond, lastSecond = -62135596800, 253402300799
 )
 
 // leaf converts the next value. If the value does not fit the field, leaf returns a complaint.
@@ -34,6 +27,10 @@ func (s *scanner) leaf(f *columns.Field) (v parquet.Value, complaint string) {
 			return s.fromNumber(f, text)
 		}
 		return v, "is not a number"
+	case columns.Timestamp:
+		if s.peek() != '"' {
+			return timestamp(s.number())
+		}
 	}
 	if first, start := s.peek(), s.at; f.AnyJSON && first != '"' {
 		if s.skip(0) != nil {
@@ -56,8 +53,7 @@ func (s *scanner) fromString(f *columns.Field, text []byte) (v parquet.Value, co
 			return parquet.ByteArrayValue(text), complaint
 		}
 	case columns.Timestamp:
-		micros, ok := parseTime("", text, "")
-		return parquet.Int64Value(micros), unless(ok, "is not an RFC 3339 date-time in the years 1 to 9999")
+		return timestamp(text)
 	case columns.Date:
 		micros, ok := parseTime("", text, "T00:00:00Z")
 		return parquet.Int32Value(int32(micros / dayMicros)), unless(ok, "is not a date of the form YYYY-MM-DD")
@@ -85,31 +81,6 @@ func unless(ok bool, complaint string) string {
 		return ""
 	}
 	return complaint
-}
-
-// parseTime parses the RFC 3339 date-time that its arguments make together.
-func parseTime(before string, text []byte, after string) (micros int64, ok bool) {
-	const size = 64
-	if len(before)+len(text)+len(after) > size {
-		return 0, false
-	}
-	b := append(append(append(make([]byte, 0, size), before...), text...), after...)
-	if len(b) < len("2006-01-02T15:04:05Z") {
-		return 0, false
-	}
-	// RFC 3339 allows these forms, but package time does not.
-	if b[10] == 't' || b[10] == ' ' {
-		b[10] = 'T'
-	}
-	if b[len(b)-1] == 'z' {
-		b[len(b)-1] = 'Z'
-	}
-	if string(b[16:19]) == ":60" {
-		copy(b[16:], ":59")
-	}
-	var t time.Time
-	err := t.UnmarshalText(b)
-	return t.UnixMicro(), err == nil && t.Unix() >= firstSecond && t.Unix() <= lastSecond
 }
 
 func (s *scanner) fromNumber(f *columns.Field, text []byte) (v parquet.Value, complaint string) {

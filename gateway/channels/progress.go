@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"shardstream/admin/lag"
+	"shardstream/gateway/channels/delivery"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	pb "shardstream/proto/shardstream/v1"
@@ -21,7 +22,12 @@ func wantsProgress(c *operation.Call) bool {
 
 func answerWithProgress(c *operation.Call, ch operation.Channel, out *kinesis.DescribeChannelOutput) *kinesis.Error {
 	cluster := lag.Cluster{Meta: ch.Metadata, Data: func(_ context.Context, node string) (pb.DataClient, error) { return c.Broker(ch.Metadata, node) }}
-	progress, err := json.Marshal(cluster.MeasureChannel(c.Context(), ch.Source, ch.Channel, c.Clock.NowMs()))
+	p := cluster.MeasureChannel(c.Context(), ch.Source, ch.Channel, c.Clock.NowMs())
+	if note, ok := delivery.ParseLetterNote(p.Error); ok {
+		p.DeadLetterReason, p.DeadLetterMs, p.OnlyDeadLetters = note.Reason, p.ErrorMs, note.Round >= ch.Rounds && note.DeadLetters == note.Records
+		p.Error, p.ErrorMs, p.Failures = "", 0, 0
+	}
+	progress, err := json.Marshal(p)
 	if err != nil {
 		return c.Fail(err, operation.Subject{})
 	}

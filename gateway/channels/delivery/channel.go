@@ -57,6 +57,7 @@ type Record struct {
 type Result struct {
 	Totals     *pb.ChannelTotals
 	LastObject string
+	Reason     string          // the Message of the last DeadLetter; "" if another attempt has written them
 	Mark       *pb.ChannelMark // the channel's newest mark in the destination; nil if unknown
 }
 

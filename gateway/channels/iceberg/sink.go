@@ -68,6 +68,7 @@ type attempt struct {
 	store    store
 	files    []manifest.DataFile // uploaded
 	totals   *pb.ChannelTotals
+	reason   string          // of the last dead letter
 	next     *pb.ChannelMark // for a commit on top of table
 }
 
@@ -109,17 +110,17 @@ func (s *sink) Deliver(ctx context.Context, r delivery.Round) (delivery.Result, 
 		return delivery.Result{}, err
 	}
 	if len(a.files) == 0 {
-		return delivery.Result{Totals: a.totals, Mark: r.LastMark}, nil
+		return delivery.Result{Totals: a.totals, Reason: a.reason, Mark: r.LastMark}, nil
 	}
 	done, err = a.commit(ctx)
 	return a.result(done), err
 }
 
-func (s *sink) result(m *mark) delivery.Result {
+func (a *attempt) result(m *mark) delivery.Result {
 	if m == nil {
 		return delivery.Result{}
 	}
-	result := delivery.Result{Totals: m.totals, LastObject: fmt.Sprintf("%s, snapshot %d", s.name(), m.snapshot)}
+	result := delivery.Result{Totals: m.totals, Reason: a.reason, LastObject: fmt.Sprintf("%s, snapshot %d", a.name(), m.snapshot)}
 	if m.Sequence > 0 {
 		result.Mark = m.ChannelMark
 	}

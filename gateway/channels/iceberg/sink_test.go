@@ -37,6 +37,17 @@ func TestRoundWithoutRows(t *testing.T) {
 	l.wantRounds(2)
 }
 
+func TestResultHasTheLastReason(t *testing.T) {
+	l := newLake(t)
+	l.DeadLetters = new(letterBox).write
+	for i, last := range []string{"{}", `{"at":"2026-01-01T00:00:00Z"}`} {
+		result, err := l.Deliver(t.Context(), roundOf(uint64(i+1), 0, "x", "{}", last))
+		if err != nil || result.Reason != `field "at" is missing or null` {
+			t.Errorf("got %+v and %v", result, err)
+		}
+	}
+}
+
 func TestRowsWaitForTheirDeadLetters(t *testing.T) {
 	l := newLake(t)
 	l.DeadLetters, l.limits.fileBytes = (&letterBox{err: errors.New("no room")}).write, 1

@@ -101,6 +101,7 @@ func (w *writer) writeRange(ctx context.Context, r *pb.ChannelRange) error {
 			if w.totals.DeadLetters++; len(letters) > 0 && partOf(letters[0].Offset) != partOf(record.Offset) {
 				err = send()
 			}
+			w.reason = problem.Message
 			letters = append(letters, delivery.DeadLetter{Offset: record.Offset, ArrivalMs: record.ArrivalMs, Code: problem.Code, Message: problem.Message})
 		}
 		if err != nil {

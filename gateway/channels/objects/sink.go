@@ -3,6 +3,7 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -64,6 +65,7 @@ func (s Sink) deliverRanges(ctx context.Context, round delivery.Round) (delivery
 			defer mu.Unlock()
 			t := &d.totals
 			sum.LastObject = max(sum.LastObject, key)
+			sum.Reason = cmp.Or(d.reason, sum.Reason)
 			sum.Totals.Records += t.Records
 			sum.Totals.BytesIn += t.BytesIn
 			sum.Totals.BytesOut += t.BytesOut
@@ -82,6 +84,7 @@ type rangeWriter struct {
 	round  delivery.Round
 	r      *pb.ChannelRange
 	totals pb.ChannelTotals // of the last pass over the range
+	reason string           // of the last dead letter
 }
 
 // run writes the range's dead letters and then its object. It returns the object's key, or "" if the
@@ -109,6 +112,7 @@ func (d *rangeWriter) pass(ctx context.Context, add func([]byte) error) error {
 		t.BytesIn += uint64(len(record.Data))
 		if code, message := check(d.Keys.Channel.Settings.Format, record.Data); code != "" {
 			t.DeadLetters++
+			d.reason = message
 			err = letters.add(ctx, delivery.DeadLetter{Offset: record.Offset, ArrivalMs: record.ArrivalMs, Code: code, Message: message})
 		} else {
 			t.Records++

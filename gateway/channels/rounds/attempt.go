@@ -82,12 +82,21 @@ func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int
 		LastMark: a.channel.Mark, Warn: a.warn,
 	})
 	if err == nil {
+		a.noteLetters(work, result)
 		err = a.finish(ctx, work, result)
 	}
 	if err != nil && work.Err() != nil {
 		err = context.Cause(work)
 	}
 	return result, err
+}
+
+// noteLetters stores why records became dead letters. The note counts as a failure until the round finishes.
+func (a *attempt) noteLetters(ctx context.Context, result delivery.Result) {
+	if t := result.Totals; result.Reason != "" && t.GetDeadLetters() > 0 {
+		note := delivery.LetterNote{Round: a.channel.Rounds + 1, DeadLetters: t.DeadLetters, Records: t.Records + t.DeadLetters, Reason: result.Reason}
+		_ = a.hold(ctx, claimTime, describe(errors.New(note.String()))) // the dead letters have their reasons too
+	}
 }
 
 // finish tries to move the cursors until work ends. Its proposals use ctx, because their success ends work.

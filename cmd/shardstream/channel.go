@@ -13,12 +13,13 @@ import (
 
 	"shardstream/cmd/internal/sdk"
 	"shardstream/gateway/channels/delivery"
+	"shardstream/internal/text"
 )
 
 type channelCmd struct {
 	Create channelCreateCmd `cmd:"" help:"Create a channel from a stream to a bucket or a table, and print its ARN."`
 	List   channelListCmd   `cmd:"" help:"List the channels and their lag."`
-	Status channelStatusCmd `cmd:"" help:"Show a channel's settings, lag, totals and last error."`
+	Status channelStatusCmd `cmd:"" aliases:"describe" help:"Show a channel's settings, lag, totals and last error."`
 	Update channelUpdateCmd `cmd:"" help:"Change a channel's freshness or logging, or clear its warning."`
 	Delete channelDeleteCmd `cmd:"" help:"Delete a channel. Its stream and its destination keep their data."`
 }
@@ -30,7 +31,7 @@ The gateway's flags name the servers: --delivery-endpoint, --iceberg-catalog or 
 These commands use the Kinesis API. With --endpoint aws they call AWS.
 
 Examples:
-  shardstream channel create raw --stream clicks --bucket lake --from trim-horizon --freshness 1s
+  shardstream channel create raw clicks --bucket lake --from trim-horizon --freshness 1s
   shardstream channel status raw --wait
   shardstream channel list`
 }
@@ -53,15 +54,13 @@ func (f channelFlags) find(e *env) (*sdk.Channel, error) {
 }
 
 type channelCreateCmd struct {
-	Name       string `arg:"" name:"channel" help:"Name of the new channel."`
-	StreamName string `name:"stream" required:"" env:"-" placeholder:"NAME" help:"Stream whose records the channel delivers."`
-	Bucket     string `required:"" env:"-" placeholder:"NAME" help:"Bucket for the objects. With --table it gets only the dead letters."`
+	Name string `arg:"" name:"channel" help:"Name of the new channel."`
+	sourceFlags
+	Bucket string `required:"" env:"-" placeholder:"NAME" help:"Bucket for the objects. With --table it gets only the dead letters."`
 	endpointFlags
-	CreateStream bool          `help:"Create the stream in on-demand mode if it does not exist."`
-	From         string        `default:"latest" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time as RFC 3339 or Unix seconds (${default})."`
-	Freshness    time.Duration `default:"5m" help:"How long a record may wait for its delivery. A shorter time makes more and smaller files."`
-	Format       string        `default:"json" enum:"json,string,byte-array,gsr-json" help:"What the records are: json, string (UTF-8), byte-array, or for tables gsr-json. Other records become dead letters."`
-	Compression  string        `placeholder:"TYPE" help:"none, gzip or zstd for objects (default: none); none, snappy or zstd for tables (default: zstd)."`
+	Freshness   time.Duration `default:"5m" help:"How long a record may wait for its delivery. A shorter time makes more and smaller files."`
+	Format      string        `default:"json" enum:"json,string,byte-array,gsr-json" help:"What the records are: json, string (UTF-8), byte-array, or for tables gsr-json. Other records become dead letters."`
+	Compression string        `placeholder:"TYPE" help:"none, gzip or zstd for objects (default: none); none, snappy or zstd for tables (default: zstd)."`
 
 	KeyTemplate  string `placeholder:"TEMPLATE" help:"Keys of the objects, such as 'clicks/!{yyyy}-!{MM}-!{dd}/part!{extension:.json}' (default: by channel, date and hour, below kinesis-channel/)."`
 	StorageClass string `placeholder:"CLASS" help:"Storage class of the objects: standard (the default), intelligent-tiering or glacier-ir."`
@@ -77,6 +76,7 @@ type channelCreateCmd struct {
 	BucketOwner      string `placeholder:"ACCOUNT" help:"Account that must own the buckets (default: the stream's account). Shardstream does not check 000000000000."`
 	KMSKey           string `name:"kms-key" placeholder:"ID" help:"Let the store encrypt the files with this KMS key."`
 	Logging          bool   `help:"Log each delivery."`
+	jsonFlag
 }
 
 func (channelCreateCmd) Help() string {
@@ -86,10 +86,10 @@ the command prints the reason and deletes the channel. The formats json and stri
 AWS, and a server with --account-limits aws, need an on-demand stream and a freshness of 5 to 15 minutes.
 
 Examples:
-  shardstream channel create raw --stream clicks --bucket lake --from trim-horizon --freshness 1s
-  shardstream channel create packed --stream clicks --bucket lake --compression zstd \
+  shardstream channel create raw clicks --bucket lake --from trim-horizon --freshness 1s
+  shardstream channel create packed clicks --bucket lake --compression zstd \
       --key-template 'clicks/day=!{yyyy}-!{MM}-!{dd}/part!{extension:.json.zst}'
-  shardstream channel create rows --stream clicks --bucket lake --freshness 1m \
+  shardstream channel create rows clicks --bucket lake --freshness 1m \
       --table web.clicks --schema web/click --partition-column time`
 }
 
@@ -97,23 +97,26 @@ Examples:
 const slowCreation = 5 * time.Second
 
 func (c *channelCreateCmd) Run(e *env) error {
-	from, err := parsePosition(c.From)
+	source, from, err := c.source()
 	if err := cmp.Or(err, c.check()); err != nil {
 		return err
+	}
+	if from.ForChannel() != "" && c.Endpoint == "aws" {
+		return usagef("--from %s: AWS delivers only new records", c.From)
 	}
 	client, err := c.client(e.ctx)
 	if err != nil {
 		return err
 	}
-	streamARN, err := sdk.AwaitStream(e.ctx, client, c.StreamName, c.CreateStream)
+	streamARN, err := sdk.AwaitStream(e.ctx, client, source, c.CreateStream)
 	if err != nil {
 		return err
 	}
-	source, err := arn.Parse(*streamARN)
+	parsed, err := arn.Parse(*streamARN)
 	if err != nil {
 		return err
 	}
-	in := c.input(source)
+	in := c.input(parsed)
 	if tag := from.ForChannel(); tag != "" {
 		in.Tags = map[string]string{delivery.FromTag: tag}
 	}
@@ -124,7 +127,7 @@ func (c *channelCreateCmd) Run(e *env) error {
 		}
 		if why := cmp.Or(ch.Progress.Error, "waiting for a gateway without --no-deliver to check the destination"); why != said {
 			said = why
-			fmt.Fprintf(e.stderr, "channel %s is still CREATING: %s\n", c.Name, why)
+			fmt.Fprintf(e.stderr, "channel %s is still CREATING: %s\n", c.Name, text.Printable([]byte(why)))
 		}
 	})
 	switch {
@@ -133,14 +136,13 @@ func (c *channelCreateCmd) Run(e *env) error {
 	case err != nil:
 		return err
 	case made.ChannelStatus == types.ChannelStatusFailed:
-		failure := fmt.Errorf("channel %s has failed: %s", c.Name, aws.ToString(made.ChannelStatusReason))
+		failure := fmt.Errorf("channel %s has failed: %s", c.Name, text.Printable([]byte(aws.ToString(made.ChannelStatusReason))))
 		if err := made.Delete(e.ctx); err != nil {
 			return fmt.Errorf("%w; deleting it failed too: %w", failure, err)
 		}
 		return failure
 	}
-	_, err = fmt.Fprintln(e.stdout, *made.ChannelARN)
-	return err
+	return c.printf(e, channelRowOf(made), "%s", *made.ChannelARN)
 }
 
 func (c *channelCreateCmd) check() error {
@@ -150,8 +152,6 @@ func (c *channelCreateCmd) check() error {
 		return usagef("%s: a channel's name has 1 to 128 letters, digits, _ . or -", c.Name)
 	case strings.ContainsAny(c.Bucket+c.DeadLetterBucket, ":/"):
 		return usagef("give only a bucket's name; --key-template and --dead-letter-prefix choose the keys")
-	case c.From != "latest" && c.Endpoint == "aws":
-		return usagef("--from %s: AWS delivers only new records", c.From)
 	case table && (namespace == "" || name == ""):
 		return usagef("--table %s: want NAMESPACE.NAME", c.Table)
 	case table && (c.Schema == "" || c.PartitionColumn == ""):
@@ -233,6 +233,7 @@ type channelUpdateCmd struct {
 	Freshness    *time.Duration `help:"How long a record may wait for its delivery."`
 	Logging      *bool          `negatable:"" help:"Log each delivery."`
 	ClearWarning bool           `env:"-" help:"Only clear the channel's warning. Any other update clears it too."`
+	jsonFlag
 }
 
 func (channelUpdateCmd) Help() string {
@@ -268,17 +269,20 @@ func (c *channelUpdateCmd) Run(e *env) error {
 	} else if c.Freshness != nil {
 		in.S3TablesDestinationConfiguration = &types.S3TablesDestinationUpdateInput{DataFreshnessInSeconds: sdk.Seconds(*c.Freshness)}
 	}
-	if err = ch.Update(e.ctx, in); err == nil {
-		_, err = fmt.Fprintf(e.stdout, "channel %s updated\n", *ch.ChannelName)
+	if err := ch.Update(e.ctx, in); err != nil {
+		return err
 	}
-	return err
+	return c.printf(e, channelRowOf(ch), "channel %s updated", *ch.ChannelName)
 }
 
-type channelDeleteCmd struct{ channelFlags }
+type channelDeleteCmd struct {
+	channelFlags
+	removalFlags
+}
 
 func (channelDeleteCmd) Help() string {
 	return `Waits until the channel is gone. Records that it has not delivered yet stay undelivered. To avoid that, stop
-the producers and wait for the channel first.
+the producers and wait for the channel first. The command asks only if its input and output are a terminal.
 
 Examples:
   shardstream channel status raw --wait && shardstream channel delete raw`
@@ -289,8 +293,9 @@ func (c *channelDeleteCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	if err = ch.Delete(e.ctx); err == nil {
-		_, err = fmt.Fprintf(e.stdout, "channel %s deleted\n", *ch.ChannelName)
+	loss := "Its stream and its destination keep their data."
+	if p := ch.Progress; p != nil && p.Lag.Records > 0 {
+		loss = fmt.Sprintf("It has not delivered %s yet.", text.Plural(p.Lag.Records, "record"))
 	}
-	return err
+	return c.remove(e, "channel", *ch.ChannelName, *ch.ChannelARN, loss, ch.Delete)
 }

@@ -35,6 +35,7 @@ type channelRow struct {
 	DeadLetters string       `json:"deadLetters,omitempty"` // s3://BUCKET/PREFIX
 	Role        string       `json:"role,omitempty"`
 	Progress    *lag.Channel `json:"progress,omitempty"`
+	Problem     string       `json:"problem,omitempty"`
 }
 
 func channelRowOf(c *sdk.Channel) *channelRow {
@@ -58,11 +59,27 @@ func channelRowOf(c *sdk.Channel) *channelRow {
 		dead := d.DeadLetterQueueS3Configuration
 		r.Freshness, r.DeadLetters = *d.DataFreshnessInSeconds, url(dead.BucketARN)+"/"+aws.ToString(dead.ErrorOutputPrefix)
 	}
+	r.Problem = r.problem()
 	return r
 }
 
-// problem returns why the channel does not deliver, or "".
-func (r *channelRow) problem() string {
+// problem returns why the destination gets no records, or "".
+func (r *channelRow) problem() string { return cmp.Or(r.obstacle(), r.onlyDeadLetters()) }
+
+// onlyDeadLetters returns why all records, or all of the last delivery, became dead letters, or "".
+func (r *channelRow) onlyDeadLetters() string {
+	switch p := r.Progress; {
+	case p == nil:
+	case p.DeadLetters > 0 && p.Records == 0:
+		return "all records became dead letters: " + cmp.Or(p.DeadLetterReason, "the reasons are in "+r.DeadLetters)
+	case p.OnlyDeadLetters:
+		return "the last delivery had only dead letters: " + p.DeadLetterReason
+	}
+	return ""
+}
+
+// obstacle returns why the channel does not finish records, or "".
+func (r *channelRow) obstacle() string {
 	switch p := r.Progress; {
 	case r.Reason != r.warning():
 		return r.Reason
@@ -142,7 +159,7 @@ func (c *channelListCmd) Run(e *env) error {
 		if p := r.Progress; p != nil {
 			figures = fmt.Sprintf("%s\t%s\t%s\t%v", text.Count(p.Records), text.Count(p.DeadLetters), text.Count(p.Lag.Records), ageOf(p.Lag.Seconds))
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, dash(r.Destination), figures, cmp.Or(r.problem(), r.warning(), "none"))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(), r.warning(), "none"))))
 	}
 	return table.Flush()
 }
@@ -156,11 +173,12 @@ type channelStatusCmd struct {
 
 func (channelStatusCmd) Help() string {
 	return `A record is finished when it is delivered, is a dead letter, or has expired. --wait can take as long as the
-channel's freshness.
+channel's freshness. Dead letters do not change the exit status; the last example fails if there are any.
 
 Examples:
   shardstream channel status raw
-  shardstream channel status raw --wait --json | jq .progress.records`
+  shardstream channel status raw --wait --json | jq .progress.records
+  shardstream channel status raw --wait --json | jq -e '.progress.deadLetters == 0'`
 }
 
 func (c *channelStatusCmd) Run(e *env) error {
@@ -174,7 +192,7 @@ func (c *channelStatusCmd) Run(e *env) error {
 		if err := ch.AwaitDelivered(ctx); err != nil && ctx.Err() == context.DeadlineExceeded {
 			r := channelRowOf(ch)
 			return fmt.Errorf("channel %s still has undelivered records after %v: %s", r.Name, c.Timeout,
-				cmp.Or(r.problem(), fmt.Sprintf("its freshness is %v", ageOf(float64(r.Freshness)))))
+				cmp.Or(text.Printable([]byte(r.obstacle())), fmt.Sprintf("its freshness is %v", ageOf(float64(r.Freshness)))))
 		} else if err != nil {
 			return err
 		}
@@ -192,7 +210,7 @@ func printChannel(w io.Writer, r *channelRow) error {
 	table := newTable(w)
 	line := func(name, value string) {
 		if value != "" {
-			fmt.Fprintf(table, "  %s\t%s\n", name, value)
+			fmt.Fprintf(table, "  %s\t%s\n", name, text.Printable([]byte(value)))
 		}
 	}
 	fmt.Fprintf(table, "channel %s: %s, created %s\n", r.Name, r.Status, r.Created)
@@ -212,6 +230,9 @@ func printChannel(w io.Writer, r *channelRow) error {
 	}
 	line("delivered", fmt.Sprintf("%s (%s read, %s written)", text.Plural(p.Records, "record"), text.Bytes(p.BytesIn), text.Bytes(p.BytesOut)))
 	line("dead letters", fmt.Sprintf("%s, listed in %s", text.Count(p.DeadLetters), r.DeadLetters))
+	if p.DeadLetterReason != "" {
+		line("last reason", text.Time(p.DeadLetterMs)+" "+p.DeadLetterReason)
+	}
 	if p.Expired > 0 {
 		line("LOST", text.Plural(p.Expired, "record")+" expired before delivery")
 	}

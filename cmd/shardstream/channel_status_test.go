@@ -13,9 +13,14 @@ func TestChannelStatusNamesTheProblem(t *testing.T) {
 		"no gateway delivers: start one without --no-deliver": {Unattended: true, Failures: 2, Error: "refused"},
 		"2 failures in a row: refused":                        {Failures: 2, Error: "refused"},
 		"shardId-000000000003 is unreadable: offline":         {Shards: []lag.ChannelShard{{Number: 3, Problem: "offline"}}},
+
+		"all records became dead letters: not JSON":                             {DeadLetters: 3, DeadLetterReason: "not JSON"},
+		"all records became dead letters: the reasons are in s3://lake/errors/": {DeadLetters: 3},
+		"the last delivery had only dead letters: not JSON":                     {Records: 1, DeadLetters: 3, DeadLetterReason: "not JSON", OnlyDeadLetters: true},
+		`1 failure in a row: \x1b[2J`:                                           {Failures: 1, Error: "\x1b[2J", DeadLetters: 3},
 	} {
 		var out strings.Builder
-		err := printChannel(&out, &channelRow{Name: "raw", Status: "ACTIVE", Progress: p})
+		err := printChannel(&out, &channelRow{Name: "raw", Status: "ACTIVE", DeadLetters: "s3://lake/errors/", Progress: p})
 		if line := strings.Split(out.String(), "\n")[1]; err != nil || strings.Join(strings.Fields(line), " ") != "PROBLEM "+want {
 			t.Errorf("got %q and %v, want the problem %q", line, err, want)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"path"
+	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -17,7 +18,7 @@ import (
 
 type queueCmd struct {
 	List        queueListCmd        `cmd:"" help:"List the queues and their backlog."`
-	Describe    queueDescribeCmd    `cmd:"" help:"Show a queue's stream, settings and backlog."`
+	Describe    queueDescribeCmd    `cmd:"" aliases:"status" help:"Show a queue's stream, settings and backlog."`
 	Create      queueCreateCmd      `cmd:"" help:"Create a queue on a stream, and print its ARN."`
 	Delete      queueDeleteCmd      `cmd:"" help:"Delete a queue. Its stream keeps the records."`
 	Receive     queueReceiveCmd     `cmd:"" help:"Receive a few records and print them."`
@@ -79,6 +80,7 @@ type queueRow struct {
 	ARN     string `json:"arn"`
 
 	Backlog *backlogRow `json:"backlog,omitempty"`
+	Problem string      `json:"problem,omitempty"`
 }
 
 type queueListCmd struct {
@@ -127,7 +129,13 @@ func (c *queueListCmd) Run(e *env) error {
 	for _, r := range rows {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, r.Backlog.columns(), r.Created, r.ARN)
 	}
-	return table.Flush()
+	err = table.Flush()
+	for _, r := range rows {
+		if r.Problem != "" {
+			fmt.Fprintf(e.stderr, "queue %s: %s\n", r.Name, r.Problem) // scripts count the table's columns and lines
+		}
+	}
+	return err
 }
 
 type queueDescribeCmd struct {
@@ -188,6 +196,9 @@ func (c *queueDescribeCmd) Run(e *env) error {
 	}
 	table := newTable(e.stdout)
 	fmt.Fprintf(table, "queue %s: %s, created %s\n", d.Name, d.Status, d.Created)
+	if d.Problem != "" {
+		fmt.Fprintf(table, "  PROBLEM\t%s\n", d.Problem)
+	}
 	fmt.Fprintf(table, "  ARN\t%s\n", d.ARN)
 	fmt.Fprintf(table, "  stream\t%s, from %s (%s)\n", d.Stream, d.From, dash(d.Start))
 	fmt.Fprintf(table, "  visibility\t%v\n", time.Duration(d.Visibility)*time.Second)
@@ -200,13 +211,12 @@ func (c *queueDescribeCmd) Run(e *env) error {
 }
 
 type queueCreateCmd struct {
-	Name       string `arg:"" name:"queue" help:"Name of the new queue."`
-	StreamName string `arg:"" name:"stream" help:"Name of the stream whose records the queue delivers."`
+	Name string `arg:"" name:"queue" help:"Name of the new queue."`
+	sourceFlags
 	endpointFlags
-	CreateStream bool          `help:"Create the stream in on-demand mode if it does not exist."`
-	From         string        `default:"latest" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time as RFC 3339 or Unix seconds (${default})."`
-	Visibility   time.Duration `default:"30s" help:"How long a received record stays hidden, unless the receiver sets another time."`
-	MaxReceives  int32         `default:"6" placeholder:"N" help:"Deliveries after which a record becomes a dead letter, or 0 for no limit (${default})."`
+	Visibility  time.Duration `default:"30s" help:"How long a received record stays hidden, unless the receiver sets another time."`
+	MaxReceives int32         `default:"6" placeholder:"N" help:"Deliveries after which a record becomes a dead letter, or 0 for no limit (${default})."`
+	jsonFlag
 }
 
 func (queueCreateCmd) Help() string {
@@ -219,7 +229,7 @@ Examples:
 }
 
 func (c *queueCreateCmd) Run(e *env) error {
-	from, err := parsePosition(c.From)
+	source, from, err := c.source()
 	if err := cmp.Or(err, checkSeconds("--visibility", c.Visibility, 0, sdk.MaxVisibility)); err != nil {
 		return err
 	}
@@ -236,7 +246,7 @@ func (c *queueCreateCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	streamARN, err := sdk.AwaitStream(e.ctx, client, c.StreamName, c.CreateStream)
+	streamARN, err := sdk.AwaitStream(e.ctx, client, source, c.CreateStream)
 	if err != nil {
 		return err
 	}
@@ -245,16 +255,23 @@ func (c *queueCreateCmd) Run(e *env) error {
 		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: streamARN, StartingPosition: from.ForQueue()}},
 		QueueAttributes:         &types.QueueAttributes{VisibilityTimeoutSeconds: sdk.Seconds(c.Visibility), DeadLetterConfiguration: dead},
 	})
-	if err == nil {
-		_, err = fmt.Fprintln(e.stdout, *q.QueueARN)
+	switch {
+	case err != nil && strings.Contains(err.Error(), "is in Provisioned mode"):
+		return fmt.Errorf("stream %s is provisioned, and a queue needs on-demand mode: run 'shardstream stream mode %[1]s on-demand', or start the server with --queues-on-provisioned", source)
+	case err != nil:
+		return err
 	}
-	return err
+	return c.printf(e, detailsOf(q), "%s", *q.QueueARN)
 }
 
-type queueDeleteCmd struct{ queueFlags }
+type queueDeleteCmd struct {
+	queueFlags
+	removalFlags
+}
 
 func (queueDeleteCmd) Help() string {
 	return `Waits until the queue is gone. You lose which records were acknowledged and which are dead letters.
+The command asks only if its input and output are a terminal.
 
 Examples:
   shardstream queue delete resize`
@@ -265,8 +282,5 @@ func (c *queueDeleteCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	if err = q.Delete(e.ctx); err == nil {
-		_, err = fmt.Fprintf(e.stdout, "queue %s deleted\n", *q.QueueName)
-	}
-	return err
+	return c.remove(e, "queue", *q.QueueName, *q.QueueARN, "You lose its progress and its list of dead letters.", q.Delete)
 }

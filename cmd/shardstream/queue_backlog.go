@@ -58,7 +58,7 @@ func (b *backlogRow) oldest() string {
 	return s
 }
 
-// addBacklogs sets the backlog of the queues for which the endpoint reports it.
+// addBacklogs sets the backlog and the problem of the queues for which the endpoint reports it.
 func (f endpointFlags) addBacklogs(ctx context.Context, rows ...*queueRow) error {
 	if f.Endpoint == "aws" {
 		return nil
@@ -67,7 +67,13 @@ func (f endpointFlags) addBacklogs(ctx context.Context, rows ...*queueRow) error
 	if err != nil {
 		return err
 	}
-	askEach(rows, func(r *queueRow) { r.Backlog = backlogOf(sdk.QueueBacklog(ctx, client, r.ARN)) })
+	askEach(rows, func(r *queueRow) {
+		r.Backlog = backlogOf(sdk.QueueBacklog(ctx, client, r.ARN))
+		if b := r.Backlog; b != nil && b.Dead > 0 && b.Visible+b.InFlight == 0 && !b.Incomplete {
+			r.Problem = fmt.Sprintf("only dead letters are left: no worker acknowledged %s within max receives (see 'shardstream queue dead-letters %s')",
+				text.Plural(b.Dead, "record"), r.Name)
+		}
+	})
 	return ctx.Err()
 }
 

@@ -46,6 +46,7 @@ type queueReceiveCmd struct {
 func (queueReceiveCmd) Help() string {
 	return `Makes one receive, as a worker does. Without --ack, the records come again after the queue's visibility timeout, and the
 delivery counts towards the dead letters. To look at records without an effect, use 'shardstream tail'.
+A terminal gets control characters as escapes, and a pipe gets the exact bytes.
 
 Examples:
   shardstream queue receive resize --ack
@@ -68,9 +69,12 @@ func (c *queueReceiveCmd) Run(e *env) error {
 		fmt.Fprintf(e.stderr, "no record was visible within %v\n", c.Wait)
 	}
 	for _, r := range records {
-		if c.JSON {
+		switch {
+		case c.JSON:
 			err = printDelivery(e.stdout, r)
-		} else {
+		case text.IsTerminal(e.stdout):
+			_, err = fmt.Fprintln(e.stdout, text.Printable(r.Data))
+		default:
 			_, err = fmt.Fprintf(e.stdout, "%s\n", r.Data)
 		}
 		if err == nil && c.Ack {
@@ -146,6 +150,7 @@ type queueRestoreCmd struct {
 	queueFlags
 	IDs []string `arg:"" name:"id" optional:"" help:"Record ids, as 'queue dead-letters' prints them."`
 	All bool     `env:"-" help:"Restore all dead letters, up to 100,000 in one run."`
+	jsonFlag
 }
 
 func (queueRestoreCmd) Help() string {
@@ -170,7 +175,7 @@ func (c *queueRestoreCmd) Run(e *env) error {
 		missing = slices.DeleteFunc(missing, func(id string) bool { return id == *r.RecordId })
 		return c.All || len(missing) < before, !c.All && len(missing) == 0
 	})
-	fmt.Fprintf(e.stdout, "%s restored\n", text.Plural(restored, "dead letter"))
+	err = cmp.Or(err, c.printf(e, map[string]int{"restored": restored}, "%s restored", text.Plural(restored, "dead letter")))
 	if err == nil && len(missing) > 0 {
 		return fmt.Errorf("not among the visible dead letters: %s", strings.Join(missing, " "))
 	}

@@ -1,0 +1,237 @@
+import { kinesis } from "../lib/api";
+import { formatBytes, formatDateTime, formatDuration, plural, shardId } from "../lib/format";
+import {
+  afterLast,
+  Directory,
+  type Entry,
+  formatCount,
+  type Kind,
+  Status,
+  StreamLink,
+} from "../manage/Directory";
+import { FormButton } from "../manage/FormDialog";
+import type { Form } from "../manage/forms";
+import { type Answer, Card, Code, Fact, Lead, Notice, PageHeader, Stat } from "../ui";
+
+/** See lag.Channel in admin/lag. */
+interface Progress {
+  lag: { records: number; seconds: number };
+  shards: { shard: number; problem?: string }[];
+  unattended: boolean;
+  records: number;
+  bytesOut: number;
+  deadLetters: number;
+  expired: number;
+  deliveredMs?: number;
+  lastObject?: string;
+  error?: string;
+  errorMs?: number;
+  failures: number;
+  deadLetterReason?: string;
+  deadLetterMs?: number;
+  onlyDeadLetters?: boolean;
+}
+
+interface Channel extends Entry, Progress {
+  /** Why the channel has failed. In other states, a warning. */
+  reason?: string;
+  createdMs: number;
+  format: string;
+  destination: string;
+  freshnessMs: number;
+  deadLetterList: string;
+  role: string;
+}
+
+interface Destination {
+  DataFreshnessInSeconds: number;
+  DeadLetterQueueS3Configuration: { BucketARN: string; ErrorOutputPrefix: string };
+  StorageConfiguration?: { BucketARN: string; OutputKeyTemplate: string };
+  S3TablesConfigurationList?: [{ Namespace: string; TableName: string }];
+}
+
+interface Output {
+  ChannelDescription: {
+    ChannelName: string;
+    ChannelStatus: string;
+    ChannelStatusReason?: string;
+    ChannelCreationTimestamp: number;
+    ServiceExecutionRoleARN: string;
+    StreamConfigurationList: [{ StreamARN: string; RecordConfiguration: { RecordFormatType: string } }];
+    S3DestinationConfiguration?: Destination;
+    S3TablesDestinationConfiguration?: Destination;
+  };
+  ShardstreamProgress: Progress;
+}
+
+const s3URL = (bucketARN: string, key: string) => `s3://${afterLast(":", bucketARN)}/${key}`;
+
+async function describe(arn: string): Promise<Channel> {
+  const headers = { "Shardstream-Progress": "true" };
+  const output = await kinesis<Output>("DescribeChannel", { ChannelARN: arn }, { headers });
+  const channel = output.ChannelDescription;
+  const [source] = channel.StreamConfigurationList;
+  const target = (channel.S3DestinationConfiguration ?? channel.S3TablesDestinationConfiguration)!;
+  const { StorageConfiguration: objects, DeadLetterQueueS3Configuration: dead } = target;
+  const table = target.S3TablesConfigurationList?.[0];
+  return {
+    ...output.ShardstreamProgress,
+    arn,
+    name: channel.ChannelName,
+    status: channel.ChannelStatus,
+    reason: channel.ChannelStatusReason,
+    createdMs: channel.ChannelCreationTimestamp * 1000,
+    stream: afterLast("/", source.StreamARN),
+    format: source.RecordConfiguration.RecordFormatType,
+    destination: objects
+      ? s3URL(objects.BucketARN, objects.OutputKeyTemplate)
+      : `table ${table!.Namespace}.${table!.TableName}`,
+    freshnessMs: target.DataFreshnessInSeconds * 1000,
+    deadLetterList: s3URL(dead.BucketARN, dead.ErrorOutputPrefix),
+    role: channel.ServiceExecutionRoleARN,
+  };
+}
+
+const formatOldest = ({ lag }: Channel) => (lag.records ? formatDuration(lag.seconds * 1000) : "–");
+
+function problemOf(channel: Channel): Answer | undefined {
+  const because = (headline: string, reason?: string) => ({ headline, rest: reason ? `: ${reason}` : "." });
+  const [worst] = channel.shards;
+  if (channel.status === "FAILED") return because("This channel has failed", channel.reason);
+  if (channel.unattended) return because("No gateway delivers", "start one without --no-deliver.");
+  if (channel.failures) return because(`${plural(channel.failures, "failure")} in a row`, channel.error);
+  if (worst?.problem) return because(`${shardId(worst.shard)} is unreadable`, worst.problem);
+  if (channel.deadLetters && !channel.records)
+    return because("All records became dead letters", channel.deadLetterReason);
+  if (channel.onlyDeadLetters)
+    return because("The last delivery had only dead letters", channel.deadLetterReason);
+}
+
+const warningOf = ({ status, reason }: Channel) => (status === "FAILED" ? undefined : reason);
+
+function summarize(channel: Channel): Answer {
+  if (!channel.lag.records) return { headline: "No record waits.", rest: "" };
+  return {
+    headline: `${plural(channel.lag.records, "record")} to deliver`,
+    rest: `. The oldest has waited ${formatOldest(channel)}, and up to ${formatDuration(channel.freshnessMs)} is normal.`,
+  };
+}
+
+const deleteChannel = ({ name, arn, lag }: Channel): Form => ({
+  title: `Delete channel ${name}`,
+  submit: "Delete",
+  explanation: "The stream and the destination keep their data.",
+  destructive: true,
+  fields: { name: { label: "Type the channel's name" } },
+  confirmed: (values) => values.name === name,
+  warning: () => (lag.records ? `It has not delivered ${plural(lag.records, "record")} yet.` : undefined),
+  call: () => ({ operation: "DeleteChannel", input: { ChannelARN: arn } }),
+  terraform: () => ({ note: "If Terraform manages this channel, remove it there instead." }),
+});
+
+function Event({ label, atMs, text }: { label: string; atMs?: number; text?: string }) {
+  return (
+    <Fact label={label}>
+      {atMs ? formatDateTime(atMs) : "–"}
+      <div class="mono">{text}</div>
+    </Fact>
+  );
+}
+
+function Page({ details: channel }: { details: Channel }) {
+  const { name, deadLetters, expired } = channel;
+  const problem = problemOf(channel);
+  return (
+    <>
+      <PageHeader title={name}>
+        <FormButton
+          text="Delete"
+          form={deleteChannel(channel)}
+          onDone={() => location.assign("#/channels")}
+        />
+      </PageHeader>
+      <Lead {...(problem ?? summarize(channel))} tone={problem && "bad"} />
+      {warningOf(channel) && (
+        <Notice tone="warn" title="Warning">
+          {channel.reason} Then run <code>shardstream channel update {name} --clear-warning</code>.
+        </Notice>
+      )}
+      <div class="stats">
+        <Stat
+          label="Delivered"
+          value={formatCount(channel.records)}
+          hint={`${formatBytes(channel.bytesOut)} written`}
+        />
+        <Stat label="Dead letters" value={formatCount(deadLetters)} tone={deadLetters ? "bad" : undefined} />
+        {expired > 0 && (
+          <Stat label="Lost" value={formatCount(expired)} hint="expired before delivery" tone="bad" />
+        )}
+        <Stat label="Waiting" value={formatCount(channel.lag.records)} />
+        <Stat label="Oldest" value={formatOldest(channel)} hint="of the waiting records" />
+      </div>
+      <div class="columns">
+        <Card title="Delivery">
+          <dl class="facts breakable">
+            <Fact label="State">
+              <Status of={channel} />
+            </Fact>
+            <Fact label="Stream">
+              <StreamLink of={channel} />, as {channel.format}
+            </Fact>
+            <Fact label="Destination">
+              <code>{channel.destination}</code>
+            </Fact>
+            <Fact label="Freshness">{formatDuration(channel.freshnessMs)}</Fact>
+            <Event label="Last delivery" atMs={channel.deliveredMs} text={channel.lastObject} />
+            <Event label="Last error" atMs={channel.errorMs} text={channel.error} />
+            <Fact label="Created">{formatDateTime(channel.createdMs)}</Fact>
+            <Fact label="Role">
+              <code>{channel.role}</code>
+            </Fact>
+            <Fact label="ARN">
+              <code>{channel.arn}</code>
+            </Fact>
+          </dl>
+        </Card>
+        <Card title="Dead letters">
+          <dl class="facts breakable">
+            <Event label="Last reason" atMs={channel.deadLetterMs} text={channel.deadLetterReason} />
+            <Fact label="Listed in">
+              <code>{channel.deadLetterList}</code>
+            </Fact>
+          </dl>
+          <p class="muted">
+            The list has the shard, the sequence number and the reason of each record. Only the stream has the
+            record's data, until it expires.
+          </p>
+        </Card>
+      </div>
+    </>
+  );
+}
+
+const channels: Kind<Channel> = {
+  name: "Channel",
+  describe,
+  figures: {
+    Delivered: (channel) => formatCount(channel.records),
+    "Dead letters": (channel) => formatCount(channel.deadLetters),
+    Waiting: (channel) => formatCount(channel.lag.records),
+    Oldest: formatOldest,
+  },
+  problem(channel) {
+    const warning = warningOf(channel);
+    return problemOf(channel) ?? (warning ? { headline: "Warning", rest: `: ${warning}` } : undefined);
+  },
+  Page,
+  empty: (
+    <>
+      <p>A channel delivers each record of a stream once, to an S3 bucket or to an Iceberg table.</p>
+      <Code label="Deliver the stream clicks to the bucket lake">
+        {`shardstream channel create raw clicks --bucket lake --create-stream --endpoint ${location.origin}`}
+      </Code>
+    </>
+  ),
+};
+
+export const ChannelsPage = () => <Directory kind={channels} />;

@@ -70,7 +70,7 @@ func (f endpointFlags) addBacklogs(ctx context.Context, rows ...*queueRow) error
 	askEach(rows, func(r *queueRow) {
 		r.Backlog = backlogOf(sdk.QueueBacklog(ctx, client, r.ARN))
 		if b := r.Backlog; b != nil && b.Dead > 0 && b.Visible+b.InFlight == 0 && !b.Incomplete {
-			r.Problem = fmt.Sprintf("only dead letters are left: no worker acknowledged %s within max receives (see 'shardstream queue dead-letters %s')",
+			r.Problem = fmt.Sprintf("only dead letters are left: %s reached max receives without an acknowledgement (see 'shardstream queue dead-letters %s')",
 				text.Plural(b.Dead, "record"), r.Name)
 		}
 	})

@@ -38,6 +38,7 @@ interface Channel extends Entry, Progress {
   createdMs: number;
   format: string;
   destination: string;
+  keyTemplate?: string;
   freshnessMs: number;
   deadLetterList: string;
   role: string;
@@ -83,9 +84,8 @@ async function describe(arn: string): Promise<Channel> {
     createdMs: channel.ChannelCreationTimestamp * 1000,
     stream: afterLast("/", source.StreamARN),
     format: source.RecordConfiguration.RecordFormatType,
-    destination: objects
-      ? s3URL(objects.BucketARN, objects.OutputKeyTemplate)
-      : `table ${table!.Namespace}.${table!.TableName}`,
+    destination: objects ? s3URL(objects.BucketARN, "") : `table ${table!.Namespace}.${table!.TableName}`,
+    keyTemplate: objects?.OutputKeyTemplate,
     freshnessMs: target.DataFreshnessInSeconds * 1000,
     deadLetterList: s3URL(dead.BucketARN, dead.ErrorOutputPrefix),
     role: channel.ServiceExecutionRoleARN,
@@ -110,6 +110,8 @@ function problemOf(channel: Channel): Answer | undefined {
 const warningOf = ({ status, reason }: Channel) => (status === "FAILED" ? undefined : reason);
 
 function summarize(channel: Channel): Answer {
+  if (channel.status !== "ACTIVE")
+    return { headline: `This channel is ${channel.status.toLowerCase()}.`, rest: "" };
   if (!channel.lag.records) return { headline: "No record waits.", rest: "" };
   return {
     headline: `${plural(channel.lag.records, "record")} to deliver`,
@@ -184,7 +186,14 @@ function Page({ details: channel }: { details: Channel }) {
             <Fact label="Freshness">{formatDuration(channel.freshnessMs)}</Fact>
             <Event label="Last delivery" atMs={channel.deliveredMs} text={channel.lastObject} />
             <Event label="Last error" atMs={channel.errorMs} text={channel.error} />
-            <Fact label="Created">{formatDateTime(channel.createdMs)}</Fact>
+            <Fact label="Created">
+              <time>{formatDateTime(channel.createdMs)}</time>
+            </Fact>
+            {channel.keyTemplate && (
+              <Fact label="Keys">
+                <code>{channel.keyTemplate}</code>
+              </Fact>
+            )}
             <Fact label="Role">
               <code>{channel.role}</code>
             </Fact>

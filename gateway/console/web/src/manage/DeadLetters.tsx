@@ -158,7 +158,7 @@ function Letters({
           title: "Arrived",
           wideOnly: true,
           cell: (letter) => (
-            <code class="muted">{formatDateTime(letter.ApproximateArrivalTimestamp * 1000)}</code>
+            <time class="mono muted">{formatDateTime(letter.ApproximateArrivalTimestamp * 1000)}</time>
           ),
         },
         { title: "Key", cell: (letter) => <code class="breakable">{letter.PartitionKey}</code> },

@@ -1,6 +1,6 @@
 // The list of queues or of channels, and the frame of the page of one of them.
 import type { ComponentChildren, ComponentType } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { ApiError } from "../lib/api";
 import { capitalize, formatNumber, plural } from "../lib/format";
 import { usePoll } from "../lib/hooks";
@@ -13,6 +13,7 @@ import type { Reader } from "./model";
 const callPauseMs = 300;
 const rowLifeMs = 15_000;
 const pagePauseMs = 5000;
+const changingPauseMs = 1000;
 const pageSize = 15;
 
 export interface Entry extends Reader {
@@ -80,6 +81,11 @@ function Named<Details extends Entry>({ kind, name }: { kind: Kind<Details>; nam
 
 function Described<Details extends Entry>({ kind, arn }: { kind: Kind<Details>; arn: string }) {
   const poll = usePoll(arn, pagePauseMs, () => kind.describe(arn));
+  useEffect(() => {
+    if (!poll.data || !isChanging(poll.data)) return;
+    const timer = setTimeout(poll.refresh, changingPauseMs);
+    return () => clearTimeout(timer);
+  }, [poll.data]);
   return <Loaded poll={poll}>{(details) => <kind.Page details={details} onChange={poll.refresh} />}</Loaded>;
 }
 
@@ -142,7 +148,7 @@ function Entries<Details>(props: { kind: Kind<Details>; section: string; entries
     const { details, error } = described[entry.arn] ?? {};
     const problem = details && kind.problem(details);
     return (
-      <div class="breakable">
+      <div class="client-text">
         <a href={`#/${section}/${entry.name}`}>
           <strong>{entry.name}</strong>
         </a>{" "}
@@ -177,7 +183,15 @@ function Entries<Details>(props: { kind: Kind<Details>; section: string; entries
           empty="Nothing matches."
           columns={[
             { title: kind.name, cell: name },
-            { title: "Stream", wideOnly: true, cell: (entry) => <StreamLink of={entry} /> },
+            {
+              title: "Stream",
+              wideOnly: true,
+              cell: (entry) => (
+                <div class="client-text">
+                  <StreamLink of={entry} />
+                </div>
+              ),
+            },
             ...figures,
           ]}
         />
@@ -188,9 +202,5 @@ function Entries<Details>(props: { kind: Kind<Details>; section: string; entries
 }
 
 export function StreamLink({ of: { stream } }: { of: Entry }) {
-  return (
-    <a class="breakable" href={streamHref(stream)}>
-      {stream}
-    </a>
-  );
+  return <a href={streamHref(stream)}>{stream}</a>;
 }

@@ -83,7 +83,7 @@ function problemOf(queue: Queue): Answer | undefined {
     const records = plural(queue.deadLetters, "record");
     return {
       headline: "Only dead letters are left",
-      rest: `: no worker acknowledged ${records} within the maximum of deliveries.`,
+      rest: `: ${records} reached the maximum of deliveries without an acknowledgement.`,
     };
   }
 }
@@ -127,7 +127,9 @@ function Page({ details: queue, onChange }: { details: Queue; onChange: () => vo
             </Fact>
             <Fact label="Visibility timeout">{queue.visibilitySeconds} s</Fact>
             <Fact label="Maximum deliveries">{queue.maxReceives ?? "no limit"}</Fact>
-            <Fact label="Created">{formatDateTime(queue.createdMs)}</Fact>
+            <Fact label="Created">
+              <time>{formatDateTime(queue.createdMs)}</time>
+            </Fact>
             <Fact label="ARN">
               <code>{queue.arn}</code>
             </Fact>

@@ -4,14 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"slices"
 	"time"
 
+	"github.com/alecthomas/kong"
 	"github.com/aws/aws-sdk-go-v2/config"
 
 	"shardstream/cmd/internal/discard"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
+	"shardstream/internal/text"
 )
 
 type benchCmd struct {
@@ -28,9 +33,12 @@ func (benchCmd) Help() string {
 	return `Load generator and server usually share a machine. To leave the server most of it, the client speaks plain HTTP/1.1
 with prebuilt requests, one in flight on each connection. Only compare figures from one run on one machine.
 
-If --stream does not exist, bench creates it and deletes it at the end. With --verify bench reads everything back: no
-acknowledged record may be lost, doubled, out of order or damaged, or have another sequence number than the
-acknowledgement said. If one does, the exit status is 1.
+If --stream does not exist, bench creates it and deletes it at the end. Before it puts its random records into an existing
+stream, bench asks, unless that stream has the records of an earlier run and no others. A script needs --yes, except for an
+empty stream that its command line names.
+
+With --verify bench reads everything back: no acknowledged record may be lost, doubled, out of order or damaged, or have
+another sequence number than the acknowledgement said. If one does, the exit status is 1.
 
 Examples:
   shardstream bench put --connections 16
@@ -50,14 +58,64 @@ type benchTarget struct {
 	Shards     int    `default:"4" help:"Number of shards if the stream is created (${default})."`
 	Auto       bool   `help:"Give a created stream the record distribution AUTO, and put records without keys."`
 	Keep       bool   `help:"Keep a stream that was created."`
+	Yes        bool   `env:"-" help:"Put records into an existing stream without asking."`
 	JSON       bool   `name:"json" help:"Print the result as JSON."`
+
+	streamOnCommandLine bool // a variable or a key of the file may be meant for dev's --stream
+}
+
+// benchStream is the default of --stream.
+const benchStream = "shardstream-bench"
+
+func (f *benchTarget) AfterApply(command *kong.Context) error {
+	f.streamOnCommandLine = slices.ContainsFunc(command.Path, func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "stream" && !p.Resolved })
+	return nil
+}
+
+// confirmPuts returns an error unless bench may put its records into the stream.
+func (f *benchTarget) confirmPuts(e *env, s *bench.Stream) error {
+	if f.Yes || s.Created() || f.StreamName == benchStream {
+		return nil
+	}
+	contents, err := s.Sample(e.ctx)
+	state := "has other records"
+	switch {
+	case e.ctx.Err() != nil:
+		return e.ctx.Err()
+	case err != nil:
+		state = fmt.Sprintf("bench can't read it (%v)", err)
+	case contents == bench.OwnRecords, contents == bench.Empty && f.streamOnCommandLine && !isTyped(e.stdin):
+		return nil
+	case contents == bench.Empty:
+		state = "is empty"
+	}
+	risk := fmt.Sprintf("stream %s exists and %s; its consumers would get bench's random records", f.StreamName, state)
+	if !f.streamOnCommandLine {
+		risk += " (the name is from SHARDSTREAM_STREAM or --config)"
+	}
+	if !isTyped(e.stdin) {
+		return usagef("%s: give --stream a new name, or add --yes", risk)
+	}
+	fmt.Fprintf(e.stderr, "The %s.\nType yes to put them: ", risk)
+	return expectAnswer(e, "yes")
+}
+
+// isTyped reports whether stdin is a terminal.
+func isTyped(stdin io.Reader) bool {
+	f, ok := stdin.(*os.File)
+	if !ok || !text.IsTerminal(f) {
+		return false
+	}
+	info, _ := f.Stat()
+	null, _ := os.Stat(os.DevNull)
+	return !os.SameFile(info, null)
 }
 
 // benchLoad is converted to bench.Load, so both must have the same fields in the same order.
 type benchLoad struct {
 	Connections int           `short:"c" default:"4" help:"Connections, each with one request in flight (${default})."`
 	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
-	Size        int           `default:"1024" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
 	Keys        int           `default:"1000" help:"Partition keys of each connection (${default})."`
 	Rate        float64       `placeholder:"RECORDS" help:"Records per second over all connections. As many as possible if 0."`
 	Verify      bool          `help:"Read everything back and check it."`
@@ -79,7 +137,19 @@ func (f benchLoad) check() error {
 	return nil
 }
 
-func (f *benchTarget) measure(e *env, run func(context.Context, *bench.Stream) (*bench.Result, error)) error {
+type measurement func(context.Context, *bench.Stream) (*bench.Result, error)
+
+// measure runs a measurement that puts records.
+func (f *benchTarget) measure(e *env, run measurement) error {
+	return f.measureUnasked(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
+		if err := f.confirmPuts(e, s); err != nil {
+			return nil, err
+		}
+		return run(ctx, s)
+	})
+}
+
+func (f *benchTarget) measureUnasked(e *env, run measurement) error {
 	if f.Shards < 1 {
 		return usagef("--shards %d: want at least 1", f.Shards)
 	}
@@ -150,14 +220,14 @@ type benchGet struct {
 	Duration    time.Duration `short:"d" default:"30s" help:"Stop after this time even before the end of the stream (${default})."`
 	Limit       int           `default:"10000" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
 	Records     int           `default:"200000" help:"Records to put first if the stream is created (${default})."`
-	Size        int           `default:"1024" help:"Size of their data in bytes (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of their data in bytes (${default})."`
 }
 
 func (c *benchGet) Run(e *env) error {
 	if c.Connections < 1 || c.Limit < 1 || c.Limit > 10000 || c.Records < 0 || c.Size < bench.MinSize || c.Size > sdk.MaxRecord {
 		return usagef("want --connections of at least 1, --limit of 1 to 10000, --records of at least 0, --size of %d to %d", bench.MinSize, sdk.MaxRecord)
 	}
-	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
+	return c.measureUnasked(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) { // it only reads an existing stream
 		return s.Get(ctx, bench.Drain{Connections: c.Connections, Duration: c.Duration, Limit: c.Limit, Records: c.Records, Size: c.Size})
 	})
 }
@@ -167,7 +237,7 @@ type benchQueue struct {
 	Workers  int           `short:"c" default:"16" help:"Workers with one connection each (${default})."`
 	Batch    int           `default:"10" help:"Maximum number of records in one call, 1 to 10 (${default})."`
 	Duration time.Duration `short:"d" default:"10s" help:"How long to receive and acknowledge (${default})."`
-	Size     int           `default:"1024" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Size     int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
 }
 
 func (benchQueue) Help() string {
@@ -188,7 +258,7 @@ type benchE2E struct {
 	benchTarget
 	Connections int           `short:"c" default:"1" help:"Connections that put. Each shard has one more that reads (${default})."`
 	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
-	Size        int           `default:"1024" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
 	Keys        int           `default:"1000" help:"Partition keys of each connection (${default})."`
 	Rate        float64       `default:"200" placeholder:"RECORDS" help:"Records per second over all connections (${default}). As many as possible if 0."`
 	Poll        time.Duration `default:"1ms" help:"Pause of a reader after an empty answer (${default}). AWS allows 5 calls per second and shard."`
@@ -214,7 +284,7 @@ type benchSubscribe struct {
 	HTTP2       bool          `name:"http2" env:"SHARDSTREAM_HTTP_2,SHARDSTREAM_HTTP2" help:"Subscribe over HTTP/2, not over one HTTP/1.1 connection per subscription."`
 	Connections int           `short:"c" default:"4" help:"Connections that put (${default})."`
 	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
-	Size        int           `default:"1024" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
 	Keys        int           `default:"1000" help:"Partition keys of each connection (${default})."`
 	Rate        float64       `default:"100" placeholder:"RECORDS" help:"Records per second over all connections (${default}). As many as possible if 0."`
 }

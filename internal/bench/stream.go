@@ -65,6 +65,9 @@ func Open(ctx context.Context, cfg Config) (*Stream, error) {
 	return s, nil
 }
 
+// Created reports whether Open has created the stream.
+func (s *Stream) Created() bool { return s.created }
+
 // Close deletes the stream if Open created it and Keep is false, even if ctx has ended.
 func (s *Stream) Close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
@@ -197,11 +200,17 @@ type cursor struct {
 	iterator string // as in the answer, so JSON escapes are not decoded; "" at the end of a closed shard
 }
 
-// cursor starts to read a shard at TRIM_HORIZON or LATEST.
+// recent is the start of a cursor at the records of the last five minutes.
+const recent = "AT_TIMESTAMP"
+
+// cursor starts to read a shard at TRIM_HORIZON, LATEST or recent.
 func (s *Stream) cursor(ctx context.Context, conn *client.Conn, shard, from string, limit int) (*cursor, error) {
 	var out struct{ ShardIterator json.RawMessage }
-	err := call(ctx, s.Target, conn, "GetShardIterator",
-		map[string]any{"StreamName": s.Name, "ShardId": shard, "ShardIteratorType": from}, &out)
+	in := map[string]any{"StreamName": s.Name, "ShardId": shard, "ShardIteratorType": from}
+	if from == recent {
+		in["Timestamp"] = time.Now().Add(-5 * time.Minute).Unix()
+	}
+	err := call(ctx, s.Target, conn, "GetShardIterator", in, &out)
 	return &cursor{s.Target, conn, limit, strings.Trim(string(out.ShardIterator), `"`)}, err
 }
 

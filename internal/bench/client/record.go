@@ -70,6 +70,16 @@ func (f *Format) Read(data []byte) (s Stamp, damaged, ok bool) {
 	return s, !bytes.Equal(data[stampBase64:], f.tail), s.Run == f.Run
 }
 
+// IsOfAnyRun reports whether a record of any measurement can have this data, which is in base64.
+func IsOfAnyRun(data []byte) bool {
+	raw, err := base64.StdEncoding.AppendDecode(nil, data)
+	if err != nil || len(raw) < StampSize {
+		return false
+	}
+	s, damaged, _ := NewFormat(len(raw)).Read(data)
+	return !damaged && s.Run != 0 && s.Writer < 1<<24 && s.Seq < 1<<40 // the smallest records have only a stamp
+}
+
 // PartitionKey returns one of a writer's partition keys. The key always has 14 characters.
 func PartitionKey(writer uint32, key uint16) string { return fmt.Sprintf("w%05d-k%06d", writer, key) }
 

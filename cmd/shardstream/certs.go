@@ -19,6 +19,7 @@ import (
 // certsCmd is `shardstream certs`: a small certificate authority for one cluster.
 type certsCmd struct {
 	Dir string `default:"./certs" env:"-" placeholder:"DIR" help:"The authority's directory (${default})."`
+	jsonFlag
 
 	Init   certsInitCmd   `cmd:"" help:"Create the authority of a cluster."`
 	Issue  certsIssueCmd  `cmd:"" help:"Create certificates for brokers, gateways, operators or backups."`
@@ -54,7 +55,7 @@ func (c *certsCmd) lock() (unlock func()) {
 
 // change opens the authority, calls f, and lists the certificates with these names, or all
 // certificates if names is empty.
-func (c *certsCmd) change(out io.Writer, names []string, advice string, f func(*authority.Authority) error) error {
+func (c *certsCmd) change(e *env, names []string, advice string, f func(*authority.Authority) error) error {
 	defer c.lock()()
 	a, err := authority.Open(c.Dir)
 	if err != nil {
@@ -67,26 +68,50 @@ func (c *certsCmd) change(out io.Writer, names []string, advice string, f func(*
 	if err != nil {
 		return err
 	}
-	table := newTable(out)
-	fmt.Fprintln(table, "FOLDER\tROLE\tEXPIRES\tHOSTS")
+	report := certsReport{Certificates: []certificateRow{}}
 	for _, h := range holders {
 		if len(names) == 0 || slices.Contains(names, h.Name) {
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", filepath.Join(c.Dir, h.Name), h.Role, h.Expiry.Format(time.DateOnly), dash(strings.Join(h.Hosts, ",")))
+			report.Certificates = append(report.Certificates, certificateRow{h.Name, filepath.Join(c.Dir, h.Name), h.Role, h.Expiry, append([]string{}, h.Hosts...)})
 		}
 	}
-	if err := a.CheckStep(holders); err != nil {
-		return errors.Join(table.Flush(), err)
+	if last := a.LastStep(); last != authority.Retire {
+		report.NextStep = last.Next()
 	}
+	if err := errors.Join(c.print(e, report, report.show), a.CheckStep(holders)); err != nil {
+		return err
+	}
+	notes := c.notes(e)
 	for _, h := range holders {
 		if time.Now().After(h.Expiry) {
-			fmt.Fprintf(table, "The certificate of %s has expired, so no process loads its folder: run 'shardstream certs renew %[1]s', or delete the folder.\n", h.Name)
+			fmt.Fprintf(notes, "The certificate of %s has expired, so no process loads its folder: run 'shardstream certs renew %[1]s', or delete the folder.\n", h.Name)
 		}
 	}
-	fmt.Fprint(table, advice)
-	if last := a.LastStep(); last != authority.Retire {
-		fmt.Fprintf(table, "A rotation is under way. When all machines have their new files, run 'shardstream certs rotate %s'.\n", last.Next())
+	fmt.Fprint(notes, advice)
+	if report.NextStep != "" {
+		fmt.Fprintf(notes, "A rotation is under way. When all machines have their new files, run 'shardstream certs rotate %s'.\n", report.NextStep)
 	}
-	return table.Flush()
+	return nil
+}
+
+// certsReport is what --json prints.
+type certsReport struct {
+	Certificates []certificateRow `json:"certificates"`
+	NextStep     authority.Step   `json:"nextStep,omitempty"` // of a rotation that is under way
+}
+
+type certificateRow struct {
+	Name    string    `json:"name"`
+	Folder  string    `json:"folder"`
+	Role    mtls.Role `json:"role"`
+	Expires time.Time `json:"expires"`
+	Hosts   []string  `json:"hosts"`
+}
+
+func (r certsReport) show(table io.Writer) {
+	fmt.Fprintln(table, "FOLDER\tROLE\tEXPIRES\tHOSTS")
+	for _, c := range r.Certificates {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", c.Folder, c.Role, c.Expires.Format(time.DateOnly), dash(strings.Join(c.Hosts, ",")))
+	}
 }
 
 const copyAgain = "\nCopy each folder to its machine again. Brokers and gateways use new files within a second, without a restart.\n"
@@ -101,14 +126,17 @@ func (certsInitCmd) Run(e *env, c *certsCmd) error {
 	secrets := filepath.Join(c.Dir, authority.SecretsFile)
 	switch _, err := authority.Init(c.Dir); {
 	case err == fs.ErrExist:
-		fmt.Fprintf(e.stdout, "The authority %s exists already. Nothing has changed.\n", secrets)
+		return c.printf(e, authorityReport{secrets, false}, "The authority %s exists already. Nothing has changed.", secrets)
 	case err != nil:
 		return err
-	default:
-		fmt.Fprintf(e.stdout, "Created %s. Whoever has this file can join the cluster: keep it safe, and away from the nodes.\n", secrets)
-		fmt.Fprintln(e.stdout, "Next: shardstream certs issue broker|gateway|operator NAME...")
 	}
-	return nil
+	return c.printf(e, authorityReport{secrets, true}, "Created %s. Whoever has this file can join the cluster: keep it safe, and away from the nodes.\n"+
+		"Next: shardstream certs issue broker|gateway|operator NAME...", secrets)
+}
+
+type authorityReport struct {
+	File    string `json:"file"`
+	Created bool   `json:"created"`
 }
 
 type validityFlags struct {
@@ -132,7 +160,7 @@ type certsIssueCmd struct {
 }
 
 func (i *certsIssueCmd) Run(e *env, c *certsCmd) error {
-	return c.change(e.stdout, i.Names, "\nCopy each folder to its machine, and name it with --certs.\n", func(a *authority.Authority) error {
+	return c.change(e, i.Names, "\nCopy each folder to its machine, and name it with --certs.\n", func(a *authority.Authority) error {
 		for _, name := range i.Names {
 			if err := a.Issue(authority.Holder{Name: name, Role: i.Role, Hosts: i.Host, Expiry: i.expiry()}); err != nil {
 				return err
@@ -148,7 +176,7 @@ type certsRenewCmd struct {
 }
 
 func (r *certsRenewCmd) Run(e *env, c *certsCmd) error {
-	return c.change(e.stdout, r.Names, copyAgain, func(a *authority.Authority) error {
+	return c.change(e, r.Names, copyAgain, func(a *authority.Authority) error {
 		holders, err := a.Holders()
 		if err != nil {
 			return err
@@ -172,7 +200,7 @@ func (r *certsRenewCmd) Run(e *env, c *certsCmd) error {
 type certsListCmd struct{}
 
 func (certsListCmd) Run(e *env, c *certsCmd) error {
-	return c.change(e.stdout, nil, "", func(*authority.Authority) error { return nil })
+	return c.change(e, nil, "", func(*authority.Authority) error { return nil })
 }
 
 type certsRotateCmd struct {
@@ -190,5 +218,5 @@ Examples:
 }
 
 func (r *certsRotateCmd) Run(e *env, c *certsCmd) error {
-	return c.change(e.stdout, nil, copyAgain, func(a *authority.Authority) error { return a.Rotate(r.Step) })
+	return c.change(e, nil, copyAgain, func(a *authority.Authority) error { return a.Rotate(r.Step) })
 }

@@ -106,8 +106,8 @@ func (c *removeCmd) Run(e *env) error {
 		if !errors.As(err, &later) || time.Now().After(until) {
 			return err
 		}
-		if line := later.Error(); line != shown && !c.JSON {
-			fmt.Fprintln(e.stdout, line)
+		if line := later.Error(); line != shown {
+			fmt.Fprintln(jsonFlag{c.JSON}.notes(e), line)
 			shown = line
 		}
 		if wait.For(e.ctx, removeEvery) != nil {

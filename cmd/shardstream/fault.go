@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"time"
 
@@ -49,6 +50,7 @@ func (f endpointFlags) callConsole(e *env, method, path string, in, out any) err
 type injectFlags struct {
 	For time.Duration `default:"1m" env:"-" help:"How long the fault lasts. With 0, it lasts until you clear it."`
 	endpointFlags
+	jsonFlag
 }
 
 func (f injectFlags) inject(e *env, command *kong.Context, spec faults.Spec) error {
@@ -60,11 +62,11 @@ func (f injectFlags) inject(e *env, command *kong.Context, spec faults.Spec) err
 	if err := f.callConsole(e, http.MethodPost, "faults", spec, &fault); err != nil {
 		return err
 	}
+	line := fault.Text
 	if f.For > 0 {
-		fault.Text += " for " + f.For.String()
+		line += " for " + f.For.String()
 	}
-	fmt.Fprintf(e.stdout, "%s; to end it now: shardstream fault clear %d\n", fault.Text, fault.ID)
-	return nil
+	return f.printf(e, fault, "%s; to end it now: shardstream fault clear %d", line, fault.ID)
 }
 
 type apiFaultCmd struct {
@@ -95,32 +97,36 @@ func (c *slowFaultCmd) Run(e *env, command *kong.Context) error {
 	return c.inject(e, command, faults.Spec{Node: c.Node, DelayMs: c.Delay.Milliseconds()})
 }
 
-type faultListCmd struct{ endpointFlags }
+type faultListCmd struct {
+	endpointFlags
+	jsonFlag
+}
 
 func (c *faultListCmd) Run(e *env) error {
 	var status faults.Status
 	if err := c.callConsole(e, http.MethodGet, "faults", nil, &status); err != nil {
 		return err
 	}
-	if len(status.Faults) == 0 {
-		fmt.Fprintln(e.stdout, "no fault is active")
-		return nil
-	}
-	table := newTable(e.stdout)
-	fmt.Fprintln(table, "ID\tFAULT\tENDS")
-	for _, f := range status.Faults {
-		ends := "when cleared"
-		if f.EndsMs != 0 {
-			ends = "in " + (time.Duration(f.EndsMs-status.AtMs) * time.Millisecond).Round(time.Second).String()
+	return c.print(e, status, func(table io.Writer) {
+		if len(status.Faults) == 0 {
+			fmt.Fprintln(table, "no fault is active")
+			return
 		}
-		fmt.Fprintf(table, "%d\t%s\t%s\n", f.ID, f.Text, ends)
-	}
-	return table.Flush()
+		fmt.Fprintln(table, "ID\tFAULT\tENDS")
+		for _, f := range status.Faults {
+			ends := "when cleared"
+			if f.EndsMs != 0 {
+				ends = "in " + (time.Duration(f.EndsMs-status.AtMs) * time.Millisecond).Round(time.Second).String()
+			}
+			fmt.Fprintf(table, "%d\t%s\t%s\n", f.ID, f.Text, ends)
+		}
+	})
 }
 
 type faultClearCmd struct {
 	ID *int `arg:"" optional:"" help:"Id from 'shardstream fault list' (default: all faults)."`
 	endpointFlags
+	jsonFlag
 }
 
 func (c *faultClearCmd) Run(e *env) error {
@@ -128,15 +134,18 @@ func (c *faultClearCmd) Run(e *env) error {
 	if c.ID != nil {
 		path = fmt.Sprint("faults/", *c.ID)
 	}
-	var answer struct{ Ended []faults.Fault }
+	var answer struct {
+		Ended []faults.Fault `json:"ended"`
+	}
 	if err := c.callConsole(e, http.MethodDelete, path, nil, &answer); err != nil {
 		return err
 	}
-	if len(answer.Ended) == 0 {
-		fmt.Fprintln(e.stdout, "found no fault to end")
-	}
-	for _, f := range answer.Ended {
-		fmt.Fprintln(e.stdout, "ended:", f.Text)
-	}
-	return nil
+	return c.print(e, answer, func(w io.Writer) {
+		if len(answer.Ended) == 0 {
+			fmt.Fprintln(w, "found no fault to end")
+		}
+		for _, f := range answer.Ended {
+			fmt.Fprintln(w, "ended:", f.Text)
+		}
+	})
 }

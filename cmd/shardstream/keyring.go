@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"strings"
 	"time"
@@ -11,6 +12,8 @@ import (
 )
 
 type keyringCmd struct {
+	jsonFlag
+
 	Init    keyringInitCmd    `cmd:"" help:"Create a keyring with one key."`
 	Add     keyringAddCmd     `cmd:"" help:"Add a key."`
 	Rotate  keyringRotateCmd  `cmd:"" help:"Give a key new material. Data keys that it has wrapped stay readable."`
@@ -37,7 +40,7 @@ type keyringInitCmd struct {
 	Alias []string `placeholder:"NAME" help:"Alias of the key: alias/NAME. Repeatable."`
 }
 
-func (c *keyringInitCmd) Run(e *env) error {
+func (c *keyringInitCmd) Run(e *env, ring *keyringCmd) error {
 	f := &kms.KeyringFile{}
 	k, err := addKey(f, c.Alias)
 	if err != nil {
@@ -48,8 +51,7 @@ func (c *keyringInitCmd) Run(e *env) error {
 	} else if err != nil {
 		return err
 	}
-	fmt.Fprintln(e.stdout, k.ID)
-	return nil
+	return ring.printf(e, keyRowOf(f, k), "%s", k.ID)
 }
 
 // addKey adds a key. The aliases may begin with "alias/".
@@ -81,7 +83,7 @@ type keyringAddCmd struct {
 	Alias []string `placeholder:"NAME" help:"Alias of the key: alias/NAME. Repeatable."`
 }
 
-func (c *keyringAddCmd) Run(e *env) error {
+func (c *keyringAddCmd) Run(e *env, ring *keyringCmd) error {
 	f, err := kms.ReadKeyringFile(c.File)
 	if err != nil {
 		return err
@@ -93,11 +95,11 @@ func (c *keyringAddCmd) Run(e *env) error {
 	if err := f.Write(c.File, false); err != nil {
 		return err
 	}
-	fmt.Fprintln(e.stdout, k.ID)
-	return nil
+	return ring.printf(e, keyRowOf(f, k), "%s", k.ID)
 }
 
-func changeKey(path, keyID string, change func(*kms.KeyringFile, *kms.KeyringKey)) error {
+// change changes a key in a file. It prints the key only with --json.
+func (ring *keyringCmd) change(e *env, path, keyID string, change func(*kms.KeyringFile, *kms.KeyringKey)) error {
 	f, err := kms.ReadKeyringFile(path)
 	if err != nil {
 		return err
@@ -107,7 +109,10 @@ func changeKey(path, keyID string, change func(*kms.KeyringFile, *kms.KeyringKey
 		return fmt.Errorf("keyring %s has no key %s", path, keyID)
 	}
 	change(f, k)
-	return f.Write(path, false)
+	if err := f.Write(path, false); err != nil {
+		return err
+	}
+	return ring.print(e, keyRowOf(f, k), func(io.Writer) {})
 }
 
 type keyringRotateCmd struct {
@@ -115,8 +120,8 @@ type keyringRotateCmd struct {
 	Key  string `arg:"" help:"Id of a key, or alias/NAME."`
 }
 
-func (c *keyringRotateCmd) Run(*env) error {
-	return changeKey(c.File, c.Key, func(_ *kms.KeyringFile, k *kms.KeyringKey) { k.Rotate(time.Now()) })
+func (c *keyringRotateCmd) Run(e *env, ring *keyringCmd) error {
+	return ring.change(e, c.File, c.Key, func(_ *kms.KeyringFile, k *kms.KeyringKey) { k.Rotate(time.Now()) })
 }
 
 type keyringStateCmd struct {
@@ -125,8 +130,8 @@ type keyringStateCmd struct {
 	State string `arg:"" enum:"enabled,disabled,pending-deletion" help:"enabled, disabled or pending-deletion."`
 }
 
-func (c *keyringStateCmd) Run(*env) error {
-	return changeKey(c.File, c.Key, func(_ *kms.KeyringFile, k *kms.KeyringKey) { k.State = kms.KeyState(c.State) })
+func (c *keyringStateCmd) Run(e *env, ring *keyringCmd) error {
+	return ring.change(e, c.File, c.Key, func(_ *kms.KeyringFile, k *kms.KeyringKey) { k.State = kms.KeyState(c.State) })
 }
 
 type keyringDefaultCmd struct {
@@ -134,31 +139,48 @@ type keyringDefaultCmd struct {
 	Key  string `arg:"" help:"Id of a key, or alias/NAME."`
 }
 
-func (c *keyringDefaultCmd) Run(*env) error {
-	return changeKey(c.File, c.Key, func(f *kms.KeyringFile, k *kms.KeyringKey) { f.Default = k.ID })
+func (c *keyringDefaultCmd) Run(e *env, ring *keyringCmd) error {
+	return ring.change(e, c.File, c.Key, func(f *kms.KeyringFile, k *kms.KeyringKey) { f.Default = k.ID })
 }
 
 type keyringListCmd struct {
 	File string `arg:"" help:"The keyring."`
 }
 
-func (c *keyringListCmd) Run(e *env) error {
+func (c *keyringListCmd) Run(e *env, ring *keyringCmd) error {
 	f, err := kms.ReadKeyringFile(c.File)
 	if err != nil {
 		return err
 	}
-	w := newTable(e.stdout)
-	fmt.Fprintln(w, "KEY\tSTATE\tVERSION\tCREATED\tALIASES")
+	rows := []keyRow{}
 	for _, k := range f.Keys {
-		last := k.Versions[len(k.Versions)-1]
-		var aliases []string
-		if k.ID == f.Default {
-			aliases = append(aliases, "alias/aws/kinesis")
-		}
-		for _, a := range k.Aliases {
-			aliases = append(aliases, "alias/"+a)
-		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", k.ID, k.State, last.Version, last.Created.UTC().Format(time.RFC3339), strings.Join(aliases, ", "))
+		rows = append(rows, keyRowOf(f, &k))
 	}
-	return w.Flush()
+	return ring.print(e, map[string]any{"keys": rows}, func(table io.Writer) {
+		fmt.Fprintln(table, "KEY\tSTATE\tVERSION\tCREATED\tALIASES")
+		for _, k := range rows {
+			fmt.Fprintf(table, "%s\t%s\t%d\t%s\t%s\n", k.ID, k.State, k.Version, k.Created, strings.Join(k.Aliases, ", "))
+		}
+	})
+}
+
+// keyRow is a key as --json prints it. It must never have the material.
+type keyRow struct {
+	ID      string       `json:"id"`
+	State   kms.KeyState `json:"state"`
+	Version uint32       `json:"version"` // the newest
+	Created string       `json:"created"` // of that version
+	Aliases []string     `json:"aliases"`
+}
+
+func keyRowOf(f *kms.KeyringFile, k *kms.KeyringKey) keyRow {
+	last := k.Versions[len(k.Versions)-1]
+	row := keyRow{k.ID, k.State, last.Version, last.Created.UTC().Format(time.RFC3339), []string{}}
+	if k.ID == f.Default {
+		row.Aliases = append(row.Aliases, "alias/aws/kinesis")
+	}
+	for _, a := range k.Aliases {
+		row.Aliases = append(row.Aliases, "alias/"+a)
+	}
+	return row
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -33,6 +34,7 @@ type supportBundleCmd struct {
 	Region   string        `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"AWS region to sign the calls of gateways for (${default})."`
 	Output   string        `short:"o" env:"-" placeholder:"FILE" help:"File to create, or - for stdout (default: shardstream-support-TIME.tar.gz)."`
 	Duration time.Duration `default:"5s" env:"-" help:"Length of the CPU profiles, and time between the two readings of the metrics; at most 10s (${default})."`
+	jsonFlag
 }
 
 func (supportBundleCmd) Help() string {
@@ -51,6 +53,9 @@ Examples:
 func (c *supportBundleCmd) Run(e *env) (err error) {
 	if c.Duration < 0 || c.Duration > support.MaxDuration {
 		return usagef("--duration %v: want 0s to %v", c.Duration, support.MaxDuration)
+	}
+	if c.Output == "-" && c.JSON {
+		return usagef("--json needs stdout: give --output a file")
 	}
 	if c.Output == "-" && text.IsTerminal(e.stdout) {
 		return usagef("--output -: redirect stdout to a file")
@@ -97,7 +102,14 @@ func (c *supportBundleCmd) write(e *env, b *support.Bundle, name string, id *mtl
 		return errors.New("no process answers: check --broker and --certs")
 	}
 	fmt.Fprintf(e.stderr, "Wrote %s to %s.\n", text.Plural(files, "file"), name)
-	return nil
+	return c.print(e, bundleReport{name, files, append([]string{}, missing...)}, func(io.Writer) {})
+}
+
+// bundleReport is what --json prints.
+type bundleReport struct {
+	File    string   `json:"file"`
+	Files   int      `json:"files"`
+	Missing []string `json:"missing"`
 }
 
 // addCluster adds the metadata and the status, and returns the brokers to ask.

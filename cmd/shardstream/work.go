@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"os/exec"
 	"time"
 
@@ -20,6 +21,7 @@ type workCmd struct {
 	Visibility  time.Duration `default:"30s" help:"How long records stay hidden if this worker dies. It replaces the queue's timeout. Commands may run longer."`
 	MaxPause    time.Duration `default:"1m" help:"Longest pause between records while every command fails. 0 never slows down."`
 	UntilEmpty  bool          `help:"Stop when no command runs and no record is visible. Records that wait for a retry stay in the queue. The exit status is 1 after a failed delivery or a signal."`
+	JSON        bool          `name:"json" env:"-" help:"At the end, print the numbers of acknowledged and failed deliveries as JSON. The commands' output goes to stderr."`
 }
 
 func (workCmd) Help() string {
@@ -40,6 +42,12 @@ Examples:
   shardstream work resize -j 4 -- sh -c 'f=$(cat); convert "./$f" -resize 200 "small/$f"'
   shardstream work hooks --timeout 1m -- curl -fsS --data-binary @- https://example.com/hook
   shardstream work resize --endpoint aws --region eu-central-1 -- ./resize.py`
+}
+
+// workReport is what --json prints.
+type workReport struct {
+	Acknowledged int `json:"acknowledged"`
+	Failed       int `json:"failed"`
 }
 
 var errInterrupted = errors.New("interrupted; the queue may still have records")
@@ -69,7 +77,8 @@ func (c *workCmd) Run(e *env) error {
 		return err
 	}
 	defer stopGuard()
-	command := &work.Command{Args: c.Command, Stdout: e.stdout, Stderr: e.stderr, Guard: guard}
+	output := jsonFlag{c.JSON}
+	command := &work.Command{Args: c.Command, Stdout: output.notes(e), Stderr: e.stderr, Guard: guard}
 	w := &work.Worker{
 		Queue: q, Handle: command.Handle, Concurrency: c.Concurrency, Visibility: c.Visibility, RetryAfter: c.RetryAfter,
 		Timeout: c.Timeout, MaxPause: c.MaxPause, UntilEmpty: c.UntilEmpty, Log: e.stderr,
@@ -79,6 +88,7 @@ func (c *workCmd) Run(e *env) error {
 	}
 	n, err := w.Run(e.ctx)
 	fmt.Fprintf(e.stderr, "%s acknowledged, %s\n", text.Plural(n.Acknowledged, "record"), text.Plural(n.Failed, "failure"))
+	err = cmp.Or(err, output.print(e, workReport(n), func(io.Writer) {}))
 	switch {
 	case err != nil || !c.UntilEmpty:
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -17,8 +18,8 @@ import (
 // bucketFlags name the location of backups.
 type bucketFlags struct {
 	Location       string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from AWS's variables and profiles."`
-	S3Endpoint     string `name:"s3-endpoint" env:"SHARDSTREAM_S_3_ENDPOINT,SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" help:"Address of an S3-compatible server (default: AWS)."`
-	S3VirtualHosts bool   `name:"s3-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" help:"Put the bucket's name into the host name of --s3-endpoint, as Alibaba OSS and Tencent COS need it."`
+	S3Endpoint     string `name:"s3-endpoint" aliases:"backup-endpoint" env:"SHARDSTREAM_S_3_ENDPOINT,SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" help:"Address of an S3-compatible server (default: AWS)."`
+	S3VirtualHosts bool   `name:"s3-virtual-hosts" aliases:"backup-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" help:"Put the bucket's name into the host name of --s3-endpoint, as Alibaba OSS and Tencent COS need it."`
 	JSON           bool   `name:"json" help:"Print JSON."`
 }
 
@@ -45,14 +46,15 @@ func describeBackup(s backup.Summary) string {
 
 type backupCmd struct {
 	bucketFlags
-	Broker []string      `default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated (${default})."`
+	Broker []string      `aliases:"brokers" default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated (${default})."`
 	Certs  string        `placeholder:"DIR" help:"Your folder from 'shardstream certs issue backup', if the cluster uses TLS."`
-	Keep   time.Duration `env:"-" placeholder:"TIME" help:"After the backup, delete this cluster's backups that are older than this, such as 168h; at least 1h (default: keep all)."`
+	Keep   time.Duration `env:"-" placeholder:"DURATION" help:"After the backup, delete this cluster's backups that are older than this, such as 7d; at least 1h (default: keep all)."`
 	Verify bool          `env:"-" help:"Read the whole backup back, and check its checksums."`
 	DryRun bool          `env:"-" help:"Only count what would be copied and deleted."`
 
-	AlertAfter  time.Duration `env:"-" default:"25h" placeholder:"TIME" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
-	DropCluster []string      `env:"-" placeholder:"ID" help:"After a complete backup, delete all backups that this other cluster has in the location."`
+	AlertAfter  time.Duration `env:"-" default:"25h" placeholder:"DURATION" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
+	DropCluster []string      `env:"-" placeholder:"ID" help:"After a complete backup, delete all backups that this other cluster has in the location. It asks first."`
+	Yes         bool          `env:"-" help:"With --drop-cluster: do not ask for confirmation."`
 	Forget      bool          `env:"-" help:"Make no backup. The cluster forgets the location, and raises no more alerts for it. The backups stay."`
 }
 
@@ -67,7 +69,7 @@ encrypted; anyone who can read the location can read all other records.
 
 Examples:
   shardstream backup /mnt/backups/shardstream
-  shardstream backup s3://backups/shardstream --certs certs/backup --keep 168h
+  shardstream backup s3://backups/shardstream --certs certs/backup --keep 7d
   shardstream backup s3://backups/shardstream --s3-endpoint https://minio.example.org --verify`
 }
 
@@ -203,6 +205,7 @@ func (c *backupCmd) deleteOld(e *env, b bucket.Bucket, r *backupReport) error {
 			}
 		}
 	}
+	e.stdin = bufio.NewReader(e.stdin) // the questions must share one buffer
 	for _, id := range c.DropCluster {
 		if id == r.Cluster {
 			return fmt.Errorf("--drop-cluster %s names this cluster: use --keep for its backups", id)
@@ -215,7 +218,7 @@ func (c *backupCmd) deleteOld(e *env, b bucket.Bucket, r *backupReport) error {
 			r.say("kept the backups of cluster %s, because this backup is incomplete", id)
 			continue
 		}
-		d, err := backup.Drop(e.ctx, b, id, c.DryRun)
+		d, err := c.drop(e, b, id)
 		if err != nil {
 			return err
 		}
@@ -225,6 +228,21 @@ func (c *backupCmd) deleteOld(e *env, b bucket.Bucket, r *backupReport) error {
 		}
 	}
 	return nil
+}
+
+// drop deletes the backups of another cluster, once the operator has confirmed.
+func (c *backupCmd) drop(e *env, b bucket.Bucket, id string) (backup.Deletion, error) {
+	if !c.Yes && !c.DryRun {
+		d, err := backup.Drop(e.ctx, b, id, true)
+		if err != nil || d == (backup.Deletion{}) {
+			return d, err
+		}
+		fmt.Fprintf(e.stderr, "This deletes %s of cluster %s for good, %s. Type yes to confirm: ", text.Plural(d.Backups, "backup"), id, text.Bytes(d.Bytes))
+		if expectAnswer(e, "yes") != nil {
+			return backup.Deletion{}, fmt.Errorf("--drop-cluster %s was not confirmed; a script needs --yes", id)
+		}
+	}
+	return backup.Drop(e.ctx, b, id, c.DryRun)
 }
 
 // describeGaps returns a line for each shard of which a backup lacks records.

@@ -47,6 +47,10 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 	says(2, "want a cluster's whole id", "backup", dir, at, "--drop-cluster", "..")
 	says(2, "neither a directory nor s3://", "backup", "s3:/bucket/prefix", at, "--dry-run")
 	says(0, "before the backup's first record", "restore", dir, "--dry-run", "--until", "2001-01-01T00:00:00Z")
+	says(0, "omits the records that arrived after 2001-01-01T00:00:00Z", "restore", dir, "--dry-run", "--until", "978307200")
+	says(0, "--until 20", "restore", dir, "--until", "2h", "--nodes", "a,b", "--node-id", "a", "--data-dir", t.TempDir())
+	says(2, "give a date", "restore", dir, "--until", "2h", "--cluster-id", "x")
+	says(2, "give a date", "restore", dir, "--until", "today", "--seed", "6ba7b810-9dad-41d1-80b4-00c04fd430c8")
 
 	drill := &backupReport{Result: backup.Result{Rival: made.Cluster}}
 	drill.FromCluster = made.Cluster
@@ -71,5 +75,19 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 	says(0, "INCOMPLETE: the backup lacks the records of s/shardId-000000000000 from offset 0 on", "restore", dir, "--dry-run")
 	if out := says(0, r.Name+"  incomplete", "restore", dir, "--list"); out != made.Name+"\n"+r.Name+"\n" {
 		t.Errorf("scripts get %q", out)
+	}
+
+	for _, c := range []struct {
+		yes    bool
+		answer string
+		want   int
+	}{{false, "", 0}, {false, "no\n", 0}, {true, "", 2}} {
+		var question strings.Builder
+		var r backupReport
+		e := &env{ctx: t.Context(), stdin: strings.NewReader(c.answer), stderr: &question}
+		err := (&backupCmd{DropCluster: []string{made.Cluster}, Yes: c.yes}).deleteOld(e, bucket.Dir(dir), &r)
+		if r.DeletedBackups != c.want || (err == nil) != c.yes || strings.Contains(question.String(), "deletes 2 backups") == c.yes {
+			t.Errorf("%+v: deleted %d backups, %v, after the question %q", c, r.DeletedBackups, err, &question)
+		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"shardstream/broker/backup"
 	"shardstream/internal/bucket"
 	"shardstream/internal/text"
+	"shardstream/internal/values"
 )
 
 type restoreCmd struct {
@@ -21,7 +22,7 @@ type restoreCmd struct {
 	Nodes     []string `env:"-" placeholder:"NAME" help:"The node ids of the new cluster's brokers, comma-separated (default: only --node-id)."`
 	NodeID    string   `default:"dev" placeholder:"NAME" help:"The broker whose directory to create (${default})."`
 	Backup    string   `env:"-" placeholder:"NAME" help:"The backup to restore (default: the newest, or the first that reaches --until)."`
-	Until     string   `env:"-" placeholder:"TIME" help:"Omit the records that arrived after this time, such as 2026-03-01T12:00:00Z."`
+	Until     string   `env:"-" placeholder:"TIME" help:"Omit the records that arrived after this time, such as 2026-03-01T12:00:00Z, '2026-03-01 12:00' (local time) or 2h (ago)."`
 	ClusterID string   `env:"-" placeholder:"ID" help:"The id that the restore of the first broker printed (default: a new id)."`
 	List      bool     `env:"-" help:"Only list the backups."`
 	DryRun    bool     `env:"-" help:"Only read the backup, check its checksums, and show what each broker would get."`
@@ -59,9 +60,9 @@ func (c *restoreCmd) Run(e *env) error {
 	if slices.Contains(nodes, "") || !slices.Contains(nodes, c.NodeID) && !c.DryRun && !c.List {
 		return usagef("--node-id %q must be one of --nodes, and no name may be empty", c.NodeID)
 	}
-	until, err := time.Parse(time.RFC3339, c.Until)
-	if err != nil && c.Until != "" {
-		return usagef("--until %s: want a time such as 2026-03-01T12:00:00Z", c.Until)
+	until, err := c.until(time.Now())
+	if err != nil {
+		return err
 	}
 	b, err := c.open(e)
 	if err != nil {
@@ -93,7 +94,8 @@ func (c *restoreCmd) Run(e *env) error {
 		backup.Summary
 		ClusterID string           `json:"clusterId"`
 		Bytes     map[string]int64 `json:"bytesByNode"`
-	}{Summary: k.Summary()}
+		Until     time.Time        `json:"until,omitzero"`
+	}{Summary: k.Summary(), Until: until}
 	if report.ClusterID, err = k.ClusterID(c.ClusterID, nodes); err != nil {
 		return usageError{err}
 	}
@@ -112,6 +114,11 @@ func (c *restoreCmd) Run(e *env) error {
 	}
 	lines := []string{fmt.Sprintf("backup %s: %s", report.Name, describeBackup(report.Summary)), "made by cluster " + report.Lineage.String()}
 	lines = append(lines, describeGaps(report.Summary)...)
+	sameRecords := "--backup " + report.Name
+	if !until.IsZero() {
+		lines = append(lines, "omits the records that arrived after "+until.Format(time.RFC3339Nano))
+		sameRecords += " --until " + until.Format(time.RFC3339Nano)
+	}
 	if c.DryRun {
 		lines = append(lines, "dry run: all checksums are right")
 		for _, node := range nodes {
@@ -120,13 +127,29 @@ func (c *restoreCmd) Run(e *env) error {
 	} else {
 		lines = append(lines, fmt.Sprintf("restored %s for broker %s in %s", text.Bytes(done.Bytes.Load()), c.NodeID, c.DataDir))
 		if len(nodes) > 1 && c.ClusterID == "" && c.Seed == uuid.Nil {
-			lines = append(lines, fmt.Sprintf("For the other brokers, change --node-id and add: --backup %s --cluster-id %s", report.Name, report.ClusterID))
+			lines = append(lines, fmt.Sprintf("For the other brokers, change --node-id and add: %s --cluster-id %s", sameRecords, report.ClusterID))
 		}
 	}
 	if k.Encrypted() {
 		lines = append(lines, "Some streams are encrypted: give the gateways the previous cluster's keyring or key service.")
 	}
 	return c.print(e, report, lines...)
+}
+
+// until returns the time of --until in UTC, or the zero time.
+func (c *restoreCmd) until(now time.Time) (time.Time, error) {
+	if c.Until == "" {
+		return time.Time{}, nil
+	}
+	at, err := values.Time(c.Until, now)
+	if err != nil {
+		return time.Time{}, usagef("--until %s: %w", c.Until, err)
+	}
+	at = at.UTC().Truncate(time.Millisecond)
+	if later, _ := values.Time(c.Until, now.AddDate(0, 0, 1)); later.Sub(at) > time.Second && (c.ClusterID != "" || c.Seed != uuid.Nil) {
+		return time.Time{}, usagef("--until %s: all brokers must restore up to the same time, so give a date, such as %s", c.Until, at.Format(time.RFC3339))
+	}
+	return at, nil
 }
 
 // list prints the backups. Scripts get only the names on stdout, unless they ask for more.

@@ -3,6 +3,7 @@ import { ClusterPage } from "./cluster/ClusterPage";
 import { Consumers, ConsumersPage } from "./consumers/Consumers";
 import { StreamMap } from "./map/StreamMap";
 import { Settings } from "./manage/Settings";
+import { SearchView } from "./search/SearchView";
 import { StreamList } from "./streams/StreamList";
 import { Metrics } from "./traffic/Metrics";
 import { TailView } from "./tail/TailView";
@@ -22,8 +23,9 @@ export const pages: Route<{}>[] = [
 
 /** The tabs at #/streams/NAME/PATH. */
 export const streamTabs: Route<{ stream: string }>[] = [
-  { path: "map", title: "Map", view: StreamMap },
   { path: "tail", title: "Live tail", view: TailView },
+  { path: "search", title: "Search", view: SearchView },
+  { path: "map", title: "Map", view: StreamMap },
   { path: "metrics", title: "Metrics", view: Metrics },
   { path: "consumers", title: "Consumers", view: Consumers },
   { path: "settings", title: "Settings", view: Settings },

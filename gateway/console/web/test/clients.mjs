@@ -1,8 +1,26 @@
-// Makes the calls of a KCL application and of a fan-out consumer.
+// Makes the calls of producers, of a KCL application and of a fan-out consumer.
 
+import { createHash } from "node:crypto";
 import { connect } from "node:http2";
 
 export const shardId = (shard) => `shardId-${String(shard).padStart(12, "0")}`;
+
+/** Returns a KPL aggregate of short texts with one key. */
+export function aggregate(key, ...texts) {
+  const field = (tag, value) => tag + String.fromCharCode(value.length) + value;
+  const parts = texts.map((text) => field("\x1a", "\x08\x00" + field("\x1a", text)));
+  const message = Buffer.from(field("\x0a", key) + parts.join(""));
+  return Buffer.concat([Buffer.from("f3899ac2", "hex"), message, createHash("md5").update(message).digest()]);
+}
+
+/** Puts pairs of a key and data. */
+export function putRecords(server, StreamName, records) {
+  const Records = records.map(([PartitionKey, data]) => ({
+    PartitionKey,
+    Data: Buffer.from(data).toString("base64"),
+  }));
+  return server.kinesis("PutRecords", { StreamName, Records });
+}
 
 export function checkpoint(server, TableName, shard, owner, sequenceNumber) {
   const Item = {

@@ -54,3 +54,41 @@ test("consumers of each kind show their exact lag", async (t) => {
   await page.getByRole("button", { name: "Next" }).click();
   await page.getByRole("cell", { name: /^21 / }).waitFor();
 });
+
+test("a rewind shows its plan, and changes the checkpoints only after a confirmation", async (t) => {
+  const server = await startDev(t, "--stream", "orders:2");
+  await server.createLeaseTable("billing");
+  const sequences = await put(server, 10);
+  await checkpoint(server, "billing", 0, owner, sequences[6]);
+  const page = await server.open("#/streams/orders/consumers?name=billing&kind=kcl", {
+    expectedStatuses: [400, 409],
+  });
+  const dialog = page.getByRole("dialog");
+  const click = (name) => page.getByRole("button", { name, exact: true }).click();
+  const behind = async () => (await server.api("consumers")).consumers[0].lag.records;
+
+  await click("Rewind…");
+  await dialog.getByLabel("Local time").fill("2026-02-30");
+  await click("Show the plan");
+  await dialog.getByRole("alert").getByText("Write 15m").waitFor();
+  await dialog.getByLabel("Local time").fill("1 hour ago");
+  await click("Show the plan");
+  await dialog.getByRole("alert").getByText(owner).waitFor();
+
+  await checkpoint(server, "billing", 0, "", sequences[6]);
+  await dialog.getByLabel("Continue at").selectOption("latest");
+  await click("Show the plan");
+  await dialog.getByText("skips 3 unread records").waitFor();
+  await click("Back");
+  await dialog.getByLabel("Continue at").selectOption("time");
+  await click("Show the plan");
+  await dialog.getByRole("row", { name: "0 3 10" }).waitFor();
+  await dialog.getByText(/^shardstream consumers rewind .* --to \S+Z --idle 30s billing$/).waitFor();
+  await screenshot(page, "rewind-plan");
+  assert.equal(await behind(), 3);
+
+  await click("Set 2 checkpoints");
+  await dialog.getByText("You can start the workers.").waitFor();
+  await click("Done");
+  await page.getByText("It is behind by 10 records").waitFor();
+});

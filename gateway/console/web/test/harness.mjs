@@ -18,7 +18,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -27,7 +27,7 @@ import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 
 const { env } = process;
-const program =
+export const program =
   env.SHARDSTREAM_PROGRAM ?? fileURLToPath(new URL("../../../../bin/shardstream", import.meta.url));
 const patienceMs = 60_000;
 const viewports = { wide: { width: 1440, height: 900 }, narrow: { width: 390, height: 844 } };
@@ -39,6 +39,24 @@ after(async () => (await browser)?.close());
 export function startDev(t, ...flags) {
   const ports = ["--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0"];
   return start(t, (dir) => ["dev", "--data-dir", dir, ...ports, "--transition-delay", "0", ...flags]);
+}
+
+/** Starts `shardstream dev` with one access key, whose rights are fields of keys.yaml. Pages sign in with signIn. */
+export async function startWithKey(t, rights, ...flags) {
+  const dir = await mkdtemp(join(tmpdir(), "shardstream-keys-"));
+  const keys = join(dir, "keys.yaml");
+  const key = { "access-key": "AKID", "secret-key": "secret", user: "alice", ...rights };
+  await writeFile(keys, JSON.stringify({ keys: [key] }), { mode: 0o600 });
+  const server = await startDev(t, "--auth=sigv4", "--credentials", keys, ...flags);
+  t.after(() => rm(dir, { recursive: true }));
+  return server;
+}
+
+export async function signIn(page) {
+  await page.getByLabel("Access key").fill("AKID");
+  await page.getByLabel("Secret key").fill("secret");
+  await page.keyboard.press("Enter");
+  await page.getByText("Sign out").waitFor();
 }
 
 /** Starts `shardstream playground` with further flags. It stops when the test ends. */
@@ -131,8 +149,10 @@ class Server {
    * Opens the console at a route such as "#/cluster". Any exception, logged error or CSP violation
    * fails the test. Chromium also logs each error status of the API: list the expected statuses.
    */
-  async open(hash = "#/", { expectedStatuses = [] } = {}) {
-    const page = await (await browser).newPage({ viewport: viewports.wide, ignoreHTTPSErrors: true });
+  async open(hash = "#/", { expectedStatuses = [], timezoneId } = {}) {
+    const page = await (
+      await browser
+    ).newPage({ viewport: viewports.wide, ignoreHTTPSErrors: true, timezoneId });
     this.pages.push(page);
     page.setDefaultTimeout(patienceMs);
     page.on("pageerror", (error) => this.problems.push(error.stack));

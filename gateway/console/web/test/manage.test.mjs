@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import { screenshot, startDev } from "./harness.mjs";
+import { screenshot, signIn, startDev, startWithKey } from "./harness.mjs";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 
@@ -64,6 +64,72 @@ test("forms create, change and delete a stream", async (t) => {
   await dialog.getByLabel("name").fill("orders");
   await submit(dialog);
   await page.getByText("Create your first stream").waitFor();
+});
+
+test("forms change a stream's encryption, policy, record size and protection", async (t) => {
+  const server = await startDev(t, "--stream", "orders:1");
+  const page = await server.open("#/streams/orders/settings", { expectedStatuses: [400] });
+  const describe = async () =>
+    (await server.kinesis("DescribeStreamSummary", { StreamName: "orders" })).StreamDescriptionSummary;
+  const ResourceARN = (await describe()).StreamARN;
+  const isActive = (text) =>
+    page
+      .getByText(new RegExp(`hours\\. Active.*${text}`))
+      .last()
+      .waitFor();
+
+  await change(page, "Change record size", { Largest: "2048" });
+  await isActive("2 MiB");
+  await change(page, "Start encryption");
+  await isActive("with the key alias/aws/kinesis");
+  const { MaxRecordSizeInKiB, EncryptionType } = await describe();
+  assert.deepEqual([MaxRecordSizeInKiB, EncryptionType], [2048, "KMS"]);
+
+  await change(page, "Add policy");
+  const { Policy } = await server.kinesis("GetResourcePolicy", { ResourceARN });
+  const dialog = await fill(page, "Change policy", { Policy: Policy.replace("Allow", "Permit") });
+  await submit(dialog);
+  await dialog.getByRole("alert").getByText("Permit").waitFor();
+  await dialog.getByRole("textbox").fill(Policy.replace("analyst", "<b>${x}"));
+  await dialog.getByText(String.raw`user/<b>$\u007bx}`).waitFor();
+  await submit(dialog);
+  await page.getByRole("region", { name: "Resource policy" }).getByText("no effect").waitFor();
+  await dialog.waitFor({ state: "detached" });
+  await page.getByText("user/<b>${x}").waitFor();
+
+  await change(page, "Protect from deletion");
+  await page.getByText("Nobody can delete this stream").waitFor();
+  await assert.rejects(server.kinesis("DeleteStream", { StreamName: "orders" }), /protected/);
+  await screenshot(page, "settings-secured");
+
+  await change(page, "Remove protection");
+  await button(page, "Delete stream orders").waitFor();
+  await change(page, "Remove policy");
+  await page.getByText("No policy.").waitFor();
+  await change(page, "Stop encryption");
+  await isActive("Off. Brokers store");
+});
+
+test("the form that deletes a stream links to its channels and queues", async (t) => {
+  const server = await startDev(t, "--stream", "photos:1", "--queues-on-provisioned");
+  await queueWithDeadLetters(server, 0);
+  const page = await server.open("#/streams/photos/settings");
+  const dialog = await fill(page, "Delete stream photos");
+  await dialog.getByRole("link", { name: "resize" }).click();
+  await page.getByRole("heading", { name: "resize" }).waitFor();
+});
+
+test("a restricted key sees the settings and sizes that it may read", async (t) => {
+  const rights = { streams: ["orders"], actions: ["DescribeStreamSummary"] };
+  const server = await startWithKey(t, rights, "--stream=orders");
+  const page = await server.open("#/streams/orders/settings", { expectedStatuses: [401, 403] });
+  await signIn(page);
+  await page.getByText("0 records, 0 B").waitFor();
+  await page.getByRole("region", { name: "Resource policy" }).getByText("lacks this right").waitFor();
+  const dialog = await fill(page, "Start encryption");
+  await submit(dialog);
+  await dialog.getByText("lacks this right").waitFor();
+  assert.equal(await button(page, "Protect from deletion").count(), 0);
 });
 
 test("a put shows its sequence number, and its command quotes hostile text", async (t) => {

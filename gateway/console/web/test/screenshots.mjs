@@ -1,11 +1,8 @@
 // `make screenshots` saves every view and main dialog under real load: light and dark, wide and narrow.
 // It fails if a page is wider than the screen. Look at the pictures after you change a view.
 
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
-import { screenshot, startDev, startPlayground } from "./harness.mjs";
+import { screenshot, signIn, startDev, startPlayground, startWithKey } from "./harness.mjs";
 import { change, putOrders, repeat, startShop } from "./scene.mjs";
 
 const press = (page, name) => page.getByRole("button", { name }).first().press("Enter");
@@ -35,11 +32,17 @@ test("a shop on three nodes", async (t) => {
   await dialog(page, "tail-record", /"order"/);
   await dialog(page, "tail-jump", "Jump to a time");
   await dialog(page, "put-record", "Put a record");
+  await view(page, "search", "streams/orders/search?from=15m&json=$.items[*].price+>+199", /^Found \d/);
+  await dialog(page, "search-download", "Download", () => page.getByText(/^Saved/).waitFor());
+  await dialog(page, "search-command", "CLI command");
+  await view(page, "search-none", "streams/orders/search?key=customer-7&text=refund", "Found no record.");
   await view(page, "settings", "streams/receipts/settings", "Visibility timeout");
-  await dialog(page, "delete-stream", "Delete stream");
+  await dialog(page, "policy", "Add policy");
+  await dialog(page, "delete-stream", "Delete stream", () => page.getByText("queues first").waitFor());
   await dialog(page, "dead-letters", "dead letters", () => press(page, "Show dead letters"));
   await view(page, "consumers", "consumers", "billing");
   await view(page, "consumer", "streams/orders/consumers?name=billing&kind=kcl", "worker-1");
+  await dialog(page, "rewind", "Rewind");
   await page.getByRole("link", { name: "Map" }).click();
   await page.getByLabel("Find a partition key").fill("customer-42");
   await page.getByRole("cell", { name: "customer-42", exact: true }).waitFor();
@@ -82,19 +85,12 @@ test("empty and troubled states", async (t) => {
 });
 
 test("a key with few rights", async (t) => {
-  const key = { "access-key": "AKID", "secret-key": "secret", user: "alice", streams: ["orders"] };
-  const dir = await mkdtemp(join(tmpdir(), "shardstream-keys-"));
-  const keys = join(dir, "keys.yaml");
-  await writeFile(keys, JSON.stringify({ keys: [key] }), { mode: 0o600 });
-  const server = await startDev(t, "--auth=sigv4", "--credentials", keys, "--stream=orders");
-  t.after(() => rm(dir, { recursive: true }));
+  const server = await startWithKey(t, { streams: ["orders"] }, "--stream=orders");
   const page = await server.open("#/", { expectedStatuses: [401, 403] });
   await view(page, "sign-in", "", "Sign in");
-  await page.getByLabel("Access key").fill("AKID");
-  await page.getByLabel("Secret key").fill("secret");
-  await press(page, "Sign in");
-  await page.getByText("Sign out").waitFor();
+  await signIn(page);
   await view(page, "signed-in", "", "orders");
   await view(page, "denied-stream", "streams/payroll/map", "lacks this right");
+  await view(page, "denied-search", "streams/payroll/search?text=bonus", "lacks this right");
   await view(page, "denied-cluster", "cluster", "lacks this right");
 });

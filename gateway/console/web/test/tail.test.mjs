@@ -1,17 +1,9 @@
 import assert from "node:assert/strict";
-import { createHash } from "node:crypto";
 import { test } from "node:test";
+import { aggregate, putRecords } from "./clients.mjs";
 import { screenshot, startDev } from "./harness.mjs";
 
 const hostile = "<img src=x onerror=alert(1)>";
-
-/** Returns a KPL aggregate of short texts with one key. */
-function aggregate(key, ...texts) {
-  const field = (tag, value) => tag + String.fromCharCode(value.length) + value;
-  const parts = texts.map((text) => field("\x1a", "\x08\x00" + field("\x1a", text)));
-  const message = Buffer.from(field("\x0a", key) + parts.join(""));
-  return Buffer.concat([Buffer.from("f3899ac2", "hex"), message, createHash("md5").update(message).digest()]);
-}
 
 const orders = (from, length) =>
   Array.from({ length }, (_, i) => from + i).map((n) => [
@@ -21,14 +13,7 @@ const orders = (from, length) =>
 
 test("the tail follows a split, filters records and replays them", async (t) => {
   const server = await startDev(t, "--stream", "orders:1");
-  const put = (records) =>
-    server.kinesis("PutRecords", {
-      StreamName: "orders",
-      Records: records.map(([key, data]) => ({
-        PartitionKey: key,
-        Data: Buffer.from(data).toString("base64"),
-      })),
-    });
+  const put = (records) => putRecords(server, "orders", records);
   await put(orders(0, 4));
   const page = await server.open("#/streams/orders/tail");
   const click = (name) => page.getByRole("button", { name, exact: true }).click();

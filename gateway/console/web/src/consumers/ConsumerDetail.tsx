@@ -15,6 +15,7 @@ import {
   type ConsumerId,
   type ConsumerShard,
 } from "./model";
+import { RewindButton } from "./Rewind";
 
 interface Detail {
   consumer: Consumer;
@@ -42,6 +43,7 @@ export function ConsumerDetail({ id }: { id: ConsumerId }) {
         <>
           <div class="row spread">
             <Lead {...describe(consumer)} />
+            <RewindButton consumer={consumer} onDone={poll.refresh} />
             {consumer.queueArn && (
               <DeadLettersButton
                 queue={{ name: consumer.name, arn: consumer.queueArn }}

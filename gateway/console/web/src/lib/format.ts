@@ -11,6 +11,8 @@ export const formatAgo = (ms: number) => `${formatDuration(Math.max(1000, Date.n
 export const formatTime = (ms: number) => new Date(ms).toLocaleTimeString("en-GB");
 /** Returns local time as 2026-12-31 23:59:59. */
 export const formatDateTime = (ms: number) => new Date(ms).toLocaleString("sv");
+/** Returns the fraction of a time's second, as .042. */
+export const formatMillis = (ms: number) => `.${String(ms % 1000).padStart(3, "0")}`;
 export const plural = (n: number, noun: string) => `${formatNumber(n)} ${noun}${n === 1 ? "" : "s"}`;
 export const shardId = (shard: number) => `shardId-${String(shard).padStart(12, "0")}`;
 

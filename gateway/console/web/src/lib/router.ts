@@ -17,5 +17,6 @@ export function useRoute() {
 export const firstTab = "tail";
 
 export function streamHref(stream: string, tab = firstTab, query?: Record<string, string>) {
-  return `#/streams/${encodeURIComponent(stream)}/${tab}${query ? `?${new URLSearchParams(query)}` : ""}`;
+  const search = new URLSearchParams(query).toString();
+  return `#/streams/${encodeURIComponent(stream)}/${tab}${search && `?${search}`}`;
 }

@@ -2,10 +2,12 @@ import { useEffect } from "preact/hooks";
 import { SignedInUser } from "../access/Access";
 import { HealthBadge } from "../cluster/HealthBadge";
 import { WithFaults } from "../faults/FaultBanner";
+import { formatBytes, plural } from "../lib/format";
 import { firstTab, streamHref, useRoute } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { putRecord } from "../manage/forms";
 import { pages, streamTabs } from "../routes";
+import { useSizes } from "../streams/sizes";
 import { Empty, PageHeader } from "../ui";
 import { ThemeSwitch } from "./ThemeSwitch";
 import "./shell.css";
@@ -56,13 +58,19 @@ export function App() {
 function StreamPage({ stream, tab }: { stream: string; tab: string }) {
   const View = streamTabs.find(({ path }) => path === tab)?.view ?? NotFound;
   // These tabs put the name into a path of the API, where "." and ".." would select another route.
-  const unreachable = [".", ".."].includes(stream) && ["map", "tail", "metrics"].includes(tab);
+  const unreachable = [".", ".."].includes(stream) && ["map", "tail", "search", "metrics"].includes(tab);
+  const { sizes, refresh } = useSizes(stream);
+  const size = sizes.get(stream);
   return (
     <>
       <div>
         <PageHeader title={stream}>
-          <FormButton form={putRecord(stream)} />
+          <FormButton form={putRecord(stream)} onDone={refresh} />
         </PageHeader>
+        <p class="stream-size muted">
+          {size &&
+            `${size.partial ? "At least " : ""}${plural(size.records, "record")}, ${formatBytes(size.bytes)}`}
+        </p>
         <nav class="tabs" aria-label="Stream">
           {streamTabs.map(({ path, title }) => (
             <a href={streamHref(stream, path)} aria-current={path === tab && "page"}>

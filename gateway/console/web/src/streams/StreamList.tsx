@@ -5,6 +5,7 @@ import { awsCommand } from "../lib/cli";
 import {
   capitalize,
   formatByteRate,
+  formatBytes,
   formatDuration,
   formatNumber,
   formatPercent,
@@ -17,6 +18,7 @@ import { FormButton } from "../manage/FormDialog";
 import { createStream } from "../manage/forms";
 import { Badge, Card, Code, Empty, FilterInput, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
 import { heatTone, hotShare } from "./heat";
+import { useSizes, type Size } from "./sizes";
 
 export interface StreamSummary {
   name: string;
@@ -25,6 +27,7 @@ export interface StreamSummary {
   auto: boolean;
   openShards: number;
   retentionHours: number;
+  protected?: boolean;
 }
 
 interface StreamLoad {
@@ -37,12 +40,13 @@ interface StreamLoad {
   partial?: boolean;
 }
 
-type Row = StreamSummary & { load?: StreamLoad; consumers: Consumer[] };
+type Row = StreamSummary & { load?: StreamLoad; size?: Size; consumers: Consumer[] };
 
 export function StreamList() {
   const list = usePoll<{ streams: StreamSummary[] }>("streams");
   const load = usePoll<{ streams: Record<string, StreamLoad> }>("load");
   const lag = usePoll<{ consumers: Consumer[] }>("consumers", 15_000);
+  const { sizes } = useSizes();
   const consumers = lag.data && !lag.error ? lag.data.consumers : [];
   const loads = new Map(load.data && !load.error ? Object.entries(load.data.streams) : []);
   return (
@@ -64,6 +68,7 @@ export function StreamList() {
               rows={streams.map((stream) => ({
                 ...stream,
                 load: loads.get(stream.name),
+                size: sizes.get(stream.name),
                 consumers: consumers.filter((c) => c.stream === stream.name),
               }))}
             />
@@ -92,11 +97,23 @@ const columns: Column<Row>[] = [
     title: "Records",
     numeric: true,
     wideOnly: true,
+    cell: ({ size }) => (size ? formatNumber(size.records) : "–"),
+  },
+  { title: "Size", numeric: true, cell: ({ size }) => (size ? formatBytes(size.bytes) : "–") },
+  {
+    title: "Put rate",
+    numeric: true,
+    wideOnly: true,
     cell: ({ load }) => (load ? formatRate(load.writeRecords) : "–"),
   },
-  { title: "Written", numeric: true, cell: ({ load }) => (load ? formatByteRate(load.writeBytes) : "–") },
   {
-    title: "Read",
+    title: "Write rate",
+    numeric: true,
+    wideOnly: true,
+    cell: ({ load }) => (load ? formatByteRate(load.writeBytes) : "–"),
+  },
+  {
+    title: "Read rate",
     numeric: true,
     wideOnly: true,
     cell: ({ load }) => (load ? formatByteRate(load.readBytes) : "–"),
@@ -159,16 +176,18 @@ function Summary({ rows }: { rows: Row[] }) {
 
 const shardHref = (stream: string, shard: number) => streamHref(stream, "map", { shard: String(shard) });
 
-function Name({ name, status, load, consumers }: Row) {
+function Name({ name, status, load, size, consumers, protected: isProtected }: Row) {
   return (
     <div class="row">
       <a class="breakable" href={streamHref(name)}>
         <strong>{name}</strong>
       </a>
       {status !== "ACTIVE" && <Badge tone="info">{capitalize(status.toLowerCase())}</Badge>}
+      {isProtected && <Badge>Protected</Badge>}
       {!!load?.throttled && <Badge tone="bad">Throttled</Badge>}
       {consumers.some(isStopped) && <Badge tone="warn">Consumer stopped</Badge>}
       {load?.partial && <Badge tone="warn">Load incomplete</Badge>}
+      {size?.partial && <Badge tone="warn">Size incomplete</Badge>}
     </div>
   );
 }

@@ -1,14 +1,13 @@
 import { useState } from "preact/hooks";
-import { formatBytes, formatDateTime, formatTime, shardId } from "../lib/format";
-import { Badge, Code, Dialog, Notice, Segments, Table, type Column } from "../ui";
+import { formatBytes, formatDateTime, formatMillis, formatTime, plural, shardId } from "../lib/format";
+import { Badge, Code, Dialog, Notice, Segments, Table, type Column, type Parent } from "../ui";
 import { formats, parseJson, preview, printable, render, type Format } from "./render";
 import { isTruncated, type Row } from "./rows";
-
-const millis = (ms: number) => `.${String(ms % 1000).padStart(3, "0")}`;
+import "./tail.css";
 
 function formatArrival(ms: number) {
   const today = new Date(ms).toDateString() === new Date().toDateString();
-  return today ? formatTime(ms) + millis(ms) : formatDateTime(ms);
+  return today ? formatTime(ms) + formatMillis(ms) : formatDateTime(ms);
 }
 
 interface Props {
@@ -16,14 +15,16 @@ interface Props {
   caption: string;
   oldestFirst: boolean;
   /** Runs when the focus enters the list. The rows must then stop moving. */
-  onInspect: () => void;
+  onInspect?: () => void;
+  /** The list starts with its first record open. */
+  openFirst?: boolean;
 }
 
-export function RecordList({ rows, caption, oldestFirst, onInspect }: Props) {
+export function RecordList({ rows, caption, oldestFirst, onInspect, openFirst }: Props) {
   const [format, setFormat] = useState<Format>("Text");
-  const [opened, setOpened] = useState<Row>();
+  const [opened, setOpened] = useState(openFirst ? rows[0] : undefined);
   const columns: Column<Row>[] = [
-    { title: "Arrived", cell: (row) => <span class="mono muted">{formatArrival(row.arrivalMs)}</span> },
+    { title: "Arrived", cell: (row) => <time class="mono muted">{formatArrival(row.arrivalMs)}</time> },
     { title: "Shard", cell: (row) => row.shard, wideOnly: true },
     { title: "Key", cell: (row) => <code>{printable(row.key)}</code> },
     { title: "Data", cell: (row) => <DataCell row={row} format={format} onOpen={() => setOpened(row)} /> },
@@ -49,11 +50,22 @@ export function RecordList({ rows, caption, oldestFirst, onInspect }: Props) {
           rows={oldestFirst ? rows : rows.toReversed()}
           rowKey={(row) => row.id}
           pageSize={50}
-          empty="No record in this page matches. To search older records, jump to a time."
+          empty="No record in this page matches."
         />
       </div>
       {opened && <RecordDialog row={opened} listFormat={format} onClose={() => setOpened(undefined)} />}
     </>
+  );
+}
+
+/** Names the shards whose records a list lacks. The children give the reason. */
+export function Unreadable({ shards, children }: Parent & { shards: number[] }) {
+  if (shards.length === 0) return null;
+  const names = shards.length === 1 ? `shard ${shards[0]}` : plural(shards.length, "shard");
+  return (
+    <Notice tone="warn" title={`Cannot read ${names}`}>
+      {children}
+    </Notice>
   );
 }
 
@@ -64,9 +76,11 @@ function DataCell({ row, format, onOpen }: { row: Row; format: Format; onOpen: (
       {row.size === 0 && <Badge>Empty</Badge>}
       {row.part !== undefined && (
         <Badge tone="info">
-          KPL {row.part + 1}/{row.partCount}
+          KPL {row.part + 1}
+          {row.partCount && `/${row.partCount}`}
         </Badge>
       )}
+      {row.gzip && <Badge tone="info">gzip</Badge>}
       {row.badAggregate && <Badge tone="warn">Invalid aggregate</Badge>}
       {isTruncated(row) && <Badge tone="warn">Truncated</Badge>}
     </button>
@@ -82,7 +96,7 @@ function RecordDialog({ row, listFormat, onClose }: { row: Row; listFormat: Form
         <dt>Key</dt>
         <dd class="mono">{printable(row.key)}</dd>
         <dt>Arrived</dt>
-        <dd class="mono">{formatDateTime(row.arrivalMs) + millis(row.arrivalMs)}</dd>
+        <dd class="mono">{formatDateTime(row.arrivalMs) + formatMillis(row.arrivalMs)}</dd>
         <dt>Shard</dt>
         <dd class="mono">{shardId(row.shard)}</dd>
         <dt>Sequence</dt>
@@ -97,6 +111,7 @@ function RecordDialog({ row, listFormat, onClose }: { row: Row; listFormat: Form
           whole records.
         </Notice>
       )}
+      {row.gzip && <Notice>The record is stored as gzip. This is its decoded data.</Notice>}
       {row.badAggregate && (
         <Notice tone="warn">
           The data starts like a KPL aggregate, but its MD5 or its structure is wrong.

@@ -1,10 +1,11 @@
 import { useMemo, useState } from "preact/hooks";
 import { formatDateTime, formatNumber, plural } from "../lib/format";
-import { useRoute } from "../lib/router";
+import { streamHref, useRoute } from "../lib/router";
+import { toAddress } from "../search/query";
 import { Badge, Button, Card, Empty, Field, Loaded, Notice } from "../ui";
 import { CommandDialog, JumpDialog } from "./dialogs";
 import { compileFilter, type Filter, type FilterTexts } from "./filter";
-import { RecordList } from "./RecordList";
+import { RecordList, Unreadable } from "./RecordList";
 import { isTruncated } from "./rows";
 import { useTail, type Tail } from "./useTail";
 import "./tail.css";
@@ -15,6 +16,11 @@ export function TailView({ stream }: { stream: string }) {
   const filter = useMemo(() => compileFilter(texts), [texts]);
   const { poll, fromMs, paused, pause, resume, restart } = useTail(stream, filter);
   const replay = fromMs !== undefined;
+  const searchHref = streamHref(
+    stream,
+    "search",
+    toAddress({ key: texts.key, text: texts.text, json: texts.path }),
+  );
   const closeDialog = () => setDialog(undefined);
   return (
     <>
@@ -35,9 +41,14 @@ export function TailView({ stream }: { stream: string }) {
       <Loaded poll={poll}>
         {(tail) => (
           <>
-            <Gaps tail={tail} />
+            <Gaps tail={tail} searchHref={searchHref} />
             <Card>
               <FilterFields texts={texts} pathError={filter.pathError} onChange={setTexts} />
+              {filter.active && (
+                <p class="muted">
+                  Filters see only the records in this page. <a href={searchHref}>Search the whole stream</a>
+                </p>
+              )}
               {tail.received === 0 ? (
                 <Empty title={replay ? "No records since that time" : "Waiting for records"}>
                   <p>New records of all shards appear here. Choose “Put a record” to send a test record.</p>
@@ -89,21 +100,20 @@ function scope({ rows, received }: Tail, filter: Filter, replay: boolean) {
 }
 
 /** Lists everything that the tail has not shown. */
-function Gaps({ tail: { skipped, expired, omittedParts, unreadable, problem } }: { tail: Tail }) {
+function Gaps({
+  tail: { skipped, expired, omittedParts, unreadable, problem },
+  searchHref,
+}: {
+  tail: Tail;
+  searchHref: string;
+}) {
   return (
     <>
-      {unreadable.length > 0 && (
-        <Notice
-          tone="warn"
-          title={`Cannot read ${unreadable.length === 1 ? `shard ${unreadable[0]}` : plural(unreadable.length, "shard")}`}
-        >
-          {problem} The tail keeps its position and tries again.
-        </Notice>
-      )}
+      <Unreadable shards={unreadable}>{problem} The tail keeps its position and tries again.</Unreadable>
       {skipped > 0 && (
         <Notice tone="warn" title={`Skipped ${plural(skipped, "record")} to stay live`}>
-          The records exceeded the tail’s rate cap. Filters do not see skipped records. To read every record,
-          jump to a time or use the CLI command.
+          The records exceeded the tail’s rate cap. Filters do not see skipped records. To find a record,{" "}
+          <a href={searchHref}>use the search</a>.
         </Notice>
       )}
       {expired > 0 && (

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { shellQuote } from "../lib/cli";
+import { shardstreamCommand } from "../lib/cli";
 import { formatDateTime, formatDuration } from "../lib/format";
 import { Button, Code, Dialog, Field } from "../ui";
 
@@ -56,10 +56,8 @@ export function JumpDialog({ fromMs, onJump, onClose }: Props & { onJump: (ms: n
 }
 
 function tailCommand(stream: string, fromMs?: number) {
-  const words = ["shardstream", "tail", "--endpoint", location.origin, "--format", "json"];
-  if (fromMs !== undefined) words.push("--from", fromMs ? new Date(fromMs).toISOString() : "trim-horizon");
-  if (stream.startsWith("-")) words.push("--");
-  return [...words, stream].map(shellQuote).join(" ");
+  const from = fromMs ? new Date(fromMs).toISOString() : "trim-horizon";
+  return shardstreamCommand("tail", stream, { format: "json", from: fromMs === undefined ? "" : from });
 }
 
 export function CommandDialog({ stream, fromMs, onClose }: Props & { stream: string }) {

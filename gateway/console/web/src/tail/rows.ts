@@ -2,6 +2,10 @@ interface Payload {
   key: string;
   data?: string;
   size: number;
+  /** The stored data is gzip. A search decodes data itself, and the tail adds plain. */
+  gzip?: boolean;
+  plain?: string;
+  plainSize?: number;
 }
 
 export interface StoredRecord extends Payload {
@@ -10,37 +14,42 @@ export interface StoredRecord extends Payload {
   arrivalMs: number;
   parts?: Payload[];
   partCount?: number;
+  /** A search returns a matching part alone, with its index. */
+  part?: number;
   badAggregate?: boolean;
 }
 
 /** A record, or one part of a KPL aggregate. */
-export interface Row extends Omit<StoredRecord, "data" | "parts"> {
+export interface Row extends Omit<StoredRecord, "data" | "plain" | "plainSize" | "parts"> {
   id: string;
   /** Shorter than size if the gateway has truncated the data. */
   bytes: Uint8Array;
   text: string;
-  /** The sub-sequence number within an aggregate. */
-  part?: number;
 }
 
 const utf8 = new TextDecoder();
 
 export function toRows({ parts, ...record }: StoredRecord): Row[] {
   return (parts ?? [record]).map((payload, index) => {
-    const { data = "", ...fields } = { ...record, ...payload };
-    const binary = atob(data);
+    const { data = "", plain, plainSize, ...fields } = { ...record, ...payload };
+    const binary = atob(plainSize ? (plain ?? "") : data);
     const bytes = new Uint8Array(binary.length).map((_, i) => binary.charCodeAt(i));
+    const part = parts ? index : record.part;
     return {
       ...fields,
-      id: `${record.sequence}.${index}`,
+      id: `${record.sequence}.${part}`,
+      size: plainSize ?? fields.size,
       bytes,
       text: utf8.decode(bytes),
-      part: parts && index,
+      part,
     };
   });
 }
 
 export const isTruncated = (row: Row) => row.bytes.length < row.size;
+
+/** A stable sort keeps each key's order: arrival times never decrease in a shard, or from a parent to its child. */
+export const byArrival = (a: Row, b: Row) => a.arrivalMs - b.arrivalMs;
 
 const maxRows = 10_000;
 const maxBytes = 16 << 20;

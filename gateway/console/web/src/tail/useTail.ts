@@ -2,7 +2,7 @@ import { useRef, useState } from "preact/hooks";
 import { api } from "../lib/api";
 import { usePoll } from "../lib/hooks";
 import type { Filter } from "./filter";
-import { toRows, trim, type Row, type StoredRecord } from "./rows";
+import { byArrival, toRows, trim, type Row, type StoredRecord } from "./rows";
 
 interface Answer {
   records: StoredRecord[];
@@ -28,9 +28,6 @@ export interface Tail extends Omit<Answer, "records"> {
 const replayStep = 400;
 
 const omittedParts = ({ partCount = 0, parts = [] }: StoredRecord) => partCount - parts.length;
-
-/** A stable sort keeps each key's order: arrival times never decrease in a shard, or from a parent to its child. */
-const byArrival = (a: Row, b: Row) => a.arrivalMs - b.arrivalMs;
 
 export function useTail(stream: string, filter: Filter) {
   const [start, setStart] = useState<{ run: number; fromMs?: number }>({ run: 0 });

@@ -1,0 +1,181 @@
+import { useState } from "preact/hooks";
+import { api } from "../lib/api";
+import { shardstreamCommand } from "../lib/cli";
+import { formatDateTime, formatNumber, plural } from "../lib/format";
+import { useAction } from "../lib/hooks";
+import { parseTime, timeHelp } from "../lib/time";
+import { Button, Code, Dialog, ErrorNotice, Field, Notice, Table, type Column } from "../ui";
+import type { ConsumerId } from "./model";
+
+interface Step {
+  stream: string;
+  shard: number;
+  /** The records left to read. Null if the position is unknown. */
+  before: number | null;
+  after: number;
+}
+
+/** The confirmation repeats the request, so that a relative time stays the time of the plan. */
+interface Plan {
+  request: { name: string; stream: string; to: string; atMs?: number; idleMs: number };
+  steps: Step[];
+  applied?: boolean;
+}
+
+const targets = {
+  time: "A time",
+  "trim-horizon": "The oldest record",
+  latest: "Latest: skip all waiting records",
+};
+
+const columns: Column<Step>[] = [
+  { title: "Shard", cell: (step) => step.shard },
+  {
+    title: "Records behind",
+    numeric: true,
+    cell: ({ before }) => (before == null ? "unknown" : formatNumber(before)),
+  },
+  { title: "After the rewind", numeric: true, cell: (step) => formatNumber(step.after) },
+];
+
+export function RewindButton({ consumer, onDone }: { consumer: ConsumerId; onDone: () => void }) {
+  const [open, setOpen] = useState(false);
+  if (consumer.kind !== "kcl" && consumer.kind !== "vmware") return null;
+  return (
+    <>
+      <Button onClick={() => setOpen(true)}>Rewind…</Button>
+      {open && <RewindDialog consumer={consumer} onDone={onDone} onClose={() => setOpen(false)} />}
+    </>
+  );
+}
+
+interface Props {
+  consumer: ConsumerId;
+  onDone: () => void;
+  onClose: () => void;
+}
+
+function RewindDialog({ consumer: { name, stream }, onDone, onClose }: Props) {
+  const [values, setValues] = useState({ stream, to: "time", time: "", idle: "30" });
+  const [timeError, setTimeError] = useState<string>();
+  const [plan, setPlan] = useState<Plan>();
+  const action = useAction();
+  const bind = (field: keyof typeof values) => ({
+    value: values[field],
+    required: true,
+    onInput: (event: { currentTarget: { value: string } }) =>
+      setValues({ ...values, [field]: event.currentTarget.value }),
+  });
+  const call = (request: Plan["request"], dryRun: boolean) =>
+    action.run(async () => {
+      const { steps } = await api<{ steps: Step[] }>("consumers/rewind", { body: { ...request, dryRun } });
+      setPlan({ request, steps, applied: !dryRun });
+      if (!dryRun) onDone();
+    });
+
+  function showPlan(event: Event) {
+    event.preventDefault();
+    const atMs = values.to === "time" ? parseTime(values.time) : undefined;
+    const invalid = values.to === "time" && atMs === undefined;
+    setTimeError(invalid ? timeHelp : undefined);
+    if (invalid || action.busy) return;
+    call(
+      { name, stream: values.stream.trim(), to: values.to, atMs, idleMs: Number(values.idle) * 1000 },
+      true,
+    );
+  }
+
+  return (
+    <Dialog title={`Rewind ${name}`} onClose={onClose}>
+      {plan ? (
+        <>
+          <PlanView plan={plan} />
+          <ErrorNotice error={action.error} />
+          <div class="actions">
+            {!plan.applied && (
+              <Button disabled={action.busy} onClick={() => action.run(async () => setPlan(undefined))}>
+                Back
+              </Button>
+            )}
+            <Button onClick={onClose}>{plan.applied ? "Done" : "Cancel"}</Button>
+            {!plan.applied && (
+              <Button
+                variant="danger"
+                disabled={action.busy}
+                // The second click of a double click on "Show the plan" must not confirm the plan.
+                onClick={(event) => event.detail <= 1 && call(plan.request, false)}
+              >
+                Set {plural(plan.steps.length, "checkpoint")}
+              </Button>
+            )}
+          </div>
+        </>
+      ) : (
+        <form class="stack" onSubmit={showPlan}>
+          <p>Stop all workers first. Nothing changes until you confirm the plan.</p>
+          {!stream && (
+            <Field label="Stream" hint="The application's table does not name its stream.">
+              <input type="text" spellcheck={false} {...bind("stream")} />
+            </Field>
+          )}
+          <Field label="Continue at">
+            <select {...bind("to")}>
+              {Object.entries(targets).map(([target, label]) => (
+                <option value={target}>{label}</option>
+              ))}
+            </select>
+          </Field>
+          {values.to === "time" && (
+            <Field label="Local time" hint={timeHelp} error={timeError}>
+              <input type="text" spellcheck={false} placeholder="15m" {...bind("time")} />
+            </Field>
+          )}
+          <Field
+            label="Idle seconds"
+            hint="A worker counts as stopped after this time without a renewal. Use at least the KCL's failover time."
+          >
+            <input type="number" min={1} {...bind("idle")} />
+          </Field>
+          <ErrorNotice error={action.error} />
+          <div class="actions">
+            <Button onClick={onClose}>Cancel</Button>
+            <Button type="submit" variant="primary">
+              {action.busy ? "Planning…" : "Show the plan"}
+            </Button>
+          </div>
+        </form>
+      )}
+    </Dialog>
+  );
+}
+
+function PlanView({ plan: { request, steps, applied } }: { plan: Plan }) {
+  const { name, stream, to, atMs, idleMs } = request;
+  const after = steps.reduce((sum, step) => sum + step.after, 0);
+  const skipped = steps.reduce((sum, step) => sum + Math.max(0, (step.before ?? 0) - step.after), 0);
+  const flags = {
+    stream,
+    to: atMs === undefined ? to : new Date(atMs).toISOString(),
+    idle: `${idleMs / 1000}s`,
+  };
+  if (applied) {
+    return (
+      <div role="status">
+        <Notice tone="good" title={`Set ${plural(steps.length, "checkpoint")}`}>
+          You can start the workers. They have {plural(after, "record")} to read.
+        </Notice>
+      </div>
+    );
+  }
+  return (
+    <>
+      <p role="status">
+        After the rewind{atMs !== undefined && ` to ${formatDateTime(atMs)}`}, the workers have{" "}
+        <strong>{plural(after, "record")}</strong> of {stream} to read.
+      </p>
+      {skipped > 0 && <Notice tone="warn">The application skips {plural(skipped, "unread record")}.</Notice>}
+      <Table label="Plan" columns={columns} rows={steps} rowKey={(step) => step.shard} pageSize={8} />
+      <Code label="Shell">{shardstreamCommand("consumers rewind", name, flags)}</Code>
+    </>
+  );
+}

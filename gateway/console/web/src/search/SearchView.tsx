@@ -1,0 +1,157 @@
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { plural } from "../lib/format";
+import { streamHref, useRoute } from "../lib/router";
+import { RecordList } from "../tail/RecordList";
+import { byArrival, toRows, type Row } from "../tail/rows";
+import { Button, Card, Code, Dialog, Field, Lead, type Answer, type Tone } from "../ui";
+import { DownloadDialog } from "./Download";
+import { fromAddress, problemsOf, toAddress, toCommand, toRequest, type Query } from "./query";
+import { Gaps, ScanMeter } from "./status";
+import { useSearch, type Search } from "./useSearch";
+import "./search.css";
+
+/** A search stops after this many further matches, so that a broad query does not fill the page's memory. */
+const matchesPerRun = 200;
+
+const fields: Record<keyof Query, [label: string, placeholder: string]> = {
+  text: ["Data contains", "any text, in any case"],
+  key: ["Partition key", "user-7 or user-*"],
+  json: ["JSON condition or pattern", '$.total > 10, or {"status":["failed"]}'],
+  from: ["From", "the oldest record, or 15m"],
+  to: ["Until", "now, or 2026-01-31 14:30"],
+  shards: ["Shards", "0, 3"],
+  regexp: ["Regular expression", "order-47\\d\\d"],
+  sequence: ["Sequence number", "4968…"],
+};
+
+const isValid = (query: Query) => Object.keys(problemsOf(query)).length === 0;
+
+export function SearchView({ stream }: { stream: string }) {
+  const address = useRoute().query;
+  const [query, setQuery] = useState(() => fromAddress(address));
+  const [problems, setProblems] = useState<Partial<Query>>({});
+  const [dialog, setDialog] = useState<"download" | "command">();
+  const search = useSearch(stream, { convert: toRows, room: (found) => matchesPerRun - found.length });
+  const { state, request, progress } = search;
+  const rows = useMemo(() => progress?.matches.toSorted(byArrival) ?? [], [progress]);
+  const closeDialog = () => setDialog(undefined);
+
+  // A link, or the browser's Back, starts the search of its address.
+  useEffect(() => {
+    const linked = fromAddress(address);
+    setQuery(linked);
+    setProblems(problemsOf(linked));
+    closeDialog();
+    if (address.size > 0 && isValid(linked)) search.start(toRequest(linked));
+    else search.clear();
+  }, [address.toString()]);
+
+  function check() {
+    setProblems(problemsOf(query));
+    return isValid(query);
+  }
+
+  function submit(event: Event) {
+    event.preventDefault();
+    if (!check()) return;
+    const fields = toAddress(query);
+    const next = Object.keys(fields).length > 0 ? fields : { text: "" }; // an address without a query starts no search
+    if (new URLSearchParams(next).toString() === address.toString()) search.start(toRequest(query));
+    else location.assign(streamHref(stream, "search", next));
+  }
+
+  return (
+    <>
+      <Card>
+        <form role="search" onSubmit={submit}>
+          <div class="search-fields">
+            {(Object.keys(fields) as (keyof Query)[]).map((name) => (
+              <Field label={fields[name][0]} error={problems[name]}>
+                <input
+                  type="search"
+                  spellcheck={false}
+                  autocapitalize="off"
+                  placeholder={fields[name][1]}
+                  value={query[name]}
+                  onInput={(event) => setQuery({ ...query, [name]: event.currentTarget.value })}
+                />
+              </Field>
+            ))}
+          </div>
+          <div class="actions">
+            <small class="muted">
+              A record must fit all fields that you fill in. The search looks into KPL aggregates and gzip.
+            </small>
+            <Button onClick={() => check() && setDialog("command")}>CLI command</Button>
+            <Button type="submit" variant="primary">
+              Search
+            </Button>
+          </div>
+        </form>
+      </Card>
+      {state !== "idle" && (
+        <div class="row spread">
+          <div>
+            <div role="status">
+              <Lead {...describe(search)} />
+            </div>
+            <ScanMeter progress={progress} />
+          </div>
+          <div class="row">
+            {state === "running" && <Button onClick={search.cancel}>Cancel</Button>}
+            {(state === "full" || state === "cancelled") && <Button onClick={search.resume}>Continue</Button>}
+            {(state === "blocked" || (state === "failed" && progress)) && (
+              <Button onClick={search.resume}>Try again</Button>
+            )}
+            {rows.length > 0 && <Button onClick={() => setDialog("download")}>Download</Button>}
+          </div>
+        </div>
+      )}
+      {state === "done" && progress?.byKey && (
+        <p class="muted">
+          The search read only the shards of this key's hash. If producers set explicit hash keys,{" "}
+          <a href={streamHref(stream, "search", { ...Object.fromEntries(address), shards: "all" })}>
+            search all shards
+          </a>
+          .
+        </p>
+      )}
+      <Gaps search={search} />
+      {rows.length > 0 && (
+        <Card>
+          <RecordList rows={rows} caption="" oldestFirst openFirst={Boolean(request?.sequence)} />
+        </Card>
+      )}
+      {dialog === "download" && <DownloadDialog stream={stream} request={request!} onClose={closeDialog} />}
+      {dialog === "command" && (
+        <Dialog title="Search in a terminal" onClose={closeDialog}>
+          <Code label="Shell">{toCommand(stream, query)}</Code>
+          <p class="muted">The command prints every match in full, as JSON lines.</p>
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+function describe({ state, progress }: Search<Row>): Answer & { tone?: Tone } {
+  const count = progress?.matches.length ?? 0;
+  const found = `Found ${count ? plural(count, "record") : "no record"}`;
+  switch (state) {
+    case "running":
+      return { headline: "Searching…", rest: count ? ` ${found} so far.` : "" };
+    case "full":
+      return { headline: `${found} so far.`, rest: " Continue for more, or download all matches." };
+    case "cancelled":
+      return { headline: "You stopped the search.", rest: ` ${found} so far.` };
+    case "blocked":
+      return {
+        headline: "The search is incomplete.",
+        rest: ` ${found} in the readable shards.`,
+        tone: "warn",
+      };
+    case "failed":
+      return { headline: "The search failed.", rest: progress ? ` ${found} before that.` : "", tone: "bad" };
+    default:
+      return { headline: `${found}.`, rest: " The search is complete." };
+  }
+}

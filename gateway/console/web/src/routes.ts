@@ -1,9 +1,11 @@
 import type { ComponentType } from "preact";
+import { ChannelsPage } from "./channels/Channels";
 import { ClusterPage } from "./cluster/ClusterPage";
 import { Consumers, ConsumersPage } from "./consumers/Consumers";
 import { StreamMap } from "./map/StreamMap";
 import { Settings } from "./manage/Settings";
 import { SearchView } from "./search/SearchView";
+import { QueuesPage } from "./queues/Queues";
 import { StreamList } from "./streams/StreamList";
 import { Metrics } from "./traffic/Metrics";
 import { TailView } from "./tail/TailView";
@@ -18,6 +20,8 @@ export interface Route<Props> {
 export const pages: Route<{}>[] = [
   { path: "", title: "Streams", view: StreamList },
   { path: "consumers", title: "Consumers", view: ConsumersPage },
+  { path: "queues", title: "Queues", view: QueuesPage },
+  { path: "channels", title: "Channels", view: ChannelsPage },
   { path: "cluster", title: "Cluster", view: ClusterPage },
 ];
 

@@ -110,7 +110,7 @@ export function describe(consumer: Consumer): Answer {
     const letters = plural(consumer.deadLetters, "record");
     return {
       headline: `${name} has only dead letters left`,
-      rest: `: no worker acknowledged ${letters} within the maximum of deliveries.${caveat}`,
+      rest: `: ${letters} reached the maximum of deliveries without an acknowledgement.${caveat}`,
     };
   }
   if (lag.records === 0 && unknownShards > 0) {

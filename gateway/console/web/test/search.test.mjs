@@ -93,7 +93,7 @@ test("the tail leads to a search, whose download and command give the same whole
   await page.getByText("Found 5 records.").waitFor();
   for (const badge of ["KPL 2", "gzip", "Truncated"]) await page.getByText(badge, { exact: true }).waitFor();
   await screenshot(page, "search-kinds");
-  assert.equal((await download(page))[1].subSequenceNumber, 1);
+  assert.equal((await download(page))[1].part, 1);
 
   await search(page, { "Data contains": hostile, From: "1 day ago", Shards: "all" });
   await page.getByText("Found 4 records.").waitFor();

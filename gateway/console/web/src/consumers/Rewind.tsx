@@ -175,7 +175,7 @@ function PlanView({ plan: { request, steps, applied } }: { plan: Plan }) {
       </p>
       {skipped > 0 && <Notice tone="warn">The application skips {plural(skipped, "unread record")}.</Notice>}
       <Table label="Plan" columns={columns} rows={steps} rowKey={(step) => step.shard} pageSize={8} />
-      <Code label="Shell">{shardstreamCommand("consumers rewind", name, flags)}</Code>
+      <Code label="Shell">{shardstreamCommand("consumers rewind", [name], flags)}</Code>
     </>
   );
 }

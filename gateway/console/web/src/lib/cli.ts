@@ -19,15 +19,16 @@ export function shellQuote(word: string): string {
 /** Returns a command of the shardstream program for this gateway. A flag without a value is left out. */
 export function shardstreamCommand(
   command: string,
-  name: string,
-  flags: Record<string, string | undefined> = {},
+  positionals: string[],
+  flags: Record<string, string | boolean | undefined> = {},
 ) {
   const words = Object.entries({ endpoint: location.origin, ...flags }).flatMap(([flag, value]) => {
     if (!value) return [];
+    if (value === true) return [`--${flag}`];
     return value.startsWith("-") ? [`--${flag}=${quoteVisibly(value)}`] : [`--${flag}`, quoteVisibly(value)];
   });
-  if (name.startsWith("-")) words.push("--");
-  return ["shardstream", command, ...words, quoteVisibly(name)].join(" ");
+  if (positionals.some((word) => word.startsWith("-"))) words.push("--");
+  return ["shardstream", command, ...words, ...positionals.map(quoteVisibly)].join(" ");
 }
 
 /** Quotes a word for a POSIX shell, and lets printf write the word's invisible characters. */

@@ -12,6 +12,7 @@ export function asDuration(text: string): string | undefined {
     .toLowerCase()
     .replace(/\s/g, "")
     .replace(/^-|ago$/g, "")
+    .replace(/^now$/, "0s")
     .replace(/(sec(?:ond)?|min(?:ute)?|hour|day|week)s?/g, (word) => word[0]);
   return duration && !duration.replace(durationPart, "") ? duration : undefined;
 }

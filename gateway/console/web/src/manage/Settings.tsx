@@ -1,6 +1,7 @@
 import { useSession } from "../access/session";
 import { capitalize, formatBytes, formatNumber, plural } from "../lib/format";
 import type { Poll } from "../lib/hooks";
+import { printable } from "../tail/render";
 import { Badge, Card, Code, Loaded, Notice, type Parent, Stat, Table } from "../ui";
 import { DeadLettersButton } from "./DeadLetters";
 import { FormButton } from "./FormDialog";
@@ -37,9 +38,9 @@ export function Settings({ stream: name }: { stream: string }) {
                 <CapacityCard stream={stream} onChange={summary.refresh} />
                 <EncryptionCard stream={stream} onChange={summary.refresh} />
                 <PolicyCard stream={stream} />
-                <TagsCard stream={stream} poll={tags} />
               </div>
               <div class="stack">
+                <TagsCard stream={stream} poll={tags} />
                 <ConsumersCard stream={stream} />
                 <QueuesCard stream={stream} />
                 <DeleteCard stream={stream} />
@@ -133,7 +134,7 @@ function PolicyCard({ stream }: { stream: Stream }) {
           policy ? (
             <>
               {!accessKey && <Notice tone="warn">This policy has no effect without --auth sigv4.</Notice>}
-              <Code label="JSON">{policy}</Code>
+              <Code label="JSON">{printable(policy.replaceAll("\r\n", "\n"))}</Code>
             </>
           ) : (
             <p class="muted">No policy. A policy allows or denies users access to this stream.</p>
@@ -175,10 +176,12 @@ function TagsCard({ stream, poll }: { stream: Stream; poll: Poll<Tags> }) {
 
 const anyInTransition = (readers: Reader[]) => readers.some(inTransition);
 
-function ReaderName({ reader }: { reader: Reader }) {
+const pageHref = (page: string, { name }: Reader) => `#/${page}/${encodeURIComponent(name)}`;
+
+function ReaderName({ reader, href }: { reader: Reader; href?: string }) {
   return (
     <div class="breakable">
-      {reader.name} <Status of={reader} />
+      {href ? <a href={href}>{reader.name}</a> : reader.name} <Status of={reader} />
     </div>
   );
 }
@@ -254,7 +257,7 @@ function QueueRow({ queue, onChange }: { queue: Reader; onChange: () => void }) 
   return (
     <div class="row spread">
       <div class="breakable">
-        <ReaderName reader={queue} />
+        <ReaderName reader={queue} href={pageHref("queues", queue)} />
         {details && (
           <small class="muted">
             Visibility timeout: {details.visibilitySeconds} s. Maximum deliveries:{" "}
@@ -280,7 +283,12 @@ function DeleteCard({ stream }: { stream: Stream }) {
   const actions = (
     <>
       {unrestricted && isProtected !== undefined && (
-        <FormButton small form={forms.setProtection(stream, !isProtected)} onDone={refresh} />
+        <FormButton
+          key={String(isProtected)}
+          small
+          form={forms.setProtection(stream, !isProtected)}
+          onDone={refresh}
+        />
       )}
       {!isProtected && (
         <FormButton
@@ -316,9 +324,9 @@ function Blockers({ stream }: { stream: Stream }) {
   const queues = useSetting(stream.arn, () => loadQueues(stream.arn), anyInTransition).data ?? [];
   if (channels.length + queues.length === 0) return null;
   const links = (kind: string, page: string, readers: Reader[]) =>
-    readers.map(({ name, arn }) => (
-      <div key={arn} class="breakable">
-        {kind} <a href={`#/${page}/${encodeURIComponent(name)}`}>{name}</a>
+    readers.map((reader) => (
+      <div key={reader.arn} class="breakable">
+        {kind} <a href={pageHref(page, reader)}>{reader.name}</a>
       </div>
     ));
   return (

@@ -239,7 +239,7 @@ export const setProtection = (stream: Stream, wanted: boolean) =>
     call: () => ({
       route: `streams/${stream.name}/protection`,
       input: { protected: wanted },
-      command: shardstreamCommand(wanted ? "stream protect" : "stream unprotect", stream.name),
+      command: shardstreamCommand(wanted ? "stream protect" : "stream unprotect", [stream.name]),
     }),
     terraform: () => ({ note: "Terraform's AWS provider has no setting for protection." }),
   });

@@ -12,14 +12,15 @@ const maxBytes = 128 << 20;
 const matchesPerStep = 1000;
 
 /** Returns a line with the members of `shardstream search --format json`. */
-function toLine({ key, sequence, shard, arrivalMs, part, data = "" }: StoredRecord): string {
+function toLine({ key, sequence, shard, arrivalMs, part, gzip, data = "" }: StoredRecord): string {
   const text = fromBase64(data);
   const line = {
     partitionKey: key || undefined,
     sequenceNumber: sequence,
-    subSequenceNumber: part,
     shardId: shardId(shard),
     arrival: new Date(arrivalMs).toISOString(),
+    part,
+    gzip,
     ...(text === undefined ? { dataBase64: data } : { data: text }),
   };
   return JSON.stringify(line) + "\n";

@@ -77,9 +77,20 @@ export function toRequest({ from, to, shards, key, text, regexp, json, sequence 
 }
 
 export function toCommand(stream: string, query: Query): string {
-  const { shards, key, text, regexp, where, pattern, sequence } = toRequest(query);
+  const { shards, allShards, key, text, regexp, where, pattern, sequence } = toRequest(query);
   const [from, until] = [query.from, query.to].map((time) => asDuration(time) ?? inUTC(time).trim());
   const shard = shards?.join(",");
-  const flags = { format: "json", from, until, shard, key, text, regexp, where, pattern, sequence };
-  return shardstreamCommand("search", stream, flags);
+  const flags = {
+    format: "json",
+    from,
+    until,
+    shard,
+    key,
+    "all-shards": key && allShards,
+    regexp,
+    where,
+    pattern,
+    sequence,
+  };
+  return shardstreamCommand("search", text ? [stream, text] : [stream], flags);
 }

@@ -57,7 +57,7 @@ export function JumpDialog({ fromMs, onJump, onClose }: Props & { onJump: (ms: n
 
 function tailCommand(stream: string, fromMs?: number) {
   const from = fromMs ? new Date(fromMs).toISOString() : "trim-horizon";
-  return shardstreamCommand("tail", stream, { format: "json", from: fromMs === undefined ? "" : from });
+  return shardstreamCommand("tail", [stream], { format: "json", from: fromMs === undefined ? "" : from });
 }
 
 export function CommandDialog({ stream, fromMs, onClose }: Props & { stream: string }) {

@@ -24,7 +24,7 @@ export function shardstreamCommand(
 ) {
   const words = Object.entries({ endpoint: location.origin, ...flags }).flatMap(([flag, value]) => {
     if (!value) return [];
-    if (value === true) return [`--${flag}`];
+    if (typeof value !== "string") return [`--${flag}`];
     return value.startsWith("-") ? [`--${flag}=${quoteVisibly(value)}`] : [`--${flag}`, quoteVisibly(value)];
   });
   if (positionals.some((word) => word.startsWith("-"))) words.push("--");

@@ -9,7 +9,7 @@ import { useSearch } from "./useSearch";
 
 /** The page holds the whole file in memory. */
 const maxBytes = 128 << 20;
-const matchesPerStep = 1000;
+const matchesPerStep = 10_000;
 
 /** Returns a line with the members of `shardstream search --format json`. */
 function toLine({ key, sequence, shard, arrivalMs, part, gzip, data = "" }: StoredRecord): string {

@@ -44,10 +44,12 @@ func Duration(s string) (time.Duration, error) {
 		number, name := m[1], m[2]
 		unit := durationUnit(strings.ToLower(name))
 		switch {
+		case m[0] == s && strings.Trim(s, "0.") == "":
+			return 0, nil
 		case name == "" && m[0] == s:
 			return 0, fmt.Errorf("add a unit, such as %ss, %[1]sm, %[1]sh or %[1]sd", number)
 		case name == "M" && sum%Day == 0 && m[0] == rest: // but 1H30M and 5M30S are clear
-			return 0, ambiguousError(fmt.Sprintf("M can mean minutes or months: write %sm for minutes, and months as days, such as 30d", number))
+			return 0, errMonths
 		case unit == 0:
 			return 0, errDuration
 		}
@@ -63,12 +65,10 @@ func Duration(s string) (time.Duration, error) {
 	return sum, nil
 }
 
-var errDuration = errors.New("want a duration such as 500ms, 90s, 10m, 1h30m, 7d or 2w")
-
-// ambiguousError names two readings of a value.
-type ambiguousError string
-
-func (e ambiguousError) Error() string { return string(e) }
+var (
+	errDuration = errors.New("want a duration such as 500ms, 90s, 10m, 1h30m, 7d or 2w")
+	errMonths   = errors.New("the unit M can mean minutes or months: write m for minutes, and months as days, such as 30d")
+)
 
 func durationUnit(name string) time.Duration {
 	switch name {
@@ -103,6 +103,15 @@ func times(number string, unit int64) (product int64, fits bool) {
 	return n.Int64(), n.IsInt64()
 }
 
+// Whole reads a whole number, also as 1_000, 1e6 or 0x10. A leading zero does not make it octal.
+func Whole(s string) (*big.Int, error) {
+	r, ok := new(big.Rat).SetString(strings.ReplaceAll(strings.TrimSpace(s), "_", ""))
+	if !ok || !r.IsInt() || strings.Contains(s, "/") {
+		return nil, errors.New("want a whole number")
+	}
+	return r.Num(), nil
+}
+
 var sizeForm = lazyRegexp(`^\+?((?:\d+\.?\d*|\.\d+)(?:e\+?\d\d?)?) *(?:([kmgtp])(i?)b?|b|bytes?|)$`)
 
 // Size reads a number of bytes such as 4096, 64MiB, 500GB, 500Gi or 1.5GiB, in any case.
@@ -111,8 +120,8 @@ func Size(s string) (int64, error) {
 	s = strings.ToLower(strings.TrimSpace(s))
 	m := sizeForm().FindStringSubmatch(strings.ReplaceAll(s, "_", ""))
 	if m == nil {
-		if n, err := strconv.ParseInt(s, 0, 64); err == nil && n >= 0 { // such as 0x1000
-			return n, nil
+		if n, err := Whole(s); err == nil && n.Sign() >= 0 && n.IsInt64() { // such as 0x1000
+			return n.Int64(), nil
 		}
 		return 0, errors.New("want a size such as 4096, 64MiB, 1.5GiB or 500GB")
 	}
@@ -124,7 +133,7 @@ func Size(s string) (int64, error) {
 		for range strings.Index("kmgtp", m[2]) + 1 {
 			unit *= step
 		}
-	} else if r, _ := new(big.Rat).SetString(m[1]); !r.IsInt() {
+	} else if _, err := Whole(m[1]); err != nil {
 		return 0, fmt.Errorf("want whole bytes, or a unit, such as %sMiB", m[1])
 	}
 	n, fits := times(m[1], unit)

@@ -59,7 +59,7 @@ func URL(s string) (string, error) {
 		}
 	}
 	u, err := url.Parse(scheme + "://" + rest)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || !hasScheme && strings.HasSuffix(u.Host, ":") {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || !hasScheme && !looksLikeServer(u) {
 		return "", errors.New("want http://HOST:PORT or https://HOST:PORT")
 	}
 	port := u.Port()
@@ -70,6 +70,11 @@ func URL(s string) (string, error) {
 		u.Scheme = "https"
 	}
 	return u.Scheme + "://" + rest, nil
+}
+
+// looksLikeServer tells an address without a scheme from a mistyped word or a relative path.
+func looksLikeServer(u *url.URL) bool {
+	return u.Port() != "" || isLoopback(u.Hostname()) || strings.Contains(strings.Trim(u.Host, "."), ".")
 }
 
 func isLoopback(host string) bool {

@@ -29,22 +29,19 @@ func Position(s string, now time.Time) (StreamPosition, error) {
 	return StreamPosition{At: at}, err
 }
 
-// Word returns a keyword in its usual spelling: lower case, with - for _.
-func Word(s string) string {
-	return strings.ReplaceAll(strings.ToLower(strings.TrimSpace(s)), "_", "-")
-}
-
 const timeForms = `a time like 2026-01-31T12:00:00Z, "2026-01-31 12:00", 2026-01-31, 1769860800 or 10m (ago)`
 
-var errTime = errors.New("want " + timeForms)
+var (
+	errTime    = errors.New("want " + timeForms)
+	errInstant = errors.New(`want a time like 2027-01-31T12:00:00Z, "2027-01-31 12:00" or 2027-01-31`)
+)
 
-// Time reads a date with or without a time and a zone, Unix seconds or milliseconds, now, today,
-// yesterday, or a duration before now: 10m, -10m or "10m ago". A time without a zone is in now's zone.
+// Time reads an Instant in now's zone, now, today, yesterday, or a duration before now: 10m, -10m or "10m ago".
 func Time(s string, now time.Time) (time.Time, error) {
-	s = strings.TrimSpace(s)
-	if t, err := time.Parse(time.RFC3339, s); err == nil {
-		return t, nil
+	if t, err := Instant(s, now.Location()); err != errInstant {
+		return t, err
 	}
+	s = strings.TrimSpace(s)
 	year, month, day := now.Date()
 	switch strings.ToLower(s) {
 	case "now":
@@ -54,30 +51,41 @@ func Time(s string, now time.Time) (time.Time, error) {
 	case "yesterday":
 		return time.Date(year, month, day-1, 0, 0, 0, 0, now.Location()), nil
 	}
-	if m := dateForm().FindStringSubmatch(strings.ToUpper(s)); m != nil {
-		return date(m[1:], now.Location())
-	}
-	if m := slashedDate().FindStringSubmatch(s); m != nil {
-		return time.Time{}, fmt.Errorf("countries differ in the order of day and month: write %s-MM-DD", m[1])
-	}
-	number, marked := strings.CutPrefix(s, "@")
-	if n, err := strconv.ParseFloat(number, 64); err == nil && n >= 0 {
-		if reading := asDate(s); reading != "" && !marked {
-			return time.Time{}, ambiguousError(fmt.Sprintf("this can be a date or a Unix time: write %s for the date, or @%s for the Unix time", reading, s))
-		}
-		return unix(number, n)
-	}
 	if ago := len(s) - len("ago"); ago > 0 && strings.EqualFold(s[ago:], "ago") {
 		s = s[:ago]
 	}
 	d, err := Duration(strings.TrimPrefix(s, "-"))
-	if _, ambiguous := err.(ambiguousError); ambiguous {
+	if err == errMonths {
 		return time.Time{}, err
 	}
 	if err != nil || d < 0 || strings.HasPrefix(s, "+") {
 		return time.Time{}, errTime
 	}
 	return now.Add(-d), nil
+}
+
+// Instant reads a date with or without a time and a zone, or Unix seconds or milliseconds.
+// A time without a zone is in the given zone.
+func Instant(s string, zone *time.Location) (time.Time, error) {
+	s = strings.TrimSpace(s)
+	if t, err := time.Parse(time.RFC3339, s); err == nil {
+		return t, nil
+	}
+	if m := dateForm().FindStringSubmatch(strings.ToUpper(s)); m != nil {
+		return date(m[1:], zone)
+	}
+	if m := slashedDate().FindStringSubmatch(s); m != nil {
+		return time.Time{}, fmt.Errorf("countries differ in the order of day and month: write %s-MM-DD", m[1])
+	}
+	number, marked := strings.CutPrefix(strings.ReplaceAll(s, "_", ""), "@")
+	n, err := strconv.ParseFloat(number, 64)
+	if err != nil || n < 0 {
+		return time.Time{}, errInstant
+	}
+	if reading := asDate(s); reading != "" && !marked {
+		return time.Time{}, fmt.Errorf("this can be a date or a Unix time: write %s for the date, or @%s for the Unix time", reading, s)
+	}
+	return unix(number, n)
 }
 
 var (
@@ -114,8 +122,8 @@ func date(m []string, zone *time.Location) (time.Time, error) {
 	case len(readings) == 0:
 		return time.Time{}, fmt.Errorf("the clocks skip this time in your zone: add an offset, as in %sZ", wall)
 	case !readings[0].Equal(readings[len(readings)-1]):
-		return time.Time{}, ambiguousError(fmt.Sprintf("this time occurs twice in your zone: write %s or %s",
-			readings[0].Format(time.RFC3339), readings[1].Format(time.RFC3339)))
+		return time.Time{}, fmt.Errorf("this time occurs twice in your zone: write %s or %s",
+			readings[0].Format(time.RFC3339), readings[1].Format(time.RFC3339))
 	}
 	return readings[0], nil
 }
@@ -150,5 +158,5 @@ func unix(number string, n float64) (time.Time, error) {
 	case len(number) > 20:
 		return time.Time{}, errors.New("this looks like a sequence number: want " + timeForms)
 	}
-	return time.Time{}, errTime
+	return time.Time{}, errInstant
 }

@@ -29,7 +29,7 @@ func check[T any](t *testing.T, read func(string) (T, error), table map[string]s
 
 func TestDuration(t *testing.T) {
 	check(t, Duration, map[string]string{
-		"0": "0s", "90m": "1h30m0s", "1.5h": "1h30m0s", "-5s": "-5s", "1H": "1h0m0s", "7d": "168h0m0s", "1.5D": "36h0m0s",
+		"0": "0s", "0.0": "0s", "90m": "1h30m0s", "1.5h": "1h30m0s", "-5s": "-5s", "1H": "1h0m0s", "7d": "168h0m0s", "1.5D": "36h0m0s",
 		"2w": "336h0m0s", "1d12h": "36h0m0s", "1H30M": "1h30m0s", "5M30S": "5m30s", "500MS": "500ms", "-1d": "-24h0m0s",
 		" 2 hours 5 min ": "2h5m0s", "0.1d": "2h24m0s",
 		"30": "!30s, 30m", "1M": "!minutes or months", "": "!such as", "d": "!such as", "1y": "!such as", "1h30": "!such as",
@@ -51,6 +51,19 @@ func TestSize(t *testing.T) {
 	}
 }
 
+func TestWhole(t *testing.T) {
+	check(t, Whole, map[string]string{
+		"7": "7", "-7": "-7", "010": "10", "08": "8", "0x10": "16", "0o17": "15", "1_000": "1000", "1e3": "1000", "4.0": "4",
+		"1.5": "!whole", "4/2": "!whole", "1,000": "!whole", "": "!whole", "1e999999999": "!whole",
+	})
+}
+
+func TestInstantIsNeverRelative(t *testing.T) {
+	check(t, func(s string) (time.Time, error) { return Instant(s, time.UTC) }, map[string]string{
+		"2027-01-31": "2027-01-31 00:00:00 +0000 UTC", "30d": "!want a time", "now": "!want a time",
+	})
+}
+
 func TestTime(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
@@ -69,7 +82,7 @@ func TestTime(t *testing.T) {
 		"2026-12-26 08:00:00 +0530 IST": "2026-12-26 02:30:00", "2026-10-25 04:00": "2026-10-25 03:00:00",
 		"0": "1970-01-01 00:00:00", "1": "1970-01-01 00:00:01", "1769860800": "2026-01-31 12:00:00", "1.7698608e9": "2026-01-31 12:00:00",
 		"1769860800.123": "2026-01-31 12:00:00.123", "1769860800123": "2026-01-31 12:00:00.123", "2026122608": "2034-03-16 11:50:08",
-		"@2027": "1970-01-01 00:33:47", "NOW": "2026-12-26 09:00:00", "today": "2026-12-25 23:00:00", "yesterday": "2026-12-24 23:00:00",
+		"1_769_860_800": "2026-01-31 12:00:00", "@2027": "1970-01-01 00:33:47", "NOW": "2026-12-26 09:00:00", "today": "2026-12-25 23:00:00", "yesterday": "2026-12-24 23:00:00",
 		"10m": "2026-12-26 08:50:00", "-10m": "2026-12-26 08:50:00", "10m ago": "2026-12-26 08:50:00", "2 Days Ago": "2026-12-24 09:00:00",
 
 		"20261226": "!write 2026-12-26 for the date, or @20261226 for", "2027": "!write 2027-01-01 for the date, or @2027 for",
@@ -103,7 +116,7 @@ func TestURL(t *testing.T) {
 		"http://a:1/b/": "http://a:1/b/", "HTTPS://a": "https://a", "localhost:4567": "http://localhost:4567", "localhost": "http://localhost",
 		"4567": "http://127.0.0.1:4567", ":4567": "http://127.0.0.1:4567", "s3.example.com": "https://s3.example.com", "a:443": "https://a:443",
 		"[::1]:1/b": "http://[::1]:1/b", "AWS": "aws",
-		"ftp://a": "!http://HOST:PORT", "": "!http://", "a:b": "!http://", "http:/a": "!http://", "a:99999": "!65535", "/tmp/a": "!http://",
+		"word": "!http://", "./a": "!http://", "ftp://a": "!http://HOST:PORT", "": "!http://", "a:b": "!http://", "http:/a": "!http://", "a:99999": "!65535", "/tmp/a": "!http://",
 	})
 }
 

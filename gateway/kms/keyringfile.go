@@ -19,6 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"shardstream/internal/durable"
+	"shardstream/internal/values"
 	"shardstream/internal/yamlfile"
 )
 
@@ -74,6 +75,9 @@ func ParseKeyring(text []byte) (*KeyringFile, error) {
 	}
 	if err := yamlfile.Decode(text, "keys", f); err != nil {
 		return nil, err
+	}
+	for i, k := range f.Keys {
+		f.Keys[i].State = KeyState(values.Word(string(k.State)))
 	}
 	if err := f.check(); err != nil {
 		return nil, err

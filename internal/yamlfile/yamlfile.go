@@ -1,4 +1,6 @@
-// Package yamlfile reads YAML files that grant rights or hold keys.
+// Package yamlfile reads the YAML files that people write: settings, rights and keys.
+//
+// Errors have one line, name the line of the file, and quote no values, because these may be secrets.
 //
 // YAML decodes a member without a value like an absent member, and in these files an absent member
 // often means "no limit". So a struct declares each such member as a yaml.Node, and reads it with
@@ -6,89 +8,129 @@
 package yamlfile
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
-	"regexp"
+	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"shardstream/internal/values"
 )
 
 // Decode decodes a file of one document into a struct, and refuses unknown members. The file must
-// have the member list, with or without a value. Errors have one line and quote no values.
+// have the member list, with or without a value.
 func Decode(text []byte, list string, into any) error {
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	if err := d.Decode(into); err != nil && err != io.EOF {
-		return oneLine(err)
+	members, err := Read(text)
+	if err == nil {
+		err = decodeStruct(members, reflect.ValueOf(into).Elem())
 	}
-	var members map[string]yaml.Node
-	if err := yaml.Unmarshal(text, &members); err != nil {
-		return oneLine(err)
-	}
-	if _, ok := members[list]; !ok {
+	if err == nil && !slices.ContainsFunc(members, func(m Member) bool { return m.Name == list }) {
 		return fmt.Errorf("there is no list %q in the file; for an empty list, write %[1]s: []", list)
 	}
-	return CheckEnd(d)
-}
-
-// CheckEnd returns an error if a decoder has more than empty documents left.
-func CheckEnd(d *yaml.Decoder) error {
-	for {
-		var rest any
-		switch err := d.Decode(&rest); {
-		case err == io.EOF:
-			return nil
-		case err != nil || rest != nil:
-			return errors.New("the file has more than one document: remove the line --- between them")
-		}
-	}
+	return err
 }
 
 // IsBlank reports whether a member is present but has no value: null, or a string of spaces at most.
 func IsBlank(n yaml.Node) bool {
-	var value any
-	if n.IsZero() || n.Decode(&value) != nil {
-		return false
-	}
-	text, isText := value.(string)
-	return value == nil || isText && isSpace(text)
+	text, err := Member{Value: target(&n)}.Text()
+	return err == nil && isSpace(text)
 }
 
 func isSpace(s string) bool { return strings.TrimSpace(s) == "" }
 
-// Value decodes a member. It leaves into unchanged if the member is absent or blank.
-func Value(n yaml.Node, into any) error {
+// Value decodes the member with this name. It leaves into unchanged if the member is absent or blank.
+func Value(name string, n yaml.Node, into any) error {
 	if n.IsZero() || IsBlank(n) {
 		return nil
 	}
-	return oneLine(n.Decode(into))
+	return decode(Member{name, n.Line, target(&n)}, reflect.ValueOf(into).Elem())
 }
 
 // List decodes a list of strings, without its blank entries. *into is nil only if the member is absent.
-func List(n yaml.Node, into *[]string) error {
+func List(name string, n yaml.Node, into *[]string) error {
 	if *into = nil; n.IsZero() {
 		return nil
 	}
 	*into = []string{}
-	err := Value(n, into)
+	err := Value(name, n, into)
 	*into = slices.DeleteFunc(*into, isSpace)
 	return err
 }
 
-// noise matches the values, which may be secrets, and the Go types in YAML's errors.
-var noise = regexp.MustCompile("^yaml: (unmarshal errors: )?| `.*`| (in type|into) \\S+")
-
-// longWord matches a key that stands where a name belongs.
-var longWord = regexp.MustCompile(`[A-Za-z0-9+/=]{40,}`)
-
-func oneLine(err error) error {
-	if err == nil {
-		return nil
+// decode replaces the decoder of package yaml, whose errors name Go types and not the member.
+func decode(m Member, into reflect.Value) error {
+	switch kind := into.Kind(); {
+	case into.Type() == reflect.TypeFor[yaml.Node]():
+		into.Set(reflect.ValueOf(*m.Value))
+	case IsNull(m.Value):
+	case kind == reflect.Slice:
+		items, err := m.Items()
+		into.Set(reflect.MakeSlice(into.Type(), len(items), len(items)))
+		for i := 0; i < len(items) && err == nil; i++ {
+			err = decode(items[i], into.Index(i))
+		}
+		return err
+	case kind == reflect.Map:
+		members, err := m.Members()
+		into.Set(reflect.MakeMap(into.Type()))
+		for i := 0; i < len(members) && err == nil; i++ {
+			value := reflect.New(into.Type().Elem()).Elem()
+			err = decode(members[i], value)
+			into.SetMapIndex(reflect.ValueOf(members[i].Name), value)
+		}
+		return err
+	case kind == reflect.Struct && into.Type() != reflect.TypeFor[time.Time]():
+		members, err := m.Members()
+		if err != nil {
+			return err
+		}
+		return decodeStruct(members, into)
+	default:
+		text, err := m.Text()
+		if err != nil {
+			return err
+		}
+		if err := decodeText(text, into); err != nil {
+			return m.Errorf("%s: %v", m.Name, err)
+		}
 	}
-	line := noise.ReplaceAllString(strings.Join(strings.Fields(err.Error()), " "), "")
-	return errors.New(longWord.ReplaceAllString(line, "a value"))
+	return nil
+}
+
+func decodeStruct(members []Member, into reflect.Value) error {
+	names := make([]string, into.NumField())
+	for i := range names {
+		names[i], _, _ = strings.Cut(into.Type().Field(i).Tag.Get("yaml"), ",")
+	}
+	for _, m := range members {
+		i := slices.Index(names, m.Name)
+		if i < 0 || m.Name == "" {
+			known := slices.DeleteFunc(names, func(name string) bool { return name == "" })
+			return m.Errorf("%s is not a known member here: want one of %s", m.Name, strings.Join(known, ", "))
+		}
+		if err := decode(m, into.Field(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func decodeText(text string, into reflect.Value) (err error) {
+	switch to := into.Addr().Interface().(type) {
+	case *bool:
+		*to, err = values.Bool(text)
+	case *time.Time:
+		*to, err = values.Instant(text, time.UTC) // the same time for all gateways
+	case *uint32:
+		n, err := values.Whole(text)
+		if err != nil || n.Sign() < 0 || n.BitLen() > 32 {
+			return fmt.Errorf("want a whole number from 0 to %d", ^uint32(0))
+		}
+		*to = uint32(n.Uint64())
+	default:
+		into.SetString(text)
+	}
+	return err
 }

@@ -111,7 +111,7 @@ keys:
 func TestMistakes(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                              `there is no list "keys"`,
-		"key: []":                       "field key not found",
+		"key: []":                       "key is not a known member",
 		"keys: hunter2":                 "line 1",
 		"keys: [hunter2]":               "line 1",
 		"keys: [{access-key: a]":        "did not find expected",
@@ -123,9 +123,9 @@ func TestMistakes(t *testing.T) {
 		"keys: [{access-key: a/b, secret-key: hunter2}]":                                      "access-key must be",
 		"keys: [{access-key: a, secret-key: hunter2}, {access-key: a, secret-key: hunter2}]":  "key 2: access-key a occurs twice",
 		"keys: [{access-key: a, secret-key: hunter2, secret-key: hunter2}]":                   "already defined",
-		"keys: [{access-key: a, secret-key: hunter2, secret: x}]":                             "field secret not found",
+		"keys: [{access-key: a, secret-key: hunter2, secret: x}]":                             "secret is not a known member",
 		"keys: [{access-key: a, secret-key: [hunter2]}]":                                      "line 1",
-		"keys: [{access-key: a, secret-key: hunter2, expires: soon}]":                         "expires of a must be a time",
+		"keys: [{access-key: a, secret-key: hunter2, expires: soon}]":                         "line 1: expires of a: want a time",
 		"keys: [{access-key: a, secret-key: hunter2, user: 'x y'}]":                           `user "x y" of a must be`,
 		"keys: [{access-key: a, secret-key: hunter2, user: 'arn:aws:kinesis:x:y'}]":           "is not the ARN of a user",
 		"keys: [{access-key: a, secret-key: hunter2, actions: [PutRecrod]}]":                  `action "kinesis:PutRecrod" of a`,

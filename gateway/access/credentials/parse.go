@@ -14,6 +14,7 @@ import (
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/kinesis"
+	"shardstream/internal/values"
 	"shardstream/internal/yamlfile"
 )
 
@@ -128,7 +129,7 @@ func (s *Set) setTenants(entries []tenantEntry) (err error) {
 		if yamlfile.IsBlank(e.Quotas) {
 			return fmt.Errorf("tenant %q: quotas has no value; leave it out for no limit", e.Name)
 		}
-		if err := cmp.Or(yamlfile.List(e.Streams, &t.Streams), yamlfile.Value(e.Quotas, &t.Quotas)); err != nil {
+		if err := cmp.Or(yamlfile.List("streams", e.Streams, &t.Streams), yamlfile.Value("quotas", e.Quotas, &t.Quotas)); err != nil {
 			return err
 		}
 		if err := t.CheckStreams(); err != nil {
@@ -157,10 +158,10 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 	c.Secret.Key = e.SecretKey
 	var expires string
 	if err := cmp.Or(
-		yamlfile.Value(e.SessionToken, &c.Secret.Token), yamlfile.Value(e.Expires, &expires),
-		yamlfile.Value(e.User, &c.user), yamlfile.Value(e.Tenant, &c.Tenant),
-		yamlfile.List(e.Actions, &c.actions), yamlfile.List(e.Streams, &c.streams),
-		yamlfile.List(e.Leases, &c.leases), yamlfile.List(e.Roles, &c.roles),
+		yamlfile.Value("session-token", e.SessionToken, &c.Secret.Token), yamlfile.Value("expires", e.Expires, &expires),
+		yamlfile.Value("user", e.User, &c.user), yamlfile.Value("tenant", e.Tenant, &c.Tenant),
+		yamlfile.List("actions", e.Actions, &c.actions), yamlfile.List("streams", e.Streams, &c.streams),
+		yamlfile.List("leases", e.Leases, &c.leases), yamlfile.List("roles", e.Roles, &c.roles),
 	); err != nil {
 		return nil, err
 	}
@@ -169,15 +170,15 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 			c.actions[i] = actionPrefix + a
 		}
 	}
-	return c, cmp.Or(c.setExpires(expires), c.checkUser(), c.checkLists(), c.joinTenant(tenants))
+	return c, cmp.Or(c.setExpires(expires, e.Expires.Line), c.checkUser(), c.checkLists(), c.joinTenant(tenants))
 }
 
-func (c *Credential) setExpires(text string) (err error) {
+func (c *Credential) setExpires(text string, line int) (err error) {
 	if text == "" {
 		return nil
 	}
-	if c.Secret.Expires, err = time.Parse(time.RFC3339, text); err != nil {
-		return fmt.Errorf("expires of %s must be a time such as 2027-01-01T00:00:00Z", c.AccessKey)
+	if c.Secret.Expires, err = values.Instant(text, time.UTC); err != nil {
+		return fmt.Errorf("line %d: expires of %s: %w", line, c.AccessKey, err)
 	}
 	if c.Secret.Expires.IsZero() { // templates write this for an unset time, and sigv4 reads it as "never"
 		return gapf("expires of %s is the zero time: give it a value, or remove the member", c.AccessKey)

@@ -22,8 +22,8 @@ func TestMistakesGetOneLineWithoutSecrets(t *testing.T) {
 		{roles, "", `no list "roles"`},
 		{roles, roles + "---\n" + roles, "more than one document"},
 		{role, role + role, "role 2: " + lake + " occurs twice"},
-		{"secret-key", "secret", "line 2: field secret not found"},
-		{"[lake, team-*]", "hush", "cannot unmarshal"},
+		{"secret-key", "secret", "line 2: secret is not a known member"},
+		{"[lake, team-*]", "hush", "buckets must be a list"},
 		{":role/", ":user/", "role 1: arn must"},
 		{"http://s3", "s3", "the endpoint must"},
 		{"http://s3", "http://a:hush@s3", "the endpoint must"},
@@ -164,5 +164,16 @@ func TestSchemasStayInTheirDirectory(t *testing.T) {
 		if got != want || (err == nil) != (want != "") || err != nil && strings.Contains(err.Error(), dir) {
 			t.Errorf("%s: got %q, %v", name, got, err)
 		}
+	}
+}
+
+func TestRolesTakeTheFormsOfFlags(t *testing.T) {
+	s, err := Parse(t.Context(), []byte(strings.Replace(roles, `"http://s3"`, `AWS, virtual-hosts: oN, catalog: {url: "localhost:8181"}`, 1)), "")
+	if err != nil || !s.roles[lake].checkOwner || s.roles[lake].catalog.URL != "http://localhost:8181" {
+		t.Errorf("%v, %v", s, err)
+	}
+	_, err = Parse(t.Context(), []byte(strings.Replace(roles, "buckets", "virtual-hosts: maybe, buckets", 1)), "")
+	if want := "line 2: virtual-hosts: want true or false"; err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
 	}
 }

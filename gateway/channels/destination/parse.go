@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"shardstream/internal/bucket"
+	"shardstream/internal/values"
 	"shardstream/internal/yamlfile"
 )
 
@@ -111,12 +112,17 @@ func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 }
 
 func (e entry) parse(ctx context.Context) (*Role, error) {
+	for _, address := range []*string{&e.Endpoint, &e.Catalog.URL, &e.Catalog.TokenURL} {
+		if url, err := values.URL(*address); err == nil { // connect reports the others
+			*address = url
+		}
+	}
 	c := e.Catalog
 	r := &Role{checkOwner: e.Endpoint == "aws", catalog: Catalog{
 		URL: c.URL, Token: c.Token, Credential: c.Credential, TokenURL: c.TokenURL, Scope: c.Scope, SigningName: c.SigV4, SigningRegion: c.SigV4Region,
 	}}
-	switch err := cmp.Or(yamlfile.List(e.Buckets, &r.buckets), yamlfile.Value(e.CheckOwner, &r.checkOwner),
-		yamlfile.Value(c.Warehouse, &r.catalog.Warehouse), yamlfile.Value(c.DefaultWarehouse, &r.catalog.DefaultWarehouse)); {
+	switch err := cmp.Or(yamlfile.List("buckets", e.Buckets, &r.buckets), yamlfile.Value("check-owner", e.CheckOwner, &r.checkOwner),
+		yamlfile.Value("warehouse", c.Warehouse, &r.catalog.Warehouse), yamlfile.Value("default-warehouse", c.DefaultWarehouse, &r.catalog.DefaultWarehouse)); {
 	case err != nil:
 		return nil, err
 	case yamlfile.IsBlank(e.CheckOwner):

@@ -82,3 +82,13 @@ func TestSeedWithoutTLS(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestGossipKeysAsWindowsSavesThem(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "keys")
+	for _, text := range []string{"\ufeff" + strings.Repeat("1", 32) + "\r\n", "\xff\xfe" + strings.Repeat("1\x00", 32) + "\n\x00"} {
+		must(t, os.WriteFile(path, []byte(text), 0o600))
+		if k, err := OpenKeys(path, mtls.Require); err != nil || string(k.ring.GetPrimaryKey()) != strings.Repeat("\x11", 16) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}

@@ -66,7 +66,7 @@ func (f *tlsFlags) config(e *env) (*tls.Config, error) {
 }
 
 func parsePair(contents [][]byte) (*tls.Certificate, error) {
-	pair, err := tls.X509KeyPair(contents[0], contents[1])
+	pair, err := mtls.ParsePair(contents[0], contents[1])
 	if err != nil {
 		return nil, err
 	}

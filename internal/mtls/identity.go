@@ -151,11 +151,11 @@ const maxChain = 4
 // in the logs of other machines.
 func parseBundle(authorities, cert, key []byte, roles []Role) (*bundle, error) {
 	b := &bundle{roots: x509.NewCertPool()}
-	if !b.roots.AppendCertsFromPEM(authorities) {
+	if !b.roots.AppendCertsFromPEM(PEMText(authorities)) {
 		return nil, fmt.Errorf("%s contains no certificate in PEM", AuthorityFile)
 	}
 	var err error
-	if b.pair, err = tls.X509KeyPair(cert, key); err != nil {
+	if b.pair, err = ParsePair(cert, key); err != nil {
 		return nil, fmt.Errorf("%s and %s are not a certificate and its key: %w", CertFile, KeyFile, err)
 	}
 	chain, err := x509.ParseCertificates(slices.Concat(b.pair.Certificate...))

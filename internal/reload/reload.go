@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"shardstream/internal/values"
 )
 
 // Files holds a value that is parsed from one or more files.
@@ -20,7 +22,7 @@ type Files[T any] struct {
 	inUse   [][]byte // the contents that current was parsed from; after Open, only Watch uses them
 }
 
-// Open reads and parses the files. parse gets their contents in the order of paths.
+// Open reads and parses the files. parse gets their contents as UTF-8, in the order of paths.
 func Open[T any](parse func(contents [][]byte) (*T, error), paths ...string) (*Files[T], error) {
 	f := &Files[T]{paths: paths, parse: parse}
 	if _, err := f.load(); err != nil {
@@ -42,6 +44,7 @@ func (f *Files[T]) read() (contents [][]byte, err error) {
 		if contents[i], err = os.ReadFile(path); err != nil {
 			return nil, err
 		}
+		contents[i] = values.TextOf(contents[i])
 	}
 	return contents, nil
 }

@@ -29,6 +29,7 @@ import (
 
 	"shardstream/internal/durable"
 	"shardstream/internal/mtls"
+	"shardstream/internal/values"
 )
 
 // SecretsFile has the authority's keys. No broker or gateway needs this file.
@@ -82,7 +83,7 @@ func Open(dir string) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	if json.Unmarshal(text, &a.generations) != nil || len(a.generations) == 0 {
+	if json.Unmarshal(values.TextOf(text), &a.generations) != nil || len(a.generations) == 0 {
 		return nil, fmt.Errorf("%s is damaged: restore it from your copy", path)
 	}
 	return a, nil
@@ -193,7 +194,7 @@ func (a *Authority) Holder(name string) (Holder, error) {
 
 // parseCert returns the first certificate in PEM text, or nil.
 func parseCert(text []byte) (cert *x509.Certificate) {
-	if block, _ := pem.Decode(text); block != nil {
+	if block, _ := pem.Decode(mtls.PEMText(text)); block != nil {
 		cert, _ = x509.ParseCertificate(block.Bytes)
 	}
 	return cert
@@ -264,7 +265,9 @@ func (h Holder) template() (*x509.Certificate, error) {
 
 // keyOf returns the key in dir if issuer has signed it. Otherwise it writes a new key.
 func keyOf(dir string, issuer *x509.Certificate) (*ecdsa.PrivateKey, error) {
-	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, mtls.CertFile), filepath.Join(dir, mtls.KeyFile))
+	certFile, _ := os.ReadFile(filepath.Join(dir, mtls.CertFile))
+	keyFile, _ := os.ReadFile(filepath.Join(dir, mtls.KeyFile))
+	pair, err := mtls.ParsePair(certFile, keyFile)
 	if key, ok := pair.PrivateKey.(*ecdsa.PrivateKey); err == nil && ok && pair.Leaf.CheckSignatureFrom(issuer) == nil {
 		return key, nil
 	}

@@ -14,7 +14,7 @@ var accountForm = regexp.MustCompile(`^[0-9]{12}$`)
 
 func (f accountFlag) checkAccount() error {
 	if f.AccountID != "" && !accountForm.MatchString(f.AccountID) {
-		return fmt.Errorf("--account-id %q: want 12 digits without dashes, such as 111122223333. In a config file, put them in quotes", f.AccountID)
+		return fmt.Errorf("--account-id %q: want 12 digits without dashes, such as 111122223333", f.AccountID)
 	}
 	return nil
 }

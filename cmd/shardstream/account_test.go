@@ -20,7 +20,7 @@ func TestAccountOfACluster(t *testing.T) {
 	for account, want := range map[string]string{
 		"111122223333":   "created with account 011122223333",
 		"0111-2222-3333": "want 12 digits",
-		"11122223333":    "put them in quotes",
+		"11122223333":    "want 12 digits",
 	} {
 		if status, _, stderr := runCLI(t, "", append(dev, "--account-id", account)...); status == exitOK || !strings.Contains(stderr, want) {
 			t.Errorf("%s: status %d, %s", account, status, stderr)

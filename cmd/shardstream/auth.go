@@ -80,10 +80,8 @@ func logGaps(e *env, path string, gaps []error) {
 func (f *authFlags) AfterApply(ctx *kong.Context) error {
 	given, empty := make(map[string]bool), make(map[string]bool)
 	for _, flag := range ctx.Flags() {
-		i := slices.IndexFunc(ctx.Path, func(p *kong.Path) bool { return p.Flag == flag })
-		onCommandLine := i >= 0 && !ctx.Path[i].Resolved
-		given[flag.Name] = i >= 0 || isInEnvironment(flag)
-		empty[flag.Name] = given[flag.Name] && !onCommandLine && flag.Target.IsZero()
+		given[flag.Name] = isInEnvironment(flag) || slices.ContainsFunc(ctx.Path, func(p *kong.Path) bool { return p.Flag == flag })
+		empty[flag.Name] = given[flag.Name] && !isOnCommandLine(ctx, flag) && flag.Target.IsZero()
 	}
 	openByDefault := !given["auth"] && !f.Insecure
 	for _, s := range []struct {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"shardstream/broker"
@@ -19,6 +20,7 @@ import (
 	"shardstream/cmd/internal/playground"
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
+	"shardstream/internal/values"
 	"shardstream/placement/ondemand"
 	"shardstream/stream"
 )
@@ -46,11 +48,11 @@ type brokerCmd struct {
 	gatewayFlags
 
 	storageFlags
-	JournalBudget   int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much."`
-	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue."`
+	JournalBudget   int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default})."`
+	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
 	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
 	KeepDeleted     time.Duration `default:"24h" placeholder:"TIME" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
-	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards."`
+	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards (${default})."`
 	ShutdownDelay   time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Other brokers learn of the stop only afterwards."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown may take to hand over leaderships and finish requests in flight."`
 
@@ -184,6 +186,9 @@ func (c *brokerCmd) config(logger *slog.Logger) (broker.Config, error) {
 	if err != nil {
 		return cfg, err
 	}
+	if err := checkDataDir(c.DataDir); err != nil {
+		return cfg, err
+	}
 	cfg.DataDir, cfg.NodeID, cfg.Zone = c.DataDir, stream.NodeID(c.NodeID), c.Zone
 	cfg.GossipBind, cfg.Advertise, cfg.Join, cfg.BootstrapExpect = c.GossipListen, c.Advertise, c.Join, c.BootstrapExpect
 	cfg.JournalBudget, cfg.DiskReserve, cfg.ReplaceAfter, cfg.CatchUpRate = c.JournalBudget, c.DiskReserve, c.ReplaceAfter, c.CatchUpRate
@@ -208,6 +213,14 @@ func (c *brokerCmd) config(logger *slog.Logger) (broker.Config, error) {
 		}
 	}
 	return cfg, nil
+}
+
+// checkDataDir refuses a path that can't become a directory.
+func checkDataDir(dir string) error {
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() || errors.Is(err, syscall.ENOTDIR) {
+		return fmt.Errorf("--data-dir %s: a file is in the way: name a directory, or a path where one can be created", dir)
+	}
+	return nil
 }
 
 // secure sets the certificates and gossip keys in cfg, and refuses ports that anyone could use.
@@ -272,13 +285,13 @@ type storageFlags struct {
 	accountFlag
 
 	ShardLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The leader of a shard counts for all gateways. Give all brokers the same value."`
-	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default}: 64 MiB)."`
+	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default})."`
 	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The first pass begins at the start."`
 
 	Archive string `placeholder:"LOCATION" help:"Move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from AWS's variables and profiles. Give all brokers the same value. Off when empty."`
 	archiveServerFlags
 	ArchiveAfter time.Duration `default:"24h" placeholder:"TIME" help:"How long records stay on the brokers' disks with --archive. Streams whose retention is not longer are not archived (${default})."`
-	ArchiveCache int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB, and 32 MiB for full speed (${default}: 256 MiB)."`
+	ArchiveCache int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB, and 32 MiB for full speed (${default})."`
 
 	OnDemand onDemandFlags `embed:"" prefix:"on-demand-"`
 }
@@ -310,7 +323,7 @@ func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err err
 	case f.ArchiveAfter <= 0:
 		return cfg, fmt.Errorf("--archive-after %v: want a time above zero, such as 24h", f.ArchiveAfter)
 	case f.ArchiveCache < 32<<20:
-		return cfg, fmt.Errorf("--archive-cache %d: want at least 33554432 (32 MiB)", f.ArchiveCache)
+		return cfg, fmt.Errorf("--archive-cache %s: want at least 32MiB", values.FormatSize(f.ArchiveCache))
 	case f.ArchiveAfter < stream.RepeatWindow:
 		logger.Warn("--archive-after is below 2m, so a put that is retried across a restart or a reshard can be stored twice")
 	}

@@ -10,10 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/alecthomas/kong"
 
 	"shardstream/broker"
 	"shardstream/gateway/console"
@@ -40,8 +43,8 @@ type devCmd struct {
 	NodeID     string `placeholder:"NAME" help:"Name of this node in a new data directory (default: the hostname)."`
 
 	storageFlags
-	JournalBudget   int64         `default:"268435456" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default}: 256 MiB)."`
-	DiskReserve     int64         `default:"268435456" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default}: 256 MiB)."`
+	JournalBudget   int64         `default:"268435456" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default})."`
+	DiskReserve     int64         `default:"268435456" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
 	KeepDeleted     time.Duration `default:"0s" placeholder:"TIME" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile (${default})."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight (${default})."`
 }
@@ -93,7 +96,7 @@ func parseSeeds(args []string) ([]seed, error) {
 // Run serves until e.ctx ends or the node fails. It opens the ports first, so that a wrong
 // address fails before anything runs. Then it starts the broker, creates the streams of
 // --stream, and starts the gateway. It stops them in the reverse order.
-func (c *devCmd) Run(e *env) (err error) {
+func (c *devCmd) Run(e *env, command *kong.Context) (err error) {
 	ready := &readyFile{path: c.ReadyFile}
 	if err := ready.prepare(); err != nil {
 		return err
@@ -119,10 +122,16 @@ func (c *devCmd) Run(e *env) (err error) {
 		return err
 	}
 	if c.Ephemeral {
+		// A variable or a key is no mistake: the container image sets one.
+		if slices.ContainsFunc(command.Flags(), func(f *kong.Flag) bool { return f.Name == "data-dir" && isOnCommandLine(command, f) }) {
+			e.log.Warn("--data-dir has no effect with --ephemeral, which keeps no data; to keep the data, remove --ephemeral", "data_dir", c.DataDir)
+		}
 		if c.DataDir, err = os.MkdirTemp("", "shardstream-"); err != nil {
 			return fmt.Errorf("can't make a temporary data directory: %w", err)
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(c.DataDir)) }()
+	} else if err := checkDataDir(c.DataDir); err != nil {
+		return usageError{err}
 	}
 	grpcListener, err := c.listenGRPC()
 	if err != nil {
@@ -224,7 +233,7 @@ func (c *devCmd) listenGRPC() (net.Listener, error) {
 func (c *devCmd) banner(out io.Writer, endpoint string, grpc net.Addr, certificate string, node stream.NodeID) {
 	fmt.Fprintf(out, "Shardstream dev, node %s: a durable Kinesis endpoint\n\n", node)
 	fmt.Fprint(out, c.addresses(endpoint))
-	fmt.Fprintf(out, "operator: %s  (shardstream cluster recover --broker %s)\n", grpc, grpc)
+	fmt.Fprintf(out, "operator: %s  (shardstream cluster status --broker %s)\n", grpc, grpc)
 	if c.Ephemeral {
 		fmt.Fprintf(out, "data:     %s  (removed at exit)\n", c.DataDir)
 	} else {

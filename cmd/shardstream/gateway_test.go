@@ -150,7 +150,7 @@ func TestWrongGatewayFlags(t *testing.T) {
 		{[]string{"--brokers", "a:1", "--tls-cert", empty}, exitUsage, "go together"},
 		{[]string{"--brokers", "a:1", "--tls-cert", empty, "--tls-key", empty}, exitFailure, "--tls-cert"},
 		{[]string{"--brokers", "a:1", "--max-in-flight", "5"}, exitUsage, "cannot hold a body"},
-		{[]string{"--brokers", "a:1", "--cors-origin", "https://page/"}, exitUsage, "without a path"},
+		{[]string{"--brokers", "a:1", "--cors-origin", "https://page/app"}, exitUsage, "without a path"},
 		{[]string{"--brokers", "a:1", "--delivery-endpoint", "minio:9000"}, exitUsage, "the endpoint must be aws, http://"},
 		{[]string{"--brokers", "a:1", "--iceberg-catalog", "http://catalog"}, exitUsage, "needs --delivery-endpoint"},
 		{[]string{"--brokers", "a:1", "--delivery-roles", empty}, exitUsage, "there is no list \"roles\""},

@@ -47,7 +47,7 @@ type gatewayFlags struct {
 	ConsoleHost []string `placeholder:"NAME" help:"Without authentication, let the console answer at these domain names. IP addresses and names without a dot always work."`
 
 	RequestTimeout time.Duration `default:"10s" help:"How long a request waits for a failover before its client gets a retryable error. At most 2m."`
-	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait."`
+	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait (${default})."`
 	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
 }
 
@@ -69,9 +69,6 @@ func (f *gatewayFlags) keyProvider(ctx context.Context, ownKeyring string, logge
 		}
 		return k, nil
 	case f.KMSEndpoint != "":
-		if u, err := url.Parse(f.KMSEndpoint); f.KMSEndpoint != kms.AWSEndpoint && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
-			return nil, usagef("--kms-endpoint %s: want aws, http://HOST:PORT or https://HOST:PORT", f.KMSEndpoint)
-		}
 		a, err := kms.OpenAWS(ctx, f.KMSEndpoint, f.KMSRegion)
 		if err != nil {
 			return nil, usagef("--kms-endpoint %s: %w", f.KMSEndpoint, err)
@@ -148,7 +145,7 @@ type kinesisPort struct {
 func (p *kinesisPort) open(e *env, f *gatewayFlags) error {
 	for _, origin := range f.CORSOrigin {
 		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || strings.Contains(origin, "*") || origin != strings.ToLower(u.Scheme+"://"+u.Host)) {
-			return usagef("--cors-origin %s: want '*', or SCHEME://HOST[:PORT] in lower case and without a path", origin)
+			return usagef("--cors-origin %s: want '*', or SCHEME://HOST[:PORT] without a path", origin)
 		}
 	}
 	keys, err := f.keyProvider(e.ctx, p.ownKeyring, e.log)

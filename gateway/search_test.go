@@ -3,6 +3,7 @@ package gateway
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"crypto/md5"
 	"encoding/json"
 	"fmt"
@@ -13,9 +14,11 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"shardstream/gateway/console/search"
+	"shardstream/gateway/kms"
 	"shardstream/internal/payload"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -169,5 +172,233 @@ func TestSearchKeepsOrderThroughReshardsAndFailures(t *testing.T) {
 	}
 	if !slices.Equal(next, []int{300, 301}) || !third.Done || first.Total != 300 || third.Scanned != 300 || third.Shards != 4 {
 		t.Errorf("the search ended before %v with %+v; its first total was %d", next, third.Totals, first.Total)
+	}
+}
+
+func TestSearchByKeyReadsOnlyItsShards(t *testing.T) {
+	e := newEnv(t)
+	id := e.create("s", 2)
+	const key = "a" // its hash is in the first quarter
+	e.put("s", key, "1")
+	e.ok("SplitShard", m{"StreamName": "s", "ShardToSplit": "0", "NewStartingHashKey": stream.HashKey{Hi: 1 << 62}.String()})
+	e.put("s", key, "2")
+	e.ok("PutRecord", m{"StreamName": "s", "PartitionKey": key, "ExplicitHashKey": halfKey, "Data": []byte("elsewhere")})
+	out := e.finds(search.Query{Key: key}, "1 2")
+	for _, r := range e.broker.reads {
+		if r.Shard.Shard != 0 && r.Shard.Shard != 2 {
+			t.Errorf("the search has read shard %d", r.Shard.Shard)
+		}
+	}
+	if !out.ByKey || out.Shards != 2 {
+		t.Errorf("got %+v", out.Totals)
+	}
+	e.finds(search.Query{Key: key, Shards: []uint32{1}}, "elsewhere")
+	everywhere := func(what string, q search.Query, want bool) {
+		t.Helper()
+		q.Key, q.Text = key, "elsewhere"
+		if out := e.searchOn(&search.Request{Query: q}); (len(out.Records) == 1) != (want && q.FromMs == 0) || out.ByKey == want {
+			t.Errorf("%s: %d records, %+v", what, len(out.Records), out.Totals)
+		}
+	}
+	everywhere("all shards", search.Query{AllShards: true}, true)
+	e.broker.switchDistribution(id)
+	everywhere("AUTO", search.Query{}, true)
+	e.broker.switchDistribution(id)
+	everywhere("formerly AUTO", search.Query{}, true)
+	e.clock.advance(time.Hour)
+	everywhere("after the time of AUTO", search.Query{FromMs: e.clock.now().UnixMilli()}, false)
+}
+
+func TestSearchBySequenceNumber(t *testing.T) {
+	e := newEnv(t)
+	id := e.create("s", 1)
+	created := e.clock.now().Unix()
+	var numbers []string
+	for _, data := range []string{"old", "one", aggregated("k", "two", "k", "parts"), "last"} {
+		numbers = append(numbers, e.put("s", "k", data)["SequenceNumber"].(string))
+	}
+	e.broker.logs[stream.ShardID{Stream: stream.StreamID(id)}].start = 1
+	for number, want := range map[string]string{
+		numbers[1]: "one", " " + numbers[2] + "\n": "two parts",
+		stream.StartSequence(0, created).String():                    "one",
+		stream.ContinuationSequence(0, created, 3, created).String(): "last",
+	} {
+		if out := e.finds(search.Query{Sequence: number}, want); out.Scanned != 1 {
+			t.Errorf("%s: scanned %d records", want, out.Scanned)
+		}
+	}
+	e.finds(search.Query{Sequence: numbers[1], ToMs: new(int64(1))}, "")
+	e.finds(search.Query{Sequence: numbers[2], Text: "parts"}, "parts")
+	for number, want := range map[string]string{
+		"12x": "400 \"12x\" is not a sequence number", numbers[0]: "404 The record with this sequence number has expired",
+		numbers[1][:40]: "400 \"" + numbers[1][:40] + "\" is not a sequence number", "4711": "400 \"4711\" is not a sequence number",
+		stream.RecordSequence(0, created-1, 1, created).String(): "400 The sequence number belongs to another stream",
+		stream.RecordSequence(9, created, 1, created).String():   "400 The sequence number belongs to another stream",
+		stream.RecordSequence(0, created, 4, created).String():   "404 Shard 0 has no record",
+		stream.EndSequence(0, created, created).String():         "404 Shard 0 has no record",
+	} {
+		if out := e.searchStep("s", search.Request{Query: search.Query{Sequence: number}}); !strings.HasPrefix(fmt.Sprint(out.status, " ", out.Message), want) {
+			t.Errorf("%s: %d %s, want %s", number, out.status, out.Message, want)
+		}
+	}
+}
+
+func TestSearchAccountsForEveryRecord(t *testing.T) {
+	e := newEnv(t)
+	id := e.create("s", 1)
+	for i := range 6 {
+		e.put("s", "k", strconv.Itoa(i))
+	}
+	in := search.Request{Limit: 1}
+	e.broker.onRead = func(stream.ShardID) stream.Kind { return stream.Offline }
+	if out := e.searchOn(&in); out.Done || len(out.Unreadable) != 1 {
+		t.Errorf("a shard without a leader: %+v", out)
+	}
+	e.broker.onRead = nil
+	in.Cursor = e.searchStep("s", in).Cursor
+	e.broker.logs[stream.ShardID{Stream: stream.StreamID(id)}].start = 2
+	e.broker.hide(id, 0, 2)
+	if out := e.searchOn(&in); out.Done || out.data() != "2 3" || out.Expired != 1 || len(out.Unreadable) != 1 {
+		t.Errorf("a trimmed log with a new leader: %q, %+v", out.data(), out)
+	}
+	e.ok("SplitShard", m{"StreamName": "s", "ShardToSplit": "0", "NewStartingHashKey": halfKey})
+	e.broker.expire(id, 0)
+	e.ok("ListShards", m{"StreamName": "s"}) // waits for the metadata
+	if out := e.searchOn(&in); !out.Done || out.Expired != 2 || out.Scanned != 3 || out.Total != 6 {
+		t.Errorf("an expired shard: %+v", out)
+	}
+}
+
+func TestSearchDecrypts(t *testing.T) {
+	keys := &testProvider{}
+	e := newEnv(t, withProvider(keys))
+	e.create("s", 1)
+	e.encrypt("s", "alias/k")
+	e.put("s", "k", "secret")
+	keys.set(&kms.Error{Reason: kms.Disabled, Message: "The key is disabled."})
+	if out := e.searchOn(&search.Request{}); out.Done || out.Problem != "The key is disabled." {
+		t.Errorf("with a disabled key: %+v", out)
+	}
+	keys.set(nil)
+	e.finds(search.Query{Text: "SECRET"}, "secret")
+}
+
+func TestSearchBoundsItsAnswers(t *testing.T) {
+	e := newEnv(t)
+	e.broker.fill(t, e.create("s", 1), 14)
+	for whole, want := range map[bool][2]int{false: {12, 64 << 10}, true: {4, 1<<20 - 1}} {
+		out := e.searchStep("s", search.Request{Whole: whole})
+		if r := out.Records[0]; len(out.Records) > want[0] || len(r.Data) != want[1] || r.Size != 1<<20-1 {
+			t.Errorf("whole %v: %d records, the first with %d of %d bytes", whole, len(out.Records), len(r.Data), r.Size)
+		}
+	}
+	e.put("s", "bomb", gzipped(strings.Repeat("needle", 2<<20)))
+	if out := e.finds(search.Query{Key: "bomb", Text: strings.Repeat("needle", 9)}, ""); out.Undecoded != 1 {
+		t.Errorf("got %+v", out.Totals)
+	}
+	e.allReleased()
+	if held := e.g.service.Reads.InUse(); held != 0 {
+		t.Errorf("reads still hold %d bytes", held)
+	}
+}
+
+func TestSearchRefusesBadRequests(t *testing.T) {
+	e := newEnv(t)
+	e.create("s", 1)
+	e.create("other", 1)
+	e.putNumbers(0, 2)
+	cursor := e.searchStep("s", search.Request{Limit: 1}).Cursor
+	changed := bytes.Clone(cursor)
+	changed[len(changed)-3]++
+	for want, requests := range map[string][]search.Request{
+		"another search": {
+			{Cursor: cursor, Query: search.Query{Text: "1"}}, {Cursor: changed}, {Cursor: cursor[:5]}, {Cursor: e.searchStep("other", search.Request{}).Cursor},
+		},
+		"regular expression": {{Query: search.Query{Regexp: "("}}, {Query: search.Query{Regexp: strings.Repeat(".{1000}", 3)}}},
+		"the condition":      {{Query: search.Query{Where: "a ="}}},
+		"the pattern":        {{Query: search.Query{Pattern: "{"}}},
+		"at most 4096 bytes": {{Query: search.Query{Text: strings.Repeat("x", 5000)}}},
+		"has no shard 1":     {{Query: search.Query{Shards: []uint32{1}}}},
+		"ends before":        {{Query: search.Query{FromMs: 2, ToMs: new(int64(1))}}},
+		"limit is negative":  {{Limit: -1}},
+	} {
+		for i, in := range requests {
+			if out := e.searchStep("s", in); out.status != http.StatusBadRequest || !strings.Contains(out.Message, want) {
+				t.Errorf("%s, request %d: %d %s", want, i, out.status, out.Message)
+			}
+		}
+	}
+	if out := e.searchStep("missing", search.Request{}); out.status != http.StatusNotFound {
+		t.Errorf("a missing stream: %d", out.status)
+	}
+}
+
+func TestSearchNeedsReadRightsInEachStep(t *testing.T) {
+	e := newAuthorizingEnv(t)
+	for _, c := range []struct {
+		key, stream string
+		status      int
+	}{{"READER", "orders", 200}, {"READER", "other", 403}, {"READER", "missing", 403}, {"WRITER", "orders", 403}} {
+		if out := e.as(c.key).searchStep(c.stream, search.Request{}); out.status != c.status {
+			t.Errorf("%+v: got status %d", c, out.status)
+		}
+	}
+	in := search.Request{Cursor: e.as("READER").searchStep("orders", search.Request{}).Cursor}
+	e.broker.editStream(e.broker.streamID("orders"), func(s *pb.Stream) {
+		s.Policy = `{"Statement":{"Effect":"Deny","Principal":"*","Action":"kinesis:GetRecords","Resource":"*"}}`
+	})
+	e.ok("ListShards", m{"StreamName": "orders"}) // waits for the metadata
+	if out := e.as("READER").searchStep("orders", in); out.status != http.StatusForbidden {
+		t.Errorf("after a Deny: status %d", out.status)
+	}
+}
+
+func TestSearchChargesTheTenantForWhatItScans(t *testing.T) {
+	admin, _ := newTenantEnv(t, "read-bytes-per-second: 100")
+	admin.create("a-1", 1)
+	for i := range 3 {
+		admin.put("a-1", "k", strings.Repeat(strconv.Itoa(i), 149))
+	}
+	e, in := admin.as("A"), search.Request{Query: search.Query{Text: "2"}}
+	var steps []string
+	for range 3 {
+		out := e.searchStep("a-1", in)
+		in.Cursor = out.Cursor
+		steps = append(steps, fmt.Sprint(out.ScannedBytes, len(out.Records), out.PauseMs, e.searchStep("a-1", in).status))
+		e.read(e.iterator("a-1", shard0, "LATEST", nil), nil) // consumers keep their own allowance
+		e.clock.advance(2 * time.Second)
+	}
+	if want := []string{"150 0 1000 429", "300 0 1000 429", "450 1 0 429"}; !slices.Equal(steps, want) {
+		t.Errorf("got %q, want %q", steps, want)
+	}
+}
+
+// silentReads is a leader that answers no read of shard 0.
+type silentReads struct{ pb.DataClient }
+
+func (d silentReads) Read(ctx context.Context, in *pb.ReadRequest, o ...grpc.CallOption) (*pb.ReadResponse, error) {
+	if in.Shard.Shard == 0 {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return d.DataClient.Read(ctx, in, o...)
+}
+
+func TestSearchPassesASilentLeader(t *testing.T) {
+	e := newEnv(t, func(c *Config, b *fakeBroker) {
+		c.Data = func(node, address string) (pb.DataClient, error) {
+			data, err := b.data(node, address)
+			return silentReads{data}, err
+		}
+	})
+	e.create("s", 2)
+	e.putNumbers(0, 2)
+	in := search.Request{}
+	out := e.searchStep("s", in)
+	for len(out.Records) == 0 && out.status == http.StatusOK && !out.Done { // a busy machine can use up a step
+		out = e.searchStep("s", search.Request{Cursor: out.Cursor})
+	}
+	if out.data() != "1" || out.Done {
+		t.Errorf("got %q, %+v", out.data(), out)
 	}
 }

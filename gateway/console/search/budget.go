@@ -23,6 +23,8 @@ type Budget struct {
 	// turns has an element for each worker that reads or examines batches now. Its capacity is half of
 	// the processors.
 	turns chan struct{}
+	// rests is set if there is only one processor. Each turn then ends with a pause of the same length.
+	rests bool
 
 	mu    sync.Mutex
 	steps int
@@ -31,7 +33,8 @@ type Budget struct {
 
 // NewBudget returns the budget for this process's processors.
 func NewBudget() *Budget {
-	return &Budget{turns: make(chan struct{}, min(max(1, runtime.GOMAXPROCS(0)/2), maxTurns)), byKey: make(map[string]int)}
+	processors := runtime.GOMAXPROCS(0)
+	return &Budget{turns: make(chan struct{}, min(max(1, processors/2), maxTurns)), rests: processors == 1, byKey: make(map[string]int)}
 }
 
 func tooMany(message string) *kinesis.Error {
@@ -63,6 +66,7 @@ func (b *Budget) leave(key string) {
 type turn struct {
 	budget *Budget
 	held   bool
+	since  time.Time
 }
 
 // take waits for the turn, and reports whether it came before cancel was closed.
@@ -70,7 +74,7 @@ func (t *turn) take(cancel <-chan struct{}) bool {
 	if !t.held {
 		select {
 		case t.budget.turns <- struct{}{}:
-			t.held = true
+			t.held, t.since = true, time.Now()
 		case <-cancel:
 		}
 	}
@@ -78,10 +82,14 @@ func (t *turn) take(cancel <-chan struct{}) bool {
 }
 
 func (t *turn) pass() {
-	if t.held {
-		t.held = false
-		<-t.budget.turns
+	if !t.held {
+		return
 	}
+	if t.budget.rests {
+		time.Sleep(min(time.Since(t.since), slowRead))
+	}
+	t.held = false
+	<-t.budget.turns
 }
 
 // during calls read, and passes the turn on if read is slow.

@@ -95,7 +95,7 @@ func (s *step) beginAtSequence() *kinesis.Error {
 	q := s.request.Query
 	text := strings.TrimSpace(q.Sequence)
 	n, err := stream.ParseSequence(text)
-	if err != nil {
+	if err != nil || n.Version == 0 { // every short number has version 0
 		return kinesis.InvalidArgument(fmt.Sprintf("%.80q is not a sequence number. A sequence number has 56 digits.", text))
 	}
 	foreign := kinesis.InvalidArgument(fmt.Sprintf("The sequence number belongs to another stream, or to a deleted stream that was also named %s.", s.stream.Name))

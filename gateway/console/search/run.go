@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/gateway/kinesis"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -19,7 +18,7 @@ const (
 	lingerTime = 100 * time.Millisecond
 	// leaderWait is how long after stepTime a step waits for the calls that still run.
 	leaderWait = 2 * time.Second
-	// pauseMs is the advised pause if the search can only wait for a shard or for its tenant's quota.
+	// pauseMs is the advised pause if the search can only wait for a shard, for memory or for a quota.
 	pauseMs = 1000
 
 	// These are the numbers of shards that a step locates or reads at a time.
@@ -27,7 +26,7 @@ const (
 )
 
 // run works on the shards until all are finished, blocked or unreadable, or the step is stopped.
-func (s *step) run() *kinesis.Error {
+func (s *step) run() {
 	ctx, cancel := context.WithTimeout(s.call.Context(), stepTime+leaderWait)
 	defer cancel()
 	timer := time.AfterFunc(stepTime, func() { s.stopped.Store(true) })
@@ -36,15 +35,9 @@ func (s *step) run() *kinesis.Error {
 	s.linger = time.AfterFunc(time.Hour, func() { s.stopped.Store(true); cancel() })
 	defer s.linger.Stop()
 
-	memory, bytes := s.call.Reads.For(s.call.Owner), int64(readWidth*readBytes+s.answerLimit())
-	if err := memory.Acquire(ctx, bytes); err != nil {
-		return tooMany("The gateway is short of memory for reads. Wait a moment.")
-	}
-	defer memory.Release(bytes)
 	s.dropGone()
 	s.placeAll(ctx)
 	s.scanAll(ctx)
-	return nil
 }
 
 // atLeader makes one call to a shard's leader, which ends with ctx at the latest.

@@ -16,7 +16,7 @@ import (
 
 const (
 	// readBytes is the size of one read, and so the length of a turn.
-	readBytes   = 256 << 10
+	readBytes   = 1 << 20
 	readRecords = 10_000
 	// maxPlain limits what gzip data is decoded to. It is the size of the largest record.
 	maxPlain = 10 << 20
@@ -25,13 +25,6 @@ const (
 	defaultLimit, maxLimit        = 500, 10_000
 	answerBytes, wholeAnswerBytes = 768 << 10, 4 << 20
 )
-
-func (s *step) answerLimit() int {
-	if s.request.Whole {
-		return wholeAnswerBytes
-	}
-	return answerBytes
-}
 
 // scanner reads and examines one shard.
 type scanner struct {
@@ -69,6 +62,12 @@ func (w *scanner) close() {
 
 // advance makes one read, and examines its records.
 func (w *scanner) advance(ctx context.Context) error {
+	memory := w.call.Reads.For(w.call.Owner)
+	if !memory.TryAcquire(readBytes) { // consumers need the memory more
+		w.pause()
+		return nil
+	}
+	defer memory.Release(readBytes)
 	var loan rpc.Loan
 	defer loan.Return()
 	var run records.ReadRun
@@ -137,7 +136,7 @@ func (w *scanner) skipTo(o uint64) {
 	}
 }
 
-// pause stops the step, because the tenant's read rate is used up.
+// pause stops the step, because the tenant's read rate or the gateway's memory for reads is used up.
 func (s *step) pause() {
 	s.stopped.Store(true)
 	s.mu.Lock()
@@ -213,18 +212,20 @@ func (w *scanner) newRecord(arrivalMs int64, key, data []byte, isGzip bool, part
 	return r
 }
 
+func (s *step) isFull() bool {
+	return len(s.answer.Records) >= min(cmp.Or(s.request.Limit, defaultLimit), maxLimit) ||
+		s.weight >= wholeAnswerBytes || s.weight >= answerBytes && !s.request.Whole
+}
+
 // add adds a match to the answer, and reports whether there was room.
 func (s *step) add(r Record) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	isFull := func() bool {
-		return len(s.answer.Records) >= min(cmp.Or(s.request.Limit, defaultLimit), maxLimit) || s.weight >= s.answerLimit()
-	}
-	if isFull() {
+	if s.isFull() {
 		return false
 	}
 	s.answer.Records, s.weight = append(s.answer.Records, r), s.weight+r.Weight()
-	if isFull() {
+	if s.isFull() {
 		s.stopped.Store(true)
 	}
 	if len(s.answer.Records) == 1 {

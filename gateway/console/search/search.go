@@ -103,9 +103,7 @@ func Step(c *operation.Call, budget *Budget, name string, r Request) (*Answer, *
 	if failure := s.open(name); failure != nil {
 		return nil, failure
 	}
-	if failure := s.run(); failure != nil {
-		return nil, failure
-	}
+	s.run()
 	s.finish()
 	return &s.answer, nil
 }

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
+	"math/bits"
 	"slices"
-	"strings"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -16,29 +16,43 @@ import (
 type needle struct {
 	lower   []byte
 	isASCII bool
-	hasCase bool
 }
 
 func newNeedle(text string) *needle {
-	n := &needle{lower: appendLower(nil, []byte(text)), hasCase: strings.ToLower(text) != strings.ToUpper(text)}
-	n.isASCII = !bytes.ContainsFunc([]byte(text), func(r rune) bool { return r >= utf8.RuneSelf })
-	if n.isASCII {
-		n.lower = appendLowerASCII(nil, []byte(text))
-	}
-	return n
+	lower := appendLower(nil, []byte(text))
+	return &needle{lower: lower, isASCII: !slices.ContainsFunc(lower, func(b byte) bool { return b >= utf8.RuneSelf })}
 }
 
 // isIn reports whether data contains the text. It reuses the memory of scratch.
 func (n *needle) isIn(data []byte, scratch *[]byte) bool {
-	switch {
-	case !n.isASCII:
-		*scratch = appendLower((*scratch)[:0], data)
-	case n.hasCase:
+	if n.isASCII {
+		var found bool
+		if found, data = skimASCII(data, n.lower); found {
+			return true
+		}
 		*scratch = appendLowerASCII((*scratch)[:0], data)
-	default:
-		return bytes.Contains(data, n.lower)
+	} else {
+		*scratch = appendLower((*scratch)[:0], data)
 	}
 	return bytes.Contains(*scratch, n.lower)
+}
+
+// skimASCII tests eight places at a time for the first and the last byte of a text. It returns the rest
+// of the data that it has not searched: the last few places, or more if those two bytes are too common.
+func skimASCII(data, text []byte) (found bool, rest []byte) {
+	const caseBits = 0x20 * eachByte
+	last := len(text) - 1
+	head, tail := uint64(text[0])*eachByte|caseBits, uint64(text[last])*eachByte|caseBits
+	for allowance := len(data); len(data) >= last+8 && allowance > 0; data = data[8:] {
+		differs := (binary.LittleEndian.Uint64(data) | caseBits ^ head) | (binary.LittleEndian.Uint64(data[last:]) | caseBits ^ tail)
+		for zeros := (differs - eachByte) &^ differs & topBits; zeros != 0; zeros &= zeros - 1 {
+			if at := bits.TrailingZeros64(zeros) / 8; bytes.EqualFold(data[at:at+len(text)], text) {
+				return true, nil
+			}
+			allowance -= len(text)
+		}
+	}
+	return false, data
 }
 
 const (

@@ -1,9 +1,14 @@
 package tail
 
 import (
+	"bytes"
+	"compress/gzip"
 	"crypto/md5"
+	"slices"
 	"strings"
 	"testing"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"shardstream/internal/payload"
 	pb "shardstream/proto/shardstream/v1"
@@ -34,5 +39,30 @@ func TestAggregates(t *testing.T) {
 		if bad := c.count == 0; parts != c.parts || r.PartCount != c.count || r.BadAggregate != bad || bad != (string(r.Data) == c.data) {
 			t.Errorf("%s: got %+v", name, r)
 		}
+	}
+}
+
+func TestGzip(t *testing.T) {
+	zip := func(plain string) []byte {
+		var b bytes.Buffer
+		w := gzip.NewWriter(&b)
+		w.Write([]byte(plain))
+		w.Close()
+		return b.Bytes()
+	}
+	for size, shown := range map[int]int{5: 5, maxPlain: MaxData, maxPlain + 1: 0} {
+		stored := zip(strings.Repeat("x", size))
+		r := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: stored})
+		if !bytes.Equal(r.Data, stored) || r.Size != len(stored) || string(r.Plain) != strings.Repeat("x", shown) || r.Gzip != (shown > 0) || r.Gzip && r.PlainSize != size {
+			t.Errorf("%d bytes: gzip %v, %d of %d plain bytes", size, r.Gzip, len(r.Plain), r.PlainSize)
+		}
+	}
+	// The parts of an aggregate share the limits.
+	part := protowire.AppendBytes([]byte{0x1a}, protowire.AppendBytes([]byte{0x1a}, zip(strings.Repeat("x", maxPlain/2))))
+	message := append([]byte("\x0a\x01a"), bytes.Repeat(part, 3)...)
+	sum := md5.Sum(message)
+	p := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: slices.Concat([]byte(payload.AggregateMagic), message, sum[:])}).Parts
+	if len(p) != 3 || len(p[0].Plain) != MaxData || !p[1].Gzip || len(p[1].Plain) != 0 || p[2].Gzip {
+		t.Errorf("got %d parts: %.40v", len(p), p)
 	}
 }

@@ -1,0 +1,60 @@
+package search
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func TestTextInAnyCase(t *testing.T) {
+	// "@`[{" differ from their neighbours in the bit that also tells the cases of letters apart.
+	letters := rapid.RuneFrom([]rune("aAbZz@`[{ \x00äÄ"))
+	var scratch []byte
+	rapid.Check(t, func(t *rapid.T) {
+		text := rapid.StringOfN(letters, 1, 12, -1).Draw(t, "text")
+		pieces := rapid.OneOf(rapid.StringOf(letters), rapid.SampledFrom([]string{strings.ToUpper(text), text[1:], text[:len(text)-1]}))
+		data := strings.Join(rapid.SliceOf(pieces).Draw(t, "data"), "")
+		if want := strings.Contains(strings.ToLower(data), strings.ToLower(text)); newNeedle(text).isIn([]byte(data), &scratch) != want {
+			t.Fatalf("want %v", want)
+		}
+	})
+	for text, data := range map[string]string{
+		"MÜLLER": `"M\u00fcller"`, `m\u00dcller`: "Müller", "😀": `\ud83d\ude00`, "ΟΔΟΣ": "οδος", `ä\u`: `Ä\u`, `ä\ud83d`: `Ä\ud83d`, `\u0041`: `\U0041`,
+	} {
+		if !newNeedle(text).isIn([]byte(data), &scratch) {
+			t.Errorf("%s is not found in %s", text, data)
+		}
+	}
+}
+
+func TestHintsHideNoMatch(t *testing.T) {
+	pieces := rapid.SampledFrom([]string{"ab", "K", "s", "ä", "(?i)", "|", "(", ")", "(ab|ks)", "*", "+", "?", "{0,2}", ".", "[aA]", "^", `\b`})
+	rapid.Check(t, func(t *rapid.T) {
+		e, err := newExpression(strings.Join(rapid.SliceOfN(pieces, 1, 6).Draw(t, "source"), ""))
+		if err != nil {
+			return
+		}
+		for _, data := range []string{"", "ab", "AB", "ks", "aK", "\u212a\u017f", "sä", "Ä", "a long text with abKs in it"} {
+			if got, _ := e.matches(t.Context(), []byte(data), new([]byte)); got != e.regexp.MatchString(data) {
+				t.Fatalf("%q: got %v", data, got)
+			}
+		}
+	})
+}
+
+func TestSlowRegexpEndsWithItsStep(t *testing.T) {
+	f, failure := newFilter(Query{Regexp: `a.{900}b`})
+	if failure != nil {
+		t.Fatal(failure)
+	}
+	if matches, err := f.matchesData(t.Context(), []byte(strings.Repeat("x", 50_000)+strings.Repeat("a", 901)+"b"), new([]byte)); !matches || err != nil {
+		t.Errorf("a large record: %v, %v", matches, err)
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := f.matchesData(ended, []byte(strings.Repeat("a", 1<<20)), new([]byte)); err != errSlowRegexp {
+		t.Errorf("got %v", err)
+	}
+}

@@ -146,6 +146,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		kong.Writers(stdout, stderr),
 		kong.DefaultEnvars("SHARDSTREAM"),
 		kong.Resolvers(file),
+		readTypedValues(file),
 		skipOtherCommands(args),
 		kong.Help(printHelp),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true, WrapUpperBound: 100}),
@@ -192,7 +193,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	case err == nil:
 		return exitOK
 	case errors.As(err, &usage):
-		return failUsage(stderr, err, path)
+		return failUsage(stderr, file.addOrigin(command, err), path)
 	case errors.Is(err, errSaid):
 		return exitFailure
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):

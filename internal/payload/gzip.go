@@ -25,10 +25,15 @@ type decoder struct {
 
 var decoders = sync.Pool{New: func() any { return new(decoder) }}
 
+// IsGzip reports whether data starts as gzip does.
+func IsGzip(data []byte) bool {
+	return len(data) >= minGzip && string(data[:len(gzipMagic)]) == gzipMagic
+}
+
 // Gunzip returns the decoded form of gzip data in new memory. ok is false if data is not gzip, is
 // damaged, or decodes to more than limit bytes.
 func Gunzip(data []byte, limit int) (plain []byte, ok bool) {
-	if len(data) < minGzip || string(data[:len(gzipMagic)]) != gzipMagic {
+	if !IsGzip(data) {
 		return nil, false
 	}
 	// The trailer has the size of the last member, which is usually the only one.

@@ -1,0 +1,37 @@
+package sdk
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+)
+
+// StreamName returns the name in a stream's ARN, and any other argument as it is. It refuses an ARN if
+// the endpoint has a different stream of that name.
+func StreamName(ctx context.Context, client *kinesis.Client, nameOrARN string) (string, error) {
+	if !strings.HasPrefix(nameOrARN, "arn:") {
+		return nameOrARN, nil
+	}
+	want, err := arn.Parse(nameOrARN)
+	name, isStream := strings.CutPrefix(want.Resource, "stream/")
+	if err != nil || want.Service != "kinesis" || !isStream || name == "" || strings.Contains(name, "/") {
+		return "", fmt.Errorf("%s is not a stream's ARN: want a name, or arn:aws:kinesis:REGION:ACCOUNT:stream/NAME", nameOrARN)
+	}
+	// A gateway serves the same streams in every region.
+	if o := client.Options(); o.BaseEndpoint == nil && o.Region != want.Region {
+		return "", fmt.Errorf("the ARN names a stream in %s: add --region %[1]s", want.Region)
+	}
+	out, err := Call(ctx, client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: &name})
+	if err != nil {
+		return "", err
+	}
+	if have, _ := arn.Parse(aws.ToString(out.StreamDescriptionSummary.StreamARN)); have.AccountID != want.AccountID {
+		return "", fmt.Errorf("the ARN names account %s, but stream %s at this endpoint belongs to account %s: check the endpoint and the access key",
+			want.AccountID, name, have.AccountID)
+	}
+	return name, nil
+}

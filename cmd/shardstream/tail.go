@@ -1,64 +1,155 @@
 package main
 
 import (
+	"errors"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+	"shardstream/internal/values"
 )
 
 type tailCmd struct {
-	StreamName string `arg:"" name:"stream" help:"Name of the stream."`
+	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	endpointFlags
-	From         string        `default:"latest" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time as RFC 3339 or Unix seconds (${default})."`
-	NoFollow     bool          `aliases:"until-caught-up" help:"Stop at the end of every shard."`
-	Format       string        `enum:"lines,json" default:"lines" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
-	Count        int64         `short:"n" placeholder:"N" help:"Stop after N records."`
+	Last int      `env:"-" placeholder:"N" help:"Start with the N newest records of all shards together."`
+	From timeFlag `default:"latest" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, or a sequence number (${default})."`
+	selectionFlags
+	NoFollow bool   `aliases:"until-caught-up" help:"Stop at the end of every shard."`
+	Count    int64  `short:"n" placeholder:"N" help:"Stop after N records."`
+	Format   string `enum:"lines,json" default:"lines" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
+	jsonFlag
+	Deaggregate  bool          `env:"-" help:"Print the records inside KPL aggregates. --key implies this."`
+	Gunzip       bool          `env:"-" help:"Decode records that are compressed with gzip."`
 	PollInterval time.Duration `default:"200ms" help:"Pause after an empty answer from a shard (${default}). AWS allows 5 calls per second and shard."`
 	Limit        int32         `default:"10000" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
 }
 
 func (tailCmd) Help() string {
 	return `Reads all shards at once and follows them through splits and merges. It reads a child shard only after its parents, so
-records with the same partition key keep their order. Records of different shards have no order.
+records with the same partition key keep their order. Records of different shards have no order, except those of --last.
+On a terminal, control characters appear as text. In a pipe or a file, the bytes are exact.
 
 Examples:
   shardstream tail logs
+  shardstream tail orders --last 10
+  shardstream tail orders --from 1h --until 30m --key customer-7
   shardstream tail orders --from trim-horizon --no-follow > orders.txt
-  shardstream tail orders --from 2026-01-31T12:00:00Z --format json | jq -r .partitionKey`
+  shardstream tail orders --from 2026-01-31T12:00:00Z --json | jq -r .partitionKey`
 }
 
 func (c *tailCmd) Run(e *env) error {
-	from, err := parsePosition(c.From)
-	if err != nil {
-		return err
-	}
-	if c.Limit < 1 || c.Limit > 10000 {
-		return usagef("--limit %d: want 1 to 10000", c.Limit)
-	}
-	client, err := c.client(e.ctx)
-	if err != nil {
-		return err
-	}
 	t := &sdk.Tail{
-		Client: client, Endpoint: c.Endpoint, Stream: c.StreamName, From: from, NoFollow: c.NoFollow, JSON: c.Format == "json", Count: c.Count,
-		PollInterval: c.PollInterval, Limit: c.Limit, Log: e.stderr,
+		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip, JSON: c.JSON || c.Format == "json",
+		Count: c.Count, PollInterval: c.PollInterval, Limit: c.Limit, Log: e.stderr,
+	}
+	var err error
+	if t.From, err = c.From.start(); err != nil {
+		return err
+	}
+	if t.Selection, err = c.selection(t.From.Time()); err != nil {
+		return err
+	}
+	switch {
+	case c.Limit < 1 || c.Limit > 10000:
+		return usagef("--limit %d: want 1 to 10000", c.Limit)
+	case t.Last < 0 || t.Last > sdk.MaxLast:
+		return usagef("--last %d: want 0 to %s; for more records, use --from with a time", t.Last, text.Count(sdk.MaxLast))
+	case t.Last > 0 && t.From.IsSequence():
+		return usagef("--last and --from with a sequence number can't be used together")
+	case t.Last == 0 && t.From == sdk.Latest && c.Until != "" && t.Until.Before(time.Now()):
+		return usagef("--until %s is in the past, but tail starts with new records: add --from or --last, or name a later time such as +10m", c.Until)
+	}
+	if t.Client, err = c.client(e.ctx); err != nil {
+		return err
+	}
+	if t.Stream, err = sdk.StreamName(e.ctx, t.Client, c.StreamName); err != nil {
+		return err
 	}
 	return t.Run(e.ctx, e.stdout)
 }
 
+// selectionFlags choose the records of tail and search.
+type selectionFlags struct {
+	Until     timeFlag `env:"-" placeholder:"TIME" help:"Stop after the records that arrived at this time, such as 10m (ago), +10m (from now) or 2026-01-31T13:00:00Z."`
+	Shard     []string `env:"-" placeholder:"SHARD" help:"Read only this shard, as 3 or shardId-000000000003. Repeatable or comma-separated."`
+	Key       *string  `env:"-" placeholder:"KEY" help:"Print only records with this partition key, and read only the shards of its hash. A final * makes it a prefix."`
+	AllShards bool     `env:"-" help:"With --key, read all shards. Records with an explicit hash key need this."`
+}
+
+// selection checks the flags. from is the time of --from, if it has one.
+func (f selectionFlags) selection(from time.Time) (s sdk.Selection, err error) {
+	if f.Key != nil {
+		if s.Key, s.AllShards = *f.Key, f.AllShards; s.Key == "" {
+			return s, usagef("--key is empty: name a partition key, or leave the flag out")
+		}
+	}
+	for _, name := range f.Shard {
+		number, err := strconv.ParseUint(strings.TrimPrefix(values.Word(name), "shardid-"), 10, 31)
+		if err != nil {
+			return s, usagef("--shard %s: want a number like 3, or an id like shardId-000000000003", name)
+		}
+		s.Shards = append(s.Shards, uint32(number))
+	}
+	if f.Until == "" {
+		return s, nil
+	}
+	if ahead, ok := strings.CutPrefix(string(f.Until), "+"); ok {
+		var d time.Duration
+		d, err = values.Duration(ahead)
+		s.Until = time.Now().Add(d)
+	} else {
+		s.Until, err = values.Time(string(f.Until), time.Now())
+	}
+	if err == nil && s.Until.Before(from) {
+		err = errors.New("this is " + text.Time(s.Until.UnixMilli()) + ", before --from at " + text.Time(from.UnixMilli()))
+	}
+	if err != nil {
+		return s, usagef("--until %s: %v", f.Until, err)
+	}
+	return s, nil
+}
+
+// timeFlag is a time or a position. Unlike a plain string, it may look like a short flag, as -1h does.
+type timeFlag string
+
+func (f *timeFlag) Decode(ctx *kong.DecodeContext) error {
+	if next := ctx.Scan.Peek().String(); len(next) > 1 && next[0] == '-' && next[1] >= '0' && next[1] <= '9' {
+		*f = timeFlag(ctx.Scan.Pop().String())
+		return nil
+	}
+	return ctx.Scan.PopValueInto("time", (*string)(f))
+}
+
+// start reads --from, which may be a sequence number.
+func (f timeFlag) start() (sdk.Position, error) {
+	s := strings.TrimSpace(string(f))
+	if !looksLikeSequence(s) {
+		return parsePosition(string(f))
+	}
+	from, err := sdk.AtSequence(s)
+	if err != nil {
+		return from, usagef("--from %s: %v", f, err)
+	}
+	return from, nil
+}
+
+// looksLikeSequence reports whether s has only digits, and more of them than any Unix time.
+func looksLikeSequence(s string) bool { return len(s) > 20 && strings.Trim(s, "0123456789") == "" }
+
 func parsePosition(s string) (sdk.Position, error) {
-	switch s {
-	case "latest":
-		return sdk.Latest, nil
-	case "trim-horizon":
+	switch p, err := values.Position(s, time.Now()); {
+	case err != nil:
+		return sdk.Position{}, usagef("--from %s: %v", s, err)
+	case p.Oldest:
 		return sdk.TrimHorizon, nil
+	case p.Latest:
+		return sdk.Latest, nil
+	default:
+		return sdk.At(p.At), nil
 	}
-	if at, err := time.Parse(time.RFC3339, s); err == nil {
-		return sdk.At(at), nil
-	}
-	if seconds, err := strconv.ParseFloat(s, 64); err == nil && seconds >= 0 && seconds < 1e11 {
-		return sdk.At(time.UnixMilli(int64(seconds * 1000))), nil
-	}
-	return sdk.Position{}, usagef("--from %s: want trim-horizon, latest, or a time like 2026-01-31T12:00:00Z or 1769860800", s)
 }

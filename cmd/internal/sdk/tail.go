@@ -1,180 +1,173 @@
 package sdk
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/internal/payload"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 )
 
-// Position is where Tail starts to read a shard.
-type Position struct {
-	kind types.ShardIteratorType
-	at   time.Time // for AT_TIMESTAMP
-}
-
-// TrimHorizon is before the oldest record, and Latest after the newest one.
-var (
-	TrimHorizon = Position{kind: types.ShardIteratorTypeTrimHorizon}
-	Latest      = Position{kind: types.ShardIteratorTypeLatest}
+const (
+	// commitGrace is how long a tail waits after Until for records that have arrived, but are not yet readable.
+	commitGrace = 500 * time.Millisecond
+	maxGunzip   = 64 << 20
 )
 
-// At returns the position of the first record that arrived at t or later.
-func At(t time.Time) Position { return Position{kind: types.ShardIteratorTypeAtTimestamp, at: t} }
-
-// ForChannel returns p as the value of a channel's tag delivery.FromTag, or "" for Latest.
-func (p Position) ForChannel() string {
-	switch p.kind {
-	case types.ShardIteratorTypeTrimHorizon:
-		return "trim-horizon"
-	case types.ShardIteratorTypeAtTimestamp:
-		return p.at.UTC().Format(time.RFC3339Nano)
-	}
-	return ""
-}
-
-// ForQueue returns p as the starting position of a queue.
-func (p Position) ForQueue() *types.QueueStartingPosition {
-	start := &types.QueueStartingPosition{Type: types.QueueStartingPositionType(p.kind)}
-	if p.kind == types.ShardIteratorTypeAtTimestamp {
-		start.Timestamp = &p.at
-	}
-	return start
+// Selection is the part of a stream that a tail or a search reads. The zero value selects everything.
+type Selection struct {
+	Until  time.Time // the last arrival time that is included
+	Shards []uint32
+	// Key is a partition key, or a prefix with a final "*". A whole key also selects the shards of its
+	// hash, unless Shards or AllShards is set.
+	Key       string
+	AllShards bool
 }
 
 // Tail prints the records of a stream. Each shard has its own goroutine, and all end before
 // Run returns.
 type Tail struct {
-	Client       *kinesis.Client
-	Endpoint     string // for messages
-	Stream       string
-	From         Position
+	Client   *kinesis.Client
+	Endpoint string // for messages
+	Stream   string
+	From     Position
+	Last     int // start with this many of the newest records; From is then only a lower bound
+	Selection
 	NoFollow     bool          // stop at the end of every shard
+	Deaggregate  bool          // print the parts of KPL aggregates; Key implies it
+	Gunzip       bool          // print gzip data decoded
 	JSON         bool          // print JSON objects, not only data
 	Count        int64         // stop after this number of records; 0: no limit
 	PollInterval time.Duration // pause after an empty answer
 	Limit        int32         // maximum number of records in one GetRecords
-	Log          io.Writer     // gets warnings, and a start message if it is a terminal
+	Log          io.Writer     // gets warnings and hints, and a start message if it is a terminal
 
 	readers sync.WaitGroup
+	skew    time.Duration // of the endpoint's clock against ours; up to a second too small
+	byKey   bool          // only the shards of Key's hash are read
 
-	mu      sync.Mutex // guards the fields below
-	out     *bufio.Writer
-	printed int64
-	shards  map[string]*tailShard
-	stop    context.CancelCauseFunc
-	warned  time.Time
-}
-
-type tailShard struct {
-	shard   types.Shard
-	started bool
-	ended   bool // all its records are read; only a closed shard can end
+	mu     sync.Mutex // guards the fields below
+	out    *printer
+	shards map[string]*tailShard
+	stop   context.CancelCauseFunc
+	warned time.Time
+	hinted []string
 }
 
 // errDone ends a tail that has printed Count records.
 var errDone = errors.New("done")
 
-// Run prints records to w until ctx ends, Count records are printed, or, with NoFollow, all readers
-// have caught up.
+// Run prints records to w until ctx ends, Count records are printed, all shards have passed Until, or,
+// with NoFollow, all readers have caught up.
 func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	t.stop, t.out, t.shards = stop, bufio.NewWriterSize(w, 64<<10), make(map[string]*tailShard)
-	shards, err := t.list(ctx, FewAttempts)
+	t.stop, t.out, t.shards = stop, newPrinter(w, t.JSON), make(map[string]*tailShard)
+	shards, err := t.open(ctx)
 	if err != nil {
-		if ErrorCode(err) == "ResourceNotFoundException" {
-			return fmt.Errorf("no stream %s at %s", t.Stream, t.Endpoint)
-		}
-		return PlainError(err)
+		return err
 	}
-	t.mu.Lock()
-	t.learnLocked(shards)
-	if t.From.kind == types.ShardIteratorTypeLatest {
-		for _, s := range t.shards {
-			if s.shard.SequenceNumberRange.EndingSequenceNumber != nil {
-				s.started, s.ended = true, true // a closed shard gets no new records
-			}
+	from := t.From
+	if from == Latest || t.Last > 0 {
+		for _, s := range shards {
+			s.started, s.ended = s.isClosed(), s.isClosed() // a closed shard gets no new records
 		}
 	}
-	n := t.startReadersLocked(ctx, t.From)
-	t.mu.Unlock()
 	if !t.JSON && text.IsTerminal(t.Log) {
-		fmt.Fprintf(t.Log, "reading %s of %s; Ctrl-C stops\n", text.Plural(n, "shard"), t.Stream)
+		fmt.Fprintf(t.Log, "reading %s of %s; Ctrl-C stops\n", text.Plural(countWanted(shards), "shard"), t.Stream)
+		if t.byKey && len(shards) > 1 {
+			t.hintLocked(allShardsHint)
+		}
 	}
-	t.readers.Wait()
-	if err := context.Cause(ctx); err != nil && !errors.Is(err, errDone) {
+	if from.IsSequence() {
+		t.shards[from.shard].from, from = from, TrimHorizon
+	}
+	if t.Last > 0 {
+		t.printLast(ctx, shards)
+		from = TrimHorizon
+	}
+	if t.Last == 0 || !t.NoFollow {
+		t.mu.Lock()
+		t.startReadersLocked(ctx, from)
+		t.mu.Unlock()
+		t.readers.Wait()
+	}
+	switch err := context.Cause(ctx); {
+	case err == nil:
+		t.explainEnd()
+	case !errors.Is(err, errDone):
 		return err
 	}
 	return nil
 }
 
-func (t *Tail) list(ctx context.Context, options ...func(*kinesis.Options)) ([]types.Shard, error) {
-	var shards []types.Shard
-	in := &kinesis.ListShardsInput{StreamName: &t.Stream}
-	for {
-		out, err := t.Client.ListShards(ctx, in, options...)
-		if err != nil {
-			return nil, err
-		}
-		shards = append(shards, out.Shards...)
-		if out.NextToken == nil {
-			return shards, nil
-		}
-		in = &kinesis.ListShardsInput{NextToken: out.NextToken}
+// explainEnd says why a tail has printed nothing, or has ended although it should follow.
+func (t *Tail) explainEnd() {
+	switch {
+	case t.out.printed == 0 && t.NoFollow && t.From == Latest && t.Last == 0:
+		t.hintLocked("tail starts after the newest record: add --last 10 for the newest records, or --from trim-horizon for all")
+	case t.out.printed == 0 && t.byKey && len(t.shards) > 1:
+		t.hintLocked(allShardsHint)
+	case !t.NoFollow && t.Until.IsZero() && len(t.Shards) > 0:
+		t.hintLocked("a split or merge has closed the shards of --shard, so they get no further records")
 	}
 }
 
-func (t *Tail) learnLocked(shards []types.Shard) {
-	for _, s := range shards {
-		if t.shards[*s.ShardId] == nil {
-			t.shards[*s.ShardId] = &tailShard{shard: s}
-		}
+const allShardsHint = "--key reads only the shards of its hash: add --all-shards if the producer sets explicit hash keys, or if the stream was AUTO"
+
+func (t *Tail) hintLocked(hint string) {
+	if !slices.Contains(t.hinted, hint) {
+		t.hinted = append(t.hinted, hint)
+		fmt.Fprintf(t.Log, "shardstream tail: %s\n", hint)
 	}
 }
 
-// startReadersLocked starts a reader for each shard whose parents have expired or are read
-// to the end. It returns the number of new readers.
-func (t *Tail) startReadersLocked(ctx context.Context, from Position) (n int) {
-	for _, s := range t.shards {
-		if s.started || !t.endedLocked(s.shard.ParentShardId) || !t.endedLocked(s.shard.AdjacentParentShardId) {
-			continue
-		}
-		s.started = true
-		n++
-		t.readers.Go(func() { t.follow(ctx, s, from) })
-	}
-	return n
-}
+// now returns a time that the endpoint's clock has reached.
+func (t *Tail) now() time.Time { return time.Now().Add(t.skew) }
 
-func (t *Tail) endedLocked(id *string) bool {
-	return id == nil || t.shards[*id] == nil || t.shards[*id].ended
+// startReadersLocked starts a reader for each wanted shard whose parents have expired or are read to
+// the end. Other shards end with their parents. from applies to shards without a position of their own.
+func (t *Tail) startReadersLocked(ctx context.Context, from Position) {
+	for again := true; again; {
+		again = false
+		for _, s := range t.shards {
+			if s.started || slices.ContainsFunc(s.parents, func(p *tailShard) bool { return !p.ended }) {
+				continue
+			}
+			s.started = true
+			if !s.wanted {
+				s.ended, again = true, true
+				continue
+			}
+			if s.from == (Position{}) {
+				s.from = from
+			}
+			t.readers.Go(func() { t.follow(ctx, s, from) })
+		}
+	}
 }
 
 // follow reads one shard to its end, and then starts the readers of its children. An
 // error ends the whole tail.
 func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
-	ended, err := t.readShard(ctx, *s.shard.ShardId, from)
+	ended, err := t.readShard(ctx, s)
 	if err != nil {
 		t.stop(err)
 		return
 	}
 	if !ended {
-		return // caught up, and NoFollow is set
+		return
 	}
-	shards, err := t.list(ctx)
+	shards, _, err := t.list(ctx)
 	if err != nil {
 		t.stop(PlainError(err))
 		return
@@ -183,7 +176,7 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 	defer t.mu.Unlock()
 	s.ended = true
 	t.learnLocked(shards)
-	if from.kind == types.ShardIteratorTypeLatest {
+	if from == Latest {
 		// All records of a child arrived after the tail started, so read the child from its beginning.
 		from = TrimHorizon
 	}
@@ -191,143 +184,85 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 }
 
 // readShard prints the shard's records. It returns ended = true at the end of a closed
-// shard, and false if it has caught up and NoFollow is set.
-func (t *Tail) readShard(ctx context.Context, id string, from Position) (ended bool, err error) {
-	var iterator *string
-	last := "" // sequence number of the last record printed
-	began, backoff := time.Now(), time.Duration(0)
+// shard, and false if it has passed Until, or has caught up and NoFollow is set.
+func (t *Tail) readShard(ctx context.Context, s *tailShard) (ended bool, err error) {
+	reader := t.newReader(s, s.from)
 	for {
-		var out *kinesis.GetRecordsOutput
-		if err = nil; iterator == nil {
-			iterator, err = t.iterator(ctx, id, from, last)
-		}
-		if err == nil {
-			out, err = t.Client.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: iterator, Limit: &t.Limit}, FewAttempts)
-		}
+		asked := t.now()
+		out, err := reader.next(ctx, t.Limit)
 		if err != nil {
-			switch code := ErrorCode(err); {
-			case code == "ExpiredIteratorException":
-				if from == Latest {
-					from = At(began) // a new LATEST would skip the records that arrived meanwhile
-				}
-				iterator = nil
-				continue
-			case Permanent(code):
-				return false, t.plain(ctx, err)
-			}
-			// Treat all other errors as temporary, such as throttling or a server that is down.
-			t.warn(ctx, id, err)
-			backoff = min(max(2*backoff, t.PollInterval), 5*time.Second)
-			if wait.For(ctx, backoff) != nil {
-				return false, context.Cause(ctx)
-			}
-			continue
-		}
-		backoff = 0
-		if err := t.print(id, out.Records); err != nil {
 			return false, err
 		}
-		if n := len(out.Records); n > 0 {
-			last = *out.Records[n-1].SequenceNumber
+		stored, passed := t.cutAtUntil(out.Records)
+		if err := t.print(t.unpack(s, stored)); err != nil || passed {
+			return false, err
 		}
 		if out.NextShardIterator == nil {
 			return true, nil
 		}
-		iterator = out.NextShardIterator
+		if !t.Until.IsZero() && reader.skippedPast(out, t.Until) {
+			return false, nil
+		}
 		if len(out.Records) > 0 || aws.ToInt64(out.MillisBehindLatest) > 0 {
 			continue
 		}
 		if t.NoFollow {
 			return false, nil
 		}
-		if wait.For(ctx, t.PollInterval) != nil {
+		pause := t.PollInterval
+		if !t.Until.IsZero() {
+			left := t.Until.Add(commitGrace).Sub(asked)
+			if left <= 0 {
+				return false, nil
+			}
+			pause = min(pause, left)
+		}
+		if wait.For(ctx, pause) != nil {
 			return false, context.Cause(ctx)
 		}
 	}
 }
 
-func (t *Tail) iterator(ctx context.Context, id string, from Position, last string) (*string, error) {
-	in := &kinesis.GetShardIteratorInput{StreamName: &t.Stream, ShardId: &id, ShardIteratorType: from.kind}
-	if from.kind == types.ShardIteratorTypeAtTimestamp {
-		in.Timestamp = &from.at
-	}
-	if last != "" {
-		in.ShardIteratorType, in.StartingSequenceNumber, in.Timestamp = types.ShardIteratorTypeAfterSequenceNumber, &last, nil
-	}
-	out, err := t.Client.GetShardIterator(ctx, in, FewAttempts)
-	if err != nil {
-		return nil, err
-	}
-	return out.ShardIterator, nil
-}
-
-// plain returns the reason for the end of ctx, or err in one line if ctx has not ended.
-func (t *Tail) plain(ctx context.Context, err error) error {
-	if cause := context.Cause(ctx); cause != nil {
-		return cause
-	}
-	return PlainError(err)
-}
-
-// warn reports a temporary error, at most every ten seconds.
-func (t *Tail) warn(ctx context.Context, id string, err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if ctx.Err() == nil && time.Since(t.warned) > 10*time.Second {
-		t.warned = time.Now()
-		fmt.Fprintf(t.Log, "shardstream tail: %s: %v; retrying\n", id, PlainError(err))
-	}
-}
-
-// tailRecord is a record as --format json prints it. Valid UTF-8 goes into Data, anything else into
-// DataBase64.
-type tailRecord struct {
-	PartitionKey   string    `json:"partitionKey,omitempty"`
-	SequenceNumber string    `json:"sequenceNumber"`
-	ShardID        string    `json:"shardId"`
-	Arrival        time.Time `json:"arrival"`
-	Data           *string   `json:"data,omitempty"`
-	DataBase64     []byte    `json:"dataBase64,omitempty"`
-}
-
-// print prints records of one shard together, with no record of another shard between them.
-func (t *Tail) print(id string, records []types.Record) error {
+// print prints records together, with no other record between them.
+func (t *Tail) print(records []record) error {
 	if len(records) == 0 {
 		return nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for i := range records {
-		if t.Count > 0 && t.printed == t.Count {
+	isFull := func() bool { return t.Count > 0 && t.out.printed == t.Count }
+	for _, r := range records {
+		if isFull() {
 			break
 		}
-		t.printed++
-		if err := t.printLocked(id, &records[i]); err != nil {
+		if err := t.out.print(t.decodeLocked(r)); err != nil {
 			return err
 		}
 	}
-	if err := t.out.Flush(); err != nil {
+	if err := t.out.Flush(); err != nil || !isFull() {
 		return err
 	}
-	if t.Count > 0 && t.printed == t.Count {
-		return errDone
-	}
-	return nil
+	return errDone
 }
 
-func (t *Tail) printLocked(id string, r *types.Record) error {
-	if !t.JSON {
-		_, _ = t.out.Write(r.Data) // if this fails, WriteByte fails too
-		return t.out.WriteByte('\n')
+// decodeLocked decodes gzip data if the user wants that. On a terminal, it names the flag that makes
+// a record readable.
+func (t *Tail) decodeLocked(r record) record {
+	if t.out.terminal && r.part == nil {
+		if _, ok := payload.Parts(r.data); ok {
+			t.hintLocked("this stream has KPL aggregates: add --deaggregate to see their records")
+		}
 	}
-	j := tailRecord{
-		PartitionKey: aws.ToString(r.PartitionKey), SequenceNumber: aws.ToString(r.SequenceNumber),
-		ShardID: id, Arrival: aws.ToTime(r.ApproximateArrivalTimestamp).UTC(),
+	switch {
+	case !payload.IsGzip(r.data):
+	case t.Gunzip:
+		if plain, ok := payload.Gunzip(r.data, maxGunzip); ok {
+			r.data, r.gzip = plain, true
+		} else {
+			t.hintLocked("gzip data that is damaged, or larger than " + text.Bytes(maxGunzip) + ", is printed as stored")
+		}
+	case t.out.terminal:
+		t.hintLocked("this stream has gzip data: add --gunzip to decode it")
 	}
-	if utf8.Valid(r.Data) {
-		j.Data = new(string(r.Data))
-	} else {
-		j.DataBase64 = r.Data
-	}
-	return json.NewEncoder(t.out).Encode(j)
+	return r
 }

@@ -1,0 +1,69 @@
+package sdk
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"io"
+	"time"
+	"unicode/utf8"
+
+	"shardstream/internal/text"
+)
+
+// record is a stored record, or one part of a KPL aggregate.
+type record struct {
+	shard, sequence, key string
+	arrival              time.Time
+	data                 []byte
+	part                 *int // the index in the aggregate
+	gzip                 bool // data is the decoded form
+}
+
+// jsonRecord is a record as --json prints it. Valid UTF-8 goes into Data, anything else into DataBase64.
+type jsonRecord struct {
+	PartitionKey   string    `json:"partitionKey,omitempty"`
+	SequenceNumber string    `json:"sequenceNumber"`
+	ShardID        string    `json:"shardId"`
+	Arrival        time.Time `json:"arrival"`
+	Part           *int      `json:"part,omitempty"`
+	Gzip           bool      `json:"gzip,omitempty"`
+	Data           *string   `json:"data,omitempty"`
+	DataBase64     []byte    `json:"dataBase64,omitempty"`
+}
+
+// printer prints the records of a tail or a search, one on each line. The caller must flush it.
+type printer struct {
+	*bufio.Writer
+	json     bool
+	terminal bool // control characters must become text
+	printed  int64
+}
+
+func newPrinter(w io.Writer, asJSON bool) *printer {
+	return &printer{Writer: bufio.NewWriterSize(w, 64<<10), json: asJSON, terminal: text.IsTerminal(w)}
+}
+
+func (p *printer) print(r record) (err error) {
+	line := r.data
+	if p.json {
+		j := jsonRecord{PartitionKey: r.key, SequenceNumber: r.sequence, ShardID: r.shard, Arrival: r.arrival.UTC(), Part: r.part, Gzip: r.gzip}
+		if utf8.Valid(r.data) {
+			j.Data = new(string(r.data))
+		} else {
+			j.DataBase64 = r.data
+		}
+		if line, err = json.Marshal(j); err != nil {
+			return err
+		}
+	}
+	if p.terminal {
+		if p.json { // of the characters that JSON leaves alone, only DEL would get an escape that JSON lacks
+			line = bytes.ReplaceAll(line, []byte("\x7f"), []byte(`\u007f`))
+		}
+		line = []byte(text.Printable(line))
+	}
+	p.printed++
+	_, _ = p.Write(line) // if this fails, WriteByte fails too
+	return p.WriteByte('\n')
+}

@@ -1,0 +1,134 @@
+package sdk
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/internal/payload"
+	"shardstream/internal/wait"
+)
+
+// shardReader reads one shard page by page, through throttling, outages and expired iterators.
+type shardReader struct {
+	tail     *Tail
+	shard    *tailShard
+	from     Position // of the next page
+	began    time.Time
+	iterator *string
+}
+
+func (t *Tail) newReader(s *tailShard, from Position) *shardReader {
+	return &shardReader{tail: t, shard: s, from: from, began: time.Now()}
+}
+
+// next returns the next page. It fails only if ctx ends, or if a retry would fail too.
+func (r *shardReader) next(ctx context.Context, limit int32) (*kinesis.GetRecordsOutput, error) {
+	for backoff := time.Duration(0); ; {
+		out, err := r.try(ctx, limit)
+		switch code := ErrorCode(err); {
+		case err == nil:
+			if n := len(out.Records); n > 0 {
+				r.from = afterSequence(*out.Records[n-1].SequenceNumber)
+			}
+			r.iterator = out.NextShardIterator
+			return out, nil
+		case ctx.Err() != nil:
+			return nil, context.Cause(ctx)
+		case code == "ExpiredIteratorException":
+			if r.from == Latest {
+				r.from = At(r.began) // a new LATEST would skip the records that arrived meanwhile
+			}
+			r.iterator = nil
+			continue
+		case Permanent(code):
+			return nil, PlainError(err)
+		}
+		// Treat all other errors as temporary, such as throttling or a server that is down.
+		r.tail.warn(*r.shard.ShardId, err)
+		backoff = min(max(2*backoff, r.tail.PollInterval), 5*time.Second)
+		if wait.For(ctx, backoff) != nil {
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+func (r *shardReader) try(ctx context.Context, limit int32) (*kinesis.GetRecordsOutput, error) {
+	client := r.tail.Client
+	if r.iterator == nil {
+		in := &kinesis.GetShardIteratorInput{StreamName: &r.tail.Stream, ShardId: r.shard.ShardId, ShardIteratorType: r.from.kind}
+		if r.from.kind == types.ShardIteratorTypeAtTimestamp {
+			in.Timestamp = &r.from.at
+		} else if r.from.sequence != "" {
+			in.StartingSequenceNumber = &r.from.sequence
+		}
+		out, err := client.GetShardIterator(ctx, in, FewAttempts)
+		if err != nil {
+			return nil, err
+		}
+		r.iterator = out.ShardIterator
+	}
+	return client.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: r.iterator, Limit: &limit}, FewAttempts)
+}
+
+// skippedPast reports whether an empty page lies well after a time. AWS crosses a long pause in many
+// empty pages, whose MillisBehindLatest shows how far they are.
+func (r *shardReader) skippedPast(out *kinesis.GetRecordsOutput, at time.Time) bool {
+	behind := time.Duration(aws.ToInt64(out.MillisBehindLatest)) * time.Millisecond
+	return len(out.Records) == 0 && !r.shard.isClosed() && behind > time.Minute && r.tail.now().Add(-behind).After(at.Add(time.Minute))
+}
+
+// warn reports a temporary error, at most every ten seconds.
+func (t *Tail) warn(id string, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Since(t.warned) > 10*time.Second {
+		t.warned = time.Now()
+		fmt.Fprintf(t.Log, "shardstream tail: %s: %v; retrying\n", id, PlainError(err))
+	}
+}
+
+func arrivalOf(r types.Record) time.Time { return aws.ToTime(r.ApproximateArrivalTimestamp) }
+
+// cutAtUntil returns the records before the first one that arrived after Until, and whether there is one.
+func (t *Tail) cutAtUntil(page []types.Record) (before []types.Record, passed bool) {
+	if !t.Until.IsZero() {
+		if i := slices.IndexFunc(page, func(r types.Record) bool { return arrivalOf(r).After(t.Until) }); i >= 0 {
+			return page[:i], true
+		}
+	}
+	return page, false
+}
+
+// unpack returns the records to print for a page: those with the wanted key, and parts for aggregates.
+func (t *Tail) unpack(s *tailShard, page []types.Record) []record {
+	records := make([]record, 0, len(page))
+	prefix, isPrefix := strings.CutSuffix(t.Key, "*")
+	add := func(r record) {
+		if t.Key == "" || r.key == t.Key || isPrefix && strings.HasPrefix(r.key, prefix) {
+			records = append(records, r)
+		}
+	}
+	for _, stored := range page {
+		r := record{shard: *s.ShardId, sequence: aws.ToString(stored.SequenceNumber), arrival: arrivalOf(stored), key: aws.ToString(stored.PartitionKey), data: stored.Data}
+		if t.Deaggregate || t.Key != "" {
+			if parts, ok := payload.Parts(r.data); ok {
+				index := 0
+				for part := range parts {
+					r.key, r.data, r.part = string(part.Key), part.Data, new(index)
+					add(r)
+					index++
+				}
+				continue
+			}
+		}
+		add(r)
+	}
+	return records
+}

@@ -1,0 +1,126 @@
+package sdk
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws/middleware"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/stream"
+)
+
+// tailShard is a shard's part in a tail.
+type tailShard struct {
+	types.Shard
+	parents []*tailShard // without those that have expired
+	// descends means that the shard is the one of the tail's sequence number, or comes from it.
+	descends bool
+	wanted   bool
+	from     Position
+	started  bool
+	ended    bool // all its wanted records are read
+}
+
+func (s *tailShard) isClosed() bool { return s.SequenceNumberRange.EndingSequenceNumber != nil }
+
+// open lists the shards and selects those to read. It returns all shards, parents before their children.
+func (t *Tail) open(ctx context.Context) ([]*tailShard, error) {
+	listed, skew, err := t.list(ctx, FewAttempts)
+	if ErrorCode(err) == "ResourceNotFoundException" {
+		return nil, fmt.Errorf("no stream %s at %s", t.Stream, t.Endpoint)
+	} else if err != nil {
+		return nil, PlainError(err)
+	}
+	t.skew, t.byKey = skew, t.keySelectsShards(ctx)
+	shards := t.learnLocked(listed)
+	if id := t.From.shard; id != "" && t.shards[id] == nil {
+		return nil, fmt.Errorf("the sequence number is of %s, which stream %s does not have: the record has expired, or is of another stream", id, t.Stream)
+	}
+	for _, number := range t.Shards {
+		switch id := stream.ShardName(number); {
+		case t.shards[id] == nil:
+			return nil, fmt.Errorf("stream %s has no %s: 'shardstream stream describe %[1]s' lists its shards", t.Stream, id)
+		case !t.shards[id].wanted:
+			return nil, fmt.Errorf("the sequence number is of %s, not of %s: leave out --shard", t.From.shard, id)
+		}
+	}
+	return shards, nil
+}
+
+// keySelectsShards reports whether the tail reads only the shards of its key's hash. A caller who may
+// not learn the stream's record distribution reads all shards.
+func (t *Tail) keySelectsShards(ctx context.Context) bool {
+	if t.Key == "" || strings.HasSuffix(t.Key, "*") || t.AllShards || len(t.Shards) > 0 || t.From.IsSequence() {
+		return false
+	}
+	out, err := Call(ctx, t.Client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: &t.Stream})
+	return err == nil && out.StreamDescriptionSummary.RecordDistributionStrategy != types.RecordDistributionStrategyAuto
+}
+
+// list returns the shards, and how far the endpoint's clock is at least ahead of ours.
+func (t *Tail) list(ctx context.Context, options ...func(*kinesis.Options)) (shards []types.Shard, skew time.Duration, err error) {
+	in := &kinesis.ListShardsInput{StreamName: &t.Stream}
+	for {
+		out, err := t.Client.ListShards(ctx, in, options...)
+		if err != nil {
+			return nil, 0, err
+		}
+		if date, ok := middleware.GetServerTime(out.ResultMetadata); ok {
+			skew = time.Until(date)
+		}
+		shards = append(shards, out.Shards...)
+		if out.NextToken == nil {
+			return shards, skew, nil
+		}
+		in = &kinesis.ListShardsInput{NextToken: out.NextToken}
+	}
+}
+
+// learnLocked adds the shards that are new, and returns them, parents before their children.
+func (t *Tail) learnLocked(listed []types.Shard) (added []*tailShard) {
+	slices.SortFunc(listed, func(a, b types.Shard) int { return strings.Compare(*a.ShardId, *b.ShardId) })
+	for _, shard := range listed {
+		if t.shards[*shard.ShardId] != nil {
+			continue
+		}
+		s := &tailShard{Shard: shard, descends: *shard.ShardId == t.From.shard}
+		for _, id := range []*string{s.ParentShardId, s.AdjacentParentShardId} {
+			if id != nil && t.shards[*id] != nil {
+				s.parents, s.descends = append(s.parents, t.shards[*id]), s.descends || t.shards[*id].descends
+			}
+		}
+		s.wanted = t.wants(s)
+		t.shards[*s.ShardId], added = s, append(added, s)
+	}
+	return added
+}
+
+func (t *Tail) wants(s *tailShard) bool {
+	switch {
+	case t.From.IsSequence() && !s.descends:
+		return false
+	case len(t.Shards) > 0:
+		number, ok := stream.ParseShardName(*s.ShardId)
+		return ok && slices.Contains(t.Shards, number)
+	case t.byKey:
+		start, startOK := stream.ParseHashKey(*s.HashKeyRange.StartingHashKey)
+		end, endOK := stream.ParseHashKey(*s.HashKeyRange.EndingHashKey)
+		return !startOK || !endOK || stream.HashRange{Start: start, End: end}.Contains(stream.HashPartitionKey([]byte(t.Key)))
+	}
+	return true
+}
+
+// countWanted returns how many of the shards remain to be read.
+func countWanted(shards []*tailShard) (n int) {
+	for _, s := range shards {
+		if s.wanted && !s.ended {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,199 @@
+package sdk
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/internal/text"
+	"shardstream/internal/wait"
+	"shardstream/stream"
+)
+
+// maxStepMatches is the most matches that a gateway returns in one step.
+const maxStepMatches = 10_000
+
+// Search prints the records that a gateway finds in a stream. A record must meet all conditions.
+type Search struct {
+	Client *kinesis.Client
+	Stream string
+	From   time.Time // zero: from the oldest record
+	Selection
+	Text, Regexp, Where, Pattern, Sequence string
+
+	JSON        bool          // print JSON objects, not only data
+	Count       int64         // stop after this number of matches; 0: no limit
+	GiveUpAfter time.Duration // how long the gateway or a shard may fail
+	Log         io.Writer     // gets progress, the summary, warnings, and how to continue
+	Quiet       bool          // leave out progress and summary
+
+	// last is the last step whose matches are all printed. Only its cursor leads on, so a step that
+	// fails or is cancelled can be repeated.
+	last     searchAnswer
+	out      *printer
+	expired  uint64
+	answered bool
+	status   atomic.Pointer[string] // the progress line
+}
+
+// Continue makes Run continue the search that printed a token. The token replaces From and Until,
+// because a time such as 10m has moved since.
+func (s *Search) Continue(token string) error {
+	bad := errors.New("this is not a token that search has printed: copy the whole token")
+	fields := strings.Split(strings.TrimSpace(token), ".")
+	if len(fields) != 3 {
+		return bad
+	}
+	for i, at := range []*time.Time{&s.From, &s.Until} {
+		if ms, err := strconv.ParseInt(fields[i], 36, 64); err == nil {
+			*at = time.UnixMilli(ms)
+		} else if *at = (time.Time{}); fields[i] != "_" {
+			return bad
+		}
+	}
+	var err error
+	if s.last.Cursor, err = base64.RawURLEncoding.DecodeString(fields[2]); err != nil || len(s.last.Cursor) == 0 {
+		return bad
+	}
+	return nil
+}
+
+func (s *Search) token() string {
+	format := func(t time.Time) string {
+		if t.IsZero() {
+			return "_"
+		}
+		return strconv.FormatInt(max(0, t.UnixMilli()), 36)
+	}
+	return format(s.From) + "." + format(s.Until) + "." + base64.RawURLEncoding.EncodeToString(s.last.Cursor)
+}
+
+// Run prints matches to w until the search is done, ctx ends, or Count matches are printed. It fails if
+// a shard stays unreadable.
+func (s *Search) Run(ctx context.Context, w io.Writer) error {
+	if s.Client.Options().BaseEndpoint == nil {
+		return errors.New("AWS has no search: give a Shardstream gateway as --endpoint, or filter the output of 'shardstream tail'")
+	}
+	s.out = newPrinter(w, s.JSON)
+	began := time.Now()
+	err := s.runSteps(ctx, isFile(w))
+	if s.answered {
+		s.summarize(time.Since(began))
+	}
+	// After a failed write, the output has an unknown part of the last step.
+	if !s.last.Done && len(s.last.Cursor) > 0 && s.out.Flush() == nil && (s.answered || ctx.Err() != nil) {
+		appending := ""
+		if isFile(w) {
+			appending = " (and >> instead of >)"
+		}
+		fmt.Fprintf(s.Log, "the search is not complete; to continue, repeat the command%s with\n  --continue %s\n", appending, s.token())
+	}
+	return err
+}
+
+func isFile(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode().IsRegular()
+}
+
+func (s *Search) runSteps(ctx context.Context, toFile bool) error {
+	s.status.Store(new("searching " + s.Stream))
+	stopProgress := s.drawProgress()
+	defer func() { stopProgress() }()
+	for advanced := time.Now(); ; {
+		answer, err := s.step(ctx)
+		if err != nil {
+			return err
+		}
+		if len(answer.Records) > 0 && !toFile { // the matches may appear where the progress line is
+			stopProgress()
+			stopProgress = s.drawProgress()
+		}
+		if err := s.print(answer.Records); err != nil {
+			return err
+		}
+		if len(answer.Unreadable) == 0 || len(answer.Records) > 0 || answer.Scanned > s.last.Scanned {
+			advanced = time.Now()
+		}
+		s.last, s.answered, s.expired = answer, true, s.expired+answer.Expired
+		status := s.totals()
+		if len(answer.Unreadable) > 0 {
+			status += "; waiting for " + text.Plural(len(answer.Unreadable), "shard")
+		}
+		s.status.Store(&status)
+		switch {
+		case answer.Done || s.Count > 0 && s.out.printed >= s.Count:
+			return nil
+		case len(answer.Unreadable) > 0 && time.Since(advanced) > s.GiveUpAfter:
+			return fmt.Errorf("can't read %s, so matches may be missing: %s", shardList(answer.Unreadable), text.Printable([]byte(answer.Problem)))
+		}
+		if err := wait.For(ctx, time.Duration(answer.PauseMs)*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+func (s *Search) drawProgress() (stop func()) {
+	if s.Quiet {
+		return func() {}
+	}
+	return text.Progress(s.Log, func(time.Duration) string { return *s.status.Load() })
+}
+
+func (s *Search) print(matches []searchMatch) error {
+	for _, m := range matches {
+		r := record{shard: stream.ShardName(m.Shard), sequence: m.Sequence, key: m.Key, arrival: time.UnixMilli(m.ArrivalMs), data: m.Data, part: m.Part, gzip: m.Gzip}
+		if err := s.out.print(r); err != nil {
+			return err
+		}
+	}
+	return s.out.Flush()
+}
+
+func (s *Search) totals() string {
+	scanned := text.Plural(s.last.Scanned, "record")
+	if !s.last.Done {
+		scanned = text.Count(s.last.Scanned) + " of " + text.Plural(s.last.Total, "record")
+	}
+	return text.Plural(s.out.printed, "match") + " in " + scanned
+}
+
+func (s *Search) summarize(took time.Duration) {
+	note := func(applies bool, format string, args ...any) {
+		if applies {
+			fmt.Fprintf(s.Log, format+"\n", args...)
+		}
+	}
+	a, nothing := s.last, s.last.Done && s.out.printed == 0 && !s.Quiet
+	note(!s.Quiet, "%s (%s, %s, %.1f s)", s.totals(), text.Bytes(a.ScannedBytes), text.Plural(a.Shards, "shard"), took.Seconds())
+	note(s.expired > 0, "%s expired before the search reached them", text.Plural(s.expired, "record"))
+	note(a.Undecoded > 0, "searched as stored, because the gzip data is damaged or too large: %s", text.Plural(a.Undecoded, "record"))
+	note(nothing && a.ByKey, "--key reads only the shards of its hash: add --all-shards if the producer sets explicit hash keys")
+	parsed, err := stream.ParseSequence(s.Text)
+	note(nothing && err == nil && parsed.Version == 2, "the text looks like a sequence number: --sequence finds its record")
+}
+
+// shardList names the first few shards.
+func shardList(numbers []uint32) string {
+	var names []string
+	for _, n := range numbers[:min(len(numbers), 3)] {
+		names = append(names, stream.ShardName(n))
+	}
+	if more := len(numbers) - len(names); more > 0 {
+		return strings.Join(names, ", ") + " and " + text.Count(more) + " more"
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,151 @@
+package sdk
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"time"
+
+	"shardstream/internal/text"
+	"shardstream/internal/wait"
+)
+
+const (
+	// stepTimeout allows for an answer of several megabytes on a slow network.
+	stepTimeout = time.Minute
+	// firstAttempts limits the attempts at an endpoint that has never answered, which is probably wrong.
+	firstAttempts = 3
+)
+
+// searchRequest is the body of the console's route POST streams/NAME/search.
+type searchRequest struct {
+	FromMs    int64    `json:"fromMs,omitempty"`
+	ToMs      *int64   `json:"toMs,omitempty"`
+	Shards    []uint32 `json:"shards,omitempty"`
+	Key       string   `json:"key,omitempty"`
+	AllShards bool     `json:"allShards,omitempty"`
+	Text      string   `json:"text,omitempty"`
+	Regexp    string   `json:"regexp,omitempty"`
+	Where     string   `json:"where,omitempty"`
+	Pattern   string   `json:"pattern,omitempty"`
+	Sequence  string   `json:"sequence,omitempty"`
+	Limit     int64    `json:"limit"`
+	Whole     bool     `json:"whole"`
+	Cursor    []byte   `json:"cursor,omitempty"`
+}
+
+type searchAnswer struct {
+	Records                                         []searchMatch
+	Cursor                                          []byte
+	Done, ByKey                                     bool
+	Scanned, ScannedBytes, Total, Shards, Undecoded uint64 // since the start of the search
+	Expired                                         uint64 // in this step
+	Unreadable                                      []uint32
+	Problem                                         string
+	PauseMs                                         int
+}
+
+type searchMatch struct {
+	Shard         uint32
+	Sequence, Key string
+	ArrivalMs     int64
+	Data          []byte
+	Part          *int
+	Gzip          bool
+}
+
+func (s *Search) request() searchRequest {
+	r := searchRequest{
+		FromMs: max(0, s.From.UnixMilli()), Shards: s.Shards, Key: s.Key, AllShards: s.AllShards,
+		Text: s.Text, Regexp: s.Regexp, Where: s.Where, Pattern: s.Pattern, Sequence: s.Sequence,
+		Limit: maxStepMatches, Whole: true, Cursor: s.last.Cursor,
+	}
+	if !s.Until.IsZero() {
+		r.ToMs = new(max(0, s.Until.UnixMilli()))
+	}
+	if s.Count > 0 {
+		r.Limit = min(r.Limit, s.Count-s.out.printed)
+	}
+	return r
+}
+
+// patience is how long a failed step is repeated.
+type patience int
+
+const (
+	noPatience patience = iota
+	whileDown           // until GiveUpAfter has passed
+	whileBusy           // for ever
+)
+
+// step runs the next step, and repeats it while the gateway is busy or down.
+func (s *Search) step(ctx context.Context) (searchAnswer, error) {
+	pause, heard, reached := 100*time.Millisecond, time.Now(), s.answered
+	for attempt := 1; ; attempt++ {
+		answer, patience, err := s.tryStep(ctx)
+		switch {
+		case err == nil:
+			return answer, nil
+		case ctx.Err() != nil:
+			return answer, ctx.Err()
+		case patience == whileBusy:
+			heard, reached = time.Now(), true
+			s.status.Store(new("waiting, because the gateway or the quota is busy"))
+		case patience == noPatience || time.Since(heard) > s.GiveUpAfter || !reached && attempt == firstAttempts:
+			return answer, err
+		default:
+			s.status.Store(new("waiting, because the gateway does not answer"))
+		}
+		if err := wait.For(ctx, pause); err != nil {
+			return answer, err
+		}
+		pause = min(2*pause, 2*time.Second)
+	}
+}
+
+func (s *Search) tryStep(ctx context.Context) (answer searchAnswer, _ patience, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	request, err := consoleRequest(ctx, s.Client.Options(), http.MethodPost, "streams/"+url.PathEscape(s.Stream)+"/search", s.request())
+	if err != nil {
+		return answer, noPatience, err
+	}
+	response, err := s.Client.Options().HTTPClient.Do(request)
+	if err != nil {
+		return answer, whileDown, PlainError(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxConsoleAnswer))
+	if err != nil {
+		return answer, whileDown, fmt.Errorf("the gateway's answer broke off: %w", err)
+	}
+	if response.StatusCode == http.StatusOK && json.Unmarshal(body, &answer) == nil && (answer.Done || len(answer.Cursor) > 0) {
+		return answer, noPatience, nil
+	}
+	var failure struct{ Code, Message string }
+	_ = json.Unmarshal(body, &failure) // a proxy or an older gateway answers in another form
+	err = fmt.Errorf("%s: %s", failure.Code, text.Printable([]byte(failure.Message)))
+	switch status := response.StatusCode; {
+	case status == http.StatusTooManyRequests || failure.Code == "LimitExceededException" || failure.Code == "ProvisionedThroughputExceededException":
+		return answer, whileBusy, err
+	case status >= http.StatusInternalServerError:
+		if failure.Code == "" {
+			err = fmt.Errorf("the endpoint answers %s", response.Status)
+		}
+		return answer, whileDown, err
+	case failure.Code == "UnknownRoute":
+		err = errors.New("this gateway is of a release without search: update it, or filter the output of 'shardstream tail'")
+	case failure.Code == "":
+		err = fmt.Errorf("the endpoint has no search (%s): it runs with --console off, is of an older release, or is not Shardstream; 'shardstream tail' needs only the Kinesis API", response.Status)
+	default:
+		return answer, noPatience, err
+	}
+	if s.answered { // a load balancer has chosen another gateway
+		return answer, whileDown, err
+	}
+	return answer, noPatience, err
+}

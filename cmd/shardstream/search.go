@@ -10,7 +10,7 @@ type searchCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	Text       string `arg:"" optional:"" help:"Text that the data must contain, in upper or lower case."`
 	endpointFlags
-	From timeFlag `default:"trim-horizon" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
+	From string `default:"trim-horizon" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
 	selectionFlags
 	Regexp   string `env:"-" placeholder:"RE" help:"Regular expression that the data must match."`
 	Where    string `env:"-" placeholder:"CONDITION" help:"Condition on JSON data, such as 'user.id = 7' or 'items[*].price > 10'."`
@@ -42,7 +42,7 @@ func (c *searchCmd) Run(e *env) error {
 		Text: c.Text, Regexp: c.Regexp, Where: c.Where, Pattern: c.Pattern, Sequence: c.Sequence,
 		JSON: c.JSON || c.Format == "json", Count: c.Count, GiveUpAfter: c.GiveUpAfter, Log: e.stderr, Quiet: c.Quiet,
 	}
-	from, err := c.From.start()
+	from, err := parseStart(c.From)
 	switch {
 	case err != nil:
 		return err

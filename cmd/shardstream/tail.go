@@ -1,12 +1,10 @@
 package main
 
 import (
-	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/alecthomas/kong"
 
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
@@ -16,8 +14,8 @@ import (
 type tailCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	endpointFlags
-	Last int      `env:"-" placeholder:"N" help:"Start with the N newest records of all shards together."`
-	From timeFlag `default:"latest" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, or a sequence number (${default})."`
+	Last int    `env:"-" placeholder:"N" help:"Start with the N newest records of all shards together."`
+	From string `default:"latest" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, or a sequence number (${default})."`
 	selectionFlags
 	NoFollow bool   `aliases:"until-caught-up" help:"Stop at the end of every shard."`
 	Count    int64  `short:"n" placeholder:"N" help:"Stop after N records."`
@@ -48,7 +46,7 @@ func (c *tailCmd) Run(e *env) error {
 		Count: c.Count, PollInterval: c.PollInterval, Limit: c.Limit, Log: e.stderr,
 	}
 	var err error
-	if t.From, err = c.From.start(); err != nil {
+	if t.From, err = parseStart(c.From); err != nil {
 		return err
 	}
 	if t.Selection, err = c.selection(t.From.Time()); err != nil {
@@ -75,7 +73,7 @@ func (c *tailCmd) Run(e *env) error {
 
 // selectionFlags choose the records of tail and search.
 type selectionFlags struct {
-	Until     timeFlag `env:"-" placeholder:"TIME" help:"Stop after the records that arrived at this time, such as 10m (ago), +10m (from now) or 2026-01-31T13:00:00Z."`
+	Until     string   `env:"-" placeholder:"TIME" help:"Stop after the records that arrived at this time, such as 10m (ago), +10m (from now) or 2026-01-31T13:00:00Z."`
 	Shard     []string `env:"-" placeholder:"SHARD" help:"Read only this shard, as 3 or shardId-000000000003. Repeatable or comma-separated."`
 	Key       *string  `env:"-" placeholder:"KEY" help:"Print only records with this partition key, and read only the shards of its hash. A final * makes it a prefix."`
 	AllShards bool     `env:"-" help:"With --key, read all shards. Records with an explicit hash key need this."`
@@ -98,15 +96,15 @@ func (f selectionFlags) selection(from time.Time) (s sdk.Selection, err error) {
 	if f.Until == "" {
 		return s, nil
 	}
-	if ahead, ok := strings.CutPrefix(string(f.Until), "+"); ok {
+	if ahead, ok := strings.CutPrefix(f.Until, "+"); ok {
 		var d time.Duration
 		d, err = values.Duration(ahead)
 		s.Until = time.Now().Add(d)
 	} else {
-		s.Until, err = values.Time(string(f.Until), time.Now())
+		s.Until, err = values.Time(f.Until, time.Now())
 	}
 	if err == nil && s.Until.Before(from) {
-		err = errors.New("this is " + text.Time(s.Until.UnixMilli()) + ", before --from at " + text.Time(from.UnixMilli()))
+		err = fmt.Errorf("this is %s, before --from at %s", text.Time(s.Until.UnixMilli()), text.Time(from.UnixMilli()))
 	}
 	if err != nil {
 		return s, usagef("--until %s: %v", f.Until, err)
@@ -114,32 +112,18 @@ func (f selectionFlags) selection(from time.Time) (s sdk.Selection, err error) {
 	return s, nil
 }
 
-// timeFlag is a time or a position. Unlike a plain string, it may look like a short flag, as -1h does.
-type timeFlag string
-
-func (f *timeFlag) Decode(ctx *kong.DecodeContext) error {
-	if next := ctx.Scan.Peek().String(); len(next) > 1 && next[0] == '-' && next[1] >= '0' && next[1] <= '9' {
-		*f = timeFlag(ctx.Scan.Pop().String())
-		return nil
+// parseStart is like parsePosition, but also reads a sequence number, which has more digits than any Unix time.
+func parseStart(s string) (sdk.Position, error) {
+	number := strings.TrimSpace(s)
+	if len(number) <= 20 || strings.Trim(number, "0123456789") != "" {
+		return parsePosition(s)
 	}
-	return ctx.Scan.PopValueInto("time", (*string)(f))
-}
-
-// start reads --from, which may be a sequence number.
-func (f timeFlag) start() (sdk.Position, error) {
-	s := strings.TrimSpace(string(f))
-	if !looksLikeSequence(s) {
-		return parsePosition(string(f))
-	}
-	from, err := sdk.AtSequence(s)
+	from, err := sdk.AtSequence(number)
 	if err != nil {
-		return from, usagef("--from %s: %v", f, err)
+		return from, usagef("--from %s: %v", s, err)
 	}
 	return from, nil
 }
-
-// looksLikeSequence reports whether s has only digits, and more of them than any Unix time.
-func looksLikeSequence(s string) bool { return len(s) > 20 && strings.Trim(s, "0123456789") == "" }
 
 func parsePosition(s string) (sdk.Position, error) {
 	switch p, err := values.Position(s, time.Now()); {

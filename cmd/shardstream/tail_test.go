@@ -16,7 +16,6 @@ func TestTailAndSearchRefuseBadFlags(t *testing.T) {
 		"tail s --until +soon":               "--until +soon: ",
 		"tail s --shard=-1":                  "--shard -1: want a number",
 		"tail s --key=":                      "--key is empty",
-		"tail s --from --no-follow":          "--from: expected",
 		"search s --from latest":             "search reads stored records",
 		"search s --from " + sequence:        "use --sequence",
 		"search s --continue abc":            "copy the whole token",

@@ -49,15 +49,16 @@ type cli struct {
 	Broker     brokerCmd     `cmd:"" help:"Run one storage node of a cluster."`
 	Playground playgroundCmd `cmd:"" help:"Run a cluster on this machine to try it out."`
 	Fault      faultCmd      `cmd:"" help:"Inject faults to see how a cluster and your application behave."`
-	Put        putCmd        `cmd:"" help:"Put lines from stdin into a stream."`
+	Put        putCmd        `cmd:"" help:"Put lines, JSON or CSV from files or stdin into a stream."`
 	Tail       tailCmd       `cmd:"" help:"Print a stream's records as they arrive."`
+	Search     searchCmd     `cmd:"" help:"Find records by time, key, text, JSON or sequence number."`
 	Queue      queueCmd      `cmd:"" help:"Create and inspect queues, and restore their dead letters."`
 	Channel    channelCmd    `cmd:"" help:"Deliver streams to S3 buckets and Iceberg tables, and show how far they are."`
 	Work       workCmd       `cmd:"" help:"Run a command for each record of a queue."`
 	WorkGuard  workGuardCmd  `cmd:"" hidden:""`
 	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
 	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`
-	Stream     streamCmd     `cmd:"" help:"List, protect and undelete streams, and show where their shards are."`
+	Stream     streamCmd     `cmd:"" help:"Create, inspect, change and delete streams."`
 	Consumers  consumersCmd  `cmd:"" help:"Show how far consumers are behind, and rewind them."`
 	Archive    archiveCmd    `cmd:"" help:"Check the archive, and give up its lost chunks."`
 	Backup     backupCmd     `cmd:"" help:"Copy a running cluster to a directory or an S3 bucket."`

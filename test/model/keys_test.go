@@ -10,6 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/gateway/console/search"
 	"shardstream/test/harness/proctest"
 )
 
@@ -126,6 +127,10 @@ func keys(w *world) {
 					return err
 				})
 				if !may {
+					expect(false, "a search", func() error {
+						_, err := w.searchStep(k.name, s, search.Request{})
+						return err
+					})
 					expect(false, "SubscribeToShard", func() error {
 						_, err := w.subscribe(client, s, *shard, 0)
 						return err

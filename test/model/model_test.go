@@ -21,6 +21,7 @@ import (
 var features = []func(*world){
 	streams,
 	records,
+	searches,
 	encryption,
 	archive,
 	queues,

@@ -1,0 +1,80 @@
+package model
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	"github.com/aws/smithy-go"
+
+	"shardstream/gateway/console/search"
+)
+
+// searches looks for records after each step: for all of them, or for those of one key.
+func searches(w *world) {
+	w.promise("a search finds each record once, and in the order of its key", func() {
+		for _, s := range w.live() {
+			if !w.readable(s) || len(s.records) == 0 {
+				continue
+			}
+			random := w.source("search", w.step(), s.name)
+			r := search.Request{Limit: 20 + random.IntN(200)}
+			if random.IntN(2) == 0 {
+				r.Key = s.records[random.IntN(len(s.records))].Key
+			}
+			var got, want [][3]string
+			for _, m := range s.filter(func(m record) bool { return r.Key == "" || m.Key == r.Key }) {
+				want = append(want, [3]string{m.Key, m.Value, m.SequenceNumber})
+			}
+			w.await(func() error {
+				for {
+					out, err := w.searchStep(admin, s, r)
+					if err != nil {
+						return err
+					}
+					for _, m := range out.Records {
+						got = append(got, [3]string{m.Key, string(m.Data), m.Sequence})
+					}
+					if r.Cursor = out.Cursor; out.Problem != "" {
+						return errors.New(out.Problem)
+					} else if out.Done {
+						return nil
+					}
+				}
+			})
+			byKey := func(x, y [3]string) int { return strings.Compare(x[0], y[0]) }
+			slices.SortStableFunc(got, byKey)
+			if slices.SortStableFunc(want, byKey); !slices.Equal(got, want) {
+				w.failf("a search in %s for the key %q finds %v, want %v", s.name, r.Key, got, want)
+			}
+		}
+	})
+}
+
+// searchStep makes one step of a search, signed with an access key.
+func (w *world) searchStep(key string, s *stream, r search.Request) (out search.Answer, err error) {
+	body, err := json.Marshal(r)
+	w.must(err)
+	request, err := http.NewRequestWithContext(w.t.Context(), http.MethodPost, w.endpoint+"/_shardstream/api/streams/"+s.name+"/search", bytes.NewReader(body))
+	w.must(err)
+	w.must(v4.NewSigner().SignHTTP(w.t.Context(), aws.Credentials{AccessKeyID: key, SecretAccessKey: key}, request, fmt.Sprintf("%x", sha256.Sum256(body)), "kinesis", "us-east-1", time.Now()))
+	response, err := w.http.Do(request)
+	if err != nil {
+		return out, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		refusal := &smithy.GenericAPIError{}
+		return out, errors.Join(refusal, json.NewDecoder(response.Body).Decode(refusal))
+	}
+	err = json.NewDecoder(response.Body).Decode(&out)
+	return out, err
+}

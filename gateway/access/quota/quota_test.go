@@ -29,6 +29,14 @@ func TestOwner(t *testing.T) {
 	}
 }
 
+func TestSizesTakeAllUnits(t *testing.T) {
+	for size, want := range map[string]int64{"500GB": 500e9, "500Gi": 500 << 30, "1.5GiB": 3 << 29, "1e6": 1e6} {
+		if ts, err := parse(t, "{name: a, streams: [a], quotas: {stored-bytes: "+size+"}}"); err != nil || ts.ByName["a"].Limits[StoredBytes] != want {
+			t.Errorf("%s: %v, %v", size, ts, err)
+		}
+	}
+}
+
 func TestMistakes(t *testing.T) {
 	for _, c := range [][2]string{
 		{`{}`, "name must be"},

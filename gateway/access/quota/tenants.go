@@ -13,6 +13,8 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+
+	"shardstream/internal/values"
 )
 
 // Kind is one of the quotas that a tenant can have.
@@ -161,15 +163,12 @@ func (k Kind) parse(text string) (int64, error) {
 	case WriteBytes, ReadBytes:
 		want = "a positive size such as 100KiB or 5MiB, and at most 1GiB"
 	}
-	digits, shift := text, 0
-	for i, unit := range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if before, ok := strings.CutSuffix(text, unit); ok && k >= StoredBytes && k <= ReadBytes {
-			digits, shift = strings.TrimSpace(before), 10*(i+1)
-		}
+	n, err := strconv.ParseInt(text, 10, 64)
+	if k >= StoredBytes && k <= ReadBytes {
+		n, err = values.Size(text)
 	}
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || n < least || n > most>>shift {
+	if err != nil || n < least || n > most {
 		return 0, fmt.Errorf("quota %s must be %s; leave it out for no limit", k, want)
 	}
-	return n << shift, nil
+	return n, nil
 }

@@ -11,17 +11,21 @@ import (
 
 // PEMText returns a file as package pem can read it. Files that were joined with cat can have a byte order
 // mark before each block, and pem would silently skip those blocks.
-func PEMText(file []byte) []byte { return bytes.ReplaceAll(values.TextOf(file), []byte("\ufeff"), nil) }
+func PEMText(file []byte) []byte {
+	return []byte(strings.NewReplacer("\ufeff", "", "\r\n", "\n", "\r", "\n").Replace(string(values.TextOf(file))))
+}
 
 // ParsePair parses the files of a certificate chain and its private key.
 func ParsePair(cert, key []byte) (tls.Certificate, error) {
-	key = PEMText(key)
-	pair, err := tls.X509KeyPair(PEMText(cert), key)
+	cert, key = PEMText(cert), PEMText(key)
+	pair, err := tls.X509KeyPair(cert, key)
 	switch {
 	case err == nil:
+	case len(cert) == 0 || len(key) == 0:
+		err = errors.New("the file of the certificate or of the private key is empty")
 	case bytes.Contains(key, []byte("BEGIN ENCRYPTED PRIVATE KEY")) || bytes.Contains(key, []byte("Proc-Type: 4,ENCRYPTED")):
 		err = errors.New("the private key is encrypted: remove its passphrase with 'openssl pkey -in OLD -out NEW'")
-	case !bytes.Contains(PEMText(cert), []byte("-----BEGIN ")):
+	case !bytes.Contains(cert, []byte("-----BEGIN ")):
 		err = errors.New("the certificate is not in PEM: convert DER with 'openssl x509 -inform der -in OLD -out NEW'")
 	case !bytes.Contains(key, []byte("-----BEGIN ")):
 		err = errors.New("the private key is not in PEM: convert DER with 'openssl pkey -inform der -in OLD -out NEW'")

@@ -27,6 +27,7 @@ func TestFilesAsWindowsSavesThem(t *testing.T) {
 		"UTF-16": func(_, text string) string {
 			return "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
 		},
+		"CR": func(_, text string) string { return strings.ReplaceAll(text, "\n", "\r") },
 		"joined": func(name, text string) string {
 			if name == mtls.AuthorityFile {
 				return "\ufeff" + other + "\ufeff" + text
@@ -61,6 +62,7 @@ func TestUnusableKeyIsNamed(t *testing.T) {
 		{cert, block("ENCRYPTED PRIVATE KEY", nil), "key is encrypted"},
 		{cert, block("EC PRIVATE KEY", map[string]string{"Proc-Type": "4,ENCRYPTED"}), "key is encrypted"},
 		{cert, block("PRIVATE KEY", nil), "key is damaged"},
+		{cert, "", "is empty"},
 		{cert, "\x30\x03", "key is not in PEM"},
 		{"\x30\x03", key, "certificate is not in PEM"},
 	} {

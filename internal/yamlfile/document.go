@@ -127,6 +127,9 @@ func syntaxError(err error, text []byte) error {
 		_, name, _ := strings.Cut(strings.TrimSuffix(problem, "' referenced"), "'")
 		find(1, func(l string) bool { return strings.Contains(l, "*"+name) })
 		problem = "a value that starts with * needs quotes, or an anchor of that name above it"
+	case slices.ContainsFunc(lines[max(line-2, 0):min(line+1, len(lines))], hasOddSpace):
+		find(max(line-1, 1), hasOddSpace)
+		problem = "this line has a no-break space, as text from a web page has: replace it with a plain space"
 	case noToken || strings.Contains(problem, "expected alphabetic or numeric"):
 		problem = "a value that starts with one of * & @ % ` needs quotes"
 	case m[1] == "" && !strings.Contains(problem, "expected") && !strings.Contains(problem, "not allowed in this context"):
@@ -135,6 +138,11 @@ func syntaxError(err error, text []byte) error {
 		problem = "the YAML here or below is not valid: " + withoutKeys(problem)
 	}
 	return fmt.Errorf("line %d: %s", line, problem)
+}
+
+func hasOddSpace(line string) bool {
+	code, _, _ := strings.Cut(line, "#")
+	return strings.Contains(code, "\u00a0")
 }
 
 // longWord matches a key that stands where a name belongs.

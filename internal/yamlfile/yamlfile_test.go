@@ -58,6 +58,7 @@ func TestErrorsNameLineAndCause(t *testing.T) {
 		"items:\n  - tags: [*]":                       "line 2: a value that starts with one of *",
 		"items:\n  - name: @hush":                     "line 2: a value that starts with one of",
 		"items:\n  - name: hush: hush":                "line 2: the YAML here or below is not valid",
+		"items:\n  - name:\u00a0hush\n    on: true":   "line 2: this line has a no-break space",
 		"items: hush":                                 "line 1: items must be a list",
 		"items: [hush]":                               "line 1: an entry of items must have members",
 		"items:\n  - tags: hush":                      "line 2: tags must be a list",

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -52,6 +53,7 @@ type Tail struct {
 	Log          io.Writer     // gets warnings and hints, and a start message if it is a terminal
 
 	readers sync.WaitGroup
+	walked  atomic.Int64  // records read in the search for the last ones
 	skew    time.Duration // of the endpoint's clock against ours; up to a second too small
 	byKey   bool          // only the shards of Key's hash are read
 

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/internal/text"
 	"shardstream/stream"
 )
 
@@ -93,6 +94,9 @@ func (t *Tail) printLast(ctx context.Context, shards []*tailShard) {
 		}
 	}
 	all, turns := &newest{want: t.Last}, make(chan struct{}, parallelWalks)
+	stopProgress := text.Progress(t.Log, func(time.Duration) string {
+		return "looking for the newest records; read " + text.Count(t.walked.Load())
+	})
 	for _, w := range walks {
 		t.readers.Go(func() {
 			defer close(w.done)
@@ -110,6 +114,7 @@ func (t *Tail) printLast(ctx context.Context, shards []*tailShard) {
 		})
 	}
 	t.readers.Wait()
+	stopProgress()
 	if ctx.Err() != nil {
 		return
 	}
@@ -193,6 +198,7 @@ func (w *walk) read(ctx context.Context, from Position, end int64, mayDrop bool)
 		if err != nil {
 			return win, err
 		}
+		t.walked.Add(int64(len(out.Records)))
 		page, passed := t.cutAtUntil(out.Records)
 		if i := slices.IndexFunc(page, w.hasSeen); i >= 0 {
 			page, passed = page[:i], true

@@ -44,6 +44,7 @@ type readableStream struct {
 	auto   bool
 	skew   time.Duration // of the server's clock
 	stride time.Duration // if set, one GetRecords crosses at most this much time, as on AWS
+	before func()        // runs before each call
 
 	calls, served int
 	read          map[int]bool // by shard
@@ -106,6 +107,9 @@ func (f *readableStream) reshard(n int, merge bool, at time.Time) {
 type object = map[string]any
 
 func (f *readableStream) serve(w http.ResponseWriter, r *http.Request) error {
+	if f.before != nil {
+		f.before()
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var in struct {

@@ -120,6 +120,24 @@ func TestLastThenFollowsUntil(t *testing.T) {
 	})
 }
 
+func TestLastOfABusyShardLeavesNoGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, puts := newReadableStream(1, time.Now().Add(-time.Hour)), 0
+		f.before = func() {
+			time.Sleep(time.Millisecond)
+			for range 20 {
+				f.put("k", strconv.Itoa(puts), time.Now())
+				puts++
+			}
+		}
+		got, _ := f.run(t, &Tail{Last: 3, Count: 50})
+		first, _ := strconv.Atoi(got[0])
+		if first < 17 || got[len(got)-1] != strconv.Itoa(first+49) {
+			t.Errorf("printed %v", got)
+		}
+	})
+}
+
 func TestTailSelectsShards(t *testing.T) {
 	// The hash of "a" is in the lower half, and that of "b" in the upper half.
 	build := func() (f *readableStream, second string) {

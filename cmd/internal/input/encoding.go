@@ -1,0 +1,132 @@
+package input
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
+
+	"shardstream/internal/values"
+)
+
+const (
+	bufferSize = 256 << 10
+	utf8BOM    = "\ufeff"
+)
+
+// signatures are the first bytes of files that people mistake for text.
+var signatures = []struct{ start, what, cure string }{
+	{"\x1f\x8b\x08", "compressed with gzip", "pipe it through gzip -dc"},
+	{"\x28\xb5\x2f\xfd", "compressed with zstd", "pipe it through zstd -dc"},
+	{"\xfd7zXZ\x00", "compressed with xz", "pipe it through xz -dc"},
+	{"BZh91AY&SY", "compressed with bzip2", "pipe it through bzip2 -dc"},
+	{"PK\x03\x04", "a zip archive or a spreadsheet (xlsx, ods)", "unpack it, or save the sheet as CSV"},
+	{"\xd0\xcf\x11\xe0", "an Excel file (xls)", "save the sheet as CSV"},
+	{"PAR1\x15", "a Parquet file", "export it as CSV or JSON"},
+	{"\xff\xfe\x00\x00", "UTF-32", "save it as UTF-8"},
+	{"\x00\x00\xfe\xff", "UTF-32", "save it as UTF-8"},
+}
+
+// open sets f.in to the content of in, without a BOM and with UTF-16 converted to UTF-8.
+func (f *file) open(in io.Reader) error {
+	f.in = bufio.NewReader(&endOnce{in: in})
+	start := f.peek(func(b []byte) bool { return len(b) >= 16 || bytes.ContainsAny(b, "\r\n") })
+	for _, s := range signatures {
+		if !bytes.HasPrefix(start, []byte(s.start)) {
+			continue
+		}
+		if f.Format != Lines || !f.isStdin {
+			return fmt.Errorf("%s is %s: %s", f.name, s.what, s.cure)
+		}
+		f.warn(f.here(), "this seems to be %s, but its bytes are put as lines; for its content, %s", s.what, s.cure)
+		return nil
+	}
+	f.isUTF8 = bytes.HasPrefix(start, []byte(utf8BOM))
+	if f.Format == Lines && !bytes.HasSuffix(start, values.TextOf(start)) {
+		f.warn(f.here(), "the text is UTF-16, and is put as UTF-8")
+	}
+	f.in = bufio.NewReaderSize(values.Text(f.in), bufferSize)
+	return nil
+}
+
+// endOnce repeats the first error of a reader. A bufio.Reader reports an error only once, even to Peek, and a
+// terminal can be read again after its end.
+type endOnce struct {
+	in  io.Reader
+	err error
+}
+
+func (r *endOnce) Read(p []byte) (n int, err error) {
+	if r.err == nil {
+		n, r.err = r.in.Read(p)
+	}
+	return n, r.err
+}
+
+// peek returns the next bytes of f.in. It waits for more only until they are enough, or the buffer is full.
+func (f *file) peek(enough func([]byte) bool) []byte {
+	for {
+		b, _ := f.in.Peek(f.in.Buffered())
+		if enough(b) {
+			return b
+		}
+		if b, err := f.in.Peek(len(b) + 1); err != nil {
+			return b
+		}
+	}
+}
+
+// next returns the next byte of JSON or CSV, with "\n" for each kind of line end. ok is false at the end.
+func (f *file) next() (c byte, ok bool) {
+	if len(f.unread) > 0 {
+		c, f.unread = f.unread[0], f.unread[1:]
+	} else {
+		if c, f.err = f.in.ReadByte(); c == '\n' && f.sawCR {
+			c, f.err = f.in.ReadByte()
+		}
+		if f.sawCR = c == '\r'; f.sawCR {
+			c = '\n'
+		}
+		if f.err != nil {
+			return 0, false
+		}
+	}
+	if c == '\n' {
+		f.line++
+	}
+	return c, true
+}
+
+// back makes next return b again.
+func (f *file) back(b ...byte) {
+	f.line -= int64(bytes.Count(b, []byte("\n")))
+	f.unread = append(bytes.Clone(b), f.unread...)
+}
+
+// skipLine reads past the next line end.
+func (f *file) skipLine() {
+	for c, ok := f.next(); ok && c != '\n'; {
+		c, ok = f.next()
+	}
+}
+
+// decoder returns the function that converts the parts of a record to UTF-8. raw is the whole record.
+func (f *file) decoder(at Place, raw []byte) (func([]byte) []byte, error) {
+	if utf8.Valid(raw) {
+		f.isUTF8 = f.isUTF8 || utf8.RuneCount(raw) < len(raw)
+		return func(b []byte) []byte { return b }, nil
+	}
+	decode := func(b []byte) []byte {
+		b, _ = charmap.Windows1252.NewDecoder().Bytes(b) // replaces undefined bytes
+		return b
+	}
+	if f.isUTF8 || bytes.ContainsRune(decode(raw), utf8.RuneError) {
+		return nil, errors.New("not valid UTF-8: save the file as UTF-8")
+	}
+	f.warn(at, "the text is not UTF-8, and is read as Windows-1252; convert other encodings first, for example with iconv")
+	return decode, nil
+}

@@ -1,0 +1,210 @@
+// Package input turns files into records and partition keys for the command put.
+//
+// It reads plain lines, JSON and CSV. It holds no more of a line than the record limit, and yields each record
+// without waiting for more input. A bad line becomes a Record with an error, and reading continues after it.
+package input
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+
+	"shardstream/internal/text"
+)
+
+// The formats of a file.
+const (
+	Lines = "lines"
+	JSON  = "json"
+	CSV   = "csv"
+)
+
+// A Place is a range of lines in a file, counted from 1.
+type Place struct {
+	File       string
+	Line, Last int64
+}
+
+func (p Place) String() string {
+	if p.Last > p.Line {
+		return fmt.Sprintf("%s, lines %d to %d", p.File, p.Line, p.Last)
+	}
+	return fmt.Sprintf("%s, line %d", p.File, p.Line)
+}
+
+// A Record owns its Data. If Err is set, the input at Place is no valid record.
+type Record struct {
+	Place
+	Data []byte
+	Key  string // empty only with Keys.Optional
+	Err  error
+}
+
+// A Reader reads records from files, one file after the other.
+type Reader struct {
+	Files  []string // "-" is Stdin
+	Stdin  io.Reader
+	Format string
+	Table  Table
+	Keys   Keys
+	Limit  int          // maximum size of a record's data, in bytes
+	Warn   func(string) // gets each kind of warning once for each file
+
+	Counts Counts
+
+	accepted, refused int64
+}
+
+// maxRefused is the number of bad records at the start of the input after which Read assumes wrong options.
+const maxRefused = 20
+
+// errStop means that the caller wants no more records.
+var errStop = errors.New("stopped")
+
+// Check returns the errors that the start of each file shows: a missing file, an archive, a header without the key's
+// column. It does not read pipes, because they can be read only once.
+func (r *Reader) Check() error {
+	for _, name := range r.Files {
+		if name == "-" {
+			continue
+		}
+		info, err := os.Stat(name)
+		switch {
+		case err != nil:
+			return fileError(name, err)
+		case info.IsDir():
+			return fmt.Errorf("%s is a directory: name the files in it", name)
+		case info.Mode().IsRegular():
+			trial := Reader{Files: []string{name}, Format: r.Format, Table: r.Table, Keys: r.Keys, Limit: r.Limit, Warn: func(string) {}}
+			if err := trial.Read(func(Record) bool { return false }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Read calls yield with each record until yield returns false. An error means that the remaining input was not read.
+func (r *Reader) Read(yield func(Record) bool) error {
+	for _, name := range r.Files {
+		if err := r.readFile(name, yield); err == errStop {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Reader) readFile(name string, yield func(Record) bool) error {
+	f := &file{Reader: r, name: "stdin", isStdin: name == "-", yield: yield, line: 1, warned: map[string]bool{}}
+	in := r.Stdin
+	if !f.isStdin {
+		opened, err := os.Open(name)
+		if err != nil {
+			return fileError(name, err)
+		}
+		defer opened.Close()
+		f.name, in = name, opened
+	}
+	if err := f.open(in); err != nil {
+		return err
+	}
+	switch r.Format {
+	case JSON:
+		return f.readJSON()
+	case CSV:
+		return f.readCSV()
+	}
+	return f.readLines()
+}
+
+func fileError(name string, err error) error {
+	if path, ok := errors.AsType[*fs.PathError](err); ok {
+		err = path.Err
+	}
+	return fmt.Errorf("can't read %s: %w", name, err)
+}
+
+// A file is the state of reading one file.
+type file struct {
+	*Reader
+	name    string
+	isStdin bool
+	yield   func(Record) bool
+	warned  map[string]bool
+
+	in     *bufio.Reader
+	err    error  // ended the input; io.EOF at its regular end
+	line   int64  // the line of the next byte
+	held   []byte // the record so far; reused
+	unread []byte // next returns these bytes first
+	sawCR  bool   // the previous byte of in was "\r"
+	isUTF8 bool   // the file has shown that it is not Windows-1252
+}
+
+// grow makes room in b for n more bytes. A large buffer gets its final size at once, because growing in steps
+// would leave several times the limit as garbage.
+func (f *file) grow(b []byte, n int) []byte {
+	if len(b)+n > cap(b) && len(b) >= bufferSize {
+		return slices.Grow(b, max(n, f.Limit+2*bufferSize-len(b)))
+	}
+	return b
+}
+
+// here returns the place of the next byte.
+func (f *file) here() Place { return Place{File: f.name, Line: f.line} }
+
+// failure returns the error that ended the input, or nil.
+func (f *file) failure() error {
+	if f.err == nil || f.err == io.EOF {
+		return nil
+	}
+	return fileError(f.here().String(), f.err)
+}
+
+// warn reports the first warning with this format.
+func (f *file) warn(at Place, format string, args ...any) {
+	if !f.warned[format] {
+		f.warned[format] = true
+		f.Warn(at.String() + ": " + fmt.Sprintf(format, args...))
+	}
+}
+
+// accept yields a record. cell is its key's cell in CSV.
+func (f *file) accept(at Place, data, cell []byte) error {
+	if len(data) > f.Limit {
+		return f.refuseLong(at)
+	}
+	key, err := f.key(at, data, cell)
+	if err != nil {
+		return f.refuse(at, err)
+	}
+	f.accepted++
+	return f.send(Record{Place: at, Data: data, Key: key})
+}
+
+func (f *file) refuse(at Place, cause error) error {
+	if err := f.send(Record{Place: at, Err: cause}); err != nil {
+		return err
+	}
+	if f.refused++; f.refused == maxRefused && f.accepted == 0 {
+		return fmt.Errorf("stopped at %s, because the first %d records are all bad: check the format and the key option", at, maxRefused)
+	}
+	return nil
+}
+
+func (f *file) refuseLong(at Place) error {
+	return f.send(Record{Place: at, Err: fmt.Errorf("longer than the stream's record limit of %s", text.Bytes(f.Limit))})
+}
+
+func (f *file) send(r Record) error {
+	if !f.yield(r) {
+		return errStop
+	}
+	return nil
+}

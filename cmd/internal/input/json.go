@@ -1,0 +1,134 @@
+package input
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// readJSON yields JSON lines, objects that span lines, and the elements of arrays of objects.
+func (f *file) readJSON() error {
+	inArray := false
+	for {
+		c, ok := f.nextToken()
+		at := f.here()
+		switch {
+		case !ok && inArray && f.failure() == nil:
+			return f.refuse(at, errors.New("the array has no closing ]: the file may be incomplete"))
+		case !ok:
+			return f.failure()
+		case inArray && (c == ',' || c == ']'):
+			inArray = c == ','
+		case !inArray && c == '[' && f.startsRecords():
+			inArray = true
+		default:
+			if err := f.readValue(at, c, inArray); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func isSpace(c byte) bool { return c == ' ' || c == '\t' || c == '\n' }
+
+// nextToken returns the next byte after white space, and after the BOM of an appended file.
+func (f *file) nextToken() (c byte, ok bool) {
+	for {
+		if c, ok = f.next(); ok && c == utf8BOM[0] {
+			if rest, _ := f.in.Peek(2); string(rest) == utf8BOM[1:] {
+				_, _ = f.in.Discard(2)
+				continue
+			}
+		}
+		if !ok || !isSpace(c) {
+			return c, ok
+		}
+	}
+}
+
+// startsRecords reports whether the array that just opened holds records. An array such as [1,2] is a record itself.
+func (f *file) startsRecords() bool {
+	rest := bytes.TrimLeft(f.peek(func(b []byte) bool { return len(bytes.TrimLeft(b, " \t")) > 0 }), " \t")
+	return len(rest) == 0 || strings.IndexByte("{]\r\n", rest[0]) >= 0
+}
+
+// readValue yields the value that starts with first. A value on a line of its own stays as written, and others
+// lose their white space.
+func (f *file) readValue(at Place, first byte, inArray bool) error {
+	at.Last = f.scanValue(first, inArray)
+	if err := f.failure(); err != nil {
+		return err
+	}
+	if len(f.held) > f.Limit {
+		return f.refuseLong(at)
+	}
+	decode, err := f.decoder(at, f.held)
+	if err != nil {
+		return f.refuse(at, err)
+	}
+	value := decode(bytes.TrimRight(f.held, " \t\n"))
+	if !inArray && at.Last == at.Line && json.Valid(value) {
+		return f.accept(at, bytes.Clone(value), nil)
+	}
+	var compact bytes.Buffer
+	if err := json.Compact(&compact, value); err != nil {
+		return f.refuse(at, fmt.Errorf("not JSON: %w", err))
+	}
+	return f.accept(at, compact.Bytes(), nil)
+}
+
+// scanValue reads a value into f.held, up to one byte above the limit, and returns the number of its last line. It
+// only finds the value's end. An incomplete object ends before a line that starts another one.
+func (f *file) scanValue(first byte, inArray bool) (lastLine int64) {
+	var (
+		objects, arrays   int // open ones
+		inString, escaped bool
+		previous          byte // the last byte that is not white space
+		compact           = inArray
+	)
+	f.held = f.held[:0]
+	for c, ok := first, true; ok; c, ok = f.next() {
+		switch {
+		case c == '\n':
+			if !inArray && (first != '{' || objects <= 0 || f.startsObject(arrays > 0 && !inString && (previous == '[' || previous == ','))) {
+				return lastLine
+			}
+			inString, escaped, compact = false, false, true
+		case inString:
+			inString, escaped = escaped || c != '"', !escaped && c == '\\'
+		case inArray && objects <= 0 && arrays <= 0 && (c == ',' || c == ']'):
+			f.back(c)
+			return lastLine
+		case c == '"':
+			inString = true
+		case c == '{':
+			objects++
+		case c == '}':
+			objects--
+		case c == '[':
+			arrays++
+		case c == ']':
+			arrays--
+		}
+		if !isSpace(c) {
+			previous, lastLine = c, f.line
+		} else if compact && !inString && c != '\n' && strings.IndexByte("{[,:\n ", f.held[len(f.held)-1]) >= 0 {
+			continue // indentation does not count towards the limit
+		}
+		if len(f.held) <= f.Limit {
+			f.held = append(f.grow(f.held, 1), c)
+		}
+	}
+	return lastLine
+}
+
+// startsObject reports whether the next line starts a new record, unless the open value expects an element.
+func (f *file) startsObject(expectsElement bool) bool {
+	c, ok := f.next()
+	if ok {
+		f.back(c)
+	}
+	return c == '{' && !expectsElement
+}

@@ -1,41 +1,69 @@
 package main
 
 import (
-	"bytes"
-	"crypto/md5"
-	"encoding/hex"
+	"cmp"
 	"fmt"
-	"math/rand/v2"
+	"path/filepath"
 	"regexp"
-	"strconv"
+	"slices"
+	"strings"
 	"time"
-	"unicode/utf8"
 
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/cmd/internal/input"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/jsonmatch"
+	"shardstream/internal/text"
 )
 
 type putCmd struct {
-	StreamName string `arg:"" name:"stream" help:"Name of the stream."`
-	endpointFlags
+	StreamName string   `arg:"" name:"stream" help:"Name or ARN of the stream."`
+	Files      []string `arg:"" name:"file" optional:"" help:"Files to read, in this order. Without a file, or for -, put reads stdin."`
+	formatFlags
 	keyFlags
-	Create      int           `placeholder:"SHARDS" help:"Create the stream with this many shards if it does not exist."`
+	Create       int  `placeholder:"SHARDS" help:"Create the stream with this many shards if it does not exist."`
+	CreateStream bool `env:"-" help:"Create the stream in on-demand mode if it does not exist."`
+	endpointFlags
 	Batch       int           `default:"500" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
 	Concurrency int           `default:"8" help:"PutRecords calls in flight (${default}). All lines with the same key go through the same one, in order."`
 	GiveUpAfter time.Duration `default:"2m" help:"How long put retries a batch before it gives up (${default})."`
-	Quiet       bool          `short:"q" help:"Print no progress and no summary."`
+	Quiet       bool          `short:"q" help:"Print no progress and no summary, only warnings and errors."`
+	jsonFlag
+}
+
+type formatFlags struct {
+	Format    string   `enum:"lines,json,csv" default:"lines" env:"-" help:"What becomes a record: lines (each line, the default), json (each value) or csv (each row, as a JSON object)."`
+	Separator string   `env:"-" placeholder:"CHARACTER" help:"Separator of the cells in CSV, such as ';' or '\\t'. By default, put detects it."`
+	Columns   []string `env:"-" placeholder:"NAME" help:"Names of the columns, for CSV without a header."`
+	SkipLines int      `env:"-" placeholder:"N" help:"Skip this many lines at the start of each CSV file, such as a title."`
+}
+
+type keyFlags struct {
+	KeyJSON      string         `name:"key-json" env:"-" placeholder:"PATH" xor:"key" help:"Use the value at this path as the key, such as user.id. Implies --format json."`
+	KeyColumn    string         `env:"-" placeholder:"NAME" xor:"key" help:"Use the cell in this column as the key. Implies --format csv."`
+	PartitionKey string         `aliases:"key" placeholder:"KEY" xor:"key" help:"One key for all lines: they keep their order, in one shard."`
+	KeyField     int            `placeholder:"N" xor:"key" help:"Use the Nth field of a line, or the Nth column of CSV, as the key, counted from 1."`
+	KeySeparator string         `placeholder:"TEXT" help:"Separator between the fields of a line; '\\t' is a tab. If empty, any white space."`
+	KeyRegexp    *regexp.Regexp `placeholder:"RE" xor:"key" help:"Use the match of this expression's first group as the key, or the whole match if it has no group."`
+	KeyRandom    bool           `xor:"key" help:"Use a random key for each line: the most even spread, but no order."`
 }
 
 func (putCmd) Help() string {
-	return `Each line of stdin becomes one record, without its line end. The partition key selects the shard, and records with the
-same key keep their order. Without a --key option the key is a hash of the line, which spreads records evenly.
-If the stream's record distribution is AUTO, records have no order, and no key without a --key option.
-Failed records are retried before any later record with their key. If a record could not be put, the exit status is 1.
+	return `Each line becomes one record, without its line end. With --format json, put reads JSON lines, indented objects or an array of objects. With --format csv, each row becomes a JSON object with the names of the header.
+
+The partition key selects the shard, and records with the same key keep their order. Without a --key option the key is a hash of the record, which spreads records evenly. If the stream's record distribution is AUTO, records have no order, and no key without a --key option.
+
+Failed records are retried before any later record with their key. If a line is malformed, is above the stream's record limit, or lacks the key of --key-json or --key-column, put names the line and continues. The exit status is then 1.
 
 Examples:
-  tail -F app.log | shardstream put logs
-  shardstream put orders --create 4 --key-field 1 --key-separator , < orders.csv
-  shardstream put events --key-regexp '"user":"([^"]*)"' < events.jsonl
-  shardstream put clicks --endpoint aws --region eu-central-1 < clicks.txt`
+  echo hello | shardstream put greetings --create-stream
+  shardstream put orders orders.csv --create 4 --key-column customer
+  shardstream put events monday.jsonl tuesday.jsonl --key-json user.id
+  gzip -dc events.json.gz | shardstream put events --format json
+  tail -F access.log | shardstream put logs --key-field 1
+  shardstream put clicks clicks.txt --endpoint aws --region eu-central-1`
 }
 
 func (c *putCmd) Run(e *env) error {
@@ -44,95 +72,113 @@ func (c *putCmd) Run(e *env) error {
 		return usagef("--batch %d: want 1 to %d", c.Batch, sdk.MaxBatch)
 	case c.Concurrency < 1 || c.Concurrency > 1000:
 		return usagef("--concurrency %d: want 1 to 1000", c.Concurrency)
-	case c.KeyField < 0:
-		return usagef("--key-field %d: fields are counted from 1", c.KeyField)
-	case c.KeySeparator != "" && c.KeyField == 0:
-		return usagef("--key-separator goes with --key-field")
 	case c.Create < 0:
 		return usagef("--create %d: want at least 1 shard", c.Create)
+	}
+	in, err := c.reader(e)
+	if err != nil {
+		return err
 	}
 	client, err := c.client(e.ctx)
 	if err != nil {
 		return err
 	}
-	p := &sdk.Put{
-		Client: client, Endpoint: c.Endpoint, Stream: c.StreamName, Key: c.keyOf,
-		Batch: c.Batch, Concurrency: c.Concurrency, GiveUpAfter: c.GiveUpAfter, Progress: e.progress(!c.Quiet),
-	}
-	if err := p.AwaitStream(e.ctx, c.Create); err != nil {
+	if err := in.Check(); err != nil {
 		return err
 	}
-	if p.Auto && c.keyFlags == (keyFlags{}) {
-		p.Key = nil
-	} else if p.Auto && !c.Quiet {
-		fmt.Fprintf(e.stderr, "stream %s has the record distribution AUTO, so lines with the same key do not keep their order\n", c.StreamName)
+	p := &sdk.Put{
+		Client: client, Endpoint: c.Endpoint, Stream: c.StreamName,
+		Batch: c.Batch, Concurrency: c.Concurrency, GiveUpAfter: c.GiveUpAfter, Progress: e.progress(!c.Quiet), Problems: e.stderr,
 	}
-	err = p.Run(e.ctx, e.stdin)
+	if err := p.AwaitStream(e.ctx, c.creation()); err != nil {
+		return err
+	}
+	in.Limit, in.Keys.Optional, in.Warn = p.Limit, p.Auto, p.Warn
 	if !c.Quiet {
-		fmt.Fprintln(e.stderr, p.Summary())
+		c.advise(e, in, p.Auto)
+	}
+	err = p.Run(e.ctx, in.Read)
+	if summary := p.Summary(&in.Counts); c.JSON {
+		err = cmp.Or(err, printJSON(e.stdout, summary))
+	} else if !c.Quiet {
+		fmt.Fprintln(e.stderr, summary)
+	} else if n := summary.WithoutKey + summary.WithoutSeparator + summary.Quoted; n > 0 {
+		fmt.Fprintf(e.stderr, "warning: the key is missing or doubtful in %s\n", text.Plural(n, "record"))
 	}
 	return err
 }
 
-type keyFlags struct {
-	PartitionKey string         `aliases:"key" placeholder:"KEY" xor:"key" help:"One key for all lines: they keep their order, in one shard."`
-	KeyField     int            `placeholder:"N" xor:"key" help:"Use the Nth field of a line as the key, counted from 1."`
-	KeySeparator string         `placeholder:"TEXT" help:"Separator between fields. If empty, any white space."`
-	KeyRegexp    *regexp.Regexp `placeholder:"RE" xor:"key" help:"Use the match of this expression's first group as the key, or the whole match if it has no group."`
-	KeyRandom    bool           `xor:"key" help:"Use a random key for each line: the most even spread, but no order."`
+// advise points out options that probably do not do what the user wants.
+func (c *putCmd) advise(e *env, in *input.Reader, isAuto bool) {
+	hasKey := c.keyFlags != keyFlags{}
+	if isAuto && hasKey {
+		fmt.Fprintf(e.stderr, "stream %s has the record distribution AUTO, so lines with the same key do not keep their order\n", c.StreamName)
+	}
+	formats := map[string]string{".csv": input.CSV, ".tsv": input.CSV, ".json": input.JSON}
+	if format := formats[strings.ToLower(filepath.Ext(in.Files[0]))]; format != "" && in.Format == input.Lines {
+		fmt.Fprintf(e.stderr, "each line of %s becomes a record as it is; --format %s reads its structure\n", in.Files[0], format)
+	}
 }
 
-// maxPartitionKey is Kinesis's limit, in characters.
-const maxPartitionKey = 256
-
-// keyOf returns the partition key of a line. For a line without a key, it returns a hash of
-// the line. If Kinesis would refuse the key, it returns a hash of the key, so that lines
-// with equal keys stay together.
-func (f *keyFlags) keyOf(line []byte) string {
-	var key []byte
+// creation returns the request that creates a missing stream, or nil.
+func (c *putCmd) creation() *kinesis.CreateStreamInput {
 	switch {
-	case f.PartitionKey != "":
-		return f.PartitionKey
-	case f.KeyRandom:
-		return strconv.FormatUint(rand.Uint64(), 16)
-	case f.KeyField > 0:
-		key = field(line, f.KeySeparator, f.KeyField)
-	case f.KeyRegexp != nil:
-		if m := f.KeyRegexp.FindSubmatch(line); m != nil {
-			key = m[min(1, len(m)-1)]
-		}
+	case c.Create > 0:
+		return &kinesis.CreateStreamInput{StreamName: &c.StreamName, ShardCount: new(int32(c.Create))}
+	case c.CreateStream:
+		return &kinesis.CreateStreamInput{StreamName: &c.StreamName, StreamModeDetails: &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand}}
+	}
+	return nil
+}
+
+// reader returns the reader that the flags describe.
+func (c *putCmd) reader(e *env) (*input.Reader, error) {
+	in := &input.Reader{
+		Files: c.Files, Stdin: e.stdin, Format: c.Format, Limit: sdk.MaxRecord,
+		Table: input.Table{Columns: c.Columns, SkipLines: c.SkipLines},
+		Keys: input.Keys{
+			Fixed: c.PartitionKey, Random: c.KeyRandom, Column: c.KeyColumn, Field: c.KeyField, Separator: c.KeySeparator, Regexp: c.KeyRegexp,
+		},
+	}
+	if len(in.Files) == 0 {
+		in.Files = []string{"-"}
+	}
+	if in.Format == input.Lines && c.KeyJSON != "" {
+		in.Format = input.JSON
+	} else if in.Format == input.Lines && c.KeyColumn != "" {
+		in.Format = input.CSV
 	}
 	switch {
-	case len(key) == 0:
-		return hashName(line)
-	case !utf8.Valid(key) || utf8.RuneCount(key) > maxPartitionKey:
-		return hashName(key)
+	case c.KeyField < 0:
+		return nil, usagef("--key-field %d: fields are counted from 1", c.KeyField)
+	case c.KeySeparator != "" && c.KeyField == 0:
+		return nil, usagef("--key-separator goes with --key-field; for CSV, use --separator")
+	case c.KeyJSON != "" && in.Format != input.JSON:
+		return nil, usagef("--key-json goes with --format json; for CSV, use --key-column")
+	case c.KeyColumn != "" && in.Format != input.CSV:
+		return nil, usagef("--key-column goes with --format csv; for JSON, use --key-json")
+	case in.Format != input.CSV && (c.Separator != "" || len(c.Columns) > 0 || c.SkipLines != 0):
+		return nil, usagef("--separator, --columns and --skip-lines go with --format csv")
+	case c.SkipLines < 0:
+		return nil, usagef("--skip-lines %d: want at least 0", c.SkipLines)
+	case slices.Contains(in.Files, ""):
+		return nil, usagef("a file's name is empty")
 	}
-	return string(key)
-}
-
-// hashName returns a hash of b as 16 hexadecimal digits.
-func hashName(b []byte) string {
-	sum := md5.Sum(b)
-	return hex.EncodeToString(sum[:8])
-}
-
-// field returns the nth field of the line, counted from 1, or nil if it has fewer.
-func field(line []byte, separator string, n int) []byte {
-	if separator == "" {
-		fields := bytes.Fields(line)
-		if n > len(fields) {
-			return nil
+	if c.KeyJSON != "" {
+		path, err := jsonmatch.ParsePath(c.KeyJSON)
+		if err != nil {
+			return nil, usagef("--key-json: %w", err)
 		}
-		return fields[n-1]
+		in.Keys.JSON = &input.JSONKey{Path: path, Text: c.KeyJSON}
 	}
-	for ; n > 1; n-- {
-		_, after, found := bytes.Cut(line, []byte(separator))
-		if !found {
-			return nil
-		}
-		line = after
+	switch separator := cmp.Or(c.Separator, c.KeySeparator); {
+	case in.Format != input.CSV || separator == "":
+	case separator == `\t` || strings.EqualFold(separator, "tab"):
+		in.Table.Separator = '\t'
+	case len(separator) > 1 || strings.ContainsAny(separator, "\"\r\n"):
+		return nil, usagef(`separator %q: want one ASCII character that is no quote, such as ';' or '\t'`, separator)
+	default:
+		in.Table.Separator = separator[0]
 	}
-	before, _, _ := bytes.Cut(line, []byte(separator))
-	return before
+	return in, nil
 }

@@ -127,3 +127,41 @@ func TestLinesWithoutKeys(t *testing.T) {
 		t.Errorf("%.500s", out)
 	}
 }
+
+func TestPutLoadsFiles(t *testing.T) {
+	n, dir := startIn(t, t.TempDir(), "--transition-delay", "0s"), t.TempDir()
+	table := filepath.Join(dir, "a, b.csv")
+	if err := os.WriteFile(table, []byte("\ufeffuser;n\r\nada;1\r\n;2\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	put := func(wantStatus int, stdin string, args ...string) string {
+		t.Helper()
+		stdout, stderr, status := proctest.Command(program, strings.NewReader(stdin), append([]string{"put", "--endpoint", n.endpoint}, args...)...)
+		if status != wantStatus {
+			t.Fatalf("put %s: status %d: %s", args, status, stderr)
+		}
+		return stdout + stderr
+	}
+	expect := func(output string, parts ...string) {
+		t.Helper()
+		for _, part := range parts {
+			if !strings.Contains(output, part) {
+				t.Errorf("no %q in:\n%.2000s", part, output)
+			}
+		}
+	}
+	expect(put(1, "", "s", table, "missing.csv", "--create-stream"), "can't read missing.csv")
+	expect(put(1, "", "s"), "no stream s")
+	expect(put(1, "n,user\n3,ada\n", "s", table, "-", "--key-column", "user", "--create-stream", "--json"),
+		`"records": 2`, `"failed": 1`, "a, b.csv, line 3: not put: no key")
+	const arn = "arn:aws:kinesis:us-east-1:000000000000:stream/s"
+	expect(put(1, strings.Repeat("x", 1<<20+1)+"\n"+`{"user": "ada"}`, arn, "--key-json", "user"), "stdin, line 1: not put: longer than", "1 record (")
+	out := succeeds(t, "tail", "s", "--from", "trim-horizon", "--no-follow", "--endpoint", n.endpoint)
+	if want := `{"user":"ada","n":"1"}` + "\n" + `{"n":"3","user":"ada"}` + "\n" + `{"user": "ada"}` + "\n"; out != want {
+		t.Errorf("the stream has:\n%s", out)
+	}
+	expect(put(0, "a\nb\n", "s", "--key-field", "2"), "warning: stdin, line 1: no key", "2 without a key")
+	expect(put(0, "a\nb\n", "s", "--key-field", "1", "--key-separator", ",", "--quiet"), "no separator", "doubtful in 2 records")
+	expect(put(0, strings.Repeat(strings.Repeat("x", 1<<20)+"\n", 24), "s", "--concurrency", "1"), "24 records (24.0 MiB)")
+	succeeds(t, "queue", "create", "q", "s", "--endpoint", n.endpoint) // needs on-demand mode
+}

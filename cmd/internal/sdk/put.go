@@ -1,20 +1,24 @@
 package sdk
 
 import (
-	"bufio"
-	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"hash/fnv"
 	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+	"golang.org/x/sync/semaphore"
 
+	"shardstream/cmd/internal/input"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 )
@@ -27,34 +31,55 @@ const (
 	maxRequest = 4 << 20  // bytes
 )
 
-// Put puts lines into a stream through a fixed number of lanes. All records of a partition
+// Put puts records into a stream through a fixed number of lanes. All records of a partition
 // key go through one lane, and a lane has one call in flight, so these records keep the
 // order of their lines. The queues are bounded: the reader waits for the slowest lane.
 type Put struct {
 	Client      *kinesis.Client
-	Endpoint    string // for messages
-	Stream      string
-	Key         func(line []byte) string // returns the partition key; nil if the records have none
-	Batch       int                      // maximum number of records in one PutRecords
-	Concurrency int                      // number of lanes
-	GiveUpAfter time.Duration            // for one batch
-	Progress    io.Writer                // a terminal for the progress line; other writers get nothing
+	Endpoint    string        // for messages
+	Stream      string        // a name or an ARN
+	Batch       int           // maximum number of records in one PutRecords
+	Concurrency int           // number of lanes
+	GiveUpAfter time.Duration // for one batch
+	Progress    io.Writer     // a terminal for the progress line; other writers get nothing
+	Problems    io.Writer     // gets a line for each warning and each refused record
 
-	Auto bool // AwaitStream sets it if the stream's record distribution is AUTO
+	// AwaitStream sets these.
+	Auto  bool // the stream's record distribution is AUTO
+	Limit int  // the maximum size of a record's data, in bytes
 
-	lanes []chan types.PutRecordsRequestEntry
+	lanes []chan queued
+	room  *semaphore.Weighted     // for large records that are read but not yet put; see weight
 	stop  context.CancelCauseFunc // stops reading the input
 	began time.Time
 
-	mu    sync.Mutex
-	n     putCounts
-	cause error // why the put stopped early
+	mu      sync.Mutex
+	n       putCounts
+	cause   error   // why the put stopped early
+	dropped *queued // the first record of the input that failed because of cause
+	ended   bool
 }
+
+// A queued record has its position in the input.
+type queued struct {
+	input.Record
+	index int64
+}
+
+// weight returns the room that a record takes. Small records take none, because the queues' lengths bound them.
+func weight(data []byte) int64 { return int64(len(data)) &^ (4<<10 - 1) }
 
 type putCounts struct {
 	read, put, again, failed, disordered int64 // records; again: retried
 	bytes                                int64 // of data put
-	lastErr                              error
+}
+
+// address returns the stream as the API takes it: one of the results is nil.
+func (p *Put) address() (name, arn *string) {
+	if strings.HasPrefix(p.Stream, "arn:") {
+		return nil, &p.Stream
+	}
+	return &p.Stream, nil
 }
 
 // CreateStream creates the stream and waits until it accepts records.
@@ -64,20 +89,22 @@ func (p *Put) CreateStream(ctx context.Context, in *kinesis.CreateStreamInput) e
 	if _, err := p.Client.CreateStream(ctx, in, FewAttempts); err != nil {
 		return PlainError(err)
 	}
-	return p.AwaitStream(ctx, 0)
+	return p.AwaitStream(ctx, nil)
 }
 
 // AwaitStream waits until the stream accepts records. If the stream does not exist and
-// create is above 0, AwaitStream creates it with that number of shards.
-func (p *Put) AwaitStream(ctx context.Context, create int) error {
+// create is not nil, AwaitStream creates it.
+func (p *Put) AwaitStream(ctx context.Context, create *kinesis.CreateStreamInput) error {
 	ctx, cancel := context.WithTimeout(ctx, p.GiveUpAfter)
 	defer cancel()
 	created := false
+	name, arn := p.address()
 	for {
-		out, err := p.Client.DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: &p.Stream}, FewAttempts)
+		out, err := p.Client.DescribeStreamSummary(ctx, &kinesis.DescribeStreamSummaryInput{StreamName: name, StreamARN: arn}, FewAttempts)
 		switch {
 		case err == nil:
 			p.Auto = out.StreamDescriptionSummary.RecordDistributionStrategy == types.RecordDistributionStrategyAuto
+			p.Limit = cmp.Or(int(aws.ToInt32(out.StreamDescriptionSummary.MaxRecordSizeInKiB))<<10, MaxRecord)
 			status := out.StreamDescriptionSummary.StreamStatus
 			if status == types.StreamStatusActive || status == types.StreamStatusUpdating {
 				return nil
@@ -85,14 +112,16 @@ func (p *Put) AwaitStream(ctx context.Context, create int) error {
 			if status == types.StreamStatusDeleting {
 				return fmt.Errorf("stream %s is being deleted", p.Stream)
 			}
-		case ErrorCode(err) == "ResourceNotFoundException" && create > 0 && !created:
-			_, err := p.Client.CreateStream(ctx, &kinesis.CreateStreamInput{StreamName: &p.Stream, ShardCount: aws.Int32(int32(create))})
+		case ErrorCode(err) == "ResourceNotFoundException" && arn != nil:
+			return fmt.Errorf("no stream %s at %s (to create a stream, give its name instead of an ARN)", p.Stream, p.Endpoint)
+		case ErrorCode(err) == "ResourceNotFoundException" && create != nil && !created:
+			_, err := p.Client.CreateStream(ctx, create)
 			if err != nil && ErrorCode(err) != "ResourceInUseException" {
 				return PlainError(err)
 			}
 			created = true
 		case ErrorCode(err) == "ResourceNotFoundException" && !created:
-			return fmt.Errorf("no stream %s at %s (--create SHARDS creates it)", p.Stream, p.Endpoint)
+			return fmt.Errorf("no stream %s at %s (--create SHARDS creates it, or --create-stream in on-demand mode)", p.Stream, p.Endpoint)
 		case ErrorCode(err) != "ResourceNotFoundException":
 			return PlainError(err)
 		}
@@ -102,136 +131,112 @@ func (p *Put) AwaitStream(ctx context.Context, create int) error {
 	}
 }
 
-// Run puts every line of in, and returns when all are put or have failed. When ctx ends, Run stops
-// reading and still puts the lines that have reached a lane.
-func (p *Put) Run(ctx context.Context, in io.Reader) error {
+// Run puts every record that read yields, and returns when all are put or have failed. When ctx ends, Run stops
+// reading and still puts the records that have reached a lane.
+func (p *Put) Run(ctx context.Context, read func(yield func(input.Record) bool) error) error {
 	reading, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	p.stop, p.began = stop, time.Now()
+	p.room = semaphore.NewWeighted(MaxRecord + 2*maxRequest*int64(p.Concurrency))
 	for range p.Concurrency {
-		p.lanes = append(p.lanes, make(chan types.PutRecordsRequestEntry, 2*p.Batch))
+		p.lanes = append(p.lanes, make(chan queued, 2*p.Batch))
 	}
 	defer text.Progress(p.Progress, p.progress)()
 	var wg sync.WaitGroup
 	for _, lane := range p.lanes {
 		wg.Go(func() { p.runLane(lane) })
 	}
-	err := p.read(reading, in)
+	last, err := p.distribute(reading, read)
+	if ctx.Err() != nil && last.Line > 0 {
+		p.report(fmt.Sprintf("stopped after %s", last))
+	}
 	for _, lane := range p.lanes {
 		close(lane)
 	}
 	wg.Wait()
-	n := p.counts()
-	switch {
-	case p.fatal() != nil:
-		return fmt.Errorf("gave up, %s of the %s records read could not be put: %w", text.Count(n.failed), text.Count(n.read), p.fatal())
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.ended = true
+	switch n := p.n; {
+	case p.cause != nil:
+		return fmt.Errorf("gave up, %s of the %s records read could not be put, the first at %s: %w",
+			text.Count(n.failed), text.Count(n.read), p.dropped.Place, p.cause)
 	case err == nil && n.failed > 0:
-		return fmt.Errorf("%s of %s records could not be put; last error: %w", text.Count(n.failed), text.Count(n.read), n.lastErr)
+		return fmt.Errorf("%s of %s could not be put", text.Count(n.failed), text.Plural(n.read, "record"))
 	}
 	return err
 }
 
-// read distributes the lines to the lanes. A separate goroutine reads them, because a read
-// from a terminal or pipe can't be interrupted. This goroutine may outlive Run,
-// blocked in Read.
-func (p *Put) read(ctx context.Context, in io.Reader) error {
-	lines, failed := make(chan []byte, 256), make(chan error, 1)
+// distribute sends the records to the lanes, and returns the place of the last one. A separate
+// goroutine reads them, because a read from a terminal or pipe can't be interrupted. This
+// goroutine may outlive Run, blocked in Read.
+func (p *Put) distribute(ctx context.Context, read func(yield func(input.Record) bool) error) (last input.Place, err error) {
+	records, failed := make(chan input.Record, 256), make(chan error, 1)
 	go func() {
-		defer close(lines)
-		failed <- readLines(in, func(line []byte) bool {
+		defer close(records)
+		failed <- read(func(r input.Record) bool {
+			if w := weight(r.Data); w > 0 && p.room.Acquire(ctx, w) != nil {
+				return false
+			}
 			select {
-			case lines <- line:
+			case records <- r:
 				return true
 			case <-ctx.Done():
 				return false
 			}
 		})
 	}()
-	for i := 0; ; i++ {
+	for i := int64(0); ; i++ {
 		select {
 		case <-ctx.Done():
-			return nil
-		case line, more := <-lines:
+			return last, nil
+		case r, more := <-records:
 			if !more {
-				return <-failed
+				return last, <-failed
 			}
 			p.add(func(n *putCounts) { n.read++ })
-			if len(line) > MaxRecord {
-				p.fail(1, fmt.Errorf("a line of %s bytes is longer than a record may be", text.Count(len(line))))
+			if len(r.Data)+len(r.Key) > MaxRecord {
+				r.Err = fmt.Errorf("with its key, longer than a request's limit of %s", text.Bytes(MaxRecord))
+				p.room.Release(weight(r.Data))
+			}
+			if r.Err != nil {
+				p.refuse(r.Place, r.Err)
 				continue
 			}
-			r, to := types.PutRecordsRequestEntry{Data: line}, i/p.Batch%len(p.lanes) // keyless lines fill one batch after the other
-			if p.Key != nil {
-				key := p.Key(line)
-				r.PartitionKey, to = &key, lane(key, len(p.lanes))
+			to := int(i / int64(p.Batch) % int64(len(p.lanes))) // keyless records fill one batch after the other
+			if r.Key != "" {
+				to = lane(r.Key, len(p.lanes))
 			}
 			select {
-			case p.lanes[to] <- r:
+			case p.lanes[to] <- queued{r, i}:
+				last = r.Place
 			case <-ctx.Done():
-				return nil
+				return last, nil
 			}
-		}
-	}
-}
-
-// readLines calls yield with each line, without its "\n" or "\r\n". The last line needs
-// no line end. yield may keep the line's bytes.
-func readLines(in io.Reader, yield func([]byte) bool) error {
-	r := bufio.NewReaderSize(in, 256<<10)
-	for {
-		line, err := r.ReadBytes('\n')
-		if err != nil && !errors.Is(err, io.EOF) {
-			return fmt.Errorf("reading stdin: %w", err)
-		}
-		if len(line) == 0 {
-			return nil
-		}
-		line = bytes.TrimSuffix(line, []byte("\n"))
-		line = bytes.TrimSuffix(line, []byte("\r"))
-		if !yield(line) {
-			return nil
 		}
 	}
 }
 
 // runLane puts the records of a lane in batches until the lane closes. A batch takes the
 // records that are waiting, and never waits for more.
-func (p *Put) runLane(in <-chan types.PutRecordsRequestEntry) {
-	var held *types.PutRecordsRequestEntry // did not fit into the previous batch
-	for {
-		var batch []types.PutRecordsRequestEntry
-		size := 0
-		if held != nil {
-			batch, size, held = append(batch, *held), entrySize(held), nil
-		} else {
-			r, more := <-in
-			if !more {
-				return
-			}
-			batch, size = append(batch, r), entrySize(&r)
-		}
-	gather:
-		for len(batch) < p.Batch {
-			select {
-			case r, more := <-in:
-				if !more {
-					break gather
-				}
-				if size += entrySize(&r); size > maxRequest {
-					held = &r
-					break gather
-				}
-				batch = append(batch, r)
-			default:
-				break gather
-			}
-		}
+func (p *Put) runLane(in <-chan queued) {
+	var batch []queued
+	size, room := 0, int64(0)
+	flush := func() {
 		p.put(batch)
+		p.room.Release(room)
+		clear(batch)
+		batch, size, room = batch[:0], 0, 0
 	}
-}
-
-func entrySize(r *types.PutRecordsRequestEntry) int {
-	return len(r.Data) + len(aws.ToString(r.PartitionKey))
+	for r := range in {
+		if len(batch) > 0 && size+len(r.Data)+len(r.Key) > maxRequest {
+			flush()
+		}
+		batch, size, room = append(batch, r), size+len(r.Data)+len(r.Key), room+weight(r.Data)
+		if len(batch) == p.Batch || len(in) == 0 {
+			flush()
+		}
+	}
 }
 
 // put puts a batch and retries the records that failed, until all are put or the time is up. The
@@ -240,16 +245,21 @@ func entrySize(r *types.PutRecordsRequestEntry) int {
 // Kinesis may refuse one record of a key and accept a later one in the same request. No
 // client can restore the order after that, so put counts such records and the summary
 // reports them.
-func (p *Put) put(batch []types.PutRecordsRequestEntry) {
+func (p *Put) put(batch []queued) {
 	ctx, cancel := context.WithTimeout(context.Background(), p.GiveUpAfter)
 	defer cancel()
 	backoff := 50 * time.Millisecond
-	for {
-		if p.fatal() != nil {
-			p.fail(len(batch), p.fatal())
+	for len(batch) > 0 {
+		if err := p.fatal(); err != nil {
+			p.abort(batch, err)
 			return
 		}
-		out, err := p.Client.PutRecords(ctx, &kinesis.PutRecordsInput{StreamName: &p.Stream, Records: batch})
+		out, err := p.Client.PutRecords(ctx, p.request(batch))
+		if i := invalidRecord(err); 0 <= i && i < len(batch) {
+			p.refuse(batch[i].Place, PlainError(err))
+			batch = slices.Delete(batch, i, i+1)
+			continue
+		}
 		if err != nil {
 			// The SDK has retried until the time was up, or the error is permanent.
 			// Later records would fail for the same reason.
@@ -257,18 +267,18 @@ func (p *Put) put(batch []types.PutRecordsRequestEntry) {
 			if ctx.Err() != nil {
 				err = fmt.Errorf("every attempt at %s failed for %v (--give-up-after)", p.Endpoint, p.GiveUpAfter)
 			}
-			p.abort(err)
-			p.fail(len(batch), err)
+			p.abort(batch, err)
 			return
 		}
-		batch, err = p.failedOf(batch, out.Records)
-		if len(batch) == 0 {
+		if len(out.Records) != len(batch) {
+			p.abort(batch, fmt.Errorf("%d results for %d records", len(out.Records), len(batch)))
 			return
 		}
-		p.add(func(n *putCounts) { n.lastErr = err })
+		if batch, err = p.failedOf(batch, out.Records); len(batch) == 0 {
+			return
+		}
 		if wait.For(ctx, backoff) != nil {
-			p.abort(err)
-			p.fail(len(batch), err)
+			p.abort(batch, err)
 			return
 		}
 		backoff = min(2*backoff, 2*time.Second)
@@ -276,25 +286,44 @@ func (p *Put) put(batch []types.PutRecordsRequestEntry) {
 	}
 }
 
-// failedOf counts the stored records, and returns the failed records in order, with the last error.
-func (p *Put) failedOf(batch []types.PutRecordsRequestEntry, results []types.PutRecordsResultEntry) (failed []types.PutRecordsRequestEntry, err error) {
-	if len(results) != len(batch) {
-		err := fmt.Errorf("%d results for %d records", len(results), len(batch))
-		p.abort(err)
-		return nil, err
+func (p *Put) request(batch []queued) *kinesis.PutRecordsInput {
+	in := &kinesis.PutRecordsInput{Records: make([]types.PutRecordsRequestEntry, len(batch))}
+	in.StreamName, in.StreamARN = p.address()
+	for i := range batch {
+		if in.Records[i].Data = batch[i].Data; batch[i].Key != "" {
+			in.Records[i].PartitionKey = &batch[i].Key
+		}
 	}
+	return in
+}
+
+var invalidData = regexp.MustCompile(`'records\.(\d+)\.member\.data'`)
+
+// invalidRecord returns the index of the record whose data made Kinesis refuse a whole request, or -1.
+func invalidRecord(err error) int {
+	if ErrorCode(err) == "ValidationException" {
+		if m := invalidData.FindStringSubmatch(err.Error()); m != nil {
+			n, _ := strconv.Atoi(m[1])
+			return n - 1
+		}
+	}
+	return -1
+}
+
+// failedOf counts the stored records, and returns the failed records in order, with the last error.
+func (p *Put) failedOf(batch []queued, results []types.PutRecordsResultEntry) (failed []queued, err error) {
 	var put putCounts
 	broken := map[string]bool{} // keys with a failed record
 	for i := range batch {
 		if code := aws.ToString(results[i].ErrorCode); code != "" {
-			broken[aws.ToString(batch[i].PartitionKey)] = true
+			broken[batch[i].Key] = true
 			failed = append(failed, batch[i])
 			err = fmt.Errorf("%s: %s", code, aws.ToString(results[i].ErrorMessage))
 			continue
 		}
 		put.put++
 		put.bytes += int64(len(batch[i].Data))
-		if !p.Auto && broken[*batch[i].PartitionKey] {
+		if !p.Auto && broken[batch[i].Key] {
 			put.disordered++
 		}
 	}
@@ -306,15 +335,36 @@ func (p *Put) failedOf(batch []types.PutRecordsRequestEntry, results []types.Put
 	return failed, err
 }
 
-func (p *Put) fail(records int, err error) {
-	p.add(func(n *putCounts) { n.failed += int64(records); n.lastErr = err })
+// refuse reports a record that can't be put. The other records continue.
+func (p *Put) refuse(at input.Place, err error) {
+	p.add(func(n *putCounts) { n.failed++ })
+	p.report(fmt.Sprintf("%s: not put: %v", at, err))
 }
 
-// abort stops reading the input and makes all later batches fail with err.
-func (p *Put) abort(err error) {
+// Warn reports a problem of the input that does not stop a record.
+func (p *Put) Warn(message string) { p.report("warning: " + message) }
+
+// report prints a line. It prints nothing after Run, which the reading goroutine can outlive.
+func (p *Put) report(line string) {
+	if text.IsTerminal(p.Progress) {
+		line = "\r\x1b[K" + line
+	}
 	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.ended {
+		fmt.Fprintln(p.Problems, line)
+	}
+}
+
+// abort fails a batch, stops reading the input and makes all later batches fail with err.
+func (p *Put) abort(batch []queued, err error) {
+	p.mu.Lock()
+	p.n.failed += int64(len(batch))
 	if p.cause == nil {
 		p.cause = err
+	}
+	if p.dropped == nil || batch[0].index < p.dropped.index {
+		p.dropped = new(batch[0])
 	}
 	p.mu.Unlock()
 	p.stop(err)
@@ -347,20 +397,49 @@ func (p *Put) progress(time.Duration) string {
 	return s
 }
 
-func (p *Put) Summary() string {
-	n, took := p.counts(), time.Since(p.began)
-	s := fmt.Sprintf("%s (%s) put into %s in %s, %s/s", text.Plural(n.put, "record"), text.Bytes(n.bytes), p.Stream,
-		took.Round(time.Millisecond), text.Count(text.PerSecond(n.put, took)))
-	if n.again > 0 {
-		s += fmt.Sprintf("; %s retried", text.Count(n.again))
+// A PutSummary is the result of a put. Its counts are records.
+type PutSummary struct {
+	Stream     string `json:"stream"`
+	Records    int64  `json:"records"`
+	Bytes      int64  `json:"bytes"`
+	TookMs     int64  `json:"tookMs"`
+	Retried    int64  `json:"retried"`
+	Failed     int64  `json:"failed"`
+	Disordered int64  `json:"disordered"`
+
+	WithoutKey       int64 `json:"withoutKey"`
+	WithoutSeparator int64 `json:"withoutSeparator"`
+	Quoted           int64 `json:"quoted"`
+	Empty            int64 `json:"empty"`
+}
+
+// Summary returns the result of Run, with the counts of its input.
+func (p *Put) Summary(in *input.Counts) PutSummary {
+	n := p.counts()
+	return PutSummary{
+		Stream: p.Stream, Records: n.put, Bytes: n.bytes, TookMs: time.Since(p.began).Milliseconds(),
+		Retried: n.again, Failed: n.failed, Disordered: n.disordered,
+		WithoutKey: in.WithoutKey.Load(), WithoutSeparator: in.WithoutSeparator.Load(), Quoted: in.Quoted.Load(), Empty: in.Empty.Load(),
 	}
-	if n.failed > 0 {
-		s += fmt.Sprintf("; %s FAILED", text.Count(n.failed))
+}
+
+func (s PutSummary) String() string {
+	took := time.Duration(max(s.TookMs, 1)) * time.Millisecond
+	line := fmt.Sprintf("%s (%s) put into %s in %s, %s/s", text.Plural(s.Records, "record"), text.Bytes(s.Bytes), s.Stream,
+		took, text.Count(text.PerSecond(s.Records, took)))
+	add := func(n int64, what string) {
+		if n > 0 {
+			line += "; " + text.Count(n) + " " + what
+		}
 	}
-	if n.disordered > 0 {
-		s += fmt.Sprintf("; %s were stored before an earlier record with their key", text.Count(n.disordered))
-	}
-	return s
+	add(s.Retried, "retried")
+	add(s.Failed, "FAILED")
+	add(s.Disordered, "were stored before an earlier record with their key")
+	add(s.WithoutKey, "without a key")
+	add(s.WithoutSeparator, "without the separator")
+	add(s.Quoted, "with quoted fields")
+	add(s.Empty, "empty")
+	return line
 }
 
 // lane maps a partition key to one of n lanes.

@@ -257,7 +257,8 @@ func (c *queueCreateCmd) Run(e *env) error {
 	})
 	switch {
 	case err != nil && strings.Contains(err.Error(), "is in Provisioned mode"):
-		return fmt.Errorf("stream %s is provisioned, and a queue needs on-demand mode: run 'shardstream stream mode %[1]s on-demand', or start the server with --queues-on-provisioned", source)
+		return fmt.Errorf("stream %s is provisioned, and a queue needs on-demand mode: run 'shardstream stream mode %[1]s on-demand', or start the server with --queues-on-provisioned",
+			path.Base(*streamARN))
 	case err != nil:
 		return err
 	}

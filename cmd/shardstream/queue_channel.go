@@ -12,7 +12,7 @@ import (
 
 // sourceFlags choose the records of a new queue or channel.
 type sourceFlags struct {
-	StreamName   string `arg:"" optional:"" name:"stream" help:"Name of the stream whose records it delivers."`
+	StreamName   string `arg:"" optional:"" name:"stream" help:"Name or ARN of the stream whose records it delivers."`
 	StreamFlag   string `name:"stream" env:"-" placeholder:"NAME" help:"The stream, instead of the second argument."`
 	CreateStream bool   `help:"Create the stream in on-demand mode if it does not exist."`
 	From         string `default:"latest" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`

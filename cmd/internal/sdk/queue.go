@@ -66,6 +66,9 @@ func (q *Queue) describe(ctx context.Context) error {
 // AwaitStream waits until a stream is no longer CREATING, and returns its ARN. If create is set and
 // the stream does not exist, AwaitStream creates an on-demand stream.
 func AwaitStream(ctx context.Context, client *kinesis.Client, name string, create bool) (streamARN *string, err error) {
+	if name, err = StreamName(ctx, client, name); err != nil {
+		return nil, err
+	}
 	if create {
 		_, err := Call(ctx, client.CreateStream, &kinesis.CreateStreamInput{
 			StreamName: &name, StreamModeDetails: &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand},

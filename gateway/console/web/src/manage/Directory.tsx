@@ -89,7 +89,7 @@ function Described<Details extends Entry>({ kind, arn }: { kind: Kind<Details>; 
   return <Loaded poll={poll}>{(details) => <kind.Page details={details} onChange={poll.refresh} />}</Loaded>;
 }
 
-function List<Details>({ kind, section }: { kind: Kind<Details>; section: string }) {
+function List<Details extends Entry>({ kind, section }: { kind: Kind<Details>; section: string }) {
   const poll = useSetting(
     section,
     () => loadEntries(kind.name),
@@ -116,13 +116,16 @@ function List<Details>({ kind, section }: { kind: Kind<Details>; section: string
 type Descriptions<Details> = Record<string, { details?: Details; error?: string; dueMs: number } | undefined>;
 
 /** Describes the entries one at a time, and returns the results by ARN. */
-function useDescriptions<Details>(kind: Kind<Details>, entries: Entry[]): Descriptions<Details> {
+function useDescriptions<Details extends Entry>(
+  kind: Kind<Details>,
+  entries: Entry[],
+): Descriptions<Details> {
   const poll = usePoll<Descriptions<Details>>(kind.name, callPauseMs, async (known = {}) => {
     const dueMs = ({ arn }: Entry) => known[arn]?.dueMs ?? 0;
     const [next] = [...entries].sort((a, b) => dueMs(a) - dueMs(b));
     if (!next || dueMs(next) > Date.now()) return known;
     const result = await kind.describe(next.arn).then(
-      (details) => ({ details, dueMs: Date.now() + rowLifeMs }),
+      (details) => ({ details, dueMs: Date.now() + (isChanging(details) ? changingPauseMs : rowLifeMs) }),
       ({ message, status }: ApiError) => ({
         error: status === 404 ? undefined : message,
         dueMs: status === 403 ? Infinity : Date.now() + pagePauseMs,
@@ -133,7 +136,7 @@ function useDescriptions<Details>(kind: Kind<Details>, entries: Entry[]): Descri
   return poll.data ?? {};
 }
 
-function Entries<Details>(props: { kind: Kind<Details>; section: string; entries: Entry[] }) {
+function Entries<Details extends Entry>(props: { kind: Kind<Details>; section: string; entries: Entry[] }) {
   const { kind, section, entries } = props;
   const [search, setSearch] = useState("");
   const [wantedPage, setPage] = useState(0);

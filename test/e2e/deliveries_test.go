@@ -1,0 +1,110 @@
+package e2e
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"shardstream/test/harness/proctest"
+)
+
+// expect runs a command against the node. Its output must contain want, with single spaces between words.
+func (j *jobs) expect(wantStatus int, want, command string) {
+	j.t.Helper()
+	stdout, stderr, status := proctest.Command(program, nil, append(strings.Fields(command), "--endpoint", j.endpoint)...)
+	if got := strings.Join(strings.Fields(stdout+stderr), " "); status != wantStatus || !strings.Contains(got, want) {
+		j.t.Errorf("%s: status %d, want %q in:\n%s%s", command, status, want, stdout, stderr)
+	}
+}
+
+func TestQueueWithOnlyDeadLettersSaysSo(t *testing.T) {
+	t.Parallel()
+	j := startJobs(t, 1, "--max-receives", "1", "--visibility", "0s")
+	j.expect(0, `"receiveCount":1`, "queue receive q --json")
+	j.expect(0, "no record was visible", "queue receive q --wait 1s")
+	const problem = "only dead letters are left: 1 record reached max receives"
+	j.expect(0, "queue q: "+problem, "queue list")
+	j.expect(0, "PROBLEM "+problem, "queue status q")
+	j.expect(0, `"problem": "`+problem, "queue describe q --json")
+	j.expect(0, `{ "restored": 1 }`, "queue restore q --all --json")
+	if out := j.queue("describe", "q"); strings.Contains(out, "PROBLEM") {
+		t.Error(out)
+	}
+}
+
+func TestChannelWithOnlyDeadLettersSaysSo(t *testing.T) {
+	t.Parallel()
+	j := startJobs(t, 0)
+	j.expect(0, `"status": "ACTIVE"`, "channel create c s --bucket lake --freshness 1s --format JSON --from TRIM_HORIZON --json")
+	if _, stderr, status := proctest.Command(program, strings.NewReader("no JSON\n"), "put", "s", "--endpoint", j.endpoint); status != 0 {
+		t.Fatal(stderr)
+	}
+	const problem = "all records became dead letters: The record is not valid JSON."
+	j.expect(0, "PROBLEM "+problem, "channel describe c --wait")
+	j.expect(0, "0 1 0 0s "+problem, "channel list")
+	j.expect(0, `"failures": 0, "deadLetterReason": "The record is not valid JSON."`, "channel status c --json")
+	j.expect(0, `"freshnessSeconds": 60`, "channel update c --freshness 1m --json")
+	j.expect(0, `"deleted": true, "name": "c"`, "channel delete c --json")
+}
+
+func TestFormsOfQueueCreate(t *testing.T) {
+	t.Parallel()
+	j := &jobs{node: startIn(t, t.TempDir(), "--transition-delay", "0", "--stream", "fixed:1"), t: t}
+	j.expect(0, `"from": "at-timestamp"`, "queue create q --stream s --create-stream --from 10m --json")
+	j.expect(2, "name the stream", "queue create r")
+	j.expect(2, "but --stream names fixed", "queue create r s --stream fixed")
+	j.expect(1, "run 'shardstream stream mode fixed on-demand'", "queue create r arn:aws:kinesis:us-east-1:000000000000:stream/fixed")
+}
+
+func TestQueuesAndChannelsOnATerminal(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip("python3 provides the terminal")
+	}
+	j := startJobs(t, 0)
+	onTerminal := func(typed, want, script string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), "python3", "-c", "import pty, sys; pty.spawn(sys.argv[1:])", "sh", "-c", script, program)
+		cmd.Stdin, cmd.Env = strings.NewReader(typed), append(os.Environ(), "SHARDSTREAM_ENDPOINT="+j.endpoint)
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("%s: %v, want %q in %q", script, err, want, out)
+		}
+	}
+	const put = `printf '\033[2J\n' | "$0" put s --quiet; `
+	onTerminal("", `\x1b[2J`, put+`"$0" queue receive q --ack`)
+	onTerminal("", "\x1b[2J", put+`"$0" queue receive q --ack | cat`)
+	onTerminal("no\n", "not confirmed", `"$0" queue delete q`)
+	onTerminal("q\n", "queue q deleted", `"$0" queue delete q`)
+	for _, ending := range []string{"--yes", "</dev/null", ">/dev/null"} {
+		onTerminal("no\n", "no channels", `"$0" channel create c s --bucket lake && "$0" channel delete c `+ending+` && "$0" channel list`)
+	}
+}
+
+func TestSchemasAsEditorsSaveThem(t *testing.T) {
+	t.Parallel()
+	const schema = "{\r\n" + `"properties": {"page": {"type": "string"}}` + "\r\n}"
+	wide := []byte{0xff, 0xfe}
+	for _, c := range []byte(schema) {
+		wide = append(wide, c, 0)
+	}
+	dir := t.TempDir()
+	files := map[string][]byte{"bom": []byte("\ufeff" + schema), "wide": wide}
+	if err := os.Mkdir(filepath.Join(dir, "web"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	j := &jobs{t: t, node: startIn(t, t.TempDir(), "--stream", "s:1", "--schemas", dir, "--iceberg-catalog", server.URL, "--delivery-endpoint", server.URL)}
+	for name, content := range files {
+		if err := os.WriteFile(filepath.Join(dir, "web", name+".json"), content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		// Only a gateway that has read the schema knows the column's type. The refusal comes before any call to the catalog.
+		j.expect(1, `"page" must have the type "string" and the format "date-time"`,
+			"channel create c s --bucket lake --table web.clicks --partition-column page --schema web/"+name)
+	}
+}

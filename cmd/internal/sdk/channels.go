@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/admin/lag"
+	"shardstream/internal/text"
 	"shardstream/internal/wait"
 )
 
@@ -123,7 +124,7 @@ func (c *Channel) AwaitDelivered(ctx context.Context) error {
 		case c.Progress == nil:
 			return errors.New("the endpoint does not report a channel's progress: only Shardstream does")
 		case c.ChannelStatus == types.ChannelStatusFailed:
-			return fmt.Errorf("channel %s has failed: %s", *c.ChannelName, aws.ToString(c.ChannelStatusReason))
+			return fmt.Errorf("channel %s has failed: %s", *c.ChannelName, text.Printable([]byte(aws.ToString(c.ChannelStatusReason))))
 		}
 		if targets = targets.left(c.Progress.Shards); len(targets) == 0 {
 			return nil

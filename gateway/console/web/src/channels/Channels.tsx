@@ -235,9 +235,9 @@ const channels: Kind<Channel> = {
   Page,
   empty: (
     <>
-      <p>A channel delivers each record of a stream once, to an S3 bucket or to an Iceberg table.</p>
+      <p>A channel delivers each record of a stream once, to S3 or to an Iceberg table.</p>
       <Code label="Deliver the stream clicks to the bucket lake">
-        {`shardstream channel create raw clicks --bucket lake --create-stream --endpoint ${location.origin}`}
+        {`shardstream channel create raw clicks --bucket lake --create-stream \\\n  --endpoint ${location.origin}`}
       </Code>
     </>
   ),

@@ -199,7 +199,7 @@ const queues: Kind<Queue> = {
     <>
       <p>A queue shares the records of a stream among any number of workers, and repeats those that fail.</p>
       <Code label="Create a queue and its stream">
-        {`shardstream queue create resize photos --create-stream --endpoint ${location.origin}`}
+        {`shardstream queue create resize photos --create-stream \\\n  --endpoint ${location.origin}`}
       </Code>
     </>
   ),

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"math"
 	"net/http"
@@ -10,9 +11,11 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/gateway/console/overview"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 )
 
@@ -22,11 +25,25 @@ type shownConsumer struct {
 	QueueARN string `json:"queueArn,omitempty"`
 }
 
+// measured returns a shared measurement. With the parameter fresh, it waits up to a second for a
+// measurement that began after the call, so that a script sees the effect of its previous command.
+func measured[M interface{ Began() time.Time }](c *operation.Call, r Request, get func(context.Context) (M, error)) (M, error) {
+	for {
+		m, err := get(c.Context())
+		if err != nil || !r.Query.Has("fresh") || m.Began().After(c.Started) || time.Since(c.Started) > time.Second {
+			return m, err
+		}
+		if err := wait.For(c.Context(), 20*time.Millisecond); err != nil {
+			return m, err
+		}
+	}
+}
+
 func (s *Console) listConsumers(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if _, failure := c.Cached(); failure != nil {
 		return nil, failure
 	}
-	all, err := s.survey.Consumers(c.Context())
+	all, err := measured(c, r, s.survey.Consumers)
 	if err != nil {
 		return nil, c.Fail(err, operation.Subject{})
 	}
@@ -51,7 +68,9 @@ func (s *Console) listConsumerShards(c *operation.Call, r Request) (any, *kinesi
 	if !maySeeConsumer(c, &lag.Consumer{Name: name, Stream: stream, Kind: kind}) {
 		return nil, missing
 	}
-	found, err := s.survey.Details(c.Context(), name, stream, kind)
+	found, err := measured(c, r, func(ctx context.Context) (*overview.Consumers, error) {
+		return s.survey.Details(ctx, name, stream, kind)
+	})
 	if err != nil {
 		return nil, c.Fail(err, operation.Subject{})
 	}

@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -17,13 +18,18 @@ import (
 )
 
 type streamSummary struct {
-	Name           string `json:"name"`
-	Status         string `json:"status"`
-	OnDemand       bool   `json:"onDemand"`
-	Auto           bool   `json:"auto"` // the record distribution is AUTO
-	OpenShards     int    `json:"openShards"`
-	RetentionHours uint32 `json:"retentionHours"`
-	Protected      bool   `json:"protected"`
+	Name           string            `json:"name"`
+	Status         string            `json:"status"`
+	OnDemand       bool              `json:"onDemand"`
+	Auto           bool              `json:"auto"` // the record distribution is AUTO
+	OpenShards     int               `json:"openShards"`
+	RetentionHours uint32            `json:"retentionHours"`
+	Protected      bool              `json:"protected"`
+	ID             uint64            `json:"id"`
+	CreatedMs      int64             `json:"createdMs"`
+	AllShards      int               `json:"allShards"` // including closed and expired shards
+	OfflineShards  int               `json:"offlineShards"`
+	Tags           map[string]string `json:"tags,omitzero"` // only on request
 }
 
 type streamMap struct {
@@ -56,7 +62,7 @@ type mapShard struct {
 	OutOfSync []string `json:"outOfSync,omitempty"`
 }
 
-func listStreams(c *operation.Call, _ Request) (any, *kinesis.Error) {
+func listStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
 	m, failure := c.Cached()
 	if failure != nil {
 		return nil, failure
@@ -64,7 +70,12 @@ func listStreams(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	streams := []streamSummary{}
 	for _, name := range m.Names {
 		if c.May(kinesis.DescribeStreamSummary, name) {
-			streams = append(streams, summarizeStream(m.ByName[name]))
+			summary := summarizeStream(m.ByName[name])
+			if r.Query.Has("tags") && c.May(kinesis.ListTagsForStream, name) {
+				summary.Tags = make(map[string]string)
+				maps.Copy(summary.Tags, m.ByName[name].Tags)
+			}
+			streams = append(streams, summary)
 		}
 	}
 	return map[string]any{"streams": streams}, nil
@@ -110,7 +121,7 @@ func (s *Console) listStreamSizes(c *operation.Call, r Request) (any, *kinesis.E
 		}
 		names = []string{only}
 	}
-	all, err := s.survey.Sizes(c.Context())
+	all, err := measured(c, r, s.survey.Sizes)
 	if err != nil {
 		return nil, c.Fail(err, operation.Subject{})
 	}
@@ -169,10 +180,17 @@ func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
 }
 
 func summarizeStream(v *metadata.Stream) streamSummary {
-	return streamSummary{
+	summary := streamSummary{
 		Name: v.Name, Status: operation.StatusName(v.Status), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
 		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected,
+		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: len(v.Shards),
 	}
+	for _, s := range v.Shards {
+		if metadata.IsOffline(s) {
+			summary.OfflineShards++
+		}
+	}
+	return summary
 }
 
 // shardsRevision returns a text that changes with every change of a shard. A sum is enough, because

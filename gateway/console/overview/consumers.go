@@ -27,6 +27,8 @@ type Consumers struct {
 	At      time.Time
 }
 
+func (c *Consumers) Began() time.Time { return c.At }
+
 // Consumers returns all consumers, without their shards. It fails only if ctx ends.
 func (s *Survey) Consumers(ctx context.Context) (*Consumers, error) {
 	c, _, err := s.consumers.Get(ctx, struct{}{}, func(ctx context.Context) (*Consumers, error) {

@@ -12,15 +12,17 @@ import (
 type Sizes struct {
 	ByID map[uint64]lag.Size
 
-	cluster string // ids of streams repeat in another cluster
-	expires time.Time
+	cluster        string // ids of streams repeat in another cluster
+	began, expires time.Time
 }
+
+func (s *Sizes) Began() time.Time { return s.began }
 
 // Sizes returns the recent sizes of the streams. It fails only if ctx ends.
 func (s *Survey) Sizes(ctx context.Context) (*Sizes, error) {
 	sizes, _, err := s.sizes.Get(ctx, struct{}{}, func(ctx context.Context) (*Sizes, error) {
-		m := s.cfg.Meta()
-		if last := s.lastSizes; last.cluster == m.Cluster.GetId() && time.Now().Before(last.expires) {
+		began, m := time.Now(), s.cfg.Meta()
+		if last := s.lastSizes; last.cluster == m.Cluster.GetId() && began.Before(last.expires) {
 			return last, nil
 		}
 		var streams []*metadata.Stream
@@ -30,7 +32,7 @@ func (s *Survey) Sizes(ctx context.Context) (*Sizes, error) {
 			shards += len(m.ByName[name].Shards)
 		}
 		byID := s.LagCluster(m).MeasureSizes(ctx, streams...)
-		s.lastSizes = &Sizes{byID, m.Cluster.GetId(), time.Now().Add(min(time.Duration(shards)*pausePerShard, maxPause))}
+		s.lastSizes = &Sizes{byID, m.Cluster.GetId(), began, time.Now().Add(min(time.Duration(shards)*pausePerShard, maxPause))}
 		return s.lastSizes, nil
 	})
 	return sizes, err

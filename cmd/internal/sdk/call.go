@@ -25,8 +25,9 @@ const (
 
 // CallError is the error of a call.
 type CallError struct {
-	Code string // AWS's error code; "" if the endpoint did not answer
-	Err  error
+	Code   string // AWS's error code; "" if the endpoint did not answer
+	Status int    // HTTP's; only for calls of the console's API
+	Err    error
 }
 
 func (e *CallError) Error() string { return e.Err.Error() }
@@ -46,7 +47,7 @@ func Call[In, Out any](ctx context.Context, operation func(context.Context, *In,
 	defer cancel()
 	out, err := operation(ctx, in, FewAttempts)
 	if err != nil {
-		return nil, &CallError{ErrorCode(err), PlainError(err)}
+		return nil, &CallError{Code: ErrorCode(err), Err: PlainError(err)}
 	}
 	return out, nil
 }

@@ -1,6 +1,6 @@
 // Package sdk is the command line's client of the Kinesis API: it puts and tails records, and works with
-// queues and channels. It uses the AWS SDK, so it works with any Kinesis endpoint. Records with
-// the same partition key keep their order, and every error is one line.
+// streams, queues and channels. It uses the AWS SDK, so it works with any Kinesis endpoint. Records
+// with the same partition key keep their order, and every error is one line.
 package sdk
 
 import (
@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -21,13 +23,27 @@ import (
 	"github.com/aws/smithy-go/logging"
 )
 
-// NewClient returns an SDK client for the URL endpoint, or for AWS if endpoint is "". With a URL,
-// the client signs with dummy credentials if none are configured. It retries calls until their
-// context ends, so that a pipeline survives a broker's failover or restart.
+// NewClient is Connect for the URL endpoint, or for AWS if endpoint is "".
 func NewClient(ctx context.Context, endpoint, region string) (*kinesis.Client, error) {
-	own := endpoint != ""
+	return Connect(ctx, Target{Endpoint: endpoint, Region: region})
+}
+
+// Target says where a client calls, and as whom.
+type Target struct {
+	Endpoint string // a URL, or "" for AWS
+	Region   string
+	Profile  string // in AWS's files; its key overrides that of the environment
+	Advice   string // ends the error if the client can't connect
+}
+
+// Connect returns an SDK client. With a URL, the client signs with dummy credentials if none are
+// configured. It retries calls until their context ends, so that a pipeline survives a broker's
+// failover or restart.
+func Connect(ctx context.Context, t Target) (*kinesis.Client, error) {
+	own := t.Endpoint != ""
 	options := []func(*config.LoadOptions) error{
-		config.WithRegion(region),
+		config.WithRegion(t.Region),
+		config.WithSharedConfigProfile(t.Profile),
 		// Calls return their errors. The SDK would also log harmless events, such as
 		// a connection that it could not reuse.
 		config.WithLogger(logging.Nop{}),
@@ -50,14 +66,47 @@ func NewClient(ctx context.Context, endpoint, region string) (*kinesis.Client, e
 	}
 	if own {
 		if _, err := cfg.Credentials.Retrieve(ctx); err != nil {
+			// The metadata service is the last resort of a profile that has no key.
+			if t.Profile != "" && !strings.Contains(err.Error(), "IMDS") {
+				return nil, fmt.Errorf("profile %s: %w", t.Profile, err)
+			}
 			cfg.Credentials = credentials.NewStaticCredentialsProvider("shardstream", "shardstream", "")
 		}
 	}
 	return kinesis.NewFromConfig(cfg, func(o *kinesis.Options) {
 		if own {
-			o.BaseEndpoint = aws.String(endpoint)
+			o.BaseEndpoint = aws.String(t.Endpoint)
 		}
+		o.HTTPClient = adviser{o.HTTPClient, t.Advice}
 	}), nil
+}
+
+// adviser is an HTTP client that marks the errors of connections that it can't open.
+type adviser struct {
+	kinesis.HTTPClient
+	advice string
+}
+
+func (a adviser) Do(r *http.Request) (*http.Response, error) {
+	response, err := a.HTTPClient.Do(r)
+	if network, ok := errors.AsType[*net.OpError](err); ok && network.Op == "dial" {
+		err = &unreachable{err, strings.TrimSuffix(fmt.Sprintf("can't reach the endpoint: %v; %s", network, a.advice), "; ")}
+	}
+	return response, err
+}
+
+type unreachable struct {
+	cause error
+	text  string
+}
+
+func (u *unreachable) Error() string { return u.text }
+func (u *unreachable) Unwrap() error { return u.cause }
+
+// IsUnreachable reports whether a call failed because it could not connect.
+func IsUnreachable(err error) bool {
+	_, ok := errors.AsType[*unreachable](err)
+	return ok
 }
 
 // FewAttempts limits the retries of a call, so that the user soon hears of a wrong or unreachable
@@ -87,6 +136,9 @@ func Permanent(code string) bool {
 func PlainError(err error) error {
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		return fmt.Errorf("%s: %s", api.ErrorCode(), api.ErrorMessage())
+	}
+	if u, ok := errors.AsType[*unreachable](err); ok {
+		return u
 	}
 	if network, ok := errors.AsType[*net.OpError](err); ok {
 		return fmt.Errorf("can't reach the endpoint: %w", network)

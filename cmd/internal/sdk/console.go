@@ -23,7 +23,8 @@ const (
 )
 
 // CallConsole calls the console's API with the client's endpoint, credentials and trusted
-// certificates. It sends in as JSON unless in is nil, and decodes the answer into out.
+// certificates. It sends in as JSON unless in is nil, and decodes the answer into out. The API's
+// refusals are of the type CallError.
 func CallConsole(ctx context.Context, client *kinesis.Client, method, path string, in, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
 	defer cancel()
@@ -41,15 +42,23 @@ func CallConsole(ctx context.Context, client *kinesis.Client, method, path strin
 		return answer.Decode(out)
 	}
 	var failure struct{ Code, Message string }
-	if answer.Decode(&failure) != nil || failure.Code == "" {
-		return fmt.Errorf("the endpoint answers %s: check that it is a Shardstream gateway and serves the console", response.Status)
+	switch {
+	case answer.Decode(&failure) != nil || failure.Code == "":
+		return fmt.Errorf("the endpoint answers %s: %w", response.Status, ErrNoConsole)
+	case failure.Code == "UnknownRoute":
+		return errOlderGateway
 	}
-	return fmt.Errorf("%s: %s", failure.Code, failure.Message)
+	return &CallError{Code: failure.Code, Status: response.StatusCode, Err: fmt.Errorf("%s: %s", failure.Code, failure.Message)}
 }
+
+// ErrNoConsole means that the endpoint does not serve the console's API.
+var ErrNoConsole = errors.New("check that it is a Shardstream gateway and serves the console")
+
+var errOlderGateway = &CallError{Code: "UnknownRoute", Status: http.StatusNotFound, Err: errors.New("the gateway runs an older release: update it")}
 
 func consoleRequest(ctx context.Context, o kinesis.Options, method, path string, in any) (r *http.Request, err error) {
 	if o.BaseEndpoint == nil {
-		return nil, errors.New("this command does not work with AWS: give a Shardstream gateway as --endpoint")
+		return nil, errors.New("AWS does not offer this: give a Shardstream gateway as --endpoint")
 	}
 	var body []byte
 	if in != nil {

@@ -1,0 +1,228 @@
+package sdk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+)
+
+// ErrNoStream means that the endpoint does not have a stream.
+var ErrNoStream = errors.New("there is no stream")
+
+// Stream is a stream with its last known description. Its methods use only the Kinesis API. Those
+// that change the stream wait until it is active, before and after the change.
+type Stream struct {
+	types.StreamDescriptionSummary
+	client *kinesis.Client
+}
+
+// FindStream returns the stream with a name or an ARN.
+func FindStream(ctx context.Context, client *kinesis.Client, nameOrARN string) (*Stream, error) {
+	s := &Stream{client: client}
+	if arn.IsARN(nameOrARN) {
+		s.StreamARN = &nameOrARN
+	} else {
+		s.StreamName = &nameOrARN
+	}
+	return s, s.describe(ctx)
+}
+
+// AwaitCreated returns a new stream once it takes records.
+func AwaitCreated(ctx context.Context, client *kinesis.Client, name string) (s *Stream, err error) {
+	err = Await(ctx, "stream "+name+" is still being created", func() (done bool, err error) {
+		if s, err = FindStream(ctx, client, name); err == nil && s.StreamStatus == types.StreamStatusDeleting {
+			err = fmt.Errorf("stream %s is being deleted", name)
+		}
+		return s.StreamStatus != types.StreamStatusCreating, err
+	})
+	return s, err
+}
+
+func (s *Stream) describe(ctx context.Context) error {
+	out, err := Call(ctx, s.client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: s.StreamName, StreamARN: s.StreamARN})
+	if CallCode(err) == "ResourceNotFoundException" {
+		return fmt.Errorf("%w %s", ErrNoStream, *cmp.Or(s.StreamName, s.StreamARN))
+	} else if err == nil {
+		s.StreamDescriptionSummary = *out.StreamDescriptionSummary
+	}
+	return err
+}
+
+// OnDemand reports whether the stream chooses its shards itself.
+func (s *Stream) OnDemand() bool {
+	return s.StreamModeDetails != nil && s.StreamModeDetails.StreamMode == types.StreamModeOnDemand
+}
+
+func (s *Stream) awaitActive(ctx context.Context) error {
+	return Await(ctx, "stream "+*s.StreamName+" is still not active", func() (bool, error) {
+		err := s.describe(ctx)
+		if err == nil && s.StreamStatus == types.StreamStatusDeleting {
+			err = fmt.Errorf("stream %s is being deleted", *s.StreamName)
+		}
+		return s.StreamStatus == types.StreamStatusActive, err
+	})
+}
+
+// changeStream runs an operation that needs an active stream, and waits until it has taken effect.
+func changeStream[In, Out any](ctx context.Context, s *Stream, operation func(context.Context, *In, ...func(*kinesis.Options)) (*Out, error), in *In) error {
+	if s.StreamStatus != types.StreamStatusActive {
+		if err := s.awaitActive(ctx); err != nil {
+			return err
+		}
+	}
+	if _, err := Call(ctx, operation, in); err != nil {
+		return err
+	}
+	return s.awaitActive(ctx)
+}
+
+// SetRetention lengthens or shortens the retention. It decides by the last known retention, so it
+// fails instead of shortening a retention that somebody has raised meanwhile.
+func (s *Stream) SetRetention(ctx context.Context, hours int32) error {
+	switch {
+	case hours > *s.RetentionPeriodHours:
+		return changeStream(ctx, s, s.client.IncreaseStreamRetentionPeriod,
+			&kinesis.IncreaseStreamRetentionPeriodInput{StreamName: s.StreamName, StreamARN: s.StreamARN, RetentionPeriodHours: &hours})
+	case hours < *s.RetentionPeriodHours:
+		return changeStream(ctx, s, s.client.DecreaseStreamRetentionPeriod,
+			&kinesis.DecreaseStreamRetentionPeriodInput{StreamName: s.StreamName, StreamARN: s.StreamARN, RetentionPeriodHours: &hours})
+	}
+	return nil
+}
+
+func (s *Stream) SetMode(ctx context.Context, mode types.StreamMode) error {
+	if s.OnDemand() == (mode == types.StreamModeOnDemand) {
+		return nil
+	}
+	return changeStream(ctx, s, s.client.UpdateStreamMode,
+		&kinesis.UpdateStreamModeInput{StreamARN: s.StreamARN, StreamModeDetails: &types.StreamModeDetails{StreamMode: mode}})
+}
+
+func (s *Stream) SetMaxRecordSize(ctx context.Context, kib int32) error {
+	return changeStream(ctx, s, s.client.UpdateMaxRecordSize, &kinesis.UpdateMaxRecordSizeInput{StreamARN: s.StreamARN, MaxRecordSizeInKiB: &kib})
+}
+
+// Encrypt encrypts later records with a new data key, which the key with this id wraps.
+func (s *Stream) Encrypt(ctx context.Context, keyID string) error {
+	return changeStream(ctx, s, s.client.StartStreamEncryption,
+		&kinesis.StartStreamEncryptionInput{StreamName: s.StreamName, StreamARN: s.StreamARN, EncryptionType: types.EncryptionTypeKms, KeyId: &keyID})
+}
+
+func (s *Stream) StopEncryption(ctx context.Context) error {
+	if s.EncryptionType != types.EncryptionTypeKms {
+		return nil
+	}
+	return changeStream(ctx, s, s.client.StopStreamEncryption,
+		&kinesis.StopStreamEncryptionInput{StreamName: s.StreamName, StreamARN: s.StreamARN, EncryptionType: types.EncryptionTypeKms, KeyId: s.KeyId})
+}
+
+func (s *Stream) Tags(ctx context.Context) (map[string]string, error) {
+	tags, in := make(map[string]string), kinesis.ListTagsForStreamInput{StreamName: s.StreamName, StreamARN: s.StreamARN}
+	for {
+		out, err := Call(ctx, s.client.ListTagsForStream, &in)
+		if err != nil {
+			return nil, err
+		}
+		for _, tag := range out.Tags {
+			tags[*tag.Key], in.ExclusiveStartTagKey = aws.ToString(tag.Value), tag.Key
+		}
+		if !aws.ToBool(out.HasMoreTags) || len(out.Tags) == 0 {
+			return tags, nil
+		}
+	}
+}
+
+// ChangeTags sets tags, and then removes tags. If the endpoint refuses a new tag, nothing is removed.
+func (s *Stream) ChangeTags(ctx context.Context, set map[string]string, remove []string) error {
+	if len(set) > 0 {
+		in := &kinesis.AddTagsToStreamInput{StreamName: s.StreamName, StreamARN: s.StreamARN, Tags: set}
+		if err := changeStream(ctx, s, s.client.AddTagsToStream, in); err != nil {
+			return err
+		}
+	}
+	if len(remove) == 0 {
+		return nil
+	}
+	return changeStream(ctx, s, s.client.RemoveTagsFromStream, &kinesis.RemoveTagsFromStreamInput{StreamName: s.StreamName, StreamARN: s.StreamARN, TagKeys: remove})
+}
+
+// Queues returns the stream's queues.
+func (s *Stream) Queues(ctx context.Context) ([]types.QueueSummary, error) {
+	if aws.ToInt32(s.QueueCount) == 0 {
+		return nil, nil
+	}
+	all, err := ListQueues(ctx, s.client)
+	return slices.DeleteFunc(all, func(q types.QueueSummary) bool {
+		return !slices.ContainsFunc(q.Streams, func(id types.QueueStreamIdentifier) bool { return *id.StreamARN == *s.StreamARN })
+	}), err
+}
+
+// Dependants returns the names of the stream's queues, channels and registered consumers, as far as
+// the key may list them. The description has their counts.
+func (s *Stream) Dependants(ctx context.Context) (queues, channels, consumers []string) {
+	own, _ := s.Queues(ctx)
+	for _, q := range own {
+		queues = append(queues, *q.QueueName)
+	}
+	if aws.ToInt32(s.ChannelCount) > 0 {
+		all, _ := ListChannels(ctx, s.client)
+		for _, ch := range all {
+			if len(ch.Streams) > 0 && *ch.Streams[0].StreamARN == *s.StreamARN {
+				channels = append(channels, *ch.ChannelName)
+			}
+		}
+	}
+	if aws.ToInt32(s.ConsumerCount) > 0 {
+		if out, err := Call(ctx, s.client.ListStreamConsumers, &kinesis.ListStreamConsumersInput{StreamARN: s.StreamARN}); err == nil {
+			for _, c := range out.Consumers {
+				consumers = append(consumers, *c.ConsumerName)
+			}
+		}
+	}
+	return queues, channels, consumers
+}
+
+// Delete deletes the stream, and waits until its name is free. It fails if another stream has taken
+// the name since the last description, which a user may have confirmed long ago.
+func (s *Stream) Delete(ctx context.Context, withConsumers bool) error {
+	created := *s.StreamCreationTimestamp
+	if err := s.describe(ctx); err != nil {
+		return err
+	}
+	if !s.StreamCreationTimestamp.Equal(created) {
+		return fmt.Errorf("somebody has created stream %s again meanwhile; nothing was deleted", *s.StreamName)
+	}
+	in := &kinesis.DeleteStreamInput{StreamName: s.StreamName, StreamARN: s.StreamARN, EnforceConsumerDeletion: &withConsumers}
+	if _, err := Call(ctx, s.client.DeleteStream, in); err != nil {
+		return err
+	}
+	return Await(ctx, "stream "+*s.StreamName+" is still being deleted", func() (bool, error) {
+		err := s.describe(ctx)
+		if errors.Is(err, ErrNoStream) {
+			return true, nil
+		}
+		return !s.StreamCreationTimestamp.Equal(created), err
+	})
+}
+
+// ListStreams returns all streams of the account in the client's region.
+func ListStreams(ctx context.Context, client *kinesis.Client) (all []types.StreamSummary, err error) {
+	var in kinesis.ListStreamsInput
+	for {
+		out, err := Call(ctx, client.ListStreams, &in)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, out.StreamSummaries...)
+		if in.NextToken = out.NextToken; in.NextToken == nil {
+			return all, nil
+		}
+	}
+}

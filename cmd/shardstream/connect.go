@@ -1,38 +1,125 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
+	"os"
+	"strings"
 
+	"github.com/alecthomas/kong"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin/health"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/mtls"
+	"shardstream/internal/values"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 type endpointFlags struct {
 	Endpoint string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint, or 'aws' for AWS's endpoint in the region (${default})."`
 	Region   string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"AWS region to sign requests for (${default})."`
+	Profile  string `placeholder:"NAME" help:"Take the key, the region and the endpoint from this profile of ~/.aws/config."`
+
+	from      origin // of Endpoint
+	alsoTried error  // why the command does not use the brokers
+}
+
+// AfterApply is called by kong.
+func (f *endpointFlags) AfterApply(command *kong.Context) error {
+	p, err := loadProfile(command, f.Profile)
+	return cmp.Or(err, f.apply(p))
+}
+
+func (f *endpointFlags) apply(p profile) (err error) {
+	if _, replaces := p.overrides("region", p.Region); replaces {
+		f.Region = p.Region
+	}
+	var replaces bool
+	if f.from, replaces = p.overrides("endpoint", p.Endpoint); replaces {
+		if f.Endpoint, err = values.URL(p.Endpoint); err != nil {
+			return fmt.Errorf("profile %s: endpoint_url %s: %w", p.name, p.Endpoint, err)
+		}
+	}
+	return nil
+}
+
+func (f endpointFlags) title() string {
+	return fmt.Sprintf("endpoint %s (%s)", f.Endpoint, f.from.text)
+}
+
+// isDefault reports whether the endpoint has the address of a gateway on this machine with default flags.
+func (f endpointFlags) isDefault() bool {
+	u, err := url.Parse(f.Endpoint)
+	return err == nil && (u.Host == "127.0.0.1:4567" || u.Host == "localhost:4567")
 }
 
 func (f endpointFlags) client(ctx context.Context) (*kinesis.Client, error) {
+	target := sdk.Target{Region: f.Region, Profile: f.Profile}
 	if f.Endpoint == "aws" {
-		return sdk.NewClient(ctx, "", f.Region)
+		return sdk.Connect(ctx, target)
 	}
 	u, err := url.Parse(f.Endpoint)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 		return nil, usagef("--endpoint %s: want http://HOST:PORT or https://HOST:PORT, or aws", f.Endpoint)
 	}
-	return sdk.NewClient(ctx, f.Endpoint, f.Region)
+	target.Endpoint, target.Advice = f.Endpoint, f.advice()
+	return sdk.Connect(ctx, target)
+}
+
+// advice says what to do if nothing listens at the endpoint.
+func (f endpointFlags) advice() string {
+	advice := "the address is " + f.from.text + ": check it, and that the gateway runs"
+	if name := os.Getenv("AWS_PROFILE"); f.from.rank == byDefault && f.Profile == "" && name != "" {
+		advice = "the address is the default, because AWS_PROFILE gives only the key: add --profile " + name + ", or name a gateway with --endpoint"
+	} else if f.from.rank == byDefault {
+		advice = "the address is the default: start 'shardstream dev', or name a gateway with --endpoint"
+	}
+	if f.alsoTried != nil {
+		advice += ". No broker answers either: " + f.alsoTried.Error()
+	}
+	return advice
 }
 
 // brokerFlags name the brokers through which a command finds the cluster.
 type brokerFlags struct {
-	Broker []string `default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated. One that answers is enough (${default})."`
-	Certs  string   `placeholder:"DIR" help:"Your folder from 'shardstream certs issue operator', if the cluster uses TLS."`
+	Broker  []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated. One that answers is enough (${default})."`
+	Certs   string   `placeholder:"DIR" help:"Your folder from 'shardstream certs issue operator', if the cluster uses TLS."`
+	Profile string   `placeholder:"NAME" help:"Take the brokers and the folder from this profile of ~/.aws/config."`
+
+	from, certsFrom origin // of Broker and Certs
+}
+
+// AfterApply is called by kong.
+func (f *brokerFlags) AfterApply(command *kong.Context) error {
+	p, err := loadProfile(command, f.Profile)
+	if err := cmp.Or(err, f.apply(p)); err != nil {
+		return err
+	}
+	if f.from.rank == byDefault && originOf(command, "profile").rank == byFlag && f.Profile != "" {
+		return fmt.Errorf("profile %s names no brokers: add --broker, or add them to the profile as docs/streams.md shows", f.Profile)
+	}
+	return nil
+}
+
+func (f *brokerFlags) apply(p profile) (err error) {
+	var replaces bool
+	if f.from, replaces = p.overrides("broker", p.Broker); replaces {
+		f.Broker = strings.Split(p.Broker, ",")
+		for i, address := range f.Broker {
+			if f.Broker[i], err = values.Address(strings.TrimSpace(address)); err != nil {
+				return fmt.Errorf("profile %s: broker %s: %w", p.name, address, err)
+			}
+		}
+	}
+	if f.certsFrom, replaces = p.overrides("certs", p.Certs); replaces {
+		f.Certs, err = values.Path(p.Certs)
+	} else if f.Certs == "" {
+		f.certsFrom = origin{}
+	}
+	return err
 }
 
 // identity reads the directory of --certs. It returns nil without that flag.
@@ -60,6 +147,8 @@ func (f *brokerFlags) look(ctx context.Context) (*health.View, error) {
 	if err != nil { // brokers that start without a majority serve no metadata
 		if lost := health.FindLostMajority(ctx, id, f.Broker); lost != nil {
 			err = fmt.Errorf("%s. To do: %s", lost.Finding().What, lost.Finding().Do)
+		} else if strings.Contains(err.Error(), "connection refused") && f.from.text != "" {
+			err = fmt.Errorf("%w; the address is %s: name a running broker with --broker", err, f.from.text)
 		}
 	}
 	return v, err

@@ -8,8 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/admin/health"
 	"shardstream/admin/lag"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
+	"shardstream/internal/values"
 )
 
 type consumersCmd struct {
@@ -19,21 +22,45 @@ type consumersCmd struct {
 }
 
 type consumerFlags struct {
-	brokerFlags
+	clusterFlags
 	Stream string `env:"-" placeholder:"NAME" help:"Only this stream. With an application's name: also its stream, if its table does not name one."`
 }
 
-func (f *consumerFlags) withCluster(e *env, use func(lag.Cluster) error) error {
-	v, err := f.look(e.ctx)
-	if err != nil {
-		return err
-	}
-	if f.Stream != "" && v.Meta.ByName[f.Stream] == nil {
+// withBrokers lets use call the brokers. It passes the filter for a consumer's name and --stream.
+func (f *consumerFlags) withBrokers(v *health.View, name string, use func(lag.Cluster, lag.Filter) error) error {
+	filter := lag.Filter{Name: name, Stream: nameIn(v, f.Stream)}
+	if f.Stream != "" && v.Meta.ByName[filter.Stream] == nil {
 		return fmt.Errorf("stream %s does not exist: see 'shardstream stream list'", f.Stream)
 	}
 	data, disconnect := v.DataClients()
 	defer disconnect()
-	return use(lag.Cluster{Meta: v.Meta, Data: data})
+	return use(lag.Cluster{Meta: v.Meta, Data: data}, filter)
+}
+
+// measure returns the consumers with a name, or all consumers if name is "".
+// After an error, the list is nil or incomplete.
+func (f *consumerFlags) measure(e *env, name string) (list []*lag.Consumer, err error) {
+	v, client, err := f.reach(e, toRead)
+	if err != nil {
+		return nil, err
+	}
+	if v != nil {
+		err = f.withBrokers(v, name, func(cluster lag.Cluster, filter lag.Filter) (err error) {
+			list, err = cluster.Measure(e.ctx, filter)
+			return err
+		})
+		return list, err
+	}
+	var age time.Duration
+	if stream, _, _ := parseStreamARN(f.Stream); name == "" {
+		list, age, err = sdk.ListConsumers(e.ctx, client, stream)
+	} else {
+		list, age, err = sdk.DescribeConsumers(e.ctx, client, lag.Filter{Name: name, Stream: stream})
+	}
+	if age > 5*time.Second {
+		fmt.Fprintf(e.stderr, "note: the cluster measured this %v ago\n", age.Round(time.Second))
+	}
+	return list, adviseBrokers(err)
 }
 
 type consumersListCmd struct {
@@ -50,13 +77,14 @@ Examples:
 }
 
 func (c *consumersListCmd) Run(e *env) error {
-	return c.withCluster(e, func(cluster lag.Cluster) error {
-		list, err := cluster.Measure(e.ctx, lag.Filter{Stream: c.Stream})
-		for _, n := range list {
-			n.Shards = nil
-		}
-		return errors.Join(err, printConsumers(e.stdout, list, c.JSON))
-	})
+	list, err := c.measure(e, "")
+	if err != nil && list == nil {
+		return err
+	}
+	for _, n := range list {
+		n.Shards = nil
+	}
+	return errors.Join(err, printConsumers(e.stdout, list, c.JSON))
 }
 
 type consumersDescribeCmd struct {
@@ -72,13 +100,13 @@ func (consumersDescribeCmd) Help() string {
 }
 
 func (c *consumersDescribeCmd) Run(e *env) error {
-	return c.withCluster(e, func(cluster lag.Cluster) error {
-		list, err := cluster.Measure(e.ctx, lag.Filter{Name: c.Name, Stream: c.Stream})
-		if err == nil && len(list) == 0 {
-			return fmt.Errorf("found no consumer %q: see 'shardstream consumers list'", c.Name)
-		}
-		return errors.Join(err, printConsumers(e.stdout, list, c.JSON))
-	})
+	list, err := c.measure(e, c.Name)
+	if err == nil && len(list) == 0 {
+		return fmt.Errorf("found no consumer %q: see 'shardstream consumers list'", c.Name)
+	} else if list == nil {
+		return err
+	}
+	return errors.Join(err, printConsumers(e.stdout, list, c.JSON))
 }
 
 func printConsumers(w io.Writer, list []*lag.Consumer, asJSON bool) error {
@@ -140,10 +168,11 @@ func lagColumns(l *lag.Lag) string {
 
 type consumersRewindCmd struct {
 	Name string `arg:"" help:"The application, which is the name of its lease table."`
-	To   string `required:"" env:"-" placeholder:"POSITION" help:"Where to continue: trim-horizon, latest, or a time like 2026-01-31T12:00:00Z."`
+	To   string `required:"" env:"-" placeholder:"POSITION" help:"Where to continue: trim-horizon, latest, a time like 2026-01-31T12:00:00Z, or a time ago like 2h."`
 	consumerFlags
 	Idle time.Duration `default:"30s" env:"-" help:"Time without a renewal after which a worker counts as stopped. Use at least the KCL's failover time (${default})."`
 	Yes  bool          `env:"-" help:"Do not ask for confirmation."`
+	jsonFlag
 }
 
 func (consumersRewindCmd) Help() string {
@@ -152,38 +181,69 @@ If it is interrupted, run it again before you start a worker.
 
 Examples:
   shardstream consumers rewind billing --to 2026-01-31T12:00:00Z
+  shardstream consumers rewind billing --to 2h
   shardstream consumers rewind billing --to latest --yes`
 }
 
 func (c *consumersRewindCmd) Run(e *env) error {
-	to, named := map[string]lag.Target{"trim-horizon": lag.ToTrimHorizon, "latest": lag.ToLatest}[c.To]
-	if at, err := time.Parse(time.RFC3339, c.To); err == nil {
-		to = lag.Target(at.UnixMilli())
-	} else if !named {
-		return usagef("--to %s: want trim-horizon, latest, or a time like 2026-01-31T12:00:00Z", c.To)
+	position, err := values.Position(c.To, time.Now())
+	to := lag.Target(position.At.UnixMilli())
+	switch {
+	case err != nil:
+		return usagef("--to %s: %v", c.To, err)
+	case position.Oldest:
+		to = lag.ToTrimHorizon
+	case position.Latest:
+		to = lag.ToLatest
 	}
-	var steps []lag.Step
-	if err := c.withCluster(e, func(cluster lag.Cluster) (err error) {
-		steps, err = cluster.PlanRewind(e.ctx, lag.Filter{Name: c.Name, Stream: c.Stream}, to, c.Idle)
-		return err
-	}); err != nil {
-		return err
-	}
-	if err := printRewind(e.stdout, steps); err != nil {
+	steps, apply, err := c.plan(e, to)
+	if err != nil {
 		return err
 	}
-	if !c.Yes {
-		fmt.Fprintf(e.stdout, "Type yes to set %s of %s: ", text.Plural(len(steps), "checkpoint"), c.Name)
-		if err := expectAnswer(e, "yes"); err != nil {
+	if !c.JSON || !c.Yes {
+		if err := printRewind(c.notes(e), steps); err != nil {
 			return err
 		}
 	}
-	// The store's leader may have changed while the operator read the plan.
-	if err := c.withCluster(e, func(cluster lag.Cluster) error { return cluster.Rewind(e.ctx, steps) }); err != nil {
+	if !c.Yes {
+		fmt.Fprintf(c.notes(e), "Type yes to set %s of %s: ", text.Plural(len(steps), "checkpoint"), c.Name)
+		if err := expectAnswer(e, "yes"); err != nil && !isKeyboard(e.stdin) {
+			return fmt.Errorf("%w: without a terminal, add --yes", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	if steps, err = apply(); err != nil {
 		return err
 	}
-	fmt.Fprintf(e.stdout, "Set %s. You can start the workers.\n", text.Plural(len(steps), "checkpoint"))
-	return nil
+	return c.printf(e, map[string]any{"steps": append([]lag.Step{}, steps...)}, "Set %s. You can start the workers.", text.Plural(len(steps), "checkpoint"))
+}
+
+// plan returns the steps of the rewind, and a function that runs the rewind and returns the steps that it took.
+func (c *consumersRewindCmd) plan(e *env, to lag.Target) (steps []lag.Step, apply func() ([]lag.Step, error), err error) {
+	v, client, err := c.reach(e, toChange)
+	if err != nil {
+		return nil, nil, err
+	}
+	if v == nil {
+		stream, _, _ := parseStreamARN(c.Stream)
+		filter := lag.Filter{Name: c.Name, Stream: stream}
+		steps, err = sdk.Rewind(e.ctx, client, filter, to, c.Idle, true)
+		return steps, func() ([]lag.Step, error) { return sdk.Rewind(e.ctx, client, filter, to, c.Idle, false) }, adviseBrokers(err)
+	}
+	err = c.withBrokers(v, c.Name, func(cluster lag.Cluster, filter lag.Filter) (err error) {
+		steps, err = cluster.PlanRewind(e.ctx, filter, to, c.Idle)
+		return err
+	})
+	return steps, func() ([]lag.Step, error) {
+		now, err := c.brokers.look(e.ctx) // the store's leader may have changed while the operator read the plan
+		if err != nil {
+			return nil, err
+		} else if now.Meta.Cluster.GetId() != v.Meta.Cluster.GetId() {
+			return nil, fmt.Errorf("another cluster answers at %s now; nothing was changed", now.AskedAt)
+		}
+		return steps, c.withBrokers(now, c.Name, func(cluster lag.Cluster, _ lag.Filter) error { return cluster.Rewind(e.ctx, steps) })
+	}, err
 }
 
 func printRewind(w io.Writer, steps []lag.Step) error {

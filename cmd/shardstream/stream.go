@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -8,54 +10,70 @@ import (
 	"time"
 
 	"shardstream/admin/health"
+	"shardstream/admin/lag"
 	"shardstream/internal/text"
+	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
 type streamCmd struct {
-	Create    streamCreateCmd    `cmd:"" help:"Create a stream."`
-	List      streamListCmd      `cmd:"" help:"List the streams."`
-	Describe  streamDescribeCmd  `cmd:"" help:"Show a stream's shards with their brokers and offsets, and its queues."`
-	Protect   streamProtectCmd   `cmd:"" help:"Protect a stream from deletion."`
-	Unprotect streamUnprotectCmd `cmd:"" help:"Let clients delete a protected stream again."`
-	Undelete  streamUndeleteCmd  `cmd:"" help:"Bring a deleted stream back."`
-	Purge     streamPurgeCmd     `cmd:"" help:"Delete the records of a deleted stream now, and free their disk space."`
+	Create     streamCreateCmd     `cmd:"" help:"Create a stream."`
+	List       streamListCmd       `cmd:"" help:"List the streams with their sizes."`
+	Describe   streamDescribeCmd   `cmd:"" help:"Show a stream's size, settings, shards and queues."`
+	Delete     streamDeleteCmd     `cmd:"" help:"Delete a stream and its records."`
+	Scale      streamScaleCmd      `cmd:"" help:"Change the number of shards."`
+	Split      streamSplitCmd      `cmd:"" help:"Split one shard in two."`
+	Merge      streamMergeCmd      `cmd:"" help:"Merge two neighbouring shards."`
+	Retention  streamRetentionCmd  `cmd:"" help:"Show or change how long a stream keeps records."`
+	Mode       streamModeCmd       `cmd:"" help:"Show or change who chooses the shards: on-demand or provisioned."`
+	Tags       streamTagsCmd       `cmd:"" aliases:"tag" help:"Show, set and remove tags."`
+	Encryption streamEncryptionCmd `cmd:"" help:"Show the encryption, or turn it on or off."`
+	RecordSize streamRecordSizeCmd `cmd:"" help:"Show or change the size of the largest record."`
+	Protect    streamProtectCmd    `cmd:"" help:"Protect a stream from deletion."`
+	Unprotect  streamUnprotectCmd  `cmd:"" help:"Let clients delete a protected stream again."`
+	Undelete   streamUndeleteCmd   `cmd:"" help:"Bring a deleted stream back."`
+	Purge      streamPurgeCmd      `cmd:"" help:"Delete the records of a deleted stream now, and free their disk space."`
 }
 
 type streamListCmd struct {
-	brokerFlags
+	clusterFlags
 	Deleted bool `env:"-" help:"List the deleted streams that 'shardstream stream undelete' can bring back."`
 	JSON    bool `name:"json" help:"Print JSON."`
 }
 
 func (streamListCmd) Help() string {
-	return `Examples:
+	return `RECORDS and SIZE cover one copy of the retained records, also those in the archive. '-' means unknown.
+
+Examples:
   shardstream stream list
   shardstream stream list --deleted
   shardstream stream list --broker 10.0.0.1:7070 --json`
 }
 
-// streamRow is a stream as --json prints it.
+// streamRow is a stream as --json prints it. A nil field is unknown, because the Kinesis API does not have it.
 type streamRow struct {
 	Name      string            `json:"name"`
-	ID        uint64            `json:"id"`
+	ID        *uint64           `json:"id"`
 	Status    string            `json:"status"`
 	Open      int               `json:"openShards"`
-	Shards    int               `json:"shards"`
-	Offline   int               `json:"offlineShards"`
+	Shards    *int              `json:"shards"`
+	Offline   *int              `json:"offlineShards"`
 	Retention uint32            `json:"retentionHours"`
 	Created   string            `json:"created"`
 	Tags      map[string]string `json:"tags"`
-	Protected bool              `json:"protected"`
+	Protected *bool             `json:"protected"`
 	Auto      bool              `json:"autoDistribution,omitempty"`
+	Mode      string            `json:"mode"`
+	*lag.Size                   // absent if unknown
 }
 
 func rowOf(s *metadata.Stream) streamRow {
 	r := streamRow{
-		Name: s.Name, ID: s.Id, Status: strings.TrimPrefix(metadata.ClientStatus(s.Stream).String(), "STREAM_STATUS_"), Shards: len(s.Shards),
-		Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution, Protected: s.Protected,
+		Name: s.Name, ID: &s.Id, Status: strings.TrimPrefix(metadata.ClientStatus(s.Stream).String(), "STREAM_STATUS_"), Shards: new(len(s.Shards)),
+		Offline: new(0), Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
+		Protected: &s.Protected, Mode: modeName(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND),
 	}
 	if r.Tags == nil {
 		r.Tags = map[string]string{}
@@ -65,51 +83,93 @@ func rowOf(s *metadata.Stream) streamRow {
 			r.Open++
 		}
 		if metadata.IsOffline(shard) {
-			r.Offline++
+			*r.Offline++
 		}
 	}
 	return r
 }
 
+// rowsWithSizes is like rowOf, but also asks the shards' leaders.
+func rowsWithSizes(ctx context.Context, v *health.View, streams ...*metadata.Stream) []streamRow {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // a paused broker must not delay the rest
+	defer cancel()
+	data, disconnect := v.DataClients()
+	defer disconnect()
+	sizes := lag.Cluster{Meta: v.Meta, Data: data}.MeasureSizes(ctx, streams...)
+	rows := make([]streamRow, len(streams))
+	for i, s := range streams {
+		rows[i] = rowOf(s)
+		rows[i].setSize(sizes[s.Id])
+	}
+	return rows
+}
+
+func (r *streamRow) setSize(size lag.Size) {
+	if !size.Partial || size.Records > 0 {
+		r.Size = &size
+	}
+}
+
+func (r streamRow) sizeTexts() (records, bytes string) {
+	switch {
+	case r.Size == nil:
+		return "-", "-"
+	case r.Partial:
+		return "at least " + text.Count(r.Records), "at least " + text.Bytes(r.Bytes)
+	}
+	return text.Count(r.Records), text.Bytes(r.Bytes)
+}
+
 func (c *streamListCmd) Run(e *env) error {
-	v, err := c.look(e.ctx)
+	if c.Deleted {
+		v, _, err := c.reach(e, toOperate)
+		if err != nil {
+			return err
+		}
+		return c.printDeleted(e.stdout, v.Meta)
+	}
+	rows, err := c.rows(e)
 	if err != nil {
 		return err
 	}
-	if c.Deleted {
-		return c.printDeleted(e.stdout, v.Meta)
-	}
-	rows := []streamRow{}
-	for _, name := range v.Meta.Names {
-		rows = append(rows, rowOf(v.Meta.ByName[name]))
-	}
-	if c.JSON {
-		return printJSON(e.stdout, map[string]any{"streams": rows})
-	}
-	if len(rows) == 0 {
-		_, err := fmt.Fprintln(e.stdout, "no streams")
-		return err
-	}
-	table := newTable(e.stdout)
-	fmt.Fprintln(table, "NAME\tSTATUS\tOPEN SHARDS\tALL SHARDS\tOFFLINE\tRETENTION\tCREATED\tPROTECTED")
-	for _, r := range rows {
-		protected := "no"
-		if r.Protected {
-			protected = "yes"
+	return jsonFlag{c.JSON}.print(e, map[string]any{"streams": rows}, func(w io.Writer) {
+		if len(rows) == 0 {
+			fmt.Fprintln(w, "no streams")
+			return
 		}
-		fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%dh\t%s\t%s\n", r.Name, r.Status, r.Open, r.Shards, r.Offline, r.Retention, r.Created, protected)
+		fmt.Fprintln(w, "NAME\tSTATUS\tOPEN SHARDS\tALL SHARDS\tOFFLINE\tRETENTION\tCREATED\tPROTECTED\tRECORDS\tSIZE")
+		for _, r := range rows {
+			protected := map[string]string{"true": "yes", "false": "no"}[known(r.Protected)]
+			records, bytes := r.sizeTexts()
+			fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%dh\t%s\t%s\t%s\t%s\n",
+				r.Name, r.Status, r.Open, known(r.Shards), known(r.Offline), r.Retention, r.Created, dash(protected), records, bytes)
+		}
+	})
+}
+
+func (c *streamListCmd) rows(e *env) ([]streamRow, error) {
+	v, client, err := c.reach(e, toRead)
+	if err != nil {
+		return nil, err
+	} else if v == nil {
+		return c.askGateway(e, client)
 	}
-	return table.Flush()
+	var streams []*metadata.Stream
+	for _, name := range v.Meta.Names {
+		streams = append(streams, v.Meta.ByName[name])
+	}
+	return rowsWithSizes(e.ctx, v, streams...), nil
 }
 
 type streamDescribeCmd struct {
-	brokerFlags
-	Name string `arg:"" help:"The stream."`
-	JSON bool   `name:"json" help:"Print JSON."`
+	streamFlags
+	JSON bool `name:"json" help:"Print JSON."`
 }
 
 func (streamDescribeCmd) Help() string {
-	return `START, HW and END are offsets that the shard's leader reports: START is that of the oldest record on its disk. HW is
+	return `HASH KEYS is a shard's part of all hash keys. If the command reaches the brokers, it shows replicas and offsets instead.
+
+START, HW and END are offsets that the shard's leader reports: START is that of the oldest record on its disk. HW is
 the high watermark: all in-sync disks have every record below it, and readers see no others. END is the end of the
 leader's log. '-' means that the leader did not answer. ARCHIVED appears if the archive has some of the stream's records.
 
@@ -151,26 +211,32 @@ type replicaRow struct {
 }
 
 func (c *streamDescribeCmd) Run(e *env) error {
-	v, err := c.look(e.ctx)
+	v, client, err := c.reach(e, toRead)
 	if err != nil {
 		return err
+	} else if v == nil {
+		return c.askGateway(e, client)
 	}
-	s := v.Meta.ByName[c.Name]
+	s := v.Meta.ByName[nameIn(v, c.Name)]
 	if s == nil {
 		return fmt.Errorf("there is no stream %s (see 'shardstream stream list')", c.Name)
 	}
 	v.AskNodes(e.ctx, &pb.NodeStatusRequest{Replicas: true, StreamId: s.Id})
 	rows, queues := shardRows(v, s), streamQueueRows(e.ctx, v, s)
 	keys := dataKeyRows(v.Meta.Cluster, s.Stream, time.Now())
+	row, limits := rowsWithSizes(e.ctx, v, s)[0], streamLimits{s.FindDataKey(s.DataKey).GetKeyId(), int64(s.MaxRecordKib) << 10}
 	if c.JSON {
 		return printJSON(e.stdout, struct {
 			streamRow
+			streamLimits
 			DataKeys  []dataKeyRow      `json:"dataKeys"`
 			ShardList []shardRow        `json:"shardList"`
 			Queues    []*streamQueueRow `json:"queues"`
-		}{rowOf(s), keys, rows, queues})
+		}{row, limits, keys, rows, queues})
 	}
-	if err := c.print(e.stdout, rowOf(s), keys, rows); err != nil {
+	printStreamHead(e.stdout, row, limits)
+	printDataKeys(e.stdout, keys)
+	if err := printShards(e.stdout, rows); err != nil {
 		return err
 	}
 	return printStreamQueues(e.stdout, queues)
@@ -217,16 +283,30 @@ func shardRows(v *health.View, s *metadata.Stream) []shardRow {
 	return rows
 }
 
-func (c *streamDescribeCmd) print(w io.Writer, s streamRow, keys []dataKeyRow, rows []shardRow) error {
-	fmt.Fprintf(w, "stream %s (id %d): %s, %d of %s open, retention %d h, created %s\n\n", s.Name, s.ID, s.Status,
-		s.Open, text.Plural(s.Shards, "shard"), s.Retention, s.Created)
-	if s.Protected {
+func printStreamHead(w io.Writer, s streamRow, limits streamLimits) {
+	title := s.Name
+	if s.ID != nil {
+		title += fmt.Sprintf(" (id %d)", *s.ID)
+	}
+	fmt.Fprintf(w, "stream %s: %s, %d of %s open, retention %d h, created %s\n", title, s.Status,
+		s.Open, text.Plural(*s.Shards, "shard"), s.Retention, s.Created)
+	if records, bytes := s.sizeTexts(); s.Size != nil {
+		fmt.Fprintf(w, "records: %s, size: %s, ", records, bytes)
+	}
+	fmt.Fprintf(w, "mode: %s, record size: up to %s, encryption: %s\n", s.Mode, values.FormatSize(limits.MaxRecord), cell(cmp.Or(limits.KeyID, "off")))
+	if len(s.Tags) > 0 {
+		fmt.Fprintln(w, "tags:", strings.Join(tagTexts(s.Tags), ", "))
+	}
+	fmt.Fprintln(w)
+	if s.Protected != nil && *s.Protected {
 		fmt.Fprintf(w, "protected: DeleteStream fails until you run 'shardstream stream unprotect %s'\n\n", s.Name)
 	}
 	if s.Auto {
 		fmt.Fprint(w, "record distribution AUTO: gateways spread the records evenly, whatever their keys\n\n")
 	}
-	printDataKeys(w, keys)
+}
+
+func printShards(w io.Writer, rows []shardRow) error {
 	table := newTable(w)
 	header := "SHARD\tSTATE\tLEADER\tEPOCH\tIN SYNC\tOTHERS\tSTART\tHW\tEND"
 	archives := slices.ContainsFunc(rows, func(r shardRow) bool { return r.Archived != nil })
@@ -249,7 +329,7 @@ func (c *streamDescribeCmd) print(w io.Writer, s streamRow, keys []dataKeyRow, r
 			}
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s", r.Shard, r.State, dash(leader), r.Epoch,
-			dash(strings.Join(r.InSync, ",")), dash(strings.Join(others, ", ")), offset(r.Start), offset(r.HW), offset(r.End))
+			dash(strings.Join(r.InSync, ",")), dash(strings.Join(others, ", ")), known(r.Start), known(r.HW), known(r.End))
 		if r.Archived != nil {
 			fmt.Fprintf(table, "\t%d-%d", r.Archived[0], r.Archived[1]-1)
 		} else if archives {
@@ -260,11 +340,12 @@ func (c *streamDescribeCmd) print(w io.Writer, s streamRow, keys []dataKeyRow, r
 	return table.Flush()
 }
 
-func offset(o *uint64) string {
-	if o == nil {
+// known returns a value as text, or "-" for nil.
+func known[T any](value *T) string {
+	if value == nil {
 		return "-"
 	}
-	return fmt.Sprint(*o)
+	return fmt.Sprint(*value)
 }
 
 // dataKeyRow is a data key of a stream as --json prints it. An operator must keep the wrapping key

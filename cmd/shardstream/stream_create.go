@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
@@ -11,14 +10,14 @@ import (
 )
 
 type streamCreateCmd struct {
-	Name string `arg:"" help:"The stream."`
-	endpointFlags
-	Shards int32 `xor:"mode" help:"Create a provisioned stream with this many shards. Otherwise the stream is on demand."`
+	streamFlags
+	Shards int32 `xor:"mode" placeholder:"N" help:"Create a provisioned stream with this many shards. Otherwise the stream is on demand."`
 	Auto   bool  `xor:"mode" help:"Spread records evenly over the shards. Records then need no key, and have no order."`
+	jsonFlag
 }
 
 func (streamCreateCmd) Help() string {
-	return `Unlike list and describe, create calls the Kinesis API. It waits until the stream takes records.
+	return `Waits until the stream takes records.
 
 Examples:
   shardstream stream create orders --shards 8
@@ -26,7 +25,8 @@ Examples:
 }
 
 func (c *streamCreateCmd) Run(e *env) error {
-	in := &kinesis.CreateStreamInput{StreamName: &c.Name}
+	name, _, _ := parseStreamARN(c.Name)
+	in := &kinesis.CreateStreamInput{StreamName: &name}
 	switch {
 	case c.Shards < 0:
 		return usagef("--shards %d: want at least 1", c.Shards)
@@ -38,17 +38,22 @@ func (c *streamCreateCmd) Run(e *env) error {
 	if c.Auto {
 		in.RecordDistributionStrategy = types.RecordDistributionStrategyAuto
 	}
-	client, err := c.client(e.ctx)
+	client, err := c.gateway(e)
 	if err != nil {
 		return err
 	}
-	p := &sdk.Put{Client: client, Endpoint: c.Endpoint, Stream: c.Name, GiveUpAfter: 2 * time.Minute}
-	if err := p.CreateStream(e.ctx, in); err != nil {
+	if _, err := sdk.Call(e.ctx, client.CreateStream, in); err != nil {
 		return err
 	}
-	if c.Auto && !p.Auto {
-		return fmt.Errorf("created stream %s, but %s ignored --auto; update its gateways", c.Name, c.Endpoint)
+	var s *sdk.Stream
+	if err := waitFor(e, "creating stream "+name, func() (err error) {
+		s, err = sdk.AwaitCreated(e.ctx, client, name)
+		return err
+	}); err != nil {
+		return err
 	}
-	_, err = fmt.Fprintf(e.stdout, "created stream %s\n", c.Name)
-	return err
+	if c.Auto && s.RecordDistributionStrategy != types.RecordDistributionStrategyAuto {
+		return fmt.Errorf("created stream %s, but %s ignored --auto; update its gateways", name, c.Endpoint)
+	}
+	return c.printf(e, settingsRowOf(s), "created stream %s", name)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -19,15 +20,45 @@ func checkKeepDeleted(keep time.Duration) error {
 	return nil
 }
 
+// doneFlag is the --json of the commands that only an operator can run.
+type doneFlag struct {
+	JSON bool `name:"json" help:"Print JSON: one object on a line for each change."`
+}
+
+// at returns the flags that propose commands at the cluster's brokers.
+func (f doneFlag) at(cluster *clusterFlags) *actFlags {
+	return &actFlags{brokerFlags: cluster.brokers, JSON: f.JSON}
+}
+
 // protectFlags are the flags that protect and unprotect share.
 type protectFlags struct {
-	actFlags
-	Name string `arg:"" help:"The stream."`
+	streamFlags
+	doneFlag
 }
 
 func (f *protectFlags) set(e *env, protected bool, result string) error {
-	cmd := &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: f.Name, Protected: protected}}}
-	return f.simple(e, cmd, "stream "+f.Name+" "+result)
+	v, client, err := f.reach(e, toChange)
+	if err != nil {
+		return err
+	}
+	if v != nil {
+		name := nameIn(v, f.Name)
+		cmd := &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: protected}}}
+		return f.at(&f.clusterFlags).simple(e, cmd, "stream "+name+" "+result)
+	}
+	s, err := f.findAt(e, client)
+	if err != nil {
+		return err
+	}
+	if err := sdk.Protect(e.ctx, client, *s.StreamName, protected); err != nil {
+		return adviseBrokers(err)
+	}
+	message := "stream " + *s.StreamName + " " + result
+	if f.JSON {
+		return printLine(e.stdout, map[string]any{"done": true, "message": message, "said": message})
+	}
+	_, err = fmt.Fprintln(e.stdout, message)
+	return err
 }
 
 type streamProtectCmd struct{ protectFlags }
@@ -90,24 +121,26 @@ func (c *streamListCmd) printDeleted(w io.Writer, m *metadata.View) error {
 	table := newTable(w)
 	fmt.Fprintln(table, "NAME\tID\tSHARDS\tRETENTION\tCREATED\tDELETED\tKEPT UNTIL")
 	for _, r := range rows {
-		fmt.Fprintf(table, "%s\t%d\t%d\t%dh\t%s\t%s\t%s\n", r.Name, r.ID, r.Open, r.Retention, r.Created, r.Deleted, r.KeptUntil)
+		fmt.Fprintf(table, "%s\t%d\t%d\t%dh\t%s\t%s\t%s\n", r.Name, *r.ID, r.Open, r.Retention, r.Created, r.Deleted, r.KeptUntil)
 	}
 	return table.Flush()
 }
 
 // keptFlags are the flags that undelete and purge share.
 type keptFlags struct {
-	actFlags
+	clusterFlags
+	doneFlag
 	ID uint64 `name:"id" env:"-" placeholder:"ID" help:"Which stream, if several deleted streams have the name. 'shardstream stream list --deleted' shows the ids."`
 }
 
 // find returns the kept streams that have the name and the id; an empty name matches all. It fails
 // if there is none, or if there are several and several is false.
 func (f *keptFlags) find(e *env, name string, several bool) ([]*metadata.Stream, error) {
-	v, err := f.look(e.ctx)
+	v, _, err := f.reach(e, toOperate)
 	if err != nil {
 		return nil, err
 	}
+	name = nameIn(v, name)
 	found := slices.DeleteFunc(keptStreams(v.Meta), func(s *metadata.Stream) bool {
 		return name != "" && s.Deletion.Name != name || f.ID != 0 && s.Id != f.ID
 	})
@@ -146,7 +179,7 @@ Examples:
 }
 
 func (c *streamUndeleteCmd) Run(e *env) error {
-	name := cmp.Or(c.As, c.Name)
+	name, _, _ := parseStreamARN(cmp.Or(c.As, c.Name))
 	if c.Name == "" || !streamName.MatchString(name) {
 		return usagef("%q: a stream's name is 1 to 128 letters, digits, '_', '.' or '-'", name)
 	}
@@ -155,7 +188,7 @@ func (c *streamUndeleteCmd) Run(e *env) error {
 		return err
 	}
 	cmd := &pb.Command{Op: &pb.Command_UndeleteStream{UndeleteStream: &pb.UndeleteStream{StreamId: found[0].Id, Name: name}}}
-	return c.simple(e, cmd, fmt.Sprintf("stream %s is back; to prevent another deletion: shardstream stream protect %s", name, name))
+	return c.at(&c.clusterFlags).simple(e, cmd, fmt.Sprintf("stream %s is back; to prevent another deletion: shardstream stream protect %s", name, name))
 }
 
 type streamPurgeCmd struct {
@@ -184,7 +217,7 @@ func (c *streamPurgeCmd) Run(e *env) error {
 	}
 	for _, s := range found {
 		cmd := &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: s.Id}}}
-		if err := c.simple(e, cmd, fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now", s.Deletion.Name, s.Id)); err != nil {
+		if err := c.at(&c.clusterFlags).simple(e, cmd, fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now", s.Deletion.Name, s.Id)); err != nil {
 			return err
 		}
 	}

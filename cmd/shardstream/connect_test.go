@@ -1,0 +1,148 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/alecthomas/kong"
+)
+
+// No test of this package may use the developer's keys, profiles or endpoints.
+func init() {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") || name == "SHARDSTREAM_PROFILE" {
+			os.Unsetenv(name)
+		}
+	}
+	os.Setenv("AWS_CONFIG_FILE", os.DevNull)
+	os.Setenv("AWS_SHARED_CREDENTIALS_FILE", os.DevNull)
+	os.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+}
+
+func closedPort(t *testing.T) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	must(t, l.Close())
+	return l.Addr().String()
+}
+
+func TestOneCommandReachesOneCluster(t *testing.T) {
+	first, second := startNode(t, "--stream=first:1"), startNode(t, "--stream=second:1")
+	plain, locked := startNode(t, "--stream=plain:1", "--console=off"), startNode(t, withKeys(t)...)
+	closed := &devNode{endpoint: "http://" + closedPort(t), broker: closedPort(t)}
+
+	// The test gives the defaults other addresses, because other programs may use the real ones.
+	for i, c := range []struct {
+		gateway      *devNode
+		gatewayRank  rank
+		brokers      *devNode
+		brokersRank  rank
+		need         need
+		want, stderr string
+	}{
+		{first, byDefault, first, byDefault, toRead, "brokers", ""},
+		{closed, byDefault, first, byDefault, toChange, "brokers", ""},
+		{locked, byDefault, locked, byDefault, toOperate, "brokers", ""},
+		{first, byDefault, closed, byDefault, toRead, "gateway", ""},
+		{second, byDefault, first, byDefault, toRead, "gateway", ""},
+		{first, byVariable, first, byDefault, toOperate, "brokers", ""},
+		{plain, byVariable, plain, byDefault, toOperate, "brokers", ""},
+		{second, byVariable, first, byDefault, toChange, "gateway", ""},
+		{plain, byVariable, first, byDefault, toRead, "gateway", ""},
+		{second, byVariable, first, byDefault, toOperate, "different clusters", ""},
+		{locked, byVariable, first, byDefault, toRead, "brokers", "may be another cluster"},
+		{locked, byVariable, first, byDefault, toOperate, "can't tell", ""},
+		{locked, byVariable, locked, byFile, toOperate, "brokers", ""},
+		{second, byVariable, first, byFile, toRead, "different clusters", ""},
+		{first, byVariable, closed, byVariable, toRead, "connection refused", ""},
+		{second, byVariable, first, byFlag, toRead, "brokers", ""},
+		{second, byFlag, first, byVariable, toRead, "gateway", ""},
+		{second, byFlag, first, byFlag, toRead, "different clusters", ""},
+	} {
+		f := clusterFlags{brokers: brokerFlags{Broker: []string{c.brokers.broker}, from: origin{rank: c.brokersRank}}}
+		f.Endpoint, f.Region, f.from.rank = c.gateway.endpoint, "us-east-1", c.gatewayRank
+		var stderr bytes.Buffer
+		v, _, err := f.reach(&env{ctx: t.Context(), stderr: &stderr}, c.need)
+		got := map[bool]string{true: "brokers", false: "gateway"}[v != nil]
+		if err != nil {
+			got = err.Error()
+		}
+		if (err == nil) != (c.want == "brokers" || c.want == "gateway") || !strings.Contains(got, c.want) ||
+			(stderr.Len() == 0) != (c.stderr == "") || !strings.Contains(stderr.String(), c.stderr) {
+			t.Errorf("case %d: got %s and %q, want %s and %q", i, got, &stderr, c.want, c.stderr)
+		}
+	}
+
+	t.Setenv("AWS_ENDPOINT_URL_KINESIS", "")
+	t.Setenv("AWS_ENDPOINT_URL", second.endpoint)
+	t.Setenv("SHARDSTREAM_BROKER", first.broker)
+	for _, command := range []string{"create x", "list", "describe first", "delete second --yes", "protect first", "undelete x", "purge --all", "list --deleted"} {
+		expectCLI(t, "stream "+command, exitFailure, `\(from AWS_ENDPOINT_URL\) and .* \(from SHARDSTREAM_BROKER\) are different clusters`)
+	}
+	expectCLI(t, "stream retention second --broker "+second.broker, exitOK, "24 hours")
+	expectCLI(t, "stream retention second --broker "+closed.broker, exitFailure, "name one with --endpoint")
+	t.Setenv("AWS_ENDPOINT_URL", closed.endpoint)
+	expectCLI(t, "queue list", exitFailure, closed.endpoint[len("http://"):]+".*refused; the address is from AWS_ENDPOINT_URL: check")
+	expectCLI(t, "cluster status --brokers "+closed.broker, exitFailure, "refused; the address is from --broker")
+}
+
+func TestProfile(t *testing.T) {
+	n, other := startNode(t, append(withKeys(t), "--stream=orders:1", "--auth-region=eu-west-1")...), startNode(t)
+	dir := t.TempDir()
+	writeFile(t, filepath.Join(dir, "config"), fmt.Sprintf(`[profile app]
+region = eu-west-1
+endpoint_url = %[1]s
+[profile ops]
+region = eu-west-1
+endpoint_url = %[3]s
+services = cluster
+[services cluster]
+kinesis =
+  endpoint_url = %[1]s
+shardstream =
+  broker = %[2]s
+`, n.endpoint, n.broker, other.endpoint))
+	writeFile(t, filepath.Join(dir, "credentials"), "[app]\naws_access_key_id=APP\naws_secret_access_key=s\n[ops]\naws_access_key_id=ADMIN\naws_secret_access_key=s\n")
+	t.Setenv("AWS_CONFIG_FILE", filepath.Join(dir, "config"))
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(dir, "credentials"))
+	t.Setenv("AWS_ENDPOINT_URL", other.endpoint)
+	useKey(t, "UNKNOWN")
+
+	expectCLI(t, "stream list --profile app", exitOK, "orders")
+	expectCLI(t, "stream tags orders --profile ops", exitOK, "no tags")
+	expectCLI(t, "stream describe orders --profile ops", exitOK, "EPOCH")
+	expectCLI(t, "cluster members --profile ops", exitOK)
+	expectCLI(t, "cluster members --profile app", exitUsage, "profile app names no brokers")
+	expectCLI(t, "stream list --profile app --endpoint "+other.endpoint, exitOK, "no streams")
+	expectCLI(t, "stream list --profile none", exitUsage, `no section \[profile none\]`)
+	t.Setenv("AWS_PROFILE", "app")
+	expectCLI(t, "stream tags orders", exitFailure, "no stream orders at "+other.endpoint)
+	if advice := new(endpointFlags).advice(); !strings.Contains(advice, "add --profile app") {
+		t.Error(advice)
+	}
+	t.Setenv("SHARDSTREAM_PROFILE", "app")
+	expectCLI(t, "tail orders --no-follow", exitOK)
+}
+
+// A command's own AfterApply would hide that of its flags, and the command would ignore its profile.
+func TestEveryCommandReadsItsProfile(t *testing.T) {
+	parser, err := kong.New(new(cli))
+	must(t, err)
+	for _, command := range parser.Model.Leaves(false) {
+		profile := command.Target.FieldByName("Profile")
+		if !profile.IsValid() {
+			continue
+		}
+		profile.Set(reflect.ValueOf("none"))
+		hook, ok := command.Target.Addr().Interface().(interface{ AfterApply(*kong.Context) error })
+		if !ok || !strings.Contains(fmt.Sprint(hook.AfterApply(&kong.Context{Kong: parser})), "profile none") {
+			t.Errorf("%s ignores --profile", command.Path())
+		}
+	}
+}

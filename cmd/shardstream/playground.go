@@ -24,13 +24,14 @@ type playgroundCmd struct {
 func (playgroundCmd) Help() string {
 	return `Runs real broker processes on loopback with a gateway in front of them. Kill or pause some and see what happens.
 Node i is called node-i. Its data, its log and its process id are in DIR/node-i. Ctrl-C stops all.
+The other commands need no flags: port 7070, their default for --broker, leads to a broker that works.
 
 Examples:
   shardstream playground
   shardstream playground --nodes 5 --dir /tmp/pg --restart
   kill -9 $(cat shardstream-playground/node-2/pid)
   shardstream fault cut-off node-1 --for 20s
-  shardstream cluster status --broker 127.0.0.1:7110,127.0.0.1:7120,127.0.0.1:7130 --watch`
+  shardstream cluster status --watch`
 }
 
 const maxPlayground = 50
@@ -74,6 +75,13 @@ func (c *playgroundCmd) Run(e *env) error {
 	}
 	defer stopGuard()
 	cfg.Guard = guard
+	// Only the playground at the default endpoint takes the brokers' default address too, so that both
+	// defaults lead to one cluster. If the port is in use, the banner shows the flags.
+	if (endpointFlags{Endpoint: cfg.Endpoint}).isDefault() {
+		if cfg.Operator, err = net.Listen("tcp", "127.0.0.1:7070"); err == nil {
+			defer cfg.Operator.Close()
+		}
+	}
 	return playground.Run(e.ctx, cfg)
 }
 

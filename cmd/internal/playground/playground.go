@@ -35,6 +35,8 @@ type Config struct {
 	Endpoint string // the URL at which this machine reaches the gateway
 	Console  string // the URL of the console
 	Keyring  string // the gateway's keyring file
+	// Operator listens at the default of --broker, or is nil. The caller closes it.
+	Operator net.Listener
 	Out      io.Writer
 	Logger   *slog.Logger
 
@@ -74,6 +76,9 @@ func Run(ctx context.Context, c *Config) error {
 		if err := gateway.AwaitReady(ctx); err != nil {
 			return err
 		}
+	}
+	if c.Operator != nil {
+		s.tasks.Go(func() { forward(s.ctx, c.Operator, strings.Split(c.ports(0), ",")) })
 	}
 	c.banner(c.Out, nodes)
 	s.watch()
@@ -162,16 +167,21 @@ func (c *Config) banner(out io.Writer, nodes []*child.Process) {
 		fmt.Fprintf(out, "  %-8s pid %-7d  grpc %s  http %s  log %s\n", n.Name, n.PID(), c.port(i+1, 0), c.port(i+1, 3), n.LogPath())
 	}
 	fmt.Fprintln(out)
+	endpointFlag, brokerFlag := " --endpoint "+c.Endpoint, " --broker "+c.ports(0)
+	if c.Operator != nil {
+		endpointFlag, brokerFlag = "", ""
+	}
 	if c.GatewayListen != "" {
 		fmt.Fprintf(out, "endpoint: %s\nconsole:  %s\n\n", c.Endpoint, c.Console)
 		fmt.Fprintf(out, "In another shell (any credentials work):\n")
 		fmt.Fprintf(out, "  export AWS_ACCESS_KEY_ID=dev AWS_SECRET_ACCESS_KEY=dev AWS_DEFAULT_REGION=us-east-1\n")
-		fmt.Fprintf(out, "  aws kinesis create-stream --stream-name Foo --shard-count 6 --endpoint-url %s\n", c.Endpoint)
-		fmt.Fprintf(out, "  shardstream fault cut-off node-1 --for 20s --endpoint %s\n", c.Endpoint)
+		fmt.Fprintf(out, "  aws kinesis list-streams --endpoint-url %s\n", c.Endpoint)
+		fmt.Fprintf(out, "  shardstream stream create orders --shards 6%s\n", endpointFlag)
+		fmt.Fprintf(out, "  shardstream fault cut-off node-1 --for 20s%s\n", endpointFlag)
 	} else {
 		fmt.Fprintf(out, "In another shell:\n")
 	}
-	fmt.Fprintf(out, "  shardstream cluster status --watch --broker %s\n", c.ports(0))
+	fmt.Fprintf(out, "  shardstream cluster status --watch%s\n", brokerFlag)
 	fmt.Fprintf(out, "  kill -9 $(cat %s)\n\n", filepath.Join(nodes[min(1, len(nodes)-1)].Dir, "pid"))
 	fmt.Fprintln(out, "Ctrl-C stops all.")
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"shardstream/broker/backup"
 	"shardstream/internal/bucket"
 	"shardstream/internal/mtls"
@@ -46,11 +48,12 @@ func describeBackup(s backup.Summary) string {
 
 type backupCmd struct {
 	bucketFlags
-	Broker []string      `aliases:"brokers" default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated (${default})."`
-	Certs  string        `placeholder:"DIR" help:"Your folder from 'shardstream certs issue backup', if the cluster uses TLS."`
-	Keep   time.Duration `env:"-" placeholder:"DURATION" help:"After the backup, delete this cluster's backups that are older than this, such as 7d; at least 1h (default: keep all)."`
-	Verify bool          `env:"-" help:"Read the whole backup back, and check its checksums."`
-	DryRun bool          `env:"-" help:"Only count what would be copied and deleted."`
+	Broker  []string      `aliases:"brokers" default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated (${default})."`
+	Certs   string        `placeholder:"DIR" help:"Your folder from 'shardstream certs issue backup', if the cluster uses TLS."`
+	Profile string        `placeholder:"NAME" help:"Take the brokers and the folder from this profile of ~/.aws/config. S3 does not use it."`
+	Keep    time.Duration `env:"-" placeholder:"DURATION" help:"After the backup, delete this cluster's backups that are older than this, such as 7d; at least 1h (default: keep all)."`
+	Verify  bool          `env:"-" help:"Read the whole backup back, and check its checksums."`
+	DryRun  bool          `env:"-" help:"Only count what would be copied and deleted."`
 
 	AlertAfter  time.Duration `env:"-" default:"25h" placeholder:"DURATION" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
 	DropCluster []string      `env:"-" placeholder:"ID" help:"After a complete backup, delete all backups that this other cluster has in the location. It asks first."`
@@ -71,6 +74,14 @@ Examples:
   shardstream backup /mnt/backups/shardstream
   shardstream backup s3://backups/shardstream --certs certs/backup --keep 7d
   shardstream backup s3://backups/shardstream --s3-endpoint https://minio.example.org --verify`
+}
+
+// AfterApply is called by kong.
+func (c *backupCmd) AfterApply(command *kong.Context) error {
+	f := brokerFlags{Broker: c.Broker, Certs: c.Certs, Profile: c.Profile}
+	err := f.AfterApply(command)
+	c.Broker, c.Certs = f.Broker, f.Certs
+	return err
 }
 
 type backupReport struct {

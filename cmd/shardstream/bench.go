@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/alecthomas/kong"
@@ -52,6 +51,7 @@ Examples:
 type benchTarget struct {
 	Endpoint   string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint (${default})."`
 	Region     string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"Region to sign for (${default})."`
+	Profile    string `placeholder:"NAME" help:"Take the region and the endpoint from this profile of ~/.aws/config, and sign with its key."`
 	Sign       bool   `help:"Sign every request with the AWS credentials of the environment, for endpoints that check signatures."`
 	Insecure   bool   `help:"Trust any certificate of an https endpoint."`
 	StreamName string `name:"stream" default:"shardstream-bench" help:"Stream to use. If it does not exist, it is created and deleted at the end (${default})."`
@@ -67,9 +67,17 @@ type benchTarget struct {
 // benchStream is the default of --stream.
 const benchStream = "shardstream-bench"
 
+// AfterApply is called by kong.
 func (f *benchTarget) AfterApply(command *kong.Context) error {
-	f.streamOnCommandLine = slices.ContainsFunc(command.Path, func(p *kong.Path) bool { return p.Flag != nil && p.Flag.Name == "stream" && !p.Resolved })
-	return nil
+	f.streamOnCommandLine = originOf(command, "stream").rank == byFlag
+	target := f.endpointFlags()
+	err := target.AfterApply(command)
+	f.Endpoint, f.Region = target.Endpoint, target.Region
+	return err
+}
+
+func (f *benchTarget) endpointFlags() *endpointFlags {
+	return &endpointFlags{Endpoint: f.Endpoint, Region: f.Region, Profile: f.Profile}
 }
 
 // confirmPuts returns an error unless bench may put its records into the stream.
@@ -160,7 +168,13 @@ func (f *benchTarget) measureUnasked(e *env, run measurement) error {
 	if f.Insecure {
 		target.SkipVerify()
 	}
-	if f.Sign {
+	if f.Profile != "" {
+		signer, err := f.endpointFlags().client(e.ctx)
+		if err != nil {
+			return err
+		}
+		target.Sign(f.Region, signer.Options().Credentials)
+	} else if f.Sign {
 		cfg, err := config.LoadDefaultConfig(e.ctx, config.WithRegion(f.Region))
 		if err != nil {
 			return err

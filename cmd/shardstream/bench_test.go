@@ -6,19 +6,9 @@ import (
 	"testing"
 )
 
-// startDevFor starts a node with streams, and makes it the endpoint of all commands.
-func startDevFor(t *testing.T, streams string) *started {
-	t.Helper()
-	d := startCommand(t, "dev", "--ephemeral", "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "0",
-		"--queues-on-provisioned", "--stream", streams)
-	t.Setenv("SHARDSTREAM_ENDPOINT", d.printed(`endpoint: (\S+)`))
-	t.Setenv("AWS_ACCESS_KEY_ID", "A")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "s")
-	return d
-}
-
 func TestBenchLeavesTheStreamsOfOthersAlone(t *testing.T) {
-	endpoint := startDevFor(t, "orders:2,load,idle").printed(`endpoint: (\S+)`)
+	endpoint := startNode(t, "--stream=orders:2,load,idle").endpoint
+	t.Setenv("SHARDSTREAM_ENDPOINT", endpoint)
 	put := func(stream, data string) {
 		t.Helper()
 		if status, body := callKinesis(t, endpoint, "PutRecord", fmt.Sprintf(`{"StreamName":%q,"PartitionKey":"b","Data":%q}`, stream, data)); status != 200 {

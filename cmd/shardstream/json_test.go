@@ -45,7 +45,8 @@ func TestCertsAndKeyringPrintJSON(t *testing.T) {
 }
 
 func TestFaultsAndSupportBundlePrintJSON(t *testing.T) {
-	endpoint := startDevFor(t, "s").printed(`endpoint: (\S+)`)
+	endpoint := startNode(t, "--stream=s").endpoint
+	t.Setenv("SHARDSTREAM_ENDPOINT", endpoint)
 	expectJSON(t, "fault list", `"faults":\[\]`)
 	expectJSON(t, "fault throttle s", `"id":1,"kind":"throttle","stream":"s"`)
 	expectJSON(t, "fault clear", `^{"ended":\[{"id":1`)

@@ -172,7 +172,7 @@ func (c *supportBundleCmd) gateways(ctx context.Context) (list []support.Process
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
 			return nil, usagef("--gateway %s: want http://HOST:PORT or https://HOST:PORT, the address of the Kinesis API", endpoint)
 		}
-		client, err := sdk.NewClient(ctx, endpoint, c.Region)
+		client, err := sdk.Connect(ctx, sdk.Target{Endpoint: endpoint, Region: c.Region, Profile: c.Profile})
 		if err != nil {
 			return nil, err
 		}

@@ -86,7 +86,7 @@ func TestSupportBundleHasNoSecrets(t *testing.T) {
 		"--auth sigv4 --credentials keys.yaml --kms-keyring keyring.yaml --audit-log - --brokers "+address)...)
 	endpoint := g.printed(`(?s)endpoint: (\S+).*ready`)
 
-	client, err := sdk.NewClient(t.Context(), endpoint, "us-east-1")
+	client, err := sdk.Connect(t.Context(), sdk.Target{Endpoint: endpoint, Region: "us-east-1"})
 	must(t, err)
 	s := aws.String("s")
 	_, err = client.CreateStream(t.Context(), &kinesis.CreateStreamInput{StreamName: s, ShardCount: aws.Int32(1)})

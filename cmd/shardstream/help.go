@@ -9,13 +9,13 @@ import (
 )
 
 type helpCmd struct {
-	Words []string `arg:"" name:"command" optional:"" help:"The command, such as 'cluster status' (default: list all commands)."`
+	Words []string `arg:"" name:"command" optional:"" help:"The command, such as 'stream scale' (default: list all commands)."`
 }
 
 func (helpCmd) Help() string {
 	return `Examples:
   shardstream help put
-  shardstream help cluster status`
+  shardstream help stream scale`
 }
 
 func (c *helpCmd) Run(command *kong.Context) error {

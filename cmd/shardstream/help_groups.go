@@ -36,14 +36,20 @@ var flagGroups = map[string][]helpGroup{
 		{"Connection", "endpoint profile region sign insecure"},
 	},
 	"put": {
-		{common, "create format quiet json"},
-		{"Partition keys", "key-json key-column key key-* partition-key"},
+		{common, "create create-stream format quiet json"},
+		{"Partition keys", "key-json key-column key-* partition-key"},
+		{"CSV", "separator columns skip-lines"},
 		{"Speed and retries", "batch concurrency give-up-after"},
 	},
 	"tail": {
-		{"Which records", "from last until shard key count no-follow until-caught-up"},
-		{"Output", "format json"},
+		{"Which records", "from last until shard key all-shards count no-follow"},
+		{"Output", "format json deaggregate gunzip"},
 		{"Speed", "limit poll-interval"},
+	},
+	"search": {
+		{"Which records", "from until shard key all-shards where pattern regexp sequence"},
+		{"Output", "format json quiet"},
+		{"Stop and continue", "count continue give-up-after"},
 	},
 	"channel create": {
 		{common, "stream bucket create-stream from freshness format compression json"},

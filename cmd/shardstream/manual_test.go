@@ -21,7 +21,7 @@ func TestCommandsPageIsCurrent(t *testing.T) {
 func TestManualHasAllFlags(t *testing.T) {
 	t.Setenv("SHARDSTREAM_FORMAT", "json") // a setting of tail
 	_, page, stderr := runCLI(t, "", "manual")
-	root := kong.Must(new(cli)).Model.Node
+	root := kong.Must(new(cli), readTypedValues(new(configFile))).Model.Node
 	page = strings.Join(strings.Fields(strings.ReplaceAll(page, `\&`, "")), " ")
 	for _, n := range root.Leaves(true) {
 		texts := []string{"shardstream " + commandPath(n), n.Help}

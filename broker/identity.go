@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync/atomic"
 	"syscall"
 
@@ -66,7 +67,7 @@ func loadIdentity(dir string, explicit, fallback stream.NodeID, lone bool) (id i
 	if id.Checksum != id.checksum() {
 		return id, stream.Errorf(stream.Corrupt, "broker.Open", "%s is damaged: checksum %s, stored %s; restore it from a backup of this directory", path, id.checksum(), id.Checksum)
 	}
-	if explicit != "" && explicit != id.NodeID {
+	if explicit != "" && explicit != id.NodeID && asNumber(explicit) != id.NodeID {
 		return id, fmt.Errorf("data directory %s belongs to node %q, not to %q: leave --node-id out or use another --data-dir", dir, id.NodeID, explicit)
 	}
 	return id, nil
@@ -199,4 +200,15 @@ func lockDir(dir string) (release func() error, err error) {
 		return nil, fmt.Errorf("can't write %s: %w", path, err)
 	}
 	return f.Close, nil
+}
+
+// asNumber returns the name that releases before 1.0.0 stored for an unquoted node-id in a config file: 1 for 01.
+func asNumber(name stream.NodeID) stream.NodeID {
+	if n, err := strconv.ParseInt(string(name), 0, 64); err == nil {
+		return stream.NodeID(fmt.Sprint(n))
+	}
+	if f, err := strconv.ParseFloat(string(name), 64); err == nil {
+		return stream.NodeID(fmt.Sprint(f))
+	}
+	return name
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"shardstream/stream"
 )
 
 func TestIdentityIsKept(t *testing.T) {
@@ -88,6 +90,18 @@ func TestMakeDirDurably(t *testing.T) {
 	for _, name := range []string{file, filepath.Join(file, "below")} {
 		if err := makeDirDurably(name); !errors.Is(err, syscall.ENOTDIR) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestNameThatWasReadAsANumberStillOpens(t *testing.T) {
+	for written, stored := range map[stream.NodeID]stream.NodeID{"01": "1", "010": "8", "09": "9", "1.10": "1.1"} {
+		dir := t.TempDir()
+		if _, err := loadIdentity(dir, stored, "", true); err != nil {
+			t.Fatal(err)
+		}
+		if id, err := loadIdentity(dir, written, "", true); err != nil || id.NodeID != stored {
+			t.Errorf("%s: got %q, %v", written, id.NodeID, err)
 		}
 	}
 }

@@ -108,7 +108,7 @@ backup:
   keep: 168h
   # An alert fires if there was no complete backup for this long. Choose more than the schedule's interval.
   alertAfter: 25h
-  # More flags of "shardstream backup", such as [--verify] or [--drop-cluster=ID].
+  # More flags of "shardstream backup", such as [--verify] or [--drop-cluster=ID, --yes].
   extraArgs: []
   s3:
     # Such as s3://backups/shardstream.

@@ -22,6 +22,18 @@ export function putRecords(server, StreamName, records) {
   return server.kinesis("PutRecords", { StreamName, Records });
 }
 
+/** Creates a channel that delivers a stream to a bucket in the data directory of `shardstream dev`. */
+export function createChannel(server, ChannelName, StreamARN) {
+  const account = StreamARN.split(":")[4];
+  const bucket = { BucketARN: "arn:aws:s3:::lake", ExpectedBucketOwner: account, CompressionType: "NONE" };
+  return server.kinesis("CreateChannel", {
+    ChannelName,
+    ServiceExecutionRoleARN: `arn:aws:iam::${account}:role/shardstream`,
+    StreamConfigurationList: [{ StreamARN, RecordConfiguration: { RecordFormatType: "JSON" } }],
+    S3DestinationConfiguration: { DataFreshnessInSeconds: 1, StorageConfiguration: bucket },
+  });
+}
+
 export function checkpoint(server, TableName, shard, owner, sequenceNumber) {
   const Item = {
     leaseKey: { S: shardId(shard) },

@@ -92,3 +92,19 @@ test("a rewind shows its plan, and changes the checkpoints only after a confirma
   await click("Done");
   await page.getByText("It is behind by 10 records").waitFor();
 });
+
+test("a lag of 0 is unknown if a shard has no position", async (t) => {
+  const server = await startDev(t, "--stream", "orders:2");
+  await server.createLeaseTable("billing");
+  await checkpoint(server, "billing", 0, owner, (await put(server, 1))[0]);
+  await server.kinesis("PutRecord", {
+    StreamName: "orders",
+    PartitionKey: "k",
+    ExplicitHashKey: String(2n ** 127n),
+    Data: "eA==",
+  });
+  const page = await server.open("#/consumers");
+  await cell(page, /billing/, "unknown").waitFor();
+  await page.getByRole("link", { name: "billing" }).click();
+  await page.getByText("The lag of billing is unknown: it has no known position in 1 shard.").waitFor();
+});

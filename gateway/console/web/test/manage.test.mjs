@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
+import { createChannel } from "./clients.mjs";
 import { screenshot, signIn, startDev, startWithKey } from "./harness.mjs";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
@@ -113,10 +114,16 @@ test("forms change a stream's encryption, policy, record size and protection", a
 test("the form that deletes a stream links to its channels and queues", async (t) => {
   const server = await startDev(t, "--stream", "photos:1", "--queues-on-provisioned");
   await queueWithDeadLetters(server, 0);
+  await createChannel(server, "originals", "arn:aws:kinesis:us-east-1:000000000000:stream/photos");
   const page = await server.open("#/streams/photos/settings");
-  const dialog = await fill(page, "Delete stream photos");
-  await dialog.getByRole("link", { name: "resize" }).click();
-  await page.getByRole("heading", { name: "resize" }).waitFor();
+  for (const name of ["resize", "originals"]) {
+    const dialog = await fill(page, "Delete stream photos");
+    await dialog.getByText("Channel originalsQueue resize").waitFor();
+    await screenshot(page, "delete-blocked");
+    await dialog.getByRole("link", { name }).click();
+    await page.getByRole("heading", { name }).waitFor();
+    await page.goBack();
+  }
 });
 
 test("a restricted key sees the settings and sizes that it may read", async (t) => {
@@ -134,7 +141,7 @@ test("a restricted key sees the settings and sizes that it may read", async (t) 
 
 test("a put shows its sequence number, and its command quotes hostile text", async (t) => {
   const server = await startDev(t, "--stream", "orders:1");
-  const page = await server.open("#/streams/orders/settings");
+  const page = await server.open("#/streams/orders/settings", { expectedStatuses: [404] });
   const [key, data] = ["file:///it's", "'$(echo é)' `echo b` \\ %s\n"];
   const dialog = await fill(page, "Put a record", { "Partition key": key, Data: data });
   await button(dialog, "Put").dblclick({ delay: 100 }); // puts one record

@@ -2,6 +2,7 @@
 // It fails if a page is wider than the screen. Look at the pictures after you change a view.
 
 import { test } from "node:test";
+import { createChannel } from "./clients.mjs";
 import { screenshot, signIn, startDev, startPlayground, startWithKey } from "./harness.mjs";
 import { change, putOrders, repeat, startShop } from "./scene.mjs";
 
@@ -40,6 +41,8 @@ test("a shop on three nodes", async (t) => {
   await dialog(page, "policy", "Add policy");
   await dialog(page, "delete-stream", "Delete stream", () => page.getByText("queues first").waitFor());
   await dialog(page, "dead-letters", "dead letters", () => press(page, "Show dead letters"));
+  await view(page, "queues", "queues", "send-receipt");
+  await view(page, "queue", "queues/send-receipt", "Lag per shard");
   await view(page, "consumers", "consumers", "billing");
   await view(page, "consumer", "streams/orders/consumers?name=billing&kind=kcl", "worker-1");
   await dialog(page, "rewind", "Rewind");
@@ -74,6 +77,11 @@ test("empty and troubled states", async (t) => {
   repeat(t, 250, () => putOrders(server, long, 500, 0.7));
   await view(page, "throttled-streams", "", "throttled");
   await view(page, "throttled-map", `streams/${long}/map`, "It throttles");
+
+  const StreamARN = await change(server, "CreateStream", { StreamName: "clicks", ShardCount: 1 });
+  await createChannel(server, "raw-clicks", StreamARN);
+  await view(page, "channels", "channels", "raw-clicks");
+  await view(page, "channel", "channels/raw-clicks", "Created");
 
   // These two states come from changed answers.
   const stream = await server.api(`streams/${long}`);

@@ -61,10 +61,15 @@ test("a search finds records by each field, and its address repeats it", async (
   await other.getByRole("button", { name: '{"order":47}' }).waitFor();
   assert.equal(await other.getByLabel("From").inputValue(), "2020-01-31 00:00:00");
 
+  await search(page, { "Partition key": "user-7" });
+  await page.getByText(/^Read .* in 1 shard/).waitFor();
+  await page.getByRole("link", { name: "search all shards" }).click();
+  await page.getByText(/^Read 300 records .* in 2 shards/).waitFor();
+
   await search(page, { Sequence: ` ${Records[123].SequenceNumber}` });
   await page.getByRole("dialog").getByText('"order": 123').waitFor();
   await page.goBack();
-  await page.getByRole("button", { name: '{"order":47}' }).waitFor();
+  await page.getByText("Found 30 records.").waitFor();
 
   await page.getByLabel("From").fill("20261226");
   await page.getByLabel("Shards").fill("first");
@@ -107,7 +112,10 @@ test("the tail leads to a search, whose download and command give the same whole
   assert.doesNotMatch(command, /\u202e/);
   const env = { program, AWS_EC2_METADATA_DISABLED: "true" };
   const script = `shardstream() { "$program" "$@"; }\n${command}`;
-  assert.deepEqual(parseLines(execFileSync("/bin/sh", ["-c", script], { env, encoding: "utf8" })), lines);
+  assert.deepEqual(
+    parseLines(execFileSync("/bin/sh", ["-c", script], { env, encoding: "utf8", stdio: "pipe" })),
+    lines,
+  );
 });
 
 test("a search stops when it is cancelled, full or blocked, and continues without a gap", async (t) => {
@@ -115,8 +123,11 @@ test("a search stops when it is cancelled, full or blocked, and continues withou
   await putRecords(server, "orders", orders);
   const page = await server.open("#/streams/orders/search", { expectedStatuses: [429] });
 
-  await page.route("**/search", () => {}, { times: 1 }); // never answers
+  let hold;
+  const held = new Promise((resolve) => (hold = resolve));
+  await page.route("**/search", hold, { times: 1 }); // never answers
   await click(page, "Search");
+  await held;
   await click(page, "Cancel");
   await page.getByText("You stopped the search.").waitFor();
   await page.route("**/search", (route) => route.fulfill({ status: 429, json: {} }), { times: 1 });

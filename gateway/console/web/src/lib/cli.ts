@@ -73,7 +73,7 @@ export function awsCommand(operation: string, input: object): string {
       lines.push(value ? `--${option}` : `--no-${option}`);
     } else if (typeof value !== "string") {
       lines.push(`--${option} ${shellQuote(visibleJSON(value))}`);
-    } else if (interpreted.test(value) || !isVisible(value)) {
+    } else if (interpreted.test(value) || !isVisible(value.replaceAll("\n", ""))) {
       literals[member] = value;
     } else {
       lines.push(`--${option} ${shellQuote(value)}`);

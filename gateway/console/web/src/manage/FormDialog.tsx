@@ -136,7 +136,7 @@ function Control({
     );
   }
   if (field.kind === "lines") {
-    const rows = Math.min(20, Math.max(6, String(field.initial).split("\n").length));
+    const rows = Math.min(22, Math.max(6, String(field.initial).split("\n").length + 2));
     return <textarea class="mono" rows={rows} spellcheck={false} {...shared} />;
   }
   if (field.kind === "number") return <input type="number" {...shared} />;

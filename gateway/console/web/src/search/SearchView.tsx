@@ -17,7 +17,7 @@ const fields: Record<keyof Query, [label: string, placeholder: string]> = {
   text: ["Data contains", "any text, in any case"],
   key: ["Partition key", "user-7 or user-*"],
   json: ["JSON condition or pattern", '$.total > 10, or {"status":["failed"]}'],
-  from: ["From", "15m ago, or 14:30"],
+  from: ["From", "15m or 14:30"],
   to: ["Until", "2026-01-31 14:30"],
   shards: ["Shards", "0, 3"],
   regexp: ["Regular expression", "order-47\\d\\d"],

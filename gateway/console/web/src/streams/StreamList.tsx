@@ -200,6 +200,13 @@ function LargestLag({ consumers }: Row) {
         {plural(worst.lag!.records, "record")}, {formatOldest(worst.lag)}
       </a>
     );
+  const failed = consumers.find((c) => c.deadLetters);
+  if (failed)
+    return (
+      <a href={consumerHref(failed, true)} title={failed.name}>
+        {plural(failed.deadLetters!, "dead letter")}
+      </a>
+    );
   if (consumers.length === 0) return <span class="muted">–</span>;
   return <>{consumers.every((c) => c.lag && c.unknownShards === 0) ? "Caught up" : "unknown"}</>;
 }

@@ -57,7 +57,12 @@ export function JumpDialog({ fromMs, onJump, onClose }: Props & { onJump: (ms: n
 
 function tailCommand(stream: string, fromMs?: number) {
   const from = fromMs ? new Date(fromMs).toISOString() : "trim-horizon";
-  return shardstreamCommand("tail", [stream], { format: "json", from: fromMs === undefined ? "" : from });
+  return shardstreamCommand("tail", [stream], {
+    format: "json",
+    deaggregate: true,
+    gunzip: true,
+    from: fromMs === undefined ? "" : from,
+  });
 }
 
 export function CommandDialog({ stream, fromMs, onClose }: Props & { stream: string }) {
@@ -66,7 +71,7 @@ export function CommandDialog({ stream, fromMs, onClose }: Props & { stream: str
       <Code label="Shell">{tailCommand(stream, fromMs)}</Code>
       <p class="muted">
         The command prints every record in full, and counts against the shards’ read limits. It does not apply
-        this page’s filters or take aggregates apart.
+        this page’s filters.
       </p>
     </Dialog>
   );

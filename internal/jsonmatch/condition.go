@@ -16,8 +16,9 @@ var comparisonSyntax = regexp.MustCompile(`^(==?|!=|<=?|>=?)\s*([^=\s].*)$`)
 // ParseCondition parses a condition such as $.items[*].price > 10 or user.id = 7. A document matches if one value at
 // the path passes the comparison. A path alone tests that a value exists.
 //
-// Numbers compare by value, and everything else as text. Quotes around the operand are optional. The console's live
-// tail has the same grammar, in gateway/console/web/src/tail/filter.ts.
+// Numbers compare by value, and everything else as text. For < and >, a text that is a number counts as one, because
+// cells of CSV files are text. Quotes around the operand are optional. The console's live tail has the same grammar, in
+// gateway/console/web/src/tail/filter.ts.
 func ParseCondition(s string) (Matcher, error) {
 	path, rest := cutPath(s)
 	passes := func([]byte) bool { return true }
@@ -35,6 +36,7 @@ func comparison(operator, operand string) test {
 	}
 	text := []byte(operand)
 	wanted, isNumeric := parseNumber(text)
+	ordersNumbers := isNumeric && strings.ContainsAny(operator, "<>")
 	return func(value []byte) bool {
 		switch {
 		case isNumber(value):
@@ -51,6 +53,11 @@ func comparison(operator, operand string) test {
 				return holds(operator, 0)
 			}
 		default:
+			if ordersNumbers {
+				if n, ok := parseNumber(Text(value)); ok {
+					return holds(operator, n.compare(wanted))
+				}
+			}
 			return holds(operator, bytes.Compare(Text(value), text))
 		}
 		return operator == "!=" // the two differ, and have no order

@@ -51,6 +51,15 @@ func TestConditions(t *testing.T) {
 		"items[*].price > 100", "status = Failed", "id = 9007199254740992", "twice = 1")
 }
 
+func TestTextsThatAreNumbersHaveTheirOrder(t *testing.T) {
+	for condition, want := range map[string]bool{"total > 15": false, "total < 15": true, "total >= 5": true, "total = 5": false, "id = 7": false} {
+		m, err := ParseCondition(condition)
+		if err != nil || m.Match([]byte(`{"total":"5.00","id":"007"}`)) != want {
+			t.Errorf("%s: %v, want %v", condition, err, want)
+		}
+	}
+}
+
 func TestPatterns(t *testing.T) {
 	checkMatches(t, ParsePattern, true,
 		`{"status":["new","failed"],"user":{"id":[7],"boss":[null],"ok":[true]}}`, `{"café":["été"]}`, `{"user":{"tags":["y"]}}`,

@@ -282,7 +282,7 @@ type channelDeleteCmd struct {
 
 func (channelDeleteCmd) Help() string {
 	return `Waits until the channel is gone. Records that it has not delivered yet stay undelivered. To avoid that, stop
-the producers and wait for the channel first. The command asks only if its input and output are a terminal.
+the producers and wait for the channel first.
 
 Examples:
   shardstream channel status raw --wait && shardstream channel delete raw`
@@ -293,9 +293,5 @@ func (c *channelDeleteCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	loss := "Its stream and its destination keep their data."
-	if p := ch.Progress; p != nil && p.Lag.Records > 0 {
-		loss = fmt.Sprintf("It has not delivered %s yet.", text.Plural(p.Lag.Records, "record"))
-	}
-	return c.remove(e, "channel", *ch.ChannelName, *ch.ChannelARN, loss, ch.Delete)
+	return c.remove(e, "channel", *ch.ChannelName, *ch.ChannelARN, ch.Delete)
 }

@@ -272,7 +272,6 @@ type queueDeleteCmd struct {
 
 func (queueDeleteCmd) Help() string {
 	return `Waits until the queue is gone. You lose which records were acknowledged and which are dead letters.
-The command asks only if its input and output are a terminal.
 
 Examples:
   shardstream queue delete resize`
@@ -283,5 +282,5 @@ func (c *queueDeleteCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	return c.remove(e, "queue", *q.QueueName, *q.QueueARN, "You lose its progress and its list of dead letters.", q.Delete)
+	return c.remove(e, "queue", *q.QueueName, *q.QueueARN, q.Delete)
 }

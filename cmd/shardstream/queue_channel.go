@@ -3,11 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"os"
 
 	"shardstream/cmd/internal/sdk"
-	"shardstream/internal/text"
 )
 
 // sourceFlags choose the records of a new queue or channel.
@@ -29,35 +26,16 @@ func (f sourceFlags) source() (stream string, from sdk.Position, err error) {
 	return stream, from, err
 }
 
-// removalFlags belong to the commands that delete a queue or a channel.
+// removalFlags belong to the commands that delete a queue or a channel. They can't ask, because
+// released scripts call them without --yes, also on a terminal.
 type removalFlags struct {
-	Yes bool `env:"-" help:"Do not ask."`
+	Yes bool `env:"-" help:"Accepted as in 'stream delete'. This command never asks."`
 	jsonFlag
 }
 
-// remove asks, deletes, and prints the result. It asks only a person, because scripts do not pass --yes.
-func (f removalFlags) remove(e *env, kind, name, arn, loss string, remove func(context.Context) error) error {
-	if !f.Yes && isInteractive(e) {
-		fmt.Fprintf(f.notes(e), "This deletes the %s %s. %s\nType its name to continue: ", kind, name, loss)
-		if err := expectAnswer(e, name); err != nil {
-			return err
-		}
-	}
+func (f removalFlags) remove(e *env, kind, name, arn string, remove func(context.Context) error) error {
 	if err := remove(e.ctx); err != nil {
 		return err
 	}
 	return f.printf(e, map[string]any{"name": name, "arn": arn, "deleted": true}, "%s %s deleted", kind, name)
-}
-
-// isInteractive reports whether stdin and stdout are a terminal. cron and xargs give a command the null
-// device, which text.IsTerminal recognizes only by its name.
-func isInteractive(e *env) bool {
-	in, ok := e.stdin.(*os.File)
-	if !ok || !text.IsTerminal(in) || !text.IsTerminal(e.stdout) {
-		return false
-	}
-	input, _ := in.Stat()
-	output, _ := e.stdout.(*os.File).Stat()
-	null, _ := os.Stat(os.DevNull)
-	return !os.SameFile(input, null) && !os.SameFile(output, null)
 }

@@ -77,11 +77,7 @@ func TestQueuesAndChannelsOnATerminal(t *testing.T) {
 	const put = `printf '\033[2J\n' | "$0" put s --quiet; `
 	onTerminal("", `\x1b[2J`, put+`"$0" queue receive q --ack`)
 	onTerminal("", "\x1b[2J", put+`"$0" queue receive q --ack | cat`)
-	onTerminal("no\n", "not confirmed", `"$0" queue delete q`)
-	onTerminal("q\n", "queue q deleted", `"$0" queue delete q`)
-	for _, ending := range []string{"--yes", "</dev/null", ">/dev/null"} {
-		onTerminal("no\n", "no channels", `"$0" channel create c s --bucket lake && "$0" channel delete c `+ending+` && "$0" channel list`)
-	}
+	onTerminal("no\n", "queue q deleted", `"$0" queue delete q`)
 }
 
 func TestSchemasAsEditorsSaveThem(t *testing.T) {

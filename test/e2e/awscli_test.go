@@ -73,6 +73,11 @@ func TestTutorial(t *testing.T) {
 	followPage(t, "docs/tutorial.md")
 }
 
+func TestTour(t *testing.T) {
+	t.Parallel()
+	followPage(t, "docs/tour.md")
+}
+
 // followPage runs a page's commands word for word and compares their output. They run in a directory
 // that has the node's data, and each Python listing that begins with a comment with its file name.
 func followPage(t *testing.T, path string, moreEnv ...string) {

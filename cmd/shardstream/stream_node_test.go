@@ -13,6 +13,9 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+
+	"shardstream/internal/mtls"
+	"shardstream/test/harness/certs"
 )
 
 const nodeKeys = `keys:
@@ -116,4 +119,16 @@ func TestRoutesForSizesRewindAndProtection(t *testing.T) {
 		open.expect("", protection, body, "200")
 		open.expect("", "GET streams/orders", "", strings.Trim(body, "{}"))
 	}
+}
+
+// The gateway in a broker calls that broker directly, so no certificate is checked on the way.
+func TestGatewayInBrokerCannotActAsOperator(t *testing.T) {
+	t.Parallel()
+	s := startCommand(t, "broker", "--node-id=b", "--bootstrap-expect=1", "--data-dir", t.TempDir(), "--disk-reserve=1MiB", "--shutdown-delay=0s",
+		"--certs", certs.New(t).Folder("b", mtls.Broker, time.Hour), "--advertise=127.0.0.1", "--http-listen=",
+		"--grpc-listen=127.0.0.1:0", "--raft-listen=127.0.0.1:0", "--gossip-listen=127.0.0.1:0", "--gateway-listen=127.0.0.1:0")
+	cli := (&devNode{started: s, endpoint: s.printed(`endpoint: (\S+)`)}).at(t)
+	cli("stream create orders --shards 1", exitOK)
+	cli("stream protect orders", exitFailure, "OperatorNeeded")
+	cli("stream unprotect orders", exitFailure, "OperatorNeeded")
 }

@@ -6,10 +6,8 @@ import (
 	"net/http"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"shardstream/admin/lag"
+	"shardstream/gateway/console/overview"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/internal/throttle"
@@ -136,8 +134,9 @@ func (s *Console) listStreamSizes(c *operation.Call, r Request) (any, *kinesis.E
 	return map[string]any{"streams": sizes, "partial": partial}, nil
 }
 
-// setProtection never lets an access key remove a protection, because the protection guards a stream
-// against the holders of keys. Brokers with certificates refuse every change from a gateway.
+// setProtection keeps two rules. No access key removes a protection, because the protection guards a
+// stream against the holders of keys. And if the brokers have certificates, only operators change it.
+// A broker does not enforce that for the gateway in its own process.
 func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
 	name := r.Path["stream"]
 	var in struct {
@@ -162,18 +161,16 @@ func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
 		verb = "protect"
 	}
 	c.AuditResources("stream", []string{name + "/" + verb})
-	needsOperator := refuse(http.StatusForbidden, "OperatorNeeded", "Only an operator can do this, with: shardstream stream %s %s", verb, name)
-	if !*in.Protected && c.Config.Credentials != nil {
-		return nil, needsOperator
-	}
 	if metadata.Lacking(m.Brokers, metadata.FeatureRecovery) != nil {
 		return nil, kinesis.InvalidArgument("Protection is not available until all brokers of this Shardstream cluster are updated.")
 	}
 	subject := operation.Subject{Name: name, Account: account}
+	survey := overview.New(overview.Config{Meta: c.Mirror.Load, Node: c.Config.Node})
+	if !*in.Protected && c.Config.Credentials != nil || survey.MayHaveCertificates(c.Context()) {
+		return nil, refuse(http.StatusForbidden, "OperatorNeeded", "Only an operator can do this, with: shardstream stream %s %s", verb, name)
+	}
 	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: *in.Protected}}})
-	if status.Code(err) == codes.PermissionDenied {
-		return nil, needsOperator
-	} else if err != nil {
+	if err != nil {
 		return nil, c.Fail(err, subject)
 	}
 	return in, c.Refused(result, subject)

@@ -61,6 +61,18 @@ func (s *Survey) examine(ctx context.Context, previous *Cluster) *Cluster {
 	return c
 }
 
+// MayHaveCertificates reports whether a broker has certificates, or no broker has answered.
+func (s *Survey) MayHaveCertificates(ctx context.Context) bool {
+	answered := false
+	for _, n := range s.askNodes(ctx, s.cfg.Meta(), &pb.NodeStatusRequest{}).Nodes {
+		if n.Status.GetTlsMode() != "" {
+			return true
+		}
+		answered = answered || n.Status != nil
+	}
+	return !answered
+}
+
 func isDraining(b *pb.Broker) bool { return b.Draining && b.State != pb.BrokerState_BROKER_STATE_GONE }
 
 // addMove adds a move unless it is done, and estimates its time from its progress in previous surveys.

@@ -2,15 +2,22 @@ package main
 
 import (
 	"bytes"
+	"encoding/pem"
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/alecthomas/kong"
+
+	"shardstream/internal/mtls"
+	"shardstream/test/harness/certs"
 )
 
 // No test of this package may use the developer's keys, profiles or endpoints.
@@ -128,6 +135,18 @@ shardstream =
 	}
 	t.Setenv("SHARDSTREAM_PROFILE", "app")
 	expectCLI(t, "tail orders --no-follow", exitOK)
+}
+
+func TestProfileHasItsOwnAuthority(t *testing.T) {
+	dir, otherDir := t.TempDir(), certs.New(t).Folder("other", mtls.Broker, time.Hour)
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"streams":[]}`) }))
+	defer server.Close()
+	writeFile(t, filepath.Join(dir, "ca.crt"), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
+	writeFile(t, filepath.Join(dir, "config"), "[profile dev]\nendpoint_url = "+server.URL+"\nca_bundle = ~/ca.crt\n")
+	t.Setenv("HOME", dir)
+	t.Setenv("AWS_CONFIG_FILE", filepath.Join(dir, "config"))
+	t.Setenv("AWS_CA_BUNDLE", filepath.Join(otherDir, "ca.crt"))
+	expectCLI(t, "stream list --profile dev", exitOK, "no streams")
 }
 
 // A command's own AfterApply would hide that of its flags, and the command would ignore its profile.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -22,21 +21,11 @@ func (f yesFlag) ask(e *env, loss, answer string) error {
 	if f.Yes {
 		return nil
 	}
-	if !isKeyboard(e.stdin) {
+	if !isTyped(e.stdin) {
 		return fmt.Errorf("%s. There is no terminal to ask you, so nothing was changed: add --yes", loss)
 	}
 	fmt.Fprintf(e.stderr, "%s.\nType %s to continue: ", loss, answer)
 	return expectAnswer(e, answer)
-}
-
-func isKeyboard(stdin any) bool {
-	file, ok := stdin.(*os.File)
-	if !ok || !text.IsTerminal(file) {
-		return false
-	}
-	info, _ := file.Stat()
-	null, _ := os.Stat(os.DevNull)
-	return !os.SameFile(info, null)
 }
 
 type streamDeleteCmd struct {

@@ -43,7 +43,6 @@ func Connect(ctx context.Context, t Target) (*kinesis.Client, error) {
 	own := t.Endpoint != ""
 	options := []func(*config.LoadOptions) error{
 		config.WithRegion(t.Region),
-		config.WithSharedConfigProfile(t.Profile),
 		// Calls return their errors. The SDK would also log harmless events, such as
 		// a connection that it could not reuse.
 		config.WithLogger(logging.Nop{}),
@@ -60,7 +59,11 @@ func Connect(ctx context.Context, t Target) (*kinesis.Client, error) {
 		// even on machines outside AWS.
 		options = append(options, config.WithEC2IMDSClientEnableState(imds.ClientDisabled))
 	}
-	cfg, err := config.LoadDefaultConfig(ctx, options...)
+	ofProfile, err := profileOptions(t.Profile)
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := config.LoadDefaultConfig(ctx, append(options, ofProfile...)...)
 	if err != nil {
 		return nil, err
 	}

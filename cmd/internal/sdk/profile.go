@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -8,11 +9,13 @@ import (
 	"os"
 
 	"github.com/aws/aws-sdk-go-v2/config"
+
+	"shardstream/internal/values"
 )
 
-// Profile has the addresses of a profile in AWS's config file. Any of them can be empty.
+// Profile has the settings of a profile in AWS's config file. Any of them can be empty.
 type Profile struct {
-	Endpoint, Region string
+	Endpoint, Region, CABundle string
 	// Broker and Certs are in the block "shardstream" of the profile's services section, which AWS's tools ignore.
 	Broker, Certs string
 }
@@ -31,7 +34,29 @@ func LoadProfile(name string) (Profile, error) {
 	}
 	services := shared.Services.ServiceValues
 	return Profile{
-		Endpoint: cmp.Or(services["kinesis"]["endpoint_url"], shared.BaseEndpoint), Region: shared.Region,
+		Endpoint: cmp.Or(services["kinesis"]["endpoint_url"], shared.BaseEndpoint), Region: shared.Region, CABundle: shared.CustomCABundle,
 		Broker: services["shardstream"]["broker"], Certs: services["shardstream"]["certs"],
 	}, nil
+}
+
+// profileOptions returns the options with which a profile's key and certificates override those of the
+// environment. It returns none if name is "".
+func profileOptions(name string) ([]func(*config.LoadOptions) error, error) {
+	if name == "" {
+		return nil, nil
+	}
+	options := []func(*config.LoadOptions) error{config.WithSharedConfigProfile(name)}
+	p, err := LoadProfile(name)
+	if err != nil || p.CABundle == "" {
+		return options, err
+	}
+	path, err := values.Path(p.CABundle)
+	if err != nil {
+		return nil, err
+	}
+	bundle, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("ca_bundle of profile %s: %w", name, err)
+	}
+	return append(options, config.WithCustomCABundle(bytes.NewReader(values.TextOf(bundle)))), nil
 }

@@ -146,12 +146,12 @@ func TestWrongGatewayFlags(t *testing.T) {
 		text   string
 	}{
 		{nil, exitUsage, "--brokers"},
-		{[]string{"--brokers", "a"}, exitUsage, `broker "a": it must be HOST:PORT`},
+		{[]string{"--brokers", "a"}, exitUsage, "--brokers a: want HOST:PORT"},
 		{[]string{"--brokers", "a:1", "--tls-cert", empty}, exitUsage, "go together"},
 		{[]string{"--brokers", "a:1", "--tls-cert", empty, "--tls-key", empty}, exitFailure, "--tls-cert"},
-		{[]string{"--brokers", "a:1", "--max-in-flight", "5"}, exitUsage, "cannot hold a body"},
+		{[]string{"--brokers", "a:1", "--max-in-flight", "5B"}, exitUsage, "cannot hold a body"},
 		{[]string{"--brokers", "a:1", "--cors-origin", "https://page/app"}, exitUsage, "without a path"},
-		{[]string{"--brokers", "a:1", "--delivery-endpoint", "minio:9000"}, exitUsage, "the endpoint must be aws, http://"},
+		{[]string{"--brokers", "a:1", "--delivery-endpoint", "ftp://minio"}, exitUsage, "or aws, or file:///DIR"},
 		{[]string{"--brokers", "a:1", "--iceberg-catalog", "http://catalog"}, exitUsage, "needs --delivery-endpoint"},
 		{[]string{"--brokers", "a:1", "--delivery-roles", empty}, exitUsage, "there is no list \"roles\""},
 		{[]string{"--brokers", "a:1", "--delivery-roles", empty, "--delivery-endpoint", "aws"}, exitUsage, "name the servers in the file"},

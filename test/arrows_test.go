@@ -24,7 +24,7 @@ var arrows = map[string][]string{
 	"cmd/internal/input":      {"internal/jsonmatch", "internal/text", "internal/values"},
 	"cmd/internal/kubernetes": {"internal/mtls", "internal/mtls/authority"},
 	"cmd/internal/playground": {"admin/health", "cmd/internal/work", "gateway/faults", "internal/child", "internal/tcp", "internal/text", "internal/wait"},
-	"cmd/internal/sdk":        {"admin/lag", "cmd/internal/input", "internal/payload", "internal/text", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
+	"cmd/internal/sdk":        {"admin/lag", "cmd/internal/input", "internal/payload", "internal/text", "internal/values", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"cmd/internal/work":       {"cmd/internal/sdk", "internal/wait"},
 	"cmd/shardstream":         {"admin", "admin/health", "admin/lag", "admin/support", "broker", "broker/archive", "broker/backup", "broker/member", "broker/recordlog", "broker/restart", "cmd/internal/discard", "cmd/internal/input", "cmd/internal/kubernetes", "cmd/internal/playground", "cmd/internal/sdk", "cmd/internal/work", "gateway", "gateway/access/audit", "gateway/access/credentials", "gateway/brokers", "gateway/channels/delivery", "gateway/channels/destination", "gateway/console", "gateway/faults", "gateway/kms", "internal/bench", "internal/bench/client", "internal/bucket", "internal/jsonmatch", "internal/mtls", "internal/mtls/authority", "internal/reload", "internal/tcp", "internal/text", "internal/tracing", "internal/values", "internal/wait", "internal/yamlfile", "metadata", "placement/ondemand", "proto/shardstream/v1", "stream"},
 

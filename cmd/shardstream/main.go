@@ -59,7 +59,7 @@ type cli struct {
 	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
 	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`
 	Stream     streamCmd     `cmd:"" help:"Create, inspect, change and delete streams."`
-	Consumers  consumersCmd  `cmd:"" help:"Show how far consumers are behind, and rewind them."`
+	Consumers  consumersCmd  `cmd:"" aliases:"consumer" help:"Show how far consumers are behind, and rewind them."`
 	Archive    archiveCmd    `cmd:"" help:"Check the archive, and give up its lost chunks."`
 	Backup     backupCmd     `cmd:"" help:"Copy a running cluster to a directory or an S3 bucket."`
 	Restore    restoreCmd    `cmd:"" help:"Create the data directories of a new cluster from a backup."`

@@ -82,16 +82,6 @@ func (p *Put) address() (name, arn *string) {
 	return &p.Stream, nil
 }
 
-// CreateStream creates the stream and waits until it accepts records.
-func (p *Put) CreateStream(ctx context.Context, in *kinesis.CreateStreamInput) error {
-	ctx, cancel := context.WithTimeout(ctx, p.GiveUpAfter)
-	defer cancel()
-	if _, err := p.Client.CreateStream(ctx, in, FewAttempts); err != nil {
-		return PlainError(err)
-	}
-	return p.AwaitStream(ctx, nil)
-}
-
 // AwaitStream waits until the stream accepts records. If the stream does not exist and
 // create is not nil, AwaitStream creates it.
 func (p *Put) AwaitStream(ctx context.Context, create *kinesis.CreateStreamInput) error {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"time"
 
 	"github.com/alecthomas/kong"
@@ -92,7 +90,7 @@ func (f *benchTarget) confirmPuts(e *env, s *bench.Stream) error {
 		return e.ctx.Err()
 	case err != nil:
 		state = fmt.Sprintf("bench can't read it (%v)", err)
-	case contents == bench.OwnRecords, contents == bench.Empty && f.streamOnCommandLine && !isTyped(e.stdin):
+	case contents == bench.OwnRecords, contents == bench.Empty && f.streamOnCommandLine && !text.IsTerminal(e.stdin):
 		return nil
 	case contents == bench.Empty:
 		state = "is empty"
@@ -101,22 +99,11 @@ func (f *benchTarget) confirmPuts(e *env, s *bench.Stream) error {
 	if !f.streamOnCommandLine {
 		risk += " (the name is from SHARDSTREAM_STREAM or --config)"
 	}
-	if !isTyped(e.stdin) {
+	if !text.IsTerminal(e.stdin) {
 		return usagef("%s: give --stream a new name, or add --yes", risk)
 	}
 	fmt.Fprintf(e.stderr, "The %s.\nType yes to put them: ", risk)
 	return expectAnswer(e, "yes")
-}
-
-// isTyped reports whether stdin is a terminal.
-func isTyped(stdin io.Reader) bool {
-	f, ok := stdin.(*os.File)
-	if !ok || !text.IsTerminal(f) {
-		return false
-	}
-	info, _ := f.Stat()
-	null, _ := os.Stat(os.DevNull)
-	return !os.SameFile(info, null)
 }
 
 // benchLoad is converted to bench.Load, so both must have the same fields in the same order.

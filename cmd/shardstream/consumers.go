@@ -207,7 +207,7 @@ func (c *consumersRewindCmd) Run(e *env) error {
 	}
 	if !c.Yes {
 		fmt.Fprintf(c.notes(e), "Type yes to set %s of %s: ", text.Plural(len(steps), "checkpoint"), c.Name)
-		if err := expectAnswer(e, "yes"); err != nil && !isTyped(e.stdin) {
+		if err := expectAnswer(e, "yes"); err != nil && !text.IsTerminal(e.stdin) {
 			return fmt.Errorf("%w: without a terminal, add --yes", err)
 		} else if err != nil {
 			return err

@@ -21,7 +21,7 @@ func (f yesFlag) ask(e *env, loss, answer string) error {
 	if f.Yes {
 		return nil
 	}
-	if !isTyped(e.stdin) {
+	if !text.IsTerminal(e.stdin) {
 		return fmt.Errorf("%s. There is no terminal to ask you, so nothing was changed: add --yes", loss)
 	}
 	fmt.Fprintf(e.stderr, "%s.\nType %s to continue: ", loss, answer)

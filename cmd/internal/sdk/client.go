@@ -23,11 +23,6 @@ import (
 	"github.com/aws/smithy-go/logging"
 )
 
-// NewClient is Connect for the URL endpoint, or for AWS if endpoint is "".
-func NewClient(ctx context.Context, endpoint, region string) (*kinesis.Client, error) {
-	return Connect(ctx, Target{Endpoint: endpoint, Region: region})
-}
-
 // Target says where a client calls, and as whom.
 type Target struct {
 	Endpoint string // a URL, or "" for AWS

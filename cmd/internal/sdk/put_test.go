@@ -22,7 +22,7 @@ import (
 func putTo(t *testing.T, serve http.HandlerFunc) (*Put, *strings.Builder) {
 	server := httptest.NewServer(serve)
 	t.Cleanup(server.Close)
-	client, err := NewClient(t.Context(), server.URL, "us-east-1")
+	client, err := Connect(t.Context(), Target{Endpoint: server.URL, Region: "us-east-1"})
 	if err != nil {
 		t.Fatal(err)
 	}

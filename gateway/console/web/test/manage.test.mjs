@@ -139,6 +139,17 @@ test("a restricted key sees the settings and sizes that it may read", async (t) 
   assert.equal(await button(page, "Protect from deletion").count(), 0);
 });
 
+test("a key with full access protects a stream, and can't remove the protection", async (t) => {
+  const server = await startWithKey(t, {}, "--stream=orders");
+  const page = await server.open("#/streams/orders/settings", { expectedStatuses: [401] });
+  await signIn(page);
+  const dialog = await fill(page, "Protect from deletion");
+  await dialog.getByText("Only an operator can.").waitFor();
+  await submit(dialog);
+  await page.getByText("until an operator removes the protection").waitFor();
+  assert.equal(await page.getByRole("region", { name: "Deletion" }).getByRole("button").count(), 0);
+});
+
 test("a put shows its sequence number, and its command quotes hostile text", async (t) => {
   const server = await startDev(t, "--stream", "orders:1");
   const page = await server.open("#/streams/orders/settings", { expectedStatuses: [404] });

@@ -278,17 +278,22 @@ function QueueRow({ queue, onChange }: { queue: Reader; onChange: () => void }) 
 }
 
 function DeleteCard({ stream }: { stream: Stream }) {
-  const { unrestricted } = useSession();
+  const { unrestricted, accessKey } = useSession();
   const { data: isProtected, refresh } = useSetting(stream.arn, () => loadProtection(stream.name));
+  const mayChange = unrestricted && !(isProtected && accessKey); // no key removes a protection
   const actions = (
     <>
-      {unrestricted && isProtected !== undefined && (
+      {mayChange && isProtected !== undefined && (
         <FormButton
           key={String(isProtected)}
           small
           form={forms.setProtection(stream, !isProtected)}
           onDone={refresh}
-        />
+        >
+          {accessKey && (
+            <Notice tone="warn">No access key can remove the protection. Only an operator can.</Notice>
+          )}
+        </FormButton>
       )}
       {!isProtected && (
         <FormButton
@@ -307,7 +312,7 @@ function DeleteCard({ stream }: { stream: Stream }) {
       {isProtected ? (
         <p>
           <Badge tone="good">Protected</Badge> Nobody can delete this stream until{" "}
-          {unrestricted ? "you remove" : "a key with full access removes"} the protection.
+          {mayChange ? "you remove" : "an operator removes"} the protection.
         </p>
       ) : (
         <p class="muted">

@@ -46,11 +46,24 @@ func (f *file) open(in io.Reader) error {
 		return nil
 	}
 	f.isUTF8 = bytes.HasPrefix(start, []byte(utf8BOM))
-	if f.Format == Lines && !bytes.HasSuffix(start, values.TextOf(start)) {
+	f.isUTF16 = !bytes.HasSuffix(start, values.TextOf(start))
+	if f.isUTF16 && f.Format == Lines {
+		if f.isStdin && !f.startsWithWideLine() {
+			f.isUTF16 = false
+			f.warn(f.here(), "this starts like UTF-16 but is no text, so its bytes are put as lines; to convert it, name the file")
+			return nil
+		}
 		f.warn(f.here(), "the text is UTF-16, and is put as UTF-8")
 	}
 	f.in = bufio.NewReaderSize(values.Text(f.in), bufferSize)
 	return nil
+}
+
+// startsWithWideLine tells text in UTF-16 from binary lines that happen to start like it.
+func (f *file) startsWithWideLine() bool {
+	start := f.peek(func(b []byte) bool { return bytes.ContainsRune(values.TextOf(b), '\n') })
+	line, _, hasEnd := bytes.Cut(values.TextOf(start), []byte("\n"))
+	return hasEnd == bytes.ContainsRune(start, '\n') && !bytes.ContainsRune(line, utf8.RuneError)
 }
 
 // endOnce repeats the first error of a reader. A bufio.Reader reports an error only once, even to Peek, and a

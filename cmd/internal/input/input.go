@@ -6,12 +6,14 @@ package input
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"slices"
+	"unicode/utf8"
 
 	"shardstream/internal/text"
 )
@@ -145,6 +147,8 @@ type file struct {
 	unread []byte // next returns these bytes first
 	sawCR  bool   // the previous byte of in was "\r"
 	isUTF8 bool   // the file has shown that it is not Windows-1252
+
+	isUTF16 bool // in converts the file, and replaces what is not valid by utf8.RuneError
 }
 
 // grow makes room in b for n more bytes. A large buffer gets its final size at once, because growing in steps
@@ -179,6 +183,9 @@ func (f *file) warn(at Place, format string, args ...any) {
 func (f *file) accept(at Place, data, cell []byte) error {
 	if len(data) > f.Limit {
 		return f.refuseLong(at)
+	}
+	if f.isUTF16 && bytes.ContainsRune(data, utf8.RuneError) {
+		return f.refuse(at, errors.New("not valid UTF-16, or has the replacement character U+FFFD: save the file as UTF-8"))
 	}
 	key, err := f.key(at, data, cell)
 	if err != nil {

@@ -284,3 +284,17 @@ func TestHugeLineIsNeverHeld(t *testing.T) {
 		}
 	}
 }
+
+func TestBinaryLinesThatStartLikeUTF16StayExact(t *testing.T) {
+	fixed := lines(Keys{Fixed: "k"})
+	for _, first := range []string{"\xff\xfe\x01\x02\x03", "\xfe\xff\xdc\x00\x00", "A\x00B\x00C\x00D\x00"} {
+		check(t, fixed, first+"\nsecond\n", "warning: …bytes are put as lines", "k="+first, "k=second")
+	}
+	check(t, fixed, encode(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "上海\nb"), "warning: …put as UTF-8", "k=上海", "k=b")
+}
+
+func TestDamagedUTF16IsNotPut(t *testing.T) {
+	wide := func(s string) string { return encode(unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), s) }
+	check(t, lines(Keys{Fixed: "k"}), wide("\ufeffa\n")+"appended\n", "warning: …UTF-16", "k=a", "stdin, line 2: …not valid UTF-16")
+	check(t, byPath("a"), wide("\ufeff"+`{"a":"`)+"\x00\xd8"+wide(`"}`+"\n"+`{"a":1}`), "stdin, line 1: …not valid UTF-16", `1={"a":1}`)
+}

@@ -45,8 +45,8 @@ func (f *clusterFlags) strengths() (endpoint, brokers rank) {
 		}
 		return r
 	}
-	if f.brokers.certsFrom.rank == byFlag {
-		return level(f.from.rank), byFlag
+	if certs := f.brokers.certsFrom.rank; certs >= byProfile {
+		return level(f.from.rank), max(certs, f.brokers.from.rank)
 	}
 	return level(f.from.rank), level(f.brokers.from.rank)
 }
@@ -68,7 +68,7 @@ func (f *clusterFlags) reach(e *env, n need) (*health.View, *kinesis.Client, err
 		client, err := f.client(e.ctx)
 		return nil, client, err
 	}
-	if endpoint == byFlag && brokers < byFlag && n != toOperate {
+	if endpoint >= byProfile && brokers < endpoint && n != toOperate {
 		return viaEndpoint()
 	}
 	v, err := f.brokers.look(e.ctx)
@@ -99,8 +99,9 @@ func (f *clusterFlags) reach(e *env, n need) (*health.View, *kinesis.Client, err
 }
 
 // gateway returns a client for a command that needs the Kinesis API. It fails if reach would go to
-// the brokers of another cluster.
-func (f *clusterFlags) gateway(e *env) (*kinesis.Client, error) {
+// the brokers of another cluster. It also fails if it can't tell, and the brokers are named more
+// firmly than the endpoint and than mayIgnore.
+func (f *clusterFlags) gateway(e *env, mayIgnore rank) (*kinesis.Client, error) {
 	endpoint, brokers := f.strengths()
 	if brokers == byDefault || brokers < endpoint {
 		return f.client(e.ctx)
@@ -114,7 +115,7 @@ func (f *clusterFlags) gateway(e *env) (*kinesis.Client, error) {
 			return nil, f.conflict(v)
 		}
 	}
-	if doubt != nil && brokers == byFlag && endpoint < byFlag {
+	if doubt != nil && brokers > max(endpoint, mayIgnore) {
 		return nil, fmt.Errorf("this command calls a gateway, so name one with --endpoint. It can't tell whether %s belongs to these brokers: %w", f.title(), doubt)
 	}
 	return f.client(e.ctx)
@@ -172,7 +173,7 @@ func (f *streamFlags) AfterApply(command *kong.Context) error {
 
 // find returns the stream for a command that needs the Kinesis API.
 func (f *streamFlags) find(e *env) (*sdk.Stream, error) {
-	client, err := f.gateway(e)
+	client, err := f.gateway(e, byDefault)
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ const (
 	byDefault rank = iota
 	byFile
 	byVariable
+	byProfile // that a flag or a variable names
 	byFlag
 )
 
@@ -74,10 +75,13 @@ func loadProfile(command *kong.Context, name string) (p profile, err error) {
 }
 
 // overrides returns the origin of a flag, and whether the profile's value replaces the flag's value.
-// A profile counts as much as the place that names it, but never replaces a flag on the command line.
+// A profile that only the config file names counts as much as that file.
 func (p profile) overrides(flag, value string) (_ origin, replaces bool) {
 	own, named := originOf(p.command, flag), originOf(p.command, "profile").rank
-	if value == "" || own.rank == byFlag || own.rank > named {
+	if named > byFile {
+		named = byProfile
+	}
+	if value == "" || own.rank > named {
 		return own, false
 	}
 	return origin{named, "from profile " + p.name}, true

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/pem"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -164,4 +165,49 @@ func TestEveryCommandReadsItsProfile(t *testing.T) {
 			t.Errorf("%s ignores --profile", command.Path())
 		}
 	}
+}
+
+func TestUncheckedAddressDoesNotOverrideAFirmerOne(t *testing.T) {
+	n, locked := startNode(t, "--stream=orders:1,old:1", "--keep-deleted=1h"), startNode(t, withKeys(t)...)
+	dir, closed := t.TempDir(), closedPort(t)
+	writeFile(t, filepath.Join(dir, "config"), fmt.Sprintf(`[profile ops]
+endpoint_url = %s
+services = cluster
+[services cluster]
+shardstream =
+  broker = %s
+[profile locked]
+endpoint_url = %s
+`, n.endpoint, n.broker, locked.endpoint))
+	t.Setenv("AWS_CONFIG_FILE", filepath.Join(dir, "config"))
+	expectCLI(t, "stream delete old --yes --profile ops", exitOK)
+	expectCLI(t, "stream purge old --profile ops --endpoint "+locked.endpoint, exitFailure, "can't tell")
+	expectCLI(t, "stream delete orders --yes --profile ops --broker "+closed, exitFailure, "can't tell")
+
+	// The test gives the default another address, because other programs may use the real one.
+	f := streamFlags{Name: "orders"}
+	f.Endpoint, f.Region, f.brokers = n.endpoint, "us-east-1", brokerFlags{Broker: []string{closed}, from: origin{rank: byVariable}}
+	e := &env{ctx: t.Context(), stdout: io.Discard, stderr: io.Discard}
+	if _, err := f.find(e); !strings.Contains(fmt.Sprint(err), "can't tell") {
+		t.Errorf("with only brokers in a variable, the default endpoint gave %v", err)
+	}
+	must(t, (&streamCreateCmd{streamFlags: streamFlags{"new", f.clusterFlags}}).Run(e))
+
+	t.Setenv("SHARDSTREAM_PROFILE", "locked")
+	t.Setenv("SHARDSTREAM_BROKER", n.broker)
+	expectCLI(t, "stream purge --all", exitFailure, "can't tell")
+}
+
+func TestOneGoodBrokerAddressIsEnough(t *testing.T) {
+	n := startNode(t)
+	for _, flags := range []string{"--broker 127.0.0.1," + n.broker, "--broker " + n.broker + " --broker 127.0.0.1:99999"} {
+		status, _, stderr := runCLI(t, "", strings.Fields("cluster members "+flags)...)
+		if status != exitOK || !strings.Contains(stderr, "want HOST:PORT") {
+			t.Errorf("%s: status %d, %q", flags, status, stderr)
+		}
+	}
+	expectCLI(t, "cluster members --broker 127.0.0.1,127.0.0.2", exitUsage, "want HOST:PORT")
+	t.Setenv("SHARDSTREAM_BROKER", n.broker+",127.0.0.1")
+	expectCLI(t, "cluster members", exitOK)
+	expectCLI(t, "cluster members --broker 127.0.0.1", exitUsage, "want HOST:PORT")
 }

@@ -38,7 +38,7 @@ func (c *streamCreateCmd) Run(e *env) error {
 	if c.Auto {
 		in.RecordDistributionStrategy = types.RecordDistributionStrategyAuto
 	}
-	client, err := c.gateway(e)
+	client, err := c.gateway(e, byVariable) // as released, create works with a SHARDSTREAM_BROKER that does not answer
 	if err != nil {
 		return err
 	}

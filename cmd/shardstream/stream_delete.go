@@ -45,7 +45,7 @@ Examples:
 }
 
 func (c *streamDeleteCmd) Run(e *env) error {
-	client, err := c.gateway(e)
+	client, err := c.gateway(e, byDefault)
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,10 @@ type typedMapper struct {
 }
 
 // remarks are lines that start with the flag and its value.
-type remarks struct{ errors, warnings []string }
+type remarks struct {
+	errors, warnings []string
+	hasValue         bool // at least one word was valid
+}
 
 func (m *typedMapper) IsBool() bool { return m.isBool }
 
@@ -107,6 +110,7 @@ func (m *typedMapper) decodeWord(ctx *kong.DecodeContext, target reflect.Value, 
 		}
 		err = m.plain.Decode(ctx.WithScanner(kong.ScanAsType(kong.FlagValueToken, plain)), target)
 	}
+	r.hasValue = r.hasValue || err == nil && word != ""
 	if err != nil {
 		r.errors = append(r.errors, fmt.Sprintf("%s %s: %v", v.ShortSummary(), showValue(v, word), err))
 	} else if warning != "" {
@@ -141,7 +145,11 @@ func checkTypedValues(ctx *kong.Context, file *configFile) error {
 			if v.Flag == nil || slices.ContainsFunc(ctx.Path, func(p *kong.Path) bool { return p.Flag == v.Flag }) {
 				r = m.given
 			}
-			if len(r.errors) > 0 {
+			if v.IsSlice() && v.Tag.PlaceHolder == "HOST:PORT" && r.hasValue { // one address that answers is enough
+				for _, problem := range r.errors {
+					r.warnings = append(r.warnings, problem+"; this address is skipped")
+				}
+			} else if len(r.errors) > 0 {
 				return file.addOrigin(ctx, errors.New(r.errors[0]))
 			}
 			for _, warning := range r.warnings {

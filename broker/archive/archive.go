@@ -51,6 +51,12 @@ type Shard struct {
 	*replica.Replica
 	Log    *recordlog.Replica
 	Cutoff int64 // records that arrived before this time have expired, Unix ms
+	// Alloc provides the memory into which Archive.Read reads the disk. It may be nil.
+	Alloc func(n int) []byte
+}
+
+func (s Shard) readLog(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
+	return s.Log.ReadInto(s.Alloc, from, limit, maxBytes)
 }
 
 // Archive is a node's access to the cluster's archive. A node without a bucket has an Archive too,

@@ -102,7 +102,7 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			if visible < logStart {
 				r, err = s.Replica.Read(visible, s.Cutoff, 0, 0)
 			} else {
-				r, err = s.Replica.Read(visible, s.Cutoff, maxRecords, maxBytes)
+				r, err = s.Replica.ReadWith(s.readLog, visible, s.Cutoff, maxRecords, maxBytes)
 			}
 			return err
 		})

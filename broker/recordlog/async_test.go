@@ -541,7 +541,7 @@ func TestReaderFromBeforeACut(t *testing.T) {
 	}
 	must(t, r.Cut(sealed.end-3))
 	l.flush()
-	if _, _, err := l.readSegment(r.key, sealed, 0, 1, 1); err != nil {
+	if _, _, err := l.readSegment(nil, r.key, sealed, 0, 1, 1); err != nil {
 		t.Fatal(err)
 	}
 	add(t, r, 5000, 500)

@@ -17,9 +17,14 @@ import (
 // Kinds: Corrupt (the batch at from is damaged; Read records the damage),
 // NotFound (dropped), Internal.
 func (r *Replica) Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
+	return r.ReadInto(nil, from, limit, maxBytes)
+}
+
+// ReadInto is like Read, but reads the disk into memory from alloc, unless alloc is nil.
+func (r *Replica) ReadInto(alloc func(n int) []byte, from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
 	for {
 		hole := r.holeAfter(from)
-		batches, err := r.readWhole(from, min(limit, hole.Start), maxBytes)
+		batches, err := r.readWhole(alloc, from, min(limit, hole.Start), maxBytes)
 		if err != nil || len(batches) > 0 || hole.Start >= limit {
 			return batches, err
 		}
@@ -42,7 +47,7 @@ func (r *Replica) holeAfter(o stream.Offset) stream.OffsetRange {
 }
 
 // readWhole is Read for a range in which no hole begins.
-func (r *Replica) readWhole(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
+func (r *Replica) readWhole(alloc func(int) []byte, from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
 	for {
 		r.mu.Lock()
 		if r.dropped {
@@ -82,7 +87,7 @@ func (r *Replica) readWhole(from, limit stream.Offset, maxBytes int) ([]stream.B
 		if !ok {
 			return nil, nil
 		}
-		batches, damage, err := r.log.readSegment(r.key, s, max(from, s.base), limit, maxBytes)
+		batches, damage, err := r.log.readSegment(alloc, r.key, s, max(from, s.base), limit, maxBytes)
 		if err == nil && len(damage) == 0 {
 			return batches, nil
 		}
@@ -152,14 +157,14 @@ func (r *Replica) skipHolesLocked(o stream.Offset) stream.Offset {
 // readSegment reads batches from one segment. It also returns the damage that it
 // finds before the first returned batch. It stops at later damage, which the
 // next read reports.
-func (l *Log) readSegment(key stream.ReplicaKey, s segment, from, limit stream.Offset, maxBytes int) (batches []stream.Batch, damage []Damage, err error) {
+func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segment, from, limit stream.Offset, maxBytes int) (batches []stream.Batch, damage []Damage, err error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {
 		return nil, l.openDamage(key, s, err), ignoreMissing(err)
 	}
 	defer l.cache.release(f)
 	sc := newScanner(f.file, key, s)
-	sc.chunk = min(max(maxBytes, 32<<10), 1<<20) + indexEvery
+	sc.chunk, sc.alloc = min(max(maxBytes, 32<<10), 1<<20)+indexEvery, alloc
 	f.seek(sc, from)
 	size := 0
 	for {

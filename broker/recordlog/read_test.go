@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"bytes"
 	"sync/atomic"
 	"testing"
 
@@ -31,5 +32,17 @@ func TestDrainReadsSegmentsAboutOnce(t *testing.T) {
 		if read := int(fs.read.Load()); read < stored || read > stored*3/2 {
 			t.Errorf("batches of %d bytes: read %d bytes of %d", batchSize, read, stored)
 		}
+	}
+}
+
+func TestReadIntoUsesTheCallersMemory(t *testing.T) {
+	r := create(t, open(t, Config{Dir: "/data", FS: vfs.NewMem(), DiskReserve: -1, JournalFileSize: 1 << 20}), key(1))
+	stored := bytes.Clone(add(t, r, 1000, 5000))
+	onlyOnDisk(t, r)
+	memory := bytes.Repeat([]byte{0xff}, 1<<20)
+	batches, err := r.ReadInto(func(n int) []byte { return memory[:n] }, 0, r.End(), 1<<19)
+	must(t, err)
+	if len(batches) != 1 || !bytes.Equal(batches[0], stored) || &batches[0][0] != &memory[0] {
+		t.Errorf("got %d batches, want the stored batch in the given memory", len(batches))
 	}
 }

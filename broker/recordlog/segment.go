@@ -177,6 +177,8 @@ type scanner struct {
 	chunk int           // minimum size of a read, in bytes
 	reuse bool          // the next step may overwrite a returned batch
 
+	alloc func(n int) []byte // if set, it replaces make
+
 	buf    []byte
 	bufPos int64
 	bad    error // read error from the last fill of buf
@@ -200,7 +202,9 @@ func (s *scanner) load(pos int64, n int) []byte {
 	if at := pos - s.bufPos; at < 0 || at+int64(n) > int64(len(s.buf)) {
 		size := min(int64(max(n, s.chunk)), s.bytes-pos)
 		buf := s.buf[:0]
-		if !s.reuse || int64(cap(buf)) < size {
+		if s.alloc != nil {
+			buf = s.alloc(int(size))
+		} else if !s.reuse || int64(cap(buf)) < size {
 			buf = make([]byte, size) // returned batches may still point into the old buffer
 		}
 		s.buf, s.bufPos = buf[:size], pos

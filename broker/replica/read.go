@@ -130,6 +130,13 @@ const readStep = 1 << 20
 // If the offset is below the first visible offset, the batches begin there. If the offset is at or above
 // the high watermark, the result has no batches. Kinds: NotLeader, and those of the log.
 func (r *Replica) Read(from stream.Offset, cutoff int64, maxRecords, maxBytes int) (ReadResult, error) {
+	return r.ReadWith(r.log.Read, from, cutoff, maxRecords, maxBytes)
+}
+
+// ReadWith is like Read, but calls readLog instead of the log's Read.
+func (r *Replica) ReadWith(readLog func(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error),
+	from stream.Offset, cutoff int64, maxRecords, maxBytes int,
+) (ReadResult, error) {
 	hw, settled, err := r.serving("replica.Read")
 	if err != nil {
 		return ReadResult{}, err
@@ -138,7 +145,7 @@ func (r *Replica) Read(from stream.Offset, cutoff int64, maxRecords, maxBytes in
 	from = max(from, res.Start)
 	recordSize := 1 << 10 // a guess until the first batch is read
 	for from < hw && maxRecords > 0 && (maxBytes > 0 || len(res.Batches) == 0) {
-		batches, err := r.log.Read(from, hw, min(maxBytes, min(maxRecords, readStep/recordSize+1)*recordSize))
+		batches, err := readLog(from, hw, min(maxBytes, min(maxRecords, readStep/recordSize+1)*recordSize))
 		if err != nil {
 			return ReadResult{}, err
 		}

@@ -212,7 +212,11 @@ func (s *Data) hasDataKey(b stream.Batch) bool {
 
 // Read returns whole batches, starting with the batch that contains the offset.
 func (s *Data) Read(ctx context.Context, req *pb.ReadRequest) (*pb.ReadResponse, error) {
-	r, err := s.read(ctx, shardOf(req.Shard), stream.Offset(req.Offset),
+	return s.readInto(ctx, req, nil)
+}
+
+func (s *Data) readInto(ctx context.Context, req *pb.ReadRequest, space *rpc.Space) (*pb.ReadResponse, error) {
+	r, err := s.read(ctx, space, shardOf(req.Shard), stream.Offset(req.Offset),
 		min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), rpc.MaxReadBytes), req.ForQueue)
 	if err != nil {
 		return &pb.ReadResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, nil
@@ -228,7 +232,7 @@ func (s *Data) Read(ctx context.Context, req *pb.ReadRequest) (*pb.ReadResponse,
 	return response, nil
 }
 
-func (s *Data) read(ctx context.Context, id stream.ShardID, from stream.Offset, maxRecords, maxBytes int, forQueue bool) (replica.ReadResult, error) {
+func (s *Data) read(ctx context.Context, space *rpc.Space, id stream.ShardID, from stream.Offset, maxRecords, maxBytes int, forQueue bool) (replica.ReadResult, error) {
 	h, err := s.Host.reading(id)
 	if err != nil {
 		return replica.ReadResult{}, err
@@ -243,8 +247,9 @@ func (s *Data) read(ctx context.Context, id stream.ShardID, from stream.Offset, 
 			return replica.ReadResult{}, err
 		}
 	}
-	began := time.Now()
-	r, err := s.Host.Archive.Read(ctx, s.Host.whole(h), from, maxRecords, maxBytes)
+	began, whole := time.Now(), s.Host.whole(h)
+	whole.Alloc = space.Take
+	r, err := s.Host.Archive.Read(ctx, whole, from, maxRecords, maxBytes)
 	if err != nil || forQueue {
 		return r, err
 	}
@@ -364,8 +369,8 @@ func (c inProcessData) Append(ctx context.Context, in *pb.AppendRequest, _ ...gr
 	return rpc.Answer(c.service.Append(ctx, in))
 }
 
-func (c inProcessData) Read(ctx context.Context, in *pb.ReadRequest, _ ...grpc.CallOption) (*pb.ReadResponse, error) {
-	return rpc.Answer(c.service.Read(ctx, in))
+func (c inProcessData) Read(ctx context.Context, in *pb.ReadRequest, options ...grpc.CallOption) (*pb.ReadResponse, error) {
+	return rpc.Answer(c.service.readInto(ctx, in, rpc.SpaceOf(options)))
 }
 
 func (c inProcessData) Locate(ctx context.Context, in *pb.LocateRequest, _ ...grpc.CallOption) (*pb.LocateResponse, error) {

@@ -32,7 +32,9 @@ type scanner struct {
 	shard   *shard
 	turn    turn
 	scratch []byte
-	counted Totals // what the scanner adds to the totals
+	loan    rpc.Loan  // has the batches of a read from another process
+	space   rpc.Space // has those from this process
+	counted Totals    // what the scanner adds to the totals
 	expired uint64
 }
 
@@ -68,11 +70,11 @@ func (w *scanner) advance(ctx context.Context) error {
 		return nil
 	}
 	defer memory.Release(readBytes)
-	var loan rpc.Loan
-	defer loan.Return()
+	defer w.loan.Return()
+	defer w.space.Return()
 	var run records.ReadRun
 	var err error
-	w.turn.during(func() { run, err = w.read(ctx, &loan) })
+	w.turn.during(func() { run, err = w.read(ctx) })
 	if err != nil || !w.turn.take(ctx.Done()) {
 		return err
 	}
@@ -103,13 +105,13 @@ func (w *scanner) advance(ctx context.Context) error {
 }
 
 // read returns the shard's next records, verified and decrypted.
-func (w *scanner) read(ctx context.Context, loan *rpc.Loan) (records.ReadRun, error) {
+func (w *scanner) read(ctx context.Context) (records.ReadRun, error) {
 	sh, limit := w.shard, min(w.shard.end-w.shard.next, readRecords)
 	var response *pb.ReadResponse
 	err := w.atLeader(ctx, sh, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		// ForQueue leaves the shard's read limits to its consumers.
 		request := &pb.ReadRequest{Shard: sh.ref(), Offset: sh.next, MaxRecords: uint32(limit), MaxBytes: uint32(w.call.ReadLimit(readBytes)), ForQueue: true}
-		response, err = data.Read(ctx, request, loan.Option())
+		response, err = data.Read(ctx, request, w.loan.Option(), &w.space)
 		return response.GetError(), response.GetDetail(), err
 	})
 	if err != nil {

@@ -37,22 +37,36 @@ func (n *needle) isIn(data []byte, scratch *[]byte) bool {
 	return bytes.Contains(*scratch, n.lower)
 }
 
-// skimASCII tests eight places at a time for the first and the last byte of a text. It returns the rest
+// skimASCII compares a text only at places that have its first and its last byte. It returns the rest
 // of the data that it has not searched: the last few places, or more if those two bytes are too common.
 func skimASCII(data, text []byte) (found bool, rest []byte) {
-	const caseBits = 0x20 * eachByte
 	last := len(text) - 1
-	head, tail := uint64(text[0])*eachByte|caseBits, uint64(text[last])*eachByte|caseBits
-	for allowance := len(data); len(data) >= last+8 && allowance > 0; data = data[8:] {
-		differs := (binary.LittleEndian.Uint64(data) | caseBits ^ head) | (binary.LittleEndian.Uint64(data[last:]) | caseBits ^ tail)
-		for zeros := (differs - eachByte) &^ differs & topBits; zeros != 0; zeros &= zeros - 1 {
-			if at := bits.TrailingZeros64(zeros) / 8; bytes.EqualFold(data[at:at+len(text)], text) {
-				return true, nil
-			}
-			allowance -= len(text)
+	for allowance := len(data); len(data) >= last+8 && allowance > 0; allowance -= len(text) {
+		at, ok := findPair(data, data[last:], text[0], text[last])
+		if !ok {
+			return false, data[at:]
 		}
+		if bytes.EqualFold(data[at:at+len(text)], text) {
+			return true, nil
+		}
+		data = data[at+1:]
 	}
 	return false, data
+}
+
+// findPair returns the first index at which xs has x and ys has y, apart from the bit for the case of
+// letters. It tests eight indexes at a time. If ok is false, at is the first index that it has not
+// tested. xs must be at least as long as ys.
+func findPair(xs, ys []byte, x, y byte) (at int, ok bool) {
+	const caseBits = 0x20 * eachByte
+	wantX, wantY := uint64(x)*eachByte, uint64(y)*eachByte
+	for xs = xs[:len(ys)]; at <= len(ys)-8; at += 8 {
+		differs := ((binary.LittleEndian.Uint64(xs[at:at+8]) ^ wantX) | (binary.LittleEndian.Uint64(ys[at:at+8]) ^ wantY)) &^ caseBits
+		if zeros := (differs - eachByte) &^ differs & topBits; zeros != 0 {
+			return at + bits.TrailingZeros64(zeros)/8, true
+		}
+	}
+	return at, false
 }
 
 const (

@@ -7,27 +7,77 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
 
-var comparisonSyntax = regexp.MustCompile(`^(==?|!=|<=?|>=?)\s*([^=\s].*)$`)
+var (
+	comparisonSyntax = regexp.MustCompile(`^(==?|!=|<=?|>=?)\s*([^=<>\s].*)$`)
+	quoted           = regexp.MustCompile(`"[^"]*"|\B'[^']*'\B`)
+	orWord           = regexp.MustCompile(`(?i)\sor\s|\|\|`)
+	andWord          = regexp.MustCompile(`(?i)\sand\s|&&`)
+	secondOperator   = regexp.MustCompile(`[=<>].*\S\s+(==?|!=|<=?|>=?)\s`)
+)
 
 // ParseCondition parses a condition such as $.items[*].price > 10 or user.id = 7. A document matches if one value at
-// the path passes the comparison. A path alone tests that a value exists.
+// the path passes the comparison. A path alone tests that a value exists. "and" and "or" join tests, and "and" binds
+// more tightly.
 //
-// Numbers compare by value, and everything else as text. For < and >, a text that is a number counts as one, because
-// cells of CSV files are text. Quotes around the operand are optional. The console's live tail has the same grammar, in
-// gateway/console/web/src/tail/filter.ts.
+// Numbers compare by value, and everything else as text. If < or > has a number as its operand, only numbers pass, also
+// those in quotes, because cells of CSV files are text. Quotes around the operand are optional. The console's live
+// tail has the grammar of a single test, in gateway/console/web/src/tail/filter.ts.
 func ParseCondition(s string) (Matcher, error) {
+	var alternatives [][]test
+	for _, alternative := range splitAt(orWord, s) {
+		var all []test
+		for _, part := range splitAt(andWord, alternative) {
+			t, err := parseTest(part, part != s)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, t)
+		}
+		alternatives = append(alternatives, all)
+	}
+	return test(func(doc []byte) bool {
+		return slices.ContainsFunc(alternatives, func(all []test) bool {
+			return !slices.ContainsFunc(all, func(t test) bool { return !t(doc) })
+		})
+	}), nil
+}
+
+// hideQuoted replaces each byte of the quoted texts with x.
+func hideQuoted(s string) string {
+	return quoted.ReplaceAllStringFunc(s, func(q string) string { return strings.Repeat("x", len(q)) })
+}
+
+func splitAt(word *regexp.Regexp, s string) (parts []string) {
+	from := 0
+	for _, at := range word.FindAllStringIndex(hideQuoted(s), -1) {
+		parts, from = append(parts, s[from:at[0]]), at[1]
+	}
+	return append(parts, s[from:])
+}
+
+// parseTest refuses what would probably be misread. In name = Smith and Sons, Sons is not meant as a path.
+func parseTest(s string, joined bool) (test, error) {
+	s = strings.TrimSpace(s)
 	path, rest := cutPath(s)
 	passes := func([]byte) bool { return true }
-	if m := comparisonSyntax.FindStringSubmatch(rest); m != nil {
+	switch m := comparisonSyntax.FindStringSubmatch(rest); {
+	case strings.HasPrefix(s, "("):
+		return nil, fmt.Errorf(`%q: a condition has no parentheses; "and" binds more tightly than "or"`, s)
+	case m != nil && secondOperator.MatchString(hideQuoted(rest)):
+		return nil, fmt.Errorf(`%q has two operators: join tests with "and" or "or", or put the value in quotes`, s)
+	case m != nil:
 		passes = comparison(m[1], m[2])
-	} else if rest != "" {
-		return nil, fmt.Errorf("%q is not a condition: write a path like user.id, or a test like user.id = 7 or $.items[*].price > 10", s)
+	case rest != "":
+		return nil, fmt.Errorf("%q is not a condition: write a path like user.id, or a test like user.id = 7 or $.items[*].price > 10; the operators are =, !=, <, <=, > and >=", s)
+	case joined && !strings.HasPrefix(s, "$"):
+		return nil, fmt.Errorf(`%q has no operator: if "and" or "or" is part of a value, put the value in quotes; $.NAME tests that a member exists`, s)
 	}
-	return test(func(doc []byte) bool { return walk(doc, path.steps, passes) }), nil
+	return func(doc []byte) bool { return walk(doc, path.steps, passes) }, nil
 }
 
 func comparison(operator, operand string) test {
@@ -54,9 +104,8 @@ func comparison(operator, operand string) test {
 			}
 		default:
 			if ordersNumbers {
-				if n, ok := parseNumber(Text(value)); ok {
-					return holds(operator, n.compare(wanted))
-				}
+				n, ok := parseNumber(Text(value))
+				return ok && holds(operator, n.compare(wanted))
 			}
 			return holds(operator, bytes.Compare(Text(value), text))
 		}

@@ -60,6 +60,18 @@ func TestTextsThatAreNumbersHaveTheirOrder(t *testing.T) {
 	}
 }
 
+func TestJoinedConditions(t *testing.T) {
+	checkMatches(t, ParseCondition, true,
+		"user.id > 5 and user.id < 10", "status = new OR status = failed", "user.id=7&&$.status", "user.id = 7 or status = x and id = 1",
+		`status != "a and b"`, `status != 'x or y > 1'`, "status != O'Neil and status != d'Arc")
+	checkMatches(t, ParseCondition, false, "user.id > 5 and user.id < 7", "status = new || $.missing", "status > 20", `status = "x or user.id = 7"`)
+	for _, wrong := range []string{"a => 5", "a <> 5", "a =< 5", "a = Smith and Sons", "(a = 1 or b = 2) and c = 3", "a = 1, b = 2", "a = 1 and ", "not a = 1"} {
+		if _, err := ParseCondition(wrong); err == nil {
+			t.Errorf("%s is accepted", wrong)
+		}
+	}
+}
+
 func TestPatterns(t *testing.T) {
 	checkMatches(t, ParsePattern, true,
 		`{"status":["new","failed"],"user":{"id":[7],"boss":[null],"ok":[true]}}`, `{"café":["été"]}`, `{"user":{"tags":["y"]}}`,

@@ -8,7 +8,8 @@ export interface FilterTexts {
 }
 
 const stepPattern = /^(?:\.([^\s.[\]=!<>]+)|\[(\d+|\*)\]|\["([^"]*)"\])/;
-const comparisonPattern = /^(==?|!=|<=?|>=?)\s*([^=\s].*)$/;
+const comparisonPattern = /^(==?|!=|<=?|>=?)\s*([^=<>\s].*)$/;
+const joinedPattern = /\s(and|or)\s.*[=<>]|&&|\|\|/i;
 
 /** Returns a test for a condition such as $.items[*].price > 10, or undefined if the syntax is wrong. */
 function parseCondition(condition: string) {
@@ -19,6 +20,7 @@ function parseCondition(condition: string) {
   }
   const comparison = comparisonPattern.exec(rest.trim());
   if (rest && !comparison) return undefined;
+  if (comparison && !/^["']/.test(comparison[2]) && joinedPattern.test(comparison[2])) return undefined;
   return (text: string) =>
     steps
       .reduce(descend, [parseJson(text)])
@@ -35,11 +37,13 @@ function descend(values: unknown[], step: string): unknown[] {
 /** Integers stay exact. */
 const toNumber = (text: string) => (/^-?\d+$/.test(text) ? BigInt(text) : Number(text));
 
-/** Compares numbers by value, and everything else as text. Quotes around the operand are optional. */
+/** Compares as internal/jsonmatch does. Quotes around the operand are optional. */
 function compare(value: unknown, operator: string, operand: string) {
   const wanted = operand.replace(/^(["'])(.*)\1$/, "$2");
   const text = typeof value === "string" ? value : JSON.stringify(value);
-  const [left, right] = isNumber(value) ? [text, wanted].map(toNumber) : [text, wanted];
+  const ordersNumbers = /[<>]/.test(operator) && !isNaN(Number(wanted));
+  if (ordersNumbers && !text.trim()) return false;
+  const [left, right] = isNumber(value) || ordersNumbers ? [text, wanted].map(toNumber) : [text, wanted];
   const equal = left == right; // a bigint can equal a number
   if (operator === "!=") return !equal;
   if (equal) return operator.endsWith("=");
@@ -58,7 +62,7 @@ export function compileFilter({ key, text, path }: FilterTexts) {
   return {
     active: Boolean(key || text || condition),
     pathError:
-      condition === undefined ? "Write a path like $.user.id, or a test like $.total > 10." : undefined,
+      condition === undefined ? "Write a path like $.user.id, or one test like $.total > 10." : undefined,
     matches(row: Row) {
       if (!results.has(row)) results.set(row, test(row));
       return results.get(row)!;

@@ -46,6 +46,8 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"tail", "s", "--from", "soon"}, `--from soon: want trim-horizon, latest, or a time`},
 		{[]string{"tail", "s", "--format", "xml"}, `--format xml: want lines`},
 		{[]string{"consumers", "rewind", "a", "--to", "soon"}, `--to soon: want trim-horizon, latest, or a time`},
+		{[]string{"search", "s", "--endpoint", "127.0.0.1:1", "--where", "a = 1", "--where", "b = 2"}, `--where is repeated`},
+		{[]string{"tail", "s", "--endpoint", "127.0.0.1:1", "--key", "a", "--key", "b"}, `--key is repeated`},
 		{[]string{"work", "q"}, `expected "<command> ..."`},
 		{[]string{"work", "q", "--", "cat | wc", "-l"}, `not found in $PATH; for a line of shell, use sh -c`},
 		{[]string{"work", "q", "--visibility", "1.5s", "--", "cat"}, `--visibility 1.5s: want whole seconds`},

@@ -3,6 +3,8 @@ package main
 import (
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"shardstream/cmd/internal/sdk"
 )
 
@@ -10,10 +12,10 @@ type searchCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	Text       string `arg:"" optional:"" help:"Text that the data must contain, in upper or lower case."`
 	endpointFlags
-	From string `default:"trim-horizon" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
+	From string `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
 	selectionFlags
 	Regexp   string `env:"-" placeholder:"RE" help:"Regular expression that the data must match."`
-	Where    string `env:"-" placeholder:"CONDITION" help:"Condition on JSON data, such as 'user.id = 7' or 'items[*].price > 10'."`
+	Where    string `env:"-" placeholder:"CONDITION" help:"Condition on JSON data, such as 'user.id = 7' or 'items[*].price > 10 and status != paid'."`
 	Pattern  string `env:"-" placeholder:"JSON" help:"JSON pattern as in EventBridge, such as '{\"status\":[\"failed\"]}'."`
 	Sequence string `env:"-" placeholder:"NUMBER" help:"Find the record with this sequence number."`
 	Count    int64  `short:"n" aliases:"limit" env:"-" placeholder:"N" help:"Stop after N matches."`
@@ -37,7 +39,10 @@ Examples:
   shardstream search logs --regexp 'timeout after \d+ ms' --from yesterday --until today`
 }
 
-func (c *searchCmd) Run(e *env) error {
+func (c *searchCmd) Run(e *env, command *kong.Context) error {
+	if err := refuseRepeats(command); err != nil {
+		return err
+	}
 	s := &sdk.Search{
 		Text: c.Text, Regexp: c.Regexp, Where: c.Where, Pattern: c.Pattern, Sequence: c.Sequence,
 		JSON: c.JSON || c.Format == "json", Count: c.Count, GiveUpAfter: c.GiveUpAfter, Log: e.stderr, Quiet: c.Quiet,

@@ -2,9 +2,12 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/alecthomas/kong"
 
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
@@ -15,7 +18,7 @@ type tailCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	endpointFlags
 	Last int    `env:"-" placeholder:"N" help:"Start with the N newest records of all shards together."`
-	From string `default:"latest" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, or a sequence number (${default})."`
+	From string `default:"latest" aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, or a sequence number (${default})."`
 	selectionFlags
 	NoFollow bool   `aliases:"until-caught-up" help:"Stop at the end of every shard."`
 	Count    int64  `short:"n" placeholder:"N" help:"Stop after N records."`
@@ -40,7 +43,10 @@ Examples:
   shardstream tail orders --from 2026-01-31T12:00:00Z --json | jq -r .partitionKey`
 }
 
-func (c *tailCmd) Run(e *env) error {
+func (c *tailCmd) Run(e *env, command *kong.Context) error {
+	if err := refuseRepeats(command); err != nil {
+		return err
+	}
 	t := &sdk.Tail{
 		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip, JSON: c.JSON || c.Format == "json",
 		Count: c.Count, PollInterval: c.PollInterval, Limit: c.Limit, Log: e.stderr,
@@ -77,6 +83,23 @@ type selectionFlags struct {
 	Shard     []string `env:"-" placeholder:"SHARD" help:"Read only this shard, as 3 or shardId-000000000003. Repeatable or comma-separated."`
 	Key       *string  `env:"-" placeholder:"KEY" help:"Print only records with this partition key, and read only the shards of its hash. A final * makes it a prefix."`
 	AllShards bool     `env:"-" help:"With --key, read all shards. Records with an explicit hash key need this."`
+}
+
+// refuseRepeats fails if a condition is repeated, because kong would silently use the last one.
+func refuseRepeats(command *kong.Context) error {
+	seen := map[string]bool{}
+	for _, p := range command.Path {
+		if p.Flag == nil || !slices.Contains([]string{"key", "where", "regexp", "pattern", "sequence"}, p.Flag.Name) {
+			continue
+		}
+		if name := p.Flag.Name; seen[name] && name == "where" {
+			return usagef(`--where is repeated: join the tests in one --where, with "and" or "or"`)
+		} else if seen[name] {
+			return usagef("--%s is repeated, but takes only one value", name)
+		}
+		seen[p.Flag.Name] = true
+	}
+	return nil
 }
 
 // selection checks the flags. from is the time of --from, if it has one.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/alecthomas/kong"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
@@ -27,7 +28,7 @@ type putCmd struct {
 	CreateStream bool `env:"-" help:"Create the stream in on-demand mode if it does not exist."`
 	endpointFlags
 	Batch       int           `default:"500" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
-	Concurrency int           `default:"8" help:"PutRecords calls in flight (${default}). All lines with the same key go through the same one, in order."`
+	Concurrency int           `default:"8" help:"PutRecords calls in flight (${default}; 1 for one shard and no key option). All lines with the same key go through the same one, in order."`
 	GiveUpAfter time.Duration `default:"2m" help:"How long put retries a batch before it gives up (${default})."`
 	Quiet       bool          `short:"q" help:"Print no progress and no summary, only warnings and errors."`
 	jsonFlag
@@ -66,7 +67,7 @@ Examples:
   shardstream put clicks clicks.txt --endpoint aws --region eu-central-1`
 }
 
-func (c *putCmd) Run(e *env) error {
+func (c *putCmd) Run(e *env, command *kong.Context) error {
 	switch {
 	case c.Batch < 1 || c.Batch > sdk.MaxBatch:
 		return usagef("--batch %d: want 1 to %d", c.Batch, sdk.MaxBatch)
@@ -92,6 +93,9 @@ func (c *putCmd) Run(e *env) error {
 	}
 	if err := p.AwaitStream(e.ctx, c.creation()); err != nil {
 		return err
+	}
+	if p.Shards == 1 && c.keyFlags == (keyFlags{}) && originOf(command, "concurrency").rank == byDefault {
+		p.Concurrency = 1 // the shard then has the lines in their order
 	}
 	in.Limit, in.Keys.Optional, in.Warn = p.Limit, p.Auto, p.Warn
 	if !c.Quiet {

@@ -48,6 +48,9 @@ func (c *streamListCmd) askGateway(e *env, client *kinesis.Client) ([]streamRow,
 		}
 		return rows, failure
 	}
+	if len(overviews) == 0 && sdk.IsRestricted(e.ctx, client) {
+		fmt.Fprintln(e.stderr, "note: the list has only the streams on which your key may call DescribeStreamSummary")
+	}
 	sizes, err := sdk.StreamSizes(e.ctx, client, "")
 	if err != nil && len(overviews) > 0 {
 		noteMissing(e, "sizes", err)

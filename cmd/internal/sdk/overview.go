@@ -42,6 +42,12 @@ func ServesCluster(ctx context.Context, client *kinesis.Client, m *metadata.View
 	return false, nil
 }
 
+// IsRestricted reports whether the gateway is known to limit the client's key.
+func IsRestricted(ctx context.Context, client *kinesis.Client) bool {
+	var session struct{ Unrestricted bool }
+	return CallConsole(ctx, client, http.MethodGet, "session", nil, &session) == nil && !session.Unrestricted
+}
+
 // StreamOverview is a stream as the console's API describes it.
 type StreamOverview struct {
 	Name, Status                         string

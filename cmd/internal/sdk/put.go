@@ -45,8 +45,9 @@ type Put struct {
 	Problems    io.Writer     // gets a line for each warning and each refused record
 
 	// AwaitStream sets these.
-	Auto  bool // the stream's record distribution is AUTO
-	Limit int  // the maximum size of a record's data, in bytes
+	Auto   bool // the stream's record distribution is AUTO
+	Limit  int  // the maximum size of a record's data, in bytes
+	Shards int  // the open shards; 0 if the key may not describe the stream
 
 	lanes []chan queued
 	room  *semaphore.Weighted     // for large records that are read but not yet put; see weight
@@ -95,6 +96,7 @@ func (p *Put) AwaitStream(ctx context.Context, create *kinesis.CreateStreamInput
 		case err == nil:
 			p.Auto = out.StreamDescriptionSummary.RecordDistributionStrategy == types.RecordDistributionStrategyAuto
 			p.Limit = cmp.Or(int(aws.ToInt32(out.StreamDescriptionSummary.MaxRecordSizeInKiB))<<10, MaxRecord)
+			p.Shards = int(aws.ToInt32(out.StreamDescriptionSummary.OpenShardCount))
 			status := out.StreamDescriptionSummary.StreamStatus
 			if status == types.StreamStatusActive || status == types.StreamStatusUpdating {
 				return nil
@@ -102,6 +104,9 @@ func (p *Put) AwaitStream(ctx context.Context, create *kinesis.CreateStreamInput
 			if status == types.StreamStatusDeleting {
 				return fmt.Errorf("stream %s is being deleted", p.Stream)
 			}
+		case ErrorCode(err) == "AccessDeniedException" && create == nil: // a producer's key often may only put
+			p.Limit = MaxRecord
+			return nil
 		case ErrorCode(err) == "ResourceNotFoundException" && arn != nil:
 			return fmt.Errorf("no stream %s at %s (to create a stream, give its name instead of an ARN)", p.Stream, p.Endpoint)
 		case ErrorCode(err) == "ResourceNotFoundException" && create != nil && !created:

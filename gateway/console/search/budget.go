@@ -16,6 +16,8 @@ const (
 	maxTurns = 4
 	// slowRead is when a read gives up its turn, because it waits for a bucket or a silent leader.
 	slowRead = 20 * time.Millisecond
+	// A worker yields its core after examining yieldBytes. Each record also counts recordCost bytes.
+	yieldBytes, recordCost = 32 << 10, 64
 )
 
 // Budget limits what all searches of a gateway use together, so that puts and gets keep their speed.
@@ -67,6 +69,7 @@ type turn struct {
 	budget *Budget
 	held   bool
 	since  time.Time
+	bytes  int // examined since the last yield
 }
 
 // take waits for the turn, and reports whether it came before cancel was closed.
@@ -90,6 +93,14 @@ func (t *turn) pass() {
 	}
 	t.held = false
 	<-t.budget.turns
+}
+
+// spend counts a record that the worker is about to examine.
+func (t *turn) spend(bytes int) {
+	if t.bytes += bytes + recordCost; t.bytes >= yieldBytes {
+		t.bytes = 0
+		yield()
+	}
 }
 
 // during calls read, and passes the turn on if read is slow.

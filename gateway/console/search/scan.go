@@ -179,12 +179,14 @@ func (w *scanner) examineAggregate(ctx context.Context, arrivalMs int64, r strea
 // examine adds a record or a part to the answer if it matches. part is -1 for a record. done is false
 // if a later step must examine it again.
 func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []byte, part int) (done bool, err error) {
-	if !w.filter.matchesKey(key) {
+	if w.turn.spend(len(stored)); !w.filter.matchesKey(key) {
 		return true, nil
 	}
 	data, isGzip := payload.Gunzip(stored, maxPlain)
 	if !isGzip {
 		data = stored
+	} else {
+		w.turn.spend(len(data))
 	}
 	matches, err := w.filter.matchesData(ctx, data, &w.scratch)
 	if err != nil || matches && !w.add(w.newRecord(arrivalMs, key, data, isGzip, part)) {

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package search
+
+import "runtime"
+
+func yield() { runtime.Gosched() }

@@ -22,6 +22,7 @@ func TestTextInAnyCase(t *testing.T) {
 	})
 	for text, data := range map[string]string{
 		"MÜLLER": `"M\u00fcller"`, `m\u00dcller`: "Müller", "😀": `\ud83d\ude00`, "ΟΔΟΣ": "οδος", `ä\u`: `Ä\u`, `ä\ud83d`: `Ä\ud83d`, `\u0041`: `\U0041`,
+		"O'Neil": `"o\u0027neil"`, "AT&T ä": `AT\u0026T \u00c4`, "a.example/x": `a.example\/x`, `C:\new "x"`: `"C:\\new \"x\""`, `a\/b`: `a\/b`,
 	} {
 		if !newNeedle(text).isIn([]byte(data), &scratch) {
 			t.Errorf("%s is not found in %s", text, data)

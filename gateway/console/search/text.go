@@ -6,25 +6,54 @@ import (
 	"encoding/hex"
 	"math/bits"
 	"slices"
+	"strings"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
 )
 
-// A needle finds a text in any case. It also finds characters beyond ASCII that JSON has written as
-// \u escapes, as Python does by default.
+// A needle finds a text in any case. It also finds characters that JSON has written as escapes: Python
+// does that for all beyond ASCII, and Go, PHP and .NET for some punctuation.
 type needle struct {
 	lower   []byte
 	isASCII bool
+	// escapable is set if the text has an ASCII character that JSON encoders may escape.
+	escapable bool
 }
 
 func newNeedle(text string) *needle {
 	lower := appendLower(nil, []byte(text))
-	return &needle{lower: lower, isASCII: !slices.ContainsFunc(lower, func(b byte) bool { return b >= utf8.RuneSelf })}
+	return &needle{
+		lower: lower, isASCII: !slices.ContainsFunc(lower, func(b byte) bool { return b >= utf8.RuneSelf }),
+		escapable: bytes.ContainsAny(lower, "\"\\/\n\r\t&'+<=>`"),
+	}
 }
 
 // isIn reports whether data contains the text. It reuses the memory of scratch.
 func (n *needle) isIn(data []byte, scratch *[]byte) bool {
+	return n.isWrittenIn(data, scratch) || n.escapable && bytes.IndexByte(data, '\\') >= 0 && n.isWrittenIn(unescapeASCII(data), scratch)
+}
+
+// unescapeASCII returns a copy of data in which JSON's escapes of ASCII characters are decoded.
+func unescapeASCII(data []byte) []byte {
+	plain := make([]byte, 0, len(data))
+	for {
+		at := bytes.IndexByte(data, '\\')
+		if at < 0 || at == len(data)-1 {
+			return append(plain, data...)
+		}
+		plain, data = append(plain, data[:at]...), data[at:]
+		c, size := data[0], 1
+		if r := escaped(data); r > 0 && r < utf8.RuneSelf {
+			c, size = byte(r), 6
+		} else if i := strings.IndexByte(`"\/nrt`, data[1]); i >= 0 {
+			c, size = "\"\\/\n\r\t"[i], 2
+		}
+		plain, data = append(plain, c), data[size:]
+	}
+}
+
+func (n *needle) isWrittenIn(data []byte, scratch *[]byte) bool {
 	if n.isASCII {
 		var found bool
 		if found, data = skimASCII(data, n.lower); found {

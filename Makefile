@@ -29,7 +29,7 @@ endif
 MICROMAMBA = $(if $(shell command -v micromamba),micromamba create --yes --quiet --override-channels --channel conda-forge,\
   $(error This target installs its tools below $(CACHE) with micromamba, which is not on your PATH. Install micromamba first))
 
-.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-queues bench-leases bench-failover bench-console clean race-note test-combinations test-compat test-releases release-lists test-upgrade test-kubernetes test-lake bench-lake manifests
+.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-queues bench-leases bench-failover bench-search bench-console clean race-note test-combinations test-compat test-releases release-lists test-upgrade test-kubernetes test-lake bench-lake manifests
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -373,6 +373,9 @@ BUSY_SECONDS ?= 600
 bench-failover: ## Measure failovers of the raft leader, a cluster on starved cores, and an idle cluster (20 minutes).
 	SHARDSTREAM_MEASURE=1 SHARDSTREAM_PROGRAM=$(PROGRAM) SHARDSTREAM_ROUNDS=$(FAILOVERS) SHARDSTREAM_SECONDS=$(BUSY_SECONDS) \
 	  $(GO) test -v -count=1 -timeout 0 -run '^TestMeasure$(RUN)' ./test/cluster
+
+bench-search: ## Compare a search of 5 million records with a drain, and time puts beside it (6 GB, four minutes).
+	SHARDSTREAM_MEASURE=1 $(GO) test -v -count=1 -timeout 30m -run '^TestMeasureSearch$$' ./test/e2e
 
 bench-console: build $(WEB)/node_modules/installed ## Measure what each view of the console costs with 2,000 shards and 100 consumers (six minutes).
 	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/cost.mjs

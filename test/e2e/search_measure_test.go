@@ -67,9 +67,8 @@ func searchOrders(c *caller, r *search.Request) (out search.Answer) {
 	return out
 }
 
-// TestMeasureSearch prints the figures of docs/performance.md. It needs 1.1 GB of disk for each million records:
-//
-//	SHARDSTREAM_MEASURE=1 SHARDSTREAM_RECORDS=5000000 go test ./test/e2e -run MeasureSearch -v -count 1 -timeout 30m
+// TestMeasureSearch prints the figures of docs/performance.md. `make bench-search` runs it.
+// It needs 1.1 GB of disk for each million of SHARDSTREAM_RECORDS.
 func TestMeasureSearch(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") != "1" {
 		t.Skip("set SHARDSTREAM_MEASURE=1 to measure")

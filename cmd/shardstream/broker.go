@@ -84,6 +84,9 @@ func (c *brokerCmd) Run(e *env) (err error) {
 	if err != nil {
 		return usageError{err}
 	}
+	if err := checkDataDir(c.DataDir); err != nil {
+		return err
+	}
 	if err := c.secure(e, &cfg); err != nil {
 		return err
 	}
@@ -184,9 +187,6 @@ func (c *brokerCmd) Run(e *env) (err error) {
 func (c *brokerCmd) config(logger *slog.Logger) (broker.Config, error) {
 	cfg, err := c.storageFlags.config(logger)
 	if err != nil {
-		return cfg, err
-	}
-	if err := checkDataDir(c.DataDir); err != nil {
 		return cfg, err
 	}
 	cfg.DataDir, cfg.NodeID, cfg.Zone = c.DataDir, stream.NodeID(c.NodeID), c.Zone

@@ -131,7 +131,7 @@ func (c *devCmd) Run(e *env, command *kong.Context) (err error) {
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(c.DataDir)) }()
 	} else if err := checkDataDir(c.DataDir); err != nil {
-		return usageError{err}
+		return err
 	}
 	grpcListener, err := c.listenGRPC()
 	if err != nil {

@@ -124,8 +124,6 @@ func TestErrorsNameWhereAValueIsFrom(t *testing.T) {
 		{args: "dev --node-id --tls", want: "if it is --tls, write --node-id=--tls"},
 		{args: "dev --kms-endpoint ftp://ann:hush@a", want: "--kms-endpoint ...: want http://HOST:PORT or https://HOST:PORT, or aws"},
 		{args: "dev --delivery-endpoint /tmp", want: "or file:///DIR"},
-		{args: "dev --data-dir c.yaml", want: "--data-dir c.yaml: a file is in the way"},
-		{args: "broker --data-dir c.yaml/sub", want: "--data-dir c.yaml/sub: a file is in the way"},
 		{args: "dev", variable: "SHARDSTREAM_TLS=maybe", want: "--tls maybe: want true or false; the value is from SHARDSTREAM_TLS"},
 		{args: "tail s", variable: "AWS_ENDPOINT_URL=a b", want: `--endpoint "a b": want http://`},
 		{args: "dev", variable: "SHARDSTREAM_KEEP_DELETED=400d", want: "8760h; the value is from SHARDSTREAM_KEEP_DELETED"},

@@ -63,7 +63,7 @@ func TestStartErrorsAreClear(t *testing.T) {
 	}{
 		{"port in use", []string{"--ephemeral", "--listen", taken.Addr().String()}, 1, taken.Addr().String()},
 		{"directory in use", []string{"--data-dir", n.dir, "--listen", "127.0.0.1:0"}, 1, n.dir},
-		{"directory is a file", []string{"--data-dir", file, "--listen", "127.0.0.1:0"}, 1, file},
+		{"directory is a file", []string{"--data-dir", file, "--listen", "127.0.0.1:0"}, 1, file + ": a file is in the way"},
 		{"invalid stream name", []string{"--ephemeral", "--listen", "127.0.0.1:0", "--stream", "no good"}, 2, "--stream"},
 		{"unknown flag", []string{"--no-such-flag"}, 2, "--no-such-flag"},
 	} {

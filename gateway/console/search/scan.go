@@ -192,7 +192,7 @@ func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []by
 	if err != nil || matches && !w.add(w.newRecord(arrivalMs, key, data, isGzip, part)) {
 		return false, err
 	}
-	if !isGzip && tail.IsGzip(stored) {
+	if !isGzip && payload.IsGzip(stored) {
 		w.counted.Undecoded++
 	}
 	return true, nil

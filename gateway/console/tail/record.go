@@ -45,9 +45,6 @@ type Record struct {
 	explicitHash bool
 }
 
-// IsGzip reports whether data starts like gzip.
-func IsGzip(data []byte) bool { return bytes.HasPrefix(data, []byte("\x1f\x8b\x08")) }
-
 // room is what a record may still add to an answer, and how many bytes may still be decoded for it.
 type room struct{ data, plain, decoded int }
 
@@ -58,7 +55,7 @@ func (r *room) take(key, data []byte) Payload {
 	if plain, ok := payload.Gunzip(data, r.decoded); ok {
 		p.Gzip, p.Plain, p.PlainSize = true, bytes.Clone(plain[:min(len(plain), r.plain)]), len(plain)
 		r.plain, r.decoded = r.plain-len(p.Plain), r.decoded-len(plain)
-	} else if IsGzip(data) {
+	} else if payload.IsGzip(data) {
 		r.decoded = 0 // the attempt may have used all of it
 	}
 	return p

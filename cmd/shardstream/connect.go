@@ -69,7 +69,7 @@ func (f endpointFlags) client(ctx context.Context) (*kinesis.Client, error) {
 	return sdk.Connect(ctx, target)
 }
 
-// advice says what to do if nothing listens at the endpoint.
+// advice returns the hint for an endpoint at which nothing listens.
 func (f endpointFlags) advice() string {
 	advice := "the address is " + f.from.text + ": check it, and that the gateway runs"
 	if name := os.Getenv("AWS_PROFILE"); f.from.rank == byDefault && f.Profile == "" && name != "" {

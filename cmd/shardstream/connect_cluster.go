@@ -188,8 +188,8 @@ func (f *streamFlags) findAt(e *env, client *kinesis.Client) (*sdk.Stream, error
 	return s, err
 }
 
-// nameIn returns the name of a stream in the brokers' cluster. An ARN of another account stays as it
-// is, so that it matches no stream.
+// nameIn returns the name of a stream in the brokers' cluster. It returns an ARN of another account
+// unchanged, which then matches no stream.
 func nameIn(v *health.View, nameOrARN string) string {
 	if name, _, account := parseStreamARN(nameOrARN); account == v.Meta.Cluster.GetAccountId() {
 		return name

@@ -10,7 +10,7 @@ import (
 	"text/tabwriter"
 )
 
-// jsonFlag gives a command --json, with which stdout has only JSON. The flag has no variable and no key in the
+// jsonFlag adds --json to a command: stdout then has only JSON. The flag has no variable and no key in the
 // file, because a setting that is meant for other commands must not change what a script reads from this one.
 type jsonFlag struct {
 	JSON bool `name:"json" env:"-" help:"Print JSON."`

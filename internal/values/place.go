@@ -72,7 +72,7 @@ func URL(s string) (string, error) {
 	return u.Scheme + "://" + rest, nil
 }
 
-// looksLikeServer tells an address without a scheme from a mistyped word or a relative path.
+// looksLikeServer reports whether a URL without a scheme names a server, and is no typo or relative path.
 func looksLikeServer(u *url.URL) bool {
 	return u.Port() != "" || isLoopback(u.Hostname()) || strings.Contains(strings.Trim(u.Host, "."), ".")
 }

@@ -59,7 +59,7 @@ func (f *file) open(in io.Reader) error {
 	return nil
 }
 
-// startsWithWideLine tells text in UTF-16 from binary lines that happen to start like it.
+// startsWithWideLine reports whether the first line is valid UTF-16. Binary lines can start with the same bytes.
 func (f *file) startsWithWideLine() bool {
 	start := f.peek(func(b []byte) bool { return bytes.ContainsRune(values.TextOf(b), '\n') })
 	line, _, hasEnd := bytes.Cut(values.TextOf(start), []byte("\n"))

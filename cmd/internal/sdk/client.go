@@ -23,7 +23,7 @@ import (
 	"github.com/aws/smithy-go/logging"
 )
 
-// Target says where a client calls, and as whom.
+// Target holds a client's endpoint and the source of its access key.
 type Target struct {
 	Endpoint string // a URL, or "" for AWS
 	Region   string

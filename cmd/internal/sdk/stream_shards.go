@@ -63,7 +63,7 @@ func scaleSteps(from, to int32) (steps []int32) {
 	}
 }
 
-// Scale gives the stream a number of open shards with equal ranges. It passes each step to run, which
+// Scale reshards the stream into target shards with equal ranges. It passes each step to run, which
 // must call it.
 func (s *Stream) Scale(ctx context.Context, target int32, run func(from, to int32, step func() error) error) error {
 	if err := s.awaitProvisioned(ctx); err != nil {

@@ -112,7 +112,7 @@ func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// explainEnd says why a tail has printed nothing, or has ended although it should follow.
+// explainEnd prints a hint if a tail has printed nothing, or has ended although it should follow.
 func (t *Tail) explainEnd() {
 	switch {
 	case t.out.printed == 0 && t.NoFollow && t.From == Latest && t.Last == 0:

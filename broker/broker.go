@@ -343,7 +343,7 @@ func (b *Broker) serve(running context.Context) {
 func (b *Broker) reportRecovery() {
 	r := b.records.Recovery()
 	if r.TornBytes > 0 {
-		b.logger.Warn("removed an unfinished write from the journal's end; it was never acknowledged", "bytes", r.TornBytes)
+		b.logger.Warn("removed an unfinished write from the journal's end; it was never acknowledged, unless the disk damaged it", "bytes", r.TornBytes)
 	}
 	for _, d := range b.records.Damage() {
 		b.logger.Error("stored records are damaged, so their shard is offline; see `shardstream cluster recover`",

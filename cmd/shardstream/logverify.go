@@ -110,7 +110,7 @@ func (c *logVerifyCmd) print(w io.Writer, r *recordlog.VerifyReport) error {
 	fmt.Fprintf(w, "%s: %s, %s with %s, %s in the journal alone\n", c.Dir, text.Plural(out.Replicas, "replica"),
 		text.Plural(out.Segments, "segment"), text.Bytes(out.Bytes), text.Plural(out.Batches, "batch"))
 	if out.TornTail > 0 {
-		fmt.Fprintf(w, "the journal ends with %s of an unfinished write, which was never acknowledged\n", text.Bytes(out.TornTail))
+		fmt.Fprintf(w, "the journal ends with %s of an unfinished write, which was never acknowledged, unless the disk damaged it\n", text.Bytes(out.TornTail))
 	}
 	if out.OK {
 		_, err := fmt.Fprintln(w, "nothing is wrong")

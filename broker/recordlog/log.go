@@ -20,7 +20,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"path"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -144,21 +143,14 @@ type Log struct {
 	counters      counters
 	tailBytes     atomic.Int64 // size of all batches in memory
 	unspilled     atomic.Int64 // part of tailBytes that is not yet in a segment
-	free          atomic.Int64 // free bytes on the disk at the last check
-	full          atomic.Bool  // a write found the disk full; checkSpace clears the flag
-	spaceChecked  bool         // checkSpace has run; after Open, only the flusher uses this field
 	gaveUp        atomic.Bool  // GiveUp has asked for a checkpoint
-	inReserve     atomic.Bool  // an append has used the disk reserve since the flusher last checked
 	spareNumber   atomic.Int64
 	removedNumber atomic.Int64 // number of the newest entry in removed/
 	closed        sync.Once
 	fatalOnce     sync.Once
 
-	// mu guards replicas, sorted and onDamage.
-	mu       sync.RWMutex
-	replicas map[stream.ReplicaKey]*Replica
-	sorted   []*Replica // cached result of Replicas; nil after a change
-	onDamage []func(Damage)
+	registry
+	space
 
 	// segMu serializes changes to segment files and to the manifest. The lock
 	// order is segMu, Replica.mu, journal.mu.
@@ -210,7 +202,7 @@ func Open(cfg Config) (_ *Log, err error) {
 	l := &Log{
 		cfg: cfg, fs: cfg.FS, logger: cfg.Logger, stop: make(chan struct{}), flushNow: make(chan struct{}, 1),
 		unlinkNow: make(chan struct{}, 1), segMu: make(semaphore, 1),
-		replicas: map[stream.ReplicaKey]*Replica{}, dirtyDirs: map[string]bool{},
+		registry: newRegistry(), dirtyDirs: map[string]bool{},
 	}
 	l.cache = newSegCache(l, cfg.MaxOpenFiles)
 	l.journal = &journal{
@@ -288,116 +280,6 @@ func (l *Log) fatal(err error) {
 	})
 }
 
-// Replica returns nil if this node has no replica with the key.
-func (l *Log) Replica(key stream.ReplicaKey) *Replica {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.replicas[key]
-}
-
-func compareKeys(a, b stream.ReplicaKey) int {
-	return cmp.Or(cmp.Compare(a.Shard.Stream, b.Shard.Stream), cmp.Compare(a.Shard.Number, b.Shard.Number), cmp.Compare(a.Replica, b.Replica))
-}
-
-// Replicas returns all replicas, sorted by key. The caller must not modify the
-// slice.
-func (l *Log) Replicas() []*Replica {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.sorted == nil {
-		l.sorted = make([]*Replica, 0, len(l.replicas))
-		for _, r := range l.replicas {
-			l.sorted = append(l.sorted, r)
-		}
-		slices.SortFunc(l.sorted, func(a, b *Replica) int { return compareKeys(a.key, b.key) })
-	}
-	return l.sorted
-}
-
-// Create creates empty replicas and waits until they are durable. It skips
-// replicas that exist. It may use the disk reserve, so that a node can follow
-// the metadata while it refuses puts.
-//
-// Kinds: DiskFull (the journal has no space), Unavailable, Internal.
-func (l *Log) Create(keys []stream.ReplicaKey) error {
-	var ops []op
-	for _, key := range keys {
-		if l.Replica(key) == nil {
-			ops = append(ops, op{key: key, typ: entryCreate, done: func(err error) {
-				// Add the replica in the writer's goroutine, so that any checkpoint that
-				// frees this journal entry sees the replica.
-				if err == nil {
-					l.add(key)
-				}
-			}})
-		}
-	}
-	if len(ops) == 0 {
-		return nil
-	}
-	return l.journal.doUnless(l.journal.starving(), ops...)
-}
-
-func (l *Log) add(key stream.ReplicaKey) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.replicas[key] == nil {
-		l.replicas[key], l.sorted = &Replica{log: l, key: key}, nil
-	}
-}
-
-// Drop deletes replicas and waits until the deletion is durable. The flusher frees their space
-// later. Call Drop only for an explicit deletion (I16). Drop skips unknown keys, so a retry is safe.
-// It does not wait for a running checkpoint, and returns the same error kinds as Create.
-func (l *Log) Drop(keys []stream.ReplicaKey) error {
-	starved := l.journal.starving()
-	select {
-	case <-starved:
-		return errStarved // retries must not grow the journal's queue
-	default:
-	}
-	for _, key := range keys {
-		if r := l.Replica(key); r != nil {
-			if err := r.drop(); err != nil {
-				return err
-			}
-		}
-	}
-	return l.journal.doUnless(starved, op{})
-}
-
-// drop marks the replica as dropped and queues the journal entry under one lock.
-// Thus no append follows the drop in the journal, and a manifest omits only
-// replicas that the journal drops.
-func (r *Replica) drop() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	_, err := r.log.journal.push(op{key: r.key, typ: entryDrop, done: func(err error) {
-		if err == nil {
-			r.log.remove(r)
-		}
-	}})
-	if err == nil {
-		r.dropped, r.removed = true, true
-	}
-	return err
-}
-
-// remove forgets a replica whose drop is durable. The flusher deletes its files.
-func (l *Log) remove(r *Replica) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.replicas[r.key] != r {
-		return // an earlier Drop removed the replica
-	}
-	delete(l.replicas, r.key)
-	l.sorted = nil
-	l.queueMu.Lock()
-	l.dropQueue = append(l.dropQueue, r)
-	l.queueMu.Unlock()
-	l.wakeFlusher()
-}
-
 // removeDir removes a directory and its files. A missing directory is not an
 // error.
 func removeDir(fsys vfs.FS, dir string) error {
@@ -415,90 +297,6 @@ func removeDir(fsys vfs.FS, dir string) error {
 	}
 	return fsys.Remove(dir)
 }
-
-type Adoption struct {
-	Key   stream.ReplicaKey
-	Epoch stream.Epoch
-}
-
-// Adopt makes replicas adopt epochs and waits until the epochs are durable. If
-// any replica's epoch would decrease (I6), Adopt changes nothing.
-//
-// Kinds: Stale, NotFound, Unavailable, Internal.
-func (l *Log) Adopt(as []Adoption) error {
-	rs := make([]*Replica, len(as))
-	for i, a := range as {
-		r := l.Replica(a.Key)
-		if r == nil {
-			return stream.Errorf(stream.NotFound, whereAdopt, "replica %s is not on this node", a.Key)
-		}
-		r.mu.Lock()
-		err := r.adoptableLocked(a.Epoch)
-		r.mu.Unlock()
-		if err != nil {
-			return err
-		}
-		rs[i] = r
-	}
-	// Queue all adoptions before waiting, so that they share frames.
-	results := make(chan error, len(as))
-	pushed := 0
-	var failed error
-	for i, a := range as {
-		if failed = rs[i].Adopt(a.Epoch, func(err error) { results <- err }); failed != nil {
-			break
-		}
-		pushed++
-	}
-	for range pushed {
-		if err := <-results; err != nil {
-			failed = err
-		}
-	}
-	return failed
-}
-
-// DiskFull reports whether the log refuses appends because space is short.
-func (l *Log) DiskFull() bool { return l.lacks(l.cfg.DiskReserve) }
-
-func (l *Log) lacks(bytes int64) bool { return l.full.Load() || l.free.Load() < bytes }
-
-// checkSpace measures the free space and updates the result of DiskFull.
-func (l *Log) checkSpace() {
-	free, err := l.fs.Free(l.cfg.Dir)
-	if err != nil {
-		l.logger.Error("can't measure the free disk space", slog.Any("error", err))
-		return
-	}
-	was := l.DiskFull()
-	if !l.spaceChecked {
-		l.spaceChecked, was = true, false
-	}
-	l.free.Store(free)
-	// Retry writes only when there is space for a whole journal file.
-	if free > max(l.cfg.DiskReserve, l.cfg.JournalFileSize) {
-		l.full.Store(false)
-	}
-	if is := l.DiskFull(); is && !was {
-		l.logger.Warn("the disk is almost full: appends are refused until space is freed", slog.Int64("free", free), slog.Int64("reserve", l.cfg.DiskReserve))
-	} else if was && !is {
-		l.logger.Info("the disk has space again: appends are accepted", slog.Int64("free", free), slog.Int64("reserve", l.cfg.DiskReserve))
-	}
-	if !l.DiskFull() {
-		signal(l.journal.freed)
-		signal(l.journal.prepare)
-	}
-}
-
-// setFull makes the log refuse appends until checkSpace finds space.
-func (l *Log) setFull(err error) {
-	if !l.full.Swap(true) {
-		l.logger.Warn("the disk is full, appends are refused", slog.Any("error", err))
-	}
-}
-
-// spaceLeft returns the number of free bytes above the reserve.
-func (l *Log) spaceLeft() int64 { return l.free.Load() - l.cfg.DiskReserve }
 
 // mkdirDurably creates a directory and syncs its parent. It does nothing if the directory exists.
 func (l *Log) mkdirDurably(dir string) error {

@@ -1,0 +1,172 @@
+package recordlog
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+
+	"shardstream/stream"
+)
+
+// registry holds the replicas of a Log.
+type registry struct {
+	// mu guards replicas, sorted and onDamage.
+	mu       sync.RWMutex
+	replicas map[stream.ReplicaKey]*Replica
+	sorted   []*Replica // cached result of Replicas; nil after a change
+	onDamage []func(Damage)
+}
+
+func newRegistry() registry { return registry{replicas: map[stream.ReplicaKey]*Replica{}} }
+
+// Replica returns nil if this node has no replica with the key.
+func (l *Log) Replica(key stream.ReplicaKey) *Replica {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.replicas[key]
+}
+
+func compareKeys(a, b stream.ReplicaKey) int {
+	return cmp.Or(cmp.Compare(a.Shard.Stream, b.Shard.Stream), cmp.Compare(a.Shard.Number, b.Shard.Number), cmp.Compare(a.Replica, b.Replica))
+}
+
+// Replicas returns all replicas, sorted by key. The caller must not modify the
+// slice.
+func (l *Log) Replicas() []*Replica {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.sorted == nil {
+		l.sorted = make([]*Replica, 0, len(l.replicas))
+		for _, r := range l.replicas {
+			l.sorted = append(l.sorted, r)
+		}
+		slices.SortFunc(l.sorted, func(a, b *Replica) int { return compareKeys(a.key, b.key) })
+	}
+	return l.sorted
+}
+
+// Create creates empty replicas and waits until they are durable. It skips
+// replicas that exist. It may use the disk reserve, so that a node can follow
+// the metadata while it refuses puts.
+//
+// Kinds: DiskFull (the journal has no space), Unavailable, Internal.
+func (l *Log) Create(keys []stream.ReplicaKey) error {
+	var ops []op
+	for _, key := range keys {
+		if l.Replica(key) == nil {
+			ops = append(ops, op{key: key, typ: entryCreate, done: func(err error) {
+				// Add the replica in the writer's goroutine, so that any checkpoint that
+				// frees this journal entry sees the replica.
+				if err == nil {
+					l.add(key)
+				}
+			}})
+		}
+	}
+	if len(ops) == 0 {
+		return nil
+	}
+	return l.journal.doUnless(l.journal.starving(), ops...)
+}
+
+func (l *Log) add(key stream.ReplicaKey) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.replicas[key] == nil {
+		l.replicas[key], l.sorted = &Replica{log: l, key: key}, nil
+	}
+}
+
+// Drop deletes replicas and waits until the deletion is durable. The flusher frees their space
+// later. Call Drop only for an explicit deletion (I16). Drop skips unknown keys, so a retry is safe.
+// It does not wait for a running checkpoint, and returns the same error kinds as Create.
+func (l *Log) Drop(keys []stream.ReplicaKey) error {
+	starved := l.journal.starving()
+	select {
+	case <-starved:
+		return errStarved // retries must not grow the journal's queue
+	default:
+	}
+	for _, key := range keys {
+		if r := l.Replica(key); r != nil {
+			if err := r.drop(); err != nil {
+				return err
+			}
+		}
+	}
+	return l.journal.doUnless(starved, op{})
+}
+
+// drop marks the replica as dropped and queues the journal entry under one lock.
+// Thus no append follows the drop in the journal, and a manifest omits only
+// replicas that the journal drops.
+func (r *Replica) drop() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, err := r.log.journal.push(op{key: r.key, typ: entryDrop, done: func(err error) {
+		if err == nil {
+			r.log.remove(r)
+		}
+	}})
+	if err == nil {
+		r.dropped, r.removed = true, true
+	}
+	return err
+}
+
+// remove forgets a replica whose drop is durable. The flusher deletes its files.
+func (l *Log) remove(r *Replica) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.replicas[r.key] != r {
+		return // an earlier Drop removed the replica
+	}
+	delete(l.replicas, r.key)
+	l.sorted = nil
+	l.queueMu.Lock()
+	l.dropQueue = append(l.dropQueue, r)
+	l.queueMu.Unlock()
+	l.wakeFlusher()
+}
+
+type Adoption struct {
+	Key   stream.ReplicaKey
+	Epoch stream.Epoch
+}
+
+// Adopt makes replicas adopt epochs and waits until the epochs are durable. If
+// any replica's epoch would decrease (I6), Adopt changes nothing.
+//
+// Kinds: Stale, NotFound, Unavailable, Internal.
+func (l *Log) Adopt(as []Adoption) error {
+	rs := make([]*Replica, len(as))
+	for i, a := range as {
+		r := l.Replica(a.Key)
+		if r == nil {
+			return stream.Errorf(stream.NotFound, whereAdopt, "replica %s is not on this node", a.Key)
+		}
+		r.mu.Lock()
+		err := r.adoptableLocked(a.Epoch)
+		r.mu.Unlock()
+		if err != nil {
+			return err
+		}
+		rs[i] = r
+	}
+	// Queue all adoptions before waiting, so that they share frames.
+	results := make(chan error, len(as))
+	pushed := 0
+	var failed error
+	for i, a := range as {
+		if failed = rs[i].Adopt(a.Epoch, func(err error) { results <- err }); failed != nil {
+			break
+		}
+		pushed++
+	}
+	for range pushed {
+		if err := <-results; err != nil {
+			failed = err
+		}
+	}
+	return failed
+}

@@ -24,6 +24,7 @@ type Replica struct {
 	key stream.ReplicaKey
 
 	usesReserve atomic.Bool
+	retention   atomic.Int64 // a time.Duration; see SetRetention
 
 	mu sync.Mutex
 	// These fields hold the logical state. Invariant: start <= durable <= end.

@@ -2,6 +2,7 @@ package recordlog
 
 import (
 	"sort"
+	"time"
 
 	"shardstream/stream"
 )
@@ -68,3 +69,7 @@ func (r *Replica) trim(o stream.Offset, arrival int64) {
 		r.log.queueTrim(r)
 	}
 }
+
+// SetRetention sets how long the replica's records stay on this disk; 0 means unknown or for ever. The log
+// keeps records together that expire together. The value is not durable.
+func (r *Replica) SetRetention(d time.Duration) { r.retention.Store(int64(d)) }

@@ -2,6 +2,7 @@ package shards
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -28,6 +29,14 @@ func (h *Host) Leader(id stream.ShardID) (*replica.Replica, error) {
 		return nil, err
 	}
 	return s.Replica, nil
+}
+
+// markedStart is a shard's first visible offset. All watches of the shard's marks share one search for it.
+type markedStart struct {
+	mu     sync.Mutex // guards the fields below, and is held during a search
+	offset stream.Offset
+	epoch  stream.Epoch
+	period time.Duration // the number of the period of startEvery in which offset was found
 }
 
 // marked is what WatchMarks knows of one replica.

@@ -96,6 +96,8 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.sealShards(op.SealShards)
 	case *pb.Command_ExpireShards:
 		return d.expireShards(op.ExpireShards)
+	case *pb.Command_ForgetShards:
+		return d.forgetShards(op.ForgetShards)
 	case *pb.Command_JoinArchive:
 		return d.joinArchive(op.JoinArchive)
 	case *pb.Command_ArchiveShards:

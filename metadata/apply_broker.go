@@ -180,10 +180,10 @@ func (d *draft) at(p place) *pb.Shard { return d.Shard(p.stream, p.shard) }
 func (d *draft) shardsOn(node string) []place {
 	var found []place
 	d.each(func(e *entry) {
-		for i, sh := range e.shards {
+		for _, sh := range e.shards {
 			for _, r := range sh.GetReplicas() {
 				if r.GetNodeId() == node {
-					found = append(found, place{e.stream.GetId(), uint32(i)})
+					found = append(found, place{e.stream.GetId(), sh.GetNumber()})
 					break
 				}
 			}

@@ -37,7 +37,7 @@ func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResu
 		delete(free, number)
 		return p, nil
 	}
-	r := rescaling{next: uint32(len(e.shards))}
+	r := rescaling{next: NextNumber(e.shards)}
 	for _, number := range c.GetSplits() {
 		p, res := take(number)
 		if res != nil {

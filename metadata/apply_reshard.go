@@ -34,7 +34,7 @@ func (d *draft) reshard(c *pb.Reshard) *pb.CommandResult {
 	}
 	s := d.editStream(c.GetStreamId())
 	s.CountChangesMs = counts
-	e = d.entry(s.GetId())
+	e = d.editShards(s.GetId())
 	s.Status, s.TransitionAfterMs = pb.StreamStatus_STREAM_STATUS_UPDATING, c.GetTransitionAfterMs()
 	s.NextShardNumber += uint32(len(plan.made))
 	s.Reshard = &pb.Resharding{Parents: plan.parents, StartedMs: d.now}
@@ -116,8 +116,8 @@ func (s *State) planReshard(c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 	if res := s.checkTenant(e.stream.GetName(), 0, len(plan.children())-len(plan.parents)); res != nil {
 		return nil, res
 	}
-	if len(plan.made) > math.MaxInt32-len(e.shards) { // shard numbers must fit in an int32
-		return nil, refuse(stream.LimitExceeded, "stream %q has run out of shard numbers after %d shards", e.stream.GetName(), len(e.shards))
+	if next := int(NextNumber(e.shards)); len(plan.made) > math.MaxInt32-next { // shard numbers must fit in an int32
+		return nil, refuse(stream.LimitExceeded, "stream %q has run out of shard numbers after %d shards", e.stream.GetName(), next)
 	}
 	return plan, nil
 }
@@ -129,7 +129,7 @@ func (s *State) planSplit(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 	if res := s.checkShardQuota(1); res != nil {
 		return nil, res
 	}
-	p := pieceOf(e.shards[c.GetShard()])
+	p := pieceOf(e.shard(c.GetShard()))
 	at := stream.HashKey{Hi: c.GetSplitAtHi(), Lo: c.GetSplitAtLo()}
 	// As on AWS, each child must get at least two hash keys.
 	if p.keys.End.Sub(p.keys.Start).Less(stream.HashKey{Lo: 2}) || !p.keys.Start.Next().Less(at) || !at.Less(p.keys.End) {
@@ -139,7 +139,7 @@ func (s *State) planSplit(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 	if res := e.isOpen(c.GetShard()); res != nil {
 		return nil, res
 	}
-	r := rescaling{next: uint32(len(e.shards))}
+	r := rescaling{next: NextNumber(e.shards)}
 	r.splitAt(p, at)
 	return &reshardPlan{parents: []uint32{p.number}, made: r.made}, nil
 }
@@ -156,11 +156,11 @@ func (s *State) planMerge(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 			return nil, res
 		}
 	}
-	low, high := pieceOf(e.shards[numbers[0]]), pieceOf(e.shards[numbers[1]])
+	low, high := pieceOf(e.shard(numbers[0])), pieceOf(e.shard(numbers[1]))
 	if !adjacent(low, high) {
 		return nil, notAdjacent(low, high)
 	}
-	r := rescaling{next: uint32(len(e.shards))}
+	r := rescaling{next: NextNumber(e.shards)}
 	r.merge(low, high)
 	return &reshardPlan{parents: numbers, made: r.made}, nil
 }
@@ -209,7 +209,7 @@ func (s *State) planCount(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 	if c.GetEqualRanges() {
 		scale = equalize
 	}
-	plan := &reshardPlan{made: scale(open, uint32(len(e.shards)), int(target))}
+	plan := &reshardPlan{made: scale(open, NextNumber(e.shards), int(target))}
 	for _, p := range open {
 		if p.passing {
 			plan.parents = append(plan.parents, p.number)
@@ -220,7 +220,7 @@ func (s *State) planCount(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 
 // knows refuses a shard that the stream never had or that has expired.
 func (e *entry) knows(number uint32) *pb.CommandResult {
-	if int64(number) < int64(len(e.shards)) && e.shards[number].GetState() != pb.ShardState_SHARD_STATE_EXPIRED {
+	if sh := e.shard(number); sh != nil && sh.GetState() != pb.ShardState_SHARD_STATE_EXPIRED {
 		return nil
 	}
 	res := refuse(stream.NotFound, "stream %q has no shard %s", e.stream.GetName(), stream.ShardName(number))
@@ -229,7 +229,7 @@ func (e *entry) knows(number uint32) *pb.CommandResult {
 }
 
 func (e *entry) isOpen(number uint32) *pb.CommandResult {
-	if e.shards[number].GetState() == pb.ShardState_SHARD_STATE_OPEN {
+	if e.shard(number).GetState() == pb.ShardState_SHARD_STATE_OPEN {
 		return nil
 	}
 	return about(number, because(pb.Refusal_REFUSAL_SHARD_NOT_OPEN,

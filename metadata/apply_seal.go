@@ -35,7 +35,7 @@ func (d *draft) sealParents(c *pb.SealParents) *pb.CommandResult {
 		return res
 	}
 	for _, n := range e.stream.GetReshard().GetParents() {
-		if e.shards[n].GetState() == pb.ShardState_SHARD_STATE_OPEN {
+		if e.shard(n).GetState() == pb.ShardState_SHARD_STATE_OPEN {
 			d.editShard(c.GetStreamId(), n).State = pb.ShardState_SHARD_STATE_SEALING
 			e = d.entry(c.GetStreamId())
 		}
@@ -54,15 +54,15 @@ func (s *State) SealWaitsFor(id uint64) string {
 
 func sealWaitsFor(e *entry) string {
 	for _, n := range e.stream.GetReshard().GetChildren() {
-		if node, waits := awaits(e.shards[n]); waits {
+		if node, waits := awaits(e.shard(n)); waits {
 			return stream.ShardName(n) + " waits for a replica on " + node
 		}
-		if e.shards[n].GetLeader() == 0 {
+		if e.shard(n).GetLeader() == 0 {
 			return stream.ShardName(n) + " has no leader"
 		}
 	}
 	for _, n := range e.stream.GetReshard().GetParents() {
-		if sh := e.shards[n]; sh.GetLeader() == 0 && sh.GetState() == pb.ShardState_SHARD_STATE_OPEN {
+		if sh := e.shard(n); sh.GetLeader() == 0 && sh.GetState() == pb.ShardState_SHARD_STATE_OPEN {
 			return stream.ShardName(n) + " has no leader"
 		}
 	}
@@ -132,12 +132,12 @@ func (d *draft) endReshard(id uint64) {
 	re := e.stream.GetReshard()
 	opened := d.now
 	for _, n := range re.GetParents() {
-		if !e.shards[n].GetSealed() {
+		if !e.shard(n).GetSealed() {
 			return
 		}
 		// Children also start after the parent's last record, because a reader that
 		// starts at a timestamp reads only the shards that were open from then on.
-		opened = max(opened, (e.shards[n].GetCreatedMs()/1000+1)*1000, e.shards[n].GetLastArrivalMs()+1)
+		opened = max(opened, (e.shard(n).GetCreatedMs()/1000+1)*1000, e.shard(n).GetLastArrivalMs()+1)
 	}
 	// The shards that this reshard created are last in the list.
 	first := len(e.shards) - len(re.GetChildren()) - len(re.GetPassing())
@@ -193,7 +193,7 @@ func (d *draft) expireShards(c *pb.ExpireShards) *pb.CommandResult {
 	for i, n := range c.GetShards() {
 		old := d.Shard(c.GetStreamId(), n)
 		items[i] = pb.ErrorKind(d.expireShard(e.stream, n))
-		if d.Shard(c.GetStreamId(), n) != old {
+		if d.Shard(c.GetStreamId(), n).GetState() != old.GetState() {
 			expired = append(expired, old)
 		}
 	}

@@ -201,7 +201,7 @@ func (d *draft) archiveShard(node string, c *pb.ArchiveChange) stream.Kind {
 	// The version stays, because the compare-and-sets of replication do not depend on the archive.
 	sh = copyShard(sh)
 	sh.Archive = a
-	d.edit(d.entry(sh.GetStreamId())).shards[sh.GetNumber()] = sh
+	d.putShard(sh)
 	return 0
 }
 

@@ -20,18 +20,25 @@ const eventSize = 256 << 10
 // == new, Diff returns nil. If only the index differs, it returns one event
 // with the index. Diff skips shared parts by comparing pointers, so its cost
 // depends on the size of the change.
-func Diff(old, new *State) []*pb.MetadataEvent { return diff(old, new, false) }
+//
+// A shard that old has and new has forgotten appears as its stand-in.
+func Diff(old, new *State) []*pb.MetadataEvent { return differ{}.diff(old, new) }
 
 // ClientDiff is like Diff, but shows kept streams as the API's clients must see them: DELETING,
 // and then removed. An undeleted stream appears like a new stream. So gateways need not know that
 // the cluster keeps streams, and those of older releases don't.
-func ClientDiff(old, new *State) []*pb.MetadataEvent { return diff(old, new, true) }
+func ClientDiff(old, new *State) []*pb.MetadataEvent { return differ{forClients: true}.diff(old, new) }
 
-func diff(old, new *State, forClients bool) []*pb.MetadataEvent {
+// WatchDiff returns the differences in the form that a watcher has asked for.
+func WatchDiff(req *pb.WatchMetadataRequest, old, new *State) []*pb.MetadataEvent {
+	return differ{forClients: !req.GetWithDeleted(), fillGaps: !req.GetWithGaps()}.diff(old, new)
+}
+
+func (d differ) diff(old, new *State) []*pb.MetadataEvent {
 	if old == new {
 		return nil
 	}
-	d := differ{index: new.index, forClients: forClients}
+	d.index = new.index
 	d.next()
 	if old == nil {
 		d.event().Reset_ = true
@@ -57,6 +64,7 @@ func diff(old, new *State, forClients bool) []*pb.MetadataEvent {
 type differ struct {
 	index      uint64
 	forClients bool
+	fillGaps   bool // the receiver indexes shards by number, so it needs a stand-in for each forgotten shard
 	events     []*pb.MetadataEvent
 	size       int // estimated bytes in the last event
 }
@@ -80,7 +88,7 @@ func (d *differ) room(size int) *pb.MetadataEvent {
 // bucket adds the differences between two buckets, which are sorted by stream
 // id.
 func (d *differ) bucket(old, new bucket) {
-	if len(old) == len(new) && (len(old) == 0 || &old[0] == &new[0]) {
+	if sameList(old, new) {
 		return
 	}
 	for len(old) > 0 || len(new) > 0 {
@@ -126,12 +134,37 @@ func (d *differ) entry(old, new *entry) {
 		e := d.room(streamSize(s))
 		e.Streams = append(e.Streams, s)
 	}
-	for i, sh := range new.shards {
-		if i < len(old.shards) && old.shards[i] == sh {
-			continue
-		}
+	if !sameList(old.shards, new.shards) {
+		d.shards(old.shards, new)
+	}
+}
+
+// shards adds the differences between a stream's previous shards and those of an entry, by number.
+func (d *differ) shards(old []*pb.Shard, new *entry) {
+	add := func(sh *pb.Shard) {
 		e := d.room(shardSize(sh))
 		e.Shards = append(e.Shards, sh)
+	}
+	unsent := NextNumber(old)
+	for _, sh := range new.shards {
+		if len(old) > 0 && old[0] == sh {
+			old = old[1:]
+			continue
+		}
+		for ; len(old) > 0 && old[0].GetNumber() < sh.GetNumber(); old = old[1:] {
+			add(standIn(new.stream, old[0].GetNumber()))
+		}
+		for ; d.fillGaps && unsent < sh.GetNumber(); unsent++ {
+			add(standIn(new.stream, unsent))
+		}
+		unsent = max(unsent, sh.GetNumber()+1)
+		known := len(old) > 0 && old[0].GetNumber() == sh.GetNumber()
+		if !known || old[0] != sh {
+			add(sh)
+		}
+		if known {
+			old = old[1:]
+		}
 	}
 }
 

@@ -71,19 +71,38 @@ func (d *draft) editStream(id uint64) *pb.Stream {
 // editShard raises a shard's version and returns a copy that the caller may
 // change.
 func (d *draft) editShard(id uint64, number uint32) *pb.Shard {
-	e := d.edit(d.entry(id))
-	sh := copyShard(e.shards[number])
+	sh := copyShard(d.Shard(id, number))
 	sh.Version++
-	e.shards[number] = sh
+	d.putShard(sh)
 	return sh
 }
 
+// putShard replaces the shard that has the same number.
+func (d *draft) putShard(sh *pb.Shard) {
+	e := d.editShards(sh.GetStreamId())
+	i, _ := ShardIndex(e.shards, sh.GetNumber())
+	e.shards[i] = sh
+}
+
+// editShards returns a stream's entry with a list of shards that the caller may change.
+func (d *draft) editShards(id uint64) *entry {
+	e := d.edit(d.entry(id))
+	if sameList(e.shards, d.before.Shards(id)) {
+		e.shards = slices.Clone(e.shards)
+	}
+	return e
+}
+
+// sameList reports whether a and b are the same elements in memory.
+func sameList[T any](a, b []T) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
+
+// edit returns the draft's own copy of an entry. The copy still shares its stream and its list of shards.
 func (d *draft) edit(e *entry) *entry {
 	id := e.stream.GetId()
 	if own := d.edited[id]; own != nil {
 		return own
 	}
-	own := &entry{stream: e.stream, shards: slices.Clone(e.shards), open: e.open}
+	own := &entry{stream: e.stream, shards: e.shards, open: e.open}
 	d.put(own)
 	return own
 }
@@ -145,7 +164,7 @@ func copyStream(s *pb.Stream) *pb.Stream {
 		ModeChangesMs: s.GetModeChangesMs(), CountChangesMs: s.GetCountChangesMs(),
 		EncryptionStartsMs: s.GetEncryptionStartsMs(), EncryptionStopsMs: s.GetEncryptionStopsMs(),
 		DemandPeaks: s.GetDemandPeaks(), ExpiredBeforeMs: s.GetExpiredBeforeMs(),
-		Protected: s.GetProtected(), Deletion: s.GetDeletion(), Channels: s.GetChannels(),
+		Protected: s.GetProtected(), Deletion: s.GetDeletion(), Channels: s.GetChannels(), ForgottenMs: s.GetForgottenMs(),
 	}
 }
 
@@ -158,7 +177,7 @@ func copyShard(s *pb.Shard) *pb.Shard {
 		ReplicationFactor: s.GetReplicationFactor(), MinInSync: s.GetMinInSync(), Replicas: s.GetReplicas(),
 		Leader: s.GetLeader(), Epoch: s.GetEpoch(), InSync: s.GetInSync(), Version: s.GetVersion(),
 		Recoveries: s.GetRecoveries(), Sealed: s.GetSealed(), LastArrivalMs: s.GetLastArrivalMs(), LastInSync: s.GetLastInSync(),
-		Archive: s.GetArchive(),
+		Archive: s.GetArchive(), Forgotten: s.GetForgotten(),
 	}
 }
 

@@ -44,7 +44,7 @@ const (
 	// FeatureChannels is the feature level that adds channels and the archive.
 	FeatureChannels = 10
 	// FeatureCopies is the feature level at which the metadata keeps track of the cluster's backups and of
-	// the copies of its archive. It also adds scalings to equal ranges, and the lease store's time to live.
+	// the copies of its archive. It also adds scalings to equal ranges, the lease store's time to live, and ForgetShards.
 	FeatureCopies = 11
 )
 
@@ -101,7 +101,7 @@ func (s *State) CheckFeature(c *pb.Command) error {
 		newer, level = true, FeatureRecovery
 	case *pb.Command_JoinArchive, *pb.Command_ArchiveShards:
 		newer, level = true, FeatureChannels
-	case *pb.Command_NoteBackup, *pb.Command_StampArchive, *pb.Command_GiveUpChunks:
+	case *pb.Command_NoteBackup, *pb.Command_StampArchive, *pb.Command_GiveUpChunks, *pb.Command_ForgetShards:
 		newer, level = true, FeatureCopies
 	case *pb.Command_SetQuotas:
 		newer, level = true, FeatureQuotas

@@ -123,18 +123,18 @@ func (d *draft) refoundBrokers(r Refounding) {
 // refoundStream changes one stream for Refound, and returns the shards that need a placement.
 func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 	s := d.editStream(id)
-	e := d.entry(id)
+	e := d.editShards(id)
 	// A reshard in progress is undone. Its new shards are last in the list, and have no records.
 	e.shards = e.shards[:len(e.shards)-len(s.GetReshard().GetChildren())-len(s.GetReshard().GetPassing())]
 	if s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING {
 		s.CreatedMs = d.now
 	}
-	re, plan := &pb.Resharding{StartedMs: d.now}, rescaling{next: uint32(len(e.shards))}
-	for n := range uint32(len(e.shards)) {
-		if finished(e.shards[n]) {
+	re, plan := &pb.Resharding{StartedMs: d.now}, rescaling{next: NextNumber(e.shards)}
+	for _, old := range e.shards {
+		if finished(old) {
 			continue
 		}
-		sh := d.editShard(id, n)
+		sh := d.editShard(id, old.GetNumber())
 		if sh.GetState() == pb.ShardState_SHARD_STATE_CREATING {
 			// The new creation time changes the shard's sequence numbers (I24).
 			sh.CreatedMs, sh.Replicas, sh.InSync, sh.Leader, sh.LastInSync = d.now, nil, nil, 0, nil
@@ -143,7 +143,7 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 		}
 		if sh.GetState() != pb.ShardState_SHARD_STATE_CLOSED && !IsLedger(s) {
 			sh.State, sh.Sealed, sh.FinalOffset, sh.LastArrivalMs = pb.ShardState_SHARD_STATE_SEALING, false, 0, 0
-			re.Parents = append(re.Parents, n)
+			re.Parents = append(re.Parents, sh.GetNumber())
 			plan.renew(pieceOf(sh))
 		}
 		d.refoundArchive(sh, IsLedger(s), r)
@@ -165,7 +165,7 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 	if len(re.GetParents()) > 0 {
 		s.Status, s.Reshard = pb.StreamStatus_STREAM_STATUS_UPDATING, re
 	}
-	s.TransitionAfterMs, s.NextShardNumber = 0, uint32(len(e.shards))
+	s.TransitionAfterMs, s.NextShardNumber = 0, NextNumber(e.shards)
 	s.Channels = refoundChannels(s.GetChannels())
 	d.recount(e)
 	return empty

@@ -153,7 +153,10 @@ func (l *loader) add(c *pb.SnapshotChunk) bool {
 		return !taken
 	case *pb.SnapshotChunk_Shard:
 		sh := part.Shard
-		if l.last == nil || sh.GetStreamId() != l.last.stream.GetId() || int(sh.GetNumber()) != len(l.last.shards) {
+		if l.last == nil || sh.GetStreamId() != l.last.stream.GetId() || sh.GetForgotten() {
+			return false
+		}
+		if next := NextNumber(l.last.shards); sh.GetNumber() < next || sh.GetNumber() > next && l.last.stream.GetForgottenMs() == 0 {
 			return false
 		}
 		l.last.shards = append(l.last.shards, sh)

@@ -42,7 +42,7 @@ type bucket []*entry
 // entry is one stream with its shards; immutable once in a State.
 type entry struct {
 	stream *pb.Stream
-	shards []*pb.Shard // shards[i].Number == i
+	shards []*pb.Shard // sorted by number; entries share the list until a shard changes
 	open   int         // shards that count against the quota
 }
 
@@ -92,8 +92,8 @@ func (s *State) Streams() []*pb.Stream {
 	return all
 }
 
-// Shards returns a stream's shards, indexed by number, or nil if the stream
-// does not exist.
+// Shards returns a stream's shards, sorted by number, or nil if the stream does not exist.
+// The list lacks the forgotten shards, so a shard's number is not its index.
 func (s *State) Shards(streamID uint64) []*pb.Shard {
 	if e := s.entry(streamID); e != nil {
 		return e.shards
@@ -101,12 +101,15 @@ func (s *State) Shards(streamID uint64) []*pb.Shard {
 	return nil
 }
 
+// Shard returns nil if the stream never had the shard, and a stand-in if the shard is forgotten.
 func (s *State) Shard(streamID uint64, number uint32) *pb.Shard {
-	if e := s.entry(streamID); e != nil && int(number) < len(e.shards) {
-		return e.shards[number]
+	if e := s.entry(streamID); e != nil {
+		return e.shard(number)
 	}
 	return nil
 }
+
+func (e *entry) shard(number uint32) *pb.Shard { return FindShard(e.stream, e.shards, number) }
 
 // OpenShards returns the number of shards that count against the account's
 // quota. These are the CREATING, OPEN and SEALING shards of all streams that

@@ -164,7 +164,10 @@ type WatchMetadataRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also send the deleted streams that the cluster keeps, as they are. Without this
 	// flag, such a stream is DELETING and then removed, like any deleted stream.
-	WithDeleted   bool `protobuf:"varint,1,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
+	WithDeleted bool `protobuf:"varint,1,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
+	// The receiver accepts gaps in the numbers of a stream's shards. Without this flag, it
+	// gets a stand-in for each forgotten shard, as older releases need.
+	WithGaps      bool `protobuf:"varint,2,opt,name=with_gaps,json=withGaps,proto3" json:"with_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +209,13 @@ func (x *WatchMetadataRequest) GetWithDeleted() bool {
 	return false
 }
 
+func (x *WatchMetadataRequest) GetWithGaps() bool {
+	if x != nil {
+		return x.WithGaps
+	}
+	return false
+}
+
 // MetadataEvent is one step of a watch. An event without changes is a heartbeat. The
 // broker sends an event at least every 100 ms.
 type MetadataEvent struct {
@@ -214,7 +224,7 @@ type MetadataEvent struct {
 	Reset_         bool                   `protobuf:"varint,2,opt,name=reset,proto3" json:"reset,omitempty"`                                                // drop the metadata received before
 	Cluster        *ClusterInfo           `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`                                             // absent if it has not changed
 	Streams        []*Stream              `protobuf:"bytes,4,rep,name=streams,proto3" json:"streams,omitempty"`                                             // new and changed
-	Shards         []*Shard               `protobuf:"bytes,5,rep,name=shards,proto3" json:"shards,omitempty"`                                               // new and changed
+	Shards         []*Shard               `protobuf:"bytes,5,rep,name=shards,proto3" json:"shards,omitempty"`                                               // new, changed and forgotten, by number within each stream
 	RemovedStreams []uint64               `protobuf:"varint,6,rep,packed,name=removed_streams,json=removedStreams,proto3" json:"removed_streams,omitempty"` // their shards are removed too
 	Brokers        []*Broker              `protobuf:"bytes,7,rep,name=brokers,proto3" json:"brokers,omitempty"`                                             // all brokers if any has changed, otherwise none
 	More           bool                   `protobuf:"varint,8,opt,name=more,proto3" json:"more,omitempty"`                                                  // the step continues: apply it together with the next event
@@ -1709,9 +1719,10 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0eProposeRequest\x121\n" +
 	"\acommand\x18\x01 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"H\n" +
 	"\x0fProposeResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"9\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"V\n" +
 	"\x14WatchMetadataRequest\x12!\n" +
-	"\fwith_deleted\x18\x01 \x01(\bR\vwithDeleted\"\x81\x03\n" +
+	"\fwith_deleted\x18\x01 \x01(\bR\vwithDeleted\x12\x1b\n" +
+	"\twith_gaps\x18\x02 \x01(\bR\bwithGaps\"\x81\x03\n" +
 	"\rMetadataEvent\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x125\n" +

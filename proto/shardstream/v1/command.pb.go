@@ -276,6 +276,7 @@ type Command struct {
 	//	*Command_NoteBackup
 	//	*Command_StampArchive
 	//	*Command_GiveUpChunks
+	//	*Command_ForgetShards
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -791,6 +792,15 @@ func (x *Command) GetGiveUpChunks() *GiveUpChunks {
 	return nil
 }
 
+func (x *Command) GetForgetShards() *ForgetShards {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ForgetShards); ok {
+			return x.ForgetShards
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -999,6 +1009,10 @@ type Command_GiveUpChunks struct {
 	GiveUpChunks *GiveUpChunks `protobuf:"bytes,60,opt,name=give_up_chunks,json=giveUpChunks,proto3,oneof"`
 }
 
+type Command_ForgetShards struct {
+	ForgetShards *ForgetShards `protobuf:"bytes,61,opt,name=forget_shards,json=forgetShards,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1100,6 +1114,8 @@ func (*Command_NoteBackup) isCommand_Op() {}
 func (*Command_StampArchive) isCommand_Op() {}
 
 func (*Command_GiveUpChunks) isCommand_Op() {}
+
+func (*Command_ForgetShards) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -5203,6 +5219,60 @@ func (x *ExpireShards) GetShards() []uint32 {
 	return nil
 }
 
+// ForgetShards removes a stream's EXPIRED shards that were closed before a time. Their numbers
+// stay taken. Feature level 11.
+type ForgetShards struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	StreamId       uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	ClosedBeforeMs int64                  `protobuf:"varint,2,opt,name=closed_before_ms,json=closedBeforeMs,proto3" json:"closed_before_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ForgetShards) Reset() {
+	*x = ForgetShards{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetShards) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetShards) ProtoMessage() {}
+
+func (x *ForgetShards) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetShards.ProtoReflect.Descriptor instead.
+func (*ForgetShards) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *ForgetShards) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *ForgetShards) GetClosedBeforeMs() int64 {
+	if x != nil {
+		return x.ClosedBeforeMs
+	}
+	return 0
+}
+
 // DrainBroker takes a running broker out of use. It gets no new replicas, its leaderships
 // move, and its replicas are replaced one by one. The broker stays drained until
 // UndrainBroker, even if it restarts.
@@ -5215,7 +5285,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5227,7 +5297,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5240,7 +5310,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -5259,7 +5329,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +5341,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +5354,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -5306,7 +5376,7 @@ type EnterMaintenance struct {
 
 func (x *EnterMaintenance) Reset() {
 	*x = EnterMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5318,7 +5388,7 @@ func (x *EnterMaintenance) String() string {
 func (*EnterMaintenance) ProtoMessage() {}
 
 func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5331,7 +5401,7 @@ func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterMaintenance.ProtoReflect.Descriptor instead.
 func (*EnterMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *EnterMaintenance) GetNodeId() string {
@@ -5351,7 +5421,7 @@ type LeaveMaintenance struct {
 
 func (x *LeaveMaintenance) Reset() {
 	*x = LeaveMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5363,7 +5433,7 @@ func (x *LeaveMaintenance) String() string {
 func (*LeaveMaintenance) ProtoMessage() {}
 
 func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5376,7 +5446,7 @@ func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMaintenance.ProtoReflect.Descriptor instead.
 func (*LeaveMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LeaveMaintenance) GetNodeId() string {
@@ -5399,7 +5469,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5411,7 +5481,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5424,7 +5494,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -5455,7 +5525,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5467,7 +5537,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5480,7 +5550,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -5521,7 +5591,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5533,7 +5603,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5546,7 +5616,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -5648,7 +5718,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5660,7 +5730,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5673,7 +5743,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -5785,7 +5855,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5797,7 +5867,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5810,7 +5880,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -5910,7 +5980,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5922,7 +5992,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5935,7 +6005,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -5970,7 +6040,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5982,7 +6052,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5995,7 +6065,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -6023,7 +6093,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\xed\x1b\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\xb2\x1c\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -6089,7 +6159,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\vnote_backup\x18: \x01(\v2\x1a.shardstream.v1.NoteBackupH\x00R\n" +
 	"noteBackup\x12C\n" +
 	"\rstamp_archive\x18; \x01(\v2\x1c.shardstream.v1.StampArchiveH\x00R\fstampArchive\x12D\n" +
-	"\x0egive_up_chunks\x18< \x01(\v2\x1c.shardstream.v1.GiveUpChunksH\x00R\fgiveUpChunksB\x04\n" +
+	"\x0egive_up_chunks\x18< \x01(\v2\x1c.shardstream.v1.GiveUpChunksH\x00R\fgiveUpChunks\x12C\n" +
+	"\rforget_shards\x18= \x01(\v2\x1c.shardstream.v1.ForgetShardsH\x00R\fforgetShardsB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -6412,7 +6483,10 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\adamaged\x18\b \x01(\bR\adamaged\"C\n" +
 	"\fExpireShards\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
-	"\x06shards\x18\x02 \x03(\rR\x06shards\"&\n" +
+	"\x06shards\x18\x02 \x03(\rR\x06shards\"U\n" +
+	"\fForgetShards\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12(\n" +
+	"\x10closed_before_ms\x18\x02 \x01(\x03R\x0eclosedBeforeMs\"&\n" +
 	"\vDrainBroker\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"(\n" +
 	"\rUndrainBroker\x12\x17\n" +
@@ -6527,7 +6601,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -6594,37 +6668,38 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*GiveUpChunks)(nil),       // 62: shardstream.v1.GiveUpChunks
 	(*LostChunks)(nil),         // 63: shardstream.v1.LostChunks
 	(*ExpireShards)(nil),       // 64: shardstream.v1.ExpireShards
-	(*DrainBroker)(nil),        // 65: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 66: shardstream.v1.UndrainBroker
-	(*EnterMaintenance)(nil),   // 67: shardstream.v1.EnterMaintenance
-	(*LeaveMaintenance)(nil),   // 68: shardstream.v1.LeaveMaintenance
-	(*RemoveBroker)(nil),       // 69: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 70: shardstream.v1.Rebalance
-	(*RecoverShard)(nil),       // 71: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 72: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 73: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 74: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 75: shardstream.v1.SnapshotEnd
-	nil,                        // 76: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 77: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 78: shardstream.v1.RegisterConsumer.TagsEntry
-	(*CreateChannel)(nil),      // 79: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 80: shardstream.v1.ChangeChannel
-	(*NoteBackup)(nil),         // 81: shardstream.v1.NoteBackup
-	(*Limits)(nil),             // 82: shardstream.v1.Limits
-	(*Broker)(nil),             // 83: shardstream.v1.Broker
-	(StreamMode)(0),            // 84: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 85: shardstream.v1.Queue
-	(ShardMetric)(0),           // 86: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 87: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 88: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 89: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 90: shardstream.v1.ArchiveStamp
-	(ErrorKind)(0),             // 91: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 92: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 93: shardstream.v1.Stream
-	(*Shard)(nil),              // 94: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 95: shardstream.v1.ClusterInfo
+	(*ForgetShards)(nil),       // 65: shardstream.v1.ForgetShards
+	(*DrainBroker)(nil),        // 66: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 67: shardstream.v1.UndrainBroker
+	(*EnterMaintenance)(nil),   // 68: shardstream.v1.EnterMaintenance
+	(*LeaveMaintenance)(nil),   // 69: shardstream.v1.LeaveMaintenance
+	(*RemoveBroker)(nil),       // 70: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 71: shardstream.v1.Rebalance
+	(*RecoverShard)(nil),       // 72: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 73: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 74: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 75: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 76: shardstream.v1.SnapshotEnd
+	nil,                        // 77: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 78: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 79: shardstream.v1.RegisterConsumer.TagsEntry
+	(*CreateChannel)(nil),      // 80: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 81: shardstream.v1.ChangeChannel
+	(*NoteBackup)(nil),         // 82: shardstream.v1.NoteBackup
+	(*Limits)(nil),             // 83: shardstream.v1.Limits
+	(*Broker)(nil),             // 84: shardstream.v1.Broker
+	(StreamMode)(0),            // 85: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 86: shardstream.v1.Queue
+	(ShardMetric)(0),           // 87: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 88: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 89: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 90: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 91: shardstream.v1.ArchiveStamp
+	(ErrorKind)(0),             // 92: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 93: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 94: shardstream.v1.Stream
+	(*Shard)(nil),              // 95: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 96: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -6652,11 +6727,11 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	55,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
 	56,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
 	64,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	65,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	66,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	69,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	70,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	71,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	66,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	67,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	70,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	71,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	72,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
 	20,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
 	21,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
 	22,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
@@ -6666,76 +6741,77 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	32,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
 	53,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
 	33,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	67,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
-	68,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
+	68,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
+	69,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
 	13,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
 	14,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
 	15,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	79,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	80,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	80,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	81,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
 	58,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
 	59,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	81,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	82,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
 	61,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
 	62,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
-	82,  // 51: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	83,  // 52: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,   // 53: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	84,  // 54: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	76,  // 55: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,   // 56: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	85,  // 57: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,   // 58: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	77,  // 59: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	19,  // 60: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	19,  // 61: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	78,  // 62: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	19,  // 63: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	19,  // 64: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	26,  // 65: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	25,  // 66: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	27,  // 67: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	28,  // 68: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	29,  // 69: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	30,  // 70: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	84,  // 71: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	86,  // 72: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	87,  // 73: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,   // 74: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	36,  // 75: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,   // 76: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	40,  // 77: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	42,  // 78: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	44,  // 79: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	42,  // 80: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	48,  // 81: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	50,  // 82: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 83: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,   // 84: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	52,  // 85: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	54,  // 86: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	88,  // 87: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	57,  // 88: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	60,  // 89: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	89,  // 90: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	90,  // 91: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	63,  // 92: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	36,  // 93: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	91,  // 94: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	92,  // 95: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	91,  // 96: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 97: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	74,  // 98: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	93,  // 99: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	94,  // 100: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	83,  // 101: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	75,  // 102: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	95,  // 103: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	104, // [104:104] is the sub-list for method output_type
-	104, // [104:104] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	65,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
+	83,  // 52: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	84,  // 53: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,   // 54: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	85,  // 55: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	77,  // 56: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,   // 57: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	86,  // 58: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,   // 59: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	78,  // 60: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	19,  // 61: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	19,  // 62: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	79,  // 63: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	19,  // 64: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	19,  // 65: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	26,  // 66: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	25,  // 67: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	27,  // 68: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	28,  // 69: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	29,  // 70: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	30,  // 71: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	85,  // 72: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	87,  // 73: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	88,  // 74: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,   // 75: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	36,  // 76: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,   // 77: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	40,  // 78: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	42,  // 79: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	44,  // 80: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	42,  // 81: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	48,  // 82: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	50,  // 83: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 84: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,   // 85: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	52,  // 86: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	54,  // 87: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	89,  // 88: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	57,  // 89: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	60,  // 90: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	90,  // 91: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	91,  // 92: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	63,  // 93: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	36,  // 94: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	92,  // 95: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	93,  // 96: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	92,  // 97: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 98: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	75,  // 99: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	94,  // 100: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	95,  // 101: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	84,  // 102: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	76,  // 103: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	96,  // 104: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	105, // [105:105] is the sub-list for method output_type
+	105, // [105:105] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -6798,6 +6874,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_NoteBackup)(nil),
 		(*Command_StampArchive)(nil),
 		(*Command_GiveUpChunks)(nil),
+		(*Command_ForgetShards)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
@@ -6812,7 +6889,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_AutoDistribution)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[24].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[71].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[72].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -6825,7 +6902,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   77,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

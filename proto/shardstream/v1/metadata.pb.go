@@ -1457,6 +1457,7 @@ type Stream struct {
 	Protected        bool       `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`                                       // DeleteStream is refused. Feature level 9.
 	Deletion         *Deletion  `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                          // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
 	Channels         []*Channel `protobuf:"bytes,34,rep,name=channels,proto3" json:"channels,omitempty"`                                          // in the order of their creation. Feature level 10.
+	ForgottenMs      int64      `protobuf:"varint,35,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`                // the latest closing time of a forgotten shard, Unix ms. Feature level 11.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1713,6 +1714,13 @@ func (x *Stream) GetChannels() []*Channel {
 		return x.Channels
 	}
 	return nil
+}
+
+func (x *Stream) GetForgottenMs() int64 {
+	if x != nil {
+		return x.ForgottenMs
+	}
+	return 0
 }
 
 // Deletion marks a deleted stream that an operator can bring back. The stream's status does not
@@ -2394,7 +2402,10 @@ type Shard struct {
 	// the copy with which the shard continues.
 	LastInSync []uint64 `protobuf:"varint,19,rep,packed,name=last_in_sync,json=lastInSync,proto3" json:"last_in_sync,omitempty"`
 	// Absent if nothing was archived. A change of this field does not increase version. Feature level 10.
-	Archive       *ShardArchive `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`
+	Archive *ShardArchive `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`
+	// This message stands in for an EXPIRED shard that the metadata no longer has. It has only
+	// stream_id, number, state, and the stream's forgotten_ms as closed_ms. No state stores it.
+	Forgotten     bool `protobuf:"varint,21,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2567,6 +2578,13 @@ func (x *Shard) GetArchive() *ShardArchive {
 		return x.Archive
 	}
 	return nil
+}
+
+func (x *Shard) GetForgotten() bool {
+	if x != nil {
+		return x.Forgotten
+	}
+	return false
 }
 
 // Recovery records that an operator has accepted the loss of a range of offsets.
@@ -2772,7 +2790,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
 	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
 	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
-	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\x8e\v\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xb1\v\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -2809,7 +2827,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\rauto_ended_ms\x18\x1f \x01(\x03R\vautoEndedMs\x12\x1c\n" +
 	"\tprotected\x18  \x01(\bR\tprotected\x124\n" +
 	"\bdeletion\x18! \x01(\v2\x18.shardstream.v1.DeletionR\bdeletion\x123\n" +
-	"\bchannels\x18\" \x03(\v2\x17.shardstream.v1.ChannelR\bchannels\x1a7\n" +
+	"\bchannels\x18\" \x03(\v2\x17.shardstream.v1.ChannelR\bchannels\x12!\n" +
+	"\fforgotten_ms\x18# \x01(\x03R\vforgottenMs\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
@@ -2877,7 +2896,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x122\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xd1\x05\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xef\x05\n" +
 	"\x05Shard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12/\n" +
@@ -2903,7 +2922,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x0flast_arrival_ms\x18\x12 \x01(\x03R\rlastArrivalMs\x12 \n" +
 	"\flast_in_sync\x18\x13 \x03(\x04R\n" +
 	"lastInSync\x126\n" +
-	"\aarchive\x18\x14 \x01(\v2\x1c.shardstream.v1.ShardArchiveR\aarchive\"\xdf\x01\n" +
+	"\aarchive\x18\x14 \x01(\v2\x1c.shardstream.v1.ShardArchiveR\aarchive\x12\x1c\n" +
+	"\tforgotten\x18\x15 \x01(\bR\tforgotten\"\xdf\x01\n" +
 	"\bRecovery\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x1d\n" +

@@ -1,0 +1,74 @@
+package metadata
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// The metadata forgets expired shards, so a stream's list of shards has gaps. A reshard gives its
+// highest number to an open shard, so the last shard of a list is never forgotten. Every missing
+// number below it belongs to a shard that has expired, and no number is used twice.
+
+// ForgetAfter is how long the metadata keeps the details of an expired shard. They let readers that
+// were in the shard say what they have missed. No rule of safety depends on this time.
+const ForgetAfter = time.Hour
+
+func (d *draft) forgetShards(c *pb.ForgetShards) *pb.CommandResult {
+	e := d.entry(c.GetStreamId())
+	if e == nil {
+		return refuse(stream.NotFound, "no stream %d", c.GetStreamId())
+	}
+	var kept []*pb.Shard // a new list, because the previous one would keep its memory
+	latest := e.stream.GetForgottenMs()
+	for _, sh := range e.shards {
+		if sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED && sh.GetClosedMs() < c.GetClosedBeforeMs() {
+			latest = max(latest, sh.GetClosedMs(), 1)
+		} else {
+			kept = append(kept, sh)
+		}
+	}
+	if len(kept) < len(e.shards) {
+		d.editStream(c.GetStreamId()).ForgottenMs = latest
+		d.edit(e).shards = kept
+	}
+	return &pb.CommandResult{StreamId: c.GetStreamId()}
+}
+
+// NextNumber returns the number that follows those of a stream's shards.
+func NextNumber(shards []*pb.Shard) uint32 {
+	if len(shards) == 0 {
+		return 0
+	}
+	return shards[len(shards)-1].GetNumber() + 1
+}
+
+// ShardIndex returns the position that a number has or would have among a stream's shards, and reports
+// whether the list has that shard.
+func ShardIndex(shards []*pb.Shard, number uint32) (int, bool) {
+	// Most calls are for a shard after the last gap.
+	if i := int64(len(shards)) - int64(NextNumber(shards)) + int64(number); i >= 0 && i < int64(len(shards)) && shards[i].GetNumber() == number {
+		return int(i), true
+	}
+	return slices.BinarySearchFunc(shards, number, func(sh *pb.Shard, n uint32) int { return cmp.Compare(sh.GetNumber(), n) })
+}
+
+// FindShard returns the shard with a number among a stream's shards, or nil if the stream never had
+// it. For a forgotten shard, it returns a stand-in that is EXPIRED and has Forgotten set.
+func FindShard(s *pb.Stream, shards []*pb.Shard, number uint32) *pb.Shard {
+	switch i, found := ShardIndex(shards, number); {
+	case found:
+		return shards[i]
+	case i < len(shards):
+		return standIn(s, number)
+	}
+	return nil
+}
+
+// standIn describes a forgotten shard. Older gateways take the trim horizon from its closing time.
+func standIn(s *pb.Stream, number uint32) *pb.Shard {
+	return &pb.Shard{StreamId: s.GetId(), Number: number, State: pb.ShardState_SHARD_STATE_EXPIRED, ClosedMs: s.GetForgottenMs(), Forgotten: true}
+}

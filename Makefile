@@ -29,7 +29,7 @@ endif
 MICROMAMBA = $(if $(shell command -v micromamba),micromamba create --yes --quiet --override-channels --channel conda-forge,\
   $(error This target installs its tools below $(CACHE) with micromamba, which is not on your PATH. Install micromamba first))
 
-.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-queues bench-leases bench-failover bench-search bench-console clean race-note test-combinations test-compat test-releases release-lists test-upgrade test-kubernetes test-lake bench-lake manifests
+.PHONY: help run build console check-console screenshots test test-console test-unit test-conformance test-e2e test-cluster test-disasters test-floods test-chaos test-saboteurs test-soak test-long test-clients test-oracles test-model clients lint vuln licences format proto fuzz bench bench-compare bench-growth bench-queues bench-leases bench-failover bench-search bench-console clean race-note test-combinations test-compat test-releases release-lists test-upgrade test-kubernetes test-lake bench-lake manifests
 
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -360,6 +360,13 @@ $(PEERS)/ferrokinesis-%/bin/ferrokinesis:
 bench-compare: build ## Measure puts, reads and a stalling disk beside NATS JetStream, kinesalite and ferrokinesis (about ten minutes).
 	-@$(MAKE) -k -s --no-print-directory $(NATS) $(KINESALITE) $(FERROKINESIS)
 	@$(GO) run ./test/bench/compare -shardstream $(BIN) -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) $(COMPARE)
+
+# GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them. A clone
+# without the releases' commits leaves out the comparison with GROWTH_RELEASE.
+GROWTH_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-ba39108)
+bench-growth: build $(GROWTH_RELEASE) ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (ten minutes, 10 GB).
+	$(GO) build -o bin/growth ./test/bench/growth
+	@exec bin/growth -shardstream $(BIN) -release '$(GROWTH_RELEASE)' $(GROWTH)
 
 bench-queues: build $(NATS) ## Measure queues with busy and idle workers on one node, three nodes and NATS JetStream (five minutes).
 	$(GO) run ./test/bench/queues -shardstream $(BIN) -nats-server $(NATS)

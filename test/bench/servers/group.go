@@ -54,6 +54,14 @@ func (g *Group) Await(ctx context.Context) error {
 	return nil
 }
 
+// PIDs returns the servers' process ids, in the order of their starts.
+func (g *Group) PIDs() (pids []int) {
+	for _, p := range g.processes {
+		pids = append(pids, p.PID())
+	}
+	return pids
+}
+
 // Stop stops the servers.
 func (g *Group) Stop() {
 	child.Stop(g.processes)

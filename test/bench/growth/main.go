@@ -1,0 +1,157 @@
+//go:build linux
+
+// Command growth measures how Shardstream's costs grow with shards, streams, queues, channels, stored
+// bytes, age and brokers. It prints Markdown tables, and whether each aim is met. `make bench-growth`
+// runs this command. It needs Linux.
+//
+// The sizes of a dimension take turns in rounds, so that a busy minute of the machine does not hit one
+// size alone.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"shardstream/internal/text"
+)
+
+var (
+	program  = flag.String("shardstream", "bin/shardstream", "the program to measure")
+	release  = flag.String("release", "", "the program of a release, for the dimension \"release\"")
+	only     = flag.String("only", "", "the dimensions to measure, separated by commas (default: all)")
+	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their median")
+	short    = flag.Bool("short", false, "run one round, and each load for a third of its time")
+	small    = flag.Bool("small", false, "leave out the largest of three sizes")
+	profiles = flag.String("profiles", "", "a directory for the servers' CPU profiles, from an extra round at the largest size")
+)
+
+// A dimension is the plan for one table.
+type dimension struct {
+	name, caption string
+	sizes         []int
+	labels        []string // the columns' names, if the sizes are not counts
+
+	// prepare builds the system of a size once, for all rounds. Without prepare, measure gets an empty
+	// system in each round.
+	prepare func(ctx context.Context, s *system, size int) error
+	measure func(ctx context.Context, s *system, size int) error
+}
+
+func main() {
+	dimensions := []dimension{shardsDimension, releaseDimension}
+	var names []string
+	for _, d := range dimensions {
+		names = append(names, d.name)
+	}
+	flag.Lookup("only").Usage += ": " + strings.Join(names, ", ")
+	flag.Parse()
+	if *only != "" {
+		names = strings.Split(*only, ",")
+	}
+	dimensions = slices.DeleteFunc(dimensions, func(d dimension) bool { return !slices.Contains(names, d.name) })
+	if len(dimensions) != len(names) || *rounds < 1 || flag.NArg() > 0 {
+		flag.Usage()
+		os.Exit(2)
+	}
+	if *short {
+		*rounds = 1
+	}
+	// With SIGPIPE, the data is also removed if Ctrl-C ends the reader of a pipe first.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	ok := run(ctx, dimensions)
+	stop()
+	if !ok {
+		os.Exit(1)
+	}
+}
+
+// run reports whether all measurements succeeded. A missed aim is no failure.
+func run(ctx context.Context, dimensions []dimension) (ok bool) {
+	fmt.Printf("Servers and load share %d cores. Records have %s. Figures are medians of %s, and ratios compare with the first column.\n",
+		runtime.NumCPU(), text.Bytes(recordSize), text.Plural(*rounds, "round"))
+	ok = true
+	tables := map[string]*table{}
+	for _, d := range dimensions {
+		fmt.Printf("\n%s\n\n", d.caption)
+		if d.name == releaseDimension.name && *release == "" {
+			fmt.Println("NOTE: this table is skipped, because -release is not set.")
+			continue
+		}
+		began := time.Now()
+		t, err := d.run(ctx)
+		if ctx.Err() != nil {
+			return false
+		}
+		tables[d.name] = t
+		fmt.Printf("%s\nThat took %s.\n", t, time.Since(began).Round(time.Second))
+		if err != nil {
+			fmt.Printf("FAILED: %v\n", err)
+			ok = false
+		}
+	}
+	fmt.Print("\n", verdicts(tables))
+	return ok
+}
+
+// run measures all sizes. After an error, the table has the figures up to then.
+func (d dimension) run(ctx context.Context) (*table, error) {
+	if *small {
+		d.sizes = d.sizes[:2]
+	}
+	t := &table{name: d.name}
+	systems := make([]*system, len(d.sizes))
+	for i, size := range d.sizes {
+		c := &column{size: size, label: text.Count(size), values: map[string][]float64{}}
+		if d.labels != nil {
+			c.label = d.labels[i]
+		}
+		t.columns = append(t.columns, c)
+		systems[i] = &system{note: func(row string, value float64) { t.add(c, row, value) }}
+		defer systems[i].close()
+	}
+	step := func(i int, what string, f func(context.Context, *system, int) error) error {
+		what = fmt.Sprintf("%s, %s, %s", d.name, t.columns[i].label, what)
+		defer text.Progress(os.Stderr, func(time.Duration) string { return what })()
+		if d.prepare == nil {
+			defer systems[i].close()
+		}
+		if err := f(ctx, systems[i], d.sizes[i]); err != nil {
+			return fmt.Errorf("%s: %w", what, err)
+		}
+		return nil
+	}
+	for i := 0; i < len(systems) && d.prepare != nil; i++ {
+		if err := step(i, "preparing", d.prepare); err != nil {
+			return t, err
+		}
+	}
+	for round := range *rounds {
+		for i := range systems {
+			if err := step(i, fmt.Sprint("round ", round+1), d.measure); err != nil {
+				return t, err
+			}
+		}
+	}
+	if *profiles == "" {
+		return t, nil
+	}
+	last := len(systems) - 1
+	systems[last].note, systems[last].profile = func(string, float64) {}, d.name
+	return t, step(last, "profiles", d.measure)
+}
+
+// seconds returns the time of a load.
+func seconds(n float64) time.Duration {
+	if *short {
+		n /= 3
+	}
+	return time.Duration(n * float64(time.Second))
+}

@@ -15,18 +15,21 @@ import (
 	"shardstream/stream"
 )
 
-// The journal fills each file with zeros once and then reuses it. Syncing an
-// overwrite takes half as long as syncing an append, because the file system has
-// no metadata to write.
+// The journal reuses its files. Syncing an overwrite takes half as long as syncing the first write
+// to a block, because the file system has no metadata to write. A new file only reserves its blocks:
+// filling it with zeros would keep the disk busy for seconds, and delay every frame.
 
 const (
 	// firstFileSize is the usual size in bytes of a file that roll creates when no spare is ready.
-	// The file is small because Open or the writer waits for the zeros.
+	// The file is small because Open or the writer may have to wait for zeros: see allocate.
 	firstFileSize = 4 << 20
 	lazyFileSize  = 512 << 10 // replaces firstFileSize for the first file of a lazy log
 	lazyFiles     = 2         // how many files a lazy log fills before it prepares spares
 	minSpareSize  = 64 << 10
 	zeroChunk     = 1 << 20
+	// zeroAhead is the number of zeros that follow a small frame in a new file. A larger value makes
+	// that frame slower, and a smaller value makes more frames wait for metadata.
+	zeroAhead = 128 << 10
 )
 
 func journalName(seq uint64) string { return fmt.Sprintf("J-%012d.log", seq) }
@@ -87,7 +90,7 @@ func (j *journal) roll(need int64, wait bool) error {
 	spare, ok := j.takeSpare(need, 1)
 	for !ok {
 		var err error
-		spare, err = j.zeroFile(max(roundUp(need), size))
+		spare, err = j.createSpare(max(roundUp(need), size))
 		if err == nil {
 			break
 		}
@@ -136,7 +139,7 @@ func (j *journal) roll(need int64, wait bool) error {
 			return errors.Join(err, file.Close())
 		}
 	}
-	j.file, j.size, j.pos, j.seq = file, spare.size, 0, seq
+	j.file, j.size, j.pos, j.seq = zeroIfNew(file, spare.size), spare.size, 0, seq
 	j.mu.Lock()
 	j.files = append(j.files, journalFile{seq, spare.size, j.frame + 1})
 	j.mu.Unlock()
@@ -186,9 +189,9 @@ func (j *journal) takeSpare(need int64, leave int) (spareFile, bool) {
 	return spareFile{}, false
 }
 
-// zeroFile creates a spare file and syncs its contents, but not its directory.
+// createSpare creates a spare file and syncs it, but not its directory.
 // It removes the file after an error.
-func (j *journal) zeroFile(size int64) (s spareFile, err error) {
+func (j *journal) createSpare(size int64) (s spareFile, err error) {
 	size = roundUp(size)
 	s = spareFile{fmt.Sprintf("spare-%d.log", j.log.spareNumber.Add(1)), size}
 	name := path.Join(j.log.journalDir(), s.name)
@@ -196,11 +199,7 @@ func (j *journal) zeroFile(size int64) (s spareFile, err error) {
 	if err != nil {
 		return s, err
 	}
-	zeros := alignedBuffer(int(min(size, zeroChunk)))
-	for at := int64(0); at < size && err == nil; at += int64(len(zeros)) {
-		_, err = file.WriteAt(zeros[:min(int64(len(zeros)), size-at)], at)
-	}
-	if err == nil {
+	if err = allocate(file, size); err == nil {
 		err = file.Sync()
 	}
 	if err = errors.Join(err, file.Close()); err != nil {
@@ -209,6 +208,51 @@ func (j *journal) zeroFile(size int64) (s spareFile, err error) {
 		}
 	}
 	return s, err
+}
+
+// allocate reserves the blocks of an empty file, so that frames find space on a full disk. It writes
+// zeros if the file system offers no other way.
+func allocate(file vfs.File, size int64) (err error) {
+	if f, ok := file.(interface{ Allocate(size int64) error }); ok {
+		if err := f.Allocate(size); !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
+	}
+	zeros := alignedBuffer(int(min(size, zeroChunk)))
+	for at := int64(0); at < size && err == nil; at += int64(len(zeros)) {
+		_, err = file.WriteAt(zeros[:min(int64(len(zeros)), size-at)], at)
+	}
+	return err
+}
+
+// newFile is a journal file in its first use. A small frame that reaches unwritten blocks also
+// writes the next blocks, so that the following frames overwrite them. A large frame does not,
+// because the zeros would cost more than the metadata. The frames must come in ascending order.
+type newFile struct {
+	vfs.File
+	size    int64
+	written int64 // end of the zeros
+	zeros   []byte
+}
+
+// zeroIfNew returns a newFile, unless the file had frames near its end. A wrong guess only costs
+// time.
+func zeroIfNew(file vfs.File, size int64) vfs.File {
+	page := alignedBuffer(pageSize)
+	_, err := file.ReadAt(page, size*3/4/pageSize*pageSize)
+	if err != nil || slices.ContainsFunc(page, func(b byte) bool { return b != 0 }) {
+		return file
+	}
+	return &newFile{File: file, size: size, zeros: alignedBuffer(int(min(size, zeroAhead)))}
+}
+
+func (f *newFile) WriteAt(frame []byte, pos int64) (int, error) {
+	n, err := f.File.WriteAt(frame, pos)
+	if end := pos + int64(n); err == nil && n <= zeroAhead/4 && end > f.written && end < f.size {
+		f.written = min(end+zeroAhead, f.size)
+		_, err = f.File.WriteAt(f.zeros[:f.written-end], end)
+	}
+	return n, err
 }
 
 // sparesWanted is the number of spare files to keep: one for the next roll, and
@@ -237,7 +281,7 @@ func (j *journal) prepareSpares(stop <-chan struct{}) {
 		if missing <= 0 || j.log.spaceLeft() < j.log.cfg.JournalFileSize {
 			continue
 		}
-		s, err := j.zeroFile(j.log.cfg.JournalFileSize)
+		s, err := j.createSpare(j.log.cfg.JournalFileSize)
 		if vfs.IsNoSpace(err) {
 			j.log.setFull(err)
 			continue

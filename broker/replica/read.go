@@ -112,8 +112,10 @@ func (r *Replica) firstVisible(cutoff int64, hw stream.Offset) stream.Offset {
 }
 
 type ReadResult struct {
-	Batches       []stream.Batch
-	Start         stream.Offset // the first visible offset; if there are no Batches, the reader can continue here
+	Batches []stream.Batch
+	// Start is the first visible offset. If there are no Batches, the reader can continue here. Start
+	// can be too low if the reader is not before it.
+	Start         stream.Offset
 	HighWatermark stream.Offset
 	LastArrival   int64 // arrival time of the newest record, Unix ms; 0 if there never was one
 	// Settling reports that the leader is new, and that there may be committed records after
@@ -141,11 +143,23 @@ func (r *Replica) ReadWith(readLog func(from, limit stream.Offset, maxBytes int)
 	if err != nil {
 		return ReadResult{}, err
 	}
-	res := ReadResult{Start: r.firstVisible(cutoff, hw), HighWatermark: hw, LastArrival: r.log.LastArrival(), Settling: !settled}
+	res := ReadResult{Start: r.log.Start(), HighWatermark: hw, LastArrival: r.log.LastArrival(), Settling: !settled}
+	// The search for the cutoff reads the oldest segment. Most readers don't need it: they are at the
+	// end, or their first batch shows that they are after the cutoff (I17, I20).
+	searched := from < hw && (from <= res.Start || maxRecords <= 0)
+	if searched {
+		res.Start = r.firstVisible(cutoff, hw)
+	}
 	from = max(from, res.Start)
 	recordSize := 1 << 10 // a guess until the first batch is read
 	for from < hw && maxRecords > 0 && (maxBytes > 0 || len(res.Batches) == 0) {
 		batches, err := readLog(from, hw, min(maxBytes, min(maxRecords, readStep/recordSize+1)*recordSize))
+		if !searched && len(res.Batches) == 0 && (len(batches) == 0 || batches[0].Base() > from || batches[0].Arrival() < cutoff) {
+			if res.Start, searched = r.firstVisible(cutoff, hw), true; res.Start > from {
+				from = res.Start
+				continue // an error concerned expired records
+			}
+		}
 		if err != nil {
 			return ReadResult{}, err
 		}
@@ -181,5 +195,8 @@ func (r *Replica) FindTime(ms, cutoff int64) (stream.Offset, error) {
 	if err != nil {
 		return 0, err
 	}
-	return min(max(o, r.firstVisible(cutoff, hw)), hw), nil
+	if ms < cutoff {
+		o = max(o, r.firstVisible(cutoff, hw))
+	}
+	return min(o, hw), nil
 }

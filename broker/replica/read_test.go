@@ -12,8 +12,6 @@ type meteredLog struct {
 	read *int
 }
 
-func (meteredLog) LastArrival() int64 { return 0 }
-
 func (l meteredLog) Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
 	batches := l.batches[from:min(limit, from+stream.Offset(max(1, maxBytes/len(l.batches[0]))))]
 	*l.read += len(batches)

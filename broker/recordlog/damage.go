@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sort"
+	"sync"
 
 	"shardstream/stream"
 )
@@ -82,17 +83,39 @@ func (l *Log) foundDamage(r *Replica, found []Damage) {
 }
 
 func (r *Replica) addDamageLocked(d Damage) {
+	r.log.suspects.Store(r, nil)
 	r.damage = append(r.damage, d)
 	sort.SliceStable(r.damage, func(i, j int) bool { return r.damage[i].Range.Start < r.damage[j].Range.Start })
 }
 
-// Damage returns all known damage, sorted by replica and offset. It omits holes.
+// suspects is the set of replicas that may have damage. A replica joins and leaves under its own lock.
+type suspects struct {
+	sync.Map            // *Replica -> nil
+	recovered sync.Once // adds the replicas that recovery has found damaged
+}
+
+// Damage returns all known damage, sorted by replica and offset. It omits holes. Only the first call
+// visits healthy replicas.
 func (l *Log) Damage() (all []Damage) {
-	for _, r := range l.Replicas() {
+	l.suspects.recovered.Do(func() {
+		for _, r := range l.Replicas() {
+			if r.Damaged() {
+				l.suspects.Store(r, nil)
+			}
+		}
+	})
+	for key := range l.suspects.Range {
+		r := key.(*Replica)
+		present := l.Replica(r.key) == r
 		r.mu.Lock()
-		all = append(all, r.damage...)
+		if present && len(r.damage) > 0 {
+			all = append(all, r.damage...)
+		} else {
+			l.suspects.Delete(r)
+		}
 		r.mu.Unlock()
 	}
+	slices.SortStableFunc(all, func(a, b Damage) int { return compareKeys(a.Key, b.Key) })
 	return all
 }
 

@@ -5,16 +5,21 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/google/btree"
+
 	"shardstream/stream"
 )
 
 // registry holds the replicas of a Log.
 type registry struct {
-	// mu guards replicas, sorted and onDamage.
+	// mu guards replicas, sorted, keys and onDamage.
 	mu       sync.RWMutex
 	replicas map[stream.ReplicaKey]*Replica
-	sorted   []*Replica // cached result of Replicas; nil after a change
+	sorted   []*Replica                       // cached result of Replicas; nil after a change
+	keys     *btree.BTreeG[stream.ReplicaKey] // the keys of replicas; nil until its first use, after recovery
 	onDamage []func(Damage)
+
+	suspects suspects
 }
 
 func newRegistry() registry { return registry{replicas: map[stream.ReplicaKey]*Replica{}} }
@@ -43,6 +48,39 @@ func (l *Log) Replicas() []*Replica {
 		slices.SortFunc(l.sorted, func(a, b *Replica) int { return compareKeys(a.key, b.key) })
 	}
 	return l.sorted
+}
+
+// KeysOf returns the keys of a shard's replicas, sorted.
+func (l *Log) KeysOf(id stream.ShardID) (keys []stream.ReplicaKey) {
+	l.keysFrom(id, func(key stream.ReplicaKey) bool {
+		if key.Shard == id {
+			keys = append(keys, key)
+		}
+		return key.Shard == id
+	})
+	return keys
+}
+
+// Holds reports whether the log has a replica of a stream.
+func (l *Log) Holds(id stream.StreamID) (holds bool) {
+	l.keysFrom(stream.ShardID{Stream: id}, func(key stream.ReplicaKey) bool {
+		holds = key.Shard.Stream == id
+		return false
+	})
+	return holds
+}
+
+// keysFrom calls next for the keys from a shard on, in order, until next returns false.
+func (l *Log) keysFrom(id stream.ShardID, next func(stream.ReplicaKey) bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.keys == nil {
+		l.keys = btree.NewG(32, func(a, b stream.ReplicaKey) bool { return compareKeys(a, b) < 0 })
+		for key := range l.replicas {
+			l.keys.ReplaceOrInsert(key)
+		}
+	}
+	l.keys.AscendGreaterOrEqual(stream.ReplicaKey{Shard: id}, next)
 }
 
 // Create creates empty replicas and waits until they are durable. It skips
@@ -74,6 +112,9 @@ func (l *Log) add(key stream.ReplicaKey) {
 	defer l.mu.Unlock()
 	if l.replicas[key] == nil {
 		l.replicas[key], l.sorted = &Replica{log: l, key: key}, nil
+	}
+	if l.keys != nil {
+		l.keys.ReplaceOrInsert(key)
 	}
 }
 
@@ -123,6 +164,9 @@ func (l *Log) remove(r *Replica) {
 	}
 	delete(l.replicas, r.key)
 	l.sorted = nil
+	if l.keys != nil {
+		l.keys.Delete(r.key)
+	}
 	l.queueMu.Lock()
 	l.dropQueue = append(l.dropQueue, r)
 	l.queueMu.Unlock()

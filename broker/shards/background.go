@@ -11,15 +11,40 @@ import (
 	"shardstream/stream"
 )
 
-// trimEvery is how often leaders trim expired records from their logs. Reads never return expired
-// records, even before a trim.
-const trimEvery = time.Minute
+const (
+	// trimEvery is how often leaders look for expired records in their logs. Reads never return expired
+	// records, even before a trim.
+	trimEvery = time.Minute
+	// trimSlack is how long an expired record may wait for its trim, if the trim must search the disk.
+	trimSlack = 10 * time.Minute
+)
 
 // expire removes expired records of the shards that this node leads, until ctx ends.
 func (h *Host) expire(ctx context.Context) {
 	for wait.For(ctx, trimEvery) == nil {
-		h.each(func(s *hosted) { s.Expire(h.cutoff(s)) })
+		h.each(func(s *hosted) { h.trim(s, h.cutoff(s)) })
 	}
+}
+
+// trim removes a shard's records before the cutoff, if that is worth a search of the disk or needs none.
+func (h *Host) trim(s *hosted, cutoff int64) {
+	oldest, _ := s.log.Arrival(s.log.Start())
+	if oldest > cutoff-trimSlack.Milliseconds() && s.log.LastArrival() >= cutoff && !h.records.DiskFull() {
+		cutoff = 0
+	}
+	s.Expire(cutoff)
+}
+
+// onDiskFor returns how long a stream's records stay on this node's disk, or 0 if they do not expire.
+func (h *Host) onDiskFor(s *pb.Stream) time.Duration {
+	if metadata.IsLedger(s) {
+		return 0
+	}
+	retention := time.Duration(s.RetentionHours) * time.Hour
+	if h.archiveAfter > 0 {
+		return min(retention, h.archiveAfter)
+	}
+	return retention
 }
 
 // alignWithArchive makes a recovered log continue the archive (T3).

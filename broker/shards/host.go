@@ -28,20 +28,21 @@ import (
 // have deleted its stream, expired its shard, or removed the replica from the shard.
 type Host struct {
 	// Set once.
-	node        stream.NodeID
-	incarnation uint64
-	records     *recordlog.Log
-	meta        link.Metadata
-	env         *env
-	loads       *loadReporter
-	clock       *link.Clock
-	logger      *slog.Logger
-	wakeRestore chan struct{}   // capacity 1; has a value if unrestored has replicas
-	Memory      *replica.Memory // memory for the requests by which replicas recognise repeats (I22)
-	Archive     *archive.Archive
-	Limits      *Limits              // nil if shards have no limits
-	answered    func() time.Duration // see Config.Answered
-	wakeDamage  chan struct{}        // capacity 1; has a value if there is new damage
+	node         stream.NodeID
+	incarnation  uint64
+	records      *recordlog.Log
+	meta         link.Metadata
+	env          *env
+	loads        *loadReporter
+	clock        *link.Clock
+	logger       *slog.Logger
+	wakeRestore  chan struct{}   // capacity 1; has a value if unrestored has replicas
+	Memory       *replica.Memory // memory for the requests by which replicas recognise repeats (I22)
+	Archive      *archive.Archive
+	archiveAfter time.Duration        // when records leave the disk for the archive; 0 without an archive
+	Limits       *Limits              // nil if shards have no limits
+	answered     func() time.Duration // see Config.Answered
+	wakeDamage   chan struct{}        // capacity 1; has a value if there is new damage
 
 	mu         sync.RWMutex // guards shards, streams and unrestored
 	shards     map[stream.ShardID]*hosted
@@ -66,9 +67,10 @@ type hosted struct {
 
 // hostedStream is shared by all shards of a stream.
 type hostedStream struct {
-	ledger   bool
-	leases   bool
-	onDemand atomic.Bool
+	ledger    bool
+	leases    bool
+	onDemand  atomic.Bool
+	onDiskFor time.Duration // see Host.onDiskFor; owned by run
 }
 
 // cutoff returns the arrival time (Unix ms) before which a shard's records have expired, by the
@@ -126,6 +128,9 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 	e := newEnv(node, cfg.Incarnation, ctl.Clock, ctl, cfg.Logger)
 	h := newHost(node, cfg.Incarnation, cfg.Records, ctl.Meta, e, cfg.Logger)
 	h.answered, h.Archive = cfg.Answered, archive.New(cfg.Archive, ctl, cfg.Incarnation, cfg.Logger)
+	if cfg.Archive.Bucket != nil {
+		h.archiveAfter = max(cfg.Archive.After, time.Minute)
+	}
 	if cfg.ShardLimits {
 		h.Limits = NewLimits(ctl.Clock.Since)
 	}

@@ -1,7 +1,6 @@
 package shards
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -101,6 +100,14 @@ func (h *Host) updateStream(state *metadata.State, s *pb.Stream) {
 	}
 	h.mu.Unlock()
 	shared.onDemand.Store(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND)
+	if d := h.onDiskFor(s); d != shared.onDiskFor {
+		shared.onDiskFor = d
+		for _, shard := range state.Shards(s.Id) {
+			if served := h.shard(stream.ShardID{Stream: id, Number: shard.Number}); served != nil {
+				served.log.SetRetention(d)
+			}
+		}
+	}
 	if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 		for _, shard := range state.Shards(s.Id) { // their replicas must go, although the shards have not changed
 			h.pending[stream.ShardID{Stream: id, Number: shard.Number}] = struct{}{}
@@ -177,16 +184,16 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		p.stop = append(p.stop, id)
 		// An earlier state had the shard, so it was deleted (I16).
 		if deletedStream(state, uint64(id.Stream)) {
-			p.drop = append(p.drop, h.onDisk(id)...)
+			p.drop = append(p.drop, h.records.KeysOf(id)...)
 		}
 		return
 	}
 	if shard.State == pb.ShardState_SHARD_STATE_EXPIRED { // a command expired the shard, so the data may go (I16)
 		p.stop = append(p.stop, id)
-		p.drop = append(p.drop, h.onDisk(id)...)
+		p.drop = append(p.drop, h.records.KeysOf(id)...)
 		return
 	}
-	gone := superseded(state, shard, h.onDisk(id), damaged)
+	gone := superseded(state, shard, h.records.KeysOf(id), damaged)
 	p.aside = append(p.aside, endedByRecovery(shard, gone)...)
 	p.drop = append(p.drop, gone...)
 	mine := metadata.ReplicaOn(shard, h.node)
@@ -297,32 +304,8 @@ func ViewOf(state *metadata.State, shard *pb.Shard) replica.View {
 	return v
 }
 
-// onDisk returns the shard's replicas on this node's disk.
-func (h *Host) onDisk(id stream.ShardID) (keys []stream.ReplicaKey) {
-	for _, r := range h.replicasFrom(id) {
-		if r.Key().Shard != id {
-			break
-		}
-		keys = append(keys, r.Key())
-	}
-	return keys
-}
-
 // Holds reports whether this node's disk has a replica of a stream.
-func (h *Host) Holds(id uint64) bool {
-	rest := h.replicasFrom(stream.ShardID{Stream: stream.StreamID(id)})
-	return len(rest) > 0 && rest[0].Key().Shard.Stream == stream.StreamID(id)
-}
-
-// replicasFrom returns the replicas on this node's disk whose shard is not before id.
-func (h *Host) replicasFrom(id stream.ShardID) []*recordlog.Replica {
-	all := h.records.Replicas()
-	i, _ := slices.BinarySearchFunc(all, id, func(r *recordlog.Replica, id stream.ShardID) int {
-		k := r.Key().Shard
-		return cmp.Or(cmp.Compare(k.Stream, id.Stream), cmp.Compare(k.Number, id.Number))
-	})
-	return all[i:]
-}
+func (h *Host) Holds(id uint64) bool { return h.records.Holds(stream.StreamID(id)) }
 
 // execute runs the steps of a plan. Their order keeps the invariants: a replica is on the disk before it
 // is reported, and a damaged replica is not served. If a step fails, the other shards' steps still run.
@@ -387,6 +370,7 @@ func (h *Host) serve(key stream.ReplicaKey) *hosted {
 		log:     h.records.Replica(key),
 		stream:  h.streams[key.Shard.Stream],
 	}
+	s.log.SetRetention(s.stream.onDiskFor)
 	if s.stream.leases { // consumers can't read without their leases
 		h.records.Replica(key).UseReserve()
 	}

@@ -1,0 +1,91 @@
+package shards
+
+import (
+	"runtime"
+	"testing"
+	"time"
+
+	"shardstream/broker/replica"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// allocated returns the bytes that the process allocates while f runs.
+func allocated(f func()) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+func TestPlanOfANewShardIgnoresOtherReplicas(t *testing.T) {
+	h := loneHost(t)
+	id := stream.ShardID{Stream: stream.StreamID(h.createStream(t, &pb.CreateStream{Name: "s", ShardCount: 1}))}
+	other := newHost(h.node, 1, h.records, h.meta, h.env, h.logger)
+	other.shards[id] = h.shard(id)
+	next := uint32(0)
+	create := func(n int) {
+		var keys []stream.ReplicaKey
+		for range n {
+			next++
+			keys = append(keys, stream.ReplicaKey{Shard: stream.ShardID{Stream: 1000, Number: next}, Replica: 1000})
+		}
+		must(t, h.records.Create(keys))
+	}
+	cost := func(replicas int) uint64 {
+		create(replicas)
+		least := ^uint64(0) // other goroutines allocate too
+		for range 5 {
+			create(1)
+			other.pending[id] = struct{}{}
+			least = min(least, allocated(func() { must(t, other.reconcileShards(t.Context(), h.meta.State())) }))
+		}
+		return least
+	}
+	if few, many := cost(100), cost(10_000); many > 2*few {
+		t.Errorf("a plan allocates %d bytes beside 100 replicas, and %d beside 10,000", few, many)
+	}
+}
+
+// put stores a record in a shard, and returns its arrival time.
+func (s *hosted) put(t *testing.T) int64 {
+	t.Helper()
+	b := stream.NewBatch(nil, s.Key().Shard, [16]byte{}, [16]byte{}, 0).AppendRecord(stream.Record{PartitionKey: []byte("k")})
+	stream.FinishBatch(b, 1)
+	done := make(chan error, 1)
+	_, arrival, err := s.Append(b, replica.AppendOptions{}, func(err error) { done <- err })
+	must(t, err)
+	must(t, <-done)
+	return arrival
+}
+
+func TestTrimsThatSearchAreRare(t *testing.T) {
+	h := loneHost(t)
+	s := h.shard(stream.ShardID{Stream: stream.StreamID(h.createStream(t, &pb.CreateStream{Name: "s", ShardCount: 1}))})
+	first := s.put(t)
+	view := ViewOf(h.meta.State(), h.meta.State().Shard(uint64(s.Key().Shard.Stream), 0))
+	view.Version, view.CreatedMs = view.Version+100, first+time.Hour.Milliseconds() // moves the next arrival time
+	s.SetView(view)
+	last := s.put(t)
+	for _, c := range []struct {
+		cutoff int64
+		start  stream.Offset
+	}{{first + trimEvery.Milliseconds(), 0}, {first + trimSlack.Milliseconds(), 1}, {last, 1}, {last + 1, 2}} {
+		if h.trim(s, c.cutoff); s.log.Start() != c.start {
+			t.Errorf("%d ms after the first record, the log starts at %d, want %d", c.cutoff-first, s.log.Start(), c.start)
+		}
+	}
+}
+
+func TestTimeOnDisk(t *testing.T) {
+	day := &pb.Stream{RetentionHours: 24}
+	for _, c := range []struct {
+		stream             *pb.Stream
+		archiveAfter, want time.Duration
+	}{{day, 0, 24 * time.Hour}, {day, time.Hour, time.Hour}, {day, 48 * time.Hour, 24 * time.Hour}, {&pb.Stream{RetentionHours: 24, LeaseStore: true}, time.Hour, 0}} {
+		if got := (&Host{archiveAfter: c.archiveAfter}).onDiskFor(c.stream); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}

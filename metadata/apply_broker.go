@@ -9,8 +9,7 @@ import (
 	"shardstream/stream"
 )
 
-// FormatVersion is the version of the metadata that this program writes and
-// the newest that it reads.
+// FormatVersion is the version of a new cluster's metadata. Also see formatForgotten.
 const FormatVersion = 1
 
 const tokenKeySize = 32

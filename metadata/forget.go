@@ -17,15 +17,19 @@ import (
 // were in the shard say what they have missed. No rule of safety depends on this time.
 const ForgetAfter = time.Hour
 
+// keptSplits is how many generations of an open shard's ancestors stay, up to the last merge. On-demand
+// scaling needs their ranges to stop splitting a hot key. Apply depends on this number, so it can't change.
+const keptSplits = 4
+
 func (d *draft) forgetShards(c *pb.ForgetShards) *pb.CommandResult {
 	e := d.entry(c.GetStreamId())
 	if e == nil {
 		return refuse(stream.NotFound, "no stream %d", c.GetStreamId())
 	}
 	var kept []*pb.Shard // a new list, because the previous one would keep its memory
-	latest := e.stream.GetForgottenMs()
+	latest, mayGo := e.stream.GetForgottenMs(), e.forgettable()
 	for _, sh := range e.shards {
-		if sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED && sh.GetClosedMs() < c.GetClosedBeforeMs() {
+		if mayGo(sh) && sh.GetClosedMs() < c.GetClosedBeforeMs() {
 			latest = max(latest, sh.GetClosedMs(), 1)
 		} else {
 			kept = append(kept, sh)
@@ -36,6 +40,40 @@ func (d *draft) forgetShards(c *pb.ForgetShards) *pb.CommandResult {
 		d.edit(e).shards = kept
 	}
 	return &pb.CommandResult{StreamId: c.GetStreamId()}
+}
+
+// forgettable returns a function that reports whether a shard is expired, and not among the last
+// keptSplits ancestors from which splits have made an open shard.
+func (e *entry) forgettable() func(*pb.Shard) bool {
+	needed := make(map[uint32]bool)
+	for _, sh := range e.shards {
+		if state := sh.GetState(); state == pb.ShardState_SHARD_STATE_CLOSED || state == pb.ShardState_SHARD_STATE_EXPIRED {
+			continue
+		}
+		for i := 0; i < keptSplits && len(sh.GetParents()) == 1; i++ {
+			sh = e.shard(sh.GetParents()[0])
+			needed[sh.GetNumber()] = true
+		}
+	}
+	return func(sh *pb.Shard) bool { return isExpired(sh) && !needed[sh.GetNumber()] }
+}
+
+func isExpired(sh *pb.Shard) bool { return sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED }
+
+// OldestForgettable returns the earliest closing time among the shards that ForgetShards can remove from
+// a stream, Unix ms. ok is false if there is none, or if a broker does not know that command.
+func (s *State) OldestForgettable(id uint64) (closedMs int64, ok bool) {
+	e := s.entry(id)
+	if e == nil || !slices.ContainsFunc(e.shards, isExpired) || !s.AllHave(FeatureCopies) {
+		return 0, false
+	}
+	mayGo := e.forgettable()
+	for _, sh := range e.shards {
+		if mayGo(sh) && (!ok || sh.GetClosedMs() < closedMs) {
+			closedMs, ok = sh.GetClosedMs(), true
+		}
+	}
+	return closedMs, ok
 }
 
 // NextNumber returns the number that follows those of a stream's shards.

@@ -29,6 +29,10 @@ import (
 //
 // The same state always produces the same bytes.
 
+// formatForgotten is the format of a snapshot in which a stream has forgotten shards. Earlier releases
+// then report that they are too old, and not that the snapshot is damaged.
+const formatForgotten = 2
+
 const maxChunk = 16 << 20 // bytes; must exceed maxStreamBytes
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -44,8 +48,12 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 		}
 	}
 	var end pb.SnapshotEnd
+	format := uint32(FormatVersion)
+	if s.countStreams(func(s *pb.Stream) bool { return s.GetForgottenMs() != 0 }) > 0 {
+		format = formatForgotten
+	}
 	put(&pb.SnapshotChunk{Part: &pb.SnapshotChunk_Header{Header: &pb.SnapshotHeader{
-		FormatVersion: FormatVersion, Cluster: s.cluster, Index: s.index,
+		FormatVersion: format, Cluster: s.cluster, Index: s.index,
 	}}})
 	for _, b := range s.brokers {
 		end.Brokers++
@@ -81,7 +89,7 @@ func (s *State) byID() []*entry {
 }
 
 // ReadSnapshot reads a snapshot that WriteSnapshot wrote. It fails with Kind
-// Invalid if the format is newer than FormatVersion, and with Kind Corrupt for
+// Invalid if the format is newer than this release, and with Kind Corrupt for
 // any other bad input.
 func ReadSnapshot(r io.Reader) (*State, error) {
 	const op = "metadata.ReadSnapshot"
@@ -92,9 +100,9 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 		if err := (protodelim.UnmarshalOptions{MaxSize: maxChunk}).UnmarshalFrom(in, chunk); err != nil {
 			return nil, stream.Errorf(stream.Corrupt, op, "chunk %d: %w", l.chunks, noEOF(err))
 		}
-		if h := chunk.GetHeader(); l.chunks == 0 && h.GetFormatVersion() > FormatVersion {
+		if h := chunk.GetHeader(); l.chunks == 0 && h.GetFormatVersion() > formatForgotten {
 			return nil, stream.Errorf(stream.Invalid, op, "metadata snapshot has format %d, but this release reads only formats up to %d",
-				h.GetFormatVersion(), FormatVersion)
+				h.GetFormatVersion(), formatForgotten)
 		}
 		if !l.add(chunk) {
 			return nil, stream.Errorf(stream.Corrupt, op, "chunk %d is inconsistent with the previous chunks", l.chunks)

@@ -43,13 +43,13 @@ func TestSnapshotRestores(t *testing.T) {
 
 func TestSnapshotNewerFormat(t *testing.T) {
 	var buf bytes.Buffer
-	_, err := protodelim.MarshalTo(&buf, &pb.SnapshotChunk{Part: &pb.SnapshotChunk_Header{Header: &pb.SnapshotHeader{FormatVersion: FormatVersion + 1}}})
+	_, err := protodelim.MarshalTo(&buf, &pb.SnapshotChunk{Part: &pb.SnapshotChunk_Header{Header: &pb.SnapshotHeader{FormatVersion: formatForgotten + 1}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	buf.WriteString("whatever the future writes")
 	_, err = ReadSnapshot(&buf)
-	if stream.KindOf(err) != stream.Invalid || !strings.Contains(err.Error(), "format 2") || strings.Contains(err.Error(), "\n") {
+	if stream.KindOf(err) != stream.Invalid || !strings.Contains(err.Error(), "format 3") || strings.Contains(err.Error(), "\n") {
 		t.Error(err)
 	}
 }

@@ -547,7 +547,7 @@ func TestMetadataNeverGoesBack(t *testing.T) {
 		if err := t.Context().Err(); err != nil {
 			t.Fatal(err)
 		}
-		if m := ce.g.service.Mirror.Load(); m.Index < seen || m.ByName["s"] == nil {
+		if m := ce.g.service.Mirror.Load(); m.Index < seen || m.StreamByName("s") == nil {
 			t.Fatalf("the metadata went back to index %d", m.Index)
 		}
 	}
@@ -681,7 +681,7 @@ func TestRestoredClusterIsSeenByPuts(t *testing.T) {
 	e.put("lost", "k", "x")
 	restore()
 	index := e.broker.create("after")
-	if m, err := e.g.service.Mirror.Await(t.Context(), func(m *metadata.View) bool { return m.ByName["lost"] == nil }); err != nil || m.Index > index {
+	if m, err := e.g.service.Mirror.Await(t.Context(), func(m *metadata.View) bool { return m.StreamByName("lost") == nil }); err != nil || m.Index > index {
 		t.Fatal(err)
 	}
 	e.put("after", "k", "y")

@@ -192,7 +192,7 @@ func TestStreamMetrics(t *testing.T) {
 	})
 	all := e.g.service.Metrics
 	known := all.OfStream("idle")
-	for _, v := range e.g.service.Mirror.Load().ByName {
+	for v := range e.g.service.Mirror.Load().All {
 		e.broker.remove(v.Id)
 	}
 	check(map[string]float64{})

@@ -754,7 +754,7 @@ func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 			if b.Encrypted() {
 				m := g.service.Mirror.Load()
 				var err error
-				if b, err = g.service.Decrypt(w.t.Context(), m, m.ByID[w.stream], b); err != nil {
+				if b, err = g.service.Decrypt(w.t.Context(), m, m.Stream(w.stream), b); err != nil {
 					w.t.Fatal(err)
 				}
 				encrypted++

@@ -29,7 +29,9 @@ type Route struct {
 	Sealing bool
 }
 
+// index computes all fields that depend on the shards.
 func (v *Stream) index() {
+	v.Routes, v.ClosedMs, v.ExpiredMs = nil, 0, 0
 	for _, s := range v.Shards {
 		switch s.State {
 		case pb.ShardState_SHARD_STATE_OPEN, pb.ShardState_SHARD_STATE_SEALING:
@@ -53,6 +55,28 @@ func (v *Stream) index() {
 		next = HashRange(r.Shard).End.Next()
 	}
 	v.whole = v.whole && next == stream.HashKey{} // the last range ends at the last key
+}
+
+// reroute updates the routes of shards that have kept their states and ranges. That needs no sort.
+func (v *Stream) reroute(shards []*pb.Shard) {
+	v.Routes = slices.Clone(v.Routes)
+	for _, s := range shards {
+		if s.State != pb.ShardState_SHARD_STATE_OPEN && s.State != pb.ShardState_SHARD_STATE_SEALING {
+			continue
+		}
+		r := v.Route(HashRange(s).Start)
+		if r == nil || r.Shard.Number != s.Number { // the ranges overlap
+			v.index()
+			return
+		}
+		r.Shard, r.Node = s, LeaderNode(s)
+	}
+}
+
+// SharesShards reports whether other, which may be nil, is an earlier version of the stream, and no
+// shard has changed since. It may return false for equal shards, such as after a new watch.
+func (v *Stream) SharesShards(other *Stream) bool {
+	return v.IsSame(other) && sameSlice(v.Shards, other.Shards)
 }
 
 // IsSame reports whether other, which may be nil, is the same stream. The id alone does not

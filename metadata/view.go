@@ -2,8 +2,10 @@ package metadata
 
 import (
 	"cmp"
-	"maps"
+	"iter"
 	"slices"
+
+	iradix "github.com/hashicorp/go-immutable-radix"
 
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -11,20 +13,163 @@ import (
 // View is the copy of the metadata that gateways and CLI commands build from
 // the events of WatchMetadata. It indexes the shards by hash key. A View is
 // immutable, so a gateway can serve a whole request from one View.
+//
+// Like a State, a View has its streams in buckets by id, and their names in radix trees. So Apply
+// copies only the parts that change, and Changes skips what two views share. The zero View is empty.
 type View struct {
 	Index   uint64
 	Cluster *pb.ClusterInfo // nil if the watched broker has no cluster yet
 	Brokers []*pb.Broker    // sorted by node id
+	table   *[buckets]viewBucket
+	names   [nameKinds]*iradix.Tree // name → id; a nil tree is empty
+
+	// The fields below cost a copy at each change. Use the methods instead.
 	ByID    map[uint64]*Stream
 	ByName  map[string]*Stream
-	Names   []string // of all streams that clients can see, sorted
-	Ledgers []string // the names of all ledgers, sorted
-	hidden  []string // the sorted names of the deleted streams that RemoveStream has renamed
+	Names   []string
+	Ledgers []string
 }
+
+// viewBucket holds the streams that share the same id % buckets, sorted by id.
+type viewBucket []*Stream
+
+func (b viewBucket) find(id uint64) (int, bool) {
+	return slices.BinarySearchFunc(b, id, func(v *Stream, id uint64) int { return cmp.Compare(v.Id, id) })
+}
+
+func (m *View) bucket(id uint64) viewBucket {
+	if m.table == nil {
+		return nil
+	}
+	return m.table[id%buckets]
+}
+
+// Each kind of name has its own tree, so that a list of one kind does not visit the others.
+const (
+	visibleNames = iota // streams that clients can see
+	ledgerNames
+	hiddenNames // deleted streams that RemoveStream has renamed
+	nameKinds
+)
+
+func nameKind(s *pb.Stream) int {
+	switch {
+	case IsLedger(s):
+		return ledgerNames
+	case isHidden(s):
+		return hiddenNames
+	}
+	return visibleNames
+}
+
+// Stream returns the stream or ledger with this id, or nil.
+func (m *View) Stream(id uint64) *Stream {
+	b := m.bucket(id)
+	if i, ok := b.find(id); ok {
+		return b[i]
+	}
+	return nil
+}
+
+// StreamByName returns the stream or ledger with this name, or nil.
+func (m *View) StreamByName(name string) *Stream {
+	for _, tree := range m.names {
+		if tree == nil {
+			continue
+		}
+		if id, ok := tree.Get([]byte(name)); ok {
+			return m.Stream(id.(uint64))
+		}
+	}
+	return nil
+}
+
+// All iterates over all streams, ledgers and kept streams, in no particular order.
+func (m *View) All(yield func(*Stream) bool) {
+	for i := range uint64(buckets) {
+		for _, v := range m.bucket(i) {
+			if !yield(v) {
+				return
+			}
+		}
+	}
+}
+
+// StreamsAfter iterates over the streams that clients can see and whose names sort after name, in the
+// order of their names.
+func (m *View) StreamsAfter(name string) iter.Seq[*Stream] { return m.sorted(visibleNames, name) }
+
+func (m *View) sorted(kind int, after string) iter.Seq[*Stream] {
+	return func(yield func(*Stream) bool) {
+		if m.names[kind] == nil {
+			return
+		}
+		it := m.names[kind].Root().Iterator()
+		if after != "" {
+			it.SeekLowerBound([]byte(after))
+		}
+		for name, id, ok := it.Next(); ok; name, id, ok = it.Next() {
+			if (after == "" || string(name) != after) && !yield(m.Stream(id.(uint64))) {
+				return
+			}
+		}
+	}
+}
+
+// StreamNames returns the sorted names of all streams that clients can see. Each call builds the list.
+func (m *View) StreamNames() []string { return m.namesOf(visibleNames) }
+
+// LedgerNames returns the sorted names of all ledgers. Each call builds the list.
+func (m *View) LedgerNames() []string { return m.namesOf(ledgerNames) }
 
 // AllNames returns the names of all streams, then those of all ledgers, and then those of the kept
 // streams. A gateway's view has no kept streams.
-func (m *View) AllNames() []string { return slices.Concat(m.Names, m.Ledgers, m.hidden) }
+func (m *View) AllNames() []string { return m.namesOf(visibleNames, ledgerNames, hiddenNames) }
+
+func (m *View) namesOf(kinds ...int) (names []string) {
+	for _, kind := range kinds {
+		for v := range m.sorted(kind, "") {
+			names = append(names, v.Name)
+		}
+	}
+	return names
+}
+
+// Changes iterates over the streams that differ between old and m, in no particular order. It yields
+// each stream as old has it and as m has it; one of the two is nil if that view lacks the id. If m
+// comes from old through Apply, the cost depends on the size of the change.
+func (m *View) Changes(old *View) iter.Seq2[*Stream, *Stream] {
+	return func(yield func(before, after *Stream) bool) {
+		if m.table == old.table {
+			return
+		}
+		for i := range uint64(buckets) {
+			was, is := old.bucket(i), m.bucket(i)
+			if sameSlice(was, is) {
+				continue
+			}
+			for len(was)+len(is) > 0 {
+				var before, after *Stream
+				switch {
+				case len(is) == 0 || len(was) > 0 && was[0].Id < is[0].Id:
+					before, was = was[0], was[1:]
+				case len(was) == 0 || is[0].Id < was[0].Id:
+					after, is = is[0], is[1:]
+				default:
+					before, after, was, is = was[0], is[0], was[1:], is[1:]
+				}
+				if before != after && !yield(before, after) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// sameSlice reports whether a and b are the same memory.
+func sameSlice[S ~[]E, E any](a, b S) bool {
+	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
+}
 
 func (m *View) Broker(node string) *pb.Broker {
 	i, found := slices.BinarySearchFunc(m.Brokers, node, func(b *pb.Broker, node string) int { return cmp.Compare(b.NodeId, node) })
@@ -36,136 +181,10 @@ func (m *View) Broker(node string) *pb.Broker {
 
 // HasDataKeys reports whether any stream has a data key, even a retired key.
 func (m *View) HasDataKeys() bool {
-	for _, v := range m.ByID {
+	for v := range m.All {
 		if len(v.DataKeys) > 0 {
 			return true
 		}
 	}
 	return false
-}
-
-// Apply returns the view after one step of a watch: the events of one call of Diff. Apply returns m
-// itself if the step changes nothing. Both views share the streams that the step does not change.
-func (m *View) Apply(step []*pb.MetadataEvent) *View {
-	next := *m
-	next.Index = step[len(step)-1].Index
-	changed := next.Index != m.Index
-	var c *streamChanges
-	for _, e := range step {
-		if e.Reset_ {
-			next = View{Index: next.Index}
-			changed, c = true, nil
-		}
-		if e.Cluster != nil {
-			next.Cluster, changed = e.Cluster, true
-		}
-		if len(e.Brokers) > 0 {
-			next.Brokers, changed = e.Brokers, true
-		}
-		if len(e.Streams)+len(e.Shards)+len(e.RemovedStreams) > 0 {
-			if c == nil {
-				c = newStreamChanges(&next)
-			}
-			c.apply(e)
-		}
-	}
-	switch {
-	case c != nil:
-		c.finish()
-	case !changed:
-		return m
-	}
-	return &next
-}
-
-// streamChanges changes the streams of a view that Apply has not returned yet.
-type streamChanges struct {
-	m      *View
-	edited map[uint64]*Stream // not shared with earlier views, so they may be changed
-	names  bool               // a stream name was added or removed
-}
-
-func newStreamChanges(m *View) *streamChanges {
-	m.ByID, m.ByName = maps.Clone(m.ByID), maps.Clone(m.ByName)
-	if m.ByID == nil {
-		m.ByID, m.ByName = make(map[uint64]*Stream), make(map[string]*Stream)
-	}
-	return &streamChanges{m: m, edited: make(map[uint64]*Stream)}
-}
-
-func (c *streamChanges) apply(e *pb.MetadataEvent) {
-	for _, s := range e.Streams {
-		switch old := c.m.ByID[s.Id]; {
-		case old == nil:
-			c.add(&Stream{Stream: s})
-		case old.Name != s.Name:
-			c.remove(s.Id)
-			c.add(&Stream{Stream: s, Shards: slices.Clone(old.Shards)})
-		default:
-			c.edit(s.Id).Stream = s
-		}
-	}
-	for _, s := range e.Shards {
-		v := c.edit(s.StreamId)
-		switch {
-		case v == nil: // the stream is already gone
-		case int(s.Number) < len(v.Shards):
-			v.Shards[s.Number] = s
-		default: // new shards come in the order of their numbers
-			v.Shards = append(v.Shards, s)
-		}
-	}
-	for _, id := range e.RemovedStreams {
-		c.remove(id)
-	}
-}
-
-// edit returns a copy of the stream that the caller may change, or nil if the id is unknown.
-func (c *streamChanges) edit(id uint64) *Stream {
-	if v := c.edited[id]; v != nil {
-		return v
-	}
-	old := c.m.ByID[id]
-	if old == nil {
-		return nil
-	}
-	return c.add(&Stream{Stream: old.Stream, Shards: slices.Clone(old.Shards)})
-}
-
-func (c *streamChanges) add(v *Stream) *Stream {
-	c.names = c.names || c.m.ByName[v.Name] == nil
-	c.m.ByID[v.Id], c.m.ByName[v.Name], c.edited[v.Id] = v, v, v
-	return v
-}
-
-func (c *streamChanges) remove(id uint64) {
-	v := c.m.ByID[id]
-	if v == nil {
-		return
-	}
-	delete(c.edited, id)
-	delete(c.m.ByID, id)
-	if c.m.ByName[v.Name] == v { // otherwise a new stream has the name already
-		delete(c.m.ByName, v.Name)
-		c.names = true
-	}
-}
-
-func (c *streamChanges) finish() {
-	for _, v := range c.edited {
-		v.index()
-	}
-	if c.names {
-		c.m.Names, c.m.Ledgers, c.m.hidden = nil, nil, nil
-		for _, name := range slices.Sorted(maps.Keys(c.m.ByName)) {
-			switch s := c.m.ByName[name].Stream; {
-			case IsLedger(s):
-				c.m.Ledgers = append(c.m.Ledgers, name)
-			case isHidden(s):
-				c.m.hidden = append(c.m.hidden, name)
-			default:
-				c.m.Names = append(c.m.Names, name)
-			}
-		}
-	}
 }

@@ -24,10 +24,10 @@ func TestViewApply(t *testing.T) {
 		{Index: 5, Reset_: true, More: true, Streams: []*pb.Stream{{Id: 1, Name: "kept"}, {Id: 2, Name: "again"}}},
 		{Index: 5, Shards: []*pb.Shard{shardOf(1, 0, open, 0, 3), shardOf(2, 0, open, 0, 1), shardOf(2, 1, sealing, 2, 3)}},
 	})
-	if !slices.Equal(first.Names, []string{"again", "kept"}) || !first.ByName["kept"].Settled(1) || first.ByName["again"].Settled(1) {
+	if !slices.Equal(first.StreamNames(), []string{"again", "kept"}) || !first.StreamByName("kept").Settled(1) || first.StreamByName("again").Settled(1) {
 		t.Errorf("%+v", first)
 	}
-	if r := first.ByID[2].Route(stream.MaxHashKey); r == nil || r.Index != 1 || !r.Sealing || r.Node != "a" {
+	if r := first.Stream(2).Route(stream.MaxHashKey); r == nil || r.Index != 1 || !r.Sealing || r.Node != "a" {
 		t.Errorf("%+v", r)
 	}
 	if first.Apply([]*pb.MetadataEvent{{Index: 5}}) != first {
@@ -39,14 +39,14 @@ func TestViewApply(t *testing.T) {
 		{Index: 6, More: true, Streams: []*pb.Stream{{Id: 3, Name: "again"}}},
 		{Index: 6, Shards: []*pb.Shard{shardOf(3, 0, closed, 0, 3), shardOf(3, 1, open, 0, 1)}, RemovedStreams: []uint64{2}},
 	})
-	again := second.ByName["again"]
-	if again == nil || again.Id != 3 || second.ByID[2] != nil || !slices.Equal(second.Names, first.Names) || second.ByID[1] != first.ByID[1] {
+	again := second.StreamByName("again")
+	if again == nil || again.Id != 3 || second.Stream(2) != nil || !slices.Equal(second.StreamNames(), first.StreamNames()) || second.Stream(1) != first.Stream(1) {
 		t.Errorf("%+v", second)
 	}
 	if again.Route(stream.HashKey{}).Shard.Number != 1 || again.Route(stream.MaxHashKey) != nil {
 		t.Errorf("%+v", again.Routes)
 	}
-	if first.ByName["again"].Id != 2 || len(first.ByID[2].Shards) != 2 {
+	if first.StreamByName("again").Id != 2 || len(first.Stream(2).Shards) != 2 {
 		t.Error("the earlier view has changed")
 	}
 }

@@ -4,6 +4,7 @@ package metrics
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,6 +79,9 @@ type Metrics struct {
 
 	mu        sync.Mutex
 	consumers map[string]map[string]*Consumer // by stream and name; protected by mu
+	// unchecked has the streams whose consumers FollowConsumers must check even if the stream has not
+	// changed. A request with older metadata can create the series of a deleted consumer. Protected by mu.
+	unchecked []string
 }
 
 // okMetrics has the series of an operation's successful requests. Looking them up by their
@@ -196,14 +200,15 @@ var deleted = func() *Stream {
 func (m *Metrics) FollowStreams(old, next *metadata.View) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for name, v := range next.ByName {
-		if old.ByName[name] != v && !metadata.IsLedger(v.Stream) {
-			m.addStream(name).follow(v)
+	for before, after := range next.Changes(old) {
+		if before != nil && next.StreamByName(before.Name) == nil {
+			m.dropStream(before.Name)
 		}
-	}
-	for name := range old.ByName {
-		if next.ByName[name] == nil {
-			m.dropStream(name)
+		if after == nil || metadata.IsLedger(after.Stream) {
+			continue
+		}
+		if !after.SharesShards(before) || !slices.Equal(after.ShardMetrics, before.ShardMetrics) {
+			m.addStream(after.Name).follow(after)
 		}
 	}
 }
@@ -448,32 +453,45 @@ func (m *Metrics) OfConsumer(stream, consumer string) *Consumer {
 			Bytes: v.bytes.WithLabelValues(stream, consumer), RateExceeded: v.rateExceeded.WithLabelValues(stream, consumer),
 		}
 		byName[consumer] = c
+		m.unchecked = append(m.unchecked, stream)
 	}
 	return c
 }
 
 // FollowConsumers drops the series of consumers that do not exist any more.
-func (m *Metrics) FollowConsumers(now *metadata.View) {
+func (m *Metrics) FollowConsumers(old, now *metadata.View) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for stream, byName := range m.consumers {
-		v := now.ByName[stream]
-		for consumer := range byName {
-			if v != nil && v.Consumer(&pb.ConsumerRef{Name: consumer}) != nil {
-				continue
-			}
-			delete(byName, consumer)
-			for _, c := range m.fanout.all() {
-				switch v := c.(type) {
-				case *prometheus.CounterVec:
-					v.DeleteLabelValues(stream, consumer)
-				case *prometheus.GaugeVec:
-					v.DeleteLabelValues(stream, consumer)
-				}
+	for before := range now.Changes(old) {
+		if before != nil {
+			m.dropConsumers(before.Name, now)
+		}
+	}
+	slices.Sort(m.unchecked)
+	for _, stream := range slices.Compact(m.unchecked) {
+		m.dropConsumers(stream, now)
+	}
+	m.unchecked = nil
+}
+
+// dropConsumers drops the series of a stream's consumers that now does not have.
+func (m *Metrics) dropConsumers(stream string, now *metadata.View) {
+	v, byName := now.StreamByName(stream), m.consumers[stream]
+	for consumer := range byName {
+		if v != nil && v.Consumer(&pb.ConsumerRef{Name: consumer}) != nil {
+			continue
+		}
+		delete(byName, consumer)
+		for _, c := range m.fanout.all() {
+			switch v := c.(type) {
+			case *prometheus.CounterVec:
+				v.DeleteLabelValues(stream, consumer)
+			case *prometheus.GaugeVec:
+				v.DeleteLabelValues(stream, consumer)
 			}
 		}
-		if len(byName) == 0 {
-			delete(m.consumers, stream)
-		}
+	}
+	if len(byName) == 0 {
+		delete(m.consumers, stream)
 	}
 }

@@ -148,5 +148,5 @@ func (r *Mirror) show(next *metadata.View) {
 	r.cfg.Metrics.FollowStreams(old.View, next)
 	r.current.Store(&shown{next, make(chan struct{})})
 	close(old.replaced)
-	r.cfg.Metrics.FollowConsumers(next)
+	r.cfg.Metrics.FollowConsumers(old.View, next)
 }

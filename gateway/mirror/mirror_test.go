@@ -47,8 +47,8 @@ func TestMirrorIgnoresOlderMetadata(t *testing.T) {
 	r := emptyMirror(t, nil)
 	shows := func(index uint64, names ...string) {
 		t.Helper()
-		if m := r.Load(); m.Index != index || !slices.Equal(m.Names, names) {
-			t.Errorf("shows %d %q, not %d %q", m.Index, m.Names, index, names)
+		if m := r.Load(); m.Index != index || !slices.Equal(m.StreamNames(), names) {
+			t.Errorf("shows %d %q, not %d %q", m.Index, m.StreamNames(), index, names)
 		}
 	}
 	r.pending = step{}

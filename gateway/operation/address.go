@@ -63,7 +63,7 @@ func (a Address) Find(m *metadata.View) (v *metadata.Stream, account string) {
 	if a.Account != "" && a.Account != ours {
 		return nil, a.Account
 	}
-	if v = m.ByName[a.Name]; v != nil && metadata.IsLedger(v.Stream) {
+	if v = m.StreamByName(a.Name); v != nil && metadata.IsLedger(v.Stream) {
 		return nil, ours // a stream's ARN can have a slash, and so spell the name of a ledger
 	}
 	return v, ours
@@ -232,7 +232,7 @@ func (c *Call) TransitionEnd() int64 {
 // Changes of settings and consumers need no wait: without a delay, their commands complete them.
 func (c *Call) AwaitTransition(streamID uint64) {
 	c.AwaitView(func(m *metadata.View) bool {
-		v := m.ByID[streamID]
+		v := m.Stream(streamID)
 		return v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE
 	})
 }

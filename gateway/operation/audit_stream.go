@@ -67,7 +67,7 @@ func (a *auditStream) awaitStream(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, a.Config.RequestTimeout)
 	defer cancel()
 	_, _ = a.Mirror.Await(ctx, func(m *metadata.View) bool {
-		v := m.ByName[a.Config.AuditStream]
+		v := m.StreamByName(a.Config.AuditStream)
 		return v != nil && MustBeActive(v, "") == nil
 	})
 }

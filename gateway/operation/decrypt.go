@@ -32,7 +32,7 @@ func (s *Service) Decrypt(ctx context.Context, m *metadata.View, v *metadata.Str
 		if err != nil {
 			return nil, err
 		}
-		if now := newer.ByID[v.Id]; now != nil {
+		if now := newer.Stream(v.Id); now != nil {
 			k = now.FindDataKey(b.DataKey())
 		}
 	}

@@ -71,8 +71,8 @@ func (n mention) withParts(m *metadata.View) []mention {
 	for _, consumer := range v.Consumers {
 		all = append(all, mention{Address: a, consumer: &pb.ConsumerRef{Name: consumer.Name, CreatedS: consumer.CreatedMs / 1000}})
 	}
-	for _, name := range m.Ledgers {
-		if ledger := m.ByName[name]; ledger.Queue.GetStreamId() == v.Id {
+	for _, name := range m.LedgerNames() {
+		if ledger := m.StreamByName(name); ledger.Queue.GetStreamId() == v.Id {
 			all = append(all, mention{Address: a, queue: metadata.QueueID(ledger.Stream)})
 		}
 	}

@@ -69,8 +69,8 @@ func (p *Patience) Wait(m *metadata.View, why stream.Kind) bool {
 	}
 	soon, cancel := context.WithTimeout(p.Call.Context(), limit)
 	defer cancel()
-	before := m.ByID[p.Stream]
-	if _, err := p.Call.Mirror.Await(soon, func(now *metadata.View) bool { return now.ByID[p.Stream] != before }); err == nil {
+	before := m.Stream(p.Stream)
+	if _, err := p.Call.Mirror.Await(soon, func(now *metadata.View) bool { return now.Stream(p.Stream) != before }); err == nil {
 		p.pause = 0 // the leader may have changed, so reset the backoff
 	}
 	return p.Call.Context().Err() == nil
@@ -92,7 +92,7 @@ func (c *Call) AtLeader(t Target, f func(context.Context, pb.DataClient) (pb.Err
 	for {
 		m := c.Mirror.Load()
 		var err error
-		if t.Stream.IsSame(m.ByID[t.Stream.Id]) {
+		if t.Stream.IsSame(m.Stream(t.Stream.Id)) {
 			err = c.OnceAtLeader(m, t.ID(), f)
 		} else {
 			err = stream.Errorf(stream.NotFound, "gateway.leader", "stream %s is gone", t.Stream.Name)
@@ -115,7 +115,7 @@ func (c *Call) ConfirmMissing(t Target, err error) error {
 	if failure != nil {
 		return failure
 	}
-	v := m.ByID[t.Stream.Id]
+	v := m.Stream(t.Stream.Id)
 	if !t.Stream.IsSame(v) {
 		c.Missing = t.Stream
 		return err
@@ -130,7 +130,7 @@ func (c *Call) ConfirmMissing(t Target, err error) error {
 // gone.
 func (c *Call) IsDeleted(v *metadata.Stream) bool {
 	m, err := c.Mirror.Linearizable(c.Context())
-	return err == nil && !v.IsSame(m.ByID[v.Id])
+	return err == nil && !v.IsSame(m.Stream(v.Id))
 }
 
 func (c *Call) OnceAtLeader(m *metadata.View, id stream.ShardID, f func(context.Context, pb.DataClient) (pb.ErrorKind, string, error)) error {
@@ -158,7 +158,7 @@ func (c *Call) OnceAtLeader(m *metadata.View, id stream.ShardID, f func(context.
 // with Kind NotFound or Offline.
 func LeaderOf(m *metadata.View, id stream.ShardID) (v *metadata.Stream, s *pb.Shard, node string, err error) {
 	const op = "gateway.leader"
-	if v = m.ByID[uint64(id.Stream)]; v == nil {
+	if v = m.Stream(uint64(id.Stream)); v == nil {
 		return nil, nil, "", stream.Errorf(stream.NotFound, op, "no stream %d", id.Stream)
 	}
 	if s = v.Shard(id.Number); s == nil || s.State == pb.ShardState_SHARD_STATE_EXPIRED {
@@ -208,7 +208,7 @@ func (f *inflight) Begin(current func() *metadata.View, m *metadata.View, n *Nod
 	f.calls[n] = struct{}{}
 	f.mu.Unlock()
 	// The metadata may have changed between routing and registering the call.
-	if now := current(); now != m && !n.isRouted(now.ByID[n.Stream.Id]) {
+	if now := current(); now != m && !n.isRouted(now.Stream(n.Stream.Id)) {
 		n.giveUp()
 	}
 }
@@ -241,7 +241,7 @@ func (f *inflight) moved(m *metadata.View) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for c := range f.calls {
-		v := m.ByID[c.Stream.Id]
+		v := m.Stream(c.Stream.Id)
 		if v == c.seen && v != nil {
 			continue // this call's stream has not changed
 		}

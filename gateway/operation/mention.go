@@ -36,7 +36,7 @@ func (n mention) isUnknown() bool { return n.Name == "" && (n.queue != "" || n.c
 // if there is none.
 func (n mention) stream(m *metadata.View) *metadata.Stream {
 	if n.id != 0 {
-		return m.ByID[n.id]
+		return m.Stream(n.id)
 	}
 	v, _ := n.Find(m)
 	return v

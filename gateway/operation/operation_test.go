@@ -44,9 +44,8 @@ func TestCallRatesCoverAllOperations(t *testing.T) {
 // calls routed with the old metadata. They must not reach a new stream that has the same id.
 func TestCallsLeaveAReplacedCluster(t *testing.T) {
 	of := func(name string) *metadata.View {
-		shard := &pb.Shard{Leader: 1, Replicas: []*pb.Replica{{Id: 1, NodeId: "n1"}}}
-		v := &metadata.Stream{Stream: &pb.Stream{Id: 1, Name: name}, Shards: []*pb.Shard{shard}}
-		return &metadata.View{ByID: map[uint64]*metadata.Stream{1: v}}
+		shard := &pb.Shard{StreamId: 1, Leader: 1, Replicas: []*pb.Replica{{Id: 1, NodeId: "n1"}}}
+		return new(metadata.View).Apply([]*pb.MetadataEvent{{Streams: []*pb.Stream{{Id: 1, Name: name}}, Shards: []*pb.Shard{shard}}})
 	}
 	before, after := of("s"), of("other")
 	var current atomic.Pointer[metadata.View]
@@ -59,7 +58,7 @@ func TestCallsLeaveAReplacedCluster(t *testing.T) {
 		},
 	} {
 		f := &inflight{calls: make(map[*NodeCall]struct{})}
-		n := &NodeCall{Node: "n1", Stream: before.ByID[1], Shards: []uint32{0}, Cancel: func() {}}
+		n := &NodeCall{Node: "n1", Stream: before.Stream(1), Shards: []uint32{0}, Cancel: func() {}}
 		if change(f, n); !f.End(n) {
 			t.Errorf("replaced %s: the call was not canceled", name)
 		}

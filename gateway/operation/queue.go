@@ -36,11 +36,11 @@ type Queue struct {
 
 // Find returns the queue, in any state, and whether it exists.
 func (a QueueAddress) Find(m *metadata.View) (Queue, bool) {
-	ledger := m.ByName[metadata.LedgerName(a.ID)]
+	ledger := m.StreamByName(metadata.LedgerName(a.ID))
 	if ledger == nil || a.Account != m.Cluster.GetAccountId() {
 		return Queue{}, false
 	}
-	source := m.ByID[ledger.Queue.GetStreamId()]
+	source := m.Stream(ledger.Queue.GetStreamId())
 	return Queue{QueueAddress: a, Metadata: m, Ledger: ledger, Source: source}, source != nil
 }
 

@@ -104,7 +104,7 @@ func (s *Service) measureTenants(ctx context.Context, stored *storedBytes) (shar
 	}
 	owned := make(map[*quota.Tenant][]*metadata.Stream)
 	request := &pb.StoredRequest{}
-	for _, v := range m.ByID {
+	for v := range m.All {
 		t := tenants.Owner(v.Name)
 		if t == nil || metadata.IsLedger(v.Stream) || v.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 			continue

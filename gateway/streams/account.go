@@ -74,7 +74,7 @@ func describeLimits(c *operation.Call, _ *kinesis.DescribeLimitsInput) (*kinesis
 		ChannelCount:             new(int32(0)),
 		ChannelCountLimit:        new(int32(c.ChannelLimit())),
 	}
-	for _, v := range m.ByID {
+	for v := range m.All {
 		*out.ChannelCount += int32(len(v.Channels))
 		if v.Status == pb.StreamStatus_STREAM_STATUS_DELETING || metadata.IsLedger(v.Stream) {
 			continue

@@ -1,8 +1,6 @@
 package streams
 
 import (
-	"slices"
-
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -156,25 +154,19 @@ func listStreams(c *operation.Call, in *kinesis.ListStreamsInput) (*kinesis.List
 	if in.Limit != nil {
 		limit = min(limit, int(*in.Limit))
 	}
-	first, found := slices.BinarySearch(m.Names, after)
-	if found {
-		first++
-	}
-	last := min(len(m.Names), first+limit)
-	names := m.Names[first:last]
-	out := &kinesis.ListStreamsOutput{
-		StreamNames: append([]string{}, names...), HasMoreStreams: last < len(m.Names),
-		StreamSummaries: make([]kinesis.StreamSummary, 0, len(names)),
-	}
-	for _, name := range names {
-		v := m.ByName[name]
+	out := &kinesis.ListStreamsOutput{StreamNames: []string{}, StreamSummaries: []kinesis.StreamSummary{}}
+	for v := range m.StreamsAfter(after) {
+		if out.HasMoreStreams = len(out.StreamNames) == limit; out.HasMoreStreams {
+			break
+		}
+		out.StreamNames = append(out.StreamNames, v.Name)
 		out.StreamSummaries = append(out.StreamSummaries, kinesis.StreamSummary{
-			StreamName: name, StreamARN: v.ARN(c.Region(), m.Cluster.AccountId), StreamStatus: operation.StatusName(v.Status),
+			StreamName: v.Name, StreamARN: v.ARN(c.Region(), m.Cluster.AccountId), StreamStatus: operation.StatusName(v.Status),
 			StreamModeDetails: operation.ModeDetails(v.Mode), StreamCreationTimestamp: new(kinesis.Timestamp(v.CreatedMs)),
 		})
 	}
 	if out.HasMoreStreams {
-		token, failure := c.SealToken(m, operation.TokenStreams, streamsToken{After: names[len(names)-1]})
+		token, failure := c.SealToken(m, operation.TokenStreams, streamsToken{After: out.StreamNames[limit-1]})
 		if failure != nil {
 			return nil, failure
 		}
@@ -311,7 +303,7 @@ func nextShardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.V
 			return nil, nil, t, kinesis.TokenOfOtherStream()
 		}
 	}
-	v := m.ByName[t.Name]
+	v := m.StreamByName(t.Name)
 	if v == nil {
 		return nil, nil, t, kinesis.StreamNotFound(t.Name, m.Cluster.AccountId)
 	}

@@ -1,0 +1,180 @@
+package metadata
+
+import (
+	"slices"
+
+	iradix "github.com/hashicorp/go-immutable-radix"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Apply returns the view after one step of a watch: the events of one call of Diff. Apply returns m
+// itself if the step changes nothing. Both views share the streams that the step does not change.
+func (m *View) Apply(step []*pb.MetadataEvent) *View {
+	next := *m
+	next.Index = step[len(step)-1].Index
+	changed := next.Index != m.Index
+	var c *streamChanges
+	for _, e := range step {
+		if e.Reset_ {
+			next = View{Index: next.Index}
+			changed, c = true, nil
+		}
+		if e.Cluster != nil {
+			next.Cluster, changed = e.Cluster, true
+		}
+		if len(e.Brokers) > 0 {
+			next.Brokers, changed = e.Brokers, true
+		}
+		if len(e.Streams)+len(e.Shards)+len(e.RemovedStreams) > 0 {
+			if c == nil {
+				c = newStreamChanges(&next)
+			}
+			c.apply(e)
+		}
+	}
+	switch {
+	case c != nil:
+		c.finish()
+		next.fillMaps(m)
+	case !changed:
+		return m
+	}
+	return &next
+}
+
+// streamChanges changes the streams of a view that Apply has not returned yet.
+type streamChanges struct {
+	m         *View
+	ownBucket [buckets]bool
+	edited    map[uint64]*streamEdit
+}
+
+// streamEdit is a stream that no earlier view shares, so it may be changed. Its shards and routes
+// are still those of the earlier view until a shard changes.
+type streamEdit struct {
+	*Stream
+	ownShards bool
+	reindex   bool        // a shard is new, or its place among the routes may have changed
+	replaced  []*pb.Shard // the other changed shards, such as those with a new leader
+}
+
+func newStreamChanges(m *View) *streamChanges {
+	table := new([buckets]viewBucket)
+	if m.table != nil {
+		*table = *m.table
+	}
+	m.table = table
+	return &streamChanges{m: m, edited: make(map[uint64]*streamEdit)}
+}
+
+func (c *streamChanges) apply(e *pb.MetadataEvent) {
+	for _, s := range e.Streams {
+		c.setStream(s)
+	}
+	for _, s := range e.Shards {
+		if v := c.edit(s.StreamId); v != nil { // otherwise the stream is already gone
+			v.setShard(s)
+		}
+	}
+	for _, id := range e.RemovedStreams {
+		c.remove(id)
+	}
+}
+
+func (c *streamChanges) setStream(s *pb.Stream) {
+	v := c.edit(s.Id)
+	if v == nil {
+		c.put(&Stream{Stream: s})
+		c.addName(s)
+		return
+	}
+	old := v.Stream.Stream
+	if v.Stream.Stream = s; old.Name != s.Name || nameKind(old) != nameKind(s) {
+		c.removeName(old)
+		c.addName(s)
+	}
+}
+
+func (v *streamEdit) setShard(s *pb.Shard) {
+	if !v.ownShards {
+		v.Shards, v.ownShards = slices.Clone(v.Shards), true
+	}
+	old := v.Shard(s.Number)
+	if old == nil { // new shards come in the order of their numbers
+		v.Shards, v.reindex = append(v.Shards, s), true
+		return
+	}
+	v.Shards[s.Number] = s
+	if v.reindex = v.reindex || old.State != s.State || old.ClosedMs != s.ClosedMs || HashRange(old) != HashRange(s); !v.reindex {
+		v.replaced = append(v.replaced, s)
+	}
+}
+
+// edit returns a copy of the stream that the caller may change, or nil if the id is unknown.
+func (c *streamChanges) edit(id uint64) *streamEdit {
+	if v := c.edited[id]; v != nil {
+		return v
+	}
+	old := c.m.Stream(id)
+	if old == nil {
+		return nil
+	}
+	return c.put(new(*old))
+}
+
+// put adds or replaces a stream. No earlier view may refer to v.
+func (c *streamChanges) put(v *Stream) *streamEdit {
+	b := c.bucket(v.Id)
+	if i, ok := b.find(v.Id); ok {
+		(*b)[i] = v
+	} else {
+		*b = slices.Insert(*b, i, v)
+	}
+	c.edited[v.Id] = &streamEdit{Stream: v}
+	return c.edited[v.Id]
+}
+
+func (c *streamChanges) remove(id uint64) {
+	b := c.bucket(id)
+	if i, ok := b.find(id); ok {
+		c.removeName((*b)[i].Stream)
+		*b = slices.Delete(*b, i, i+1)
+		delete(c.edited, id)
+	}
+}
+
+// bucket returns the view's own copy of the bucket of an id.
+func (c *streamChanges) bucket(id uint64) *viewBucket {
+	i := id % buckets
+	if !c.ownBucket[i] {
+		c.m.table[i], c.ownBucket[i] = slices.Clone(c.m.table[i]), true
+	}
+	return &c.m.table[i]
+}
+
+func (c *streamChanges) addName(s *pb.Stream) {
+	tree := &c.m.names[nameKind(s)]
+	if *tree == nil {
+		*tree = iradix.New()
+	}
+	*tree, _, _ = (*tree).Insert([]byte(s.Name), s.Id)
+}
+
+func (c *streamChanges) removeName(s *pb.Stream) {
+	tree := &c.m.names[nameKind(s)]
+	if id, _ := (*tree).Get([]byte(s.Name)); id == s.Id { // otherwise a new stream has the name already
+		*tree, _, _ = (*tree).Delete([]byte(s.Name))
+	}
+}
+
+func (c *streamChanges) finish() {
+	for _, v := range c.edited {
+		switch {
+		case v.reindex:
+			v.index()
+		case len(v.replaced) > 0:
+			v.reroute(v.replaced)
+		}
+	}
+}

@@ -106,6 +106,14 @@ func FindShard(s *pb.Stream, shards []*pb.Shard, number uint32) *pb.Shard {
 	return nil
 }
 
+// MayBeCreatedAt reports whether a sequence number with this second of creation can belong to a shard of s.
+func MayBeCreatedAt(s *pb.Stream, sh *pb.Shard, second int64) bool {
+	if sh.GetForgotten() {
+		return s.GetCreatedMs()/1000 <= second && second <= sh.GetClosedMs()/1000
+	}
+	return second == CreatedSecond(sh)
+}
+
 // standIn describes a forgotten shard. Older gateways take the trim horizon from its closing time.
 func standIn(s *pb.Stream, number uint32) *pb.Shard {
 	return &pb.Shard{StreamId: s.GetId(), Number: number, State: pb.ShardState_SHARD_STATE_EXPIRED, ClosedMs: s.GetForgottenMs(), Forgotten: true}

@@ -14,7 +14,7 @@ func (w *planWorld) deleteAndKeep(id uint64, keep, delay time.Duration) {
 	c := &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{
 		StreamId: id, KeepMs: keep.Milliseconds(), TransitionAfterMs: w.nowMs + delay.Milliseconds(),
 	}}}
-	stampCommand(w.state, w.nowMs, c)
+	stampCommand(w.state, &w.loads, w.nowMs, c)
 	w.apply(c)
 }
 

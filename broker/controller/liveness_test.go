@@ -343,7 +343,7 @@ func (w *planWorld) randomEvent(rt *rapid.T, node string, created *int) {
 		c := &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{
 			StreamId: s.GetId(), Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: rapid.Uint32Range(1, 8).Draw(rt, "target"),
 		}}}
-		stampCommand(w.state, w.nowMs, c)
+		stampCommand(w.state, &w.loads, w.nowMs, c)
 		w.try(c)
 	case "delete":
 		w.try(&pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{StreamId: s.GetId(), TransitionAfterMs: w.nowMs + 500}}})

@@ -1,8 +1,10 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -119,13 +121,8 @@ func (s *scaler) look(state *metadata.State, nowMs int64) (reshards []*pb.Reshar
 		_, used := state.QuotaUse(q)
 		tenantRoom[q] = int(q.Shards) - used
 	}
-	known := make(map[uint64]*ondemand.History)
-	for _, st := range state.Streams() {
+	for _, st := range s.measuredLocked(state) {
 		h := s.histories[st.Id]
-		if h == nil || !scalable(st) {
-			continue
-		}
-		known[st.Id] = h
 		if st.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE {
 			need := ondemand.Need{Room: room, Even: st.AutoDistribution}
 			q := state.QuotaOf(st.Name)
@@ -156,8 +153,20 @@ func (s *scaler) look(state *metadata.State, nowMs int64) (reshards []*pb.Reshar
 			})
 		}
 	}
-	s.histories = known
 	return reshards, notes
+}
+
+// measuredLocked returns the on-demand streams that have a history, sorted by name. It drops all other histories.
+func (s *scaler) measuredLocked(state *metadata.State) (streams []*pb.Stream) {
+	for id := range s.histories {
+		if st := state.Stream(id); st != nil && scalable(st) {
+			streams = append(streams, st)
+		} else {
+			delete(s.histories, id)
+		}
+	}
+	slices.SortFunc(streams, func(a, b *pb.Stream) int { return cmp.Compare(a.Name, b.Name) })
+	return streams
 }
 
 func reshardOf(id uint64, plan ondemand.Plan) *pb.Reshard {

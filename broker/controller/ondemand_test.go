@@ -53,7 +53,7 @@ func (w *planWorld) onDemand(name string) uint64 {
 	c := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{
 		Name: name, ShardCount: ondemand.MinShards, Mode: pb.StreamMode_STREAM_MODE_ON_DEMAND,
 	}}}
-	stampCommand(w.state, w.nowMs, c)
+	stampCommand(w.state, &w.loads, w.nowMs, c)
 	id := w.apply(c).StreamId
 	w.settle()
 	return id

@@ -55,7 +55,10 @@ func fullPlan(state *metadata.State, view planView) planned {
 	p.repeatStops()
 	p.forgetBrokers()
 	for _, s := range state.Streams() {
-		p.stream(s)
+		next := p.next
+		if p.stream(s); isChanging(s) {
+			p.next = next // the urgent plan waits for the next step of this stream
+		}
 	}
 	// Placement sorts the shards by id. That costs little if they are sorted already.
 	slices.SortFunc(p.changeable, func(x, y *pb.Stream) int { return cmp.Compare(x.Id, y.Id) })

@@ -21,6 +21,7 @@ type planWorld struct {
 	// planned counts the commands of all plans by type.
 	planned  map[string]int
 	changing changing
+	loads    loadCounter
 }
 
 func newPlanWorld(t testing.TB, nodes ...string) *planWorld {
@@ -92,7 +93,7 @@ func (w *planWorld) create(name string, shards int) uint64 {
 // creation returns a CreateStream with its placement.
 func (w *planWorld) creation(name string, shards int) *pb.Command {
 	c := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: name, ShardCount: uint32(shards)}}}
-	stampCommand(w.state, w.nowMs, c)
+	stampCommand(w.state, &w.loads, w.nowMs, c)
 	return c
 }
 
@@ -143,9 +144,12 @@ func (w *planWorld) expand(id uint64, number uint32, r *pb.Replica) {
 	}}})
 }
 
+// plan returns the full plan, with the earlier timer of both plans.
 func (w *planWorld) plan() planned {
 	w.view.nowMs = w.nowMs
-	return fullPlan(w.state, w.view)
+	p := fullPlan(w.state, w.view)
+	p.next = min(p.next, w.urgentPlan().next)
+	return p
 }
 
 func (w *planWorld) urgentPlan() planned {
@@ -300,7 +304,7 @@ func (w *planWorld) leaders() map[string]int {
 func TestStreamBecomesActiveWhenFormedAndDue(t *testing.T) {
 	w := newPlanWorld(t, "a", "b", "c")
 	c := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: "s", ShardCount: 3, TransitionAfterMs: w.nowMs + 500}}}
-	stampCommand(w.state, w.nowMs, c)
+	stampCommand(w.state, &w.loads, w.nowMs, c)
 	id := w.apply(c).StreamId
 	w.checkWaits(idle) // until the replicas are created
 	w.runBrokers()
@@ -643,7 +647,7 @@ func TestUrgentPlanCostsWhatChanges(t *testing.T) {
 	looksAt("at rest")
 
 	id := w.apply(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{
-		Name: "one", ShardCount: 1, Placement: placeShards(w.state, 1), TransitionAfterMs: w.nowMs + 1000,
+		Name: "one", ShardCount: 1, Placement: placeShards(w.state, &w.loads, 1), TransitionAfterMs: w.nowMs + 1000,
 	}}}).StreamId
 	w.runBrokers()
 	looksAt("one is being created", id)

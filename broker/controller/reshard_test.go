@@ -13,7 +13,7 @@ import (
 func (w *planWorld) reshard(c *pb.Reshard) *pb.CommandResult {
 	w.t.Helper()
 	cmd := &pb.Command{Op: &pb.Command_Reshard{Reshard: c}}
-	stampCommand(w.state, w.nowMs, cmd)
+	stampCommand(w.state, &w.loads, w.nowMs, cmd)
 	return w.apply(cmd)
 }
 
@@ -280,13 +280,13 @@ func TestRaftLeaderStampsReshards(t *testing.T) {
 	if !ForCallers(c) {
 		t.Error("callers may not propose a reshard")
 	}
-	stampCommand(w.state, w.nowMs, c)
+	stampCommand(w.state, &w.loads, w.nowMs, c)
 	r := c.GetReshard()
 	if len(r.Placement) != 2 || len(r.Placement[0].NodeIds) != 2 || r.TransitionAfterMs != w.nowMs+maxTransitionDelay.Milliseconds() {
 		t.Errorf("stamped %v", r)
 	}
 	r.Shard = 9
-	stampCommand(w.state, w.nowMs, c)
+	stampCommand(w.state, &w.loads, w.nowMs, c)
 	if _, result := metadata.NewState().Apply(1, c); len(r.Placement) != 0 || stream.Kind(result.Error) == 0 {
 		t.Errorf("stamped %v", r)
 	}
@@ -324,7 +324,7 @@ func TestRefusedStreamIsNotPlaced(t *testing.T) {
 	} {
 		c.Placement = []*pb.ReplicaNodes{{NodeIds: []string{"mallory"}}}
 		cmd := &pb.Command{Op: &pb.Command_CreateStream{CreateStream: c}}
-		stampCommand(w.state, w.nowMs, cmd)
+		stampCommand(w.state, &w.loads, w.nowMs, cmd)
 		if result := w.try(cmd); len(c.Placement) > 0 || result.Error == 0 || stream.Kind(result.Error) == stream.Stale {
 			t.Errorf("%q is placed on %d shards, and the answer is %v", c.Name, len(c.Placement), result)
 		}

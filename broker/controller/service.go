@@ -52,6 +52,7 @@ type Service struct {
 	current   atomic.Pointer[controller] // nil unless this node is the raft leader
 	receivers sync.WaitGroup
 	names     freedNames
+	loads     loadCounter
 
 	// confirmed is when this node last began a ReadIndex for its own beat that succeeded.
 	confirmed atomic.Pointer[time.Time]
@@ -216,7 +217,7 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 	if d := cmd.GetDeleteStream(); d != nil {
 		d.KeepMs = s.KeepDeleted.Milliseconds() // whatever the caller has asked for
 	}
-	stampCommand(state, s.Control.Clock.AgreedMs(), cmd)
+	stampCommand(state, &s.loads, s.Control.Clock.AgreedMs(), cmd)
 	if r := cmd.GetRemoveBroker(); r == nil || r.Forget {
 		return s.Control.Meta.Propose(ctx, cmd)
 	}
@@ -235,7 +236,7 @@ const placeAttempts = 3
 // placement as Stale, and proposeShards places the shards again.
 func (s *Service) proposeShards(ctx context.Context, cmd *pb.Command) (*pb.CommandResult, error) {
 	for attempt := 1; ; attempt++ {
-		stampCommand(s.Control.Meta.State(), s.Control.Clock.AgreedMs(), cmd)
+		stampCommand(s.Control.Meta.State(), &s.loads, s.Control.Clock.AgreedMs(), cmd)
 		result, err := s.Control.Meta.Propose(ctx, cmd)
 		if stream.Kind(result.GetError()) != stream.Stale || attempt == placeAttempts {
 			return result, err

@@ -7,7 +7,6 @@ import (
 	"shardstream/metadata"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 const (
@@ -22,7 +21,7 @@ const (
 // stampCommand adds what only the raft leader can decide: the time, and the brokers of new shards.
 // Applying a command must produce the same result on all nodes, so the state machine can't choose
 // these values.
-func stampCommand(state *metadata.State, nowMs int64, c *pb.Command) {
+func stampCommand(state *metadata.State, loads *loadCounter, nowMs int64, c *pb.Command) {
 	c.TimeMs, c.TimeMayJump = nowMs, state.AllWillHave(c, metadata.FeatureGaps)
 	state.ClearUnknown(c)
 	latest := nowMs + maxTransitionDelay.Milliseconds()
@@ -30,12 +29,12 @@ func stampCommand(state *metadata.State, nowMs int64, c *pb.Command) {
 	case *pb.Command_CreateStream:
 		op.CreateStream.Placement = nil
 		if !state.RefusesStream(c) { // a placement can take megabytes, and would stay in raft's log
-			op.CreateStream.Placement = placeShards(state, int(op.CreateStream.ShardCount))
+			op.CreateStream.Placement = placeShards(state, loads, int(op.CreateStream.ShardCount))
 		}
 		op.CreateStream.TransitionAfterMs = min(op.CreateStream.TransitionAfterMs, latest)
 	case *pb.Command_Reshard:
 		op.Reshard.EqualRanges = op.Reshard.Kind == pb.ReshardKind_RESHARD_KIND_COUNT && state.AllHave(metadata.FeatureCopies)
-		op.Reshard.Placement = placeShards(state, state.ReshardChildren(op.Reshard))
+		op.Reshard.Placement = placeShards(state, loads, state.ReshardChildren(op.Reshard))
 		op.Reshard.TransitionAfterMs = min(op.Reshard.TransitionAfterMs, latest)
 	case *pb.Command_DeleteStream:
 		op.DeleteStream.TransitionAfterMs = min(op.DeleteStream.TransitionAfterMs, latest)
@@ -75,8 +74,8 @@ func stampChannel(c *pb.ChangeChannel, latestTransition, latestClaim int64) {
 // placeShards returns the brokers that get the replicas of each new shard. It returns nil if fewer
 // than two brokers are live and another is expected back. The metadata then refuses the command.
 // Otherwise the shards would acknowledge records that only one disk has (I1).
-func placeShards(state *metadata.State, shards int) []*pb.ReplicaNodes {
-	brokers := loads(state)
+func placeShards(state *metadata.State, loads *loadCounter, shards int) []*pb.ReplicaNodes {
+	brokers := loads.liveBrokers(state)
 	if len(brokers) < 2 && slices.ContainsFunc(state.Brokers(), expectedBack) {
 		return nil
 	}
@@ -94,32 +93,4 @@ func placeShards(state *metadata.State, shards int) []*pb.ReplicaNodes {
 // expectedBack reports whether a broker is down or stopping, and no operator has drained it.
 func expectedBack(b *pb.Broker) bool {
 	return !b.Draining && (b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_STOPPING)
-}
-
-// loads returns the live brokers with their counts of replicas and preferred leaderships.
-func loads(state *metadata.State) []placement.Broker {
-	at := make(map[string]int)
-	var live []placement.Broker
-	for _, b := range state.Brokers() {
-		if b.State == pb.BrokerState_BROKER_STATE_LIVE {
-			at[b.NodeId] = len(live)
-			live = append(live, placement.Broker{Node: stream.NodeID(b.NodeId), Zone: b.Zone})
-		}
-	}
-	if len(live) < 2 {
-		return live // a single broker gets everything, so counts don't matter
-	}
-	for _, st := range state.Streams() {
-		for _, shard := range state.Shards(st.Id) {
-			for n, r := range shard.Replicas {
-				if i, ok := at[r.NodeId]; ok {
-					live[i].Replicas++
-					if n == 0 {
-						live[i].Leaders++
-					}
-				}
-			}
-		}
-	}
-	return live
 }

@@ -75,16 +75,16 @@ func TestOlderVersionsGetNoNewCommands(t *testing.T) {
 		if err := older.CheckFeature(c); err != nil {
 			t.Errorf("%T: %v", c.Op, err)
 		}
-		if stampCommand(newer, 1, c); retention.TransitionAfterMs+int64(create.CreatingLimit)+int64(reshard.DailyLimit) == 0 {
+		if stampCommand(newer, new(loadCounter), 1, c); retention.TransitionAfterMs+int64(create.CreatingLimit)+int64(reshard.DailyLimit) == 0 {
 			t.Errorf("%T lost a field that all brokers know", c.Op)
 		}
-		stampCommand(older, 1, c)
+		stampCommand(older, new(loadCounter), 1, c)
 	}
 	register := &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{ExpectedIncarnation: new(uint64)}}}
-	if stampCommand(state(metadata.FeatureExpected), 1, register); register.GetRegisterBroker().ExpectedIncarnation == nil {
+	if stampCommand(state(metadata.FeatureExpected), new(loadCounter), 1, register); register.GetRegisterBroker().ExpectedIncarnation == nil {
 		t.Error("a registration lost a field that all brokers know")
 	}
-	if stampCommand(newer, 1, register); register.GetRegisterBroker().ExpectedIncarnation != nil {
+	if stampCommand(newer, new(loadCounter), 1, register); register.GetRegisterBroker().ExpectedIncarnation != nil {
 		t.Error("a registration has a field that an older version does not know")
 	}
 	if retention.Hours != 48 || retention.TransitionAfterMs != 0 || create.CreatingLimit != 0 || create.WarmMibps != 0 || reshard.DailyLimit != 0 {
@@ -121,7 +121,7 @@ func TestOlderVersionsGetNoNewField(t *testing.T) {
 			if w.state.CheckFeature(c) != nil {
 				continue
 			}
-			stampCommand(w.state, w.nowMs, c)
+			stampCommand(w.state, &w.loads, w.nowMs, c)
 			if highest == 0 {
 				t.Errorf("%s is proposed", op.Message().Name())
 			}
@@ -192,7 +192,7 @@ func TestTimeMayJumpWhenAllKnowGaps(t *testing.T) {
 		{&pb.Command{Op: &pb.Command_NoteFrames{NoteFrames: &pb.NoteFrames{}}}, true},
 		{register("c", older), false},
 	} {
-		if stampCommand(state, 1, step.c); step.c.TimeMayJump != step.want {
+		if stampCommand(state, new(loadCounter), 1, step.c); step.c.TimeMayJump != step.want {
 			t.Errorf("step %d: %v", i, step.c.TimeMayJump)
 		}
 		state, _ = state.Apply(uint64(i+1), step.c)
@@ -207,7 +207,7 @@ func TestEqualRangesWaitForAllBrokers(t *testing.T) {
 		w.apply(registerCommand("a", "disk of a", level))
 		w.apply(registerCommand("b", "disk of b", metadata.FeatureCopies))
 		c := &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{Kind: pb.ReshardKind_RESHARD_KIND_COUNT, EqualRanges: !want}}}
-		if stampCommand(w.state, w.nowMs, c); c.GetReshard().EqualRanges != want || w.state.CheckFeature(c) != nil {
+		if stampCommand(w.state, &w.loads, w.nowMs, c); c.GetReshard().EqualRanges != want || w.state.CheckFeature(c) != nil {
 			t.Errorf("with a broker of level %d: %v", level, c)
 		}
 	}

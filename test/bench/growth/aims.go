@@ -16,7 +16,7 @@ type check struct {
 	unit    string
 	limit   float64
 	atLeast bool // the limit is the lowest good value, not the highest
-	noisy   bool // the best round meets the limit
+	noisy   bool // a single round meets the limit
 }
 
 func atMost(name string, value float64, unit string, limit float64) check {
@@ -37,7 +37,8 @@ func (c check) meets(v float64) bool { return c.atLeast && v >= c.limit || !c.at
 
 // verdicts returns a Markdown table with a line for each aim.
 func verdicts(tables map[string]*table) string {
-	shards, release := tables["shards"], tables["release"]
+	shards, release, streams, queues := tables["shards"], tables["release"], tables["streams"], tables["queues"]
+	age, stored := tables["age"], tables["stored"]
 	refused := math.NaN()
 	if all := shards.values(rowRefused, 10_000); len(all) > 0 {
 		refused = slices.Max(all)
@@ -48,7 +49,17 @@ func verdicts(tables map[string]*table) string {
 			atMost("refusals in the worst round", refused, "", 0),
 			atMost("bytes on disk", median(shards.values(rowOnDisk, 10_000)), "", 1.1)) +
 		verdict("puts over 4 shards, beside the release",
-			release.ratio("PutRecord", rowSingles, thisProgram, theRelease, 1), release.ratio("PutRecords", rowBatches, thisProgram, theRelease, 1))
+			release.ratio("PutRecord", rowSingles, thisProgram, theRelease, 1), release.ratio("PutRecords", rowBatches, thisProgram, theRelease, 1)) +
+		verdict("an empty poll in a stream older than its retention, beside a new stream",
+			age.ratio("processor", rowPollTime, 100, 1, 1.1), age.ratio("bytes read", rowPollRead, 100, 1, 1.1)) +
+		// A read begins at an entry of an index, so its size varies by a factor of two even if it does not grow.
+		verdict("bytes read for the first record after a restart, beside shards of 4 MB",
+			stored.ratio("40 MB", rowFirstRead, 40, 4, 2), stored.ratio("400 MB", rowFirstRead, 400, 4, 2)) +
+		verdict("CreateStream and a tag, at 100 × the streams or 10 × the queues",
+			streams.ratio("CreateStream among streams", rowCreate, 10_000, 100, 2), streams.ratio("a tag among streams", rowTag, 10_000, 100, 2),
+			queues.ratio("CreateStream among queues", rowCreate, 1000, 100, 2), queues.ratio("a tag among queues", rowTag, 1000, 100, 2)) +
+		verdict("1,000 idle channels", atMost("a gateway", median(tables["channels"].values(rowIdleGateway, 1000)), " % of a core", 1)) +
+		verdict("puts in a new broker's first ten seconds, beside a warm broker", tables["start"].ratio("p99", rowP99, newBroker, warmBroker, 2))
 }
 
 func verdict(work string, checks ...check) string {
@@ -59,7 +70,9 @@ func verdict(work string, checks ...check) string {
 		if c.atLeast {
 			bound = "at least"
 		}
-		figures = append(figures, c.name+" "+number(c.value)+c.unit)
+		if !math.IsNaN(c.value) {
+			figures = append(figures, c.name+" "+number(c.value)+c.unit)
+		}
 		aims = append(aims, fmt.Sprintf("%s %g%s", bound, c.limit, c.unit))
 		switch {
 		case math.IsNaN(c.value):
@@ -74,5 +87,5 @@ func verdict(work string, checks ...check) string {
 	if len(missed) > 0 {
 		outcome = "missed: " + strings.Join(missed, ", ")
 	}
-	return fmt.Sprintf("| %s | %s | %s | %s |\n", work, strings.Join(figures, ", "), strings.Join(aims, ", "), outcome)
+	return fmt.Sprintf("| %s | %s | %s | %s |\n", work, strings.Join(figures, ", "), strings.Join(slices.Compact(aims), ", "), outcome)
 }

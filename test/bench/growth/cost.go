@@ -58,12 +58,12 @@ func valueOf(lines []byte, name string) float64 {
 	return math.NaN()
 }
 
-// costOf returns the cost while f runs, which takes about d. name is for the profiles' files.
+// costOf returns the cost while f runs, which takes about d. name is for the profiles' files; if it is empty, there are none.
 func (s *system) costOf(ctx context.Context, name string, d time.Duration, f func() error) (cost, error) {
 	var profiling sync.WaitGroup
 	errs := make([]error, len(s.servers))
 	for i, v := range s.servers {
-		if s.profile != "" {
+		if s.profile != "" && name != "" {
 			profiling.Go(func() { errs[i] = v.saveProfile(ctx, s.profile+"-"+name, d) })
 		}
 	}

@@ -38,6 +38,7 @@ type dimension struct {
 	name, caption string
 	sizes         []int
 	labels        []string // the columns' names, if the sizes are not counts
+	turns         int      // if set, each round measures so often, for an aim that is close to the machine's noise
 
 	// prepare builds the system of a size once, for all rounds. Without prepare, measure gets an empty
 	// system in each round.
@@ -46,7 +47,10 @@ type dimension struct {
 }
 
 func main() {
-	dimensions := []dimension{shardsDimension, releaseDimension}
+	dimensions := []dimension{
+		shardsDimension, releaseDimension, streamsDimension, queuesDimension, channelsDimension,
+		storedDimension, ageDimension, brokersDimension, startDimension,
+	}
 	var names []string
 	for _, d := range dimensions {
 		names = append(names, d.name)
@@ -133,7 +137,7 @@ func (d dimension) run(ctx context.Context) (*table, error) {
 			return t, err
 		}
 	}
-	for round := range *rounds {
+	for round := range *rounds * max(1, d.turns) {
 		for i := range systems {
 			if err := step(i, fmt.Sprint("round ", round+1), d.measure); err != nil {
 				return t, err

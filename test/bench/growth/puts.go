@@ -64,7 +64,7 @@ func (s *system) warmNode(ctx context.Context, program string, shards int) (*ben
 	if err := s.createStream(ctx, shards); err != nil {
 		return nil, err
 	}
-	r, _, err := s.put(ctx, "warm-up", bench.Load{Connections: 4, Duration: seconds(2)}, 500)
+	r, _, err := s.put(ctx, "", bench.Load{Connections: 4, Duration: seconds(2)}, 500)
 	return r, err
 }
 

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"strings"
+	"time"
 
 	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
@@ -24,6 +25,8 @@ type system struct {
 	servers []server // the last one serves the Kinesis API
 	target  *client.Target
 	stream  *bench.Stream // nil before createStream
+
+	lastArrival time.Time // of the history that startWith has written
 }
 
 type server struct {

@@ -1,43 +1,123 @@
 package recordlog
 
 import (
+	"cmp"
+	"errors"
+	"io/fs"
 	"log/slog"
+	"path"
+	"slices"
 	"sync/atomic"
 )
 
-// space is what a Log knows of the free disk space.
-type space struct {
-	free         atomic.Int64 // free bytes on the disk at the last check
-	full         atomic.Bool  // a write found the disk full; checkSpace clears the flag
-	spaceChecked bool         // checkSpace has run; after Open, only the flusher uses this field
-	inReserve    atomic.Bool  // an append has used the disk reserve since the flusher last checked
+// Disk is a file system that the node writes to.
+type Disk struct {
+	Folder string // the data directory, or the folder in it that is a mount or a link
+	Free   int64  // bytes
 }
 
-// DiskFull reports whether the log refuses appends because space is short.
+// disk is a Disk whose free space checkSpace updates.
+type disk struct {
+	folder string
+	free   atomic.Int64
+}
+
+// space is what a Log knows of the free disk space.
+type space struct {
+	// The first checkSpace sets these three fields. The pointers are elements of disks.
+	disks                   []*disk
+	journalDisk, shardsDisk *disk
+
+	free      atomic.Int64 // free bytes on the fullest disk at the last check
+	full      atomic.Bool  // a write found a disk full; checkSpace clears the flag
+	inReserve atomic.Bool  // the journal has grown into the disk reserve since the flusher last checked
+}
+
+// DiskFull reports whether the log refuses appends because space is short on any disk.
 func (l *Log) DiskFull() bool { return l.lacks(l.cfg.DiskReserve) }
 
 func (l *Log) lacks(bytes int64) bool { return l.full.Load() || l.free.Load() < bytes }
 
-// checkSpace measures the free space and updates the result of DiskFull.
+// Disks returns the file systems that the disk reserve protects, the fullest first.
+func (l *Log) Disks() []Disk {
+	disks := make([]Disk, len(l.disks))
+	for i, d := range l.disks {
+		disks[i] = Disk{d.folder, d.free.Load()}
+	}
+	slices.SortStableFunc(disks, func(a, b Disk) int { return cmp.Compare(a.Free, b.Free) })
+	return disks
+}
+
+// findDisks looks for other file systems among the folders that the node writes to. That includes
+// raft/, because the metadata needs the reserve too. Other entries of the data directory don't count:
+// a link to a small volume with certificates must not stop appends.
+func (l *Log) findDisks() {
+	devices, _ := l.fs.(interface {
+		Device(name string) (uint64, error)
+	})
+	byDevice := map[uint64]*disk{}
+	l.disks = []*disk{{folder: l.cfg.Dir}}
+	diskOf := func(folder string) *disk {
+		if devices == nil {
+			return l.disks[0]
+		}
+		device, err := devices.Device(folder)
+		switch {
+		case err != nil: // the node will create the folder
+			return l.disks[0]
+		case folder == l.cfg.Dir:
+			byDevice[device] = l.disks[0]
+		case byDevice[device] == nil:
+			byDevice[device] = &disk{folder: folder}
+			l.disks = append(l.disks, byDevice[device])
+		}
+		return byDevice[device]
+	}
+	shards, raft := path.Join(l.cfg.Dir, "shards"), path.Join(l.cfg.Dir, "raft")
+	diskOf(l.cfg.Dir)
+	l.journalDisk, l.shardsDisk = diskOf(l.journalDir()), diskOf(shards)
+	for _, dir := range []string{shards, raft} {
+		diskOf(dir)
+		entries, _ := l.fs.List(dir) // the folder's owner reports errors
+		for _, e := range entries {
+			diskOf(path.Join(dir, e.Name))
+		}
+	}
+}
+
+// checkSpace measures the free space and updates the result of DiskFull. After Open, only the
+// flusher calls it.
 func (l *Log) checkSpace() {
-	free, err := l.fs.Free(l.cfg.Dir)
-	if err != nil {
-		l.logger.Error("can't measure the free disk space", slog.Any("error", err))
-		return
+	was := l.disks != nil && l.DiskFull()
+	if l.disks == nil {
+		l.findDisks()
 	}
-	was := l.DiskFull()
-	if !l.spaceChecked {
-		l.spaceChecked, was = true, false
+	for _, d := range l.disks {
+		free, err := l.fs.Free(d.folder)
+		if errors.Is(err, fs.ErrNotExist) { // if the folder returns, it is on the data directory's disk
+			free, err = l.fs.Free(l.cfg.Dir)
+		}
+		if err != nil {
+			l.logger.Error("can't measure the free disk space", slog.String("folder", d.folder), slog.Any("error", err))
+			continue
+		}
+		d.free.Store(free)
 	}
-	l.free.Store(free)
+	fullest := l.Disks()[0]
+	l.free.Store(fullest.Free)
 	// Retry writes only when there is space for a whole journal file.
-	if free > max(l.cfg.DiskReserve, l.cfg.JournalFileSize) {
+	if fullest.Free > l.cfg.DiskReserve && min(l.journalDisk.free.Load(), l.shardsDisk.free.Load()) > l.cfg.JournalFileSize {
 		l.full.Store(false)
 	}
+	// Retention frees nothing on a disk without segments. Only a checkpoint does.
+	if l.journalDisk != l.shardsDisk && l.spaceLeft() < l.cfg.JournalFileSize {
+		l.inReserve.Store(true)
+	}
+	attrs := []any{slog.String("folder", fullest.Folder), slog.Int64("free", fullest.Free), slog.Int64("reserve", l.cfg.DiskReserve)}
 	if is := l.DiskFull(); is && !was {
-		l.logger.Warn("the disk is almost full: appends are refused until space is freed", slog.Int64("free", free), slog.Int64("reserve", l.cfg.DiskReserve))
+		l.logger.Warn("the disk is almost full: appends are refused until space is freed", attrs...)
 	} else if was && !is {
-		l.logger.Info("the disk has space again: appends are accepted", slog.Int64("free", free), slog.Int64("reserve", l.cfg.DiskReserve))
+		l.logger.Info("the disk has space again: appends are accepted", attrs...)
 	}
 	if !l.DiskFull() {
 		signal(l.journal.freed)
@@ -52,5 +132,5 @@ func (l *Log) setFull(err error) {
 	}
 }
 
-// spaceLeft returns the number of free bytes above the reserve.
-func (l *Log) spaceLeft() int64 { return l.free.Load() - l.cfg.DiskReserve }
+// spaceLeft returns the number of free bytes above the reserve on the journal's disk.
+func (l *Log) spaceLeft() int64 { return l.journalDisk.free.Load() - l.cfg.DiskReserve }

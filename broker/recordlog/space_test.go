@@ -1,0 +1,132 @@
+package recordlog
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"shardstream/broker/recordlog/vfs"
+	"shardstream/stream"
+)
+
+// mountFS simulates a second disk at a folder. The first disk never fills.
+type mountFS struct {
+	*vfs.Mem
+	folder   string
+	capacity atomic.Int64
+	measured atomic.Int64 // calls of Free
+}
+
+func newMountFS(t *testing.T, folder string, capacity int64) *mountFS {
+	m := &mountFS{Mem: vfs.NewMem(), folder: folder}
+	m.capacity.Store(capacity)
+	must(t, open(t, small(m.Mem)).Close(), m.Mkdir(path.Dir(folder)), m.Mkdir(folder))
+	return m
+}
+
+func (m *mountFS) holds(name string) bool { return strings.HasPrefix(name+"/", m.folder+"/") }
+
+func (m *mountFS) Device(name string) (uint64, error) {
+	_, err := m.Stat(name)
+	if m.holds(name) {
+		return 2, err
+	}
+	return 1, err
+}
+
+func (m *mountFS) Free(dir string) (int64, error) {
+	m.measured.Add(1)
+	if !m.holds(dir) {
+		return 1 << 40, nil
+	}
+	entries, err := m.List(m.folder)
+	free := m.capacity.Load()
+	for _, e := range entries {
+		free -= e.Size
+	}
+	return free, err
+}
+
+// reserving returns a configuration with a reserve of 1 MiB, in which only the test checks the space.
+func reserving(fs vfs.FS) Config {
+	cfg := small(fs)
+	cfg.DiskReserve, cfg.flushTick = 1<<20, time.Hour
+	return cfg
+}
+
+func TestReserveProtectsEveryDisk(t *testing.T) {
+	for _, folder := range []string{"/data/journal", "/data/shards", "/data/shards/7", "/data/raft", "/data/raft/snapshots"} {
+		fs, said := newMountFS(t, folder, 1<<30), new(bytes.Buffer)
+		cfg := reserving(fs)
+		cfg.Logger = slog.New(slog.NewTextHandler(said, nil))
+		l := open(t, cfg)
+		r := create(t, l, key(1))
+		add(t, r, 1, 100)
+
+		fs.capacity.Store(cfg.DiskReserve - 1)
+		l.checkSpace()
+		if err := appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 1, 100)); !errors.Is(err, stream.DiskFull) {
+			t.Errorf("%s is short, and the append returns %v", folder, err)
+		}
+		if d := l.Disks(); len(d) != 2 || d[0].Folder != folder || d[0].Free != l.Stats().DiskFree || d[1] != (Disk{"/data", 1 << 40}) {
+			t.Errorf("%s is short, and the disks are %v", folder, d)
+		}
+
+		fs.capacity.Store(1 << 30)
+		l.checkSpace()
+		add(t, r, 1, 100)
+		must(t, l.Close())
+		if !strings.Contains(said.String(), `until space is freed" folder=`+folder+" ") {
+			t.Errorf("the log does not name %s:\n%s", folder, said)
+		}
+	}
+}
+
+func TestReserveIgnoresOtherFolders(t *testing.T) {
+	add(t, create(t, open(t, reserving(newMountFS(t, "/data/certs", 0))), key(1)), 1, 100)
+}
+
+func TestRemovedFolderDoesNotStayShort(t *testing.T) {
+	fs := newMountFS(t, "/data/raft", 0)
+	l := open(t, reserving(fs))
+	must(t, fs.Remove("/data/raft"))
+	if l.checkSpace(); l.DiskFull() {
+		t.Errorf("the disks are %v", l.Disks())
+	}
+}
+
+// TestJournalDiskBelowTheBudget writes more than the journal's own disk can hold.
+func TestJournalDiskBelowTheBudget(t *testing.T) {
+	cfg := reserving(newMountFS(t, "/data/journal", 2<<20))
+	cfg.JournalBudget = 64 << 20
+	l := open(t, cfg)
+	r := create(t, l, key(1))
+	for range 100 {
+		l.checkSpace()
+		l.flush()
+		l.checkSpace()
+		add(t, r, 1, 30<<10)
+	}
+}
+
+func TestSpaceCheckCostsOneCallForEachDisk(t *testing.T) {
+	for _, streams := range []int{1, 100} {
+		fs := newMountFS(t, "/data/shards", 1<<30)
+		for i := range streams {
+			must(t, fs.Mkdir("/data/shards/"+strconv.Itoa(i+1)))
+		}
+		l := open(t, reserving(fs))
+		before := fs.measured.Load()
+		l.checkSpace()
+		if n := fs.measured.Load() - before; n != 2 || !slices.ContainsFunc(l.Disks(), func(d Disk) bool { return d.Folder == fs.folder }) {
+			t.Errorf("%d streams: %d calls for %v", streams, n, l.Disks())
+		}
+	}
+}

@@ -11,7 +11,7 @@ import (
 // Stream is a stream in a View, with its shards and routes. It is immutable.
 type Stream struct {
 	*pb.Stream
-	Shards    []*pb.Shard // indexed by number; includes expired shards
+	Shards    []*pb.Shard // sorted by number; includes expired shards until they are forgotten
 	Routes    []Route     // open and sealing shards, sorted by hash range
 	ExpiredMs int64       // latest closing time of an EXPIRED shard
 	ClosedMs  int64       // latest closing time of a CLOSED shard
@@ -31,7 +31,7 @@ type Route struct {
 
 // index computes all fields that depend on the shards.
 func (v *Stream) index() {
-	v.Routes, v.ClosedMs, v.ExpiredMs = nil, 0, 0
+	v.Routes, v.ClosedMs, v.ExpiredMs = nil, 0, v.GetForgottenMs()
 	for _, s := range v.Shards {
 		switch s.State {
 		case pb.ShardState_SHARD_STATE_OPEN, pb.ShardState_SHARD_STATE_SEALING:
@@ -76,7 +76,7 @@ func (v *Stream) reroute(shards []*pb.Shard) {
 // SharesShards reports whether other, which may be nil, is an earlier version of the stream, and no
 // shard has changed since. It may return false for equal shards, such as after a new watch.
 func (v *Stream) SharesShards(other *Stream) bool {
-	return v.IsSame(other) && sameSlice(v.Shards, other.Shards)
+	return v.IsSame(other) && sameList(v.Shards, other.Shards)
 }
 
 // IsSame reports whether other, which may be nil, is the same stream. The id alone does not
@@ -85,12 +85,8 @@ func (v *Stream) IsSame(other *Stream) bool {
 	return other != nil && other.Id == v.Id && other.Name == v.Name && other.CreatedMs == v.CreatedMs
 }
 
-func (v *Stream) Shard(number uint32) *pb.Shard {
-	if int(number) >= len(v.Shards) {
-		return nil
-	}
-	return v.Shards[number]
-}
+// Shard returns nil if the stream never had the shard, and a stand-in if the shard is forgotten.
+func (v *Stream) Shard(number uint32) *pb.Shard { return FindShard(v.Stream, v.Shards, number) }
 
 // Route returns the open or sealing shard whose range contains k, or nil.
 func (v *Stream) Route(k stream.HashKey) *Route {

@@ -145,7 +145,7 @@ func (m *View) Changes(old *View) iter.Seq2[*Stream, *Stream] {
 		}
 		for i := range uint64(buckets) {
 			was, is := old.bucket(i), m.bucket(i)
-			if sameSlice(was, is) {
+			if sameList(was, is) {
 				continue
 			}
 			for len(was)+len(is) > 0 {
@@ -164,11 +164,6 @@ func (m *View) Changes(old *View) iter.Seq2[*Stream, *Stream] {
 			}
 		}
 	}
-}
-
-// sameSlice reports whether a and b are the same memory.
-func sameSlice[S ~[]E, E any](a, b S) bool {
-	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
 }
 
 func (m *View) Broker(node string) *pb.Broker {

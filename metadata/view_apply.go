@@ -100,13 +100,14 @@ func (v *streamEdit) setShard(s *pb.Shard) {
 	if !v.ownShards {
 		v.Shards, v.ownShards = slices.Clone(v.Shards), true
 	}
-	old := v.Shard(s.Number)
-	if old == nil { // new shards come in the order of their numbers
+	i, found := ShardIndex(v.Shards, s.Number)
+	if !found { // new shards come in the order of their numbers
 		v.Shards, v.reindex = append(v.Shards, s), true
 		return
 	}
-	v.Shards[s.Number] = s
-	if v.reindex = v.reindex || old.State != s.State || old.ClosedMs != s.ClosedMs || HashRange(old) != HashRange(s); !v.reindex {
+	old := v.Shards[i]
+	v.Shards[i] = s
+	if v.reindex = v.reindex || s.Forgotten || old.State != s.State || old.ClosedMs != s.ClosedMs || HashRange(old) != HashRange(s); !v.reindex {
 		v.replaced = append(v.replaced, s)
 	}
 }
@@ -172,6 +173,7 @@ func (c *streamChanges) finish() {
 	for _, v := range c.edited {
 		switch {
 		case v.reindex:
+			v.Shards = slices.DeleteFunc(v.Shards, (*pb.Shard).GetForgotten)
 			v.index()
 		case len(v.replaced) > 0:
 			v.reroute(v.replaced)

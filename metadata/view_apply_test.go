@@ -29,7 +29,7 @@ func TestViewKeepsRoutesIfNoShardChanges(t *testing.T) {
 	old := viewOfSize(1, 4)
 	next := old.Apply([]*pb.MetadataEvent{{Index: 2, Streams: []*pb.Stream{{Id: 1, Name: "s1", Tags: map[string]string{"a": "b"}}}}})
 	was, is := old.Stream(1), next.Stream(1)
-	if !is.SharesShards(was) || !sameSlice(is.Routes, was.Routes) || !is.Settled(1) || len(is.Tags) != 1 || len(was.Tags) != 0 {
+	if !is.SharesShards(was) || !sameList(is.Routes, was.Routes) || !is.Settled(1) || len(is.Tags) != 1 || len(was.Tags) != 0 {
 		t.Errorf("before %+v, after %+v", was, is)
 	}
 }

@@ -202,7 +202,11 @@ func splitAncestor(shards []*pb.Shard, shard *pb.Shard, n int) *pb.Shard {
 		if len(shard.Parents) != 1 {
 			return nil
 		}
-		shard = shards[shard.Parents[0]]
+		i, found := metadata.ShardIndex(shards, shard.Parents[0])
+		if !found {
+			return nil
+		}
+		shard = shards[i]
 	}
 	return shard
 }

@@ -65,7 +65,7 @@ func (p *planner) secondAfter(id uint64, shards []uint32) int64 {
 }
 
 // expire plans the expiry of closed shards whose records are all older than the retention.
-// It reports whether there are any.
+// It reports whether there are any. Otherwise it lets the metadata forget the shards that expired a while ago.
 func (p *planner) expire(s *pb.Stream) bool {
 	expired := metadata.ExpiredBefore(p.state.Cluster(), s, p.view.nowMs)
 	var old []uint32
@@ -75,6 +75,10 @@ func (p *planner) expire(s *pb.Stream) bool {
 		}
 	}
 	if len(old) == 0 {
+		before := expired - metadata.ForgetAfter.Milliseconds()
+		if closedMs, ok := p.state.OldestForgettable(s.Id); ok && p.dueOrSchedule(p.view.nowMs+closedMs+1-before) {
+			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ForgetShards{ForgetShards: &pb.ForgetShards{StreamId: s.Id, ClosedBeforeMs: before}}})
+		}
 		return false
 	}
 	p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ExpireShards{ExpireShards: &pb.ExpireShards{StreamId: s.Id, Shards: old}}})

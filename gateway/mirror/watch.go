@@ -98,7 +98,7 @@ func (r *Mirror) watchOnce(ctx context.Context, opened func()) (received bool, e
 		}
 		return err
 	}
-	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{})
+	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{WithGaps: true})
 	if err != nil {
 		return false, reason(err)
 	}

@@ -111,13 +111,8 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 		res.StreamId, res.Status = old.GetId(), ClientStatus(old)
 		return res
 	}
-	if limit := c.GetCreatingLimit(); limit > 0 {
-		creating := d.countStreams(func(s *pb.Stream) bool {
-			return s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING && !IsLedger(s)
-		})
-		if creating >= uint64(limit) {
-			return limited(pb.Refusal_REFUSAL_CREATING_LIMIT, creating, limit, "streams CREATING")
-		}
+	if limit, creating := c.GetCreatingLimit(), uint64(d.counts.creating); limit > 0 && creating >= uint64(limit) {
+		return limited(pb.Refusal_REFUSAL_CREATING_LIMIT, creating, limit, "streams CREATING")
 	}
 	if res := d.checkTenant(c.GetName(), 1, int(c.GetShardCount())); res != nil {
 		return res
@@ -140,14 +135,8 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 }
 
 func (d *draft) checkOnDemand() *pb.CommandResult {
-	limit := d.cluster.GetLimits().GetOnDemandStreams()
-	if limit == 0 {
-		return nil
-	}
-	current := d.countStreams(func(s *pb.Stream) bool {
-		return s.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND && !IsDeleted(s)
-	})
-	if current < uint64(limit) {
+	limit, current := d.cluster.GetLimits().GetOnDemandStreams(), uint64(d.counts.onDemand)
+	if limit == 0 || current < uint64(limit) {
 		return nil
 	}
 	return limited(pb.Refusal_REFUSAL_ON_DEMAND_LIMIT, current, limit, "on-demand streams")

@@ -17,7 +17,7 @@ type draft struct {
 	mayJump bool  // the command may record a gap or turn the time back; see time.go
 	ownTbl  bool
 	ownBkt  [buckets]bool
-	edited  map[uint64]*entry // entries that this draft owns; never iterate, because map order is random
+	edited  map[uint64]*entry // entries that this draft owns; nothing may depend on their order, which is random
 	nameTxn *iradix.Txn
 	ownInfo bool   // this draft has already copied cluster
 	before  *State // the state before the command
@@ -36,6 +36,10 @@ func (d *draft) finish() *State {
 	}
 	if d.nameTxn != nil {
 		d.names = d.nameTxn.Commit()
+	}
+	for id, e := range d.edited {
+		d.counts.add(d.before.Stream(id), -1)
+		d.counts.add(e.stream, 1)
 	}
 	s := d.State
 	return &s
@@ -127,6 +131,7 @@ func (d *draft) remove(id uint64) {
 	if i, ok := b.find(id); ok {
 		e := (*b)[i]
 		d.open -= e.open
+		d.counts.add(d.before.Stream(id), -1)
 		d.ownNames().Delete([]byte(e.stream.GetName()))
 		*b = slices.Delete(*b, i, i+1)
 		delete(d.edited, id)

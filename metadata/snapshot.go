@@ -184,6 +184,7 @@ func (l *loader) finish() {
 		e.shards = slices.Clip(e.shards)
 		e.open = countOpen(e.stream, e.shards)
 		l.state.open += e.open
+		l.state.counts.add(e.stream, 1)
 	})
 }
 

@@ -30,6 +30,20 @@ type State struct {
 	table   *table
 	names   *iradix.Tree // stream name → id, for lookups and for the order of Streams
 	open    int          // sum of entry.open
+	counts  counts       // a draft brings them up to date only in finish
+}
+
+// counts has the numbers of streams that CreateStream compares with limits.
+type counts struct{ creating, onDemand int }
+
+// add adds n to each number that s counts towards. s may be nil.
+func (c *counts) add(s *pb.Stream, n int) {
+	if s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING && !IsLedger(s) {
+		c.creating += n
+	}
+	if s.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND && !IsDeleted(s) {
+		c.onDemand += n
+	}
 }
 
 const buckets = 256

@@ -180,8 +180,9 @@ func checkRefusal(t *rapid.T, before, after *State, res *pb.CommandResult) {
 
 // checkState checks the invariants of a single state.
 func checkState(t *rapid.T, s *State) {
-	open := 0
+	open, counted := 0, counts{}
 	for _, st := range s.Streams() {
+		counted.add(st, 1)
 		if s.StreamByName(st.GetName()) != st {
 			t.Fatalf("StreamByName(%q) returns a different stream", st.GetName())
 		}
@@ -193,8 +194,8 @@ func checkState(t *rapid.T, s *State) {
 		checkSettings(t, st)
 		checkChannels(t, s, st)
 	}
-	if open != s.OpenShards() {
-		t.Fatalf("%d open shards, counted %d", s.OpenShards(), open)
+	if open != s.OpenShards() || counted != s.counts {
+		t.Fatalf("%d open shards and %+v, counted %d and %+v", s.OpenShards(), s.counts, open, counted)
 	}
 }
 

@@ -916,7 +916,7 @@ func TestArchiveMutants(t *testing.T) {
 		{"gap taken for expiry", "Faults", mutants.Edit{read, "if maxRecords > 1 {", `if c.key == "" { from = c.To; continue } else {`}},
 		{"half on", "HalfOn", mutants.Edit{upload, "lacking[id] = r.NodeId", ""}},
 		{"no marker", "Faults", mutants.Edit{"broker/archive/archive.go", "case slices.Contains(markers, markerOf(cluster)):", "case cluster.Archive != nil:"}},
-		{"no grace", "Expires", mutants.Edit{sweep, "a.sweep(ctx, old)", "a.sweep(ctx, cmp.Or(a.control.Meta.State(), old))"}},
+		{"no grace", "Expires", mutants.Edit{sweep, "a.sweep(ctx, swept, old)", "a.sweep(ctx, nil, a.control.Meta.State())"}},
 		{"no claim", "Replaced", mutants.Edit{sweep, "key > claimOf(cluster)", "false"}},
 		{"sure successor", "Successor", mutants.Edit{"metadata/archive.go", "Unsure: true", "Unsure: false"}},
 		{"successor skips", "SuccessorLacks", mutants.Edit{upload, "case afterMs >= j.Cutoff || j.wanted:", "case false:"}},

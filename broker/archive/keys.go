@@ -3,6 +3,7 @@ package archive
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"net/url"
 	"strconv"
 	"strings"
@@ -136,8 +137,15 @@ func garbage(state *metadata.State, key string) (is bool, dir string) {
 	if state.Stream(uint64(id.Stream)) == nil {
 		return uint64(id.Stream) < state.Cluster().GetNextStreamId(), dir // ids are never reused (I16)
 	}
-	sh := state.Shard(uint64(id.Stream), id.Number)
-	return sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED || end <= sh.GetArchive().GetStart(), dir
+	return end <= garbageEnd(state.Shard(uint64(id.Stream), id.Number)), dir
+}
+
+// garbageEnd returns the highest offset at which a chunk of the shard can end and be garbage.
+func garbageEnd(sh *pb.Shard) uint64 {
+	if sh.GetState() == pb.ShardState_SHARD_STATE_EXPIRED {
+		return math.MaxUint64
+	}
+	return sh.GetArchive().GetStart()
 }
 
 // markerOf returns the key of the marker that a cluster needs in its bucket.

@@ -2,7 +2,6 @@
 package columns
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -52,7 +51,7 @@ type Field struct {
 	Fields   []*Field // a Struct's members, a List's element, or a Map's key and value
 	// A String with AnyJSON also takes values that are not strings, and holds their JSON text.
 	AnyJSON bool
-	Enum    map[string]bool // the allowed values of a String; nil allows all
+	Enum    map[string]bool // the allowed values of a String; nil allows all; fields can share the map
 	// A String with a Form takes only the texts that a column of that kind would take.
 	Form Kind
 }
@@ -67,10 +66,10 @@ type Schema struct {
 // Compile returns the columns for a JSON Schema (draft-04 or draft-07). Each error is one line for
 // the schema's author.
 func Compile(jsonSchema, partitionColumn string) (*Schema, error) {
-	c := compiler{paths: make(map[string]bool), targets: make(map[string]*node)}
-	if err := json.Unmarshal([]byte(jsonSchema), &c.document); err != nil {
+	if err := json.Unmarshal([]byte(jsonSchema), new(json.RawMessage)); err != nil {
 		return nil, notJSON(jsonSchema, err)
 	}
+	c := compiler{document: readDocument(jsonSchema), paths: make(map[string]bool)}
 	root, err := c.field("", "", c.document, 0)
 	if err != nil {
 		return nil, err
@@ -125,15 +124,34 @@ func number(f *Field, last int) int {
 
 // node holds the keywords of a JSON Schema that decide a column's type.
 type node struct {
-	Ref                                     string `json:"$ref"`
+	Ref                                     string
 	Type                                    typeNames
 	Format, ContentEncoding, Encoding       string
 	Media                                   struct{ BinaryEncoding string }
-	Enum, OneOf, AnyOf, AllOf               []json.RawMessage
+	Enum, OneOf, AnyOf, AllOf               []*value
 	Minimum, Maximum                        *float64
 	MultipleOf                              *float64
-	Properties, AdditionalProperties, Items json.RawMessage
+	Properties, AdditionalProperties, Items *value
 	Required                                []string
+}
+
+// keywords returns the address of each of n's fields, by its keyword in lower case.
+func (n *node) keywords() map[string]any {
+	return map[string]any{
+		"$ref": &n.Ref, "type": &n.Type, "format": &n.Format, "contentencoding": &n.ContentEncoding, "encoding": &n.Encoding,
+		"media": &n.Media, "enum": &n.Enum, "oneof": &n.OneOf, "anyof": &n.AnyOf, "allof": &n.AllOf,
+		"minimum": &n.Minimum, "maximum": &n.Maximum, "multipleof": &n.MultipleOf,
+		"properties": &n.Properties, "additionalproperties": &n.AdditionalProperties, "items": &n.Items, "required": &n.Required,
+	}
+}
+
+// definition is what one schema in the document means. All fields that use the schema share it.
+type definition struct {
+	*node
+	nullable bool
+	next     *value // the schema that a reference or a choice leads to; if set, the fields below are empty
+	column   Field  // only the type
+	required map[string]bool
 }
 
 type typeNames []string
@@ -146,9 +164,8 @@ func (t *typeNames) UnmarshalJSON(text []byte) error {
 }
 
 type compiler struct {
-	document json.RawMessage
-	paths    map[string]bool  // in lower case
-	targets  map[string]*node // by reference
+	document *value
+	paths    map[string]bool // in lower case
 }
 
 func problem(path string, err error) error {
@@ -158,7 +175,7 @@ func problem(path string, err error) error {
 	return fmt.Errorf("the schema's field %q %w", path, err)
 }
 
-func (c *compiler) field(parent, name string, text json.RawMessage, depth int) (*Field, error) {
+func (c *compiler) field(parent, name string, schema *value, depth int) (*Field, error) {
 	f := &Field{Name: name, Path: name}
 	if parent != "" {
 		f.Path = parent + "." + name
@@ -175,16 +192,15 @@ func (c *compiler) field(parent, name string, text json.RawMessage, depth int) (
 	default:
 		c.paths[lower] = true
 	}
-	n, nullable, err := c.resolve(text)
-	if err == nil {
-		f.Required = !nullable
-		err = f.setType(n)
-	}
+	d, nullable, err := c.resolve(schema)
 	if err != nil {
 		return nil, problem(f.Path, err)
 	}
-	add := func(name string, text json.RawMessage, mayBeRequired bool) error {
-		child, err := c.field(f.Path, name, text, depth+1)
+	path := f.Path
+	*f = d.column
+	f.Name, f.Path, f.Required = name, path, !nullable
+	add := func(name string, schema *value, mayBeRequired bool) error {
+		child, err := c.field(f.Path, name, schema, depth+1)
 		if err == nil {
 			child.Required = child.Required && mayBeRequired
 			f.Fields = append(f.Fields, child)
@@ -193,97 +209,99 @@ func (c *compiler) field(parent, name string, text json.RawMessage, depth int) (
 	}
 	switch f.Kind {
 	case Struct:
-		err = eachMember(n.Properties, func(name string, text json.RawMessage) error {
-			return add(name, text, slices.Contains(n.Required, name))
-		})
+		for _, member := range d.Properties.children {
+			if err := add(member.name, member, d.required[member.name]); err != nil {
+				return nil, err
+			}
+		}
 	case List:
-		err = add("element", n.Items, true)
+		err = add("element", d.Items, true)
 	case Map:
-		if err = add("key", []byte(`{"type":"string"}`), true); err == nil {
-			err = add("value", n.AdditionalProperties, true)
+		if err = add("key", readDocument(`{"type":"string"}`), true); err == nil {
+			err = add("value", d.AdditionalProperties, true)
 		}
 	}
 	return f, err
 }
 
-// eachMember visits the members of a valid JSON object in the order of its text.
-func eachMember(object json.RawMessage, visit func(string, json.RawMessage) error) error {
-	d := json.NewDecoder(bytes.NewReader(object))
-	_, err := d.Token()
-	for err == nil && d.More() {
-		var value json.RawMessage
-		name, _ := d.Token()
-		if err = d.Decode(&value); err == nil {
-			err = visit(name.(string), value)
-		}
-	}
-	return err
-}
-
-func parse(text json.RawMessage) (*node, error) {
+func parse(schema *value) (*node, error) {
 	n := new(node)
-	if text == nil || string(text) == "true" {
+	if schema.is("true") {
 		return n, nil
 	}
-	if text[0] != '{' {
+	if !schema.isObject() {
 		return nil, errors.New("must be described by one JSON object")
 	}
-	err := json.Unmarshal(text, n)
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		err = fmt.Errorf("has an invalid value for the keyword %q", wrong.Field)
+	keywords := n.keywords()
+	for _, m := range schema.children {
+		valid := true
+		switch to := keywords[strings.ToLower(m.name)].(type) {
+		case nil:
+		case **value:
+			*to = m
+		case *[]*value:
+			if *to, valid = nil, m.is("null"); m.text[0] == '[' {
+				*to, valid = append([]*value{}, m.children...), true
+			}
+		default:
+			valid = json.Unmarshal([]byte(m.text), to) == nil
+		}
+		if !valid {
+			return nil, fmt.Errorf("has an invalid value for the keyword %q", m.name)
+		}
 	}
-	return n, err
+	return n, nil
 }
 
-// resolve follows references, and choices between null and one other type.
-func (c *compiler) resolve(text json.RawMessage) (n *node, nullable bool, err error) {
-	n, err = parse(text)
+// resolve follows references, and choices between null and one other type. A nil schema allows all values.
+func (c *compiler) resolve(schema *value) (d *definition, nullable bool, err error) {
+	if schema == nil {
+		schema = &value{text: "true"}
+	}
 	for range maxDepth {
-		if err != nil {
-			return nil, false, err
-		}
-		choices := slices.Concat(n.OneOf, n.AnyOf, n.AllOf)
-		switch {
-		case n.Ref != "":
-			n, err = c.target(n.Ref)
-		case len(choices) > 0 && n.Type == nil && n.Properties == nil:
-			others := slices.DeleteFunc(slices.Clone(choices), func(text json.RawMessage) bool {
-				n, err := parse(text)
-				return err == nil && slices.Equal(n.Type, typeNames{"null"})
-			})
-			if len(others) != 1 {
-				return nil, false, errors.New("combines several schemas; a column has one type, and may allow null")
+		if schema.definition == nil {
+			if schema.definition, err = c.define(schema); err != nil {
+				return nil, false, err
 			}
-			nullable = nullable || len(choices) > 1
-			n, err = parse(others[0])
-		default:
-			isNull := func(v json.RawMessage) bool { return string(v) == "null" }
-			isAny := n.Type == nil && n.Enum == nil && n.Properties == nil
-			return n, nullable || isAny || slices.Contains(n.Type, "null") || slices.ContainsFunc(n.Enum, isNull), nil
+		}
+		d = schema.definition
+		if nullable, schema = nullable || d.nullable, d.next; schema == nil {
+			return d, nullable, nil
 		}
 	}
 	return nil, false, errors.New("has references that do not end")
 }
 
-func (c *compiler) target(ref string) (n *node, err error) {
-	if n = c.targets[ref]; n != nil {
-		return n, nil
+// define does all the work that grows with a schema's text, so that another use of the schema is cheap.
+func (c *compiler) define(schema *value) (*definition, error) {
+	n, err := parse(schema)
+	if err != nil {
+		return nil, err
 	}
-	steps := strings.Split(ref, "/")
-	if steps[0] != "#" {
-		return nil, fmt.Errorf("refers to %q; only references that begin with #/ are supported", ref)
-	}
-	text := c.document
-	for _, step := range steps[1:] {
-		var members map[string]json.RawMessage
-		_ = json.Unmarshal(text, &members) // other values have no members
-		if text = members[strings.NewReplacer("~1", "/", "~0", "~").Replace(step)]; text == nil {
-			return nil, fmt.Errorf("refers to %q, which does not exist", ref)
+	d := &definition{node: n}
+	switch choices := slices.Concat(n.OneOf, n.AnyOf, n.AllOf); {
+	case n.Ref != "":
+		d.next, err = c.document.target(n.Ref)
+	case len(choices) > 0 && n.Type == nil && n.Properties == nil:
+		d.nullable = len(choices) > 1
+		others := slices.DeleteFunc(choices, func(choice *value) bool {
+			n, err := parse(choice)
+			return err == nil && slices.Equal(n.Type, typeNames{"null"})
+		})
+		if len(others) != 1 {
+			return nil, errors.New("combines several schemas; a column has one type, and may allow null")
 		}
+		d.next = others[0]
+	default:
+		isAny := n.Type == nil && n.Enum == nil && n.Properties == nil
+		d.nullable = isAny || slices.Contains(n.Type, "null") || slices.ContainsFunc(n.Enum, func(v *value) bool { return v.is("null") })
+		d.required = make(map[string]bool, len(n.Required))
+		for _, name := range n.Required {
+			d.required[name] = true
+		}
+		err = d.column.setType(n)
 	}
-	n, err = parse(text)
-	c.targets[ref] = n
-	return n, err
+	return d, err
 }
 
 func (f *Field) setType(n *node) error {
@@ -291,14 +309,14 @@ func (f *Field) setType(n *node) error {
 	switch {
 	case n.Enum != nil:
 		f.Kind, f.Enum = String, make(map[string]bool)
-		for _, text := range n.Enum {
-			value := string(text)
+		for _, v := range n.Enum {
+			text := v.text
 			if text[0] == '"' {
-				_ = json.Unmarshal(text, &value) // the text is valid
-			} else if value != "null" {
+				_ = json.Unmarshal([]byte(v.text), &text) // the text is valid
+			} else if text != "null" {
 				f.AnyJSON = true
 			}
-			f.Enum[value] = true
+			f.Enum[text] = true
 		}
 		return nil
 	case n.Type == nil && n.Properties != nil:
@@ -330,13 +348,12 @@ func (f *Field) setType(n *node) error {
 	case "array":
 		f.Kind = List
 	case "object":
-		var members map[string]json.RawMessage
 		switch {
-		case n.Properties != nil && json.Unmarshal(n.Properties, &members) != nil:
+		case n.Properties != nil && !n.Properties.isObject() && !n.Properties.is("null"):
 			return errors.New(`has an invalid value for the keyword "properties"`)
-		case len(members) > 0:
+		case n.Properties != nil && len(n.Properties.children) > 0:
 			f.Kind = Struct
-		case string(n.AdditionalProperties) == "false":
+		case n.AdditionalProperties.is("false"):
 			return errors.New("is an object that allows no properties")
 		default:
 			f.Kind = Map

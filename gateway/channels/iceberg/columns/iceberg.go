@@ -135,15 +135,17 @@ func (s *Schema) IDsIn(original json.RawMessage) ([]int, error) {
 }
 
 func appendIDs(ids []int, f *Field, t *icebergType) (_ []int, err error) {
-	theirs := t.children()
+	// Some catalogs change the case. Compile has refused names that differ only in it.
+	byName := make(map[string]icebergField)
+	for _, c := range slices.Backward(t.children()) {
+		byName[strings.ToLower(c.Name)] = c
+	}
 	for _, child := range f.Fields {
-		// Some catalogs change the case. Compile has refused names that differ only in it.
-		name := strings.ToLower(child.Name)
-		i := slices.IndexFunc(theirs, func(c icebergField) bool { return strings.ToLower(c.Name) == name })
-		if i < 0 {
+		theirs, found := byName[strings.ToLower(child.Name)]
+		if !found {
 			return nil, fmt.Errorf("its first schema lacks the column %q", child.Path)
 		}
-		if ids, err = appendIDs(append(ids, theirs[i].ID), child, theirs[i].Type); err != nil {
+		if ids, err = appendIDs(append(ids, theirs.ID), child, theirs.Type); err != nil {
 			return nil, err
 		}
 	}

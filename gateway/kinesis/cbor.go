@@ -76,6 +76,7 @@ func (r *cborReader) next(t *token) bool {
 		if major == cborTag {
 			// If there are several tags, the last tag applies.
 			if tags++; tags > maxDepth {
+				t.tooDeep = true
 				return false
 			}
 			tag = arg

@@ -7,7 +7,8 @@ import "fmt"
 // Bodies:
 //
 //   - JSON must follow RFC 8259. Invalid UTF-8, an unpaired surrogate, text after the
-//     object, and nesting deeper than maxDepth make a body malformed.
+//     object, and nesting deeper than maxDepth make a body malformed. Only the error for
+//     the nesting has a message.
 //   - A null in a list counts as a structure without members, or as an empty string. A
 //     null in a map removes its key.
 //   - If two members have a wrong type, the error is about the first in the body.

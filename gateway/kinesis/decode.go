@@ -41,6 +41,8 @@ type token struct {
 	// These fields track the position in a list or map.
 	started, indefinite bool
 	left                uint64
+
+	tooDeep bool // the value is malformed because its nesting exceeds maxDepth
 }
 
 // number holds a number in the forms that the API needs. Values out of range saturate.
@@ -94,6 +96,9 @@ func CheckSyntax(f Format, body []byte) *Error {
 	r := newReader(f, body)
 	var t token
 	if !nextToken(r, &t) || t.kind != tokenMap || !skip(r, &t, 1) || r.rest() {
+		if t.tooDeep {
+			return bodyTooDeep()
+		}
 		return MalformedBody()
 	}
 	return nil
@@ -105,6 +110,7 @@ func skip(r reader, t *token, depth int) bool {
 		return true
 	}
 	if depth > maxDepth {
+		t.tooDeep = true
 		return false
 	}
 	var e token
@@ -119,6 +125,7 @@ func skip(r reader, t *token, depth int) bool {
 			}
 		}
 		if !nextToken(r, &e) || !skip(r, &e, depth+1) {
+			t.tooDeep = e.tooDeep
 			return false
 		}
 	}

@@ -111,14 +111,12 @@ func unhex(t testing.TB, s string) []byte {
 }
 
 func TestMalformedJSON(t *testing.T) {
-	deep := strings.Repeat("[", maxDepth) + strings.Repeat("]", maxDepth)
 	for _, body := range []string{
 		"", " ", "{", "}", "true", "null", "1", `"a"`, "[]", "[{}]", "{}x", "{}{}", "{,}", `{"a"}`, `{"a":}`, `{"a":1,}`, `{"a":1 "b":2}`,
 		`{a:1}`, `{'a':1}`, `{"a":01}`, `{"a":1.}`, `{"a":.1}`, `{"a":+1}`, `{"a":-}`, `{"a":1e}`, `{"a":1e+}`, `{"a":0x1}`, `{"a":NaN}`,
 		`{"a":tru}`, `{"a":"\x"}`, `{"a":"\u12g4"}`, `{"a":"\ud800"}`, `{"a":"\ud800\u0041"}`, `{"a":"\udc00"}`, `{"a":"` + "\n" + `"}`,
 		"{\"a\":\"\xff\"}", "{\"a\":\"\\n\xff\"}", "{\"a\":\"\xed\xa0\x80\"}", "\ufeff{}", `{"a":"`, `{"a":"\`, `{"a":"\u00`, `{"a":[1,]}`, `{"a":[1}`,
 		`{"StreamName":1,"ShardCount":}`, // malformed after a wrong type
-		`{"a":` + deep + `}`,
 	} {
 		if _, err := Decode(CreateStream, JSON, []byte(body)); err == nil || *err != *MalformedBody() {
 			t.Errorf("%q: got %v", body, err)
@@ -127,8 +125,34 @@ func TestMalformedJSON(t *testing.T) {
 			t.Errorf("%q: syntax accepted", body)
 		}
 	}
-	if _, err := Decode(CreateStream, JSON, []byte(`{"a":`+deep[1:len(deep)-1]+`}`)); err != nil {
+}
+
+func TestDeepNestingIsNamed(t *testing.T) {
+	nested := func(levels int) string {
+		return `{"a":` + strings.Repeat("[", levels-1) + strings.Repeat("]", levels-1) + `}`
+	}
+	for f, bodies := range map[Format][][]byte{
+		JSON: {[]byte(nested(maxDepth + 1)), []byte(strings.Repeat(`{"a":`, 100000))},
+		CBOR: {
+			unhex(t, "a1<a>"+strings.Repeat("81", maxDepth)+"01"), unhex(t, "a1<a>"+strings.Repeat("9f", 100000)),
+			unhex(t, "a1<a>"+strings.Repeat("c1", 100000)), unhex(t, strings.Repeat("c1", 100000)),
+		},
+	} {
+		for _, body := range bodies {
+			_, err := Decode(CreateStream, f, body)
+			if err == nil || err.Status != 400 || err.Code != CodeSerialization || !strings.Contains(err.Message, "nested deeper than 64 levels") {
+				t.Errorf("%.20q: got %v", body, err)
+			}
+		}
+	}
+	if _, err := Decode(CreateStream, JSON, []byte(nested(maxDepth))); err != nil {
 		t.Errorf("the deepest nesting allowed: %v", err)
+	}
+	if err := CheckPolicySyntax(nested(10_001)); err == nil || err.Code != CodeInvalidArgument || !strings.Contains(err.Message, "nested deeper than 10,000") {
+		t.Errorf("a deep policy: %v", err)
+	}
+	if deepest, broken := CheckPolicySyntax(nested(10_000)), CheckPolicySyntax("{"); deepest != nil || broken == nil || *broken != *PolicyNotJSON() {
+		t.Errorf("the deepest policy allowed: %v; a broken policy: %v", deepest, broken)
 	}
 }
 
@@ -138,7 +162,6 @@ func TestMalformedCBOR(t *testing.T) {
 		"a1<a>ff", "a1<a>1c", "a1<a>18", "a1<a>1b00", "a1<a>5f01ff", "a1<a>5f5f4161ffff", "a1<a>7f4161ff", "a1<a>61ff", "a1<a>7f61c361a9ff",
 		"a1<a>e0", "a1<a>f820", "a1<a>9f", "a1<a>1f", "a1<a>c1",
 		"bb7fffffffffffffff", "a1<a>9b7fffffffffffffff01", "a1<a>5b7fffffffffffffff00", "a1<a>7bffffffffffffffff00",
-		"a1<a>" + strings.Repeat("81", maxDepth) + "01", "a1<a>" + strings.Repeat("9f", 100000), "a1<a>" + strings.Repeat("c1", 100000),
 	} {
 		if _, err := Decode(CreateStream, CBOR, unhex(t, body)); err == nil || *err != *MalformedBody() {
 			t.Errorf("%.80s: got %v", body, err)

@@ -1,6 +1,8 @@
 package kinesis
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -64,6 +66,21 @@ func UnknownOperation() *Error { return &Error{Status: 400, Code: CodeUnknownOpe
 
 // MalformedBody returns the error for a body that is not an object.
 func MalformedBody() *Error { return &Error{Status: 400, Code: CodeSerialization} }
+
+func bodyTooDeep() *Error {
+	return typeError(fmt.Sprintf("The request's body is nested deeper than %d levels.", maxDepth))
+}
+
+// errJSONTooDeep names the limit of encoding/json.
+var errJSONTooDeep = errors.New("the JSON is nested deeper than 10,000 levels")
+
+// ExplainJSON returns an error of encoding/json, or a clearer one if the text is nested too deeply.
+func ExplainJSON(err error) error {
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok && strings.Contains(syntax.Error(), "exceeded max depth") {
+		return errJSONTooDeep
+	}
+	return err
+}
 
 func typeError(text string) *Error {
 	return &Error{Status: 400, Code: CodeSerialization, Message: text, CapitalM: true}
@@ -374,6 +391,17 @@ func AnotherSubscription(account, name, shard, consumer string) *Error {
 // PolicyNotJSON returns the error for a resource policy that is not JSON.
 func PolicyNotJSON() *Error {
 	return newError(CodeInvalidArgument, "Policy validation error: This policy contains invalid Json")
+}
+
+// CheckPolicySyntax returns an error unless a resource policy is JSON.
+func CheckPolicySyntax(policy string) *Error {
+	switch err := ExplainJSON(json.Unmarshal([]byte(policy), new(json.RawMessage))); err {
+	case nil:
+		return nil
+	case errJSONTooDeep:
+		return InvalidPolicy(err.Error())
+	}
+	return PolicyNotJSON()
 }
 
 // DryRunPassed returns the answer to a dry run that has passed all checks.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -55,7 +54,7 @@ var jsonRows = []row{
 	{"1.3 JSON/malformed", func(c *caller) {
 		for _, bad := range []string{
 			`{"a":1,}`, `{"a" 1}`, `{a:1}`, `{"a":01}`, `{"a":1.}`, `{"a":1e}`, `{"a":.5}`, `{"a":+1}`, `{"a":"x}`, `{"a":"\x"}`, `{"a":"\u12"}`, `{"a":"\ud800"}`,
-			`{"a":"\ud800\u0041"}`, "{\"a\":\"\n\"}", "{\"a\":\"\xff\"}", `{"a":tru}`, `{"a":[1}`, `{}{}`, `{} x`, `{"a":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + `}`,
+			`{"a":"\ud800\u0041"}`, "{\"a\":\"\n\"}", "{\"a\":\"\xff\"}", `{"a":tru}`, `{"a":[1}`, `{}{}`, `{} x`,
 		} {
 			for _, op := range []string{"DescribeLimits", "PutRecord"} {
 				a := c.callRaw(op, []byte(bad))
@@ -96,7 +95,6 @@ var cborRows = []row{
 	{"1.4 CBOR/malformed", func(c *caller) {
 		for _, bad := range []string{
 			"", "\xa1", "\xa1\x61a", "\xa1\x01\x01", "\xbf\x61a\x01", "\xa1\x61a\x62a", "\xa1\x61a\x61\xff", "\xa1\x61a\x7f\x41a\xff", "\xa1\x61a\x1c", "\xa0\xa0", "\xff",
-			"\xa1\x61a" + strings.Repeat("\x81", 100) + "\x01",
 		} {
 			for _, op := range []string{"DescribeLimits", "PutRecord"} {
 				a := c.callRaw(op, []byte(bad))

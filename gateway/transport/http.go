@@ -120,6 +120,9 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 	}
 	if err := s.receive(c, httpBody{r.Body, http.NewResponseController(w)}, r.ContentLength); err != nil {
 		s.releaseBody(b)
+		if errors.Is(err, errBodyTooLarge) {
+			s.discardBody(w, r, p)
+		}
 		s.refuseBody(w, r, err, started)
 		return nil
 	}
@@ -165,6 +168,28 @@ func (c *Request) Reserve(ctx func() context.Context, n int) error {
 // HasRoom reports whether a large answer of n bytes could be reserved without waiting.
 func (c *Request) HasRoom(n int) bool {
 	return c.server.large.For(c.Owner).Has(min(bufferSize(n), c.server.large.Size))
+}
+
+// maxDiscarded limits discardBody, as a multiple of Config.MaxBody.
+const maxDiscarded = 4
+
+// discardBody reads the rest of a refused body. Many HTTP/1.1 clients read the answer only after they
+// have sent everything. If the server closed the connection earlier, they would see a reset and retry.
+func (s *Server) discardBody(w http.ResponseWriter, r *http.Request, p *peer) {
+	limit := maxDiscarded * s.cfg.MaxBody
+	if r.ProtoMajor != 1 || r.ContentLength > int64(limit) || r.ContentLength > 0 && r.Header.Get("Expect") != "" {
+		return
+	}
+	buf, pace, rc := GetBuffer(SmallBody), s.newPace(), http.NewResponseController(w)
+	defer PutBuffer(buf)
+	for total := 0; total <= limit; {
+		_ = rc.SetReadDeadline(pace.deadline(total))
+		n, err := r.Body.Read(buf[:cap(buf)])
+		p.charge(-n*byteCost, 0) // the bytes have left the connection's buffers
+		if total += n; err != nil {
+			return
+		}
+	}
 }
 
 func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error, started time.Time) {

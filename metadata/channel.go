@@ -24,7 +24,7 @@ func channelIndex(s *pb.Stream, id string) int {
 
 // Channels iterates over all channels with their streams, in no particular order.
 func (m *View) Channels(yield func(*Stream, *pb.Channel) bool) {
-	for _, v := range m.ByID {
+	for v := range m.All {
 		for _, c := range v.GetChannels() {
 			if !yield(v, c) {
 				return

@@ -60,16 +60,16 @@ func checkClientDiff(t *rapid.T, old, new *State) {
 	seen, want := (&View{}).Apply(ClientDiff(nil, old)), (&View{}).Apply(ClientDiff(nil, new))
 	for _, e := range ClientDiff(old, new) {
 		for _, s := range e.GetStreams() {
-			if known := seen.ByID[s.GetId()]; s.GetDeletion() != nil || known != nil && known.Name != s.GetName() {
+			if known := seen.Stream(s.GetId()); s.GetDeletion() != nil || known != nil && known.Name != s.GetName() {
 				t.Fatalf("a gateway gets %v after %v", s, known)
 			}
 		}
 		seen = seen.Apply([]*pb.MetadataEvent{e})
 	}
-	same := slices.Equal(seen.AllNames(), want.AllNames()) && len(seen.ByID) == len(want.ByID)
-	for name, v := range want.ByName {
-		got := seen.ByName[name]
-		same = same && got != nil && got == seen.ByID[v.Id] && proto.Equal(got.Stream, v.Stream) && slices.Equal(got.Shards, v.Shards)
+	same := slices.Equal(seen.AllNames(), want.AllNames()) && len(slices.Collect(seen.All)) == len(want.AllNames())
+	for v := range want.All {
+		got := seen.StreamByName(v.Name)
+		same = same && got != nil && got == seen.Stream(v.Id) && proto.Equal(got.Stream, v.Stream) && slices.Equal(got.Shards, v.Shards)
 	}
 	if !same {
 		t.Fatalf("the events lead to\n%+v\ninstead of\n%+v", seen, want)
@@ -82,9 +82,9 @@ func TestClientsCannotTellThatStreamsAreKept(tb *testing.T) {
 	seenBy := func(w *world) (all []string) {
 		m := new(View).Apply(ClientDiff(nil, w.s))
 		for _, name := range m.AllNames() {
-			s := copyStream(m.ByName[name].Stream)
+			s := copyStream(m.StreamByName(name).Stream)
 			s.TransitionAfterMs = 0 // clients don't see it
-			all = append(all, fmt.Sprint(s, len(m.ByName[name].Shards)))
+			all = append(all, fmt.Sprint(s, len(m.StreamByName(name).Shards)))
 		}
 		streams, shards := w.s.QuotaUse(&pb.Quota{Patterns: []string{"*"}})
 		return append(all, fmt.Sprint(streams, shards, w.s.OpenShards()))

@@ -228,11 +228,11 @@ func (d *draft) refoundShard(sh *pb.Shard, ledger bool, r Refounding) {
 // State returns the view as a state, for a backup.
 func (m *View) State() *State {
 	d := newDraft(&State{index: m.Index, cluster: m.Cluster, brokers: m.Brokers, table: new(table), names: NewState().names}, m.Index, &pb.Command{})
-	for id, s := range m.ByID {
+	for s := range m.All {
 		e := &entry{stream: s.Stream, shards: s.Shards}
 		d.put(e)
 		d.recount(e)
-		d.ownNames().Insert([]byte(s.GetName()), id)
+		d.ownNames().Insert([]byte(s.GetName()), s.GetId())
 	}
 	return d.finish()
 }

@@ -343,11 +343,11 @@ func checkDiff(t *rapid.T, old, new *State) {
 	if len(events) > 0 {
 		seen = seen.Apply(events)
 	}
-	same := seen.Index == new.Index() && seen.Cluster == new.Cluster() && slices.Equal(seen.Brokers, new.Brokers()) && len(seen.ByID) == len(new.Streams()) &&
-		len(seen.AllNames()) == len(seen.ByID)
+	same := seen.Index == new.Index() && seen.Cluster == new.Cluster() && slices.Equal(seen.Brokers, new.Brokers()) && len(slices.Collect(seen.All)) == len(new.Streams()) &&
+		len(seen.AllNames()) == len(new.Streams())
 	for _, s := range new.Streams() {
-		v := seen.ByID[s.GetId()]
-		same = same && v != nil && v == seen.ByName[s.GetName()] && v.Stream == s && slices.Equal(v.Shards, new.Shards(s.GetId()))
+		v := seen.Stream(s.GetId())
+		same = same && v != nil && v == seen.StreamByName(s.GetName()) && v.Stream == s && slices.Equal(v.Shards, new.Shards(s.GetId()))
 	}
 	if !same {
 		t.Fatalf("the events lead to\n%+v\ninstead of\n%+v", seen, new)

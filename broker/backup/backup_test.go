@@ -101,7 +101,7 @@ func (n *node) put(id stream.ShardID, letters string) (ms int64) {
 func (n *node) has(want string) {
 	n.t.Helper()
 	var shards []string
-	for _, shard := range n.view().ByName["s"].Shards {
+	for _, shard := range n.view().StreamByName("s").Shards {
 		if !metadata.IsFormed(shard) { // a passing shard
 			continue
 		}
@@ -150,7 +150,7 @@ func restore(t *testing.T, b bucket.Bucket, name string, until time.Time) *node 
 	}
 	n := start(t, dir)
 	proctest.Eventually(t, func() error {
-		if s := n.view().ByName["s"]; s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
+		if s := n.view().StreamByName("s"); s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
 			return fmt.Errorf("the stream is %v", s.Status)
 		}
 		return nil
@@ -248,7 +248,7 @@ func TestExpiredRecordsAndHolesKeepTheOffsets(t *testing.T) {
 	create(t, b, &scripted{Source: n, start: 2, hole: "efi"})
 	next := restore(t, b, "", time.Time{})
 	next.has("2c 3d 6g 7h|")
-	if end := next.view().ByName["s"].Shards[0].FinalOffset; end != 9 {
+	if end := next.view().StreamByName("s").Shards[0].FinalOffset; end != 9 {
 		t.Errorf("the shard ends at %d", end)
 	}
 }

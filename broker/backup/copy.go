@@ -35,7 +35,7 @@ func (c *creator) copyAll(ctx context.Context, view *metadata.View, parts []*par
 		}
 	}
 	return each(ctx, parts, func(ctx context.Context, p *part) (err error) {
-		ledger := metadata.IsLedger(view.ByID[uint64(p.Shard.Stream)].Stream)
+		ledger := metadata.IsLedger(view.Stream(uint64(p.Shard.Stream)).Stream)
 		next, to := c.lacks(p, p.Start)
 		for next < to && p.Gap == "" && err == nil && !c.DryRun {
 			if next, err = c.copy(ctx, p, next, to, ledger); errors.Is(err, ErrUnreadable) {

@@ -136,8 +136,8 @@ func withoutDeleted(view, now *metadata.View, parts []*part) (_ *metadata.View, 
 		incomplete[uint64(p.Shard.Stream)] = incomplete[uint64(p.Shard.Stream)] || p.gone
 	}
 	for _, name := range view.AllNames() {
-		s := view.ByName[name]
-		exists := now.ByID[s.Id] != nil && now.ByID[s.Id].Status != pb.StreamStatus_STREAM_STATUS_DELETING
+		s := view.StreamByName(name)
+		exists := now.Stream(s.Id) != nil && now.Stream(s.Id).Status != pb.StreamStatus_STREAM_STATUS_DELETING
 		if !exists && (incomplete[s.Id] || metadata.IsQueue(s.Stream)) {
 			marked := proto.CloneOf(s.Stream)
 			marked.Status = pb.StreamStatus_STREAM_STATUS_DELETING
@@ -149,7 +149,7 @@ func withoutDeleted(view, now *metadata.View, parts []*part) (_ *metadata.View, 
 
 // partsOf returns an empty part for each shard of the ledgers, or of the other streams.
 func partsOf(view *metadata.View, ledgers bool) (parts []*part) {
-	for _, s := range view.ByID {
+	for s := range view.All {
 		for _, shard := range s.Shards {
 			if id := (stream.ShardID{Stream: stream.StreamID(s.Id), Number: shard.Number}); metadata.IsLedger(s.Stream) == ledgers && shardOf(view, id) != nil {
 				parts = append(parts, &part{Shard: id, Era: metadata.Era(shard)})
@@ -214,7 +214,7 @@ func (c *creator) knownStart(view *metadata.View, p *part) uint64 {
 // keepLost moves a part's start back if it follows records that the cluster has lost, and that the
 // bucket has. Those records stay in the backups until they expire.
 func (c *creator) keepLost(view *metadata.View, p *part) {
-	s, start := view.ByID[uint64(p.Shard.Stream)].Stream, p.Start
+	s, start := view.Stream(uint64(p.Shard.Stream)).Stream, p.Start
 	endsHole := func(r *pb.Recovery) bool { return !r.BehindEnd && r.Start < start && start <= r.End }
 	if metadata.IsLedger(s) || !slices.ContainsFunc(shardOf(view, p.Shard).GetRecoveries(), endsHole) {
 		return

@@ -119,7 +119,7 @@ func compareMetadata(s *series, now *metadata.View) error {
 		return divergence("its metadata is older than that of the backup " + s.lastName())
 	}
 	for _, p := range s.last.Parts {
-		was, is := s.view.ByID[uint64(p.Shard.Stream)], now.ByID[uint64(p.Shard.Stream)]
+		was, is := s.view.Stream(uint64(p.Shard.Stream)), now.Stream(uint64(p.Shard.Stream))
 		shard := shardOf(now, p.Shard)
 		if is != nil && (is.CreatedMs != was.CreatedMs || p.Shard.Number >= is.NextShardNumber) || shard != nil && metadata.Era(shard) < p.Era {
 			return divergence(fmt.Sprintf("it does not know %s as the backup %s has it", title(s.view, p.Shard), s.lastName()))

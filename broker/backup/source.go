@@ -151,7 +151,7 @@ func (c *Cluster) leader(ctx context.Context, id stream.ShardID, failed *health.
 
 // shardOf returns a shard that can have records, or nil.
 func shardOf(m *metadata.View, id stream.ShardID) *pb.Shard {
-	if s := m.ByID[uint64(id.Stream)]; s != nil && s.Status != pb.StreamStatus_STREAM_STATUS_DELETING {
+	if s := m.Stream(uint64(id.Stream)); s != nil && s.Status != pb.StreamStatus_STREAM_STATUS_DELETING {
 		if shard := s.Shard(id.Number); metadata.IsFormed(shard) && metadata.IsListed(shard) {
 			return shard
 		}
@@ -194,7 +194,7 @@ func (c *Cluster) atLeader(ctx context.Context, id stream.ShardID, call func(con
 }
 
 func title(m *metadata.View, id stream.ShardID) string {
-	if s := m.ByID[uint64(id.Stream)]; s != nil {
+	if s := m.Stream(uint64(id.Stream)); s != nil {
 		return s.Name + "/" + stream.ShardName(id.Number)
 	}
 	return id.String()

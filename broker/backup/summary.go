@@ -24,13 +24,13 @@ type Summary struct {
 
 func summarize(name, series string, m *metadata.View, parts []*part) Summary {
 	s := Summary{Name: name, Lineage: lineageOf(series, m.Cluster)}
-	for _, name := range m.Names {
-		if m.ByName[name].Status != pb.StreamStatus_STREAM_STATUS_DELETING {
+	for _, name := range m.StreamNames() {
+		if m.StreamByName(name).Status != pb.StreamStatus_STREAM_STATUS_DELETING {
 			s.Streams++
 		}
 	}
 	for _, p := range parts {
-		if !metadata.IsLedger(m.ByID[uint64(p.Shard.Stream)].Stream) {
+		if !metadata.IsLedger(m.Stream(uint64(p.Shard.Stream)).Stream) {
 			s.Shards++
 			s.Records += p.records()
 		}

@@ -69,8 +69,12 @@ func (f *follower) step(ctx context.Context) time.Duration {
 	ranges := c.Round.GetRanges()
 	if !creating && c.Round == nil {
 		var look time.Duration
-		backlogs := f.look(ctx, m, v, c)
-		if ranges, look = plan(backlogs, time.Duration(max(1, c.Settings.FreshnessS))*time.Second, c.DeliveredMs, f.NowMs()); ranges == nil {
+		ranges, look = plan(f.look(ctx, m, v, c), freshnessOf(c), c.DeliveredMs, f.NowMs())
+		if look == lookEvery(freshnessOf(c)) {
+			f.scout.await(ctx, f, look)
+			return 0
+		}
+		if ranges == nil {
 			return look
 		}
 	}

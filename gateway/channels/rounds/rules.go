@@ -67,6 +67,14 @@ func plan(backlogs []backlog, freshness time.Duration, deliveredMs, nowMs int64)
 	return ranges, 0
 }
 
+func freshnessOf(c *pb.Channel) time.Duration {
+	return time.Duration(max(1, c.Settings.FreshnessS)) * time.Second
+}
+
+// lookEvery returns the time between two looks at a channel that has no round to expect soon. So a
+// gateway sees each record before it is due.
+func lookEvery(freshness time.Duration) time.Duration { return min(freshness, maxLook) }
+
 // pause returns how long a worker must leave a channel alone. It is not positive if the worker may
 // check the destination, claim the planned round, or plan a round.
 func pause(c *pb.Channel, worker string, nowMs int64) time.Duration {

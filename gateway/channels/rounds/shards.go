@@ -30,45 +30,77 @@ const (
 	readPause    = 100 * time.Millisecond
 )
 
-// look asks the leaders for a channel's backlogs. It omits the shards whose leaders do not answer,
-// or do not know their high watermark for certain yet (D7).
+// look returns a channel's backlogs.
 func (w *worker) look(ctx context.Context, m *metadata.View, v *metadata.Stream, c *pb.Channel) (backlogs []backlog) {
-	byNode := make(map[string][]*pb.ProgressQuery)
+	var mu sync.Mutex
+	asked := make(questions)
+	asked.add(v, c, func(b backlog) {
+		mu.Lock()
+		defer mu.Unlock()
+		backlogs = append(backlogs, b)
+	})
+	w.ask(ctx, m, asked)
+	return backlogs
+}
+
+// cursor is a channel's next offset in a shard.
+type cursor struct {
+	shard  *pb.Shard
+	offset uint64
+}
+
+// questions has the functions that want the backlog after each cursor. The idle channels of a stream
+// have the same cursors, and so share their questions.
+type questions map[cursor][]func(backlog)
+
+// add asks for a channel's backlogs. ask may call found concurrently.
+func (q questions) add(v *metadata.Stream, c *pb.Channel, found func(backlog)) {
 	for _, sh := range v.Shards {
-		if node := metadata.LeaderNode(sh); node != "" && metadata.IsListed(sh) && !metadata.ChannelDone(c, sh) {
-			byNode[node] = append(byNode[node], &pb.ProgressQuery{
-				Shard: &pb.ShardRef{StreamId: v.Id, Shard: sh.Number}, Offsets: []uint64{metadata.ChannelStart(c, sh)}, SpanBytes: rangeBytes,
-			})
+		if metadata.LeaderNode(sh) != "" && metadata.IsListed(sh) && !metadata.ChannelDone(c, sh) {
+			at := cursor{sh, metadata.ChannelStart(c, sh)}
+			q[at] = append(q[at], found)
 		}
 	}
-	var mu sync.Mutex
+}
+
+// ask passes the questions to the leaders. It omits the shards whose leaders do not answer, or do not
+// know their high watermark for certain yet (D7).
+func (w *worker) ask(ctx context.Context, m *metadata.View, q questions) {
+	byNode := make(map[string][]cursor)
+	for at := range q {
+		node := metadata.LeaderNode(at.shard)
+		byNode[node] = append(byNode[node], at)
+	}
 	var asking sync.WaitGroup
 	for node, all := range byNode {
 		asking.Go(func() {
-			for queries := range slices.Chunk(all, shardsPerLook) {
-				response, err := w.progress(ctx, m, node, queries)
-				if err != nil || len(response.Shards) != len(queries) {
-					w.Log.Debug("a broker did not report the ends of its shards", "channel", c.Name, "node", node, "error", err)
+			for cursors := range slices.Chunk(all, shardsPerLook) {
+				response, err := w.progress(ctx, m, node, cursors)
+				if err != nil || len(response.Shards) != len(cursors) {
+					w.Log.Debug("a broker did not report the ends of its shards", "node", node, "error", err)
 					return
 				}
-				mu.Lock()
 				for i, p := range response.Shards {
-					if b, ok := backlogOf(v.Shard(queries[i].Shard.Shard), p, response.NowMs); ok {
-						backlogs = append(backlogs, b)
+					if b, ok := backlogOf(cursors[i].shard, p, response.NowMs); ok {
+						for _, found := range q[cursors[i]] {
+							found(b)
+						}
 					}
 				}
-				mu.Unlock()
 			}
 		})
 	}
 	asking.Wait()
-	return backlogs
 }
 
-func (w *worker) progress(ctx context.Context, m *metadata.View, node string, queries []*pb.ProgressQuery) (*pb.ProgressResponse, error) {
+func (w *worker) progress(ctx context.Context, m *metadata.View, node string, cursors []cursor) (*pb.ProgressResponse, error) {
 	data, err := w.Broker(m, node)
 	if err != nil {
 		return nil, err
+	}
+	queries := make([]*pb.ProgressQuery, len(cursors))
+	for i, at := range cursors {
+		queries[i] = &pb.ProgressQuery{Shard: &pb.ShardRef{StreamId: at.shard.StreamId, Shard: at.shard.Number}, Offsets: []uint64{at.offset}, SpanBytes: rangeBytes}
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()

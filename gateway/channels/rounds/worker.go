@@ -42,6 +42,7 @@ type worker struct {
 	Destinations func() *destination.Set
 
 	slots    slots
+	scout    scout
 	channels atomic.Int32 // how many channels the worker follows
 }
 
@@ -59,6 +60,7 @@ func Run(ctx context.Context, s *operation.Service, destinations func() *destina
 func (w *worker) run(ctx context.Context) {
 	var followers sync.WaitGroup
 	defer followers.Wait()
+	followers.Go(func() { w.runScout(ctx) })
 	type key struct {
 		stream  uint64
 		channel string

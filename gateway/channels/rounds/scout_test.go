@@ -1,0 +1,138 @@
+package rounds
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// observedBroker counts the looks. If it is silent, it never answers them.
+type observedBroker struct {
+	pb.DataClient
+	silent        bool
+	calls, shards atomic.Int64
+}
+
+func (b *observedBroker) Progress(ctx context.Context, in *pb.ProgressRequest, _ ...grpc.CallOption) (*pb.ProgressResponse, error) {
+	b.calls.Add(1)
+	b.shards.Add(int64(len(in.Shards)))
+	if b.silent {
+		return nil, wait.For(ctx, time.Hour)
+	}
+	return b.DataClient.Progress(ctx, in)
+}
+
+// as makes a worker call b instead of the node.
+func (b *observedBroker) as(node string) func(*worker) {
+	return func(w *worker) {
+		others := w.Broker
+		b.DataClient, _ = others(nil, node)
+		w.Broker = func(m *metadata.View, called string) (pb.DataClient, error) {
+			if called == node {
+				return b, nil
+			}
+			return others(m, called)
+		}
+	}
+}
+
+// addIdleStream adds a stream with channels and one shard on a node. It shares the records of the world's shard 0.
+func (w *world) addIdleStream(name, node string, channels int, freshness uint32) {
+	defer func(id uint64) { w.id = id }(w.id)
+	w.id = w.must(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: name, ShardCount: 1, Placement: []*pb.ReplicaNodes{{NodeIds: []string{node}}}}}}).StreamId
+	w.must(&pb.Command{Op: &pb.Command_ReplicasCreated{ReplicasCreated: &pb.ReplicasCreated{
+		NodeId: node, Incarnation: 1, Replicas: []*pb.ReplicaRef{{StreamId: w.id, ReplicaId: w.state.Shard(w.id, 0).Replicas[0].Id}},
+	}}})
+	w.must(&pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: w.id}}})
+	for i := range channels {
+		w.create(fmt.Sprint(name, "-", i), freshness)
+	}
+}
+
+func TestIdleChannelsShareTheirLooks(t *testing.T) {
+	for _, c := range []struct {
+		streams   int64
+		freshness uint32
+		looks     int64 // in a minute
+	}{{1, 300, 12}, {20, 300, 12}, {20, 1, 60}, {20, 3, 20}} {
+		synctest.Test(t, func(t *testing.T) {
+			w, broker := newWorld(t, 1), &observedBroker{}
+			for i := range c.streams {
+				w.addIdleStream(fmt.Sprint("s", i), "n", 5, c.freshness)
+			}
+			w.do(func() { w.start(broker.as("n")) })
+			time.Sleep(10*time.Second + time.Second/2)
+			calls, shards := broker.calls.Load(), broker.shards.Load()
+			time.Sleep(time.Minute)
+			if calls, shards = broker.calls.Load()-calls, broker.shards.Load()-shards; calls != c.looks || shards != c.looks*c.streams {
+				t.Errorf("%+v: a minute took %d calls for %d shards", c, calls, shards)
+			}
+		})
+	}
+}
+
+// A record can arrive at any moment between two looks. A silent broker must not delay the others' shards.
+func TestRestingChannelKeepsItsFreshness(t *testing.T) {
+	for _, freshness := range []uint32{1, 2, 4, 5, 7, 60} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, 1)
+			w.must(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "silent", DiskId: "e"}}}})
+			w.addIdleStream("other", "silent", 1, 1)
+			w.create("lake", freshness)
+			w.do(func() { w.start((&observedBroker{silent: true}).as("silent")) })
+			for i := range 20 {
+				w.after(10*time.Second+time.Duration(i)*137*time.Millisecond, func() { w.put(w.openShard(), true) })
+				w.after(time.Duration(freshness)*time.Second+time.Second/2, func() { w.checkDelivered("lake") })
+			}
+		})
+	}
+}
+
+func TestRestingChannelFollowsTheMetadata(t *testing.T) {
+	scenario(t, 900, func(w *world, _ *process) {
+		// A closed shard's rest is due at once, and the children are new to the scout.
+		w.after(time.Minute, func() {
+			sh := w.openShard()
+			w.put(sh, true)
+			w.split(sh)
+		})
+		w.after(maxLook+time.Second, func() { w.checkDelivered("lake") })
+		w.after(time.Minute, func() {
+			for range 16 {
+				w.put(w.state.Shard(w.id, 3), true)
+			}
+		})
+		w.after(maxLook+time.Second, func() { w.checkDelivered("lake") })
+
+		// Another gateway has planned a round that is not due, and has died.
+		w.after(time.Minute, func() {
+			w.put(w.state.Shard(w.id, 2), true)
+			round := &pb.ChannelRound{Worker: "dead", KeyVersion: 1, Ranges: []*pb.ChannelRange{{Shard: 2, End: 1, FirstMs: time.Now().UnixMilli()}}}
+			w.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Plan{Plan: &pb.ChannelPlan{Number: w.channel("lake").Rounds + 1, Round: round}}})
+		})
+		w.after(maxLook+time.Second, func() { w.checkDelivered("lake") })
+
+		w.do(func() {
+			w.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Update{Update: &pb.ChannelUpdate{FreshnessS: 1}}})
+		})
+		time.Sleep(maxLook)
+		for range 5 {
+			w.after(2*time.Second, func() { w.put(w.openShard(), true) })
+			w.after(time.Second+time.Second/2, func() { w.checkDelivered("lake") })
+		}
+	})
+}
+
+func (w *world) change(c *pb.ChangeChannel) {
+	c.StreamId, c.ChannelId = w.id, "lake"
+	w.must(&pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: c}})
+}

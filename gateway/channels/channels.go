@@ -176,7 +176,7 @@ func deleteChannel(c *operation.Call, in *kinesis.DeleteChannelInput) (*operatio
 
 // source returns a channel's stream in another view, or nil.
 func source(m *metadata.View, ch operation.Channel) *pb.Stream {
-	if v := m.ByID[ch.Source.Id]; v != nil {
+	if v := m.Stream(ch.Source.Id); v != nil {
 		return v.Stream
 	}
 	return nil

@@ -174,8 +174,8 @@ func listQueues(c *operation.Call, in *kinesis.ListQueuesInput) (*kinesis.ListQu
 		wanted[operation.Filtered(m, *f.StreamARN, f.StreamCreationTimestamp)] = true
 	}
 	var queues []operation.Queue
-	for _, name := range m.Ledgers {
-		q, ok := operation.QueueAddress{ID: metadata.QueueID(m.ByName[name].Stream), Account: m.Cluster.AccountId}.Find(m)
+	for _, name := range m.LedgerNames() {
+		q, ok := operation.QueueAddress{ID: metadata.QueueID(m.StreamByName(name).Stream), Account: m.Cluster.AccountId}.Find(m)
 		if ok && q.Ledger.Queue.Name > after && (len(in.StreamFilter) == 0 || wanted[q.Source]) && c.MayList(q) {
 			queues = append(queues, q)
 		}

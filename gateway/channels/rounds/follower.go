@@ -48,7 +48,7 @@ func (f *follower) run(ctx context.Context) {
 
 // find returns nil for the channel if it is gone.
 func (f *follower) find(m *metadata.View) (*metadata.Stream, *pb.Channel) {
-	v := m.ByID[f.streamID]
+	v := m.Stream(f.streamID)
 	if v == nil {
 		return nil, nil
 	}

@@ -3,6 +3,7 @@ package rounds
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -135,4 +136,47 @@ func TestRestingChannelFollowsTheMetadata(t *testing.T) {
 func (w *world) change(c *pb.ChangeChannel) {
 	c.StreamId, c.ChannelId = w.id, "lake"
 	w.must(&pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: c}})
+}
+
+func TestUnrelatedChangeVisitsNoChannel(t *testing.T) {
+	bytesBeside := func(streams int) (bytes uint64) {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, 1)
+			for i := range streams {
+				w.addIdleStream(fmt.Sprint("s", i), "n", 10, 300)
+			}
+			w.do(func() { w.start() })
+			time.Sleep(10*time.Second + time.Second/2) // the scout's next look is 4.5 s away
+			var before, after runtime.MemStats
+			for i := range 20 {
+				// The worker runs once the world's lock is free.
+				w.after(200*time.Millisecond, func() {
+					w.must(&pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{StreamId: w.id, Limit: 1, Tags: map[string]string{"n": fmt.Sprint(i)}}}})
+					runtime.ReadMemStats(&before)
+				})
+				synctest.Wait()
+				runtime.ReadMemStats(&after)
+				bytes += after.TotalAlloc - before.TotalAlloc
+			}
+		})
+		return bytes
+	}
+	if few, many := bytesBeside(1), bytesBeside(10); many > 2*few+10_000 {
+		t.Errorf("the worker allocated %d bytes beside 10 channels, and %d beside 100", few, many)
+	}
+}
+
+func TestDeletedChannelLosesItsFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		w.create("lake", 1)
+		w.create("kept", 1)
+		var gateway *worker
+		w.do(func() { w.start(func(started *worker) { gateway = started }) })
+		w.after(time.Minute, func() { w.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Delete{Delete: &pb.ChannelDelete{}}}) })
+		synctest.Wait()
+		if followed, resting := gateway.channels.Load(), len(gateway.scout.due(0)); followed != 1 || resting != 1 {
+			t.Errorf("the gateway follows %d channels, and %d rest", followed, resting)
+		}
+	})
 }

@@ -7,20 +7,17 @@ import (
 	"context"
 	"crypto/rand"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/operation"
-	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
-
-// scanPause is the shortest time between two searches for new channels, which visit all streams.
-const scanPause = 100 * time.Millisecond
 
 // mirror is the part of the gateway's mirror that a worker uses.
 type mirror interface {
@@ -65,32 +62,42 @@ func (w *worker) run(ctx context.Context) {
 		stream  uint64
 		channel string
 	}
-	var stops map[key]context.CancelFunc
-	for m := w.Metadata.Load(); ; {
-		previous := stops
-		stops = make(map[key]context.CancelFunc, len(previous))
-		for v, c := range m.Channels {
-			if !metadata.Delivers(c) && c.Status != pb.ChannelStatus_CHANNEL_STATUS_CREATING {
-				continue
-			}
-			k := key{v.Id, c.Id}
-			if stops[k] = previous[k]; stops[k] == nil {
-				ctx, stop := context.WithCancel(ctx)
-				stops[k] = stop
-				followers.Go(func() { (&follower{worker: w, streamID: k.stream, id: k.channel}).run(ctx) })
-			}
-			delete(previous, k)
-		}
-		for _, stop := range previous {
-			stop()
-		}
-		w.channels.Store(int32(len(stops)))
-		err := wait.For(ctx, scanPause)
-		if seen := m; err == nil {
-			m, err = w.Metadata.Await(ctx, func(now *metadata.View) bool { return now != seen })
-		}
+	stops := make(map[key]context.CancelFunc)
+	for seen := new(metadata.View); ; {
+		m, err := w.Metadata.Await(ctx, func(now *metadata.View) bool { return now != seen })
 		if err != nil {
 			return
 		}
+		for before, after := range m.Changes(seen) {
+			needed := followed(after)
+			for _, id := range followed(before) {
+				if k := (key{before.Id, id}); !slices.Contains(needed, id) {
+					stops[k]()
+					delete(stops, k)
+				}
+			}
+			for _, id := range needed {
+				if k := (key{after.Id, id}); stops[k] == nil {
+					ctx, stop := context.WithCancel(ctx)
+					stops[k] = stop
+					followers.Go(func() { (&follower{worker: w, streamID: k.stream, id: k.channel}).run(ctx) })
+				}
+			}
+		}
+		seen = m
+		w.channels.Store(int32(len(stops)))
 	}
+}
+
+// followed returns the ids of a stream's channels that need a gateway. v may be nil.
+func followed(v *metadata.Stream) (ids []string) {
+	if v == nil {
+		return nil
+	}
+	for _, c := range v.Channels {
+		if metadata.Delivers(c) || c.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING {
+			ids = append(ids, c.Id)
+		}
+	}
+	return ids
 }

@@ -21,6 +21,7 @@ const (
 type progressCall struct {
 	host       *Host
 	consumer   string
+	lazyStart  bool
 	began      time.Time
 	reads      int
 	registered map[uint64]map[consumerID]bool // by stream id
@@ -28,7 +29,7 @@ type progressCall struct {
 
 // Progress locates readers and subscriptions in shards that this node leads.
 func (s *Data) Progress(ctx context.Context, req *pb.ProgressRequest) (*pb.ProgressResponse, error) {
-	c := progressCall{host: s.Host, consumer: req.Consumer, began: time.Now(), registered: make(map[uint64]map[consumerID]bool)}
+	c := progressCall{host: s.Host, consumer: req.Consumer, lazyStart: req.LazyStart, began: time.Now(), registered: make(map[uint64]map[consumerID]bool)}
 	response := &pb.ProgressResponse{NowMs: s.Host.clock.ArrivalMs()}
 	for _, q := range req.Shards {
 		if err := ctx.Err(); err != nil {
@@ -54,12 +55,8 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 	if log == nil {
 		return nil, stream.Errorf(stream.NotLeader, "broker.Progress", "this node does not lead shard %s", id)
 	}
-	start, startErr := c.host.Archive.Start(c.host.whole(h))
-	if q.FromMs != 0 {
-		start, startErr = c.host.Archive.FindTime(ctx, c.host.whole(h), q.FromMs)
-	}
-	end, err := h.Latest()
-	if err := cmp.Or(startErr, err); err != nil {
+	start, end, err := c.bounds(ctx, h, q)
+	if err != nil {
 		return nil, err
 	}
 	p := &pb.ShardProgress{Start: uint64(start), HighWatermark: uint64(end)}
@@ -93,6 +90,22 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 		r.ArrivalMs, r.Estimated = cmp.Or(read[o], ms, max(shard.CreatedMs, c.host.cutoff(h))), !exact && read[o] == 0
 	}
 	return p, nil
+}
+
+// bounds returns the offsets of the records that a query concerns. start is 0 if a lazy caller does not need it.
+func (c *progressCall) bounds(ctx context.Context, h *hosted, q *pb.ProgressQuery) (start, end stream.Offset, err error) {
+	if c.lazyStart && !q.Subscriptions && len(q.Offsets) > 0 {
+		if end, err = h.Latest(); err != nil || slices.Min(q.Offsets) >= uint64(end) {
+			return 0, end, err
+		}
+	}
+	if q.FromMs != 0 {
+		start, err = c.host.Archive.FindTime(ctx, c.host.whole(h), q.FromMs)
+	} else {
+		start, err = c.host.Archive.Start(c.host.whole(h))
+	}
+	end, endErr := h.Latest()
+	return start, end, cmp.Or(err, endErr)
 }
 
 // archived locates a reader whose next record is in the archive. A caller that wants a span reads that

@@ -104,7 +104,7 @@ func (w *worker) progress(ctx context.Context, m *metadata.View, node string, cu
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	return data.Progress(ctx, &pb.ProgressRequest{Shards: queries})
+	return data.Progress(ctx, &pb.ProgressRequest{Shards: queries, LazyStart: true})
 }
 
 // backlogOf returns false if the shard has no backlog, or if its leader has a problem.
@@ -167,7 +167,7 @@ func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from ui
 func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (page, error) {
 	const op = "gateway.rounds"
 	m := a.Metadata.Load()
-	v := m.ByID[a.stream.Id]
+	v := m.Stream(a.stream.Id)
 	if !a.stream.IsSame(v) || m.Cluster.GetId() != a.cluster || v.Shard(r.Shard) == nil {
 		return page{}, errLost
 	}

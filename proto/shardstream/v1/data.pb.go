@@ -1400,9 +1400,12 @@ func (x *LocateResponse) GetOffset() uint64 {
 }
 
 type ProgressRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Shards        []*ProgressQuery       `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`
-	Consumer      string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"` // if set, report only the subscriptions of this consumer
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Shards   []*ProgressQuery       `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`
+	Consumer string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"` // if set, report only the subscriptions of this consumer
+	// If set, a shard's start may be too low if all offsets are at the shard's end. That saves a search on
+	// the disk. Older brokers ignore this field.
+	LazyStart     bool `protobuf:"varint,3,opt,name=lazy_start,json=lazyStart,proto3" json:"lazy_start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1449,6 +1452,13 @@ func (x *ProgressRequest) GetConsumer() string {
 		return x.Consumer
 	}
 	return ""
+}
+
+func (x *ProgressRequest) GetLazyStart() bool {
+	if x != nil {
+		return x.LazyStart
+	}
+	return false
 }
 
 type ProgressQuery struct {
@@ -2099,10 +2109,12 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x0eLocateResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x04R\x06offset\"d\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\x83\x01\n" +
 	"\x0fProgressRequest\x125\n" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ProgressQueryR\x06shards\x12\x1a\n" +
-	"\bconsumer\x18\x02 \x01(\tR\bconsumer\"\xb7\x01\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1d\n" +
+	"\n" +
+	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\xb7\x01\n" +
 	"\rProgressQuery\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x18\n" +
 	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12$\n" +

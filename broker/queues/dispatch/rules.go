@@ -1,8 +1,10 @@
 package dispatch
 
 import (
+	"slices"
 	"time"
 
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -12,7 +14,12 @@ const MaxHidden = 12 * time.Hour
 // followShards brings the state in line with the stream: its shards, recoveries and expired records.
 func (l *Leader) followShards() {
 	l.changed = false
-	recovered := false
+	recovered, next := false, metadata.NextNumber(l.cfg.Shards)
+	for _, h := range slices.Clone(l.shards) {
+		if _, found := metadata.ShardIndex(l.cfg.Shards, h.number); !found && h.number < next {
+			l.drop(h.number) // the metadata has forgotten the expired shard
+		}
+	}
 	for _, meta := range l.cfg.Shards {
 		if meta.State == pb.ShardState_SHARD_STATE_EXPIRED {
 			l.drop(meta.Number)
@@ -33,7 +40,7 @@ func (l *Leader) followShards() {
 		}
 	}
 	// A recovered cluster can lack shards that the ledger knows. New shards will get their numbers (Q1).
-	for i := len(l.shards) - 1; recovered && i >= 0 && int(l.shards[i].number) >= len(l.cfg.Shards); i-- {
+	for i := len(l.shards) - 1; recovered && i >= 0 && l.shards[i].number >= next; i-- {
 		l.write(l.shards[i], run{0, endless, status{phase: fresh}})
 	}
 }

@@ -8,6 +8,7 @@ package dispatch
 import (
 	"cmp"
 	"container/list"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -36,6 +37,9 @@ var DefaultLimits = Limits{
 // tick is how often the leader writes the queue's time while a record is hidden. A failover
 // forgets the time since the last entry.
 const tick = time.Second
+
+// idlePause is the pause of a leader for which only a call, a mark or the metadata can bring work.
+const idlePause = time.Hour
 
 type Config struct {
 	Log   ledger.Log
@@ -265,7 +269,20 @@ func (l *Leader) serve() (time.Duration, error) {
 	if len(l.next.runs) > 0 || len(l.next.calls) > 0 || compacts || l.timeIsDue() {
 		return tick, l.append() // the commit wakes the Leader
 	}
+	if l.idle() {
+		return idlePause, nil
+	}
 	return min(l.untilVisible(), tick-time.Duration(l.now-l.written)*time.Millisecond%tick), nil
+}
+
+// idle reports whether time alone can change nothing. That is not so while fresh records are held back
+// from a waiting receive, because other queues free the node's limit without a Wake.
+func (l *Leader) idle() bool {
+	heldBack := func(h *shard) bool {
+		next, found := h.due[fresh].Min()
+		return found && next.from < h.mark.GetHighWatermark()
+	}
+	return len(l.attempts.order) == 0 && !l.wasHidden() && (l.waiting[open].Len() == 0 || !slices.ContainsFunc(l.shards, heldBack))
 }
 
 func (l *Leader) entryFull() bool { return len(l.next.runs) >= l.cfg.Limits.EntryRuns }
@@ -293,10 +310,10 @@ func (l *Leader) append() error {
 }
 
 // timeIsDue reports whether the last entry is a tick old, and a record was hidden at its time.
-func (l *Leader) timeIsDue() bool {
-	if l.now-l.written < tick.Milliseconds() {
-		return false
-	}
+func (l *Leader) timeIsDue() bool { return l.now-l.written >= tick.Milliseconds() && l.wasHidden() }
+
+// wasHidden reports whether a record was hidden at the time of the last entry.
+func (l *Leader) wasHidden() bool {
 	for _, h := range l.shards {
 		for _, due := range h.due[open:] {
 			if last, ok := due.Max(); ok && last.until > l.written {

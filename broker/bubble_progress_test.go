@@ -2,6 +2,7 @@ package broker
 
 import (
 	"testing"
+	"testing/synctest"
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -10,11 +11,14 @@ import (
 // shardWithRecords creates a stream with one shard on a lone node, and returns a function that trims the shard.
 func (c *bubbleCluster) shardWithRecords(records byte) (ref *pb.ShardRef, trimTo func(stream.Offset)) {
 	c.ensureStream("s", 1)
+	synctest.Wait() // the host has opened the shard
 	b, ref := c.nodes[0].broker(), &pb.ShardRef{StreamId: c.state().StreamByName("s").Id}
 	id := stream.ShardID{Stream: stream.StreamID(ref.StreamId)}
 	for i := range records {
-		_, err := b.Data().Append(c.t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{Shard: ref, Batch: newBubbleBatch(id, [16]byte{i + 1}, "v")}}})
-		must(c.t, err)
+		r, err := b.Data().Append(c.t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{Shard: ref, Batch: newBubbleBatch(id, [16]byte{i + 1}, "v")}}})
+		if must(c.t, err); r.Results[0].Error != 0 {
+			c.t.Fatal(r)
+		}
 	}
 	leader, err := b.host.Leader(id)
 	must(c.t, err)

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"slices"
 
 	iradix "github.com/hashicorp/go-immutable-radix"
@@ -48,6 +49,7 @@ type streamChanges struct {
 	m         *View
 	ownBucket [buckets]bool
 	edited    map[uint64]*streamEdit
+	nameTxns  [nameKinds]*iradix.Txn
 }
 
 // streamEdit is a stream that no earlier view shares, so it may be changed. Its shards and routes
@@ -154,22 +156,29 @@ func (c *streamChanges) bucket(id uint64) *viewBucket {
 	return &c.m.table[i]
 }
 
-func (c *streamChanges) addName(s *pb.Stream) {
-	tree := &c.m.names[nameKind(s)]
-	if *tree == nil {
-		*tree = iradix.New()
+// names returns the transaction on the tree that has the stream's kind of name.
+func (c *streamChanges) names(s *pb.Stream) *iradix.Txn {
+	kind := nameKind(s)
+	if c.nameTxns[kind] == nil {
+		c.nameTxns[kind] = cmp.Or(c.m.names[kind], iradix.New()).Txn()
 	}
-	*tree, _, _ = (*tree).Insert([]byte(s.Name), s.Id)
+	return c.nameTxns[kind]
 }
 
+func (c *streamChanges) addName(s *pb.Stream) { c.names(s).Insert([]byte(s.Name), s.Id) }
+
 func (c *streamChanges) removeName(s *pb.Stream) {
-	tree := &c.m.names[nameKind(s)]
-	if id, _ := (*tree).Get([]byte(s.Name)); id == s.Id { // otherwise a new stream has the name already
-		*tree, _, _ = (*tree).Delete([]byte(s.Name))
+	if id, _ := c.names(s).Get([]byte(s.Name)); id == s.Id { // otherwise a new stream has the name already
+		c.names(s).Delete([]byte(s.Name))
 	}
 }
 
 func (c *streamChanges) finish() {
+	for kind, txn := range c.nameTxns {
+		if txn != nil {
+			c.m.names[kind] = txn.Commit()
+		}
+	}
 	for _, v := range c.edited {
 		switch {
 		case v.reindex:

@@ -10,7 +10,10 @@ import "shardstream/stream"
 func claimKey(id [16]byte) uint64 { return hashID(id) ^ 0x5555555555555555 }
 
 func (t *repeats) claimOf(invocation [16]byte) (remembered, bool) {
-	s, ok := t.at(t.byID, claimKey(invocation))
+	if !t.claimed {
+		return remembered{}, false
+	}
+	s, ok := t.at(claimKey(invocation))
 	return s, ok && s.claim && s.invocation == invocation
 }
 
@@ -40,6 +43,7 @@ func (r *Replica) Claim(invocation, claimant [16]byte, attempt uint16, closed bo
 		return stream.Errorf(stream.Unavailable, op, "shard %s is not open", r.key.Shard)
 	case !ok || s.attempt < attempt:
 		end := r.log.End()
+		r.repeats.claimed = true
 		r.repeats.push(remembered{claim: true, request: claimant, invocation: invocation, attempt: attempt, base: end, end: end}, r.env.Elapsed())
 	case s.request != claimant:
 		return errClaimed(op, r.key.Shard)

@@ -275,6 +275,8 @@ type AppendOptions struct {
 	// Rewrite lets a stranded shard store the batch, which then commits on a single disk. It is for a
 	// ledger's compaction, which only repeats what the log has. No client may be answered for it (I1).
 	Rewrite bool
+	// Now, unless it is 0, replaces a call of Env.Now. The batches of one request share it.
+	Now int64
 }
 
 // Admitted is wrapped in the Throttled error of an Append if the batch exceeds the shard's limits.
@@ -343,9 +345,12 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 			return 0, 0, errThrottled(op, r.key.Shard, n, b)
 		}
 	}
+	if o.Now == 0 {
+		o.Now = r.env.Now()
+	}
 	// Arrival times never decrease in a shard, or from a parent to its child, even if a clock
 	// goes back (I20).
-	base, arrival := r.log.End(), max(r.env.Now(), r.log.LastArrival(), r.view.CreatedMs)
+	base, arrival := r.log.End(), max(o.Now, r.log.LastArrival(), r.view.CreatedMs)
 	b.Stamp(r.epoch, base, arrival)
 	if err := r.log.Append(b, r.onDurable); err != nil {
 		return 0, 0, err

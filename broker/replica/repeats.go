@@ -70,11 +70,14 @@ type remembered struct {
 // requests (I22). Leaders and followers add each batch when they append it, and remove it when
 // they cut it. So a follower that is elected has the table already.
 type repeats struct {
-	memory *Memory
-	list   []remembered      // in the order of their offsets; their numbers are consecutive
-	first  uint64            // number of list[0]
-	byID   map[uint64]uint64 // hash of an id -> number of the newest batch that has it
-	peak   int               // the greatest length of list since rebuild
+	memory  *Memory
+	list    []remembered  // in the order of their offsets; their numbers are consecutive
+	first   uint32        // number of list[0]; numbers wrap around
+	slots   []slot        // finds the newest entry with an id
+	claimed bool          // the table has had a claim
+	taken   int           // slots that are not empty
+	oldest  time.Duration // no entry has an earlier since
+	peak    int           // the greatest length of list since rebuild
 	// The table lacks the batches below this offset until Restore has read them from the log. The
 	// offset is 0 if the table is complete.
 	from stream.Offset
@@ -89,7 +92,7 @@ func hashID(id [16]byte) uint64 {
 func requestKey(id [16]byte) uint64 { return hashID(id) }
 
 // invocationKey returns a key that differs from requestKey(id), so that both kinds of id can share
-// one map.
+// the slots.
 func invocationKey(id [16]byte) uint64 { return ^hashID(id) }
 
 func describe(b stream.Batch) remembered {
@@ -133,28 +136,20 @@ func (t *repeats) find(b stream.Batch, part bool) (remembered, int) {
 		return remembered{}, 0
 	}
 	if id := b.RequestID(); id != [16]byte{} {
-		if s, ok := t.at(t.byID, requestKey(id)); ok && s.request == id {
+		if s, ok := t.at(requestKey(id)); ok && s.request == id {
 			if n := s.commonRecords(b, part); n > 0 {
 				return s, n
 			}
 		}
 	}
 	if id := b.InvocationID(); id != [16]byte{} {
-		if s, ok := t.at(t.byID, invocationKey(id)); ok && s.invocation == id && (s.attempt > 1 || b.Attempt() > 1) {
+		if s, ok := t.at(invocationKey(id)); ok && s.invocation == id && (s.attempt > 1 || b.Attempt() > 1) {
 			if n := s.commonRecords(b, part); n > 0 {
 				return s, n
 			}
 		}
 	}
 	return remembered{}, 0
-}
-
-func (t *repeats) at(m map[uint64]uint64, key uint64) (remembered, bool) {
-	n, ok := m[key]
-	if !ok || n < t.first || n-t.first >= uint64(len(t.list)) {
-		return remembered{}, false
-	}
-	return t.list[n-t.first], true
 }
 
 // commonRecords returns how many of b's leading records the remembered batch s has, if they have
@@ -213,7 +208,7 @@ func (t *repeats) addRefusal(b stream.Batch, end stream.Offset, now time.Duratio
 // overtaken reports whether a later attempt of the same invocation was refused. The SDK no longer
 // waits for b, and has told its caller that the records are not stored.
 func (t *repeats) overtaken(b stream.Batch) bool {
-	s, ok := t.at(t.byID, invocationKey(b.InvocationID()))
+	s, ok := t.at(invocationKey(b.InvocationID()))
 	return ok && s.invocation == b.InvocationID() && s.refused() && b.Attempt() < s.attempt
 }
 
@@ -226,13 +221,13 @@ func (t *repeats) push(s remembered, now time.Duration) {
 	if s.request == [16]byte{} && s.invocation == [16]byte{} {
 		return
 	}
-	if t.byID == nil {
-		t.byID = make(map[uint64]uint64)
-	}
 	t.makeRoom()
 	s.since = now
-	t.index(s, t.first+uint64(len(t.list)))
+	if len(t.list) == 0 {
+		t.oldest = now
+	}
 	t.list = append(t.list, s)
+	t.index(len(t.list) - 1)
 	t.peak = max(t.peak, len(t.list))
 	t.count(1)
 }
@@ -257,36 +252,17 @@ func (t *repeats) count(n int) {
 	}
 }
 
-func (t *repeats) index(s remembered, number uint64) {
-	if s.claim {
-		t.byID[claimKey(s.invocation)] = number
-		return
-	}
-	if s.request != [16]byte{} {
-		t.byID[requestKey(s.request)] = number
-	}
-	if s.invocation != [16]byte{} {
-		t.byID[invocationKey(s.invocation)] = number
-	}
-}
-
-func (t *repeats) unindex(s remembered, number uint64) {
-	for _, key := range []uint64{requestKey(s.request), invocationKey(s.invocation), claimKey(s.invocation)} {
-		if n, ok := t.byID[key]; ok && n == number {
-			delete(t.byID, key)
-		}
-	}
-}
-
 func (t *repeats) forgetFirst() {
-	t.unindex(t.list[0], t.first)
 	t.list = t.list[1:]
 	t.first++
 	t.count(-1)
 }
 
 func (t *repeats) expire(now time.Duration) {
-	for len(t.list) > 0 && t.list[0].since < now-stream.RepeatWindow && !t.awaitsReplay(&t.list[0], now) {
+	for len(t.list) > 0 && t.oldest < now-stream.RepeatWindow {
+		if t.oldest = t.list[0].since; t.oldest >= now-stream.RepeatWindow || t.awaitsReplay(&t.list[0], now) {
+			break
+		}
 		t.forgetFirst()
 	}
 	if len(t.list) < t.peak/4 {
@@ -300,19 +276,19 @@ func (t *repeats) awaitsReplay(s *remembered, now time.Duration) bool {
 	return s.request == stream.SignedID(s.request) && s.since >= now-stream.ReplayWindow && t.memory.Used() < t.memory.Limit/2
 }
 
-// rebuild allocates the list and the map at the size that they need now. Neither shrinks by itself.
+// rebuild allocates the list and the slots at the size that they need now. Neither shrinks by itself.
 func (t *repeats) rebuild() {
 	t.peak = len(t.list)
-	t.list, t.byID = slices.Clone(t.list), make(map[uint64]uint64, 2*len(t.list))
-	for i, s := range t.list {
-		t.index(s, t.first+uint64(i))
+	t.list, t.slots, t.taken = slices.Clone(t.list), nil, 0
+	for i := range t.list {
+		t.index(i)
 	}
 }
 
 // cut forgets the batches after an offset at which the log is cut.
 func (t *repeats) cut(to stream.Offset) {
 	for n := len(t.list); n > 0 && t.list[n-1].end > to; n-- {
-		t.unindex(t.list[n-1], t.first+uint64(n-1))
+		t.unindex(n - 1)
 		t.list = t.list[:n-1]
 		t.count(-1)
 	}
@@ -330,7 +306,7 @@ func (t *repeats) restore(old []remembered, now time.Duration) {
 		for i := range old {
 			old[i].since = now
 		}
-		t.list, t.first, t.byID = append(old, t.list...), 0, nil
+		t.list, t.oldest = append(old, t.list...), now
 		t.count(len(old))
 		t.makeRoom()
 		t.rebuild()
@@ -342,12 +318,12 @@ func (t *repeats) restore(old []remembered, now time.Duration) {
 // caller does not know which of the request's records went to this shard.
 func (t *repeats) findRequest(request, invocation [16]byte, attempt uint16) (remembered, bool) {
 	if request != [16]byte{} {
-		if s, ok := t.at(t.byID, requestKey(request)); ok && s.request == request {
+		if s, ok := t.at(requestKey(request)); ok && s.request == request {
 			return s, true
 		}
 	}
 	if invocation != [16]byte{} {
-		if s, ok := t.at(t.byID, invocationKey(invocation)); ok && s.invocation == invocation && !s.refused() && (s.attempt > 1 || attempt > 1) {
+		if s, ok := t.at(invocationKey(invocation)); ok && s.invocation == invocation && !s.refused() && (s.attempt > 1 || attempt > 1) {
 			return s, true
 		}
 	}

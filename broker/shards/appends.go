@@ -120,10 +120,11 @@ func (x *exchange) accept(batches int) error {
 }
 
 func (x *exchange) submit(f *pb.AppendFrame, first uint64, began time.Time, refusal error) {
-	ended := x.ended
-	for i, b := range f.Batches {
-		x.data.submit(b, refusal, &appendResult{number: first + uint64(i), began: began}, ended)
+	results := make([]appendResult, len(f.Batches))
+	for i := range results {
+		results[i].number = first + uint64(i)
 	}
+	x.data.submit(f.Batches, results, began, refusal, x.ended)
 }
 
 func (x *exchange) ended(r *appendResult) {

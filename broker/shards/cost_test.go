@@ -23,7 +23,7 @@ func TestPlanOfANewShardIgnoresOtherReplicas(t *testing.T) {
 	h := loneHost(t)
 	id := stream.ShardID{Stream: stream.StreamID(h.createStream(t, &pb.CreateStream{Name: "s", ShardCount: 1}))}
 	other := newHost(h.node, 1, h.records, h.meta, h.env, h.logger)
-	other.shards[id] = h.shard(id)
+	other.shards.put(id, h.shard(id))
 	next := uint32(0)
 	create := func(n int) {
 		var keys []stream.ReplicaKey
@@ -48,6 +48,17 @@ func TestPlanOfANewShardIgnoresOtherReplicas(t *testing.T) {
 	}
 }
 
+// openStream creates a stream whose shards accept records when it returns.
+func (h *Host) openStream(t *testing.T, shards uint32) uint64 {
+	t.Helper()
+	id := h.createStream(t, &pb.CreateStream{Name: "s", ShardCount: shards})
+	state := h.meta.State()
+	for _, shard := range state.Shards(id) {
+		h.shard(stream.ShardID{Stream: stream.StreamID(id), Number: shard.Number}).SetView(ViewOf(state, shard))
+	}
+	return id
+}
+
 // put stores a record in a shard, and returns its arrival time.
 func (s *hosted) put(t *testing.T) int64 {
 	t.Helper()
@@ -62,7 +73,7 @@ func (s *hosted) put(t *testing.T) int64 {
 
 func TestTrimsThatSearchAreRare(t *testing.T) {
 	h := loneHost(t)
-	s := h.shard(stream.ShardID{Stream: stream.StreamID(h.createStream(t, &pb.CreateStream{Name: "s", ShardCount: 1}))})
+	s := h.shard(stream.ShardID{Stream: stream.StreamID(h.openStream(t, 1))})
 	first := s.put(t)
 	view := ViewOf(h.meta.State(), h.meta.State().Shard(uint64(s.Key().Shard.Stream), 0))
 	view.Version, view.CreatedMs = view.Version+100, first+time.Hour.Milliseconds() // moves the next arrival time
@@ -75,6 +86,50 @@ func TestTrimsThatSearchAreRare(t *testing.T) {
 		if h.trim(s, c.cutoff); s.log.Start() != c.start {
 			t.Errorf("%d ms after the first record, the log starts at %d, want %d", c.cutoff-first, s.log.Start(), c.start)
 		}
+	}
+}
+
+func TestAppendAllocatesLittleForEachBatch(t *testing.T) {
+	const shards = 200
+	h := loneHost(t)
+	id, data := h.openStream(t, shards), &Data{Host: h}
+	var requests []*pb.AppendRequest
+	for n := range 41 {
+		req := &pb.AppendRequest{}
+		for number := range uint32(shards) {
+			b := stream.NewBatch(nil, stream.ShardID{Stream: stream.StreamID(id), Number: number}, [16]byte{1, byte(n)}, [16]byte{2, byte(n)}, 1)
+			b = b.AppendRecord(stream.Record{PartitionKey: []byte("k")})
+			stream.FinishBatch(b, 1)
+			req.Batches = append(req.Batches, &pb.ShardBatch{Shard: &pb.ShardRef{StreamId: id, Shard: number}, Batch: b})
+		}
+		requests = append(requests, req)
+	}
+	n := 0
+	each := testing.AllocsPerRun(len(requests)-1, func() {
+		response, err := data.Append(t.Context(), requests[n])
+		must(t, err)
+		for _, r := range response.Results {
+			if r.Error != 0 || r.BaseOffset != uint64(n) {
+				t.Fatalf("request %d: %v", n, r)
+			}
+		}
+		n++
+	}) / shards
+	if each > 3 { // a callback, a waiter, and growing slices
+		t.Errorf("%.1f allocations for each batch", each)
+	}
+}
+
+func TestShardTable(t *testing.T) {
+	table, a, b := make(shardTable), new(hosted), new(hosted)
+	at := func(n uint32) stream.ShardID { return stream.ShardID{Stream: 1, Number: n} }
+	table.put(at(9), a)
+	table.put(at(2), b)
+	if table.get(at(9)) != a || table.get(at(3)) != nil || table.get(at(^uint32(0))) != nil || table.get(stream.ShardID{}) != nil || len(table.all()) != 2 {
+		t.Errorf("wrong lookups in %v", table)
+	}
+	if table.remove(at(3)) != nil || table.remove(at(9)) != a || table.get(at(2)) != b || table.remove(at(2)) != b || len(table) > 0 {
+		t.Errorf("wrong removals; left is %v", table)
 	}
 }
 

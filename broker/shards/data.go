@@ -11,6 +11,7 @@ import (
 
 	"shardstream/broker/archive"
 	"shardstream/broker/replica"
+	"shardstream/internal/prefetch"
 	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -76,10 +77,7 @@ func (s *Data) Append(ctx context.Context, req *pb.AppendRequest) (*pb.AppendRes
 	}
 	began := time.Now()
 	refusal := s.Host.records.Admit(ctx, sizeOf(req.Batches)) // the only call here that blocks on a busy disk
-	for i, b := range req.Batches {
-		results[i].began = began
-		s.submit(b, refusal, &results[i], finish)
-	}
+	s.submit(req.Batches, results, began, refusal, finish)
 	finish(nil)
 	// A shard that can't commit must not hide the outcomes of the others, or the client would put
 	// their records again. So the answer leaves shortly before the caller gives up.
@@ -121,6 +119,7 @@ type appendResult struct {
 	number uint64 // on a stream of Appends
 	began  time.Time
 	took   time.Duration
+	onEnd  func(*appendResult)
 
 	traffic        *traffic // nil if the batch is a repeat or did not reach its shard
 	bytes, records int
@@ -128,31 +127,43 @@ type appendResult struct {
 
 func (r *appendResult) ended() bool { return r.steps.Load() == 2 }
 
-// submit passes a batch to its shard's leader. It calls ended once, when r is complete. ended must
-// not block.
-func (s *Data) submit(b *pb.ShardBatch, refusal error, r *appendResult, ended func(*appendResult)) {
-	step := func() {
-		if r.steps.Add(1) == 2 {
-			ended(r)
-		}
+func (r *appendResult) step() {
+	if r.steps.Add(1) == 2 {
+		r.onEnd(r)
 	}
-	done := func(err error) {
-		if err != nil {
-			r.Error, r.Detail = pb.ErrorKind(stream.KindOf(err)), err.Error()
-			if n, ok := errors.AsType[replica.Admitted](err); ok {
-				r.Admitted = uint32(n)
-			}
-		}
-		r.took = time.Since(r.began)
-		step()
-	}
-	if err := s.appendOne(b, refusal, r, done); err != nil {
-		done(err)
-	}
-	step()
 }
 
-func (s *Data) appendOne(sb *pb.ShardBatch, refusal error, r *appendResult, done func(error)) error {
+// done sets the batch's outcome.
+func (r *appendResult) done(err error) {
+	if err != nil {
+		r.Error, r.Detail = pb.ErrorKind(stream.KindOf(err)), err.Error()
+		if n, ok := errors.AsType[replica.Admitted](err); ok {
+			r.Admitted = uint32(n)
+		}
+	}
+	r.took = time.Since(r.began)
+	r.step()
+}
+
+// submit passes batches to their shards' leaders. It calls ended once for each result, when that result
+// is complete. ended must not block.
+func (s *Data) submit(batches []*pb.ShardBatch, results []appendResult, began time.Time, refusal error, ended func(*appendResult)) {
+	options := replica.AppendOptions{Refusal: refusal, Now: s.Host.env.Now()}
+	state := s.Host.meta.State()
+	for i := range withReplicas(s.Host, batches, func(b *pb.ShardBatch) (stream.ShardID, stream.Batch) {
+		prefetch.Value(state.Shard(b.Shard.GetStreamId(), b.Shard.GetShard()))
+		return shardOf(b.Shard), b.Batch
+	}) {
+		r := &results[i]
+		r.began, r.onEnd = began, ended
+		if err := s.appendOne(batches[i], options, r); err != nil {
+			r.done(err)
+		}
+		r.step()
+	}
+}
+
+func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *appendResult) error {
 	b, err := stream.CheckUnstamped(sb.Batch)
 	if err != nil {
 		return err
@@ -176,7 +187,7 @@ func (s *Data) appendOne(sb *pb.ShardBatch, refusal error, r *appendResult, done
 	if !s.hasDataKey(b) {
 		return stream.Errorf(stream.Stale, "broker.Append", "the metadata of shard %s does not have data key %d", shard, b.DataKey())
 	}
-	options := replica.AppendOptions{Repeat: sb.Repeat, Part: sb.Part, Refusal: refusal}
+	options.Repeat, options.Part = sb.Repeat, sb.Part
 	if s.Host.Limits != nil {
 		sizes, err := recordSizes(b, sb.Sizes)
 		if err != nil {
@@ -185,7 +196,7 @@ func (s *Data) appendOne(sb *pb.ShardBatch, refusal error, r *appendResult, done
 		options.Admit = func(b stream.Batch) int { return s.Host.Limits.admit(b.Shard(), sizes) }
 	}
 	size, records := dataBytes(b), b.Count()
-	base, arrival, err := h.Append(b, options, done)
+	base, arrival, err := h.Append(b, options, r.done)
 	if err != nil || b.Epoch() != 0 {
 		r.traffic, r.bytes, r.records = &h.traffic, size, records
 	}

@@ -31,7 +31,7 @@ type env struct {
 	wakeChanges chan struct{} // capacity 1; has a value if there is something to propose
 
 	mu      sync.Mutex
-	ticking map[*replica.Replica]struct{} // replicas that need ticks
+	ticking []*replica.Replica // replicas that need ticks; each asks only once
 	changes map[*replica.Replica]*pb.InSyncChange
 	seals   map[*replica.Replica]*pb.Seal
 	// suspect and created hold the damaged and the newly created replicas that this node must still
@@ -45,7 +45,7 @@ func newEnv(node stream.NodeID, incarnation uint64, c *link.Clock, ctl *link.Con
 	return &env{
 		node: node, incarnation: incarnation, clock: c, control: ctl, logger: logger,
 		wakeTicks: make(chan struct{}, 1), wakeChanges: make(chan struct{}, 1),
-		ticking: make(map[*replica.Replica]struct{}), changes: make(map[*replica.Replica]*pb.InSyncChange), seals: make(map[*replica.Replica]*pb.Seal),
+		changes: make(map[*replica.Replica]*pb.InSyncChange), seals: make(map[*replica.Replica]*pb.Seal),
 		suspect: make(map[uint64]*pb.ReplicaRef), created: make(map[uint64]*pb.ReplicaRef),
 	}
 }
@@ -72,7 +72,7 @@ func (e *env) AnswerReady(to stream.NodeID, r *replica.Replica) { e.peers.peer(t
 
 func (e *env) NeedTick(r *replica.Replica) {
 	e.mu.Lock()
-	e.ticking[r] = struct{}{}
+	e.ticking = append(e.ticking, r)
 	e.mu.Unlock()
 	wake(e.wakeTicks)
 }
@@ -132,22 +132,22 @@ func (e *env) tickAll(ctx context.Context) bool {
 		case <-ticker.C:
 		}
 		e.mu.Lock()
-		rs := make([]*replica.Replica, 0, len(e.ticking))
-		for r := range e.ticking {
-			rs = append(rs, r)
-		}
-		clear(e.ticking)
+		rs := e.ticking
+		e.ticking = nil
 		e.mu.Unlock()
 		if len(rs) == 0 {
 			return true
 		}
-		for _, r := range rs {
+		again := rs[:0]
+		for r := range prefetched(rs) {
 			if r.Tick() {
-				e.mu.Lock()
-				e.ticking[r] = struct{}{}
-				e.mu.Unlock()
+				again = append(again, r)
 			}
 		}
+		clear(rs[len(again):])
+		e.mu.Lock()
+		e.ticking = append(again, e.ticking...)
+		e.mu.Unlock()
 	}
 }
 

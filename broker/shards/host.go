@@ -45,7 +45,7 @@ type Host struct {
 	wakeDamage   chan struct{}        // capacity 1; has a value if there is new damage
 
 	mu         sync.RWMutex // guards shards, streams and unrestored
-	shards     map[stream.ShardID]*hosted
+	shards     shardTable
 	streams    map[stream.StreamID]*hostedStream
 	unrestored []*hosted // for restoreRequests
 
@@ -163,7 +163,7 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 		node: node, incarnation: incarnation, records: records, meta: meta, env: e, clock: e.clock, logger: logger,
 		Memory: &replica.Memory{Limit: requestMemory}, wakeRestore: make(chan struct{}, 1),
 		wakeDamage: make(chan struct{}, 1),
-		shards:     make(map[stream.ShardID]*hosted),
+		shards:     make(shardTable),
 		streams:    make(map[stream.StreamID]*hostedStream),
 		pending:    make(map[stream.ShardID]struct{}),
 	}
@@ -174,18 +174,10 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 	return h
 }
 
-// replicaOf returns the replica of a shard that this node serves, or nil.
-func (h *Host) replicaOf(streamID uint64, number uint32) *replica.Replica {
-	if s := h.shard(stream.ShardID{Stream: stream.StreamID(streamID), Number: number}); s != nil {
-		return s.Replica
-	}
-	return nil
-}
-
 func (h *Host) shard(id stream.ShardID) *hosted {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	return h.shards[id]
+	return h.shards.get(id)
 }
 
 // serving returns a shard if the metadata says that this node leads it. Otherwise, it
@@ -263,10 +255,7 @@ func (h *Host) peerUp(node stream.NodeID) {
 // each calls f for each shard that this node hosts. It holds no lock while f runs.
 func (h *Host) each(f func(*hosted)) {
 	h.mu.RLock()
-	all := make([]*hosted, 0, len(h.shards))
-	for _, s := range h.shards {
-		all = append(all, s)
-	}
+	all := h.shards.all()
 	h.mu.RUnlock()
 	for _, s := range all {
 		f(s)

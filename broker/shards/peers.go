@@ -277,6 +277,7 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 		runtime.Gosched() // let other goroutines add messages that can share this frame
 		budget := pushFrame
 		for n := queue.len(); n > 0 && budget > 0; n-- {
+			queue.prefetch(n)
 			r := queue.take()
 			used, more := r.Fill(q.node, lane, f, budget)
 			if budget -= used; more {
@@ -364,6 +365,18 @@ func (q *ready) len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.items)
+}
+
+// prefetch prefetches the next replicas, once for each group. left counts down the calls of take that
+// will follow.
+func (q *ready) prefetch(left int) {
+	if left%replica.PrefetchGroup != 0 {
+		return
+	}
+	q.mu.Lock()
+	next := q.items[:replica.PrefetchGroup] // only take changes these elements
+	q.mu.Unlock()
+	replica.Prefetch(next, nil)
 }
 
 // take removes the first replica and returns it. The queue must not be empty, and only one

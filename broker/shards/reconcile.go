@@ -374,7 +374,7 @@ func (h *Host) serve(key stream.ReplicaKey) *hosted {
 	if s.stream.leases { // consumers can't read without their leases
 		h.records.Replica(key).UseReserve()
 	}
-	h.shards[key.Shard] = s
+	h.shards.put(key.Shard, s)
 	h.unrestored = append(h.unrestored, s)
 	wake(h.wakeRestore)
 	return s
@@ -418,8 +418,7 @@ func (h *Host) restoreRequests(ctx context.Context) {
 
 func (h *Host) stopServing(id stream.ShardID) {
 	h.mu.Lock()
-	s := h.shards[id]
-	delete(h.shards, id)
+	s := h.shards.remove(id)
 	h.mu.Unlock()
 	if s != nil {
 		s.Close()

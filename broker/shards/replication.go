@@ -103,9 +103,11 @@ func deliver[M interface {
 	GetStreamId() uint64
 	GetShard() uint32
 }](h *Host, from stream.NodeID, messages []M, handle func(*replica.Replica, stream.NodeID, M)) {
-	for _, m := range messages {
-		if r := h.replicaOf(m.GetStreamId(), m.GetShard()); r != nil {
-			handle(r, from, m)
+	for i, r := range withReplicas(h, messages, func(m M) (stream.ShardID, stream.Batch) {
+		return stream.ShardID{Stream: stream.StreamID(m.GetStreamId()), Number: m.GetShard()}, nil
+	}) {
+		if r != nil {
+			handle(r, from, messages[i])
 		}
 	}
 }
@@ -123,8 +125,10 @@ func (i *inbound) receive(ctx context.Context) error {
 		}
 		deliver(host, from, f.Hands, (*replica.Replica).HandleHand)
 		deliver(host, from, f.Cuts, (*replica.Replica).HandleCut)
-		for _, m := range f.Appends {
-			r := host.replicaOf(m.StreamId, m.Shard)
+		for n, r := range withReplicas(host, f.Appends, func(m *pb.AppendBatch) (stream.ShardID, stream.Batch) {
+			return stream.ShardID{Stream: stream.StreamID(m.StreamId), Number: m.Shard}, m.Batch
+		}) {
+			m := f.Appends[n]
 			if r == nil {
 				continue
 			}
@@ -190,6 +194,7 @@ func (i *inbound) fill(ctx context.Context, f *pb.AnswerFrame) (all, ok bool) {
 		if size >= pushFrame {
 			return false, true
 		}
+		i.peer.answers.prefetch(n)
 		replies := len(f.Replies)
 		i.peer.answers.take().FillAnswer(i.peer.node, f)
 		for _, r := range f.Replies[replies:] { // other answers are small

@@ -10,6 +10,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
+	"shardstream/internal/prefetch"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -64,6 +65,7 @@ func (r *putRecordState) appendData(dst []byte) ([]byte, error) {
 type putGroup struct {
 	shard *pb.Shard
 	node  string
+	route int // index in the stream's routes
 	count int
 	size  int // batch size in bytes
 	batch stream.Batch
@@ -267,8 +269,9 @@ func (p *put) route(v *metadata.Stream) (waiting, missing int) {
 		}
 		slot := &p.slots[to.Index]
 		if *slot == 0 {
-			p.groups = append(p.groups, putGroup{shard: to.Shard, node: to.Node, size: stream.BatchHeaderSize})
+			p.groups = append(p.groups, putGroup{shard: to.Shard, node: to.Node, route: to.Index, size: stream.BatchHeaderSize})
 			*slot = int32(len(p.groups))
+			prefetch.Value(to.Shard) // for build
 		}
 		r.group = *slot - 1
 		g := &p.groups[r.group]
@@ -277,7 +280,7 @@ func (p *put) route(v *metadata.Stream) (waiting, missing int) {
 		g.size += stream.RecordHeaderSize + len(r.key) + r.dataLen()
 	}
 	for i := range p.groups {
-		p.slots[v.Route(metadata.HashRange(p.groups[i].shard).Start).Index] = 0
+		p.slots[p.groups[i].route] = 0
 	}
 	return waiting, missing
 }

@@ -89,10 +89,6 @@ const lastEvents = 2
 // WatchMetadata sends all metadata, then each change, and heartbeats between them. Each
 // event has the cluster's time, and shows whether this broker may be cut off.
 func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.ServerStreamingServer[pb.MetadataEvent]) error {
-	diff := metadata.ClientDiff
-	if req.GetWithDeleted() {
-		diff = metadata.Diff
-	}
 	ctx := out.Context()
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
@@ -106,7 +102,7 @@ func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.Se
 	for {
 		state, changed := s.meta.Watch()
 		if state != seen {
-			for _, e := range diff(seen, state) {
+			for _, e := range metadata.WatchDiff(req, seen, state) {
 				select {
 				case <-s.stopped:
 					if left--; left < 0 {

@@ -43,6 +43,7 @@ type Host struct {
 	Limits       *Limits              // nil if shards have no limits
 	answered     func() time.Duration // see Config.Answered
 	wakeDamage   chan struct{}        // capacity 1; has a value if there is new damage
+	notifier     notifier
 
 	mu         sync.RWMutex // guards shards, streams and unrestored
 	shards     shardTable
@@ -63,6 +64,7 @@ type hosted struct {
 	written       writeCount
 	traffic       traffic
 	subscriptions subscriptions // used while this node leads the shard
+	markedStart   markedStart
 }
 
 // hostedStream is shared by all shards of a stream.
@@ -149,6 +151,7 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 // Run makes the replicas follow the metadata until ctx ends.
 func (h *Host) Run(ctx context.Context) {
 	var running sync.WaitGroup
+	running.Go(func() { h.notifier.run(ctx, h.meta) })
 	for _, work := range []func(context.Context){h.env.tick, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.loads.run, h.archiveShards} {
 		running.Go(func() { work(ctx) })
 	}

@@ -44,6 +44,13 @@ func (h *Host) findChanges(state *metadata.State) {
 		return
 	}
 	h.logTimeJump(h.seen, state)
+	if h.seen == nil {
+		for _, r := range h.records.Replicas() { // their shards may have expired and been forgotten while this node was down
+			if id := r.Key().Shard; state.Shard(uint64(id.Stream), id.Number).GetForgotten() {
+				h.pending[id] = struct{}{}
+			}
+		}
+	}
 	for _, e := range metadata.Diff(h.seen, state) {
 		if len(e.Brokers) > 0 {
 			h.env.peers.update(state)

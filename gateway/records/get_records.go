@@ -89,7 +89,7 @@ func iteratorTarget(c *operation.Call, m *metadata.View, i operation.Iterator) (
 		return operation.Target{}, failure
 	}
 	t := findTarget(c, m, i)
-	if namesake := m.ByName[i.Name]; namesake != nil && namesake != t.Stream {
+	if namesake := m.StreamByName(i.Name); namesake != nil && namesake != t.Stream {
 		return t, kinesis.IteratorOfEarlierStream(i.Name, t.Account)
 	}
 	if t.Shard == nil {
@@ -101,7 +101,7 @@ func iteratorTarget(c *operation.Call, m *metadata.View, i operation.Iterator) (
 // findTarget looks up an iterator's shard in m. Target.Shard is nil if m does
 // not list the shard.
 func findTarget(c *operation.Call, m *metadata.View, i operation.Iterator) operation.Target {
-	t := operation.Target{Metadata: m, Stream: m.ByID[uint64(i.Shard.Stream)], Account: m.Cluster.AccountId}
+	t := operation.Target{Metadata: m, Stream: m.Stream(uint64(i.Shard.Stream)), Account: m.Cluster.AccountId}
 	if t.Stream == nil {
 		return t
 	}

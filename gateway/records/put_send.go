@@ -48,7 +48,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 		}
 		waited := patience.Wait(m, again)
 		m = c.Mirror.Load()
-		next := m.ByID[v.Id]
+		next := m.Stream(v.Id)
 		gone := !v.IsSame(next)
 		if !waited || gone {
 			if gone {

@@ -113,11 +113,11 @@ func (l *Log) checkSpace() {
 	if l.journalDisk != l.shardsDisk && l.spaceLeft() < l.cfg.JournalFileSize {
 		l.inReserve.Store(true)
 	}
-	attrs := []any{slog.String("folder", fullest.Folder), slog.Int64("free", fullest.Free), slog.Int64("reserve", l.cfg.DiskReserve)}
+	free, reserve := slog.Int64("free", fullest.Free), slog.Int64("reserve", l.cfg.DiskReserve)
 	if is := l.DiskFull(); is && !was {
-		l.logger.Warn("the disk is almost full: appends are refused until space is freed", attrs...)
+		l.logger.Warn("the disk is almost full: appends are refused until space is freed", slog.String("folder", fullest.Folder), free, reserve)
 	} else if was && !is {
-		l.logger.Info("the disk has space again: appends are accepted", attrs...)
+		l.logger.Info("the disk has space again: appends are accepted", free, reserve)
 	}
 	if !l.DiskFull() {
 		signal(l.journal.freed)

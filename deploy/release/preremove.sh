@@ -4,6 +4,7 @@
 case $1 in remove | 0)
 	if [ -d /run/systemd/system ]; then
 		systemctl disable --now shardstream-gateway.service shardstream-broker.service || true
+		systemctl stop 'shardstream-broker@*.service' && systemctl disable shardstream-broker@.service || true
 	fi
 	;;
 esac

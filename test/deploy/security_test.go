@@ -31,8 +31,8 @@ var protections = map[string]map[string]string{
 
 // harmless lists the other settings that a shipped file may have. A list of dangerous settings
 // would miss flags that the program gets later.
-var harmless = strings.Fields(`advertise bootstrap-expect broker brokers config data-dir interval join json
-	listen log-format max-in-flight node-id shutdown-timeout watch zone`)
+var harmless = strings.Fields(`advertise bootstrap-expect broker brokers config data-dir gossip-listen grpc-listen http-listen
+	interval join json listen log-format max-in-flight node-id raft-listen shutdown-timeout watch zone`)
 
 // unprotected returns a problem for each protection that the command lacks or may turn off.
 func (c command) unprotected() (problems []string) {

@@ -113,6 +113,33 @@ func TestSystemd(t *testing.T) {
 	}
 }
 
+// TestSystemdForEachDisk checks that the template is as strict as the unit of a single broker, and that
+// its instances share no name, directory or port.
+func TestSystemdForEachDisk(t *testing.T) {
+	template := read(t, "deploy/systemd/shardstream-broker@.service")
+	single, err := parseUnit(read(t, "deploy/systemd/shardstream-broker.service"))
+	each, eachErr := parseUnit(template)
+	if err != nil || eachErr != nil {
+		t.Fatal(err, eachErr)
+	}
+	for section, values := range single {
+		for key, want := range values {
+			if got := each[section][key]; got != want && key != "Description" && key != "ExecStart" && key != "StateDirectory" {
+				t.Errorf("%s is %q, want %q", key, got, want)
+			}
+		}
+	}
+	for _, flag := range []string{"data-dir", "node-id", "grpc-listen", "raft-listen", "gossip-listen", "http-listen"} {
+		if !regexp.MustCompile(" --" + flag + ` \S*%i`).MatchString(each["Service"]["ExecStart"]) {
+			t.Errorf("all instances have the same --%s", flag)
+		}
+	}
+	instance := strings.NewReplacer("%i", "2", "%H", "host").Replace(template)
+	for _, problem := range checkUnit(t, "broker", instance, read(t, "deploy/systemd/broker.yaml")) {
+		t.Error(problem)
+	}
+}
+
 // TestSystemdVerify checks the units with systemd-analyze, if that tool is installed.
 func TestSystemdVerify(t *testing.T) {
 	analyze, err := exec.LookPath("systemd-analyze")
@@ -120,7 +147,7 @@ func TestSystemdVerify(t *testing.T) {
 		t.Skip("no systemd-analyze on this machine")
 	}
 	dir := t.TempDir()
-	for _, name := range []string{"shardstream-broker.service", "shardstream-gateway.service"} {
+	for _, name := range []string{"shardstream-broker.service", "shardstream-broker@.service", "shardstream-gateway.service"} {
 		// systemd-analyze requires that the program exists.
 		text := strings.ReplaceAll(read(t, "deploy/systemd/"+name), "/usr/local/bin/shardstream", program)
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {

@@ -16,12 +16,9 @@ import (
 )
 
 const (
-	// leadAgain is the pause before the node tries again to lead a ledger. The host learns of a
-	// leadership a moment after the metadata.
-	leadAgain = 5 * time.Millisecond
-	// afterRefusal replaces leadAgain if the ledger is not open yet, or the disk is busy.
+	// afterRefusal is the pause before the node tries again to lead a ledger that is not open yet, or whose disk is busy.
 	afterRefusal = 100 * time.Millisecond
-	// afterFailure replaces leadAgain after an unexpected error, because each attempt replays the ledger.
+	// afterFailure is the pause after an unexpected error, because each attempt replays the ledger.
 	afterFailure = 5 * time.Second
 )
 
@@ -29,7 +26,8 @@ var ErrNotLeader = stream.Errorf(stream.NotLeader, "ledgerlog", "this node does 
 
 // Leader serves one ledger in one epoch. A single goroutine calls these methods.
 type Leader interface {
-	// SetMetadata passes newer metadata, in which the ledger still has the Leader's epoch.
+	// SetMetadata passes the metadata after a change of the ledger or of its queue's stream. The ledger
+	// still has the Leader's epoch.
 	SetMetadata(*metadata.State)
 	// Step runs again after the pause, or after Config.Wake. An error ends the Leader.
 	Step() (pause time.Duration, err error)
@@ -91,11 +89,12 @@ func (s *Leaders[L]) Run(ctx context.Context) {
 // lead serves a ledger until ctx ends.
 func (s *Leaders[L]) lead(ctx context.Context, id uint64) {
 	defer s.diskFull.Delete(id)
+	var again poll
 	for pause := time.Duration(0); wait.For(ctx, pause) == nil; {
 		s.diskFull.Delete(id)
 		switch err := s.leadEpoch(ctx, id); stream.KindOf(err) {
 		case stream.NotLeader, stream.NotFound, stream.Offline:
-			pause = leadAgain
+			pause = again.next() // the host learns of a leadership a moment after the metadata
 		case stream.Unavailable, stream.Throttled:
 			pause = afterRefusal
 		case stream.DiskFull:
@@ -111,7 +110,12 @@ func (s *Leaders[L]) lead(ctx context.Context, id uint64) {
 
 // leadEpoch serves a ledger in its current epoch. It always returns an error.
 func (s *Leaders[L]) leadEpoch(ctx context.Context, id uint64) error {
-	state, changed := s.Control.Meta.Watch()
+	changed := make(chan struct{}, 1)
+	defer s.Host.Notify(id, changed)()
+	if q := s.Control.Meta.State().Stream(id).GetQueue(); q != nil {
+		defer s.Host.Notify(q.StreamId, changed)()
+	}
+	state := s.Control.Meta.State()
 	log, err := s.Host.Leader(stream.ShardID{Stream: stream.StreamID(id)})
 	if err != nil || state.Stream(id) == nil {
 		return ErrNotLeader
@@ -135,7 +139,7 @@ func (s *Leaders[L]) leadEpoch(ctx context.Context, id uint64) error {
 		case <-woken:
 		case <-timer.C:
 		case <-changed:
-			state, changed = s.Control.Meta.Watch()
+			state = s.Control.Meta.State()
 			if state.Shard(id, 0).GetEpoch() != epoch {
 				return ErrNotLeader
 			}

@@ -25,9 +25,20 @@ type Log interface {
 const (
 	// maxUncommitted limits the entries on their way to the disks. Later calls share the next entry.
 	maxUncommitted = 4
-	// settlePause is the time between two checks whether a ledger can be replayed.
-	settlePause = 2 * time.Millisecond
+	// These limits bound the time between two checks whether a ledger can be led or replayed.
+	minPoll = 2 * time.Millisecond
+	maxPoll = 100 * time.Millisecond
 )
+
+// poll is the pause between two such checks. It grows, so that a thousand waiting ledgers leave the
+// processor to the work that they wait for.
+type poll time.Duration
+
+func (p *poll) next() time.Duration {
+	pause := min(max(time.Duration(*p+*p/8), minPoll), maxPoll)
+	*p = poll(pause)
+	return pause
+}
 
 // Writer is a ledger in one epoch. Its owner changes the state before it appends an entry, so after
 // any error the owner must drop both the state and the Writer. A Writer has no goroutine or clock,
@@ -36,6 +47,7 @@ type Writer struct {
 	log   Log
 	epoch stream.Epoch
 	wake  func()
+	poll  poll
 
 	end         stream.Offset // the state has the entries below this offset
 	entries     int           // how many entries the replay has found
@@ -76,12 +88,12 @@ func (w *Writer) Replay(apply func(entry []byte) bool) (time.Duration, error) {
 	case s.Epoch > w.epoch:
 		return 0, stream.Errorf(stream.NotLeader, op, "epoch %d has ended", w.epoch)
 	case s.Epoch < w.epoch || !s.Leading:
-		return settlePause, nil
+		return w.poll.next(), nil
 	case s.HighWatermark < s.End: // the previous leader may have answered for these entries (Q2, L2)
-		return settlePause, nil
+		return w.poll.next(), nil
 	case w.replayed: // a hole is gone, and the followers catch up
 		w.ready = !s.Stranded
-		return settlePause, nil
+		return w.poll.next(), nil
 	}
 	read, err := w.log.Read(w.end, 0, part, part)
 	if err != nil {

@@ -31,16 +31,14 @@ func (l *Log) SetAside(keys []stream.ReplicaKey) error {
 }
 
 func (l *Log) moveAside(key stream.ReplicaKey) error {
-	if err := l.lockSegments(); err != nil {
-		return err
-	}
-	defer l.segMu.Unlock()
 	r := l.Replica(key)
 	if r == nil {
 		return nil
 	}
+	r.files.Lock()
+	defer r.files.Unlock()
 	dir := l.replicaDir(key)
-	err := l.flushReplica(r)
+	err := l.flushFiles(r)
 	if err != nil {
 		return setAsideError(err)
 	}
@@ -49,13 +47,12 @@ func (l *Log) moveAside(key stream.ReplicaKey) error {
 	if err != nil && !missing {
 		return setAsideError(l.mustNotFail(err))
 	}
-	delete(l.dirtyDirs, dir)
 	r.mu.Lock()
 	r.dropped = true
-	segs := slices.Clone(r.segs)
+	segs := slices.Clone(own(r.segs))
 	r.mu.Unlock()
 	for _, s := range segs {
-		l.cache.forget(segID{key, s.base})
+		l.cache.forget(s.id(key))
 	}
 	if missing {
 		// The replica never had a segment, or an earlier attempt moved the

@@ -164,8 +164,8 @@ func TestCutIntoFile(t *testing.T) {
 			r := spilledReplica(t, l, 60)
 			all, err := readAll(r)
 			must(t, err)
-			l.segMu.Lock() // blocks the flusher
-			unlock := sync.OnceFunc(l.segMu.Unlock)
+			l.pause() // blocks the flusher
+			unlock := sync.OnceFunc(l.resume)
 			defer unlock()
 			done := make(chan error, 1)
 			must(t, r.CutAsync(37, func(err error) { done <- err }))
@@ -303,20 +303,20 @@ func TestFilesWaitForTheCut(t *testing.T) {
 		for i := range 40 {
 			want = append(want, add(t, r, int64(i), 1000))
 		}
-		l.segMu.Lock()
+		l.pause()
 		must(t, l.checkpoint(0))
 		must(t, l.flushReplica(r))
 		must(t, l.checkpoint(0))
-		l.segMu.Unlock()
+		l.resume()
 		waitIdle(t, l)
 		gate := make(chan struct{})
 		fs.OnWrite(func() { <-gate })
 		done := make(chan error, 1)
 		must(t, r.CutAsync(to, func(err error) { done <- err }))
-		l.segMu.Lock()
+		l.pause()
 		must(t, l.cutFiles(r))
 		left := fs.Clone()
-		l.segMu.Unlock()
+		l.resume()
 		fs.OnWrite(nil)
 		close(gate)
 		must(t, <-done)
@@ -540,7 +540,7 @@ func TestReaderFromBeforeACut(t *testing.T) {
 		t.Fatal("the first segment is not full")
 	}
 	must(t, r.Cut(sealed.end-3))
-	l.flush()
+	l.catchUp()
 	if _, _, err := l.readSegment(nil, r.key, sealed, 0, 1, 1); err != nil {
 		t.Fatal(err)
 	}

@@ -190,23 +190,27 @@ func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 	}
 	removed := r.segs[last:]
 	r.cutAwayLocked(removed)
-	if r.segs = r.segs[:last]; len(removed) > 0 {
+	if r.segs = r.segs[:last]; len(own(removed)) > 0 {
 		r.dirty, r.dirtyFile, r.overlong, r.synced = false, 0, 0, segment{}
 		if last > 0 {
 			r.synced = r.segs[last-1]
 		}
-		if !at.inFile {
-			r.beforeCut = nil // this cut removed the segment that locateCut had to search
-		}
+	}
+	if len(removed) > 0 && !at.inFile {
+		r.beforeCut = nil // this cut removed the segment that locateCut had to search
 	}
 	if last == 0 || r.segs[last-1].end <= to {
 		return
 	}
 	s := &r.segs[last-1]
-	s.end, s.sealed, r.overlong = to, false, r.gen
+	s.end, s.sealed = to, false
 	if !at.inFile {
 		s.bytes, s.lastMs = at.bytes, at.arrival
 	}
+	if s.shared != 0 {
+		return // the rest of a piece stays in the file, unused
+	}
+	r.overlong = r.gen
 	if !r.dirty || r.synced.end >= to {
 		r.synced, r.dirty, r.dirtyFile = *s, false, 0
 	}
@@ -228,7 +232,8 @@ func (r *Replica) cutTailLocked(n int) {
 }
 
 func (r *Replica) cutAwayLocked(segs []segment) {
-	for _, s := range segs {
+	r.log.shared.changed.Store(true)
+	for _, s := range own(segs) {
 		r.cutAway = append(r.cutAway, cutSegment{s.base, r.gen})
 	}
 }
@@ -265,7 +270,7 @@ func (l *Log) endInFile(key stream.ReplicaKey, s segment, to stream.Offset) (fil
 	defer l.cache.release(f)
 	sc := newScanner(f.file, key, s)
 	sc.reuse = true
-	f.seek(sc, to-1)
+	f.seek(sc, s, atOrBefore(to-1))
 	end := fileEnd{bytes: sc.pos, arrival: s.firstMs}
 	for {
 		step := sc.step()
@@ -301,13 +306,13 @@ func (r *Replica) locateCut() error {
 		}
 		r.mu.Lock()
 		n := len(r.segs)
-		if r.gen != gen || r.beforeCut == nil || n == 0 || r.segs[n-1].base != s.base {
+		if r.gen != gen || r.beforeCut == nil || n == 0 || r.segs[n-1].base != s.base || r.segs[n-1].shared != s.shared {
 			r.mu.Unlock()
 			continue // a concurrent cut, trim or locateCut changed the state
 		}
 		last := &r.segs[n-1]
 		if missing {
-			end = fileEnd{bytes: pageSize, arrival: s.firstMs}
+			end = fileEnd{bytes: int64(s.pos), arrival: s.firstMs}
 			last.sealed = true // new batches must go to another file
 		}
 		last.bytes, last.lastMs = end.bytes, end.arrival
@@ -330,17 +335,9 @@ func (r *Replica) locateCut() error {
 // damagedCut scans a segment in which no readable batch ends at the cut, and
 // reports the damage.
 func (r *Replica) damagedCut(s segment) error {
-	f, err := r.log.fs.Open(r.log.segmentPath(r.key, s.base), vfs.ReadOnly)
-	if err != nil {
-		r.log.foundDamage(r, r.log.openDamage(r.key, s, err))
-		return ignoreMissing(err)
-	}
-	damage, _ := scrubFile(f, r.key, s, func(int64) bool { return true })
-	for i := range damage {
-		damage[i].File = r.log.segmentPath(r.key, s.base)
-	}
+	damage, _, err := r.log.scrubSegment(r.key, s, func(int64) bool { return true })
 	r.log.foundDamage(r, damage)
-	return f.Close()
+	return err
 }
 
 // cutPendingLocked reports whether cutFiles must run before the next spill.
@@ -350,7 +347,7 @@ func (r *Replica) cutPendingLocked() bool {
 }
 
 // cutFiles deletes and truncates segment files to match the durable cuts. It
-// must run before any write to the replica's segments. The caller holds segMu.
+// must run before any write to the replica's segments. The caller holds r.files.
 func (l *Log) cutFiles(r *Replica) error {
 	if err := r.locateCut(); err != nil {
 		return err
@@ -373,13 +370,13 @@ func (l *Log) cutFiles(r *Replica) error {
 	if len(r.cutAway) == 0 {
 		r.cutAway = nil
 	}
-	if len(r.segs) == 0 {
+	if r.lastOwnLocked() == nil {
 		r.overlong = 0 // a trim removed the segment
 	}
 	var last *segment
 	overlong := r.overlong
 	if overlong != 0 && overlong <= durable && r.beforeCut == nil {
-		s := r.segs[len(r.segs)-1]
+		s := *r.lastOwnLocked()
 		last = &s
 	}
 	r.mu.Unlock()
@@ -389,7 +386,7 @@ func (l *Log) cutFiles(r *Replica) error {
 		if err := l.discard(l.segmentPath(r.key, base)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		l.cache.forget(segID{r.key, base})
+		l.cache.forget(segID{key: r.key, base: base})
 	}
 	if last == nil {
 		return nil
@@ -397,7 +394,7 @@ func (l *Log) cutFiles(r *Replica) error {
 	f, err := l.fs.Open(l.segmentPath(r.key, last.base), vfs.Write)
 	if err == nil {
 		err = errors.Join(f.Truncate(last.bytes), f.Close())
-		l.cache.forget(segID{r.key, last.base})
+		l.cache.forget(last.id(r.key))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the next write reports a missing file
 		return err // the file is still too long, so nothing may be written to it
@@ -410,15 +407,17 @@ func (l *Log) cutFiles(r *Replica) error {
 	return nil
 }
 
-// cutAllFiles runs cutFiles for each replica in cutQueue. The caller holds
-// segMu.
+// cutAllFiles runs cutFiles for each replica in cutQueue.
 func (l *Log) cutAllFiles() error {
 	l.queueMu.Lock()
 	queue := l.cutQueue
 	l.cutQueue = nil
 	l.queueMu.Unlock()
 	for _, r := range queue {
-		if err := l.cutFiles(r); err != nil {
+		r.files.Lock()
+		err := l.cutFiles(r)
+		r.files.Unlock()
+		if err != nil {
 			return l.mustNotFail(err)
 		}
 	}

@@ -33,7 +33,7 @@ func (d *Damage) err() error {
 
 func (l *Log) damageIn(key stream.ReplicaKey, s segment, lost stream.OffsetRange, pos int64, reason string) Damage {
 	return Damage{
-		Key: key, Range: lost, File: l.segmentPath(key, s.base), Pos: pos, Reason: reason,
+		Key: key, Range: lost, File: l.pathOf(key, s), Pos: pos, Reason: reason,
 		AfterMs: s.firstMs, BeforeMs: s.lastMs,
 	}
 }

@@ -87,8 +87,17 @@ func (s *script) run(fs *vfs.Mem) (err error) {
 			}
 		}
 		switch i {
-		case 8, 15:
-			if err := checkpointNow(l); err != nil {
+		case 2:
+			l.AllowSharedFiles()
+			if err := l.flushReplica(l.Replica(keys[0])); err != nil {
+				return err
+			}
+		case 4, 8, 15, 17:
+			if err := errors.Join(l.share(l.Replicas()), checkpointNow(l)); err != nil {
+				return err
+			}
+		case 5:
+			if err := moveNow(l); err != nil {
 				return err
 			}
 		case 12:
@@ -403,12 +412,12 @@ func TestManyReplicas(t *testing.T) {
 	wg.Wait()
 	t.Logf("created, adopted and appended in %v", time.Since(began))
 	syncs := l.Stats().Fdatasyncs // without the checkpoint, whose syncs the test can't hold
-	l.segMu.Lock()
+	l.pause()
 	must(t, l.checkpoint(0))
 	for _, r := range l.Replicas()[:500] {
 		must(t, l.flushReplica(r))
 	}
-	l.segMu.Unlock()
+	l.resume()
 	s := l.Stats()
 	if g := runtime.NumGoroutine(); g > goroutines || s.OpenSegments > 50 || syncs > 500 {
 		t.Fatalf("%d goroutines, before %d; %d open files; %d fdatasyncs", g, goroutines, s.OpenSegments, syncs)
@@ -491,7 +500,7 @@ func TestFlippedBits(t *testing.T) {
 		}
 	}
 	t.Log(seen)
-	if seen[".log damage"] == 0 || seen[".seg damage"] == 0 || seen[" problem"] == 0 || seen[".log whole"] == 0 {
+	if seen[".log damage"] == 0 || seen[".seg damage"] == 0 || seen[".tails damage"] == 0 || seen[" problem"] == 0 || seen[".log whole"] == 0 {
 		t.Fatalf("the test does not reach every outcome: %v", seen)
 	}
 }
@@ -994,9 +1003,9 @@ func TestDestroyedFrameAfterACheckpointedCut_I13(t *testing.T) {
 		l := open(t, cfg)
 		r := create(t, l, key(1))
 		add(t, r, 1, 100)
-		l.segMu.Lock()
+		l.pause()
 		err := errors.Join(empty(r, 0, func(error) {}), l.checkpoint(0))
-		l.segMu.Unlock()
+		l.resume()
 		add(t, r, 1, 100)
 		lost := l.journal.pos - 1
 		add(t, r, 1, 100)

@@ -87,7 +87,7 @@ func TestNoSpaceForTheJournal(t *testing.T) {
 	l := open(t, cfg)
 	r := create(t, l, key(1))
 	fillUp(t, fs, r)
-	l.segMu.Lock() // the flusher holds segMu while it waits for the journal
+	l.pause() // the flusher and a checkpoint may wait for the journal
 	early := make(chan error, 1)
 	go func() { early <- l.SetAside([]stream.ReplicaKey{r.key}) }()
 	var adopted sync.WaitGroup
@@ -97,7 +97,7 @@ func TestNoSpaceForTheJournal(t *testing.T) {
 	if err := <-early; !errors.Is(err, stream.DiskFull) {
 		t.Errorf("SetAside that began before the journal ran out of space: %v, want DiskFull", err)
 	}
-	l.segMu.Unlock()
+	l.resume()
 	waitFor(t, func() bool { return l.Stalled() == 0 }) // Stalled is briefly positive during each retry
 	if err := l.Create([]stream.ReplicaKey{key(2)}); !errors.Is(err, stream.DiskFull) {
 		t.Errorf("Create: %v", err)
@@ -119,13 +119,13 @@ func TestCloseOnFullDisk(t *testing.T) {
 	for i := range 40 {
 		add(t, old, int64(i), 3000)
 	}
-	l.flush()
+	l.catchUp()
 	fillUp(t, fs, r)
 	for epoch := stream.Epoch(2); !starved(l); epoch++ {
 		must(t, r.Adopt(epoch, func(error) {}))
 	}
 	old.TrimTo(old.End())
-	waitFor(t, func() bool { return len(l.segMu) == 1 }) // the flusher holds segMu
+	waitFor(t, func() bool { return len(l.flushMu) == 1 }) // the flusher is in its round
 	if err := l.Close(); !errors.Is(err, stream.DiskFull) {
 		t.Error(err)
 	}
@@ -143,7 +143,7 @@ func TestNoSpaceToCut(t *testing.T) {
 	must(t, err)
 	fs.SetCapacity(fs.Used())
 	must(t, r.Cut(10))
-	l.flush()
+	l.catchUp()
 	fs.SetCapacity(0)
 	waitFor(t, func() bool { return !l.DiskFull() })
 	must(t, l.Adopt([]Adoption{{r.key, 2}}))
@@ -170,9 +170,9 @@ func TestShardsOnAnotherDisk(t *testing.T) {
 	full := fs.Used()
 	must(t, r.Cut(200))
 	r.TrimTo(150)
-	l.flush()
+	l.catchUp()
 	must(t, l.Drop([]stream.ReplicaKey{r.key}))
-	l.flush()
+	l.catchUp()
 	if fs.Used() > full-100_000 {
 		t.Errorf("%d bytes are used after the drop, and %d before", fs.Used(), full)
 	}
@@ -215,7 +215,7 @@ func TestSlowUnlinkDoesNotBlock(t *testing.T) {
 				case "restart":
 					err = old.Restart(1000, func(error) {})
 				}
-				l.flush()
+				l.catchUp()
 				done <- errors.Join(err, checkpointNow(l))
 			}()
 			waitFor(t, func() bool { return len(done) == 1 })
@@ -233,12 +233,12 @@ func TestSlowUnlinkDoesNotBlock(t *testing.T) {
 	}
 }
 
-// TestCreateAndDropDoNotWaitForACheckpoint holds segMu, as a checkpoint can for seconds. The broker
+// TestCreateAndDropDoNotWaitForACheckpoint blocks checkpoints, which can take seconds. The broker
 // applies no metadata changes while Create or Drop blocks.
 func TestCreateAndDropDoNotWaitForACheckpoint(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
-	l.segMu.Lock()
-	defer l.segMu.Unlock()
+	l.pause()
+	defer l.resume()
 	for _, change := range []func([]stream.ReplicaKey) error{l.Create, l.Drop} {
 		before := l.Replica(key(1))
 		done := make(chan error, 1)
@@ -256,14 +256,14 @@ func TestSameNameAfterADrop(t *testing.T) {
 	cfg := small(vfs.NewMem())
 	l := open(t, cfg)
 	old := spilledReplica(t, l, 40)
-	l.segMu.Lock()
+	l.pause()
 	must(t, l.Drop([]stream.ReplicaKey{old.key}))
 	r := create(t, l, old.key)
 	for range 20 {
 		add(t, r, 1000, 3000)
 	}
 	err := errors.Join(l.flushReplica(r), l.checkpoint(0))
-	l.segMu.Unlock()
+	l.resume()
 	must(t, err)
 	l = crashed(t, l, cfg)
 	if got, err := readAll(l.Replica(r.key)); err != nil || len(got) != 20 {
@@ -330,12 +330,12 @@ func TestOpenOnFullDisk(t *testing.T) {
 		for i := range 20 {
 			add(t, r, int64(i/20), 3000)
 		}
-		l.segMu.Lock()
+		l.pause()
 		must(t, l.flushReplica(r))
 		if r.End() == 20 {
 			must(t, l.checkpoint(0))
 		}
-		l.segMu.Unlock()
+		l.resume()
 	}
 	must(t, fs.Mkdir("/data/shards/7/99-99")) // an unknown replica
 	fillUp(t, fs, r)
@@ -370,8 +370,8 @@ func TestDamagedJournalFileOnAFullDisk(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fullTrashFS{fs}))
 	r := create(t, l, key(1))
-	l.segMu.Lock()
-	defer l.segMu.Unlock()
+	l.pause()
+	defer l.resume()
 	for range 60 {
 		add(t, r, 1000, 3000)
 	}
@@ -438,9 +438,9 @@ func TestNoSpaceForANewSegment(t *testing.T) {
 	l := open(t, small(busyFS{mem, func() { mem.SetCapacity(mem.Used() + 2*pageSize) }}))
 	r := create(t, l, key(1))
 	add(t, r, 1, 20_000)
-	l.flush()
+	l.catchUp()
 	r.TrimTo(r.End())
-	l.flush()
+	l.catchUp()
 	if e, err := mem.Stat(l.segmentPath(r.key, 0)); err == nil {
 		t.Errorf("%d bytes are left", e.Size)
 	}

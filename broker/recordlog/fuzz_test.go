@@ -68,7 +68,7 @@ func FuzzSegment(f *testing.F) {
 	f.Add(page, uint16(3))
 	f.Add(whole[:len(whole)-7], uint16(8))
 	f.Fuzz(func(t *testing.T, b []byte, records uint16) {
-		s := segment{base: 10, end: 10 + stream.Offset(records), bytes: int64(len(b))}
+		s := segment{base: 10, end: 10 + stream.Offset(records), pos: pageSize, bytes: int64(len(b))}
 		sc := newScanner(readerFile{bytes.NewReader(b)}, k, s)
 		at := s.base
 		for {
@@ -92,6 +92,7 @@ func FuzzSegment(f *testing.F) {
 			t.Fatalf("the walk ends at %d of %d", at, s.end)
 		}
 		_, _ = decodeIndex(b, s.bytes)
+		_ = readHint(readerFile{bytes.NewReader(b)})
 		_ = checkSegmentHeader(b, k, 10)
 	})
 }
@@ -114,13 +115,18 @@ func FuzzManifest(f *testing.F) {
 		segs:   []segment{{base: 0, end: 5, bytes: 5000, sealed: true}},
 	}}}
 	f.Add(m.encode())
+	m.shared = true
+	m.replicas[0].segs = append(m.replicas[0].segs, segment{base: 5, end: 9, shared: 3, pos: 70, bytes: 900})
+	f.Add(m.encode())
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		// The fuzzer can't guess checksums.
 		if len(b) >= manifestHeader {
-			fixed := bytes.Clone(b)
-			putManifestHeader(fixed)
-			decodeBoth(t, fixed)
+			for _, version := range []uint32{formatVersion, sharedVersion} {
+				fixed := bytes.Clone(b)
+				putManifestHeader(fixed, version)
+				decodeBoth(t, fixed)
+			}
 		}
 		decodeBoth(t, b)
 	})

@@ -31,6 +31,7 @@ func small(fs vfs.FS) Config {
 	return Config{
 		Dir: "/data", FS: fs, JournalBudget: 512 << 10, JournalFileSize: 64 << 10, SegmentSize: 64 << 10,
 		TailCache: 64 << 10, MaxOpenFiles: 4, DiskReserve: -1, spillAt: 8 << 10, flushTick: 20 * time.Millisecond,
+		shareBelow: 8 << 10, sharedBudget: 64 << 20, Now: func() time.Time { return time.UnixMilli(10_000) },
 	}
 }
 
@@ -40,6 +41,7 @@ func open(t testing.TB, cfg Config) *Log {
 	if err != nil {
 		t.Fatalf("Open: %v", err)
 	}
+	l.AllowSharedFiles()
 	t.Cleanup(func() { l.Close() })
 	return l
 }
@@ -141,16 +143,34 @@ func succeeds(t testing.TB, wg *sync.WaitGroup) func(error) {
 	}
 }
 
+// pause stops the flusher and checkpoints until resume.
+func (l *Log) pause() {
+	l.flushMu.Lock()
+	l.checkpointMu.Lock()
+}
+
+func (l *Log) resume() {
+	l.checkpointMu.Unlock()
+	l.flushMu.Unlock()
+}
+
+// catchUp does the background work that is due.
+func (l *Log) catchUp() {
+	l.flush()
+	l.checkpointIfDue()
+}
+
+// moveNow empties the shared files.
+func moveNow(l *Log) error { return l.moveAll(l.shared.current.Load()+1, nil) }
+
 func checkpointNow(l *Log) error {
-	l.segMu.Lock()
-	defer l.segMu.Unlock()
+	l.checkpointMu.Lock()
+	defer l.checkpointMu.Unlock()
 	return l.checkpoint(0)
 }
 
 // flushNow writes a replica's batches to its segments.
 func flushNow(r *Replica) error {
-	r.log.segMu.Lock()
-	defer r.log.segMu.Unlock()
 	return r.log.flushReplica(r)
 }
 
@@ -174,8 +194,8 @@ func holdSyncs(fs *vfs.Mem) (release func()) {
 // onlyOnDisk moves a replica's batches from memory to its segments.
 func onlyOnDisk(t testing.TB, r *Replica) {
 	t.Helper()
-	r.log.segMu.Lock()
-	defer r.log.segMu.Unlock()
+	r.log.pause()
+	defer r.log.resume()
 	must(t, r.log.flushReplica(r))
 	dropTail(r)
 }

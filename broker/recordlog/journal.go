@@ -22,7 +22,6 @@ type op struct {
 	gen   uint32 // Replica.gen at the append; after a cut, the op must not move the durable end
 	batch stream.Batch
 	pos   int
-	carry bool // a checkpoint copies this batch, which is already durable
 	done  func(error)
 }
 
@@ -391,6 +390,9 @@ func (j *journal) complete(b *frameBuf) {
 		}
 	}
 	b.reset()
+	if bytes > 0 && j.log.crowded() {
+		signal(j.log.flushNow)
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.other = b

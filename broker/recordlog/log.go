@@ -1,6 +1,7 @@
 // Package recordlog stores the record batches of all replicas on one node. One
 // journal makes all waiting batches durable with a single fdatasync. Each
-// replica has segment files that serve reads. Checkpoints free old journal
+// replica has segment files that serve reads; small tails wait in shared files
+// until they are worth a write of their own. Checkpoints free old journal
 // files, and recovery replays the rest after a crash.
 //
 // The package knows nothing about networks, leaders or metadata. It deletes
@@ -23,6 +24,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
@@ -48,7 +51,8 @@ type Config struct {
 	// default is 64 MiB.
 	SegmentSize int64
 	// SegmentAge is the age after which a segment takes no more batches, so that retention can
-	// delete the segment. The default is 3 hours.
+	// delete the segment. An eighth of the replica's retention applies instead, if that is longer.
+	// It is also the longest time that batches wait in a shared file. The default is 3 hours.
 	SegmentAge time.Duration
 	// TailCache is the target size in bytes of all batches in memory. The default is 64 MiB.
 	TailCache int64
@@ -58,7 +62,7 @@ type Config struct {
 	// is 256 MiB. A negative value disables the reserve.
 	DiskReserve int64
 	// ScrubInterval is the pause between two scrubs of all segments. The first
-	// scrub begins at Open. Zero disables the scrub.
+	// scrub begins at Open, where the previous process has stopped. Zero disables the scrub.
 	ScrubInterval time.Duration
 
 	// Logger receives messages about damage, recovery and a full disk. It may be
@@ -78,6 +82,8 @@ type Config struct {
 	idleFrame    time.Duration // idle time before the writer adds an empty frame
 	flushTick    time.Duration // interval between checks of the free space
 	spillAt      int64         // unspilled bytes at which a replica joins the spill queue
+	shareBelow   int64         // unspilled bytes below which a tail is small
+	sharedBudget int64         // size of the shared files at which the mover empties them
 	mutantNoSync bool          // skips fdatasync, to check that the tests notice
 }
 
@@ -122,6 +128,8 @@ func (c Config) withDefaults() Config {
 	c.idleFrame = cmp.Or(c.idleFrame, 20*time.Millisecond)
 	c.flushTick = cmp.Or(c.flushTick, time.Second)
 	c.spillAt = cmp.Or(c.spillAt, 1<<20)
+	c.shareBelow = cmp.Or(c.shareBelow, indexEvery)
+	c.sharedBudget = cmp.Or(c.sharedBudget, 4*c.JournalBudget)
 	return c
 }
 
@@ -136,6 +144,7 @@ type Log struct {
 	lastLost   uint64 // recovery has judged the unreadable frames up to this one
 	stop       chan struct{}
 	flushNow   chan struct{}
+	checkNow   chan struct{}  // wakes runCheckpoints
 	unlinkNow  chan struct{}  // wakes runUnlink
 	background sync.WaitGroup // all goroutines except the journal's writer
 	writer     sync.WaitGroup
@@ -152,44 +161,28 @@ type Log struct {
 	registry
 	space
 
-	// segMu serializes changes to segment files and to the manifest. The lock
-	// order is segMu, Replica.mu, journal.mu.
-	segMu     semaphore
-	spillBuf  []byte
-	cached    []cachedRun
-	dirtyDirs map[string]bool
+	shared sharedFiles
 
-	// queueMu guards the queues below. Lock it after Replica.mu, never before.
+	// The lock order is flushMu or checkpointMu, sharedFiles.mu, Replica.files, Replica.mu, journal.mu.
+	flushMu      semaphore // held during a round of the flusher
+	checkpointMu semaphore // held during a checkpoint
+
+	// queueMu guards the fields below. Lock it after Replica.mu, never before.
 	queueMu    sync.Mutex
 	spillQueue []*Replica
 	trimQueue  []*Replica
 	dropQueue  []*Replica // dropped replicas that still have files
 	cutQueue   []*Replica // replicas whose files do not yet reflect a cut
 	hintQueue  []*Replica // replicas whose high watermark is not yet in the journal
+	cached     []cachedRun
+	dirtyDirs  map[string]bool // directories that the next checkpoint must sync
 }
 
-// semaphore is a mutex that a select statement can lock.
+// semaphore is a mutex whose holder may wait for the journal. Simulated time passes while others wait for it.
 type semaphore chan struct{}
 
 func (s semaphore) Lock()   { s <- struct{}{} }
 func (s semaphore) Unlock() { <-s }
-
-// lockSegments locks segMu. It returns errStarved if the journal waits for disk
-// space, because the flusher may hold segMu during that whole wait.
-func (l *Log) lockSegments() error {
-	starved := l.journal.starving()
-	select {
-	case <-starved:
-		return errStarved
-	default:
-	}
-	select {
-	case l.segMu <- struct{}{}:
-		return nil
-	case <-starved:
-		return errStarved
-	}
-}
 
 func (l *Log) journalDir() string { return path.Join(l.cfg.Dir, "journal") }
 
@@ -201,9 +194,11 @@ func Open(cfg Config) (_ *Log, err error) {
 	cfg = cfg.withDefaults()
 	l := &Log{
 		cfg: cfg, fs: cfg.FS, logger: cfg.Logger, stop: make(chan struct{}), flushNow: make(chan struct{}, 1),
-		unlinkNow: make(chan struct{}, 1), segMu: make(semaphore, 1),
+		unlinkNow: make(chan struct{}, 1), checkNow: make(chan struct{}, 1), flushMu: make(semaphore, 1), checkpointMu: make(semaphore, 1),
 		registry: newRegistry(), dirtyDirs: map[string]bool{},
 	}
+	l.shared.files = map[uint32]*sharedFile{}
+	l.shared.current.Store(1)
 	l.cache = newSegCache(l, cfg.MaxOpenFiles)
 	l.journal = &journal{
 		log: l, fill: &frameBuf{}, other: &frameBuf{}, keep: map[uint64]bool{},
@@ -224,6 +219,8 @@ func Open(cfg Config) (_ *Log, err error) {
 	}
 	l.writer.Go(l.journal.run)
 	l.background.Go(func() { l.runFlusher(l.stop) })
+	l.background.Go(func() { l.runCheckpoints(l.stop) })
+	l.background.Go(func() { l.runMover(l.stop) })
 	l.background.Go(func() { l.journal.prepareSpares(l.stop) })
 	l.background.Go(func() { l.runUnlink(l.stop) })
 	if cfg.ScrubInterval > 0 {
@@ -307,4 +304,22 @@ func (l *Log) mkdirDurably(dir string) error {
 		return err
 	}
 	return l.fs.SyncDir(path.Dir(dir))
+}
+
+// inParallel calls f for each item on up to n goroutines. It stops at the first error, and returns it.
+func inParallel[T any](n int, items []T, f func(T) error) error {
+	var next atomic.Int64
+	var workers errgroup.Group
+	for range min(n, len(items)) {
+		workers.Go(func() error {
+			for i := next.Add(1); i <= int64(len(items)); i = next.Add(1) {
+				if err := f(items[i-1]); err != nil {
+					next.Store(int64(len(items)))
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	return workers.Wait()
 }

@@ -58,8 +58,8 @@ func TestClockWasAhead(t *testing.T) {
 	r := spilledReplica(t, l, 1)
 	now.Store(1e12)
 	add(t, r, 2000, 100)
-	l.segMu.Lock()
-	defer l.segMu.Unlock()
+	l.pause()
+	defer l.resume()
 	if err := l.flushReplica(r); err != nil || len(r.segs) != 2 {
 		t.Errorf("%d segments, want 2: %v", len(r.segs), err)
 	}
@@ -78,10 +78,10 @@ func TestSmallerJournalBudget(t *testing.T) {
 	must(t, l.Close())
 	cfg.JournalBudget, cfg.JournalFileSize = 1<<20, 128<<10
 	l = open(t, cfg)
-	l.flush()
+	l.catchUp()
 	before := l.Stats().Checkpoints
 	for range 10 {
-		l.flush()
+		l.catchUp()
 	}
 	if n := l.Stats().Checkpoints - before; n > 1 {
 		t.Errorf("%d checkpoints, and nothing was written", n)
@@ -99,7 +99,7 @@ func TestJournalReusesItsFiles(t *testing.T) {
 	fill := func(more int) {
 		for want := len(files) + more; len(files) < want; files[j.active()] = true {
 			add(t, r, 1, 16<<10)
-			l.flush()
+			l.catchUp()
 			waitFor(t, func() bool {
 				j.mu.Lock()
 				defer j.mu.Unlock()

@@ -38,7 +38,7 @@ func TestLostCutHidesRemovedBatches_I13(t *testing.T) {
 			t.Errorf("lost adoption %v: read %d batches and %v, want the committed ones and an error", lostAdoption, len(got), err)
 		}
 		must(t, l.GiveUp(l.Damage()))
-		l.flush()
+		l.catchUp()
 		wantBatches(t, crashed(t, l, cfg).Replica(r.key), committed)
 	}
 }

@@ -22,7 +22,10 @@ import (
 //	magic "SSM1", version, length of the file 8, CRC32C of all but itself, then
 //	journal uuid 16, first file 8, number of its first frame 8, replicas 4,
 //	and each replica (see putReplica)
+//
+// Version 2 is that of a log that may use shared files. It differs in the segments (see putSegments).
 const (
+	sharedVersion  = 2
 	manifestMagic  = 0x314d5353 // "SSM1"
 	manifestHeader = 20
 )
@@ -30,6 +33,7 @@ const (
 var manifestNames = [2]string{"MANIFEST", "MANIFEST.copy"}
 
 type manifest struct {
+	shared     bool // the version is sharedVersion
 	uuid       [16]byte
 	firstFile  uint64
 	firstFrame uint64
@@ -54,8 +58,9 @@ type replicaMeta struct {
 
 type encoder struct{ b []byte }
 
-func (e *encoder) u32(v uint32) { e.b = binary.LittleEndian.AppendUint32(e.b, v) }
-func (e *encoder) u64(v uint64) { e.b = binary.LittleEndian.AppendUint64(e.b, v) }
+func (e *encoder) u32(v uint32)   { e.b = binary.LittleEndian.AppendUint32(e.b, v) }
+func (e *encoder) u64(v uint64)   { e.b = binary.LittleEndian.AppendUint64(e.b, v) }
+func (e *encoder) number(v int64) { e.b = binary.AppendVarint(e.b, v) }
 func (e *encoder) text(s string) {
 	e.u32(uint32(len(s)))
 	e.b = append(e.b, s...)
@@ -66,10 +71,14 @@ func (e *encoder) putRange(r stream.OffsetRange) {
 	e.u64(uint64(r.End))
 }
 
-func (e *encoder) putReplica(m *replicaMeta) {
-	e.u64(uint64(m.key.Shard.Stream))
-	e.u32(m.key.Shard.Number)
-	e.u64(uint64(m.key.Replica))
+func (e *encoder) putKey(key stream.ReplicaKey) {
+	e.u64(uint64(key.Shard.Stream))
+	e.u32(key.Shard.Number)
+	e.u64(uint64(key.Replica))
+}
+
+func (e *encoder) putReplica(m *replicaMeta, shared bool) {
+	e.putKey(m.key)
 	e.u32(uint32(m.epoch))
 	e.u64(uint64(m.start))
 	e.u64(uint64(m.flushed))
@@ -98,6 +107,10 @@ func (e *encoder) putReplica(m *replicaMeta) {
 		e.text(d.File)
 		e.text(d.Reason)
 	}
+	if shared {
+		e.putSegments(m.segs)
+		return
+	}
 	for _, s := range m.segs {
 		e.u64(uint64(s.base))
 		e.u64(uint64(s.end))
@@ -113,6 +126,51 @@ func (e *encoder) putReplica(m *replicaMeta) {
 	}
 }
 
+// putSegments writes varints, mostly differences, because a node can have half a million pieces.
+func (e *encoder) putSegments(segs []segment) {
+	var prev segment
+	for _, s := range segs {
+		e.number(int64(s.base - prev.end))
+		e.number(int64(s.end - s.base))
+		e.number(s.size())
+		e.number(s.firstMs - prev.lastMs)
+		e.number(s.lastMs - s.firstMs)
+		e.number(int64(s.shared))
+		if s.shared != 0 {
+			e.number(int64(s.pos))
+		} else {
+			sealed := int64(0)
+			if s.sealed {
+				sealed = 1
+			}
+			e.number(s.created - s.firstMs)
+			e.number(sealed)
+		}
+		prev = s
+	}
+}
+
+// minSegment is the smallest size of what putSegments writes for a segment, in bytes.
+const minSegment = 7
+
+func (d *decoder) segments(segs []segment) {
+	var prev segment
+	for i := range segs {
+		s := segment{base: prev.end + stream.Offset(d.number()), pos: pageSize}
+		s.end = s.base + stream.Offset(d.number())
+		size := d.number()
+		s.firstMs = prev.lastMs + d.number()
+		s.lastMs = s.firstMs + d.number()
+		if s.shared = uint32(d.number()); s.shared != 0 {
+			s.pos = uint32(d.number())
+		} else {
+			s.created, s.sealed = s.firstMs+d.number(), d.number() == 1
+		}
+		s.bytes = int64(s.pos) + size
+		segs[i], prev = s, s
+	}
+}
+
 func (m *manifest) encode() []byte {
 	e := encoder{make([]byte, manifestHeader, 4096)}
 	e.b = append(e.b, m.uuid[:]...)
@@ -120,16 +178,20 @@ func (m *manifest) encode() []byte {
 	e.u64(m.firstFrame)
 	e.u32(uint32(len(m.replicas)))
 	for i := range m.replicas {
-		e.putReplica(&m.replicas[i])
+		e.putReplica(&m.replicas[i], m.shared)
 	}
-	putManifestHeader(e.b)
+	version := uint32(formatVersion)
+	if m.shared {
+		version = sharedVersion
+	}
+	putManifestHeader(e.b, version)
 	return e.b
 }
 
-func putManifestHeader(b []byte) {
+func putManifestHeader(b []byte, version uint32) {
 	le := binary.LittleEndian
 	le.PutUint32(b[0:], manifestMagic)
-	le.PutUint32(b[4:], formatVersion)
+	le.PutUint32(b[4:], version)
 	le.PutUint64(b[8:], uint64(len(b)))
 	le.PutUint32(b[16:], manifestSum(b))
 }
@@ -159,6 +221,13 @@ func (d *decoder) offset() stream.Offset {
 	return stream.Offset(d.u64())
 }
 
+func (d *decoder) number() int64 {
+	v, n := binary.Varint(d.b)
+	d.bad = d.bad || n <= 0
+	d.take(n)
+	return v
+}
+
 // count reads the length of a list whose elements take at least size bytes. It
 // rejects a length that exceeds the input, to prevent a huge allocation.
 func (d *decoder) count(size int) int {
@@ -180,10 +249,15 @@ func (d *decoder) offsets() stream.OffsetRange {
 	return stream.OffsetRange{Start: start, End: d.offset()}
 }
 
-func (d *decoder) replica() (m replicaMeta) {
-	m.key.Shard.Stream = stream.StreamID(d.u64())
-	m.key.Shard.Number = d.u32()
-	m.key.Replica = stream.ReplicaID(d.u64())
+func (d *decoder) key() (key stream.ReplicaKey) {
+	key.Shard.Stream = stream.StreamID(d.u64())
+	key.Shard.Number = d.u32()
+	key.Replica = stream.ReplicaID(d.u64())
+	return key
+}
+
+func (d *decoder) replica(shared bool) (m replicaMeta) {
+	m.key = d.key()
 	m.epoch = stream.Epoch(d.u32())
 	m.start, m.flushed, m.end = d.offset(), d.offset(), d.offset()
 	m.startMs, m.lastMs = int64(d.u64()), int64(d.u64())
@@ -191,7 +265,7 @@ func (d *decoder) replica() (m replicaMeta) {
 	m.epochs = make([]EpochStart, d.count(12))
 	m.holes = make([]stream.OffsetRange, d.count(16))
 	m.damage = make([]Damage, d.count(48))
-	m.segs = make([]segment, d.count(52))
+	m.segs = make([]segment, d.count(minSegment))
 	for i := range m.epochs {
 		m.epochs[i] = EpochStart{stream.Epoch(d.u32()), d.offset()}
 	}
@@ -204,8 +278,13 @@ func (d *decoder) replica() (m replicaMeta) {
 		x.Pos, x.AfterMs, x.BeforeMs = int64(d.u64()), int64(d.u64()), int64(d.u64())
 		x.File, x.Reason = d.text(), d.text()
 	}
+	if shared {
+		d.segments(m.segs)
+		return m
+	}
 	for i := range m.segs {
 		s := &m.segs[i]
+		s.pos = pageSize
 		s.base, s.end, s.bytes = d.offset(), d.offset(), int64(d.u64())
 		s.firstMs, s.lastMs, s.created = int64(d.u64()), int64(d.u64()), int64(d.u64())
 		s.sealed = d.u32() == 1
@@ -225,20 +304,21 @@ func decodeManifest(b []byte) (*manifest, error) {
 		manifestSum(b) != le.Uint32(b[16:]) {
 		return nil, stream.Errorf(stream.Corrupt, op, "the manifest fails its checksum")
 	}
-	if v := le.Uint32(b[4:]); v != formatVersion {
+	v := le.Uint32(b[4:])
+	if v != formatVersion && v != sharedVersion {
 		if v < formatVersion {
 			return nil, stream.Errorf(stream.Corrupt, op, "the manifest has version %d", v)
 		}
 		return nil, stream.Errorf(stream.Unavailable, op, "the manifest has version %d, written by a newer shardstream", v)
 	}
 	d := decoder{b: b[manifestHeader:]}
-	m := &manifest{}
+	m := &manifest{shared: v == sharedVersion}
 	copy(m.uuid[:], d.take(16))
 	m.firstFile, m.firstFrame = d.u64(), d.u64()
 	n := d.count(minReplica)
 	m.replicas = make([]replicaMeta, 0, n)
 	for range n {
-		m.replicas = append(m.replicas, d.replica())
+		m.replicas = append(m.replicas, d.replica(m.shared))
 	}
 	if d.bad || len(d.b) != 0 {
 		return nil, stream.Errorf(stream.Corrupt, op, "the manifest is malformed")

@@ -249,9 +249,13 @@ func modelRun(mutant bool) func(t *rapid.T) {
 		cfg := small(fs)
 		cfg.mutantNoSync = mutant
 		cfg.MaxOpenFiles = 2
+		cfg.TailCache = rapid.SampledFrom([]int64{1, 64 << 10, 1 << 20}).Draw(t, "cache")
+		cfg.spillAt = rapid.SampledFrom([]int64{8 << 10, 64 << 10}).Draw(t, "spill at")
+		cfg.shareBelow, cfg.sharedBudget = cfg.spillAt, rapid.SampledFrom([]int64{64 << 10, 64 << 20}).Draw(t, "shared")
 		m := &model{replicas: map[stream.ReplicaKey]*modelReplica{}}
 		l, err := Open(cfg)
 		must(t, err)
+		sharing := rapid.IntRange(0, 3).Draw(t, "sharing") > 0
 		defer func() {
 			if l != nil {
 				l.Close()
@@ -437,7 +441,22 @@ func modelRun(mutant bool) func(t *rapid.T) {
 				must(t, l.Drop([]stream.ReplicaKey{r.key}))
 				delete(m.replicas, r.key)
 			},
-			"flush": func(t *rapid.T) { l.flush() },
+			"flush": func(t *rapid.T) { l.catchUp() },
+			"share": func(t *rapid.T) {
+				for _, r := range l.Replicas() {
+					for range rapid.IntRange(0, 3).Draw(t, "n") {
+						push(t, r, m.replicas[r.key])
+					}
+				}
+				settle()
+				if sharing {
+					l.AllowSharedFiles()
+				}
+				must(t, l.share(l.Replicas()))
+			},
+			"move": func(t *rapid.T) {
+				must(t, l.moveAll(rapid.Uint32Range(1, l.shared.current.Load()+1).Draw(t, "below"), nil))
+			},
 			"checkpoint": func(t *rapid.T) {
 				must(t, checkpointNow(l))
 			},

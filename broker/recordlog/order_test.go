@@ -23,7 +23,7 @@ func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 			add(t, r, int64(i), 5000)
 		}
 	}
-	l.segMu.Lock()
+	l.pause()
 	for _, r := range []*Replica{first, second} {
 		must(t, l.flushReplica(r))
 		r.TrimTo(r.End())
@@ -34,13 +34,13 @@ func TestTrimBeforeARestartOfTheLog(t *testing.T) {
 	waitFor(t, func() bool {
 		first.mu.Lock()
 		defer first.mu.Unlock()
-		return len(first.segs) == 0
+		return first.logged == first.start
 	})
 	restarted := make(chan error, 1)
 	must(t, first.Restart(3, func(err error) { restarted <- err }))
 	second.mu.Unlock()
 	must(t, <-done)
-	l.segMu.Unlock()
+	l.resume()
 	must(t, <-restarted)
 	want := []stream.Batch{add(t, first, 50, 10), add(t, first, 50, 10)}
 	r := crashed(t, l, cfg).Replica(first.key)
@@ -358,7 +358,7 @@ func TestLostFrameIsGivenUpOnce(t *testing.T) {
 	}
 	must(t, l.GiveUp(l.Damage()))
 	add(t, l.Replica(r.key), 1, 500)
-	l.flush()
+	l.catchUp()
 	if d := crashed(t, l, cfg).Damage(); len(d) > 0 {
 		t.Error(d)
 	}

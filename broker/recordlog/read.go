@@ -48,18 +48,40 @@ func (r *Replica) holeAfter(o stream.Offset) stream.OffsetRange {
 
 // readWhole is Read for a range in which no hole begins.
 func (r *Replica) readWhole(alloc func(int) []byte, from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
+	all, piece, gen, err := r.readOne(alloc, from, limit, maxBytes)
+	// A piece is short, so continue with what follows it. The next Read reports any error.
+	for next := all; piece && len(next) > 0; all = append(all, next...) {
+		for _, b := range next {
+			from, maxBytes = b.End(), maxBytes-len(b)
+		}
+		if maxBytes <= 0 {
+			break
+		}
+		var nextGen uint32
+		next, piece, nextGen, _ = r.readOne(alloc, from, limit, maxBytes)
+		if len(next) == 0 || nextGen != gen || next[0].Base() != from || len(next[0]) > maxBytes {
+			break
+		}
+	}
+	return all, err
+}
+
+// readOne reads from memory or from one segment. It also returns whether it has read to the end of a
+// piece, and the replica's generation.
+func (r *Replica) readOne(alloc func(int) []byte, from, limit stream.Offset, maxBytes int) (_ []stream.Batch, piece bool, gen uint32, _ error) {
 	for {
 		r.mu.Lock()
+		gen = r.gen
 		if r.dropped {
 			r.mu.Unlock()
-			return nil, stream.Errorf(stream.NotFound, "recordlog.Read", "replica %s is dropped", r.key)
+			return nil, false, gen, stream.Errorf(stream.NotFound, "recordlog.Read", "replica %s is dropped", r.key)
 		}
 		from, limit = max(from, r.start), min(limit, r.end)
 		from = r.skipHolesLocked(from)
 		if d := r.damageAtLocked(from); d != nil && from < limit {
 			err := d.err() // d points into r.damage
 			r.mu.Unlock()
-			return nil, err
+			return nil, false, gen, err
 		}
 		for i := range r.damage {
 			if s := r.damage[i].Range.Start; s > from {
@@ -68,38 +90,38 @@ func (r *Replica) readWhole(alloc func(int) []byte, from, limit stream.Offset, m
 		}
 		if from >= limit {
 			r.mu.Unlock()
-			return nil, nil
+			return nil, false, gen, nil
 		}
 		if len(r.tail) > 0 && (from >= r.tail[0].batch.Base() || from >= r.spilled) {
 			batches := r.readTailLocked(from, limit, maxBytes)
 			r.mu.Unlock()
-			return batches, nil
+			return batches, false, gen, nil
 		}
 		s, ok := r.segmentAtLocked(from)
-		gen, cut := r.gen, r.beforeCut != nil
+		cut := r.beforeCut != nil
 		r.mu.Unlock()
 		if cut {
 			if err := r.locateCut(); err != nil {
-				return nil, stream.Errorf(stream.Corrupt, "recordlog.Read", "%w", err)
+				return nil, false, gen, stream.Errorf(stream.Corrupt, "recordlog.Read", "%w", err)
 			}
 			continue
 		}
 		if !ok {
-			return nil, nil
+			return nil, false, gen, nil
 		}
 		batches, damage, err := r.log.readSegment(alloc, r.key, s, max(from, s.base), limit, maxBytes)
 		if err == nil && len(damage) == 0 {
-			return batches, nil
+			return batches, s.shared != 0 && len(batches) > 0 && batches[len(batches)-1].End() == s.end, gen, nil
 		}
 		if !r.unchanged(gen, s) {
-			continue // a cut or trim ran during the read
+			continue // a cut, trim or move ran during the read
 		}
 		if err != nil {
-			return nil, err
+			return nil, false, gen, err
 		}
 		r.log.foundDamage(r, damage)
 		if at := (stream.OffsetRange{Start: from, End: from + 1}); len(batches) > 0 || !known(at, damage, nil) {
-			return batches, nil
+			return batches, false, gen, nil
 		}
 		// The next iteration returns the damage as an error, or skips the range if it is a hole.
 	}
@@ -112,8 +134,8 @@ func (r *Replica) unchanged(gen uint32, s segment) bool {
 	if r.dropped || r.gen != gen {
 		return false
 	}
-	_, found := sort.Find(len(r.segs), func(i int) int { return cmp.Compare(s.base, r.segs[i].base) })
-	return found
+	i, found := sort.Find(len(r.segs), func(i int) int { return cmp.Compare(s.base, r.segs[i].base) })
+	return found && r.segs[i].shared == s.shared
 }
 
 func (r *Replica) readTailLocked(from, limit stream.Offset, maxBytes int) (batches []stream.Batch) {
@@ -165,10 +187,12 @@ func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segme
 	defer l.cache.release(f)
 	sc := newScanner(f.file, key, s)
 	sc.chunk, sc.alloc = min(max(maxBytes, 32<<10), 1<<20)+indexEvery, alloc
-	f.seek(sc, from)
+	sc.reuse = true // until the first batch to return
+	f.seek(sc, s, atOrBefore(from))
 	size := 0
 	for {
 		if len(batches) > 0 {
+			sc.reuse = false
 			// Read no further chunk for a batch that the caller has no room for.
 			sc.chunk = max(min(sc.chunk, maxBytes-size), 0)
 			if sc.next >= limit || size+sc.peekLength() > maxBytes {
@@ -329,10 +353,7 @@ func (l *Log) findInSegment(key stream.ReplicaKey, s segment, ms int64, start st
 	defer l.cache.release(f)
 	sc := newScanner(f.file, key, s)
 	sc.chunk, sc.reuse = indexEvery, true
-	f.seekTime(sc, ms)
-	if sc.next < start {
-		f.seek(sc, start)
-	}
+	f.seek(sc, s, func(e indexEntry) bool { return e.ms < ms || e.offset <= start })
 	for {
 		step := sc.step()
 		if step.lost.Start < step.lost.End {

@@ -16,8 +16,8 @@ func TestDrainReadsSegmentsAboutOnce(t *testing.T) {
 		stored := 0
 		func() {
 			// Keep the flusher away. Each of its spills ends in padding, where a read can load one batch in vain.
-			r.log.segMu.Lock()
-			defer r.log.segMu.Unlock()
+			r.log.pause()
+			defer r.log.resume()
 			for stored < 6<<20 {
 				stored += len(add(t, r, 1000, batchSize))
 			}

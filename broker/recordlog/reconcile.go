@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
-	"path"
 	"slices"
 	"sort"
 
@@ -129,8 +128,7 @@ func (s *state) checkSegments(r *rebuilt) error {
 	defer trimmed() // a cut can move the last segment's end down to the log start
 	for i := range m.segs {
 		seg := &m.segs[i]
-		name := path.Join(s.dir, "shards", m.key.String(), segmentName(seg.base))
-		info, err := s.fs.Stat(name)
+		name, info, err := s.stat(m.key, seg)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -156,6 +154,19 @@ func (s *state) checkSegments(r *rebuilt) error {
 	return nil
 }
 
+// stat returns the path and the size of a segment's file. It asks once for each shared file.
+func (s *state) stat(key stream.ReplicaKey, seg *segment) (string, vfs.Entry, error) {
+	if info, ok := s.shared[seg.shared]; ok {
+		return info.Name, info, nil
+	}
+	name := seg.path(s.dir, key)
+	info, err := s.fs.Stat(name)
+	if err == nil && seg.shared != 0 {
+		s.shared[seg.shared] = vfs.Entry{Name: name, Size: info.Size}
+	}
+	return name, info, err
+}
+
 // readableUntil returns the end offset and the end position of the last readable
 // batch before cutAt. If cutAt is inside the segment, it updates seg to end at
 // that position.
@@ -167,7 +178,7 @@ func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, 
 	defer func() { err = errors.Join(err, f.Close()) }()
 	sc := newScanner(f, key, *seg)
 	sc.reuse = true
-	last, lastMs, end := int64(pageSize), seg.firstMs, seg.base
+	last, lastMs, end := int64(seg.pos), seg.firstMs, seg.base
 	for end < cutAt {
 		step := sc.step()
 		if step.batch == nil || step.batch.Base() >= cutAt {

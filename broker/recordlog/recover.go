@@ -74,8 +74,6 @@ func (l *Log) recover() error {
 		return err
 	}
 	keys := slices.SortedFunc(maps.Keys(s.replicas), compareKeys)
-	l.segMu.Lock()
-	defer l.segMu.Unlock()
 	for _, key := range keys {
 		r := s.replicas[key]
 		if err := s.checkSegments(r); err != nil {
@@ -87,6 +85,9 @@ func (l *Log) recover() error {
 	if err := l.sweep(s); err != nil {
 		return err
 	}
+	if err := l.takeShared(s); err != nil {
+		return err
+	}
 	for _, key := range keys {
 		r := s.replicas[key]
 		if err := l.takeReplica(s, r, r.pending); err != nil {
@@ -94,7 +95,7 @@ func (l *Log) recover() error {
 		}
 		r.pending = nil
 	}
-	if err := l.spillLargest(l.cfg.TailCache / 2); err != nil && !errors.Is(err, errFull) {
+	if err := l.makeRoom(); err != nil && !errors.Is(err, errFull) {
 		return err
 	}
 	l.evict()
@@ -140,8 +141,8 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 			r.epochs = append(r.epochs, e)
 		}
 	}
-	if n := len(m.segs); n > 0 {
-		r.synced = m.segs[n-1]
+	if last := r.lastOwnLocked(); last != nil {
+		r.synced = *last
 		if !r.synced.sealed {
 			// Make cutFiles truncate the segment to its synced end before the next
 			// write. The journal has the batches after that end.
@@ -165,7 +166,7 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 		end := r.end
 		r.addLocked(b, file.seq)
 		r.end = max(end, r.end)
-		if r.unspilled >= l.cfg.spillAt && l.unspilled.Load() > l.cfg.TailCache/2 {
+		if r.unspilled >= l.cfg.spillAt && l.crowded() {
 			if err := l.spill(r); err != nil && !errors.Is(err, errFull) {
 				return err
 			}

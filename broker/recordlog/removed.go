@@ -9,14 +9,14 @@ import (
 )
 
 // Unlinking a large file can take many milliseconds, and a replica can have
-// thousands of files. Holding segMu that long would stall spills, and then puts
+// thousands of files. Waiting that long would stall the flusher, and then puts
 // to all shards. So discard only renames files into removed/, and runUnlink
 // deletes them in the background.
 
 func (l *Log) removedDir() string { return path.Join(l.cfg.Dir, "removed") }
 
 // discard schedules a segment or a replica's directory for deletion. The error
-// matches fs.ErrNotExist if name is missing. The caller holds segMu.
+// matches fs.ErrNotExist if name is missing.
 func (l *Log) discard(name string) error {
 	err := l.fs.Mkdir(l.removedDir())
 	if err == nil {
@@ -27,7 +27,7 @@ func (l *Log) discard(name string) error {
 		err = l.unlink(name)
 	}
 	if err == nil {
-		l.dirtyDirs[path.Dir(name)] = true // the next checkpoint must make the removal durable
+		l.syncLater(path.Dir(name)) // the next checkpoint must make the removal durable
 	}
 	signal(l.unlinkNow)
 	return err

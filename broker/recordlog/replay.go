@@ -53,10 +53,11 @@ type state struct {
 	report   RecoveryReport
 	replicas map[stream.ReplicaKey]*rebuilt
 	dropped  map[stream.ReplicaKey]bool
-	unnamed  rebuilt           // stands for the replicas that lost frames may have created
-	fileHas  map[uint64]uint64 // number of the first frame in each non-empty journal file
-	frame    uint64            // number of the last frame
-	lastLost uint64            // number of the last frame that is wholly unreadable
+	shared   map[uint32]vfs.Entry // path and size of the shared files, by number
+	unnamed  rebuilt              // stands for the replicas that lost frames may have created
+	fileHas  map[uint64]uint64    // number of the first frame in each non-empty journal file
+	frame    uint64               // number of the last frame
+	lastLost uint64               // number of the last frame that is wholly unreadable
 	crc      uint32
 	endPos   int64 // file position after the last frame
 }
@@ -74,7 +75,7 @@ func loadState(fsys vfs.FS, dir string, sync bool) (_ *state, err error) {
 	}
 	s := &state{
 		fs: fsys, dir: dir, manifest: m, replicas: map[stream.ReplicaKey]*rebuilt{},
-		dropped: map[stream.ReplicaKey]bool{}, fileHas: map[uint64]uint64{},
+		dropped: map[stream.ReplicaKey]bool{}, fileHas: map[uint64]uint64{}, shared: map[uint32]vfs.Entry{},
 	}
 	for _, meta := range m.replicas {
 		s.replicas[meta.key] = &rebuilt{meta: meta, end: meta.end, known: meta.lastCut, listed: meta.end}
@@ -100,6 +101,11 @@ func checkFresh(fsys vfs.FS, dir string) error {
 		return err
 	} else if len(streams) > 0 {
 		return refuse("segments")
+	}
+	if shared, err := listShared(fsys, dir); err != nil {
+		return err
+	} else if len(shared) > 0 {
+		return refuse("shared files")
 	}
 	entries, err := fsys.List(path.Join(dir, "journal"))
 	if errors.Is(err, fs.ErrNotExist) {

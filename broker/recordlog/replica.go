@@ -26,6 +26,11 @@ type Replica struct {
 	usesReserve atomic.Bool
 	retention   atomic.Int64 // a time.Duration; see SetRetention
 
+	// files serializes the changes to the replica's directory, and keeps pieces from being added
+	// meanwhile. Its holder never waits for the journal.
+	files   sync.Mutex
+	deleted atomic.Bool // the replica is dropped, and its files are gone
+
 	mu sync.Mutex
 	// These fields hold the logical state. Invariant: start <= durable <= end.
 	dropped      bool         // calls fail with NotFound
@@ -47,13 +52,13 @@ type Replica struct {
 	holes        []stream.OffsetRange
 	damage       []Damage
 
-	// The segments hold the batches below spilled. The tail holds the newest
-	// batches in memory, including all batches from spilled to end.
+	// The segments hold the batches below spilled: first the replica's own files, then its pieces of
+	// shared files. The tail holds the newest batches in memory, including all from spilled to end.
 	segs      []segment
 	spilled   stream.Offset
 	tail      []tailBatch
 	unspilled int64   // bytes in the tail that are not yet in a segment
-	dirty     bool    // the last segment has unsynced bytes
+	dirty     bool    // the last segment has unsynced bytes; the replica then has no pieces
 	dirtyFile uint64  // oldest journal file that may hold the unsynced bytes
 	synced    segment // state of the last segment at its latest sync
 	queued    bool    // the replica is in spillQueue
@@ -69,7 +74,7 @@ type Replica struct {
 type tailBatch struct {
 	batch stream.Batch
 	file  uint64 // oldest journal file that may hold the batch
-	pos   int64  // position in the segment file; 0 if unknown
+	pos   int64  // position in the replica's own segment; 0 if unknown
 }
 
 func (r *Replica) Key() stream.ReplicaKey { return r.key }
@@ -259,7 +264,7 @@ func (r *Replica) addLocked(b stream.Batch, file uint64) {
 // large enough.
 func (r *Replica) appendDurable(o *op) {
 	r.mu.Lock()
-	if o.gen == r.gen && !o.carry {
+	if o.gen == r.gen {
 		r.durable = o.end
 	}
 	spill := r.unspilled >= r.log.cfg.spillAt && !r.queued
@@ -295,8 +300,8 @@ func (r *Replica) dropTailLocked(n int) {
 }
 
 // pinLocked returns the oldest journal file that the replica needs for recovery,
-// or 0 if it needs none. It checks every unspilled batch, because a carried
-// batch can be in a later file than the batches after it.
+// or 0 if it needs none. It checks every unspilled batch, because recovery can find
+// a batch in a later file than the batches after it.
 func (r *Replica) pinLocked() uint64 {
 	pin := uint64(0)
 	if r.dropped {
@@ -333,7 +338,7 @@ func (r *Replica) Bytes() int64 {
 	total := r.unspilled
 	for i := range r.segs {
 		s := &r.segs[i]
-		bytes := s.bytes - pageSize
+		bytes := s.size()
 		if s.base < r.start && s.end > s.base {
 			// Estimate the visible bytes from the share of visible records.
 			bytes = int64(float64(bytes) * float64(s.end-min(r.start, s.end)) / float64(s.end-s.base))

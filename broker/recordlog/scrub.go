@@ -1,6 +1,11 @@
 package recordlog
 
 import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"path"
+	"slices"
 	"time"
 
 	"shardstream/broker/recordlog/vfs"
@@ -12,6 +17,9 @@ const scrubRate = 32 << 20
 
 // scrubStep is the number of bytes that the scrub reads between two pauses.
 const scrubStep = 1 << 20
+
+// scrubLeast is what a segment counts at least towards scrubRate, because each costs an open and a read.
+const scrubLeast = 16 << 10
 
 // runScrub periodically verifies all segments at a limited rate. It finds damage
 // in unread data while other replicas still have good copies.
@@ -29,12 +37,20 @@ func (l *Log) runScrub(stop <-chan struct{}) {
 	}
 }
 
-// scrub verifies all segments once. It returns false if stop closes first.
+// scrub verifies all segments once. It begins at the bookmark and wraps around, so that a node that
+// often restarts still gets to every segment. It returns false if stop closes first.
 func (l *Log) scrub(stop <-chan struct{}) bool {
 	pace := time.NewTimer(0)
 	defer pace.Stop()
+	var unpaced, unmarked int64
 	wait := func(bytes int64) bool {
-		pace.Reset(time.Duration(float64(bytes) / scrubRate * float64(time.Second)))
+		l.counters.scrubbedBytes.Add(bytes)
+		unmarked += bytes
+		if unpaced += max(bytes, scrubLeast); unpaced < scrubStep {
+			return true
+		}
+		pace.Reset(time.Duration(float64(unpaced) / scrubRate * float64(time.Second)))
+		unpaced = 0
 		select {
 		case <-stop:
 			return false
@@ -42,37 +58,76 @@ func (l *Log) scrub(stop <-chan struct{}) bool {
 			return true
 		}
 	}
-	for _, r := range l.Replicas() {
-		r.mu.Lock()
-		segs, gen := append([]segment(nil), r.segs...), r.gen
-		r.mu.Unlock()
-		for _, s := range segs {
-			damage, ok := l.scrubSegment(r.key, s, wait)
-			if !ok {
-				return false
-			}
-			if len(damage) > 0 && r.unchanged(gen, s) {
-				l.foundDamage(r, damage)
+	mark := l.readBookmark()
+	for _, wrapped := range []bool{false, true} {
+		for _, r := range l.Replicas() {
+			r.mu.Lock()
+			segs, gen := slices.Clone(r.segs), r.gen
+			r.mu.Unlock()
+			for _, s := range segs {
+				// A segment that has grown around the mark belongs to the first part.
+				if before := cmp.Or(compareKeys(r.key, mark.key), cmp.Compare(s.end-1, mark.offset)) < 0; before != wrapped {
+					continue
+				}
+				here := bookmark{r.key, s.base}
+				if unmarked >= l.cfg.SegmentSize {
+					l.writeBookmark(here)
+					unmarked = 0
+				}
+				damage, ok, _ := l.scrubSegment(r.key, s, wait) // readers report a file that does not open
+				if !ok {
+					l.writeBookmark(here)
+					return false
+				}
+				if len(damage) > 0 && r.unchanged(gen, s) {
+					l.foundDamage(r, damage)
+				}
 			}
 		}
 	}
 	return true
 }
 
-func (l *Log) scrubSegment(key stream.ReplicaKey, s segment, wait func(int64) bool) (damage []Damage, ok bool) {
-	f, err := l.fs.Open(l.segmentPath(key, s.base), vfs.ReadOnly)
+// bookmark is the place at which the next scrub begins. Its file is never synced, and needs no checksum:
+// any place is safe.
+type bookmark struct {
+	key    stream.ReplicaKey
+	offset stream.Offset
+}
+
+func (l *Log) bookmarkPath() string { return path.Join(l.journalDir(), "SCRUB") }
+
+func (l *Log) readBookmark() bookmark {
+	b, _ := readFile(l.fs, l.bookmarkPath()) // without the file, all numbers are 0
+	d := decoder{b: b}
+	return bookmark{d.key(), d.offset()}
+}
+
+func (l *Log) writeBookmark(m bookmark) {
+	var e encoder
+	e.putKey(m.key)
+	e.u64(uint64(m.offset))
+	f, err := l.fs.Open(l.bookmarkPath(), vfs.Create|vfs.Write)
+	if err == nil {
+		_, err = f.WriteAt(e.b, 0)
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil && !vfs.IsNoSpace(err) {
+		l.logger.Warn("can't save the scrub's position", slog.Any("error", err))
+	}
+}
+
+// scrubSegment is scrubFile for a segment whose file is not open. A missing file is damage, not an error.
+func (l *Log) scrubSegment(key stream.ReplicaKey, s segment, pace func(int64) bool) (damage []Damage, ok bool, _ error) {
+	f, err := l.fs.Open(l.pathOf(key, s), vfs.ReadOnly)
 	if err != nil {
-		return l.openDamage(key, s, err), true
+		return l.openDamage(key, s, err), true, ignoreMissing(err)
 	}
-	damage, ok = scrubFile(f, key, s, func(bytes int64) bool {
-		l.counters.scrubbedBytes.Add(bytes)
-		return wait(bytes)
-	})
+	damage, ok = scrubFile(f, key, s, pace)
 	for i := range damage {
-		damage[i].File = l.segmentPath(key, s.base)
+		damage[i].File = l.pathOf(key, s)
 	}
-	_ = f.Close() // the file is read-only
-	return damage, ok
+	return damage, ok, f.Close()
 }
 
 // scrubFile verifies every batch of a segment and returns the damage. It calls

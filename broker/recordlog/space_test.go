@@ -110,7 +110,7 @@ func TestJournalDiskBelowTheBudget(t *testing.T) {
 	r := create(t, l, key(1))
 	for range 100 {
 		l.checkSpace()
-		l.flush()
+		l.catchUp()
 		l.checkSpace()
 		add(t, r, 1, 30<<10)
 	}

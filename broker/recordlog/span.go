@@ -27,12 +27,12 @@ func (r *Replica) Span(from, limit stream.Offset, maxBytes int64) (end stream.Of
 	average := func(bytes int64, records stream.Offset) int64 { return max(1, bytes/max(1, int64(records))) }
 	spilled, first := r.start, average(r.unspilled, r.end-r.start)
 	if n := len(r.segs); n > 0 {
-		spilled, first = r.segs[n-1].end, average(r.segs[0].bytes-pageSize, r.segs[0].end-r.segs[0].base)
+		spilled, first = r.segs[n-1].end, average(r.segs[0].size(), r.segs[0].end-r.segs[0].base)
 	}
 	more := extend(r.start, max(first, assumedRecordSize))
 	for i := sort.Search(len(r.segs), func(i int) bool { return r.segs[i].end > end }); more && i < len(r.segs); i++ {
 		s := &r.segs[i]
-		more = extend(s.end, average(s.bytes-pageSize, s.end-s.base))
+		more = extend(s.end, average(s.size(), s.end-s.base))
 	}
 	if more {
 		extend(limit, average(r.unspilled, r.end-min(spilled, r.end)))

@@ -9,6 +9,7 @@ import (
 
 func TestSpanFollowsTheSizesOfRecords(t *testing.T) {
 	cfg := small(vfs.NewMem())
+	cfg.JournalBudget = 64 << 20 // checkpoints would add padding
 	r := create(t, open(t, cfg), key(0))
 	var sizes []int64
 	for i := range 1100 {

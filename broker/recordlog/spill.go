@@ -1,11 +1,13 @@
 package recordlog
 
 import (
-	"cmp"
 	"errors"
 	"io/fs"
+	"math"
 	"path"
 	"slices"
+	"sync"
+	"time"
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
@@ -21,16 +23,29 @@ var errCut = errors.New("the log was cut")
 // spillChunk limits the bytes of one write to a segment, unless a single batch is larger.
 const spillChunk = 4 << 20
 
-// spill writes the replica's durable, unspilled batches to segments, and syncs only the segments
-// that it seals. It may leave batches that become durable during the call, so that a busy replica
-// cannot starve the others. The caller holds segMu.
+// spill writes the replica's pieces and its durable, unspilled batches to segments. It does not sync the
+// batches from memory, unless it seals their segment. It may leave batches that become durable during
+// the call, so that a busy replica cannot starve the others.
 func (l *Log) spill(r *Replica) error {
+	r.files.Lock()
+	defer r.files.Unlock()
+	return l.spillFiles(r)
+}
+
+// spillFiles is spill for a caller that holds r.files.
+func (l *Log) spillFiles(r *Replica) error {
 	until := r.DurableEnd()
+	if err := l.movePieces(r, math.MaxUint32); err != nil {
+		return err
+	}
 	for {
 		if err := l.cutFiles(r); err != nil {
 			return l.mustNotFail(err)
 		}
-		run, settled := r.unspilledDurable()
+		r.mu.Lock()
+		settled := r.dropped || !r.cutPendingLocked()
+		run := r.unspilledDurableLocked(nil)
+		r.mu.Unlock()
 		if !settled {
 			continue // a cut arrived after cutFiles
 		}
@@ -41,6 +56,37 @@ func (l *Log) spill(r *Replica) error {
 			return l.mustNotFail(err)
 		}
 	}
+}
+
+// flushReplica makes all of a replica's durable batches durable in its segments.
+func (l *Log) flushReplica(r *Replica) error {
+	r.files.Lock()
+	defer r.files.Unlock()
+	return l.flushFiles(r)
+}
+
+// flushFiles is flushReplica for a caller that holds r.files.
+func (l *Log) flushFiles(r *Replica) error {
+	if err := l.spillFiles(r); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	dirty, gen, last := r.dirty && !r.dropped, r.gen, r.lastOwnLocked()
+	if !dirty {
+		r.mu.Unlock()
+		return nil
+	}
+	s := *last
+	r.mu.Unlock()
+	f, err := l.cache.get(r.key, s)
+	if err != nil {
+		return l.mustNotFail(err)
+	}
+	defer l.cache.release(f)
+	if err := f.saveHint(s); err != nil {
+		return l.mustNotFail(err)
+	}
+	return l.syncSegment(r, f, gen, false)
 }
 
 // mustNotFail handles the error of a file operation. It returns errFull if disk space or file
@@ -63,20 +109,15 @@ type spillRun struct {
 	size    int64
 	file    uint64 // oldest journal file that may hold one of the batches
 	gen     uint32 // Replica.gen when the run began; a later cut invalidates the run
+	moved   *place // if the batches come from pieces, the place after the last batch
 }
 
-// unspilledDurable returns the next batches to spill. It returns false if
-// cutFiles must run again first.
-func (r *Replica) unspilledDurable() (run spillRun, settled bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+// unspilledDurableLocked returns the next batches to spill. It reuses the memory of list.
+func (r *Replica) unspilledDurableLocked(list []stream.Batch) (run spillRun) {
 	if r.dropped {
-		return run, true
+		return run
 	}
-	if r.cutPendingLocked() {
-		return run, false
-	}
-	run.gen = r.gen
+	run.gen, run.batches = r.gen, list[:0]
 	for i := r.tailAt(r.spilled); i < len(r.tail); i++ {
 		t := r.tail[i]
 		n := len(run.batches)
@@ -92,10 +133,11 @@ func (r *Replica) unspilledDurable() (run spillRun, settled bool) {
 		run.batches = append(run.batches, t.batch)
 		run.size += int64(len(t.batch))
 	}
-	return run, true
+	return run
 }
 
-// writeRun appends a run to the replica's last segment or to a new segment.
+// writeRun appends a run to the replica's last segment or to a new segment. It syncs batches from pieces,
+// because the journal no longer has them. The caller holds r.files.
 func (l *Log) writeRun(r *Replica, run spillRun) error {
 	s, fresh, err := l.segmentFor(r, run)
 	if err != nil {
@@ -106,7 +148,9 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 	if fresh {
 		start, from = pageSize, 0
 	}
-	buf := l.spillBuffer(int(start + roundUp(run.size)))
+	memory := takeBuffer(int(start + roundUp(run.size)))
+	defer memory.release()
+	buf := memory.bytes
 	if fresh {
 		segmentHeader(buf, r.key, s.base, s.created)
 	}
@@ -117,12 +161,12 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 		n += int64(copy(buf[n:], b))
 	}
 	clear(buf[n:])
-	f, err := l.cache.getFile(r.key, s)
+	f, err := l.cache.get(r.key, s)
 	if err != nil {
 		return l.lostSegment(r, s, err)
 	}
 	defer l.cache.release(f)
-	if err := l.writeSegment(f, buf, from); err != nil {
+	if err := l.writeFile(f, buf, from); err != nil {
 		if fresh && vfs.IsNoSpace(err) {
 			// The replica does not list the file, so retention would never delete it.
 			l.cache.forget(f.id)
@@ -130,19 +174,29 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 		}
 		return err
 	}
-	f.mu.Lock()
 	for i, b := range run.batches {
-		f.idx.add(b, positions[i])
+		f.add(b, positions[i])
 	}
-	f.mu.Unlock()
 	last := run.batches[len(run.batches)-1]
 	s.end, s.bytes, s.lastMs = last.End(), at+run.size, last.Arrival()
+	if run.moved != nil {
+		if err := f.saveHint(s); vfs.IsNoSpace(err) {
+			l.setFull(err) // the hint can wait
+		} else if err != nil {
+			return err
+		}
+		if err := l.syncFile(f); err != nil {
+			return err
+		}
+	}
 	if !r.wroteRun(s, fresh, run, positions) {
 		l.cache.forget(f.id)
 		return errCut
 	}
 	l.counters.spills.Add(1)
-	l.addCached(r, last.End())
+	if run.moved == nil {
+		l.addCached(r, last.End())
+	}
 	return nil
 }
 
@@ -150,10 +204,10 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 // is slower than writing to the disk (see DESIGN.md).
 const directSpill = 256 << 10
 
-func (l *Log) writeSegment(f *segFile, buf []byte, at int64) (err error) {
+func (l *Log) writeFile(f *segFile, buf []byte, at int64) (err error) {
 	w := f.file
 	if len(buf) >= directSpill {
-		if w, err = l.fs.Open(l.segmentPath(f.id.key, f.id.base), vfs.Write|vfs.Direct); err != nil {
+		if w, err = l.fs.Open(f.name, vfs.Write|vfs.Direct); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, w.Close()) }()
@@ -168,17 +222,22 @@ func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, positions []int6
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.gen != run.gen {
-		if n := len(r.segs); fresh {
+		if last := r.lastOwnLocked(); fresh {
 			r.cutAway = append(r.cutAway, cutSegment{base: s.base})
-		} else if n > 0 && r.segs[n-1].base == s.base && r.overlong == 0 {
+		} else if last != nil && last.base == s.base && r.overlong == 0 {
 			r.overlong = 1
 		}
 		return false
 	}
 	if fresh {
-		r.segs = append(r.segs, s)
+		r.segs = slices.Insert(r.segs, len(own(r.segs)), s)
 	} else {
-		r.segs[len(r.segs)-1] = s
+		*r.lastOwnLocked() = s
+	}
+	if run.moved != nil {
+		r.synced = s
+		r.dropPiecesLocked(*run.moved)
+		return true
 	}
 	if !r.dirty || run.file < r.dirtyFile {
 		r.dirtyFile = run.file
@@ -207,15 +266,18 @@ func (r *Replica) spilledToLocked(to stream.Offset) {
 	r.spilled = max(r.spilled, to)
 }
 
+// segmentsPerRetention is the number of segments into which a slow replica divides its retention. Expired
+// records stay on the disk until their whole segment has expired.
+const segmentsPerRetention = 8
+
 // segmentFor returns the segment for a run. If the last segment is full, is old, or does not end
 // where the run begins, segmentFor seals it and starts a new segment.
 func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err error) {
-	l.deleteDropped() // a dropped replica with the same key may still own the directory
 	base, arrival := run.batches[0].Base(), run.batches[0].Arrival()
 	r.mu.Lock()
 	var last segment
-	if n := len(r.segs); n > 0 {
-		last = r.segs[n-1]
+	if p := r.lastOwnLocked(); p != nil {
+		last = *p
 	}
 	cut := r.gen != run.gen || r.dropped
 	r.mu.Unlock()
@@ -223,8 +285,9 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 		return s, false, errCut
 	}
 	now := l.cfg.Now().UnixMilli()
+	age := max(l.cfg.SegmentAge, time.Duration(r.retention.Load()/segmentsPerRetention))
 	if last.bytes > 0 {
-		if !last.sealed && last.end == base && last.bytes+run.size <= l.cfg.SegmentSize && max(now-last.created, last.created-now) < l.cfg.SegmentAge.Milliseconds() {
+		if !last.sealed && last.end == base && last.bytes+run.size <= l.cfg.SegmentSize && max(now-last.created, last.created-now) < age.Milliseconds() {
 			return last, false, nil
 		}
 		if !last.sealed {
@@ -233,7 +296,15 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 			}
 		}
 	}
-	s = segment{base: base, end: base, bytes: pageSize, firstMs: arrival, created: now}
+	s = segment{base: base, end: base, pos: pageSize, bytes: pageSize, firstMs: arrival, created: now}
+	for _, old := range l.dropped() {
+		if old == r {
+			return s, false, errCut
+		}
+		if old.key == r.key {
+			l.deleteFiles(old) // it may still own the directory
+		}
+	}
 	dir := l.replicaDir(r.key)
 	for _, d := range []string{path.Dir(dir), dir} {
 		if err := l.fs.Mkdir(d); err != nil {
@@ -241,7 +312,7 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 		}
 		// Sync even if the directory existed: the previous process may have died
 		// before it synced the directory.
-		l.dirtyDirs[path.Dir(d)] = true
+		l.syncLater(path.Dir(d))
 	}
 	f, err := l.fs.Open(l.segmentPath(r.key, base), vfs.Create|vfs.Write)
 	if err != nil {
@@ -251,8 +322,8 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 	if err = errors.Join(f.Truncate(0), f.Close()); err != nil {
 		return s, false, err
 	}
-	l.cache.forget(segID{r.key, base})
-	l.dirtyDirs[dir] = true
+	l.cache.forget(s.id(r.key))
+	l.syncLater(dir)
 	return s, true, nil
 }
 
@@ -263,9 +334,7 @@ func (l *Log) seal(r *Replica, s segment, gen uint32) error {
 		return l.lostSegment(r, s, err)
 	}
 	defer l.cache.release(f)
-	f.mu.Lock()
-	idx := f.idx.encode()
-	f.mu.Unlock()
+	idx := f.entries(s).encode()
 	at := roundUp(s.bytes)
 	if err := f.file.Truncate(at); err != nil {
 		return err
@@ -283,13 +352,13 @@ func (l *Log) seal(r *Replica, s segment, gen uint32) error {
 // and the next start recovers unsynced batches from the journal.
 func (l *Log) lostSegment(r *Replica, s segment, err error) error {
 	r.mu.Lock()
-	n := len(r.segs)
-	if !errors.Is(err, fs.ErrNotExist) || r.dirty || n == 0 || r.segs[n-1].base != s.base {
+	last := r.lastOwnLocked()
+	if !errors.Is(err, fs.ErrNotExist) || r.dirty || last == nil || last.base != s.base {
 		r.mu.Unlock()
 		return err
 	}
-	r.segs[n-1].sealed = true
-	r.synced = r.segs[n-1]
+	last.sealed = true
+	r.synced = *last
 	r.mu.Unlock()
 	l.foundDamage(r, l.openDamage(r.key, s, err))
 	return errCut
@@ -298,90 +367,41 @@ func (l *Log) lostSegment(r *Replica, s segment, err error) error {
 // syncSegment syncs the replica's last segment, and marks it as sealed on
 // request. It returns errCut and leaves the state alone if a cut intervened.
 func (l *Log) syncSegment(r *Replica, f *segFile, gen uint32, sealed bool) error {
-	if err := f.file.Sync(); err != nil {
-		l.journal.fail(err)
+	if err := l.syncFile(f); err != nil {
 		return err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n := len(r.segs)
-	if r.gen != gen || n == 0 || r.segs[n-1].base != f.id.base {
+	last := r.lastOwnLocked()
+	if r.gen != gen || last == nil || last.base != f.id.base {
 		return errCut
 	}
-	last := &r.segs[n-1]
 	last.sealed = last.sealed || sealed
 	r.dirty, r.dirtyFile, r.synced = false, 0, *last
 	return nil
 }
 
-// spillBuffer returns an aligned buffer that is valid until the next call.
-func (l *Log) spillBuffer(size int) []byte {
-	if size > 2*spillChunk {
-		return alignedBuffer(size) // too large to keep
+// syncFile stops the log if the sync fails, even on a full disk (I15).
+func (l *Log) syncFile(f *segFile) error {
+	err := f.file.Sync()
+	if err != nil {
+		l.journal.fail(err)
 	}
-	if size > len(l.spillBuf) {
-		l.spillBuf = alignedBuffer(max(size, 64<<10, min(2*len(l.spillBuf), 2*spillChunk)))
-	}
-	return l.spillBuf[:size]
+	return err
 }
 
-// cachedRun refers to spilled batches that are still in memory.
-type cachedRun struct {
-	r    *Replica
-	upto stream.Offset
+// buffer is aligned memory for one read or write.
+type buffer struct{ bytes []byte }
+
+var buffers = sync.Pool{New: func() any { return &buffer{} }}
+
+func takeBuffer(size int) *buffer {
+	b := buffers.Get().(*buffer)
+	if size > cap(b.bytes) {
+		b.bytes = alignedBuffer(max(size, 64<<10, min(2*cap(b.bytes), spillChunk+2*pageSize)))
+	}
+	b.bytes = b.bytes[:size]
+	return b
 }
 
-func (l *Log) addCached(r *Replica, upto stream.Offset) {
-	l.cached = append(l.cached, cachedRun{r, upto})
-}
-
-// evict drops spilled batches from memory, oldest first, until the tails fit in
-// TailCache. The caller holds segMu.
-func (l *Log) evict() {
-	n := 0
-	for n < len(l.cached) && l.tailBytes.Load() > l.cfg.TailCache {
-		c := l.cached[n]
-		l.cached[n] = cachedRun{}
-		c.r.mu.Lock()
-		i := 0
-		for i < len(c.r.tail) && c.r.tail[i].batch.End() <= min(c.upto, c.r.spilled) {
-			i++
-		}
-		c.r.dropTailLocked(i)
-		c.r.mu.Unlock()
-		n++
-	}
-	if l.cached = l.cached[n:]; len(l.cached) == 0 {
-		l.cached = nil
-	}
-}
-
-// spillLargest spills the largest tails until at most limit bytes are unspilled.
-// The caller holds segMu.
-func (l *Log) spillLargest(limit int64) error {
-	if l.unspilled.Load() <= limit {
-		return nil
-	}
-	type load struct {
-		r     *Replica
-		bytes int64
-	}
-	var loads []load
-	for _, r := range l.Replicas() {
-		r.mu.Lock()
-		if r.unspilled > 0 {
-			loads = append(loads, load{r, r.unspilled})
-		}
-		r.mu.Unlock()
-	}
-	slices.SortStableFunc(loads, func(a, b load) int { return cmp.Compare(b.bytes, a.bytes) })
-	for _, x := range loads {
-		if l.unspilled.Load() <= limit {
-			return nil
-		}
-		if err := l.spill(x.r); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (b *buffer) release() { buffers.Put(b) }

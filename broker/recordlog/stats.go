@@ -10,7 +10,7 @@ type Stats struct {
 	Frames        int64
 	Fdatasyncs    int64 // syncs of journal frames
 	Checkpoints   int64
-	Spills        int64 // writes to segments
+	Spills        int64 // writes to segments and shared files
 	ScrubbedBytes int64
 	ScrubRounds   int64
 	Damage        int64 // damaged ranges found since Open
@@ -19,6 +19,7 @@ type Stats struct {
 	OpenSegments int64
 	TailBytes    int64 // size of all batches in memory
 	JournalSize  int64 // bytes in the files that recovery would read
+	SharedBytes  int64 // size of the shared files
 	DiskFree     int64
 	DiskFull     bool
 }
@@ -38,6 +39,6 @@ func (l *Log) Stats() Stats {
 		Frames: c.frames.Load(), Fdatasyncs: c.fdatasyncs.Load(), Checkpoints: c.checkpoints.Load(), Spills: c.spills.Load(),
 		ScrubbedBytes: c.scrubbedBytes.Load(), ScrubRounds: c.scrubRounds.Load(), Damage: c.damage.Load(),
 		Replicas: int64(replicas), OpenSegments: int64(l.cache.size()), TailBytes: l.tailBytes.Load(),
-		JournalSize: l.journal.liveBytes(), DiskFree: l.free.Load(), DiskFull: l.DiskFull(),
+		JournalSize: l.journal.liveBytes(), SharedBytes: l.shared.bytes.Load(), DiskFree: l.free.Load(), DiskFull: l.DiskFull(),
 	}
 }

@@ -27,16 +27,20 @@ type busyFile struct {
 	meanwhile func()
 }
 
+func holdsBatches(name string) bool {
+	return strings.HasSuffix(name, ".seg") || strings.HasSuffix(name, ".tails")
+}
+
 func (b busyFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 	f, err := b.Mem.Open(name, mode)
-	if err == nil && strings.HasSuffix(name, ".seg") {
+	if err == nil && holdsBatches(name) {
 		f = busyFile{f, b.meanwhile}
 	}
 	return f, err
 }
 
 func (b busyFS) Rename(from, to string) error {
-	if strings.HasSuffix(from, ".seg") {
+	if holdsBatches(from) {
 		b.meanwhile()
 	}
 	return b.Mem.Rename(from, to)
@@ -189,11 +193,11 @@ func (s *stressed) read(rng *rand.Rand) error {
 	return equal(got, all[at:min(at+len(got), len(all))])
 }
 
-// TestStress runs appends, cuts, trims, reads, spills, scrubs and checkpoints
+// TestStress runs appends, cuts, trims, reads, spills, moves, scrubs and checkpoints
 // concurrently, on a disk that is sometimes full. It compares the log with the
 // model before and after a crash.
 func TestStress(t *testing.T) {
-	rounds := 4
+	rounds := 8
 	if long() {
 		rounds = 3000
 	}
@@ -250,6 +254,12 @@ func stress(t *testing.T, seed uint64) error {
 		})
 	}
 	background(func() error { l.scrub(stop); return nil })
+	if seed%4 >= 2 {
+		background(func() error { return checkpointNow(l) })
+	}
+	if seed%8 >= 6 {
+		background(func() error { return moveNow(l) })
+	}
 	if seed%2 == 1 {
 		background(func() error { // simulates other programs that fill and free the disk
 			fs.SetCapacity(fs.Used() + rand.Int64N(200_000))
@@ -271,14 +281,17 @@ func stress(t *testing.T, seed uint64) error {
 		s.writing.Lock()
 		fail(s.write())
 		s.writing.Unlock()
-		l.segMu.Lock()
-		if rng.IntN(20) == 0 {
-			fail(l.checkpoint(0))
-		} else {
+		switch what := rng.IntN(20); {
+		case what == 0:
+			fail(checkpointNow(l))
+		case what == 1:
+			fail(moveNow(l))
+		case what < 2+int(seed%3)*8:
+			fail(l.share(l.Replicas()))
+		default:
 			fail(l.spill(s.r))
 		}
 		l.evict()
-		l.segMu.Unlock()
 		if rng.IntN(5) == 0 {
 			fail(s.compare())
 		}
@@ -318,7 +331,10 @@ func TestBusyReplicas(t *testing.T) {
 			var busy atomic.Bool
 			var writes, most atomic.Int64
 			var l *Log
+			var appending sync.Mutex
 			cfg := small(busyFS{vfs.NewMem(), func() {
+				appending.Lock()
+				defer appending.Unlock()
 				if !busy.Load() || writes.Load() == enough {
 					return
 				}
@@ -340,57 +356,5 @@ func TestBusyReplicas(t *testing.T) {
 				t.Errorf("%d bytes are in memory, with a tail cache of %d", most.Load(), cfg.TailCache)
 			}
 		})
-	}
-}
-
-// countingFS counts the bytes that are read from segments.
-type countingFS struct {
-	*vfs.Mem
-	read *atomic.Int64
-}
-
-type countingFile struct {
-	vfs.File
-	read *atomic.Int64
-}
-
-func (c countingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
-	f, err := c.Mem.Open(name, mode)
-	if err == nil && strings.HasSuffix(name, ".seg") {
-		f = countingFile{f, c.read}
-	}
-	return f, err
-}
-
-func (f countingFile) ReadAt(p []byte, off int64) (int, error) {
-	f.read.Add(int64(len(p)))
-	return f.File.ReadAt(p, off)
-}
-
-// TestMoreReplicasThanOpenFiles checks that reopening a segment does not scan the whole file. Spills
-// must never scan, and readers only once after Open.
-func TestMoreReplicasThanOpenFiles(t *testing.T) {
-	fs := countingFS{vfs.NewMem(), new(atomic.Int64)}
-	cfg := small(fs)
-	cfg.SegmentSize, cfg.MaxOpenFiles = 64<<20, 1
-	for start := range 2 {
-		l := open(t, cfg)
-		rs := []*Replica{create(t, l, key(1)), create(t, l, key(2))}
-		for i := range 60 {
-			add(t, rs[i%2], 1, 20_000)
-			l.flush()
-		}
-		if n := fs.read.Load(); n > 0 {
-			t.Errorf("start %d: spills of 1.2 MB read %d bytes", start, n)
-		}
-		for i := range 4 {
-			if got, err := rs[i%2].Read(20, 21, 1); err != nil || len(got) != 1 {
-				t.Fatal(len(got), err)
-			}
-			if n := fs.read.Swap(0); i >= len(rs) && n > 4*indexEvery {
-				t.Errorf("start %d: a read of one batch read %d bytes", start, n)
-			}
-		}
-		l.Close()
 	}
 }

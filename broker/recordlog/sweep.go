@@ -26,7 +26,7 @@ func (l *Log) sweep(s *state) error {
 	}
 	for _, streamDir := range streams {
 		if removedFrom[streamDir] {
-			l.dirtyDirs[streamDir] = true // the previous process may have ended before the removal was durable
+			l.syncLater(streamDir) // the previous process may have ended before the removal was durable
 		}
 		replicas, err := l.fs.List(streamDir)
 		if err != nil {
@@ -82,7 +82,7 @@ func (l *Log) sweepReplica(m *replicaMeta, dir string) error {
 	for _, e := range entries {
 		name := path.Join(dir, e.Name)
 		base, ok := parseSegmentName(e.Name)
-		i := slices.IndexFunc(m.segs, func(s segment) bool { return ok && s.base == base })
+		i := slices.IndexFunc(own(m.segs), func(s segment) bool { return ok && s.base == base })
 		switch {
 		case ok && i < 0 && (len(m.damage) == 0 || base < m.start):
 			err = l.fs.Remove(name)

@@ -49,7 +49,7 @@ func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyRe
 		}
 		s.reconcile(r)
 		for _, seg := range r.meta.segs {
-			v.total += seg.bytes
+			v.total += seg.size()
 		}
 		replicas = append(replicas, r)
 	}
@@ -87,7 +87,7 @@ func (v *verifier) problem(format string, args ...any) {
 }
 
 func (v *verifier) segment(m *replicaMeta, seg segment) (err error) {
-	name := path.Join(v.dir, "shards", m.key.String(), segmentName(seg.base))
+	name := seg.path(v.dir, m.key)
 	v.report.Segments++
 	f, err := v.fs.Open(name, vfs.ReadOnly)
 	if err != nil {
@@ -97,11 +97,8 @@ func (v *verifier) segment(m *replicaMeta, seg segment) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	header := make([]byte, pageSize)
-	if _, err := f.ReadAt(header, 0); err != nil {
-		v.problem("%s: %v", name, err)
-	} else if err := checkSegmentHeader(header, m.key, seg.base); err != nil {
-		v.problem("%s: %v", name, err)
+	if seg.shared == 0 {
+		v.headerAndIndex(f, name, m.key, seg)
 	}
 	damage, _ := scrubFile(f, m.key, seg, func(bytes int64) bool {
 		v.done += bytes
@@ -117,12 +114,21 @@ func (v *verifier) segment(m *replicaMeta, seg segment) (err error) {
 			v.report.Damage = append(v.report.Damage, d)
 		}
 	}
+	return nil
+}
+
+func (v *verifier) headerAndIndex(f vfs.File, name string, key stream.ReplicaKey, seg segment) {
+	header := make([]byte, pageSize)
+	if _, err := f.ReadAt(header, 0); err != nil {
+		v.problem("%s: %v", name, err)
+	} else if err := checkSegmentHeader(header, key, seg.base); err != nil {
+		v.problem("%s: %v", name, err)
+	}
 	if seg.sealed {
 		if _, ok := readIndex(f, seg); !ok {
 			v.problem("%s: the index is damaged; the node rebuilds it on demand", name)
 		}
 	}
-	return nil
 }
 
 // unmentioned reports the directories in shards/ that belong to no known

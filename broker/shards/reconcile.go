@@ -54,6 +54,9 @@ func (h *Host) findChanges(state *metadata.State) {
 	for _, e := range metadata.Diff(h.seen, state) {
 		if len(e.Brokers) > 0 {
 			h.env.peers.update(state)
+			if state.AllHave(metadata.FeatureCopies) { // until then, this broker may go back to an older release
+				h.records.AllowSharedFiles()
+			}
 			if !sameBrokers(h.seen, state) {
 				// A broker's state and incarnation decide which replicas may join an in-sync set.
 				h.each(func(s *hosted) { h.pending[s.Key().Shard] = struct{}{} })

@@ -1,0 +1,207 @@
+package recordlog
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"slices"
+)
+
+// parallelSyncs is the number of files that a checkpoint or the flusher works on at a time. The file system
+// combines syncs that overlap.
+const parallelSyncs = 16
+
+// runCheckpoints runs each checkpoint that is due. Spills continue meanwhile.
+func (l *Log) runCheckpoints(stop <-chan struct{}) {
+	for {
+		select {
+		case <-stop:
+			return
+		case <-l.checkNow:
+			l.checkpointIfDue()
+		}
+	}
+}
+
+func (l *Log) checkpointIfDue() {
+	l.checkpointMu.Lock()
+	defer l.checkpointMu.Unlock()
+	if l.journal.err() != nil {
+		return
+	}
+	if l.gaveUp.Swap(false) && l.checkpoint(0) != nil {
+		l.gaveUp.Store(true)
+	}
+	// The journal's budget can exceed the reserve, so the journal must reuse its files early.
+	if len(l.journal.filesNow()) > 2 && l.inReserve.Swap(false) {
+		_ = l.checkpoint(0)
+	}
+	// A checkpoint cannot free the active file, even if that file exceeds the budget.
+	if l.journal.liveBytes() > l.cfg.JournalBudget/2 && len(l.journal.filesNow()) > 1 {
+		_ = l.checkpoint(l.cfg.JournalBudget / 4)
+	}
+}
+
+// checkpoint frees the oldest journal files, until at most keep bytes or only the active file remain.
+// It also deletes the shared files that no replica needs. The caller holds checkpointMu.
+//
+// Files may change while it runs. Recovery copes with such a change as with one after the checkpoint.
+func (l *Log) checkpoint(keep int64) error {
+	j := l.journal
+	defer j.admitWaiting()
+	first := j.firstToKeep(keep)
+	// After the barrier, all earlier ops are durable. Later ops go to files that
+	// this checkpoint keeps.
+	if err := j.barrier(); err != nil {
+		return err
+	}
+	l.deleteDropped() // the new manifest no longer mentions the dropped replicas
+	if err := l.unpin(first); err != nil {
+		return err
+	}
+	complete := l.shared.current.Load() // the shared files below this one get no more pieces
+	m := l.snapshot(first)
+	if err := l.syncDirs(); err != nil {
+		return err
+	}
+	// The manifest must describe only durable changes.
+	if err := j.barrier(); err != nil {
+		return err
+	}
+	if err := writeManifest(l.fs, l.journalDir(), m); err != nil {
+		return l.mustNotFail(err)
+	}
+	l.counters.checkpoints.Add(1)
+	if err := j.retire(m.firstFile); err != nil {
+		return l.mustNotFail(err)
+	}
+	return l.mustNotFail(l.deleteShared(m, complete))
+}
+
+// unpin makes everything durable elsewhere that replicas need from the journal files below first.
+func (l *Log) unpin(first uint64) error {
+	free := func(r *Replica) bool { return !r.pinnedBelow(first) }
+	pinned := slices.DeleteFunc(slices.Clone(l.Replicas()), free)
+	if err := l.share(pinned); err != nil {
+		return err
+	}
+	return inParallel(parallelSyncs, slices.DeleteFunc(pinned, free), func(r *Replica) error {
+		for {
+			if err := l.flushReplica(r); err != nil && !errors.Is(err, errCut) {
+				return err
+			}
+			if free(r) {
+				return nil
+			}
+			// A cut interrupted the flush. Wait until the cut is durable and retry.
+			if err := l.journal.barrier(); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+func (r *Replica) pinnedBelow(first uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	pin := r.pinLocked()
+	return pin != 0 && pin < first
+}
+
+// syncLater makes the next checkpoint sync a directory. Call it after changing the directory.
+func (l *Log) syncLater(dir string) {
+	l.queueMu.Lock()
+	defer l.queueMu.Unlock()
+	l.dirtyDirs[dir] = true
+}
+
+// syncDirs syncs the directories of syncLater, except those that were removed since.
+func (l *Log) syncDirs() error {
+	l.queueMu.Lock()
+	dirs := slices.Collect(maps.Keys(l.dirtyDirs))
+	clear(l.dirtyDirs)
+	l.queueMu.Unlock()
+	err := inParallel(parallelSyncs, dirs, func(dir string) error {
+		if err := l.fs.SyncDir(dir); !errors.Is(err, fs.ErrNotExist) {
+			return l.mustNotFail(err)
+		}
+		return nil
+	})
+	if err != nil {
+		for _, dir := range dirs {
+			l.syncLater(dir)
+		}
+	}
+	return err
+}
+
+// firstToKeep returns the oldest journal file that can stay if the journal must
+// fit in keep bytes. The active file always stays.
+func (j *journal) firstToKeep(keep int64) uint64 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	i, size := len(j.files)-1, int64(0)
+	for i > 0 && size+j.files[i].size+j.files[i-1].size <= keep {
+		size += j.files[i].size
+		i--
+	}
+	return j.files[i].seq
+}
+
+// snapshot returns a manifest of the current state. Recovery from that manifest
+// begins at journal file first.
+func (l *Log) snapshot(first uint64) *manifest {
+	m := &manifest{uuid: l.journal.uuid, firstFile: first}
+	for _, f := range l.journal.filesNow() {
+		if f.seq == first {
+			m.firstFrame = f.first
+		}
+	}
+	replicas := l.Replicas()
+	m.replicas = make([]replicaMeta, 0, len(replicas))
+	for _, r := range replicas {
+		r.mu.Lock()
+		if !r.removed {
+			m.replicas = append(m.replicas, r.metaLocked())
+		}
+		r.mu.Unlock()
+	}
+	m.shared = l.shared.allowed.Load() // read last, so that it is set if any replica has a piece
+	return m
+}
+
+func (r *Replica) metaLocked() replicaMeta {
+	if r.beforeCut != nil {
+		return *r.beforeCut // recovery replays the cut from the journal
+	}
+	m := replicaMeta{
+		key: r.key, hw: r.hwLocked(), epoch: r.epoch, start: r.start, end: r.end, startMs: r.startMs, lastMs: r.lastMs,
+		lastCut: max(r.lastCut, r.log.lastLost),
+		epochs:  slices.Clone(r.epochs), holes: slices.Clone(r.holes), damage: slices.Clone(r.damage), segs: slices.Clone(r.segs),
+	}
+	// Describe the last segment as of its latest sync. Recovery takes the unsynced
+	// batches from the journal.
+	if r.dirty {
+		last := &m.segs[len(m.segs)-1]
+		if r.synced.end <= last.base {
+			m.segs = m.segs[:len(m.segs)-1]
+		} else {
+			last.end, last.bytes, last.lastMs = r.synced.end, r.synced.bytes, r.synced.lastMs
+		}
+	}
+	m.flushed = r.spilled
+	if r.dirty {
+		m.flushed = max(r.synced.end, r.start)
+		if r.synced.end <= r.segs[len(r.segs)-1].base {
+			m.flushed = max(r.segs[len(r.segs)-1].base, r.start)
+		}
+	}
+	m.flushed = min(m.flushed, m.end)
+	return m
+}
+
+func (j *journal) filesNow() []journalFile {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.Clone(j.files)
+}

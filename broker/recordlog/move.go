@@ -1,0 +1,233 @@
+package recordlog
+
+import (
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"shardstream/stream"
+)
+
+// The mover empties the shared files: it moves each replica's pieces to the replica's own segment, in one
+// write. That bounds the number of pieces, makes old records cheap to read, and lets them expire by replica.
+
+// parallelMoves is the number of replicas that the mover works on at a time. More would delay the journal.
+const parallelMoves = 4
+
+// leastPiece is the least number of bytes that a piece counts towards Config.sharedBudget, because each
+// piece takes memory and a part of each manifest.
+const leastPiece = 2 << 10
+
+// errStopped ends the mover's round when the log closes.
+var errStopped = errors.New("the log is closing")
+
+func (l *Log) runMover(stop <-chan struct{}) {
+	tick := time.NewTicker(l.cfg.flushTick)
+	defer tick.Stop()
+	for {
+		select {
+		case <-stop:
+			return
+		case <-tick.C:
+		}
+		if below := l.moveDue(); below > 0 && l.moveAll(below, stop) != nil {
+			l.shared.changed.Store(true) // try again
+		}
+	}
+}
+
+// moveDue returns the number below which the shared files should be emptied now, or 0. It is time when
+// they have reached their budget or SegmentAge, or when less than half of their bytes are needed.
+func (l *Log) moveDue() (below uint32) {
+	sh := &l.shared
+	if sh.bytes.Load() == 0 || l.journal.err() != nil {
+		return 0
+	}
+	now, old := l.cfg.Now().UnixMilli(), false
+	sh.mu.Lock()
+	numbers := slices.Sorted(maps.Keys(sh.files))
+	for _, f := range sh.files {
+		old = old || max(now-f.created, f.created-now) >= l.cfg.SegmentAge.Milliseconds()
+	}
+	size := sh.bytes.Load()
+	sh.mu.Unlock()
+	if !sh.changed.Swap(false) && !old {
+		return 0
+	}
+	needed, total, pieces := l.countPieces()
+	unused := size - total
+	if !old && max(size, pieces*leastPiece) < l.cfg.sharedBudget && unused < max(total, l.cfg.sharedBudget/64) {
+		return 0
+	}
+	// Until the files are deleted, their pieces are on the disk twice.
+	room := l.shardsDisk.free.Load() / 2
+	for _, n := range numbers {
+		if room -= needed[n]; room < 0 {
+			sh.changed.Store(true) // the rest must wait for space
+			break
+		}
+		below = n + 1
+	}
+	return below
+}
+
+// countPieces returns the bytes of all pieces, by file and in total, and their number.
+func (l *Log) countPieces() (byFile map[uint32]int64, bytes, pieces int64) {
+	byFile = map[uint32]int64{}
+	for _, r := range l.Replicas() {
+		r.mu.Lock()
+		for _, s := range r.segs[len(own(r.segs)):] {
+			byFile[s.shared] += s.size()
+			bytes, pieces = bytes+s.size(), pieces+1
+		}
+		r.mu.Unlock()
+	}
+	return byFile, bytes, pieces
+}
+
+// moveAll empties and deletes the shared files below a number. It takes the replicas in the order of
+// the files, so it reads each write of them from front to back.
+func (l *Log) moveAll(below uint32, stop <-chan struct{}) error {
+	l.shared.mu.Lock()
+	l.shared.current.Store(max(l.shared.current.Load(), below))
+	l.shared.mu.Unlock()
+	err := inParallel(parallelMoves, l.Replicas(), func(r *Replica) error {
+		select {
+		case <-stop:
+			return errStopped
+		default:
+		}
+		r.files.Lock()
+		defer r.files.Unlock()
+		return l.movePieces(r, below)
+	})
+	if err != nil {
+		return err
+	}
+	l.checkpointMu.Lock()
+	defer l.checkpointMu.Unlock()
+	return l.checkpoint(math.MaxInt64)
+}
+
+// movePieces moves a replica's pieces of the shared files below a number to its own segments. It
+// reports what it can't read as damage. The caller holds r.files.
+func (l *Log) movePieces(r *Replica, below uint32) error {
+	for len(r.firstPieces(below).pieces) > 0 {
+		if err := l.cutFiles(r); err != nil {
+			return l.mustNotFail(err)
+		}
+		if next := r.firstPieces(below); next.settled && len(next.pieces) > 0 {
+			if err := l.moveRun(r, next); err != nil && !errors.Is(err, errCut) {
+				return l.mustNotFail(err)
+			}
+		}
+	}
+	return nil
+}
+
+// pieceRun holds consecutive pieces for one write to a segment.
+type pieceRun struct {
+	pieces  []segment
+	size    int64
+	gen     uint32
+	settled bool // false if cutFiles must run first
+}
+
+func (r *Replica) firstPieces(below uint32) pieceRun {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	run := pieceRun{gen: r.gen, settled: !r.cutPendingLocked()}
+	pieces, n := r.segs[len(own(r.segs)):], 0
+	for ; n < len(pieces) && pieces[n].shared < below && run.size < spillChunk && !r.dropped; n++ {
+		run.size += pieces[n].size()
+	}
+	run.pieces = slices.Clone(pieces[:n])
+	return run
+}
+
+// place is the end of a batch in a piece.
+type place struct {
+	offset stream.Offset
+	pos    int64
+}
+
+// moveRun moves the batches of the pieces, up to the first gap among them. If the pieces begin with lost
+// batches, it only turns those into damage.
+func (l *Log) moveRun(r *Replica, from pieceRun) error {
+	memory := takeBuffer(int(from.size))
+	defer memory.release()
+	free := memory.bytes
+	run := spillRun{gen: from.gen, moved: &place{offset: from.pieces[0].base}}
+	for _, s := range from.pieces {
+		if s.base != run.moved.offset {
+			break
+		}
+		lost, err := l.readPiece(r.key, s, free[:s.size()], &run)
+		if err != nil {
+			return err
+		}
+		if lost != nil && len(run.batches) == 0 {
+			return l.losePiece(r, s, from.gen, *lost)
+		}
+		if lost != nil {
+			break
+		}
+		free = free[s.size():]
+	}
+	l.shared.changed.Store(true)
+	return l.writeRun(r, run)
+}
+
+// readPiece adds a piece's batches to a run, until some are lost. Then Damage.Pos is the position after them.
+func (l *Log) readPiece(key stream.ReplicaKey, s segment, memory []byte, run *spillRun) (*Damage, error) {
+	f, err := l.cache.get(key, s)
+	if err != nil {
+		if lost := l.openDamage(key, s, err); lost != nil {
+			return &lost[0], nil
+		}
+		return nil, err
+	}
+	defer l.cache.release(f)
+	sc := newScanner(f.file, key, s)
+	sc.buf, sc.chunk, sc.reuse = memory[:0], len(memory), true // the first step reads the whole piece
+	for sc.next < s.end {
+		step := sc.step()
+		if step.lost.Start < step.lost.End {
+			lost := l.damageIn(key, s, step.lost, step.pos, step.reason)
+			return &lost, nil
+		}
+		run.batches, run.size = append(run.batches, step.batch), run.size+int64(len(step.batch))
+		*run.moved = place{sc.next, sc.pos}
+	}
+	return nil, nil
+}
+
+// losePiece records the damage at the start of the replica's first piece, and removes that part.
+func (l *Log) losePiece(r *Replica, s segment, gen uint32, lost Damage) error {
+	if !r.unchanged(gen, s) {
+		return errCut
+	}
+	l.foundDamage(r, []Damage{lost})
+	l.shared.damaged.Store(s.shared, nil)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.gen == gen {
+		r.dropPiecesLocked(place{lost.Range.End, lost.Pos})
+	}
+	return nil
+}
+
+// dropPiecesLocked removes the part of the replica's pieces that is before a place.
+func (r *Replica) dropPiecesLocked(to place) {
+	first := len(own(r.segs))
+	n := first
+	for n < len(r.segs) && r.segs[n].end <= to.offset {
+		n++
+	}
+	if n < len(r.segs) && r.segs[n].base < to.offset {
+		r.segs[n].base, r.segs[n].pos = to.offset, uint32(to.pos)
+	}
+	r.segs = slices.Concat(r.segs[:first], r.segs[n:])
+}

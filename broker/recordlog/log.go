@@ -44,7 +44,7 @@ type Config struct {
 	// JournalFileSize is the size of one journal file in bytes. The default is an
 	// eighth of the budget, at most 128 MiB.
 	JournalFileSize int64
-	// Lazy makes a new log write few zeros: its first journal file is small, and it prepares spare
+	// Lazy makes a new log take little disk space: its first journal file is small, and it prepares spare
 	// files only when it has filled two files. Until then, it has no spare for a full disk.
 	Lazy bool
 	// SegmentSize is the size in bytes at which the log seals a segment. The
@@ -129,7 +129,7 @@ func (c Config) withDefaults() Config {
 	c.flushTick = cmp.Or(c.flushTick, time.Second)
 	c.spillAt = cmp.Or(c.spillAt, 1<<20)
 	c.shareBelow = cmp.Or(c.shareBelow, indexEvery)
-	c.sharedBudget = cmp.Or(c.sharedBudget, 4*c.JournalBudget)
+	c.sharedBudget = cmp.Or(c.sharedBudget, min(4*c.JournalBudget, 1<<30))
 	return c
 }
 

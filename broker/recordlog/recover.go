@@ -94,11 +94,14 @@ func (l *Log) recover() error {
 			return err
 		}
 		r.pending = nil
+		if l.full.Load() {
+			continue
+		}
+		if err := l.makeRoom(); err != nil && !errors.Is(err, errFull) {
+			return err
+		}
+		l.evict()
 	}
-	if err := l.makeRoom(); err != nil && !errors.Is(err, errFull) {
-		return err
-	}
-	l.evict()
 	l.recovery = s.report
 	l.logRecovery()
 	return nil

@@ -168,6 +168,14 @@ func diskNemeses() []Nemesis {
 		{Name: "power-torn", Needs: Disks, What: "all brokers lose power, and a random part of the unsynced writes survives", Strike: func(ctx context.Context, w *World) error {
 			return w.powerLoss(ctx, w.Brokers, true, w.span(0, time.Second))
 		}},
+		{
+			Name: "power-thin", Needs: Disks, Shards: 64, Padding: 8 << 10, Args: thinArgs,
+			What: "all brokers lose power while they write the small tails of many shards to shared files, and move them on",
+			Strike: func(ctx context.Context, w *World) error {
+				wait.For(ctx, w.span(2*time.Second, 6*time.Second))
+				return w.powerLoss(ctx, w.Brokers, w.Rand.IntN(2) == 0, w.span(0, time.Second))
+			},
+		},
 		{Name: "power-one", Needs: Disks, What: "one broker loses power", Strike: func(ctx context.Context, w *World) error {
 			return w.powerLoss(ctx, w.some(1), w.Rand.IntN(2) == 0, w.span(0, 2*time.Second))
 		}},
@@ -240,6 +248,17 @@ func diskNemeses() []Nemesis {
 				return ""
 			},
 		},
+		{
+			Name: "rot-thin", Needs: Disks, Shards: 64, Padding: 8 << 10, Args: thinArgs,
+			What: "a file with the small tails of many shards loses its end while its broker is down",
+			Strike: func(ctx context.Context, w *World) error {
+				wait.For(ctx, w.span(time.Second, 4*time.Second))
+				return w.damage(ctx, func(d *powerfs.Process) (string, error) {
+					c, err := d.CutFile("shards/shared/*", w.Rand.Uint64())
+					return fmt.Sprintf("%s from %d to %d", c.Path, c.Old, c.New), err
+				})
+			},
+		},
 		{Name: "cut-files", Needs: Disks, What: "a file of one broker loses its end while the broker is down", Strike: func(ctx context.Context, w *World) error {
 			return w.damage(ctx, func(d *powerfs.Process) (string, error) {
 				c, err := d.CutFile(w.file(), w.Rand.Uint64())
@@ -248,6 +267,9 @@ func diskNemeses() []Nemesis {
 		}},
 	}
 }
+
+// thinArgs make brokers fill and empty their shared files every few seconds.
+var thinArgs = []string{"--journal-budget", "1048576", "--tail-cache", "1048576"}
 
 // file returns a random pattern of files to damage.
 func (w *World) file() string {

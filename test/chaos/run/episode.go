@@ -106,6 +106,7 @@ const stream = "chaos"
 // Episode runs one nemesis. It returns an error if the episode could not run.
 func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, error) {
 	started := time.Now()
+	cfg.Shards = cmp.Or(n.Shards, cfg.Shards)
 	r := &Result{Nemesis: n.Name, What: n.What, Seed: seed}
 	dir := filepath.Join(cfg.Dir, fmt.Sprintf("%s-%d", n.Name, seed))
 	if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -25,6 +25,7 @@ type Nemesis struct {
 	// Padding sets load.Config.Padding. Args are additional flags of the brokers.
 	Padding int
 	Args    []string
+	Shards  int32 // if set, it replaces Config.Shards
 	// Stall is added to maxStall.
 	Stall time.Duration
 	// Check runs at the end of the episode, if it is set. It returns a description of a problem, or

@@ -6,6 +6,7 @@
 package operation
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"net/http"
@@ -175,8 +176,8 @@ func (c *Call) run(serve Handler) (failure *kinesis.Error) {
 		}
 	}()
 	if failure := c.authenticate(); failure != nil {
-		if c.api == nil && !c.ForSite && c.isMalformed(c.Format) {
-			return kinesis.MalformedBody() // AWS checks the syntax before the signature
+		if c.api == nil && !c.ForSite {
+			return cmp.Or(c.syntaxError(c.Format), failure) // AWS checks the syntax before the signature
 		}
 		return failure
 	}
@@ -231,7 +232,7 @@ func (c *Call) sortOut(t target) (kinesis.Format, transport.Reply) {
 	switch contentType {
 	case kinesis.JSON.ContentType(), kinesis.CBOR.ContentType():
 	case contentTypePlainJSON:
-		if c.isMalformed(kinesis.JSON) {
+		if c.syntaxError(kinesis.JSON) != nil {
 			return 0, transport.Reply{Status: http.StatusBadRequest, ContentType: contentTypePlainJSON, Body: []byte(coralSerialization)}
 		}
 		return 0, transport.Reply{Status: http.StatusNotFound, ContentType: contentTypePlainJSON, Body: []byte(coralUnknown)}
@@ -248,23 +249,20 @@ func (c *Call) sortOut(t target) (kinesis.Format, transport.Reply) {
 	if t.known && c.served[t.op] != nil {
 		return f, transport.Reply{} // the operation's decoder checks the body
 	}
-	if c.isMalformed(f) {
-		return f, errorReply(kinesis.MalformedBody(), f)
-	}
-	return f, errorReply(kinesis.UnknownOperation(), f)
+	return f, errorReply(cmp.Or(c.syntaxError(f), kinesis.UnknownOperation()), f)
 }
 
 func errorReply(e *kinesis.Error, f kinesis.Format) transport.Reply {
 	return transport.Reply{Status: e.Status, ContentType: f.ContentType(), Body: e.AppendBody(nil, f)}
 }
 
-// isMalformed reports whether the body of a refused request is not an object. With authentication it
+// syntaxError returns an error if the body of a refused request is not an object. With authentication it
 // parses only small bodies, because the caller may be anybody. It never inflates a body.
-func (c *Call) isMalformed(f kinesis.Format) bool {
+func (c *Call) syntaxError(f kinesis.Format) *kinesis.Error {
 	if c.IsCompressed() || c.Config.Credentials != nil && (c.DroppedHash != nil || len(c.Body) > transport.SmallBody) {
-		return false
+		return nil
 	}
-	return kinesis.CheckSyntax(f, c.Body) != nil
+	return kinesis.CheckSyntax(f, c.Body)
 }
 
 // target is the X-Amz-Target header, split at the first dot.

@@ -3,7 +3,6 @@
 package resources
 
 import (
-	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -122,8 +121,8 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 	if n := len(*in.Policy); n > kinesis.MaxPolicySize {
 		return nil, kinesis.PolicyTooLarge(n)
 	}
-	if !json.Valid([]byte(*in.Policy)) {
-		return nil, kinesis.PolicyNotJSON()
+	if failure := kinesis.CheckPolicySyntax(*in.Policy); failure != nil {
+		return nil, failure
 	}
 	d, err := policy.Parse(*in.Policy)
 	if err == nil && r.queue != nil {

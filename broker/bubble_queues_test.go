@@ -132,9 +132,12 @@ func TestBubbleIdleQueuesForgetExpiredRecords(t *testing.T) {
 		for start := range stream.Offset(4) {
 			trimTo(start)
 			time.Sleep(10*time.Second + time.Millisecond)
-			for _, id := range queues {
-				r, err := c.nodes[0].broker().Data().Backlog(c.t.Context(), &pb.BacklogRequest{Ledger: id})
-				if must(c.t, err); r.Backlog == nil || r.Backlog.Total.Visible != uint64(3-start) {
+			first, err := c.nodes[0].broker().Data().Backlog(c.t.Context(), &pb.BacklogRequest{Ledger: queues[0], More: []uint64{999, queues[1]}})
+			if must(c.t, err); len(first.More) != 2 || first.More[0].Error != pb.ErrorKind_ERROR_KIND_NOT_FOUND {
+				c.t.Fatalf("the answer for two queues and an unknown one is %v", first)
+			}
+			for _, r := range []*pb.BacklogResponse{first, first.More[1]} {
+				if r.Backlog == nil || r.Backlog.Total.Visible != uint64(3-start) {
 					c.t.Errorf("with the start %d, the backlog is %v", start, r)
 				}
 			}

@@ -19,6 +19,9 @@ const (
 	// maxReuse. So callers can't keep the brokers busy with a large queue.
 	reuseFactor = 10
 	maxReuse    = 5 * time.Second
+	// A call measures no further queue once it has reached one of these limits.
+	maxCallTime   = 500 * time.Millisecond
+	maxCallShards = 10_000
 )
 
 // measurement is the last backlog of a queue.
@@ -28,17 +31,31 @@ type measurement struct {
 	until   time.Time
 }
 
-// Backlog returns the unfinished records of a queue. The caller must not change the answer.
+// Backlog returns the unfinished records of one or more queues. The caller must not change the answer.
 func (s *Service) Backlog(ctx context.Context, req *pb.BacklogRequest) (*pb.BacklogResponse, error) {
+	began := time.Now()
+	response := s.backlog(ctx, req.Ledger)
+	shards := len(response.Backlog.GetShards())
+	for _, id := range req.More {
+		if time.Since(began) >= maxCallTime || shards >= maxCallShards {
+			break
+		}
+		next := s.backlog(ctx, id)
+		response.More, shards = append(response.More, next), shards+1+len(next.Backlog.GetShards())
+	}
+	return response, ctx.Err()
+}
+
+func (s *Service) backlog(ctx context.Context, ledgerID uint64) *pb.BacklogResponse {
 	response := &pb.BacklogResponse{}
-	q, err := s.queues.Find(req.Ledger)
+	q, err := s.queues.Find(ledgerID)
 	if err == nil {
 		response.Backlog, err = s.measure(ctx, q)
 	}
 	if err != nil {
 		response.Error, response.Detail = pb.ErrorKind(stream.KindOf(err)), err.Error()
 	}
-	return response, ctx.Err()
+	return response
 }
 
 // measure returns a queue's backlog. If ctx ends first, the backlog lacks some ages.

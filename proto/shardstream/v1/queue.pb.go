@@ -651,6 +651,7 @@ func (x *SettleResponse) GetOutcomes() []SettleResponse_Outcome {
 type BacklogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ledger        uint64                 `protobuf:"varint,1,opt,name=ledger,proto3" json:"ledger,omitempty"`
+	More          []uint64               `protobuf:"varint,2,rep,packed,name=more,proto3" json:"more,omitempty"` // further ledgers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -692,11 +693,21 @@ func (x *BacklogRequest) GetLedger() uint64 {
 	return 0
 }
 
+func (x *BacklogRequest) GetMore() []uint64 {
+	if x != nil {
+		return x.More
+	}
+	return nil
+}
+
 type BacklogResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Error         ErrorKind              `protobuf:"varint,1,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"`
-	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
-	Backlog       *Backlog               `protobuf:"bytes,3,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Error   ErrorKind              `protobuf:"varint,1,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"`
+	Detail  string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	Backlog *Backlog               `protobuf:"bytes,3,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	// The answers for the first of the further ledgers, in order. The caller must ask again for the rest.
+	// Older brokers answer for none.
+	More          []*BacklogResponse `protobuf:"bytes,4,rep,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -748,6 +759,13 @@ func (x *BacklogResponse) GetDetail() string {
 func (x *BacklogResponse) GetBacklog() *Backlog {
 	if x != nil {
 		return x.Backlog
+	}
+	return nil
+}
+
+func (x *BacklogResponse) GetMore() []*BacklogResponse {
+	if x != nil {
+		return x.More
 	}
 	return nil
 }
@@ -1381,13 +1399,15 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\aOutcome\x12\x10\n" +
 	"\fOUTCOME_DONE\x10\x00\x12\x19\n" +
 	"\x15OUTCOME_NOT_IN_FLIGHT\x10\x01\x12\x14\n" +
-	"\x10OUTCOME_TOO_LONG\x10\x02\"(\n" +
+	"\x10OUTCOME_TOO_LONG\x10\x02\"<\n" +
 	"\x0eBacklogRequest\x12\x16\n" +
-	"\x06ledger\x18\x01 \x01(\x04R\x06ledger\"\x8d\x01\n" +
+	"\x06ledger\x18\x01 \x01(\x04R\x06ledger\x12\x12\n" +
+	"\x04more\x18\x02 \x03(\x04R\x04more\"\xc2\x01\n" +
 	"\x0fBacklogResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x121\n" +
-	"\abacklog\x18\x03 \x01(\v2\x17.shardstream.v1.BacklogR\abacklog\"\x92\x01\n" +
+	"\abacklog\x18\x03 \x01(\v2\x17.shardstream.v1.BacklogR\abacklog\x123\n" +
+	"\x04more\x18\x04 \x03(\v2\x1f.shardstream.v1.BacklogResponseR\x04more\"\x92\x01\n" +
 	"\aBacklog\x124\n" +
 	"\x05total\x18\x01 \x01(\v2\x1e.shardstream.v1.BacklogFiguresR\x05total\x124\n" +
 	"\x06shards\x18\x02 \x03(\v2\x1c.shardstream.v1.ShardBacklogR\x06shards\x12\x1b\n" +
@@ -1493,17 +1513,18 @@ var file_shardstream_v1_queue_proto_depIdxs = []int32{
 	1,  // 8: shardstream.v1.SettleResponse.outcomes:type_name -> shardstream.v1.SettleResponse.Outcome
 	20, // 9: shardstream.v1.BacklogResponse.error:type_name -> shardstream.v1.ErrorKind
 	12, // 10: shardstream.v1.BacklogResponse.backlog:type_name -> shardstream.v1.Backlog
-	14, // 11: shardstream.v1.Backlog.total:type_name -> shardstream.v1.BacklogFigures
-	13, // 12: shardstream.v1.Backlog.shards:type_name -> shardstream.v1.ShardBacklog
-	14, // 13: shardstream.v1.ShardBacklog.figures:type_name -> shardstream.v1.BacklogFigures
-	17, // 14: shardstream.v1.MarksEvent.marks:type_name -> shardstream.v1.Mark
-	19, // 15: shardstream.v1.LedgerEntry.runs:type_name -> shardstream.v1.LedgerRun
-	3,  // 16: shardstream.v1.LedgerRun.attempt:type_name -> shardstream.v1.Attempt
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	11, // 11: shardstream.v1.BacklogResponse.more:type_name -> shardstream.v1.BacklogResponse
+	14, // 12: shardstream.v1.Backlog.total:type_name -> shardstream.v1.BacklogFigures
+	13, // 13: shardstream.v1.Backlog.shards:type_name -> shardstream.v1.ShardBacklog
+	14, // 14: shardstream.v1.ShardBacklog.figures:type_name -> shardstream.v1.BacklogFigures
+	17, // 15: shardstream.v1.MarksEvent.marks:type_name -> shardstream.v1.Mark
+	19, // 16: shardstream.v1.LedgerEntry.runs:type_name -> shardstream.v1.LedgerRun
+	3,  // 17: shardstream.v1.LedgerRun.attempt:type_name -> shardstream.v1.Attempt
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_queue_proto_init() }

@@ -318,7 +318,7 @@ func (b *Broker) serve(running context.Context) {
 	}
 	if b.cfg.Registerer != nil {
 		lags := &b.cluster.lags
-		lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster
+		lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster()
 		b.cfg.Registerer.MustRegister(collector{b}, channelCollector{b}, backupCollector{b}, b.queues, b.leases, b.host.Archive, lags, b.syncs.seconds, b.comparer.gauge())
 		b.running.Go(func() { lags.Run(running) })
 	}

@@ -8,10 +8,12 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// lagCluster returns the cluster as this node sees it now.
-func (b *Broker) lagCluster() lag.Cluster {
-	return lag.Cluster{
-		Meta: new(metadata.View).Apply(metadata.ClientDiff(nil, b.meta.State())),
+// lagCluster returns a function for one goroutine, which returns the cluster as this node sees it now.
+// Each call applies only what has changed since the previous call.
+func (b *Broker) lagCluster() func() lag.Cluster {
+	var seen *metadata.State
+	c := lag.Cluster{
+		Meta: new(metadata.View),
 		Data: func(ctx context.Context, node string) (pb.DataClient, error) {
 			if node == b.control.Node {
 				return b.Data(), nil
@@ -19,5 +21,11 @@ func (b *Broker) lagCluster() lag.Cluster {
 			conn, err := b.conns.To(ctx, node, b.grpcAddressOf(node))
 			return pb.NewDataClient(conn), err
 		},
+	}
+	return func() lag.Cluster {
+		if state := b.meta.State(); state != seen {
+			c.Meta, seen = c.Meta.Apply(metadata.ClientDiff(seen, state)), state
+		}
+		return c
 	}
 }

@@ -33,7 +33,7 @@ func TestProgressOfReadersAndSubscriptions(t *testing.T) {
 	if r.Shards[1].Problem == "" {
 		t.Error("an unknown shard has no problem")
 	}
-	list, err := b.lagCluster().Measure(t.Context(), lag.Filter{})
+	list, err := b.lagCluster()().Measure(t.Context(), lag.Filter{})
 	must(t, err)
 	if c := list[0]; c.Lag == nil || c.Lag.Records != 1 || !c.Shards[0].Active {
 		t.Errorf("got %+v, want a subscription that is one record behind", c)

@@ -2,42 +2,45 @@ package shards
 
 import "shardstream/stream"
 
-// shardTable holds the hosted shards by stream and number. A lookup in a wide stream costs fewer cache
-// misses than in one map of all shards. The last element of each slice is not nil.
-type shardTable map[stream.StreamID][]*hosted
+// shardTable holds the hosted shards in pages of consecutive numbers. A lookup in a wide stream costs fewer
+// cache misses than in one map of all shards. No page is empty, so expired shards take no memory.
+type shardTable map[stream.ShardID]*[tablePage]*hosted
+
+const tablePage = 16
+
+func pageOf(id stream.ShardID) stream.ShardID {
+	return stream.ShardID{Stream: id.Stream, Number: id.Number / tablePage}
+}
 
 func (t shardTable) get(id stream.ShardID) *hosted {
-	if of := t[id.Stream]; uint64(id.Number) < uint64(len(of)) {
-		return of[id.Number]
+	if page := t[pageOf(id)]; page != nil {
+		return page[id.Number%tablePage]
 	}
 	return nil
 }
 
 func (t shardTable) put(id stream.ShardID, s *hosted) {
-	of := t[id.Stream]
-	of = append(of, make([]*hosted, max(0, int(id.Number)+1-len(of)))...)
-	of[id.Number], t[id.Stream] = s, of
+	if t[pageOf(id)] == nil {
+		t[pageOf(id)] = new([tablePage]*hosted)
+	}
+	t[pageOf(id)][id.Number%tablePage] = s
 }
 
 // remove removes a shard and returns it, or nil.
 func (t shardTable) remove(id stream.ShardID) *hosted {
-	s, of := t.get(id), t[id.Stream]
+	s, page := t.get(id), t[pageOf(id)]
 	if s == nil {
 		return nil
 	}
-	of[id.Number] = nil
-	for len(of) > 0 && of[len(of)-1] == nil {
-		of = of[:len(of)-1]
-	}
-	if t[id.Stream] = of; len(of) == 0 {
-		delete(t, id.Stream)
+	if page[id.Number%tablePage] = nil; *page == [tablePage]*hosted{} {
+		delete(t, pageOf(id))
 	}
 	return s
 }
 
 func (t shardTable) all() (all []*hosted) {
-	for _, of := range t {
-		for _, s := range of {
+	for _, page := range t {
+		for _, s := range page {
 			if s != nil {
 				all = append(all, s)
 			}

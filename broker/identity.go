@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"syscall"
@@ -75,9 +76,13 @@ func loadIdentity(dir string, explicit, fallback stream.NodeID, lone bool) (id i
 
 func newIdentity(dir, path string, explicit, fallback stream.NodeID, lone bool) (identity, error) {
 	// If there is data without identity.json, the file was lost. This disk must not become
-	// a new, empty node.
+	// a new, empty node. An empty folder is a mount point or a link to a new disk.
 	for _, sub := range []string{"journal", "raft", "shards"} {
-		if _, err := os.Stat(filepath.Join(dir, sub)); err == nil {
+		entries, err := os.ReadDir(filepath.Join(dir, sub))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return identity{}, fmt.Errorf("can't check that the data directory is empty: %w", err)
+		}
+		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }) {
 			return identity{}, fmt.Errorf("data directory %s holds data but no identity.json: restore that file, or use an empty directory", dir)
 		}
 	}

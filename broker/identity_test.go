@@ -49,6 +49,7 @@ func TestEveryFlippedBitOfTheIdentityIsFound(t *testing.T) {
 func TestDataWithoutIdentityIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(dir, "journal"), 0o755))
+	must(t, os.WriteFile(filepath.Join(dir, "journal", "MANIFEST"), nil, 0o644))
 	if _, err := loadIdentity(dir, "", "n", true); err == nil || !strings.Contains(err.Error(), "no identity.json") {
 		t.Fatal(err)
 	}

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"strings"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/broker/recordlog"
@@ -31,7 +33,7 @@ var metrics = []struct {
 	{"shardstream_log_open_files", "Segment files held open.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.OpenSegments) }},
 	{"shardstream_log_damage_found_total", "Ranges of stored records that failed their checksum when they were read or scrubbed, including those that were repaired since.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Damage) }},
 	{"shardstream_log_scrubbed_bytes_total", "Bytes of cold segments that the scrub has read and verified.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.ScrubbedBytes) }},
-	{"shardstream_disk_free_bytes", "Free bytes on the data directory's file system.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.DiskFree) }},
+	{"shardstream_disk_free_bytes", "Free bytes on the fullest file system that the node writes to.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.DiskFree) }},
 	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},
 	{"shardstream_damaged_ranges", "Ranges of stored records that failed their checksum and await `shardstream cluster recover`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.records.Damage())) }},
 	{"shardstream_shards_leading", "Shards that this node leads.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Leading()) }},
@@ -50,6 +52,9 @@ var metrics = []struct {
 	{"shardstream_metadata_index", "Raft index of this node's copy of the metadata.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.meta.State().Index()) }},
 }
 
+var folderFree = prometheus.NewDesc("shardstream_folder_free_bytes",
+	"Free bytes on the data directory's file system, and on that of each folder in it that is on another disk.", []string{"folder"}, nil)
+
 // collector computes the metrics at each scrape.
 type collector struct{ b *Broker }
 
@@ -59,6 +64,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	s := scrape{c.b, c.b.records.Stats(), countShards(c.b.meta.State()), c.b.meta.Status()}
 	for _, m := range metrics {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(m.name, m.help, nil, nil), m.kind, m.value(s))
+	}
+	for _, d := range c.b.records.Disks() {
+		ch <- prometheus.MustNewConstMetric(folderFree, prometheus.GaugeValue, float64(d.Free), strings.ToValidUTF8(d.Folder, "?"))
 	}
 }
 

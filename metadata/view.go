@@ -22,12 +22,6 @@ type View struct {
 	Brokers []*pb.Broker    // sorted by node id
 	table   *[buckets]viewBucket
 	names   [nameKinds]*iradix.Tree // name → id; a nil tree is empty
-
-	// The fields below cost a copy at each change. Use the methods instead.
-	ByID    map[uint64]*Stream
-	ByName  map[string]*Stream
-	Names   []string
-	Ledgers []string
 }
 
 // viewBucket holds the streams that share the same id % buckets, sorted by id.

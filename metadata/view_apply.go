@@ -37,7 +37,6 @@ func (m *View) Apply(step []*pb.MetadataEvent) *View {
 	switch {
 	case c != nil:
 		c.finish()
-		next.fillMaps(m)
 	case !changed:
 		return m
 	}

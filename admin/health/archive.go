@@ -78,7 +78,7 @@ func (v *View) archiveLocation() string {
 // earlierChunks returns the directories of earlier clusters that some shard still needs, sorted.
 func (v *View) earlierChunks() []string {
 	dirs := make(map[string]bool)
-	for _, s := range v.Meta.ByID {
+	for s := range v.Meta.All {
 		for _, shard := range s.Shards {
 			for _, span := range shard.GetArchive().GetSpans() {
 				if span.ClusterId != v.Meta.Cluster.GetId() {

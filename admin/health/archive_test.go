@@ -41,7 +41,7 @@ func TestArchiveLocations(t *testing.T) {
 
 func TestArchiveOfOtherClusters(t *testing.T) {
 	v := healthtest.ThreeNodes(2)
-	v.Meta.ByID[1].Shards[1].Archive = &pb.ShardArchive{Spans: []*pb.ArchiveSpan{{ClusterId: "earlier"}, {ClusterId: v.Meta.Cluster.Id}}}
+	v.Meta.Stream(1).Shards[1].Archive = &pb.ShardArchive{Spans: []*pb.ArchiveSpan{{ClusterId: "earlier"}, {ClusterId: v.Meta.Cluster.Id}}}
 	for _, n := range v.Nodes {
 		n.Status.Archive = &pb.ArchiveStatus{OtherClusters: []string{"drill"}}
 	}

@@ -24,8 +24,8 @@ func (x *examiner) channels() {
 			x.find(Note, do, what, args...)
 		}
 	}
-	for _, name := range x.v.Meta.Names {
-		for _, c := range x.v.Meta.ByName[name].Channels {
+	for _, name := range x.v.Meta.StreamNames() {
+		for _, c := range x.v.Meta.StreamByName(name).Channels {
 			lapsed := time.Duration(x.v.Meta.Cluster.GetNowMs()-c.Round.GetClaimedUntilMs()) * time.Millisecond
 			switch {
 			case c.Status == pb.ChannelStatus_CHANNEL_STATUS_FAILED:

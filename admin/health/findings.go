@@ -412,7 +412,7 @@ func (g *group) String() string {
 func (x *examiner) shards() {
 	offline, waiting, lost, stranded, under, leaderSilent, unfinished := groups{}, groups{}, groups{}, groups{}, groups{}, groups{}, groups{}
 	for _, name := range x.v.Meta.AllNames() {
-		s := x.v.Meta.ByName[name]
+		s := x.v.Meta.StreamByName(name)
 		for _, shard := range s.Shards {
 			isOffline := metadata.IsOffline(shard)
 			if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING || !isOffline && (len(shard.Replicas) == 0 || !metadata.IsListed(shard)) {
@@ -575,7 +575,7 @@ func (x *examiner) barred() {
 	barred, until := groups{}, make(map[string]time.Duration)
 	leaders := x.v.Leaders()
 	for _, name := range x.v.Meta.AllNames() {
-		s := x.v.Meta.ByName[name]
+		s := x.v.Meta.StreamByName(name)
 		for _, shard := range s.Shards {
 			for _, f := range leaders[shard.Leader].GetFollowers() {
 				if f.BarredMs > 0 && !slices.Contains(shard.InSync, f.ReplicaId) {

@@ -16,7 +16,7 @@ import (
 func fence(v *health.View, node int) {
 	v.Meta.Brokers[node-1].State = pb.BrokerState_BROKER_STATE_FENCED
 	v.Meta.Brokers[node-1].Reason = "no beat for 600 ms"
-	for _, s := range v.Meta.ByID[1].Shards {
+	for _, s := range v.Meta.Stream(1).Shards {
 		own := s.Replicas[node-1].Id // replica i is on broker i
 		rest := slices.DeleteFunc(slices.Clone(s.InSync), func(m uint64) bool { return m == own })
 		if len(rest) >= int(s.MinInSync) {
@@ -48,7 +48,7 @@ func TestFindings(t *testing.T) {
 		}, health.ShardCounts{Total: 6}},
 		{"wrong metadata", func(v *health.View) {
 			v.Meta.Brokers[2].State = pb.BrokerState_BROKER_STATE_FENCED
-			v.Meta.ByID[1].Shards = nil
+			v.Meta.Stream(1).Shards = nil
 			v.Nodes["node-3"].Status.MetadataCheck = &pb.MetadataCheck{Index: 99, DiffersFrom: []string{"node-1", "node-2"}, Outvoted: true}
 		}, []string{"critical: broker node-3 differs from that of node-1, node-2 at raft index 99|an empty one"}, health.ShardCounts{}},
 		{"disputed metadata", func(v *health.View) {
@@ -56,7 +56,7 @@ func TestFindings(t *testing.T) {
 		}, []string{"critical: no majority of the voters agrees|start all voters"}, health.ShardCounts{Total: 6}},
 		{"channels", func(v *health.View) {
 			const active = pb.ChannelStatus_CHANNEL_STATUS_ACTIVE
-			v.Meta.ByID[1].Channels = []*pb.Channel{
+			v.Meta.Stream(1).Channels = []*pb.Channel{
 				{Name: "a", Status: pb.ChannelStatus_CHANNEL_STATUS_FAILED, Reason: "no bucket"},
 				{Name: "b", Status: active, Error: &pb.ChannelError{Text: "403", Failures: 3}},
 				{Name: "c", Status: active, Round: &pb.ChannelRound{ClaimedUntilMs: v.Meta.Cluster.NowMs - 61_000}},
@@ -96,9 +96,9 @@ func TestFindings(t *testing.T) {
 			"warning: 6 shards have fewer in-sync replicas|each shard needs 3, and only 2 are up",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 6}},
 		{"the ledger of a queue", func(v *health.View) {
-			v.Meta.ByID[1].Name, v.Meta.ByID[1].Queue = "queue/x", &pb.Queue{Name: "work"}
-			v.Meta.Names, v.Meta.Ledgers = nil, v.Meta.Names
-			v.Meta.ByID[1].Shards[0].Leader = 0
+			ledger := &pb.Stream{Id: 1, Name: "queue/x", Status: pb.StreamStatus_STREAM_STATUS_ACTIVE, Queue: &pb.Queue{Name: "work"}}
+			v.Meta = v.Meta.Apply([]*pb.MetadataEvent{{Index: v.Meta.Index, Streams: []*pb.Stream{ledger}}})
+			v.Meta.Stream(1).Shards[0].Leader = 0
 		}, []string{"critical: fail: queue/x (ledger of queue work)|start any"}, health.ShardCounts{Total: 6, Offline: 1}},
 		{"killed and fenced", func(v *health.View) { healthtest.Silence(v, 2); fence(v, 2) }, []string{
 			"warning: voter node-2",
@@ -127,7 +127,7 @@ func TestFindings(t *testing.T) {
 			"warning: 6 shards have fewer",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 6, BelowMinInSync: 6}},
 		{"recovered with records missing", func(v *health.View) {
-			shard := v.Meta.ByID[1].Shards[0]
+			shard := v.Meta.Stream(1).Shards[0]
 			shard.InSync = []uint64{shard.Leader}
 			shard.Recoveries = []*pb.Recovery{{ReplicaId: shard.Leader, Start: 3, End: 5}}
 		}, []string{
@@ -139,8 +139,8 @@ func TestFindings(t *testing.T) {
 			fence(v, 2)
 			healthtest.Silence(v, 1)
 			fence(v, 1)
-			v.Meta.ByID[1].Shards = v.Meta.ByID[1].Shards[:1]
-			v.Meta.ByID[1].Shards[0].Leader, v.Meta.ByID[1].Shards[0].InSync = 0, []uint64{1, 2}
+			v.Meta.Stream(1).Shards = v.Meta.Stream(1).Shards[:1]
+			v.Meta.Stream(1).Shards[0].Leader, v.Meta.Stream(1).Shards[0].InSync = 0, []uint64{1, 2}
 			v.Nodes["node-3"].Status.Raft.LeaderNode = ""
 		}, []string{
 			"critical: the metadata has no majority: 1 of 3",
@@ -148,8 +148,8 @@ func TestFindings(t *testing.T) {
 			"warning: broker node-1", "warning: broker node-2", "warning: 1 shard has fewer",
 		}, health.ShardCounts{Total: 1, Offline: 1, UnderReplicated: 1}},
 		{"only one sound copy, and that is down", func(v *health.View) {
-			v.Meta.ByID[1].Shards = v.Meta.ByID[1].Shards[:1]
-			s := v.Meta.ByID[1].Shards[0]
+			v.Meta.Stream(1).Shards = v.Meta.Stream(1).Shards[:1]
+			s := v.Meta.Stream(1).Shards[0]
 			s.Leader, s.InSync = 0, []uint64{1, 2}
 			s.Replicas[0].State = pb.ReplicaState_REPLICA_STATE_SUSPECT
 			healthtest.Silence(v, 2)
@@ -159,18 +159,18 @@ func TestFindings(t *testing.T) {
 			"warning: voter node-2", "warning: broker node-2", "warning: 1 shard has",
 		}, health.ShardCounts{Total: 1, Offline: 1, UnderReplicated: 1}},
 		{"an expired certificate", func(v *health.View) {
-			v.Meta.ByID[1].Shards = nil
+			v.Meta.Stream(1).Shards = nil
 			v.Nodes["node-3"] = &health.Node{Problem: `TLS handshake: the certificate of "node-3" expired at 2026-01-01T00:00:00Z`}
 		}, []string{"critical: broker node-3 runs, but|do not restart", "warning: voter node-3"}, health.ShardCounts{}},
 		{"no sound copy", func(v *health.View) {
-			v.Meta.ByID[1].Shards = v.Meta.ByID[1].Shards[:1]
-			s := v.Meta.ByID[1].Shards[0]
+			v.Meta.Stream(1).Shards = v.Meta.Stream(1).Shards[:1]
+			s := v.Meta.Stream(1).Shards[0]
 			s.Leader, s.InSync, s.ReplicationFactor, s.MinInSync = 0, []uint64{1}, 1, 1
 			s.Replicas = s.Replicas[:1]
 			s.Replicas[0].State = pb.ReplicaState_REPLICA_STATE_SUSPECT
 		}, []string{"critical: 1 shard is offline, and no copy is sound: orders/shardId-000000000000|cluster recover"}, health.ShardCounts{Total: 1, Offline: 1, UnderReplicated: 1}},
 		{"a lost disk, and no replica to spare", func(v *health.View) {
-			for _, s := range v.Meta.ByID[1].Shards {
+			for _, s := range v.Meta.Stream(1).Shards {
 				s.Replicas[1].State = pb.ReplicaState_REPLICA_STATE_LOST
 				s.Leader, s.InSync = s.InSync[0], s.InSync[:2]
 			}
@@ -179,8 +179,8 @@ func TestFindings(t *testing.T) {
 			"warning: 6 shards have fewer in-sync replicas|nothing: the cluster repairs it",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 6, BelowMinInSync: 6}},
 		{"a damaged copy, and no replica to spare", func(v *health.View) {
-			v.Meta.ByID[1].Shards = v.Meta.ByID[1].Shards[:1]
-			s := v.Meta.ByID[1].Shards[0]
+			v.Meta.Stream(1).Shards = v.Meta.Stream(1).Shards[:1]
+			s := v.Meta.Stream(1).Shards[0]
 			s.InSync = s.InSync[:2]
 			s.Replicas[1].State = pb.ReplicaState_REPLICA_STATE_SUSPECT
 		}, []string{
@@ -207,7 +207,7 @@ func TestFindings(t *testing.T) {
 				n.Status.Raft.Servers = append(n.Status.Raft.Servers[:3:3], &pb.RaftServer{NodeId: "node-3"})
 			}
 			healthtest.Silence(v, 1)
-			v.Meta.ByID[1].Shards = nil
+			v.Meta.Stream(1).Shards = nil
 		}, []string{
 			"critical: the metadata has no majority: 1 of 3 voters answer|start broker node-1",
 			"warning: the disk of node-3 is gone", "warning: broker node-1",
@@ -220,7 +220,7 @@ func TestFindings(t *testing.T) {
 				n.Status.Raft.Servers = append(n.Status.Raft.Servers[:2:2], &pb.RaftServer{NodeId: "node-3"})
 			}
 		}, []string{"warning: the metadata has 2 voters, and should have 3|gets a vote"}, health.ShardCounts{Total: 6}},
-		{"raft's leader does not answer", func(v *health.View) { healthtest.Silence(v, 1); v.Meta.ByID[1].Shards = nil }, []string{
+		{"raft's leader does not answer", func(v *health.View) { healthtest.Silence(v, 1); v.Meta.Stream(1).Shards = nil }, []string{
 			"critical: the metadata has no leader", "warning: broker node-1",
 		}, health.ShardCounts{}},
 		{"fenced, but it answers", func(v *health.View) { fence(v, 3) }, []string{
@@ -228,7 +228,7 @@ func TestFindings(t *testing.T) {
 			"warning: 6 shards have fewer",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 6}},
 		{"catching up", func(v *health.View) {
-			for _, s := range v.Meta.ByID[1].Shards {
+			for _, s := range v.Meta.Stream(1).Shards {
 				s.InSync, s.Leader = s.InSync[:2], s.InSync[0]
 			}
 			for n := range 2 {
@@ -242,7 +242,7 @@ func TestFindings(t *testing.T) {
 			"note: broker node-3 is catching up: 2 replicas, 3.0 GiB of 20.0 GiB left|",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 6}},
 		{"barred", func(v *health.View) {
-			s := v.Meta.ByID[1].Shards[0]
+			s := v.Meta.Stream(1).Shards[0]
 			s.InSync, s.Leader = s.InSync[:2], s.InSync[0]
 			v.Nodes["node-1"].Status.Replicas = []*pb.ReplicaStatus{{
 				Role: pb.ReplicaRole_REPLICA_ROLE_LEADER, Replica: &pb.ReplicaRef{ReplicaId: s.Leader},
@@ -254,7 +254,7 @@ func TestFindings(t *testing.T) {
 		}, health.ShardCounts{Total: 6, UnderReplicated: 1}},
 		{"a full disk keeps a replica behind", func(v *health.View) {
 			v.Nodes["node-3"].Status.DiskFull = true
-			v.Meta.ByID[1].Shards[0].InSync = []uint64{1, 2}
+			v.Meta.Stream(1).Shards[0].InSync = []uint64{1, 2}
 		}, []string{
 			"critical: the disk of broker node-3 is almost full|",
 			"warning: 1 shard has fewer in-sync replicas|free disk space on broker node-3",
@@ -285,16 +285,16 @@ func TestFindings(t *testing.T) {
 		{"stopped on purpose", func(v *health.View) {
 			healthtest.Silence(v, 3)
 			v.Meta.Brokers[2].State = pb.BrokerState_BROKER_STATE_STOPPING
-			v.Meta.ByID[1].Shards = nil
+			v.Meta.Stream(1).Shards = nil
 		}, []string{"warning: voter node-3", "warning: broker node-3 was stopped on purpose|"}, health.ShardCounts{}},
 		{"streams being created or deleted", func(v *health.View) {
-			for i, s := range v.Meta.ByID[1].Shards {
+			for i, s := range v.Meta.Stream(1).Shards {
 				s.Leader = 0
 				if i == 0 {
 					s.State = pb.ShardState_SHARD_STATE_CREATING
 				}
 			}
-			v.Meta.ByID[1].Status = pb.StreamStatus_STREAM_STATUS_DELETING
+			v.Meta.Stream(1).Status = pb.StreamStatus_STREAM_STATUS_DELETING
 		}, nil, health.ShardCounts{}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -324,7 +324,7 @@ func TestMovement(t *testing.T) {
 	v.Meta.Brokers = append(v.Meta.Brokers, &pb.Broker{NodeId: "node-4", State: pb.BrokerState_BROKER_STATE_LIVE})
 	v.Nodes["node-4"] = &health.Node{Status: &pb.NodeStatusResponse{NodeId: "node-4", DiskFull: true}}
 	// Shard 0 is being copied, and the copy of shard 1 is complete.
-	for n, s := range v.Meta.ByID[1].Shards {
+	for n, s := range v.Meta.Stream(1).Shards {
 		leader := &pb.ReplicaStatus{Replica: &pb.ReplicaRef{StreamId: 1, Shard: uint32(n), ReplicaId: s.Leader}, Role: pb.ReplicaRole_REPLICA_ROLE_LEADER, Bytes: 1000}
 		if n < 2 {
 			r := &pb.Replica{Id: uint64(10*n + 4), NodeId: "node-4", State: pb.ReplicaState_REPLICA_STATE_CREATED}
@@ -368,7 +368,7 @@ func TestLosses(t *testing.T) {
 	}
 	// A broker that is only down may return, so the shard waits for it until an
 	// operator declares it gone.
-	v.Meta.ByID[1].Shards[0].Replicas[1].State = pb.ReplicaState_REPLICA_STATE_CREATED
+	v.Meta.Stream(1).Shards[0].Replicas[1].State = pb.ReplicaState_REPLICA_STATE_CREATED
 	if l := health.Losses(v, nil, nil)[0]; len(l.Waits) != 1 || l.Waits[0] != "node-2" {
 		t.Errorf("%+v", l)
 	}
@@ -468,7 +468,7 @@ func TestRecoveryCountsArchivedRecords(t *testing.T) {
 		},
 	} {
 		v := healthtest.LostShard()
-		v.Meta.ByID[1].Shards[0].Archive, v.Nodes["node-1"].Status.OnDisk = c.archive, nil
+		v.Meta.Stream(1).Shards[0].Archive, v.Nodes["node-1"].Status.OnDisk = c.archive, nil
 		for id, status := range map[uint64]*pb.ReplicaStatus{1: c.one, 3: c.three} {
 			status.Replica = &pb.ReplicaRef{StreamId: 1, ReplicaId: id}
 			v.Nodes[fmt.Sprint("node-", id)].Status.Replicas = []*pb.ReplicaStatus{status}

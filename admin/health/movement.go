@@ -175,7 +175,7 @@ func fullDisks(v *View, except string) (all []string) {
 
 func eachShard(v *View, f func(*pb.Shard)) {
 	for _, name := range v.Meta.AllNames() {
-		s := v.Meta.ByName[name]
+		s := v.Meta.StreamByName(name)
 		if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 			continue
 		}

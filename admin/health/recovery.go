@@ -86,8 +86,8 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 			return
 		}
 		l := &Loss{
-			Stream: v.Meta.ByID[s.StreamId].Name, Shard: stream.ShardName(s.Number), Waits: []string{},
-			Copies: append([]Copy{}, copies[s]...), Refounded: metadata.AwaitsCopy(s), shard: s, Queue: v.Meta.ByID[s.StreamId].Queue.GetName(), Title: v.shardTitle(s),
+			Stream: v.Meta.Stream(s.StreamId).Name, Shard: stream.ShardName(s.Number), Waits: []string{},
+			Copies: append([]Copy{}, copies[s]...), Refounded: metadata.AwaitsCopy(s), shard: s, Queue: v.Meta.Stream(s.StreamId).Queue.GetName(), Title: v.shardTitle(s),
 		}
 		for _, r := range s.Replicas {
 			if slices.Contains(s.InSync, r.Id) && r.State == pb.ReplicaState_REPLICA_STATE_CREATED && !slices.Contains(gone, r.NodeId) {
@@ -209,7 +209,7 @@ func (l *Loss) qualify(m *metadata.View) {
 	if len(l.Copies) > 0 {
 		best = l.Copies[0]
 	}
-	of := m.ByID[l.shard.StreamId].Stream
+	of := m.Stream(l.shard.StreamId).Stream
 	compacted := metadata.IsLedger(of) && best.End == 0 // no copy may show where the ledger starts
 	l.SomeExpired = l.Most > 0 && (compacted || max(l.shard.CreatedMs, best.lastMs) < metadata.ExpiredBefore(m.Cluster, of, m.Cluster.GetNowMs()))
 }
@@ -272,7 +272,7 @@ func copiesOf(v *View, damage map[string][]*pb.Damage) map[*pb.Shard][]Copy {
 			continue
 		}
 		for _, r := range slices.Concat(status.Replicas, status.OnDisk) {
-			of := v.Meta.ByID[r.GetReplica().GetStreamId()]
+			of := v.Meta.Stream(r.GetReplica().GetStreamId())
 			if of == nil {
 				continue
 			}

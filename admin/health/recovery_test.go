@@ -53,7 +53,7 @@ func TestLossesUseWhatTheMetadataKnows(t *testing.T) {
 		}, "0 to 10, end known"},
 	} {
 		v := c.view()
-		c.change(v, v.Meta.ByID[1].Shards[0])
+		c.change(v, v.Meta.Stream(1).Shards[0])
 		l := health.Losses(v, nil, []string{"gone"})[0]
 		got := fmt.Sprint(l.Known, " to ", l.Most)
 		if l.EndKnown {
@@ -77,7 +77,7 @@ func TestStatusNamesAMissingShareOfARestore(t *testing.T) {
 	if len(got) != 1 || !strings.Contains(got[0].What, "broker node-3 lacks its share of the restore") || !strings.Contains(got[0].Do, "--cluster-id cluster-1") {
 		t.Errorf("got %+v", got)
 	}
-	v.Meta.ByID[1].Shards[0].Replicas[1].State = pb.ReplicaState_REPLICA_STATE_LOST
+	v.Meta.Stream(1).Shards[0].Replicas[1].State = pb.ReplicaState_REPLICA_STATE_LOST
 	if got := health.Examine(v).Findings; len(got) != 1 || !strings.HasPrefix(got[0].Do, "if you have restored this disk") {
 		t.Errorf("on a new disk: got %+v", got)
 	}
@@ -85,7 +85,7 @@ func TestStatusNamesAMissingShareOfARestore(t *testing.T) {
 
 func TestPassingShardsDoNotBlockARebalance(t *testing.T) {
 	v := healthtest.ThreeNodes(3)
-	s := v.Meta.ByID[1]
+	s := v.Meta.Stream(1)
 	s.Shards = append(s.Shards, &pb.Shard{Number: 3, State: pb.ShardState_SHARD_STATE_CLOSED}, &pb.Shard{Number: 4, State: pb.ShardState_SHARD_STATE_EXPIRED})
 	v.Meta.Cluster.RebalancingSinceMs = 1
 	if m := health.Rebalance(v); len(m.Blocked) > 0 {

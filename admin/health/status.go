@@ -61,7 +61,7 @@ func StatusOf(v *View, h *Report) Status {
 	r := Status{
 		Healthy: h.Healthy(), Cluster: v.Meta.Cluster.GetId(), AskedAt: v.AskedAt, Index: v.Meta.Index,
 		Raft: RaftStatus{Leader: raft.Leader, Term: raft.Term, Voters: []string{}, Nonvoters: []string{}}, Nodes: []NodeStatus{},
-		Streams: len(v.Meta.Names), Shards: h.Shards, CatchUp: append([]CatchUp{}, h.CatchUp...), Findings: append([]Finding{}, h.Findings...),
+		Streams: len(v.Meta.StreamNames()), Shards: h.Shards, CatchUp: append([]CatchUp{}, h.CatchUp...), Findings: append([]Finding{}, h.Findings...),
 	}
 	r.Archive, r.EarlierChunks = v.archiveLocation(), v.earlierChunks()
 	for _, s := range raft.Servers {

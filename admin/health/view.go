@@ -80,7 +80,7 @@ func fetchMetadata(ctx context.Context, tls *mtls.Identity, address string) (_ *
 		return nil, 0, err
 	}
 	defer conn.Close() // ends the watch
-	watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{WithDeleted: true})
+	watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{WithDeleted: true, WithGaps: true})
 	if err != nil {
 		return nil, 0, err
 	}
@@ -101,7 +101,7 @@ func fetchMetadata(ctx context.Context, tls *mtls.Identity, address string) (_ *
 // Loads counts the leaders, replicas and in-sync replicas of each node.
 func (v *View) Loads() (leaders, replicas, inSync map[string]int) {
 	leaders, replicas, inSync = make(map[string]int), make(map[string]int), make(map[string]int)
-	for _, v := range v.Meta.ByID {
+	for v := range v.Meta.All {
 		for _, s := range v.Shards {
 			for _, r := range s.Replicas {
 				replicas[r.NodeId]++
@@ -281,7 +281,7 @@ func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys
 // LedgerTitle describes the ledger with this stream id to an operator. It returns "" for other
 // streams.
 func (v *View) LedgerTitle(id uint64) string {
-	s := v.Meta.ByID[id]
+	s := v.Meta.Stream(id)
 	if s == nil || !metadata.IsLedger(s.Stream) {
 		return ""
 	}
@@ -292,5 +292,5 @@ func (v *View) LedgerTitle(id uint64) string {
 }
 
 func (v *View) shardTitle(s *pb.Shard) string {
-	return cmp.Or(v.LedgerTitle(s.StreamId), v.Meta.ByID[s.StreamId].Name+"/"+stream.ShardName(s.Number))
+	return cmp.Or(v.LedgerTitle(s.StreamId), v.Meta.Stream(s.StreamId).Name+"/"+stream.ShardName(s.Number))
 }

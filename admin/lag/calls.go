@@ -53,7 +53,7 @@ var (
 )
 
 func (c Cluster) lease(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
-	ledger := c.Meta.ByName[metadata.LeaseLedger]
+	ledger := c.Meta.StreamByName(metadata.LeaseLedger)
 	if ledger == nil {
 		return nil, errNoTable
 	}
@@ -76,7 +76,7 @@ const tablesAtOnce = 4
 
 // applications returns the selected applications. After an error, some may be missing.
 func (c Cluster) applications(ctx context.Context, f Filter) ([]*application, error) {
-	if c.NoTables || c.Meta.ByName[metadata.LeaseLedger] == nil {
+	if c.NoTables || c.Meta.StreamByName(metadata.LeaseLedger) == nil {
 		return nil, nil
 	}
 	r, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_ListTables{ListTables: true}})
@@ -212,7 +212,7 @@ func (c Cluster) ask(ctx context.Context, all probes, consumer string) {
 				for i, readers := 0, 0; i < len(left) && readers < readersPerCall; i++ {
 					q := &left[i].query
 					request.Shards = append(request.Shards, q)
-					readers += 1 + len(q.Offsets) + len(c.Meta.ByID[q.Shard.StreamId].Consumers)
+					readers += 1 + len(q.Offsets) + len(c.Meta.Stream(q.Shard.StreamId).Consumers)
 				}
 				response, err := call(ctx, c, node, pb.DataClient.Progress, request)
 				if err != nil {

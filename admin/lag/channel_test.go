@@ -28,7 +28,7 @@ func TestChannelIsUnattendedIfDueWorkWaitsForAMinute(t *testing.T) {
 	} {
 		ch := &pb.Channel{Status: pb.ChannelStatus_CHANNEL_STATUS_ACTIVE, Settings: &pb.ChannelSettings{FreshnessS: 39}}
 		c.change(ch)
-		if got := w.MeasureChannel(t.Context(), w.Meta.ByName["left"], ch, w.nowMs); got.Unattended != c.want {
+		if got := w.MeasureChannel(t.Context(), w.Meta.StreamByName("left"), ch, w.nowMs); got.Unattended != c.want {
 			t.Errorf("%s: got %+v", name, got)
 		}
 	}

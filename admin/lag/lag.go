@@ -131,8 +131,8 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 		}
 	}
 	queues := make(map[string][]queue) // by the leader's node
-	for _, name := range c.Meta.Names {
-		s := c.Meta.ByName[name]
+	for s := range c.Meta.StreamsAfter("") {
+		name := s.Name
 		for _, registered := range s.Consumers {
 			if f.matches(registered.Name, name) {
 				if n, fits := add(registered.Name, FanOut, s); fits {
@@ -141,7 +141,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 			}
 		}
 		for _, id := range s.Ledgers {
-			if ledger := c.Meta.ByID[id]; ledger != nil && f.matches(ledger.Queue.GetName(), name) {
+			if ledger := c.Meta.Stream(id); ledger != nil && f.matches(ledger.Queue.GetName(), name) {
 				if n, fits := add(ledger.Queue.GetName(), Queue, s); fits {
 					node := metadata.LeaderNode(ledger.Shard(0))
 					queues[node] = append(queues[node], queue{n, id})
@@ -176,12 +176,12 @@ func compare(a, b *Consumer) int {
 func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only string) {
 	probes := make(probes)
 	for _, n := range readers {
-		s := c.Meta.ByName[n.Stream]
+		s := c.Meta.StreamByName(n.Stream)
 		for i, row := range n.Shards {
 			if row.State == Finished {
 				continue
 			}
-			if q := &probes.of(s.Shards[row.Number]).query; row.State == Started || row.State == Unread {
+			if q := &probes.of(s.Shard(row.Number)).query; row.State == Started || row.State == Unread {
 				n.Shards[i].reader, q.Offsets = len(q.Offsets), append(q.Offsets, row.next)
 				if n.sample == &n.Shards[i] {
 					q.Offsets = append(q.Offsets, row.next-1)
@@ -191,12 +191,12 @@ func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only s
 	}
 	subscribed := make(map[*metadata.Stream]map[string][]Shard) // by consumer
 	for _, n := range readers {
-		if s := c.Meta.ByName[n.Stream]; n.Kind == FanOut && subscribed[s] == nil {
+		if s := c.Meta.StreamByName(n.Stream); n.Kind == FanOut && subscribed[s] == nil {
 			subscribed[s] = make(map[string][]Shard)
 			for _, shard := range listed(s) {
 				q := &probes.of(shard).query
 				q.Subscriptions = true
-				if slices.ContainsFunc(shard.Parents, func(p uint32) bool { return metadata.IsListed(s.Shards[p]) }) {
+				if slices.ContainsFunc(shard.Parents, func(p uint32) bool { return metadata.IsListed(s.Shard(p)) }) {
 					q.Offsets = append(q.Offsets, 0) // the last reader stands for consumers that are still in a parent
 				}
 			}
@@ -216,12 +216,12 @@ func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only s
 		}
 	}
 	for _, n := range readers {
-		s := c.Meta.ByName[n.Stream]
+		s := c.Meta.StreamByName(n.Stream)
 		if n.Kind == FanOut {
 			n.Shards = complete(s, subscribed[s][n.Name], false)
 		}
 		for i := range n.Shards {
-			shard := s.Shards[n.Shards[i].Number]
+			shard := s.Shard(n.Shards[i].Number)
 			n.setLag(&n.Shards[i], shard, probes[shard])
 		}
 	}

@@ -40,10 +40,9 @@ type world struct {
 
 func newWorld(t testing.TB) *world {
 	w := &world{t: t, store: leasestore.NewStore(leasestore.DefaultLimits), nowMs: 100_000}
-	w.Meta = &metadata.View{ByID: map[uint64]*metadata.Stream{}, ByName: map[string]*metadata.Stream{}}
+	w.Meta = &metadata.View{}
 	w.Data = func(context.Context, string) (pb.DataClient, error) { return w, nil }
 	w.addStream(metadata.LeaseLedger, 0, nil)
-	w.Meta.Names = nil
 	w.addStream("orders", 1, nil, []uint32{0}, []uint32{0}, []uint32{2, 1})
 	w.addStream("left", 2, nil)
 	w.addStream("right", 2, nil)
@@ -51,7 +50,7 @@ func newWorld(t testing.TB) *world {
 }
 
 func (w *world) addStream(name string, createdS int64, parents ...[]uint32) *metadata.Stream {
-	s := &metadata.Stream{Stream: &pb.Stream{Id: uint64(len(w.Meta.ByID)), Name: name}}
+	s := &metadata.Stream{Stream: &pb.Stream{Id: uint64(len(w.Meta.AllNames())), Name: name, LeaseStore: name == metadata.LeaseLedger}}
 	for i, of := range parents {
 		s.Shards = append(s.Shards, &pb.Shard{
 			StreamId: s.Id, Number: uint32(i), Parents: of, CreatedMs: createdS * 1000, State: pb.ShardState_SHARD_STATE_OPEN, Replicas: []*pb.Replica{{NodeId: "n"}},
@@ -60,8 +59,8 @@ func (w *world) addStream(name string, createdS int64, parents ...[]uint32) *met
 			s.Shards[p].State, s.Shards[p].FinalOffset = pb.ShardState_SHARD_STATE_CLOSED, 10
 		}
 	}
-	w.Meta.ByID[s.Id], w.Meta.ByName[name], w.Meta.Names = s, s, append(w.Meta.Names, name)
-	return s
+	w.Meta = w.Meta.Apply([]*pb.MetadataEvent{{Streams: []*pb.Stream{s.Stream}, Shards: s.Shards}})
+	return w.Meta.Stream(s.Id)
 }
 
 func (w *world) Lease(_ context.Context, in *pb.LeaseRequest, _ ...grpc.CallOption) (*pb.LeaseResponse, error) {
@@ -232,7 +231,7 @@ func TestHugeTablesAreNotMeasured(t *testing.T) {
 
 func TestFanOutAndQueues(t *testing.T) {
 	w := newWorld(t)
-	orders, ledger := w.Meta.ByName["orders"], w.addStream("queue/1", 0, nil)
+	orders, ledger := w.Meta.StreamByName("orders"), w.addStream("queue/1", 0, nil)
 	orders.Consumers, orders.Ledgers, ledger.Queue = []*pb.Consumer{{Name: "c0"}}, []uint64{ledger.Id}, &pb.Queue{Name: "q"}
 	w.expect(Filter{}, "q on orders, 0 workers: 3 in 4s")
 	w.subscriptions = map[uint32][]uint64{0: {10}} // the children's leaders may have lost their positions

@@ -17,7 +17,7 @@ const StreamTag = "shardstream:stream"
 // checkpoints. A sequence number contains no stream, only its shard's number and second of creation.
 func (a *application) findStream(m *metadata.View, name string) {
 	if name != "" {
-		if s := m.ByName[name]; s != nil && !metadata.IsLedger(s.Stream) {
+		if s := m.StreamByName(name); s != nil && !metadata.IsLedger(s.Stream) {
 			a.stream = s
 		} else {
 			a.problem = fmt.Sprintf("its stream %q does not exist", name)
@@ -29,18 +29,24 @@ func (a *application) findStream(m *metadata.View, name string) {
 		a.problem = "no checkpoint identifies its stream yet" + remedy
 		return
 	}
-	var fitting []string
-	for _, name := range m.Names {
-		s := m.ByName[name]
+	var fitting, proven []string // a forgotten shard fits many checkpoints, so it proves nothing
+	for s := range m.StreamsAfter("") {
+		name := s.Name
 		if !slices.ContainsFunc(a.leases, func(l shardLease) bool { return !l.fits(s) }) && (a.layout.kind != Harlow || strings.HasSuffix(a.name, "-"+name)) {
 			fitting = append(fitting, name)
+			if slices.ContainsFunc(a.leases, func(l shardLease) bool { return l.hasSequence() && !s.Shard(l.shard).Forgotten }) {
+				proven = append(proven, name)
+			}
 		}
+	}
+	if len(proven) > 0 {
+		fitting = proven
 	}
 	switch len(fitting) {
 	case 0:
 		a.problem = "its checkpoints fit no stream: if its stream was deleted, delete the table"
 	case 1:
-		a.stream, a.inferred = m.ByName[fitting[0]], true
+		a.stream, a.inferred = m.StreamByName(fitting[0]), true
 	default:
 		a.problem = fmt.Sprintf("its checkpoints fit both %s and %s%s", fitting[0], fitting[1], remedy)
 	}
@@ -54,7 +60,7 @@ func (l shardLease) fits(s *metadata.Stream) bool {
 	if shard == nil || l.checkpoint == shardEnd && shard.State == pb.ShardState_SHARD_STATE_OPEN {
 		return false
 	}
-	return !l.hasSequence() || l.sequence.Shard == l.shard && l.sequence.Created == metadata.CreatedSecond(shard)
+	return !l.hasSequence() || l.sequence.Shard == l.shard && metadata.MayBeCreatedAt(s.Stream, shard, l.sequence.Created)
 }
 
 // isLost reports whether a recovery has given up the checkpoint's record, and new records take its
@@ -81,9 +87,9 @@ func (a *application) rows() []Shard {
 		case a.stream == nil:
 		case !l.fits(a.stream):
 			row.State = Foreign
-		case l.isLost(a.stream.Shards[l.shard]):
+		case l.isLost(a.stream.Shard(l.shard)):
 			row.State, row.next, row.lost = Started, l.sequence.Counter, true
-		case l.checkpoint == shardEnd || l.hasSequence() && isEnd(a.stream.Shards[l.shard], l.sequence.Counter):
+		case l.checkpoint == shardEnd || l.hasSequence() && isEnd(a.stream.Shard(l.shard), l.sequence.Counter):
 			row.State = Finished
 		case l.checkpoint == trimHorizon:
 			row.State = Unread
@@ -104,36 +110,39 @@ func (a *application) rows() []Shard {
 // shards' relatives, because libraries create a child's lease late and delete a parent's lease.
 // durable means that positions are never lost, so a child without a position is unread.
 func complete(s *metadata.Stream, known []Shard, durable bool) []Shard {
-	rows := make([]Shard, len(s.Shards))
+	rows := make(map[uint32]Shard, len(s.Shards))
 	for _, row := range known {
-		if int(row.Number) < len(rows) {
-			rows[row.Number] = row
-		}
+		rows[row.Number] = row
 	}
-	passed := make([]bool, len(rows))                 // a descendant has a row
-	for i, shard := range slices.Backward(s.Shards) { // a child has a higher number than its parents
+	passed := make(map[uint32]bool)                   // a descendant has a row
+	for _, shard := range slices.Backward(s.Shards) { // a child has a higher number than its parents
 		for _, p := range shard.Parents {
-			passed[p] = passed[p] || passed[i] || rows[i].State != ""
+			passed[p] = passed[p] || passed[shard.Number] || rows[shard.Number].State != ""
 		}
 	}
-	for i, shard := range s.Shards {
+	all := make([]Shard, 0, len(s.Shards))
+	for _, shard := range s.Shards {
 		var waits, follows bool
 		for _, p := range shard.Parents {
-			waits = waits || metadata.IsListed(s.Shards[p]) && (rows[p].State == Started || rows[p].State == Unread)
-			follows = follows || durable && rows[p].State != Unknown
+			state := rows[p].State // empty only for a forgotten shard
+			waits = waits || metadata.IsListed(s.Shard(p)) && (state == Started || state == Unread)
+			follows = follows || durable && state != Unknown && (state != "" || passed[p])
 		}
-		row := &rows[i]
+		row := rows[shard.Number]
 		switch row.Number = shard.Number; {
 		case row.State != "" && row.State != Unknown:
-		case row.State == "" && passed[i] && !waits:
+		case row.State == "" && passed[shard.Number] && !waits:
 			row.State = Finished
 		case waits, follows && row.State == "":
 			row.State = Unread
 		default:
 			row.State = Unknown
 		}
+		if rows[shard.Number] = row; metadata.IsListed(shard) {
+			all = append(all, row)
+		}
 	}
-	return slices.DeleteFunc(rows, func(row Shard) bool { return !metadata.IsListed(s.Shards[row.Number]) })
+	return all
 }
 
 func listed(s *metadata.Stream) []*pb.Shard {

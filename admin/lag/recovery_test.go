@@ -11,7 +11,7 @@ import (
 // newRestoredWorld returns a world in which the shards 1 and 2 of orders are passing shards.
 func newRestoredWorld(t *testing.T) *world {
 	w := newWorld(t)
-	for _, shard := range w.Meta.ByName["orders"].Shards[1:3] {
+	for _, shard := range w.Meta.StreamByName("orders").Shards[1:3] {
 		shard.Replicas, shard.FinalOffset = nil, 0
 	}
 	return w
@@ -29,7 +29,7 @@ func TestLagAcrossPassingShards(t *testing.T) {
 		w.expect(Filter{}, want)
 	}
 	w := newRestoredWorld(t)
-	w.Meta.ByName["orders"].Consumers, w.subscriptions = []*pb.Consumer{{Name: "c0"}}, map[uint32][]uint64{0: {4}}
+	w.Meta.StreamByName("orders").Consumers, w.subscriptions = []*pb.Consumer{{Name: "c0"}}, map[uint32][]uint64{0: {4}}
 	w.expect(Filter{}, ": 16 in 96s")
 }
 
@@ -78,7 +78,7 @@ func TestCheckpointInLostRecords(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			shard := w.Meta.ByName["orders"].Shards[3]
+			shard := w.Meta.StreamByName("orders").Shards[3]
 			shard.State, shard.FinalOffset, shard.Recoveries = c.state, 10, []*pb.Recovery{{AtMs: 35_000, ReplicaId: 1, Start: 5, BehindEnd: true}}
 			if c.state == pb.ShardState_SHARD_STATE_SEALING { // as after a restore
 				shard.Recoveries[0].Start = 10

@@ -120,14 +120,18 @@ func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Dura
 //     parent, although it has no records.
 func (a *application) plan(oldest, targets probes) (steps []Step) {
 	leases, rows := make(map[uint32]shardLease), make(map[uint32]Shard)
+	var forgotten []*pb.Shard // their leases end like those of other expired shards
 	for _, l := range a.leases {
 		leases[l.shard] = l
+		if shard := a.stream.Shard(l.shard); shard.GetForgotten() {
+			forgotten = append(forgotten, shard)
+		}
 	}
 	for _, row := range complete(a.stream, a.rows(), true) {
 		rows[row.Number] = row
 	}
 	unfinished := make(map[uint32]bool)
-	for _, shard := range a.stream.Shards {
+	for _, shard := range slices.Concat(forgotten, a.stream.Shards) {
 		old, exists := leases[shard.Number]
 		step := Step{Stream: a.stream.Name, Shard: shard.Number, From: old.checkpoint, To: shardEnd, Before: new(uint64)}
 		if metadata.IsListed(shard) {

@@ -30,7 +30,7 @@ func TestSizeIncludesTheArchive(t *testing.T) {
 func TestSizesNeedOneCallAndNameGaps(t *testing.T) {
 	w := newWorld(t)
 	w.offline = true
-	orders, left := w.Meta.ByName["orders"], w.Meta.ByName["left"]
+	orders, left := w.Meta.StreamByName("orders"), w.Meta.StreamByName("left")
 	sizes := w.MeasureSizes(t.Context(), orders, left)
 	if sizes[orders.Id] != (Size{Records: 30, Partial: true}) || sizes[left.Id] != (Size{Records: 10}) || w.calls != 1 {
 		t.Errorf("%+v after %d calls", sizes, w.calls)

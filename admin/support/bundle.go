@@ -94,7 +94,7 @@ func (b *Bundle) AddMessage(name string, m proto.Message) {
 func (b *Bundle) AddMetadata(name string, v *metadata.View) {
 	all := &pb.MetadataEvent{Index: v.Index, Cluster: v.Cluster, Brokers: v.Brokers}
 	for _, name := range v.AllNames() {
-		s := v.ByName[name]
+		s := v.StreamByName(name)
 		all.Streams, all.Shards = append(all.Streams, s.Stream), append(all.Shards, s.Shards...)
 	}
 	all = proto.CloneOf(all) // a view is immutable

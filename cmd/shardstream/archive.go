@@ -174,7 +174,7 @@ func (f *archiveCheckFlags) check(ctx context.Context) (*archiveReport, error) {
 	switch {
 	case v.Meta.Cluster.GetArchive() == nil:
 		return nil, errors.New("the cluster has no archive")
-	case f.Stream != "" && v.Meta.ByName[f.Stream] == nil:
+	case f.Stream != "" && v.Meta.StreamByName(f.Stream) == nil:
 		return nil, fmt.Errorf("there is no stream %s (see 'shardstream stream list')", f.Stream)
 	case f.Stream != "":
 		names = []string{f.Stream}
@@ -183,7 +183,7 @@ func (f *archiveCheckFlags) check(ctx context.Context) (*archiveReport, error) {
 	defer disconnect()
 	report := &archiveReport{Lost: []lostRange{}, Unchecked: []string{}}
 	for _, name := range names {
-		s := v.Meta.ByName[name]
+		s := v.Meta.StreamByName(name)
 		for _, shard := range s.Shards {
 			if len(shard.GetArchive().GetSpans()) == 0 || s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 				continue

@@ -69,7 +69,7 @@ func TestCommandsThatChangeACluster(t *testing.T) {
 func TestRecoverWarnsOfMissingRecords(t *testing.T) {
 	for floor, warns := range map[uint32]bool{1: false, 2: true} {
 		v := healthtest.LostShard()
-		v.Meta.ByID[1].Shards[0].MinInSync = floor
+		v.Meta.Stream(1).Shards[0].MinInSync = floor
 		damage := map[string][]*pb.Damage{"node-3": {{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: 3}, Start: 10, End: 14}}}
 		var out strings.Builder
 		must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, damage, nil)}}))
@@ -91,13 +91,13 @@ func TestRecoverExplainsAShardWithoutCopies(t *testing.T) {
 
 func TestRecoverExplainsTheLossOfALedger(t *testing.T) {
 	v := healthtest.LostShard()
-	v.Meta.ByID[1].Queue = &pb.Queue{Name: "work"}
+	v.Meta.Stream(1).Queue = &pb.Queue{Name: "work"}
 	var out strings.Builder
 	must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, nil)}}))
 	if !strings.Contains(out.String(), "(ledger of queue work) is offline") || !strings.Contains(out.String(), "the queue delivers") {
 		t.Error(out.String())
 	}
-	s := v.Meta.ByID[1]
+	s := v.Meta.Stream(1)
 	s.Name, s.Queue, s.LeaseStore = "leases/store", &pb.Queue{}, true
 	must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, nil)}}))
 	if !strings.Contains(out.String(), "(ledger of the lease store) is offline") || !strings.Contains(out.String(), "leases and checkpoints") {

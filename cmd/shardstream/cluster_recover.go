@@ -111,7 +111,7 @@ func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
 		printRanges(e.stdout, "", report.Damage)
 		for i, d := range report.Damage {
 			if title := v.LedgerTitle(d.StreamID); title != "" && (i == 0 || d.StreamID != report.Damage[i-1].StreamID) {
-				fmt.Fprintf(e.stdout, "%s: %s\n", title, ledgerLoss(v.Meta.ByID[d.StreamID].Name))
+				fmt.Fprintf(e.stdout, "%s: %s\n", title, ledgerLoss(v.Meta.Stream(d.StreamID).Name))
 			}
 		}
 		if !report.ScanComplete {

@@ -40,7 +40,7 @@ func (f *fakeBroker) WatchMetadata(_ *pb.WatchMetadataRequest, out grpc.ServerSt
 	}
 	first := &pb.MetadataEvent{Index: 9, Reset_: true, More: true, Cluster: f.view.Meta.Cluster, Brokers: f.view.Meta.Brokers}
 	second := &pb.MetadataEvent{Index: f.view.Meta.Index}
-	for _, s := range f.view.Meta.ByID {
+	for s := range f.view.Meta.All {
 		first.Streams = append(first.Streams, s.Stream)
 		second.Shards = append(second.Shards, s.Shards...)
 	}
@@ -230,10 +230,10 @@ func TestStreamListAndDescribe(t *testing.T) {
 	v.Meta = v.Meta.Apply([]*pb.MetadataEvent{{Index: 101, Streams: []*pb.Stream{
 		{Id: 7, Name: "a-first", Status: pb.StreamStatus_STREAM_STATUS_CREATING, CreatedMs: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC).UnixMilli()},
 	}}})
-	last := v.Meta.ByID[1].Shards[2]
+	last := v.Meta.Stream(1).Shards[2]
 	last.Leader = 0
 	last.Range = &pb.HashRange{EndHi: 1}
-	first := v.Meta.ByID[1].Shards[0]
+	first := v.Meta.Stream(1).Shards[0]
 	first.InSync = first.InSync[:2]
 	v.Nodes["node-1"].Status.Replicas = []*pb.ReplicaStatus{{
 		Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: first.Leader}, Role: pb.ReplicaRole_REPLICA_ROLE_LEADER,

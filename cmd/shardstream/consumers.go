@@ -29,7 +29,7 @@ type consumerFlags struct {
 // withBrokers lets use call the brokers. It passes the filter for a consumer's name and --stream.
 func (f *consumerFlags) withBrokers(v *health.View, name string, use func(lag.Cluster, lag.Filter) error) error {
 	filter := lag.Filter{Name: name, Stream: nameIn(v, f.Stream)}
-	if f.Stream != "" && v.Meta.ByName[filter.Stream] == nil {
+	if f.Stream != "" && v.Meta.StreamByName(filter.Stream) == nil {
 		return fmt.Errorf("stream %s does not exist: see 'shardstream stream list'", f.Stream)
 	}
 	data, disconnect := v.DataClients()

@@ -99,8 +99,8 @@ type streamQueueRow struct {
 
 func streamQueueRows(ctx context.Context, v *health.View, s *metadata.Stream) []*streamQueueRow {
 	rows := []*streamQueueRow{}
-	for _, name := range v.Meta.Ledgers {
-		if l := v.Meta.ByName[name]; l.Queue.GetStreamId() == s.Id {
+	for _, name := range v.Meta.LedgerNames() {
+		if l := v.Meta.StreamByName(name); l.Queue.GetStreamId() == s.Id {
 			rows = append(rows, &streamQueueRow{Name: l.Queue.Name, Status: rowOf(l).Status, Leader: metadata.LeaderNode(l.Shard(0)), ledger: l.Id})
 		}
 	}

@@ -71,7 +71,7 @@ type streamRow struct {
 
 func rowOf(s *metadata.Stream) streamRow {
 	r := streamRow{
-		Name: s.Name, ID: &s.Id, Status: strings.TrimPrefix(metadata.ClientStatus(s.Stream).String(), "STREAM_STATUS_"), Shards: new(len(s.Shards)),
+		Name: s.Name, ID: &s.Id, Status: strings.TrimPrefix(metadata.ClientStatus(s.Stream).String(), "STREAM_STATUS_"), Shards: new(int(metadata.NextNumber(s.Shards))),
 		Offline: new(0), Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
 		Protected: &s.Protected, Mode: modeName(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND),
 	}
@@ -155,8 +155,8 @@ func (c *streamListCmd) rows(e *env) ([]streamRow, error) {
 		return c.askGateway(e, client)
 	}
 	var streams []*metadata.Stream
-	for _, name := range v.Meta.Names {
-		streams = append(streams, v.Meta.ByName[name])
+	for _, name := range v.Meta.StreamNames() {
+		streams = append(streams, v.Meta.StreamByName(name))
 	}
 	return rowsWithSizes(e.ctx, v, streams...), nil
 }
@@ -217,7 +217,7 @@ func (c *streamDescribeCmd) Run(e *env) error {
 	} else if v == nil {
 		return c.askGateway(e, client)
 	}
-	s := v.Meta.ByName[nameIn(v, c.Name)]
+	s := v.Meta.StreamByName(nameIn(v, c.Name))
 	if s == nil {
 		return fmt.Errorf("there is no stream %s (see 'shardstream stream list')", c.Name)
 	}

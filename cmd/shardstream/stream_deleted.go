@@ -85,7 +85,7 @@ func (c *streamUnprotectCmd) Run(e *env) error { return c.set(e, false, "is not 
 // keptStreams returns the deleted streams that the cluster keeps, by name and then in the order of
 // their deletion.
 func keptStreams(m *metadata.View) (kept []*metadata.Stream) {
-	for _, s := range m.ByID {
+	for s := range m.All {
 		if metadata.IsKept(s.Stream) {
 			kept = append(kept, s)
 		}

@@ -123,7 +123,7 @@ func TestSupportBundleHasNoSecrets(t *testing.T) {
 	v, err := (&brokerFlags{Broker: []string{address}, Certs: "certs/alice"}).look(t.Context())
 	must(t, err)
 	secrets := []string{"planted", base64.StdEncoding.EncodeToString([]byte("planted-record"))}
-	for _, key := range [][]byte{v.Meta.Cluster.TokenKey, v.Meta.ByName["s"].DataKeys[0].Wrapped} {
+	for _, key := range [][]byte{v.Meta.Cluster.TokenKey, v.Meta.StreamByName("s").DataKeys[0].Wrapped} {
 		secrets = append(secrets, string(key), hex.EncodeToString(key), base64.StdEncoding.EncodeToString(key))
 	}
 	for _, file := range []string{"keyring.yaml", "certs/b/gossip.key", "certs/b/tls.key", "certs/g/tls.key", "certs/alice/tls.key"} {

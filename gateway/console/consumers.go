@@ -48,7 +48,7 @@ func (s *Console) listConsumers(c *operation.Call, r Request) (any, *kinesis.Err
 		return nil, c.Fail(err, operation.Subject{})
 	}
 	list, only := []shownConsumer{}, r.Query.Get("stream")
-	if only != "" && c.Mirror.Load().ByName[only] == nil && c.May(kinesis.ListShards, only) {
+	if only != "" && c.Mirror.Load().StreamByName(only) == nil && c.May(kinesis.ListShards, only) {
 		return nil, refuse(http.StatusNotFound, kinesis.CodeResourceNotFound, "Stream %s does not exist.", only)
 	}
 	for _, n := range all.List {
@@ -138,7 +138,7 @@ func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Er
 	if failure != nil {
 		return nil, failure
 	}
-	if in.Stream != "" && m.ByName[in.Stream] == nil {
+	if in.Stream != "" && m.StreamByName(in.Stream) == nil {
 		return nil, refuse(http.StatusNotFound, kinesis.CodeResourceNotFound, "Stream %s does not exist.", in.Stream)
 	}
 	if err := s.survey.BeginScan(c.Context()); err != nil {
@@ -211,12 +211,12 @@ func showProblem(c *operation.Call, problem string) string {
 // queueARNOf returns "" unless the consumer is an existing queue.
 func queueARNOf(c *operation.Call, n *lag.Consumer) string {
 	m := c.Mirror.Load()
-	source := m.ByName[n.Stream]
+	source := m.StreamByName(n.Stream)
 	if n.Kind != lag.Queue || source == nil {
 		return ""
 	}
 	for _, id := range source.Ledgers {
-		if ledger := m.ByID[id]; ledger != nil && ledger.Queue.GetName() == n.Name {
+		if ledger := m.Stream(id); ledger != nil && ledger.Queue.GetName() == n.Name {
 			return operation.QueueAddress{ID: metadata.QueueID(ledger.Stream), Account: m.Cluster.GetAccountId()}.ARN(c.Region())
 		}
 	}

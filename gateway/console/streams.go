@@ -66,12 +66,12 @@ func listStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
 		return nil, failure
 	}
 	streams := []streamSummary{}
-	for _, name := range m.Names {
+	for _, name := range m.StreamNames() {
 		if c.May(kinesis.DescribeStreamSummary, name) {
-			summary := summarizeStream(m.ByName[name])
+			summary := summarizeStream(m.StreamByName(name))
 			if r.Query.Has("tags") && c.May(kinesis.ListTagsForStream, name) {
 				summary.Tags = make(map[string]string)
-				maps.Copy(summary.Tags, m.ByName[name].Tags)
+				maps.Copy(summary.Tags, m.StreamByName(name).Tags)
 			}
 			streams = append(streams, summary)
 		}
@@ -109,7 +109,7 @@ func (s *Console) listStreamSizes(c *operation.Call, r Request) (any, *kinesis.E
 	if failure != nil {
 		return nil, failure
 	}
-	names := m.Names
+	names := m.StreamNames()
 	if only := r.Query.Get("stream"); only != "" {
 		if failure := c.Require(kinesis.DescribeStreamSummary, only); failure != nil {
 			return nil, failure
@@ -126,7 +126,7 @@ func (s *Console) listStreamSizes(c *operation.Call, r Request) (any, *kinesis.E
 	sizes, partial := make(map[string]lag.Size), false
 	for _, name := range names {
 		if c.May(kinesis.DescribeStreamSummary, name) {
-			size, measured := all.ByID[m.ByName[name].Id]
+			size, measured := all.ByID[m.StreamByName(name).Id]
 			size.Partial = size.Partial || !measured
 			sizes[name], partial = size, partial || size.Partial
 		}
@@ -180,7 +180,7 @@ func summarizeStream(v *metadata.Stream) streamSummary {
 	summary := streamSummary{
 		Name: v.Name, Status: operation.StatusName(v.Status), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
 		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected,
-		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: len(v.Shards),
+		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: int(metadata.NextNumber(v.Shards)),
 	}
 	for _, s := range v.Shards {
 		if metadata.IsOffline(s) {
@@ -191,13 +191,13 @@ func summarizeStream(v *metadata.Stream) streamSummary {
 }
 
 // shardsRevision returns a text that changes with every change of a shard. A sum is enough, because
-// versions only increase and a stream keeps its expired shards.
+// versions only increase. It falls only when the stream forgets shards, so the text counts those too.
 func shardsRevision(v *metadata.Stream) string {
 	var versions uint64
 	for _, s := range v.Shards {
 		versions += s.Version
 	}
-	return fmt.Sprintf("%d-%d-%d", v.Id, v.CreatedMs, versions)
+	return fmt.Sprintf("%d-%d-%d-%d", v.Id, v.CreatedMs, int(metadata.NextNumber(v.Shards))-len(v.Shards), versions)
 }
 
 func mapShards(v *metadata.Stream, withNodes bool) []mapShard {

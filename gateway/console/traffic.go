@@ -25,8 +25,8 @@ func (s *Console) SampleTraffic(ctx context.Context) {
 func (s *Console) getLoad(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	sample, view := s.traffic.Latest(), c.Mirror.Load()
 	loads := make(map[string]traffic.StreamLoad)
-	for _, name := range view.Names {
-		if load := sample.StreamLoad(view.ByName[name].Id); load != (traffic.StreamLoad{}) && c.May(trafficRight, name) {
+	for _, name := range view.StreamNames() {
+		if load := sample.StreamLoad(view.StreamByName(name).Id); load != (traffic.StreamLoad{}) && c.May(trafficRight, name) {
 			loads[name] = load
 		}
 	}
@@ -86,7 +86,7 @@ func measuredStream(c *operation.Call, r Request) (*metadata.Stream, *kinesis.Er
 	if failure := c.Require(trafficRight, name); failure != nil {
 		return nil, failure
 	}
-	v := c.Mirror.Load().ByName[name]
+	v := c.Mirror.Load().StreamByName(name)
 	if v == nil || metadata.IsLedger(v.Stream) {
 		return nil, refuse(http.StatusNotFound, kinesis.CodeResourceNotFound, "Stream %s does not exist.", name)
 	}

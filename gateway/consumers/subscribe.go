@@ -268,7 +268,7 @@ func (s *subscription) look() (*metadata.View, *kinesis.Error) {
 	if m == s.t.Metadata {
 		return m, nil
 	}
-	v := m.ByID[s.t.Stream.Id]
+	v := m.Stream(s.t.Stream.Id)
 	if v == nil || !s.stays(v) {
 		return m, s.gone()
 	}
@@ -289,7 +289,7 @@ func (s *subscription) stays(v *metadata.Stream) bool {
 
 // gone returns the error for a stream, consumer or shard that no longer exists.
 func (s *subscription) gone() *kinesis.Error {
-	v := s.c.Mirror.Load().ByID[s.t.Stream.Id]
+	v := s.c.Mirror.Load().Stream(s.t.Stream.Id)
 	if v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 		return kinesis.StreamNotFound(s.t.Stream.Name, s.t.Account)
 	}
@@ -414,7 +414,7 @@ func (s *subscription) awaitEnd(until time.Time) {
 	defer cancel()
 	id, number := s.t.Stream.Id, s.t.Shard.Number
 	m, err := s.c.Mirror.Await(ctx, func(m *metadata.View) bool {
-		v := m.ByID[id]
+		v := m.Stream(id)
 		if v == nil || !s.stays(v) {
 			return true
 		}
@@ -424,7 +424,7 @@ func (s *subscription) awaitEnd(until time.Time) {
 	if err != nil {
 		return
 	}
-	if v := m.ByID[id]; v != nil && v.Shard(number) != nil {
+	if v := m.Stream(id); v != nil && v.Shard(number) != nil {
 		// Any offsets between s.next and the final offset belong to a hole.
 		s.next = max(s.next, stream.Offset(v.Shard(number).FinalOffset))
 	}

@@ -35,12 +35,12 @@ func execute(c *operation.Call, r *dynamodb.Request) (*pb.LeaseResponse, *kinesi
 			return nil, failure
 		}
 	}
-	if m.ByName[metadata.LeaseLedger] == nil {
+	if m.StreamByName(metadata.LeaseLedger) == nil {
 		if m, failure = c.Linearizable(); failure != nil {
 			return nil, failure
 		}
 	}
-	if m.ByName[metadata.LeaseLedger] == nil {
+	if m.StreamByName(metadata.LeaseLedger) == nil {
 		if response, changes := leasestore.NewStore(leasestore.DefaultLimits).Execute(r.Lease, 0); len(changes) == 0 {
 			return response, nil
 		}
@@ -48,7 +48,7 @@ func execute(c *operation.Call, r *dynamodb.Request) (*pb.LeaseResponse, *kinesi
 			return nil, failure
 		}
 	}
-	ledger := m.ByName[metadata.LeaseLedger]
+	ledger := m.StreamByName(metadata.LeaseLedger)
 	return atLeader(c, operation.Target{Metadata: m, Stream: ledger, Shard: ledger.Shards[0]}, r)
 }
 
@@ -65,7 +65,7 @@ func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis
 	if failure := c.Refused(result, subject); failure != nil {
 		return nil, failure
 	}
-	m, err = c.Mirror.Await(c.Context(), func(m *metadata.View) bool { return m.ByName[metadata.LeaseLedger] != nil })
+	m, err = c.Mirror.Await(c.Context(), func(m *metadata.View) bool { return m.StreamByName(metadata.LeaseLedger) != nil })
 	if err != nil {
 		return nil, c.Fail(err, subject)
 	}

@@ -58,7 +58,7 @@ func Silence(v *health.View, nodes ...int) {
 // behind.
 func LostShard() *health.View {
 	v := ThreeNodes(2)
-	s := v.Meta.ByID[1].Shards[0]
+	s := v.Meta.Stream(1).Shards[0]
 	s.Leader, s.InSync, s.Version = 0, s.InSync[:2], 7
 	s.Replicas[0].State, s.Replicas[1].State = pb.ReplicaState_REPLICA_STATE_LOST, pb.ReplicaState_REPLICA_STATE_LOST
 	copyOf := func(id uint64, epoch uint32, hw, end uint64) *pb.ReplicaStatus {
@@ -74,7 +74,7 @@ func LostShard() *health.View {
 // shard 0.
 func MissingShare() *health.View {
 	v := ThreeNodes(2)
-	s := v.Meta.ByID[1].Shards[0]
+	s := v.Meta.Stream(1).Shards[0]
 	s.State, s.Leader, s.InSync, s.MinInSync = pb.ShardState_SHARD_STATE_SEALING, 0, []uint64{3}, 1
 	s.Replicas = []*pb.Replica{
 		{Id: 9, NodeId: "node-1", State: pb.ReplicaState_REPLICA_STATE_CREATED},

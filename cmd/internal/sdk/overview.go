@@ -31,11 +31,11 @@ func ServesCluster(ctx context.Context, client *kinesis.Client, m *metadata.View
 	streams, err := ListStreams(ctx, client)
 	if err != nil {
 		return false, err
-	} else if len(streams)+len(m.Names) == 0 {
+	} else if len(streams)+len(m.StreamNames()) == 0 {
 		return false, errors.New("it does not report its cluster, and has no streams to compare")
 	}
 	for _, listed := range streams {
-		if s := m.ByName[*listed.StreamName]; s != nil && listed.StreamCreationTimestamp != nil && s.CreatedMs/1000 == listed.StreamCreationTimestamp.Unix() {
+		if s := m.StreamByName(*listed.StreamName); s != nil && listed.StreamCreationTimestamp != nil && s.CreatedMs/1000 == listed.StreamCreationTimestamp.Unix() {
 			return true, nil
 		}
 	}

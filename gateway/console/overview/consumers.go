@@ -59,7 +59,7 @@ func (s *Survey) refreshConsumers(ctx context.Context, last *Consumers) *Consume
 func (c *Consumers) rows(m *metadata.View) int {
 	rows := rowsPerConsumer * len(c.List)
 	for _, n := range c.List {
-		if s := m.ByName[n.Stream]; s != nil {
+		if s := m.StreamByName(n.Stream); s != nil {
 			rows += len(s.Shards)
 		}
 	}
@@ -90,7 +90,7 @@ func (s *Survey) Details(ctx context.Context, name, stream string, kind lag.Kind
 	// The caller may have no right to a table with the name of its fan-out consumer or queue.
 	f := selection{lag.Filter{Name: name, Stream: stream}, kind == lag.FanOut || kind == lag.Queue}
 	cache := &s.largeDetails
-	if v := s.cfg.Meta().ByName[stream]; v != nil && time.Duration(len(v.Shards))*pausePerRow <= minPause {
+	if v := s.cfg.Meta().StreamByName(stream); v != nil && time.Duration(len(v.Shards))*pausePerRow <= minPause {
 		cache = &s.smallDetails
 	}
 	c, _, err := cache.Get(ctx, f, func(ctx context.Context) (*Consumers, error) {

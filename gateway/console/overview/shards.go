@@ -36,7 +36,7 @@ func (c *Cluster) ShardsByCondition(search, leader string) []*pb.Shard {
 	m, live := c.view.Meta, c.liveNodes()
 	var groups [len(conditionNames)][]*pb.Shard
 	for _, name := range m.AllNames() {
-		s := m.ByName[name]
+		s := m.StreamByName(name)
 		if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING || !strings.Contains(name, search) {
 			continue
 		}
@@ -54,7 +54,7 @@ func (c *Cluster) ShardsByCondition(search, leader string) []*pb.Shard {
 func (c *Cluster) Placements(shards []*pb.Shard) []Placement {
 	list, live := make([]Placement, len(shards)), c.liveNodes()
 	for i, shard := range shards {
-		s := c.view.Meta.ByID[shard.StreamId]
+		s := c.view.Meta.Stream(shard.StreamId)
 		p := Placement{
 			Stream: s.Name, Shard: shard.Number, Condition: conditionNames[conditionOf(shard, live)],
 			Leader: metadata.LeaderNode(shard), InSync: []string{}, OutOfSync: []string{},

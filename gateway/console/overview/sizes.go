@@ -27,9 +27,9 @@ func (s *Survey) Sizes(ctx context.Context) (*Sizes, error) {
 		}
 		var streams []*metadata.Stream
 		shards := 0
-		for _, name := range m.Names {
-			streams = append(streams, m.ByName[name])
-			shards += len(m.ByName[name].Shards)
+		for _, name := range m.StreamNames() {
+			streams = append(streams, m.StreamByName(name))
+			shards += len(m.StreamByName(name).Shards)
 		}
 		byID := s.LagCluster(m).MeasureSizes(ctx, streams...)
 		s.lastSizes = &Sizes{byID, m.Cluster.GetId(), began, time.Now().Add(min(time.Duration(shards)*pausePerShard, maxPause))}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
@@ -87,7 +88,7 @@ func TestOnlyLargeClustersUseTheExportedLag(t *testing.T) {
 		want   string
 	}{{3, totals, "measured"}, {maxLiveRows, totals, "exported"}, {maxLiveRows, nil, "measured"}} {
 		v := healthtest.ThreeNodes(c.shards)
-		v.Meta.ByID[1].Consumers = []*pb.Consumer{{Name: "c"}}
+		v.Meta.Stream(1).Consumers = []*pb.Consumer{{Name: "c"}}
 		v.Nodes["node-1"].Status.Lag = c.totals
 		if got, _ := surveyOf(v).Consumers(t.Context()); !strings.Contains(got.List[0].Problem, c.want) {
 			t.Errorf("%d shards: got %+v, want %s lag", c.shards, got.List[0], c.want)
@@ -123,7 +124,11 @@ func TestDetailsScanFewTablesAtOnce(t *testing.T) {
 	for kind, want := range map[lag.Kind]int32{lag.KCL: scansAtOnce, lag.FanOut: 0, lag.Queue: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			v := healthtest.ThreeNodes(1)
-			v.Meta.ByName[metadata.LeaseLedger] = v.Meta.ByID[1]
+			shard := proto.CloneOf(v.Meta.Stream(1).Shards[0])
+			shard.StreamId = 2
+			v.Meta = v.Meta.Apply([]*pb.MetadataEvent{{
+				Index: v.Meta.Index, Streams: []*pb.Stream{{Id: 2, Name: metadata.LeaseLedger, LeaseStore: true}}, Shards: []*pb.Shard{shard},
+			}})
 			s := surveyOf(v)
 			var scans atomic.Int32
 			s.cfg.Data = func(*metadata.View, string) (pb.DataClient, error) {

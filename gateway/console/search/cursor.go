@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 
 	"shardstream/gateway/kinesis"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -49,8 +50,8 @@ func (s *step) resume(name string) *kinesis.Error {
 		return failure
 	}
 	foreign := kinesis.InvalidArgument("The cursor belongs to another search, or the stream was deleted and created again. Repeat the conditions of the first step, or start a new search.")
-	b := s.request.Cursor
-	if len(b) < digestSize || len(b) > digestSize+(totalFields+shardFields*len(s.stream.Shards))*binary.MaxVarintLen64 ||
+	b, numbers := s.request.Cursor, metadata.NextNumber(s.stream.Shards)
+	if len(b) < digestSize || len(b) > digestSize+(totalFields+shardFields*int(numbers))*binary.MaxVarintLen64 ||
 		!bytes.Equal(b[:digestSize], s.digest(b[digestSize:])) {
 		return foreign
 	}
@@ -67,15 +68,15 @@ func (s *step) resume(name string) *kinesis.Error {
 	}
 	s.answer.Totals = Totals{Scanned: f[0], ScannedBytes: f[1], Total: f[2], Shards: f[3], Undecoded: f[4], ByKey: f[5] != 0}
 	s.shards = nil
-	taken := make([]bool, len(s.stream.Shards))
+	taken := make(map[uint64]bool)
 	for f = f[totalFields:]; len(f) > 0; f = f[shardFields:] {
 		number, at, next, end := f[0], f[1], f[2], f[2]+f[3]
-		if number >= uint64(len(taken)) || taken[number] || at > uint64(placed) || end < next ||
-			s.stream.Shards[number].State == pb.ShardState_SHARD_STATE_CREATING {
+		if number >= uint64(numbers) || taken[number] || at > uint64(placed) || end < next ||
+			s.stream.Shard(uint32(number)).State == pb.ShardState_SHARD_STATE_CREATING {
 			return foreign
 		}
 		taken[number] = true
-		s.shards = append(s.shards, &shard{Shard: s.stream.Shards[number], stage: stage(at), next: next, end: end, part: f[4]})
+		s.shards = append(s.shards, &shard{Shard: s.stream.Shard(uint32(number)), stage: stage(at), next: next, end: end, part: f[4]})
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (s *step) begin(name string) *kinesis.Error {
 	if q.ToMs != nil && *q.ToMs < q.FromMs {
 		return kinesis.InvalidArgument("The time range ends before it begins.")
 	}
-	named := make([]bool, len(s.stream.Shards))
+	named := make(map[uint32]bool)
 	for _, number := range q.Shards {
 		if sh := s.stream.Shard(number); sh == nil || !metadata.IsListed(sh) {
 			return kinesis.InvalidArgument(fmt.Sprintf("Stream %s has no shard %d, or the shard has expired.", name, number))
@@ -103,11 +103,14 @@ func (s *step) beginAtSequence() *kinesis.Error {
 	if listed == nil {
 		return foreign
 	}
+	expired := notFound("The record with this sequence number has expired. Stream %s keeps records for %d hours.", s.stream.Name, s.stream.RetentionHours)
+	if listed.Forgotten && metadata.MayBeCreatedAt(s.stream.Stream, listed, n.Created) {
+		return expired
+	}
 	offset, failure := records.Position(s.call, s.target(listed), kinesis.ShardIteratorTypeAtSequenceNumber, &text, nil)
 	if failure != nil {
 		return foreign
 	}
-	expired := notFound("The record with this sequence number has expired. Stream %s keeps records for %d hours.", s.stream.Name, s.stream.RetentionHours)
 	if listed.State == pb.ShardState_SHARD_STATE_EXPIRED {
 		return expired
 	}

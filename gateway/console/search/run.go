@@ -93,16 +93,17 @@ func (s *step) placeAll(ctx context.Context) {
 // scanAll scans shards in parallel. A shard waits for its ancestors, so that each key's records keep
 // their order.
 func (s *step) scanAll(ctx context.Context) {
-	pending := make([]bool, len(s.stream.Shards))
+	pending := make(map[uint32]bool)
 	var waiting []*shard
 	for _, sh := range s.shards {
 		if pending[sh.Number] = !sh.isFinished(); pending[sh.Number] && sh.problem == "" {
 			waiting = append(waiting, sh)
 		}
 	}
-	blocked, order := make([]bool, len(pending)), make([]int64, len(pending))
+	blocked, order := make(map[uint32]bool), make(map[uint32]int64)
 	inherit := func() {
-		for i, sh := range s.stream.Shards { // parents precede their children
+		for _, sh := range s.stream.Shards { // parents precede their children
+			i := sh.Number
 			blocked[i] = false
 			for _, parent := range sh.Parents {
 				blocked[i], order[i] = blocked[i] || blocked[parent] || pending[parent], max(order[i], order[parent])

@@ -2,6 +2,8 @@ package tail
 
 import (
 	"encoding/binary"
+	"maps"
+	"slices"
 
 	"shardstream/metadata"
 )
@@ -15,19 +17,23 @@ type cursor struct {
 	turn   uint64 // the shard to read first, so that no shard starves
 	pace   uint64 // how many records fitted into the previous poll; 0 unless their size was the limit
 	// positions has each shard's next offset plus 1, or 0 if the shard's leader has never answered.
-	positions []uint64
+	positions map[uint32]uint64
+	known     uint32 // shards from this number on are newer than the cursor
 }
 
 const (
 	modeLive   = 'L'
 	modeReplay = 'R'
+	// withGaps is a bit of the mode. It is set if the stream has forgotten shards. Each position then
+	// follows the count of the numbers that were skipped before it.
+	withGaps = 0x20
 
 	// spareCursorBytes leaves room for shards that this gateway does not know yet.
 	spareCursorBytes = 64 << 10
 )
 
 func parseCursor(b []byte, shards int) (c cursor, ok bool) {
-	if len(b) > shards*binary.MaxVarintLen64+spareCursorBytes || b[0] != modeLive && b[0] != modeReplay {
+	if len(b) > shards*binary.MaxVarintLen64+spareCursorBytes || b[0]&^withGaps != modeLive && b[0]&^withGaps != modeReplay {
 		return c, false
 	}
 	var fields []uint64
@@ -41,7 +47,19 @@ func parseCursor(b []byte, shards int) (c cursor, ok bool) {
 	if len(fields) < 4 {
 		return c, false
 	}
-	return cursor{replay: b[0] == modeReplay, stream: fields[0], fromMs: int64(fields[1]), turn: fields[2], pace: min(fields[3], maxRecords), positions: fields[4:]}, true
+	c = cursor{replay: b[0]&^withGaps == modeReplay, stream: fields[0], fromMs: int64(fields[1]), turn: fields[2], pace: min(fields[3], maxRecords)}
+	c.positions = make(map[uint32]uint64)
+	for fields = fields[4:]; len(fields) > 0; fields = fields[1:] {
+		if b[0]&withGaps != 0 {
+			if len(fields) < 2 {
+				return c, false
+			}
+			c.known, fields = c.known+uint32(fields[0]), fields[1:]
+		}
+		c.positions[c.known] = fields[0]
+		c.known++
+	}
+	return c, true
 }
 
 // place returns the stream's shards at the cursor's positions.
@@ -50,10 +68,10 @@ func (c cursor) place(v *metadata.Stream) []*shard {
 	for i, listed := range v.Shards {
 		s := &shard{Shard: listed}
 		switch {
-		case i >= len(c.positions) && !c.replay:
+		case s.Number >= c.known && !c.replay:
 			s.placed = true // a live tail reads new shards from their start
-		case i < len(c.positions) && c.positions[i] > 0:
-			s.placed, s.next = true, c.positions[i]-1
+		case c.positions[s.Number] > 0:
+			s.placed, s.next = true, c.positions[s.Number]-1
 		case s.isClosed() && s.LastArrivalMs != 0 && s.LastArrivalMs < c.fromMs:
 			s.placed, s.next = true, s.FinalOffset
 		}
@@ -69,15 +87,30 @@ func (c cursor) encode(shards []*shard) []byte {
 	if c.replay {
 		b[0] = modeReplay
 	}
-	positions := make([]uint64, max(len(shards), len(c.positions)))
-	copy(positions, c.positions)
-	for i, s := range shards {
-		if s.placed {
-			positions[i] = s.next + 1
+	positions, next := make(map[uint32]uint64, len(shards)), uint32(0)
+	for _, s := range shards {
+		if positions[s.Number], next = c.positions[s.Number], s.Number+1; s.placed {
+			positions[s.Number] = s.next + 1
 		}
 	}
-	for _, field := range append([]uint64{c.stream, uint64(c.fromMs), c.turn, c.pace}, positions...) {
+	for number, position := range c.positions {
+		if number >= next {
+			positions[number] = position
+		}
+	}
+	numbers := slices.Sorted(maps.Keys(positions))
+	if n := len(numbers); n > 0 && int(numbers[n-1]) >= n {
+		b[0] |= withGaps
+	}
+	for _, field := range []uint64{c.stream, uint64(c.fromMs), c.turn, c.pace} {
 		b = binary.AppendUvarint(b, field)
+	}
+	next = 0
+	for _, number := range numbers {
+		if b[0]&withGaps != 0 {
+			b = binary.AppendUvarint(b, uint64(number-next))
+		}
+		b, next = binary.AppendUvarint(b, positions[number]), number+1
 	}
 	return b
 }

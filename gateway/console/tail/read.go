@@ -24,7 +24,7 @@ const (
 func (s *shard) ref() *pb.ShardRef { return &pb.ShardRef{StreamId: s.StreamId, Shard: s.Number} }
 
 // askLeaders makes one Progress call per leader, and returns the answers by shard number.
-func (p *poll) askLeaders(shards []*shard, complete func(*shard, *pb.ProgressQuery)) []*pb.ShardProgress {
+func (p *poll) askLeaders(shards []*shard, complete func(*shard, *pb.ProgressQuery)) map[uint32]*pb.ShardProgress {
 	byNode := make(map[string][]*pb.ProgressQuery)
 	for _, s := range shards {
 		node, q := metadata.LeaderNode(s.Shard), &pb.ProgressQuery{Shard: s.ref()}
@@ -33,7 +33,8 @@ func (p *poll) askLeaders(shards []*shard, complete func(*shard, *pb.ProgressQue
 	}
 	ctx, cancel := context.WithTimeout(p.call.Context(), leaderWait)
 	defer cancel()
-	answers := make([]*pb.ShardProgress, len(p.shards))
+	answers := make(map[uint32]*pb.ShardProgress, len(shards))
+	var mu sync.Mutex // guards answers
 	var wg sync.WaitGroup
 	for node, queries := range byNode {
 		wg.Go(func() {
@@ -42,6 +43,8 @@ func (p *poll) askLeaders(shards []*shard, complete func(*shard, *pb.ProgressQue
 				response, _ = data.Progress(ctx, &pb.ProgressRequest{Shards: queries}) // an error leaves all queries unanswered
 			}
 			unanswered := &pb.ShardProgress{Problem: "No leader is ready."}
+			mu.Lock()
+			defer mu.Unlock()
 			for i, q := range queries {
 				answers[q.Shard.Shard] = unanswered
 				if i < len(response.GetShards()) && response.Shards[i].Problem == "" {

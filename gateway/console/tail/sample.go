@@ -34,10 +34,11 @@ func SampleKeys(c *operation.Call, caps *Caps, name string, number uint64) (*Sam
 		return nil, failure
 	}
 	defer p.settle(caps)
-	if number >= uint64(len(p.shards)) || !metadata.IsListed(p.shards[number].Shard) {
+	i := slices.IndexFunc(p.shards, func(s *shard) bool { return uint64(s.Number) == number })
+	if i < 0 || !metadata.IsListed(p.shards[i].Shard) {
 		return nil, kinesis.InvalidArgument("The stream has no shard with this number.")
 	}
-	s := p.shards[number]
+	s := p.shards[i]
 	p.findEndsOf([]*shard{s})
 	err := p.readLatest(s, maxRecords)
 	if fitted := uint64(len(s.records)); err == nil && fitted > 0 && fitted < s.share {

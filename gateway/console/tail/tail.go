@@ -131,7 +131,7 @@ func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) 
 	switch {
 	case len(r.Cursor) > 0:
 		var ok bool
-		if p.cursor, ok = parseCursor(r.Cursor, len(v.Shards)); !ok || p.cursor.stream != v.Id {
+		if p.cursor, ok = parseCursor(r.Cursor, int(metadata.NextNumber(v.Shards))); !ok || p.cursor.stream != v.Id {
 			return nil, kinesis.InvalidArgument("The cursor does not belong to this stream. The stream may have been deleted and created again. Start a new tail.")
 		}
 	case r.FromMs != nil:
@@ -141,11 +141,12 @@ func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) 
 	return p, nil
 }
 
-// descendants reports for each shard whether one of its ancestors matches. It calls match for parents
+// descendants reports by shard number whether one of its ancestors matches. It calls match for parents
 // before their children, and not for the descendants of a matching shard.
-func (p *poll) descendants(match func(*shard) bool) []bool {
-	below, matched := make([]bool, len(p.shards)), make([]bool, len(p.shards))
-	for i, s := range p.shards {
+func (p *poll) descendants(match func(*shard) bool) map[uint32]bool {
+	below, matched := make(map[uint32]bool), make(map[uint32]bool)
+	for _, s := range p.shards {
+		i := s.Number
 		below[i] = slices.ContainsFunc(s.Parents, func(parent uint32) bool { return matched[parent] })
 		matched[i] = below[i] || match(s)
 	}
@@ -156,7 +157,7 @@ func (p *poll) descendants(match func(*shard) bool) []bool {
 // that each key's records keep their order. A later poll reads the dropped records again.
 func (p *poll) collect() {
 	a := &p.answer
-	latest := make([]int64, len(p.shards)) // the highest Record.order of each shard and its ancestors
+	latest := make(map[uint32]int64) // the highest Record.order of each shard and its ancestors
 	p.descendants(func(s *shard) bool {
 		for _, parent := range s.Parents {
 			latest[s.Number] = max(latest[s.Number], latest[parent])

@@ -43,7 +43,8 @@ type ShardLoads struct {
 // ShardLoads returns the load of each shard of a stream.
 func (s *Sample) ShardLoads(v *metadata.Stream) ShardLoads {
 	l := ShardLoads{AtMs: s.AtMs, Shards: []uint32{}, Unknown: []uint32{}}
-	for number := range uint32(len(v.Shards)) {
+	for _, shard := range v.Shards {
+		number := shard.Number
 		if id := shardID(v.Id, number); s.unknown[id] {
 			l.Unknown = append(l.Unknown, number)
 		} else if r := s.shards[id]; r != nil {

@@ -76,7 +76,7 @@ func newSample(before, now *reading) *Sample {
 	for name, totals := range now.gateway {
 		if totals != before.gateway[name] {
 			r := gatewayRates(before.gateway[name], totals, now.at.Sub(before.at).Seconds())
-			entry(s.streams, stream.StreamID(now.view.ByName[name].Id)).add(&r)
+			entry(s.streams, stream.StreamID(now.view.StreamByName(name).Id)).add(&r)
 		}
 	}
 	for _, r := range s.streams {
@@ -124,7 +124,7 @@ func growth(before, now *[stream.Counters]uint64) (grown [stream.Counters]uint64
 }
 
 func (s *Sample) markUnknown(view *metadata.View, measured map[string]bool) {
-	for _, v := range view.ByID {
+	for v := range view.All {
 		for _, route := range v.Routes {
 			if !measured[route.Node] {
 				id := shardID(v.Id, route.Shard.Number)

@@ -71,7 +71,7 @@ func (r *reading) pause() time.Duration {
 	for _, b := range r.brokers {
 		rows += len(b.shards)
 	}
-	for _, v := range r.view.ByID {
+	for v := range r.view.All {
 		shards += len(v.Shards)
 	}
 	return max(minPause, time.Duration(rows)*pausePerRow+time.Duration(shards)*pausePerShard)
@@ -109,9 +109,12 @@ func (s *Sampler) askedLocked() {
 
 func (s *Sampler) read(ctx context.Context, timeout time.Duration) *reading {
 	r := &reading{at: time.Now(), view: s.cfg.View(), brokers: make(map[string]*brokerCounters), gateway: make(map[string]metrics.Totals)}
-	for _, name := range r.view.Names {
-		if totals := s.cfg.Metrics.OfStream(name).Totals(); totals != (metrics.Totals{}) {
-			r.gateway[name] = totals
+	for v := range r.view.All {
+		if metadata.IsLedger(v.Stream) {
+			continue
+		}
+		if totals := s.cfg.Metrics.OfStream(v.Name).Totals(); totals != (metrics.Totals{}) {
+			r.gateway[v.Name] = totals
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -149,7 +152,7 @@ func (s *Sampler) record(before, now *reading) {
 	sample := newSample(before, now)
 	fromMs, toMs := s.unixMs(before.at), s.unixMs(now.at)
 	sample.AtMs = toMs
-	isDeleted := func(id stream.StreamID) bool { return now.view.ByID[uint64(id)] == nil }
+	isDeleted := func(id stream.StreamID) bool { return now.view.Stream(uint64(id)) == nil }
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

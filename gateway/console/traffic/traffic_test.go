@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/gateway/metrics"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -18,12 +19,13 @@ import (
 
 // ledBy returns metadata with brokers a and b, and with stream 1, whose shards the given nodes lead.
 func ledBy(nodes ...string) *metadata.View {
-	v := &metadata.Stream{Stream: &pb.Stream{Id: 1}}
+	m := new(metadata.View).Apply([]*pb.MetadataEvent{{Streams: []*pb.Stream{{Id: 1}}, Brokers: []*pb.Broker{{NodeId: "a"}, {NodeId: "b"}}}})
+	v := m.Stream(1)
 	for i, node := range nodes {
 		v.Shards = append(v.Shards, &pb.Shard{Number: uint32(i)})
 		v.Routes = append(v.Routes, metadata.Route{Shard: v.Shards[i], Node: node})
 	}
-	return &metadata.View{ByID: map[uint64]*metadata.Stream{1: v}, Brokers: []*pb.Broker{{NodeId: "a"}, {NodeId: "b"}}}
+	return m
 }
 
 // written returns a table with the records of each shard. Its rows are those of a later release.
@@ -124,13 +126,14 @@ func TestSamplerHurriesOnlyForViewersAndSurvivesAPausedBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		view, brokers := ledBy("a", "b"), map[string]*fakeBroker{"a": {}, "b": {paused: true}}
 		s := New(Config{
-			View:   func() *metadata.View { return view },
-			Broker: func(_ *metadata.View, node string) (pb.DataClient, error) { return brokers[node], nil },
+			Metrics: new(metrics.Metrics),
+			View:    func() *metadata.View { return view },
+			Broker:  func(_ *metadata.View, node string) (pb.DataClient, error) { return brokers[node], nil },
 		})
 		go s.Run(t.Context())
 		time.Sleep(time.Minute)
 		idle := brokers["a"].calls.Swap(0)
-		load := s.Latest().ShardLoads(view.ByID[1])
+		load := s.Latest().ShardLoads(view.Stream(1))
 		time.Sleep(viewedFor)
 		if viewed := brokers["a"].calls.Load(); idle > 6 || viewed < 5 || len(load.Shards) != 1 || len(load.Unknown) != 1 {
 			t.Fatalf("%d readings in an idle minute, %d for a viewer; %+v", idle, viewed, load)
@@ -150,7 +153,7 @@ func BenchmarkSample(b *testing.B) {
 		now := readingOf(before.at.Unix()+1, view, table, written(1, 1000))
 		s.record(before, now)
 		before.at = now.at
-		_, _ = json.Marshal(s.Latest().ShardLoads(view.ByID[1]))
+		_, _ = json.Marshal(s.Latest().ShardLoads(view.Stream(1)))
 	}
 	b.ReportMetric(100*b.Elapsed().Seconds()/float64(b.N)/before.pause().Seconds(), "%core")
 }

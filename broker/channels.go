@@ -77,7 +77,7 @@ func (cc channelCollector) Collect(out chan<- prometheus.Metric) {
 
 // lag measures a channel in the shards that this node leads. known is false if no such shard is readable.
 func (cc channelCollector) lag(ctx context.Context, c *pb.Channel, shards []*pb.Shard) (pending uint64, oldestMs int64, known bool) {
-	request := &pb.ProgressRequest{}
+	request := &pb.ProgressRequest{LazyStart: true}
 	for _, sh := range shards {
 		if metadata.LeaderNode(sh) == string(cc.b.NodeID()) && metadata.IsListed(sh) && !metadata.ChannelDone(c, sh) {
 			request.Shards = append(request.Shards, &pb.ProgressQuery{Shard: &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number}, Offsets: []uint64{metadata.ChannelStart(c, sh)}})

@@ -59,7 +59,7 @@ var arrows = map[string][]string{
 	"gateway/kinesis":                   {"stream"},
 	"gateway/kms":                       {"internal/durable", "internal/values", "internal/yamlfile", "stream"},
 	"gateway/leases":                    {"gateway/kinesis", "gateway/leases/dynamodb", "gateway/operation", "gateway/transport", "internal/leasestore", "metadata", "proto/shardstream/v1", "stream"},
-	"gateway/leases/dynamodb":           {"internal/leasestore", "proto/shardstream/v1"},
+	"gateway/leases/dynamodb":           {"gateway/kinesis", "internal/leasestore", "proto/shardstream/v1"},
 	"gateway/metrics":                   {"gateway/access/quota", "gateway/kinesis", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/mirror":                    {"gateway/metrics", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/operation":                 {"admin/support", "gateway/access/audit", "gateway/access/credentials", "gateway/access/policy", "gateway/access/quota", "gateway/access/sigv4", "gateway/faults", "gateway/kinesis", "gateway/kms", "gateway/metrics", "gateway/mirror", "gateway/transport", "internal/rpc", "internal/throttle", "internal/tracing", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},

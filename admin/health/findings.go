@@ -72,6 +72,7 @@ func Examine(v *View) *Report {
 	x.limits()
 	x.shares()
 	x.shards()
+	x.zones()
 	x.barred()
 	x.progress()
 	x.channels()

@@ -22,6 +22,7 @@ const (
 	callTimeout = 5 * time.Second
 	// readersPerCall keeps the answer to a Progress call below 10 MiB.
 	readersPerCall = 50_000
+	queuesPerCall  = 200
 	// The store's limits do not bound a measurement: each item can be an application of its own, and
 	// one item of lifion can have thousands of leases.
 	maxTableApplications, maxTableLeases = 1000, 60_000
@@ -241,15 +242,22 @@ func (c Cluster) measureQueues(ctx context.Context, byNode map[string][]queue) {
 	var asking sync.WaitGroup
 	for node, queues := range byNode {
 		asking.Go(func() {
-			for i, q := range queues {
-				r, err := call(ctx, c, node, pb.DataClient.Backlog, &pb.BacklogRequest{Ledger: q.ledger})
+			for len(queues) > 0 {
+				request := &pb.BacklogRequest{Ledger: queues[0].ledger}
+				for _, q := range queues[1:min(len(queues), queuesPerCall)] {
+					request.More = append(request.More, q.ledger)
+				}
+				r, err := call(ctx, c, node, pb.DataClient.Backlog, request)
 				if err != nil {
-					for _, q := range queues[i:] {
+					for _, q := range queues {
 						q.Problem = err.Error()
 					}
 					return
 				}
-				q.setBacklog(r)
+				for _, answer := range append([]*pb.BacklogResponse{r}, r.More[:min(len(r.More), len(request.More))]...) {
+					queues[0].setBacklog(answer)
+					queues = queues[1:]
+				}
 			}
 		})
 	}

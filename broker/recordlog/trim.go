@@ -42,6 +42,9 @@ func (r *Replica) trim(o stream.Offset, arrival int64) {
 	if o > r.durable {
 		o, arrival = r.durable, 0
 	}
+	if o == r.start && arrival != 0 {
+		r.startMs = arrival // TrimTo leaves it unknown; without it, each TrimBefore would search again
+	}
 	if o <= r.start || r.dropped {
 		return
 	}

@@ -52,7 +52,7 @@ func decode(p protocol, compressed bool, body []byte) (*input, *kinesis.Error) {
 		err = in.decodeForm(string(body))
 	}
 	if err != nil {
-		return nil, refuse(codeInvalid, "The request is malformed: %.200s", err)
+		return nil, refuse(codeInvalid, "The request is malformed: %.200s", kinesis.ExplainJSON(err))
 	}
 	return &in, in.validate()
 }

@@ -75,7 +75,7 @@ type Request struct {
 // Decode decodes the request's JSON body into v.
 func (r Request) Decode(v any) *kinesis.Error {
 	if err := json.Unmarshal(r.body, v); err != nil {
-		return kinesis.InvalidArgument("Cannot read the request's JSON: " + err.Error())
+		return kinesis.InvalidArgument("Cannot read the request's JSON: " + kinesis.ExplainJSON(err).Error())
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"shardstream/gateway/kinesis"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -107,7 +108,7 @@ func decoded[T any](parse func(*Request, *T)) func(*Request, []byte) {
 			if member, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
 				unsupported("the member " + member)
 			}
-			fail(code, "%v", err)
+			fail(code, "%v", kinesis.ExplainJSON(err))
 		}
 		if len(bytes.TrimSpace(body[d.InputOffset():])) > 0 {
 			fail(code, "Unexpected data after the request")

@@ -1,0 +1,45 @@
+package health
+
+import (
+	"shardstream/internal/text"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// zones reports what the loss of one zone would break, although the running brokers have enough zones.
+// The findings are notes, because they must not block a rolling update.
+func (x *examiner) zones() {
+	running := make(map[string]bool)
+	for node, b := range x.brokers {
+		if x.live[node] && b.State == pb.BrokerState_BROKER_STATE_LIVE {
+			running[b.Zone] = true
+		}
+	}
+	crowded := groups{}
+	eachShard(x.v, func(s *pb.Shard) {
+		used := make(map[string]bool)
+		for _, r := range s.Replicas {
+			used[x.brokers[r.NodeId].GetZone()] = true
+		}
+		if len(s.Replicas) == int(s.ReplicationFactor) && len(used) < min(len(s.Replicas), len(running)) {
+			crowded.add("", x.v.shardTitle(s))
+		}
+	})
+	if t := crowded[""]; t != nil {
+		x.find(Note, "shardstream cluster rebalance --wait", "%s %s several replicas in one zone, and none in another: %s",
+			text.Plural(t.count, "shard"), choose(t.count, "has", "have"), t)
+	}
+
+	voters, all := make(map[string]int), 0
+	for _, s := range x.v.Raft().Servers {
+		if s.Voter {
+			voters[x.brokers[s.NodeId].GetZone()]++
+			all++
+		}
+	}
+	for _, zone := range sortedKeys(voters) {
+		if n := voters[zone]; len(running) >= 3 && n > 1 && 2*n >= all {
+			x.find(Note, "wait a minute for the votes to move; if they stay, add a broker in another zone",
+				"zone %q has %d of %d voters, so the metadata has no majority without it", zone, n, all)
+		}
+	}
+}

@@ -163,7 +163,8 @@ func (r *Replica) cutPointLocked(to stream.Offset) (at cutPoint, ok bool) {
 		return at, true
 	}
 	hole := slices.ContainsFunc(r.holes, func(h stream.OffsetRange) bool { return h.End == to })
-	return at, to <= r.start || hole || i > 0 && r.segs[i-1].end == to
+	lost := slices.ContainsFunc(r.damage, func(d Damage) bool { return d.Range.End == to })
+	return at, to <= r.start || hole || lost || i > 0 && r.segs[i-1].end == to
 }
 
 // cutLocked applies a cut to the replica's state in memory.

@@ -259,19 +259,31 @@ func (l *Log) addCached(r *Replica, upto stream.Offset) {
 	l.cached = append(l.cached, cachedRun{r, upto})
 }
 
-// evict drops spilled batches from memory, oldest first, until the tails fit in TailCache.
+// evict drops spilled batches from memory, oldest first, until the tails fit in TailCache. It also
+// forgets the oldest runs if a trim, cut or drop has removed their batches. The caller holds flushMu.
 func (l *Log) evict() {
-	for l.tailBytes.Load() > l.cfg.TailCache {
-		l.queueMu.Lock()
-		if len(l.cached) == 0 {
-			l.queueMu.Unlock()
-			return
-		}
-		c := l.cached[0]
-		l.cached[0], l.cached = cachedRun{}, l.cached[1:]
-		l.queueMu.Unlock()
-		c.r.mu.Lock()
-		c.r.dropTailLocked(c.r.tailAt(min(c.upto, c.r.spilled)))
-		c.r.mu.Unlock()
+	l.queueMu.Lock()
+	cached := l.cached
+	l.queueMu.Unlock()
+	n := 0
+	for n < len(cached) && cached[n].evict() {
+		n++
 	}
+	l.queueMu.Lock()
+	defer l.queueMu.Unlock()
+	clear(l.cached[:n])
+	l.cached = l.cached[n:]
+}
+
+// evict returns false if the run stays in memory.
+func (c cachedRun) evict() bool {
+	r := c.r
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n := r.tailAt(min(c.upto, r.spilled))
+	if n > 0 && r.log.tailBytes.Load() <= r.log.cfg.TailCache {
+		return false
+	}
+	r.dropTailLocked(n)
+	return true
 }

@@ -81,13 +81,18 @@ func (f *segFile) seek(sc *scanner, s segment, before func(indexEntry) bool) {
 	x := f.entries(s)
 	sc.index = f.segIndex
 	for i := sort.Search(len(x), func(i int) bool { return !before(x[i]) }); i > 0; i-- {
-		if e := x[i-1]; before(e) {
-			if b, err := sc.at(e.pos); err == nil && b.Base() == e.offset && b.Arrival() == e.ms {
-				sc.pos, sc.next = e.pos, e.offset
-				return
-			}
+		if e := x[i-1]; before(e) && sc.seesHeader(e) {
+			sc.pos, sc.next = e.pos, e.offset
+			return
 		}
 	}
+}
+
+// seesHeader reports whether the header of the entry's batch is at the entry's position.
+func (s *scanner) seesHeader(e indexEntry) bool {
+	header := stream.Batch(s.load(e.pos, stream.BatchHeaderSize))
+	_, err := stream.PeekBatch(header)
+	return err == nil && header.Base() == e.offset && header.Arrival() == e.ms
 }
 
 // atOrBefore is a condition for seek.

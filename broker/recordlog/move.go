@@ -20,6 +20,9 @@ const parallelMoves = 4
 // piece takes memory and a part of each manifest.
 const leastPiece = 2 << 10
 
+// moveOverhead is the most disk space that a move takes beside the batches: a directory, a header and padding.
+const moveOverhead = 3 * pageSize
+
 // errStopped ends the mover's round when the log closes.
 var errStopped = errors.New("the log is closing")
 
@@ -66,20 +69,25 @@ func (l *Log) moveDue() (below uint32) {
 	for _, n := range numbers {
 		if room -= needed[n]; room < 0 {
 			sh.changed.Store(true) // the rest must wait for space
-			break
+			if needed[n] == 0 && n < sh.current.Load() {
+				below = max(below, numbers[0]) // the round's checkpoint deletes this file
+			}
+			continue
 		}
 		below = n + 1
 	}
 	return below
 }
 
-// countPieces returns the bytes of all pieces, by file and in total, and their number.
+// countPieces returns the disk space that moving each file's pieces takes, and the bytes and the number of all pieces.
 func (l *Log) countPieces() (byFile map[uint32]int64, bytes, pieces int64) {
 	byFile = map[uint32]int64{}
 	for _, r := range l.Replicas() {
 		r.mu.Lock()
+		overhead := int64(moveOverhead)
 		for _, s := range r.segs[len(own(r.segs)):] {
-			byFile[s.shared] += s.size()
+			byFile[s.shared] += s.size() + overhead
+			overhead = 0
 			bytes, pieces = bytes+s.size(), pieces+1
 		}
 		r.mu.Unlock()

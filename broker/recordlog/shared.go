@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -71,18 +72,24 @@ func (l *Log) takeShared(s *state) error {
 	}
 	sh, last := &l.shared, uint32(0)
 	needed := s.manifest.sharedFiles()
-	for n, size := range sizes {
-		sh.files[n] = &sharedFile{size: size, created: l.cfg.Now().UnixMilli()}
-		if _, ok := needed[n]; !ok && s.report.DamagedFrames > 0 {
-			sh.damaged.Store(n, nil) // it may hold the only copy of records that the journal has lost
-		}
-		sh.bytes.Add(size)
+	for n := range needed {
 		last = max(last, n)
 	}
-	for n, oldest := range needed {
-		if f := sh.files[n]; f != nil {
-			f.created = min(f.created, oldest)
+	damaged := map[string]bool{}
+	for _, r := range s.replicas {
+		for _, d := range r.meta.damage {
+			damaged[d.File] = true
 		}
+	}
+	newestNeeded := last
+	for n, size := range sizes {
+		now := l.cfg.Now().UnixMilli()
+		sh.files[n] = &sharedFile{size: size, created: min(now, cmp.Or(needed[n], now))}
+		// What was written after the manifest may be the only copy of records that the journal has lost.
+		if damaged[sharedPath(l.cfg.Dir, n)] || n >= newestNeeded && s.report.DamagedFrames > 0 {
+			sh.damaged.Store(n, nil)
+		}
+		sh.bytes.Add(size)
 		last = max(last, n)
 	}
 	sh.current.Store(last + 1)

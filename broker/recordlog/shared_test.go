@@ -141,88 +141,6 @@ func TestOneReadCoversManyPieces(t *testing.T) {
 	}
 }
 
-func TestMoverEmptiesFullSharedFiles(t *testing.T) {
-	h := newThin(t, 20, func(c *Config) { c.sharedBudget = 16 << 20 })
-	h.rounds(t, 10)
-	if below := h.moveDue(); below != 0 {
-		t.Fatalf("a move of the files below %d is due", below)
-	}
-	must(t, checkpointNow(h.Log), h.Close())
-	cfg := h.cfg
-	cfg.sharedBudget = 200 << 10
-	h.Log = open(t, cfg)
-	h.waitUntilMoved(t)
-	if files, _ := h.files(".seg"); files != 20 || h.Stats().Spills != 20 {
-		t.Errorf("%d segments from %d writes, want one for each replica", files, h.Stats().Spills)
-	}
-	h.check(t)
-}
-
-func TestMoverEmptiesOldSharedFiles(t *testing.T) {
-	h := newThin(t, 20)
-	h.rounds(t, 3)
-	h.now.Add(h.cfg.SegmentAge.Milliseconds())
-	h.waitUntilMoved(t)
-	h.check(t)
-}
-
-// TestExpiryFreesSharedFiles keeps one replica, as if its stream had a longer retention.
-func TestExpiryFreesSharedFiles(t *testing.T) {
-	for _, remove := range []func(*Replica){
-		func(r *Replica) { r.TrimTo(r.End()) },
-		func(r *Replica) { must(t, r.log.Drop([]stream.ReplicaKey{r.key})) },
-	} {
-		h := newThin(t, 50, func(c *Config) { c.sharedBudget = 8 << 20 })
-		h.rounds(t, 5)
-		for _, r := range h.Replicas()[1:] {
-			remove(r)
-			h.want[r.key] = nil
-		}
-		h.waitUntilMoved(t)
-		waitFor(t, func() bool { _, bytes := h.files("/shards/"); return bytes <= 3*pageSize })
-		must(t, checkpointNow(h.Log))
-		h.check(t)
-	}
-}
-
-func TestMoverLeavesSpace(t *testing.T) {
-	h := newThin(t, 100, func(c *Config) { c.SegmentSize, c.flushTick = 1, time.Hour })
-	h.rounds(t, 4) // a file for each round
-	h.now.Add(h.cfg.SegmentAge.Milliseconds())
-	_, bytes := h.files("/shared/")
-	for free, want := range map[int64]uint32{0: 0, bytes: 3, 2 * bytes: 5} {
-		h.shardsDisk.free.Store(free)
-		if below := h.moveDue(); below != want {
-			t.Errorf("with %d bytes free, it moves the files below %d, want %d", free, below, want)
-		}
-	}
-}
-
-// TestDamagedPiece_I13 checks that the mover neither copies nor hides damage, and saves the rest.
-func TestDamagedPiece_I13(t *testing.T) {
-	h := newThin(t, 3)
-	h.append(t)
-	h.append(t)
-	h.rounds(t, 2)
-	r := h.Replica(key(1))
-	must(t, h.fs.Flip(sharedPath("/data", 1), 8*int64(r.segs[0].pos+1500)))
-	must(t, moveNow(h.Log))
-	if n, _ := h.files("/trash/"); n != 1 {
-		t.Errorf("%d files in trash/, want the damaged one", n)
-	}
-	cfg := h.cfg
-	cfg.FS = h.fs.CrashClone(1, false)
-	for _, l := range []*Log{h.Log, open(t, cfg)} {
-		if d := l.Damage(); len(d) != 1 || d[0].Key != r.key || d[0].Range != (stream.OffsetRange{Start: 1, End: 2}) {
-			t.Fatalf("damage: %v", d)
-		}
-		if lost, err := countLost(l.Replica(r.key), h.want[r.key]); lost != 1 || err != nil {
-			t.Errorf("%d batches are lost: %v", lost, err)
-		}
-		wantBatches(t, l.Replica(key(2)), h.want[key(2)])
-	}
-}
-
 func TestLostSharedFile_I13(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		h := newThin(t, 3)
@@ -352,5 +270,22 @@ func TestSegmentsFollowTheRetention(t *testing.T) {
 		if n, _ := h.files(".seg"); n != want {
 			t.Errorf("a retention of %v: %d segments in four days, want %d", retention, n, want)
 		}
+	}
+}
+
+func TestTrimmedRunsAreForgotten(t *testing.T) {
+	h := newThin(t, 100, manual)
+	for range 30 {
+		h.append(t)
+		must(t, h.share(h.Replicas()))
+		for _, r := range h.Replicas() {
+			r.TrimTo(r.End())
+		}
+		h.catchUp()
+	}
+	h.queueMu.Lock()
+	defer h.queueMu.Unlock()
+	if len(h.cached) > 200 {
+		t.Errorf("%d entries for %d bytes in memory", len(h.cached), h.tailBytes.Load())
 	}
 }

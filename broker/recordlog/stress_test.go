@@ -291,7 +291,9 @@ func stress(t *testing.T, seed uint64) error {
 		default:
 			fail(l.spill(s.r))
 		}
+		l.flushMu.Lock()
 		l.evict()
+		l.flushMu.Unlock()
 		if rng.IntN(5) == 0 {
 			fail(s.compare())
 		}

@@ -65,10 +65,13 @@ func (r *putRecordState) appendData(dst []byte) ([]byte, error) {
 type putGroup struct {
 	shard *pb.Shard
 	node  string
-	route int // index in the stream's routes
-	count int
-	size  int // batch size in bytes
-	batch stream.Batch
+	// number and created are copies from shard, which has left the processor's cache when settle needs them.
+	number  uint32
+	created int64
+	route   int // index in the stream's routes
+	count   int
+	size    int // batch size in bytes
+	batch   stream.Batch
 	// repeat means that an earlier attempt sent some of the records. sent means
 	// that this attempt called Append. doubt means that the leader may have
 	// stored the batch despite an error.
@@ -309,7 +312,8 @@ const decodeSlack = 3
 func (p *put) build(c *operation.Call, v *metadata.Stream) bool {
 	for i := range p.groups {
 		g := &p.groups[i]
-		id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: g.shard.Number}
+		g.number, g.created = g.shard.Number, metadata.CreatedSecond(g.shard)
+		id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: g.number}
 		if p.key != nil {
 			size := g.size + stream.EncryptedSize(g.count)
 			g.batch = stream.NewEncryptedBatch(make([]byte, 0, size+decodeSlack), id, p.request, p.invocation, p.attempt, p.keyID, g.count)

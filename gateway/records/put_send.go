@@ -162,14 +162,14 @@ func appendAt(c *operation.Call, m *metadata.View, v *metadata.Stream, p *put, g
 	note := &operation.NodeCall{Node: node, Stream: v, Shards: make([]uint32, len(groups))}
 	for n, i := range groups {
 		g := &p.groups[i]
-		shards[n].StreamId, shards[n].Shard = v.Id, g.shard.Number
+		shards[n].StreamId, shards[n].Shard = v.Id, g.number
 		batches[n].Shard, batches[n].Batch, batches[n].Repeat, batches[n].Part = &shards[n], g.batch, g.repeat, g.part
 		if p.key != nil && m.Broker(node).GetShardLimits() {
 			batches[n].Sizes = p.sizes(i)
 		}
 		g.sent, g.doubt = true, true
 		request.Batches[n] = &batches[n]
-		note.Shards[n] = g.shard.Number
+		note.Shards[n] = g.number
 		g.batch = nil // the broker now owns the bytes
 	}
 	ctx := c.Begin(m, note)
@@ -237,7 +237,7 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 		g := &p.groups[r.group]
 		switch {
 		case g.kind == 0:
-			p.succeed(counts, i, stream.RecordSequence(g.shard.Number, metadata.CreatedSecond(g.shard), g.base, g.second))
+			p.succeed(counts, i, stream.RecordSequence(g.number, g.created, g.base, g.second))
 			g.base++
 		case g.kind == stream.Throttled && g.admitted > 0 && parts < maxParts:
 			g.admitted--

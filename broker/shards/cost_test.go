@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/broker/link"
 	"shardstream/broker/replica"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -117,6 +119,30 @@ func TestAppendAllocatesLittleForEachBatch(t *testing.T) {
 	}) / shards
 	if each > 3 { // a callback, a waiter, and growing slices
 		t.Errorf("%.1f allocations for each batch", each)
+	}
+}
+
+// fixedMetadata has a state that the host's goroutines do not follow.
+type fixedMetadata struct {
+	link.Metadata
+	state *metadata.State
+}
+
+func (m fixedMetadata) State() *metadata.State { return m.state }
+
+func TestServingEndsWithTheMetadata(t *testing.T) {
+	h := loneHost(t)
+	id := stream.ShardID{Stream: stream.StreamID(h.openStream(t, 1))}
+	before := h.meta.State()
+	after := applied(t, before, &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "s"}}},
+		&pb.Command{Op: &pb.Command_RemoveStream{RemoveStream: &pb.RemoveStream{StreamId: uint64(id.Stream)}}})
+	other := newHost(h.node, 1, h.records, nil, h.env, h.logger)
+	other.shards.put(id, h.shard(id))
+	for _, state := range []*metadata.State{before, before, after, after} {
+		other.meta = fixedMetadata{state: state}
+		if _, err := other.serving(id); (err == nil) != (state == before) {
+			t.Errorf("at index %d: %v", state.Index(), err)
+		}
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"shardstream/broker/archive"
 	"shardstream/broker/replica"
-	"shardstream/internal/prefetch"
 	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -149,11 +148,8 @@ func (r *appendResult) done(err error) {
 // is complete. ended must not block.
 func (s *Data) submit(batches []*pb.ShardBatch, results []appendResult, began time.Time, refusal error, ended func(*appendResult)) {
 	options := replica.AppendOptions{Refusal: refusal, Now: s.Host.env.Now()}
-	state := s.Host.meta.State()
-	for i := range withReplicas(s.Host, batches, func(b *pb.ShardBatch) (stream.ShardID, stream.Batch) {
-		prefetch.Value(state.Shard(b.Shard.GetStreamId(), b.Shard.GetShard()))
-		return shardOf(b.Shard), b.Batch
-	}) {
+	about := func(b *pb.ShardBatch) (stream.ShardID, stream.Batch) { return shardOf(b.Shard), b.Batch }
+	for i := range withReplicas(s.Host, batches, about) {
 		r := &results[i]
 		r.began, r.onEnd = began, ended
 		if err := s.appendOne(batches[i], options, r); err != nil {

@@ -61,6 +61,7 @@ type hosted struct {
 	*replica.Replica
 	log           *recordlog.Replica
 	stream        *hostedStream
+	servedAt      atomic.Uint64 // an index of the metadata at which serving has succeeded
 	written       writeCount
 	traffic       traffic
 	subscriptions subscriptions // used while this node leads the shard
@@ -188,9 +189,11 @@ func (h *Host) shard(id stream.ShardID) *hosted {
 func (h *Host) serving(id stream.ShardID) (*hosted, error) {
 	const op = "broker.serving"
 	state := h.meta.State()
-	shard := state.Shard(uint64(id.Stream), id.Number)
 	s := h.shard(id)
-	switch {
+	if s != nil && s.servedAt.Load() == state.Index() { // the shard's metadata costs two cache misses
+		return s, nil
+	}
+	switch shard := state.Shard(uint64(id.Stream), id.Number); {
 	case shard == nil:
 		return nil, stream.Errorf(stream.NotFound, op, "shard %s does not exist", id)
 	case shard.Leader == 0:
@@ -200,6 +203,7 @@ func (h *Host) serving(id stream.ShardID) (*hosted, error) {
 	case metadata.HoldsName(state.Stream(shard.StreamId)): // the same answer as for a stream that is not kept
 		return nil, stream.Errorf(stream.NotLeader, op, "the stream of shard %s is being deleted", id)
 	}
+	s.servedAt.Store(state.Index())
 	return s, nil
 }
 

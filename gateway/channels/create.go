@@ -221,7 +221,9 @@ func resolveDestination(c *operation.Call, set *destination.Set, ch *pb.Channel)
 		return nil
 	}
 	schema, err := set.Schema(t.SchemaArn)
-	if err != nil {
+	if errors.Is(err, destination.ErrSchemaSize) {
+		return kinesis.Validation("Unable to use the schema: " + err.Error() + ".")
+	} else if err != nil {
 		ch.Reason = err.Error()
 		return nil
 	}

@@ -134,6 +134,9 @@ func (r *Role) Catalog(t *pb.ChannelTable) Catalog {
 // maxSchema is the size limit of AWS Glue. A schema becomes part of the metadata.
 const maxSchema = 170_000
 
+// ErrSchemaSize means that a schema exists, but is too large.
+var ErrSchemaSize = fmt.Errorf("has more than %d bytes", maxSchema)
+
 // Schema returns the text of the schema arn:aws:glue:REGION:ACCOUNT:schema/REGISTRY/NAME.
 func (s *Set) Schema(arn string) (string, error) {
 	_, name, _ := strings.Cut(arn, ":schema/")
@@ -153,7 +156,7 @@ func (s *Set) Schema(arn string) (string, error) {
 	case err != nil:
 		return "", fmt.Errorf("the gateway can't read %s.json in the directory of --schemas: %w", name, cmp.Or(errors.Unwrap(err), err))
 	case len(text) > maxSchema:
-		return "", fmt.Errorf("the schema %s has more than %d bytes", name, maxSchema)
+		return "", fmt.Errorf("the schema %s %w", name, ErrSchemaSize)
 	}
 	return string(text), nil
 }

@@ -3,6 +3,8 @@ package queues
 import (
 	"cmp"
 
+	"google.golang.org/protobuf/proto"
+
 	"shardstream/gateway/consumers"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -23,6 +25,7 @@ const (
 	defaultVisibilityS = 30
 	defaultMaxReceives = 6
 	awsChangingQueues  = 5 // may be CREATING or DELETING at once, with Config.AccountLimits
+	createAttempts     = 3
 )
 
 func createQueue(c *operation.Call, in *kinesis.CreateQueueInput) (*kinesis.CreateQueueOutput, *kinesis.Error) {
@@ -105,8 +108,19 @@ func locateStarts(c *operation.Call, m *metadata.View, v *metadata.Stream, q *pb
 
 // proposeLedger proposes a queue's ledger, and converts a refusal to AWS's error. s is the queue's
 // stream.
+//
+// If raft loses its leader, the outcome is unknown. A client's retry might then get ResourceInUse for
+// its own queue. So the gateway repeats the command, which the metadata recognises by the ledger's name.
 func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStream) (*pb.CommandResult, *kinesis.Error) {
-	r, failure := c.ProposeWithinQuota(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}}, s)
+	var r *pb.CommandResult
+	var failure *kinesis.Error
+	for range createAttempts {
+		// A broker in this process may still use the previous attempt's messages.
+		r, failure = c.ProposeWithinQuota(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: proto.CloneOf(command)}}, s)
+		if failure == nil || failure.Code != kinesis.CodeInternalFailure || c.Context().Err() != nil {
+			break
+		}
+	}
 	switch {
 	case failure != nil && failure.Code != kinesis.CodeAccessDenied && metadata.Lacking(c.Mirror.Load().Brokers, metadata.FeatureQueues) != nil:
 		return nil, kinesis.QueuesNeedUpdate()

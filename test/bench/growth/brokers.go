@@ -14,9 +14,9 @@ import (
 const smallJournal = "--journal-budget=67108864"
 
 var brokersDimension = dimension{
-	name: "brokers", sizes: []int{3, 12, 24},
+	name: "brokers", // main sets the sizes
 	caption: "Brokers, with a gateway, 240 shards, and PutRecords of 500 at 2,500 records a second. " +
-		"All share this machine, so the sizes end at 24, not at a hundred times the first, and latencies include waits for a core.",
+		"All share this machine, so the sizes end at -brokers, far below a hundred times the first, and latencies include waits for a core.",
 	measure: func(ctx context.Context, s *system, brokers int) error {
 		if err := s.startCluster(ctx, brokers, smallJournal); err != nil {
 			return err

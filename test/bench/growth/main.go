@@ -26,10 +26,11 @@ import (
 var (
 	program  = flag.String("shardstream", "bin/shardstream", "the program to measure")
 	release  = flag.String("release", "", "the program of a release, for the dimension \"release\"")
-	only     = flag.String("only", "", "the dimensions to measure, separated by commas (default: all)")
+	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,stored,age,brokers,start (default: all)")
 	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their median")
 	short    = flag.Bool("short", false, "run one round, and each load for a third of its time")
 	small    = flag.Bool("small", false, "leave out the largest of three sizes")
+	most     = flag.Int("brokers", 12, "the largest number of brokers, at least 8; 24 can starve each other on two cores")
 	profiles = flag.String("profiles", "", "a directory for the servers' CPU profiles, from an extra round at the largest size")
 )
 
@@ -47,6 +48,8 @@ type dimension struct {
 }
 
 func main() {
+	flag.Parse()
+	brokersDimension.sizes = []int{3, *most / 2, *most}
 	dimensions := []dimension{
 		shardsDimension, releaseDimension, streamsDimension, queuesDimension, channelsDimension,
 		storedDimension, ageDimension, brokersDimension, startDimension,
@@ -55,13 +58,11 @@ func main() {
 	for _, d := range dimensions {
 		names = append(names, d.name)
 	}
-	flag.Lookup("only").Usage += ": " + strings.Join(names, ", ")
-	flag.Parse()
 	if *only != "" {
 		names = strings.Split(*only, ",")
 	}
 	dimensions = slices.DeleteFunc(dimensions, func(d dimension) bool { return !slices.Contains(names, d.name) })
-	if len(dimensions) != len(names) || *rounds < 1 || flag.NArg() > 0 {
+	if len(dimensions) != len(names) || *rounds < 1 || *most < 8 || flag.NArg() > 0 {
 		flag.Usage()
 		os.Exit(2)
 	}

@@ -3,11 +3,11 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -109,15 +109,20 @@ func (s *system) startCluster(ctx context.Context, brokers int, brokerFlags ...s
 		"--delivery-endpoint", "file://"+s.group.Dir)
 }
 
-// start starts the servers, also after a stop, and waits until they are ready.
-func (s *system) start(ctx context.Context) (err error) {
-	for _, v := range s.servers {
-		err = cmp.Or(err, s.group.Start("http://"+v.admin+"/readyz", v.program, v.args...))
+// start starts the servers, also after a stop, and waits until they are ready. It starts three at a time,
+// because many new brokers on few cores and one disk miss each other's deadlines.
+func (s *system) start(ctx context.Context) error {
+	for three := range slices.Chunk(s.servers, 3) {
+		for _, v := range three {
+			if err := s.group.Start("http://"+v.admin+"/readyz", v.program, v.args...); err != nil {
+				return err
+			}
+		}
+		if err := s.group.Await(ctx); err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		return err
-	}
-	return s.group.Await(ctx)
+	return nil
 }
 
 // close stops the servers, removes their data, and leaves the system empty.

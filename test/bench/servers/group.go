@@ -4,6 +4,7 @@ package servers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -47,7 +48,9 @@ func (g *Group) Await(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for _, p := range g.processes {
-		if err := p.AwaitReady(ctx); err != nil {
+		if err := p.AwaitReady(ctx); errors.Is(err, context.DeadlineExceeded) {
+			return fmt.Errorf("%s is not ready after a minute; its log ends with:\n%s", p.Name, p.LastLines())
+		} else if err != nil {
 			return err
 		}
 	}

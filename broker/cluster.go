@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"io"
+	"strings"
 	"sync"
 	"time"
 
@@ -302,6 +303,9 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
 		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
+	}
+	if disks := s.records.Disks(); len(disks) > 1 {
+		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")
 	}
 	if s.tls != nil {
 		response.TlsMode, response.CertificateExpiryMs = string(s.tls.Mode()), s.tls.Expiry().UnixMilli()

@@ -217,8 +217,12 @@ func (x *examiner) nodes() {
 			x.find(Warning, "look at its network, and ask another broker with --broker", "%s does not hear the metadata's leader, so this report may be outdated", name)
 		}
 		if n.Status.DiskFull {
+			where := ""
+			if n.Status.DiskFolder != "" {
+				where = " at " + n.Status.DiskFolder
+			}
 			x.find(Critical, "free disk space, add brokers and rebalance, shorten the retention of streams, or purge deleted streams "+
-				"(shardstream stream purge); then it accepts puts again", "the disk of %s is almost full (%s free): it accepts no puts", name, text.Bytes(n.Status.DiskFree))
+				"(shardstream stream purge); then it accepts puts again", "the disk of %s is almost full (%s free%s): it accepts no puts", name, text.Bytes(n.Status.DiskFree), where)
 		}
 		if n.Status.DiskStalled {
 			x.find(Critical, "look at the disk and the kernel's log; the node stops by itself if this lasts", "the disk of %s does not answer", name)

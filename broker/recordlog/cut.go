@@ -136,11 +136,11 @@ type cutPoint struct {
 // cutPointLocked looks up the batch that ends at the offset. It returns false if
 // memory shows that the offset is not a batch boundary.
 func (r *Replica) cutPointLocked(to stream.Offset) (at cutPoint, ok bool) {
-	n := sort.Search(len(r.tail), func(i int) bool { return r.tail[i].batch.End() >= to })
-	inTail := n < len(r.tail) && r.tail[n].batch.Base() < to
+	n := sort.Search(len(r.tail), func(i int) bool { return r.tail[i].end >= to })
+	inTail := n < len(r.tail) && r.tail[n].base < to
 	if inTail {
 		t := &r.tail[n]
-		if t.batch.End() != to {
+		if t.end != to {
 			return at, false
 		}
 		at.arrival = t.batch.Arrival()
@@ -177,7 +177,7 @@ func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 	if r.start == to {
 		r.startMs = 0
 	}
-	n := sort.Search(len(r.tail), func(i int) bool { return r.tail[i].batch.End() > to })
+	n := sort.Search(len(r.tail), func(i int) bool { return r.tail[i].end > to })
 	r.cutTailLocked(n)
 	r.spilled = min(r.spilled, to)
 	for len(r.epochs) > 0 && r.epochs[len(r.epochs)-1].First >= to {

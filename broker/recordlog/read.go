@@ -92,7 +92,7 @@ func (r *Replica) readOne(alloc func(int) []byte, from, limit stream.Offset, max
 			r.mu.Unlock()
 			return nil, false, gen, nil
 		}
-		if len(r.tail) > 0 && (from >= r.tail[0].batch.Base() || from >= r.spilled) {
+		if len(r.tail) > 0 && (from >= r.tail[0].base || from >= r.spilled) {
 			batches := r.readTailLocked(from, limit, maxBytes)
 			r.mu.Unlock()
 			return batches, false, gen, nil
@@ -141,7 +141,7 @@ func (r *Replica) unchanged(gen uint32, s segment) bool {
 func (r *Replica) readTailLocked(from, limit stream.Offset, maxBytes int) (batches []stream.Batch) {
 	i := r.tailAt(from)
 	n, size := i, 0
-	for n < len(r.tail) && r.tail[n].batch.End() <= limit {
+	for n < len(r.tail) && r.tail[n].end <= limit {
 		size += len(r.tail[n].batch)
 		if n > i && size > maxBytes {
 			break
@@ -239,7 +239,7 @@ func ignoreMissing(err error) error {
 func (r *Replica) Arrival(o stream.Offset) (ms int64, exact bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if i := r.tailAt(o); i < len(r.tail) && r.tail[i].batch.Base() <= o {
+	if i := r.tailAt(o); i < len(r.tail) && r.tail[i].base <= o {
 		return r.tail[i].batch.Arrival(), true
 	}
 	if o == r.start && r.startMs != 0 {
@@ -299,14 +299,14 @@ func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 			continue
 		}
 		i := sort.Search(len(r.segs), func(i int) bool { return r.segs[i].lastMs >= ms && r.segs[i].end > r.start })
-		if i == len(r.segs) || len(r.tail) > 0 && r.tail[0].batch.Base() <= r.start {
+		if i == len(r.segs) || len(r.tail) > 0 && r.tail[0].base <= r.start {
 			j := sort.Search(len(r.tail), func(j int) bool {
 				b := r.tail[j].batch
 				return b.Arrival() >= ms && b.End() > r.start
 			})
 			o, at := r.end, int64(0)
 			if j < len(r.tail) {
-				o, at = max(r.start, r.tail[j].batch.Base()), r.tail[j].batch.Arrival()
+				o, at = max(r.start, r.tail[j].base), r.tail[j].batch.Arrival()
 			}
 			r.mu.Unlock()
 			return o, at, nil

@@ -176,7 +176,7 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 			l.evict()
 		}
 	}
-	if len(r.tail) > 0 && r.tail[0].batch.Base() == r.start {
+	if len(r.tail) > 0 && r.tail[0].base == r.start {
 		r.startMs = r.tail[0].batch.Arrival()
 	}
 	return nil

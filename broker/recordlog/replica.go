@@ -72,9 +72,10 @@ type Replica struct {
 }
 
 type tailBatch struct {
-	batch stream.Batch
-	file  uint64 // oldest journal file that may hold the batch
-	pos   int64  // position in the replica's own segment; 0 if unknown
+	batch     stream.Batch
+	base, end stream.Offset // of batch, whose header is rarely in the processor's cache
+	file      uint64        // oldest journal file that may hold the batch
+	pos       int64         // position in the replica's own segment; 0 if unknown
 }
 
 func (r *Replica) Key() stream.ReplicaKey { return r.key }
@@ -254,7 +255,7 @@ func (r *Replica) addLocked(b stream.Batch, file uint64) {
 		r.startMs = b.Arrival()
 	}
 	r.end, r.lastMs, r.lastMsUnsure = b.End(), b.Arrival(), false
-	r.tail = append(r.tail, tailBatch{batch: b, file: file})
+	r.tail = append(r.tail, tailBatch{batch: b, base: b.Base(), end: b.End(), file: file})
 	r.unspilled += int64(len(b))
 	r.log.tailBytes.Add(int64(len(b)))
 	r.log.unspilled.Add(int64(len(b)))
@@ -279,7 +280,7 @@ func (r *Replica) appendDurable(o *op) {
 
 // tailAt returns the index of the first batch in the tail that ends after o.
 func (r *Replica) tailAt(o stream.Offset) int {
-	return sort.Search(len(r.tail), func(i int) bool { return r.tail[i].batch.End() > o })
+	return sort.Search(len(r.tail), func(i int) bool { return r.tail[i].end > o })
 }
 
 func (r *Replica) dropTailLocked(n int) {
@@ -287,7 +288,7 @@ func (r *Replica) dropTailLocked(n int) {
 	for i := range n {
 		b := r.tail[i].batch
 		bytes += int64(len(b))
-		if b.Base() >= r.spilled {
+		if r.tail[i].base >= r.spilled {
 			r.unspilled -= int64(len(b))
 			r.log.unspilled.Add(-int64(len(b)))
 		}
@@ -328,7 +329,7 @@ func (r *Replica) TailStart() stream.Offset {
 	if len(r.tail) == 0 {
 		return r.end
 	}
-	return max(r.start, r.tail[0].batch.Base())
+	return max(r.start, r.tail[0].base)
 }
 
 // Bytes returns an estimate of the size of the batches in [Start, End).

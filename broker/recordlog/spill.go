@@ -121,10 +121,10 @@ func (r *Replica) unspilledDurableLocked(list []stream.Batch) (run spillRun) {
 	for i := r.tailAt(r.spilled); i < len(r.tail); i++ {
 		t := r.tail[i]
 		n := len(run.batches)
-		if t.batch.End() > r.durable || n > 0 && run.size+int64(len(t.batch)) > spillChunk {
+		if t.end > r.durable || n > 0 && run.size+int64(len(t.batch)) > spillChunk {
 			break
 		}
-		if n > 0 && t.batch.Base() != run.batches[n-1].End() {
+		if n > 0 && t.base != run.batches[n-1].End() {
 			break // batches after a gap go to a new segment
 		}
 		if n == 0 || t.file < run.file {
@@ -245,7 +245,7 @@ func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, positions []int6
 	r.dirty = true
 	i := 0
 	for j := r.tailAt(r.spilled); j < len(r.tail) && i < len(run.batches); j++ {
-		for i < len(run.batches) && run.batches[i].Base() < r.tail[j].batch.Base() {
+		for i < len(run.batches) && run.batches[i].Base() < r.tail[j].base {
 			i++ // a trim removed this batch during the write
 		}
 		if i < len(run.batches) {
@@ -258,7 +258,7 @@ func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, positions []int6
 }
 
 func (r *Replica) spilledToLocked(to stream.Offset) {
-	for i := r.tailAt(r.spilled); i < len(r.tail) && r.tail[i].batch.End() <= to; i++ {
+	for i := r.tailAt(r.spilled); i < len(r.tail) && r.tail[i].end <= to; i++ {
 		n := int64(len(r.tail[i].batch))
 		r.unspilled -= n
 		r.log.unspilled.Add(-n)

@@ -49,9 +49,9 @@ func (r *Replica) trim(o stream.Offset, arrival int64) {
 		return
 	}
 	r.start, r.startMs = o, arrival
-	n := sort.Search(len(r.tail), func(i int) bool { return r.tail[i].batch.End() > o })
+	n := sort.Search(len(r.tail), func(i int) bool { return r.tail[i].end > o })
 	if n > 0 {
-		last := r.tail[n-1].batch.End()
+		last := r.tail[n-1].end
 		r.dropTailLocked(n)
 		r.spilled = max(r.spilled, last)
 	}

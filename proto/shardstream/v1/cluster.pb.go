@@ -502,7 +502,8 @@ type NodeStatusResponse struct {
 	Version     string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"` // of the program
 	StartedMs   int64                  `protobuf:"varint,5,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
 	Raft        *RaftStatus            `protobuf:"bytes,6,opt,name=raft,proto3" json:"raft,omitempty"`
-	DiskFree    int64                  `protobuf:"varint,7,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"` // bytes
+	DiskFree    int64                  `protobuf:"varint,7,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`       // bytes, on the fullest file system
+	DiskFolder  string                 `protobuf:"bytes,32,opt,name=disk_folder,json=diskFolder,proto3" json:"disk_folder,omitempty"` // a folder on that file system; empty if the node has only one, or its release is older
 	DiskFull    bool                   `protobuf:"varint,8,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	DiskStalled bool                   `protobuf:"varint,9,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
 	Leaders     uint32                 `protobuf:"varint,10,opt,name=leaders,proto3" json:"leaders,omitempty"` // shards that the node leads and serves
@@ -600,6 +601,13 @@ func (x *NodeStatusResponse) GetDiskFree() int64 {
 		return x.DiskFree
 	}
 	return 0
+}
+
+func (x *NodeStatusResponse) GetDiskFolder() string {
+	if x != nil {
+		return x.DiskFolder
+	}
+	return ""
 }
 
 func (x *NodeStatusResponse) GetDiskFull() bool {
@@ -1746,7 +1754,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xaf\x06\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xd0\x06\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1756,7 +1764,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"started_ms\x18\x05 \x01(\x03R\tstartedMs\x12.\n" +
 	"\x04raft\x18\x06 \x01(\v2\x1a.shardstream.v1.RaftStatusR\x04raft\x12\x1b\n" +
-	"\tdisk_free\x18\a \x01(\x03R\bdiskFree\x12\x1b\n" +
+	"\tdisk_free\x18\a \x01(\x03R\bdiskFree\x12\x1f\n" +
+	"\vdisk_folder\x18  \x01(\tR\n" +
+	"diskFolder\x12\x1b\n" +
 	"\tdisk_full\x18\b \x01(\bR\bdiskFull\x12!\n" +
 	"\fdisk_stalled\x18\t \x01(\bR\vdiskStalled\x12\x18\n" +
 	"\aleaders\x18\n" +
